@@ -14,6 +14,7 @@ from clients.harness import Broker
 ATTACH_DEADLINE_S = 20.0
 WRITES = "pwrite64,pwritev,pwritev2"
 SYNCS = "fsync,fdatasync"
+FOR_EVER_US = 600_000_000
 
 
 class Strace:
@@ -76,3 +77,16 @@ class SlowCalls(FailingCalls):
 
     def __init__(self, broker: Broker, files: Iterable[Path], calls: str, where: str, seconds: float):
         super().__init__(broker, files, calls, f"delay_{where}={int(seconds * 1e6)}")
+
+
+class HangingCalls(Strace):
+    """While entered, none of the calls on these files returns. A process that ends stays a zombie until then."""
+
+    def __init__(self, broker: Broker, files: Iterable[Path], calls: str):
+        named = [argument for path in files for argument in ("-P", str(path))]
+        super().__init__(broker, [*named, "-e", f"trace={calls}", "-e", f"inject={calls}:delay_enter={FOR_EVER_US}"])
+
+    def __exit__(self, *_exc) -> None:
+        # To anything milder strace listens only after the delay.
+        self._process.kill()
+        self._process.wait(ATTACH_DEADLINE_S)

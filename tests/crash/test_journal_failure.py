@@ -7,12 +7,13 @@ import signal
 import time
 import urllib.error
 import urllib.request
+from pathlib import Path
 
 import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
 from filled import PARTITIONS, PROPERTIES, TOPIC
-from injecting import WRITES, FailingCalls
+from injecting import WRITES, FailingCalls, HangingCalls
 
 from clients.deadline import Deadline, wait_until
 from clients.harness import Broker
@@ -25,6 +26,9 @@ pytestmark = pytest.mark.chronik_only
 FAILURE_DEADLINE_S = 60.0
 ANSWER_DEADLINE_S = 20.0
 RECORDS_AFTER = 300
+HANG_S = 3.0
+# The exit status of a server whose disk fails.
+DISK_STATUS = 74
 
 
 @pytest.mark.parametrize("error", ["EIO", "ENOSPC"])
@@ -77,6 +81,22 @@ def test_a_stop_with_a_failed_journal_is_not_clean(new_broker):
     broker.start()
 
     assert_kept(sent, acks, read_partitions(broker.bootstrap, TOPIC, PARTITIONS))
+
+
+def test_a_stop_does_not_wait_for_a_journal_that_hangs(new_broker):
+    broker = new_broker(properties=PROPERTIES | {"shutdown.timeout.ms": "1000"})
+    broker.start()
+    create_topic(broker.bootstrap, TOPIC, PARTITIONS)
+    with HangingCalls(broker, sorted((broker.data_dir / "journal").iterdir()), WRITES):
+        producer = Producer({"bootstrap.servers": broker.bootstrap})
+        producer.produce(TOPIC, b"value")
+        assert producer.flush(HANG_S) == 1, "the journal does not hang"
+        broker.process.send_signal(signal.SIGTERM)
+        status = Path(f"/proc/{broker.pid}/status")
+        wait_until("the process to end", ANSWER_DEADLINE_S, lambda: "(zombie)" in status.read_text())
+    assert broker.process.wait(ANSWER_DEADLINE_S) == DISK_STATUS
+    broker.kill9()
+    broker.start()
 
 
 def test_controller_requests_are_refused_and_never_hang(new_broker):

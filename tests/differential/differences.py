@@ -102,7 +102,7 @@ MEANT: tuple[Difference, ...] = (
     ),
     Difference(
         "Nothing is said of controllers that join and leave, and brokers are not unregistered.",
-        "A cluster has one node.",
+        "The nodes of a cluster are those of its cluster files.",
         (
             apis(57, 64, 80, 81),
             r"eatures\[(kraft|eligible\.leader\.replicas)\.version\]",
@@ -128,7 +128,7 @@ MEANT: tuple[Difference, ...] = (
     ),
     Difference(
         "Batches are refused whose offsets have gaps or repeat, that claim to be stamped by the broker, or that bytes "
-        "follow; and topics in one request that collide in metrics.",
+        "follow, compressed records included; and topics in one request that collide in metrics.",
         "Kafka stores them, and readers or metrics trip over them later.",
         (
             r", (offsets with a gap|one offset twice|names that collide in metrics): ",
@@ -143,7 +143,8 @@ MEANT: tuple[Difference, ...] = (
     Difference(
         "A value is held to the rule of its setting alone, not to other settings or to what the broker does just now; "
         "but a batch can not be allowed to be larger than a request. Settings of earlier versions are known. "
-        "`listeners` are read once.",
+        "`listeners` are read once, and so is what config providers have: a value that is set later is taken as it is "
+        "written. They are the three that come with Kafka, and a start is refused when one has no value for a variable.",
         "A file made for Kafka 3 keeps working, and what could never work is refused when it is set.",
         (
             r", (message\.max|max\.message)\.bytes: takes",

@@ -18,8 +18,6 @@ COMMAND_DEADLINE_S = 20.0
 KAFKAS_FILE = Path(__file__).with_name("kafka-4.3.1-server.properties")
 PLUG_IN_KEYS = {
     "client.quota.callback.static.produce": "1000000",
-    "config.providers": "env",
-    "config.providers.env.class": "org.apache.kafka.common.config.provider.EnvVarConfigProvider",
     "cruise.control.metrics.reporter.bootstrap.servers": "localhost:9092",
     "listener.name.plaintext.opa.authorizer.url": "http://localhost:8181",
 }
@@ -81,7 +79,7 @@ def test_keys_of_plug_ins_are_warned_of(new_broker):
 
     (warning,) = [line for line in broker.stderr().splitlines() if "WARN" in line and "plug-ins" in line]
     for key in PLUG_IN_KEYS:
-        assert key in warning or key == "config.providers"
+        assert key in warning
 
 
 def test_a_misspelt_key_of_a_listener_is_refused(new_broker):

@@ -16,6 +16,9 @@ from clients.wire import API_VERSIONS, METADATA, PRODUCE, Connection
 CORRUPT_MESSAGE = 2
 UNKNOWN_TOPIC_OR_PARTITION = 3
 PRODUCE_VERSION = 3
+CREATE_TOPICS = 19
+CONNECTIONS = 4
+NEW_TOPICS = 200
 CRC_OFFSET = 17
 REQUEST_TIMEOUT_MS = 10_000
 CLOSE_DEADLINE_S = 20.0
@@ -56,6 +59,12 @@ def metadata_body(topic: str) -> bytes:
     return struct.pack(">i", 1) + wire.string(topic)
 
 
+def create_topic_body(topic: str) -> bytes:
+    """The body of a CreateTopics request, version 2, for one partition."""
+    one_topic = wire.string(topic) + struct.pack(">ihii", 1, 1, 0, 0)
+    return struct.pack(">i", 1) + one_topic + struct.pack(">ib", REQUEST_TIMEOUT_MS, 0)
+
+
 def test_an_unknown_version_of_api_versions_is_answered_with_the_table(broker: Broker):
     with Connection(broker.port) as connection:
         connection.send(API_VERSIONS, 99, 7, NO_TAGGED_FIELDS)
@@ -72,6 +81,23 @@ def test_an_unknown_version_of_api_versions_is_answered_with_the_table(broker: B
 def test_produce_is_offered_from_version_0(broker: Broker):
     """librdkafka up to 2.10 takes a higher minimum for a broker that cannot compress."""
     assert wire.api_versions(broker.port)[PRODUCE].min_version == 0
+
+
+@pytest.mark.chronik_only
+def test_what_one_connection_was_told_every_other_knows(broker: Broker, topic: str):
+    """Connections belong to different event loops. Kafka has no such promise."""
+    others = [Connection(broker.port) for _ in range(CONNECTIONS)]
+    for number in range(NEW_TOPICS):
+        name = f"{topic}-{number}"
+        with Connection(broker.port) as creator:
+            creator.send(CREATE_TOPICS, 2, number, create_topic_body(name))
+            creator.receive()
+        for other in others:
+            other.send(PRODUCE, PRODUCE_VERSION, number, produce_body(name, 0, batch(b"value")))
+        errors = [produce_result(other.receive()[1], name)[0] for other in others]
+        assert errors == [wire.ERROR_NONE] * CONNECTIONS, name
+    for other in others:
+        other.close()
 
 
 @pytest.mark.parametrize("count", [60, 6_000])

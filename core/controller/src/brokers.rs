@@ -27,6 +27,7 @@ pub(crate) fn register(
         endpoints: request.endpoints.clone(),
         rack: request.rack.clone(),
         broker_epoch: None,
+        directory: request.directory,
     });
     Outcome {
         records: vec![record],
@@ -47,13 +48,10 @@ fn check(context: &Context<'_>, request: &RegisterBroker) -> Result<(), RequestE
         );
         return Err(RequestError::new(ErrorCode::InconsistentClusterId, message));
     }
-    // The controller's own process has replaced the one that registered before it, which had the
-    // same data directory. Of other brokers the old process might still live.
-    let replaceable = request.node_id == context.node_id;
     match context.image.broker(request.node_id) {
-        Some(existing) if existing.incarnation != request.incarnation && !replaceable => {
+        Some(existing) if !may_replace(context, existing, request) => {
             let message = format!(
-                "another process is registered as broker {}",
+                "another process is registered as broker {}: give each node its own node id, and start a node that was there before with the data directory that it had",
                 request.node_id.0
             );
             Err(RequestError::new(
@@ -63,6 +61,16 @@ fn check(context: &Context<'_>, request: &RegisterBroker) -> Result<(), RequestE
         }
         Some(_) | None => Ok(()),
     }
+}
+
+/// Only one process at a time has a data directory: who comes with the same one follows the process that registered before
+/// it. A broker that is alone says nothing of its directory, and is its own controller.
+fn may_replace(context: &Context<'_>, existing: &BrokerImage, request: &RegisterBroker) -> bool {
+    let is_same_directory = match (existing.directory, request.directory) {
+        (Some(known), Some(own)) => known == own,
+        _ => request.node_id == context.node_id,
+    };
+    existing.incarnation == request.incarnation || is_same_directory
 }
 
 /// Whether the first answer got lost and the broker asks again.

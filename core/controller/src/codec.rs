@@ -21,6 +21,9 @@ pub enum DecodeError {
     /// The batch of records has a layout that this version does not know.
     #[error("record batch format {0} is not known to this version")]
     UnknownFormat(u8),
+    /// The request or reply has a layout that this version does not know.
+    #[error("controller request format {0} is not known to this version")]
+    UnknownRequestFormat(u8),
     /// A record that may not be skipped has a kind that this version does not know.
     #[error("record kind {0} is not known to this version and may not be skipped")]
     UnknownKind(u8),
@@ -61,6 +64,10 @@ impl Writer {
         self.bytes.extend_from_slice(&value.to_le_bytes());
     }
 
+    pub(crate) fn i16(&mut self, value: i16) {
+        self.bytes.extend_from_slice(&value.to_le_bytes());
+    }
+
     pub(crate) fn i32(&mut self, value: i32) {
         self.bytes.extend_from_slice(&value.to_le_bytes());
     }
@@ -73,6 +80,10 @@ impl Writer {
         self.bytes.extend_from_slice(bytes);
     }
 
+    pub(crate) fn bool(&mut self, value: bool) {
+        self.u8(u8::from(value));
+    }
+
     pub(crate) fn length(&mut self, length: usize) {
         self.u32(length_u32(length));
     }
@@ -83,17 +94,21 @@ impl Writer {
     }
 
     pub(crate) fn optional_string(&mut self, value: Option<&str>) {
-        self.u8(u8::from(value.is_some()));
+        self.bool(value.is_some());
         if let Some(value) = value {
             self.string(value);
         }
     }
 
-    pub(crate) fn node_ids(&mut self, nodes: &[NodeId]) {
-        self.length(nodes.len());
-        for node in nodes {
-            self.i32(node.0);
+    pub(crate) fn list<T>(&mut self, elements: &[T], write: impl Fn(&T, &mut Self)) {
+        self.length(elements.len());
+        for element in elements {
+            write(element, self);
         }
+    }
+
+    pub(crate) fn node_ids(&mut self, nodes: &[NodeId]) {
+        self.list(nodes, |node, out| out.i32(node.0));
     }
 
     /// Writes `body` behind its own length.
@@ -169,6 +184,10 @@ impl<'a> Reader<'a> {
         self.array().map(u64::from_le_bytes)
     }
 
+    pub(crate) fn i16(&mut self) -> Result<i16, DecodeError> {
+        self.array().map(i16::from_le_bytes)
+    }
+
     pub(crate) fn i32(&mut self) -> Result<i32, DecodeError> {
         self.array().map(i32::from_le_bytes)
     }
@@ -220,6 +239,15 @@ impl<'a> Reader<'a> {
         } else {
             Ok(None)
         }
+    }
+
+    /// Grows with the elements that are there, whatever their number claims.
+    pub(crate) fn list<T>(
+        &mut self,
+        read: impl Fn(&mut Self) -> Result<T, DecodeError>,
+    ) -> Result<Vec<T>, DecodeError> {
+        let count = self.count(1)?;
+        (0..count).map(|_| read(self)).collect()
     }
 
     pub(crate) fn node_ids(&mut self) -> Result<Vec<NodeId>, DecodeError> {

@@ -7,6 +7,8 @@ use std::fmt;
 use bytes::Bytes;
 use chronik_model::NodeId;
 
+use crate::peer_message::PeerMessage;
+
 /// A replicated log as a state machine. After any call, take [`Consensus::ready`] until it is
 /// empty.
 pub trait Consensus: fmt::Debug + Send {
@@ -17,7 +19,10 @@ pub trait Consensus: fmt::Debug + Send {
     fn propose(&mut self, data: Bytes) -> Result<Proposal, NotLeader>;
 
     /// Takes a peer's message. One that makes no sense is dropped, as if the network had.
-    fn step(&mut self, message: PeerMessage);
+    ///
+    /// # Errors
+    /// [`LostEntries`]: this node must not go on.
+    fn step(&mut self, message: PeerMessage) -> Result<(), LostEntries>;
 
     /// Time passes. Only needed while [`Consensus::needs_ticks`].
     fn tick(&mut self);
@@ -106,6 +111,19 @@ pub struct NotLeader {
     pub leader: Option<NodeId>,
 }
 
+/// The leader knows that this node had entries, and they are gone. If it went on, a majority could be short of what it had
+/// agreed on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "this node had {had} entries of the metadata log, and its data directory has {left}: start it with the directory that it had"
+)]
+pub struct LostEntries {
+    /// Entries that it confirmed once.
+    pub had: u64,
+    /// Entries that there are.
+    pub left: u64,
+}
+
 /// What consensus wants done.
 #[derive(Debug, Default)]
 pub struct Ready {
@@ -130,21 +148,6 @@ impl Ready {
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.sequence.is_none() && self.messages.is_empty() && self.committed.is_empty()
-    }
-}
-
-/// A message between voters, opaque to all but the implementation of consensus.
-#[derive(Debug, Clone)]
-pub struct PeerMessage {
-    pub(crate) to: NodeId,
-    pub(crate) inner: raft::eraftpb::Message,
-}
-
-impl PeerMessage {
-    /// The receiver.
-    #[must_use]
-    pub const fn to(&self) -> NodeId {
-        self.to
     }
 }
 

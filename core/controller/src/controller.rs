@@ -141,7 +141,11 @@ impl Controller {
             ControllerInput::SnapshotPersisted { index } => self.snapshot_persisted(index, out),
             ControllerInput::SnapshotFailed { index } => self.snapshot_failed(index),
             ControllerInput::SnapshotDue => {}
-            ControllerInput::Peer(message) => self.consensus.step(message),
+            ControllerInput::Peer(message) => {
+                if let Err(lost) = self.consensus.step(message) {
+                    return self.stop(lost.to_string(), out);
+                }
+            }
             ControllerInput::Tick => self.consensus.tick(),
         }
         self.run(out);
@@ -174,6 +178,12 @@ impl Controller {
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         self.consensus.leader()
+    }
+
+    /// The term in which this node decides requests, if it does.
+    #[must_use]
+    pub fn deciding_term(&self) -> Option<u64> {
+        self.active.as_ref().map(|active| active.term)
     }
 
     /// Whether this node decides requests now.
@@ -489,9 +499,12 @@ impl Controller {
     }
 
     fn halt(&mut self, index: u64, reason: &str, out: &mut Vec<ControllerOutput>) {
+        self.stop(format!("metadata log entry {index}: {reason}"), out);
+    }
+
+    fn stop(&mut self, reason: String, out: &mut Vec<ControllerOutput>) {
         self.halted = true;
         self.resign(out);
-        let reason = format!("metadata log entry {index}: {reason}");
         out.push(ControllerOutput::Halt { reason });
     }
 }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use chronik_model::{NodeId, Offset};
 
 use crate::codec::DecodeError;
-use crate::consensus::{ConsensusSnapshot, Entry, HardState, PeerMessage, RecoveryError};
+use crate::consensus::{ConsensusSnapshot, Entry, HardState, RecoveryError};
 use crate::delta::MetadataDelta;
 use crate::image::MetadataImage;
+use crate::peer_message::PeerMessage;
 use crate::request::{ConfigValidator, ControllerReply, ControllerRequest, ControllerSettings};
 use crate::snapshot::SnapshotError;
 

@@ -9,7 +9,7 @@ use chronik_model::{
 };
 use imbl::OrdMap;
 
-use crate::record::{Endpoint, IncarnationId};
+use crate::record::{DirectoryId, Endpoint, IncarnationId};
 
 /// Config overrides by key.
 pub type ConfigMap = BTreeMap<String, String>;
@@ -46,6 +46,8 @@ pub struct BrokerImage {
     pub endpoints: Vec<Endpoint>,
     /// `broker.rack`.
     pub rack: Option<String>,
+    /// Where it has its data, if that is known.
+    pub directory: Option<DirectoryId>,
 }
 
 /// A topic with its partitions.

@@ -15,13 +15,16 @@ mod controller;
 mod controller_io;
 mod delta;
 mod image;
+mod peer_message;
 mod placement;
 mod producer_ids;
 mod raft_consensus;
 mod raft_storage;
 mod record;
 mod replay;
+mod reply_codec;
 mod request;
+mod request_codec;
 mod snapshot;
 mod topics;
 mod topics_create;
@@ -31,7 +34,7 @@ mod tests;
 
 pub use codec::DecodeError;
 pub use consensus::{
-    Consensus, ConsensusSnapshot, Entry, HardState, NotLeader, PeerMessage, Proposal, Ready,
+    Consensus, ConsensusSnapshot, Entry, HardState, LostEntries, NotLeader, Proposal, Ready,
     Recovered, RecoveryError,
 };
 pub use controller::Controller;
@@ -42,10 +45,11 @@ pub use delta::MetadataDelta;
 pub use image::{
     BrokerImage, ConfigMap, MetadataImage, PartitionEpoch, PartitionImage, TopicImage,
 };
+pub use peer_message::PeerMessage;
 pub use raft_consensus::RaftConsensus;
 pub use record::{
-    BrokerRegistered, ConfigSet, ConfigTarget, Endpoint, IncarnationId, MetadataRecord,
-    PartitionRecord, decode_batch, encode_batch,
+    BrokerRegistered, ConfigSet, ConfigTarget, DirectoryId, Endpoint, IncarnationId,
+    MetadataRecord, PartitionRecord, decode_batch, encode_batch,
 };
 pub use replay::ReplayError;
 pub use request::{

@@ -9,9 +9,10 @@ use chronik_model::rng::Rng;
 use raft::{RawNode, StateRole, eraftpb};
 
 use crate::consensus::{
-    Consensus, ConsensusSnapshot, Entry, HardState, NotLeader, PeerMessage, Proposal, Ready,
+    Consensus, ConsensusSnapshot, Entry, HardState, LostEntries, NotLeader, Proposal, Ready,
     Recovered, RecoveryError,
 };
+use crate::peer_message::PeerMessage;
 use crate::raft_storage::{RaftStorage, empty_snapshot};
 
 /// A voter of a Raft group. With itself as the only voter it leads from the start and never needs
@@ -150,9 +151,20 @@ impl Consensus for RaftConsensus {
         })
     }
 
-    fn step(&mut self, message: PeerMessage) {
-        // The library refuses what it can not use, such as answers of removed peers.
-        drop(self.node.step(message.inner));
+    fn step(&mut self, PeerMessage { inner, .. }: PeerMessage) -> Result<(), LostEntries> {
+        let is_new = inner.term >= self.node.raft.term;
+        let is_heartbeat = inner.msg_type == eraftpb::MessageType::MsgHeartbeat;
+        let left = self.last_index();
+        if is_heartbeat && is_new && inner.commit > left {
+            // A leader tells each voter no more than that one has confirmed. The library would panic.
+            let had = inner.commit;
+            return Err(LostEntries { had, left });
+        }
+        if self.node.store().voters.contains(&inner.from) {
+            // The library refuses what it can not use.
+            drop(self.node.step(inner));
+        }
+        Ok(())
     }
 
     fn tick(&mut self) {
@@ -317,7 +329,7 @@ fn raft_id(node_id: NodeId) -> Result<u64, RecoveryError> {
         .map_err(|_negative| RecoveryError::Refused(format!("node id {} is negative", node_id.0)))
 }
 
-fn node_id(raft_id: u64) -> Option<NodeId> {
+pub(crate) fn node_id(raft_id: u64) -> Option<NodeId> {
     let id = raft_id.checked_sub(1)?;
     i32::try_from(id).ok().map(NodeId)
 }

@@ -69,7 +69,13 @@ pub struct BrokerRegistered {
     pub rack: Option<String>,
     /// `None`: the offset of this entry. Snapshots, whose records have no offset, say it.
     pub broker_epoch: Option<BrokerEpoch>,
+    /// Where it has its data, in a cluster of several nodes.
+    pub directory: Option<DirectoryId>,
 }
+
+/// A random id that a data directory gets when it is made.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct DirectoryId(pub [u8; 16]);
 
 /// A random id that a broker process draws when it starts (KIP-631).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -164,8 +170,21 @@ pub(crate) fn decode_records(mut reader: Reader<'_>) -> Result<Vec<MetadataRecor
 
 pub(crate) fn encode_record(record: &MetadataRecord, out: &mut Writer) {
     out.u8(kind_of(record));
-    out.u8(VERSION);
+    out.u8(version_of(record));
     out.framed(|out| encode_body(record, out));
+}
+
+/// A broker that is alone names no directory, so that versions that know none can read what it wrote.
+const fn version_of(record: &MetadataRecord) -> u8 {
+    let names_directory = matches!(
+        record,
+        MetadataRecord::BrokerRegistered(broker) if broker.directory.is_some()
+    );
+    if names_directory {
+        WITH_DIRECTORY
+    } else {
+        VERSION
+    }
 }
 
 const fn kind_of(record: &MetadataRecord) -> u8 {
@@ -217,12 +236,16 @@ fn encode_broker(broker: &BrokerRegistered, out: &mut Writer) {
     out.raw(&broker.incarnation.0);
     out.i64(broker.broker_epoch.map_or(NO_EPOCH, |epoch| epoch.0));
     out.optional_string(broker.rack.as_deref());
-    out.length(broker.endpoints.len());
-    for endpoint in &broker.endpoints {
-        out.string(&endpoint.listener);
-        out.string(&endpoint.host);
-        out.u16(endpoint.port);
+    out.list(&broker.endpoints, encode_endpoint);
+    if let Some(DirectoryId(directory)) = &broker.directory {
+        out.raw(directory);
     }
+}
+
+pub(crate) fn encode_endpoint(endpoint: &Endpoint, out: &mut Writer) {
+    out.string(&endpoint.listener);
+    out.string(&endpoint.host);
+    out.u16(endpoint.port);
 }
 
 fn encode_partition(partition: &PartitionRecord, out: &mut Writer) {
@@ -264,10 +287,16 @@ fn decode_record(reader: &mut Reader<'_>) -> Result<Option<MetadataRecord>, Deco
             Err(DecodeError::UnknownKind(kind))
         };
     }
-    if version != VERSION {
+    let has_directory = (kind, version) == (BROKER_REGISTERED, WITH_DIRECTORY);
+    if version != VERSION && !has_directory {
         return Err(DecodeError::UnknownVersion { kind, version });
     }
-    let record = decode_body(kind, &mut body)?;
+    let mut record = decode_body(kind, &mut body)?;
+    if let MetadataRecord::BrokerRegistered(broker) = &mut record
+        && has_directory
+    {
+        broker.directory = Some(DirectoryId(body.bytes16()?));
+    }
     body.finish()?;
     Ok(Some(record))
 }
@@ -315,20 +344,18 @@ fn decode_broker(body: &mut Reader<'_>) -> Result<BrokerRegistered, DecodeError>
         .filter(|epoch| *epoch != NO_EPOCH)
         .map(BrokerEpoch);
     let rack = body.optional_string("rack")?.map(Into::into);
-    let count = body.count(ENDPOINT_MIN_BYTES)?;
-    let endpoints = (0..count)
-        .map(|_| decode_endpoint(body))
-        .collect::<Result<_, _>>()?;
+    let endpoints = body.list(decode_endpoint)?;
     Ok(BrokerRegistered {
         node_id,
         incarnation,
         endpoints,
         rack,
         broker_epoch,
+        directory: None,
     })
 }
 
-fn decode_endpoint(body: &mut Reader<'_>) -> Result<Endpoint, DecodeError> {
+pub(crate) fn decode_endpoint(body: &mut Reader<'_>) -> Result<Endpoint, DecodeError> {
     Ok(Endpoint {
         listener: body.string()?.into(),
         host: body.string()?.into(),
@@ -362,8 +389,10 @@ fn decode_target(body: &mut Reader<'_>) -> Result<ConfigTarget, DecodeError> {
 }
 
 const BATCH_FORMAT: u8 = 1;
-/// Every kind has only its first version so far.
+/// The only version of every kind but one.
 const VERSION: u8 = 0;
+/// Of the registration of a broker whose directory is known.
+const WITH_DIRECTORY: u8 = 1;
 /// Kinds with this bit may be skipped by versions that do not know them.
 const IGNORABLE: u8 = 0x80;
 
@@ -383,5 +412,3 @@ const TARGET_ALL_BROKERS: u8 = 2;
 
 const NO_NODE: i32 = -1;
 const NO_EPOCH: i64 = -1;
-/// Two empty strings and a port.
-const ENDPOINT_MIN_BYTES: usize = 10;

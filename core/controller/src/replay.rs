@@ -102,6 +102,7 @@ impl MetadataImage {
             incarnation: broker.incarnation,
             endpoints: broker.endpoints.clone(),
             rack: broker.rack.clone(),
+            directory: broker.directory,
         };
         self.brokers.insert(broker.node_id, Arc::new(image));
         delta.brokers_registered.insert(broker.node_id);

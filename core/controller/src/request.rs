@@ -5,7 +5,7 @@ use std::fmt;
 use chronik_model::{BrokerEpoch, ErrorCode, NodeId, PartitionIndex, ProducerId, TopicId};
 
 use crate::image::ConfigMap;
-use crate::record::{Endpoint, IncarnationId};
+use crate::record::{DirectoryId, Endpoint, IncarnationId};
 
 /// What the controller decides.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,6 +82,8 @@ pub struct RegisterBroker {
     pub endpoints: Vec<Endpoint>,
     /// `broker.rack`.
     pub rack: Option<String>,
+    /// Where it has its data; a broker that is alone does not say it.
+    pub directory: Option<DirectoryId>,
 }
 
 /// Topics to create.
@@ -237,7 +239,7 @@ pub struct ProducerIdBlock {
     pub count: i32,
 }
 
-/// Half of the smallest file that a server's journal has.
+/// However large the files of a server's journal are.
 const MAX_ENTRY_BYTES: usize = 4 << 20;
 
 /// Defaults of the cluster that decide requests.

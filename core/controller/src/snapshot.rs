@@ -112,6 +112,7 @@ fn broker_record(broker: &BrokerImage) -> BrokerRegistered {
         endpoints: broker.endpoints.clone(),
         rack: broker.rack.clone(),
         broker_epoch: Some(broker.epoch),
+        directory: broker.directory,
     }
 }
 

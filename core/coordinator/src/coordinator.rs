@@ -1,6 +1,6 @@
 //! All groups of one partition of `__consumer_offsets`.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use chronik_model::rng::Rng;
@@ -9,6 +9,7 @@ use chronik_model::{ErrorCode, Mono, Now, mutant};
 use crate::classic::{ClassicGroup, start_session};
 use crate::config::GroupConfig;
 use crate::group::Group;
+use crate::machine::{Appends, Coordinator};
 use crate::offsets::Offsets;
 use crate::outcome::{Outcome, Record, Waiter};
 use crate::record::{CoordinatorRecord, OffsetValue};
@@ -28,7 +29,7 @@ pub struct GroupCoordinator {
     pub(crate) timers: Timers,
     pub(crate) sweeps: VecDeque<Sweep>,
     pub(crate) rng: Rng,
-    /// See [`GroupCoordinator::expire_by`].
+    /// See [`Coordinator::expire_by`].
     pub(crate) expiry_ms: i64,
 }
 
@@ -48,18 +49,18 @@ impl GroupCoordinator {
             expiry_ms: i64::MAX,
         }
     }
+}
 
-    /// New settings hold for what comes.
-    pub fn configure(&mut self, config: GroupConfig) {
+impl Coordinator for GroupCoordinator {
+    type Config = GroupConfig;
+    type Request = GroupRequest;
+    type Response = GroupResponse;
+
+    fn configure(&mut self, config: GroupConfig) {
         self.config = config;
     }
 
-    /// Takes in one record of the partition, in order, with the time in ms that it bears there. A record that can not be
-    /// read says why; it changes nothing, and the ones behind it still count.
-    ///
-    /// # Errors
-    /// The record is of no known kind, or damaged.
-    pub fn replay(&mut self, record: &Record, written_ms: i64) -> Result<(), String> {
+    fn replay(&mut self, record: &Record, written_ms: i64) -> Result<(), String> {
         if mutant!(TombstonesIgnored) && record.value.is_none() {
             return Ok(());
         }
@@ -78,8 +79,8 @@ impl GroupCoordinator {
         self.apply(record, written_ms)
     }
 
-    /// All records were replayed: members have a whole session from now on to be heard of.
-    pub fn loaded(&mut self, now: Now, topics: &dyn Topics, out: &mut Outcome) {
+    fn loaded(&mut self, now: Now, topics: &dyn Topics) {
+        let out = &mut Outcome::default();
         let step = &mut Step { now, topics, out };
         let mut too_large = Vec::new();
         for (group_id, group) in &self.groups {
@@ -98,26 +99,29 @@ impl GroupCoordinator {
         }
         self.consumer_loaded(step);
         self.schedule_retention(step);
-        // Topics may have been deleted while nobody was here to remove their offsets.
-        let deleted = BTreeSet::new();
-        self.start_sweep(
-            step,
-            Sweep::Topics {
-                deleted,
-                done: None,
-            },
+        assert!(
+            step.out.records.is_empty() && step.out.replies.is_empty(),
+            "what is loaded is on disk, and nobody has asked yet"
         );
+        // Topics may have been deleted while nobody was here to remove their offsets.
+        self.topics_deleted(now, Vec::new());
     }
 
-    /// Takes one request. Its reply comes with this or a later outcome, once. `out` is empty: its
-    /// records become one batch.
-    pub fn handle(
+    fn topics_deleted(&mut self, now: Now, names: Vec<String>) {
+        self.sweeps.push_back(Sweep::Topics {
+            deleted: names.into_iter().collect(),
+            done: None,
+        });
+        self.timers.set(TimerKey::Sweep, now.mono);
+    }
+
+    fn handle(
         &mut self,
         now: Now,
         topics: &dyn Topics,
         waiter: Waiter,
         request: GroupRequest,
-        out: &mut Outcome,
+        out: &mut Outcome<GroupResponse>,
     ) {
         let step = &mut Step { now, topics, out };
         match request {
@@ -167,30 +171,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Topics were made, changed or deleted. Offsets of deleted topics (named) are removed, but not those of a successor.
-    pub fn topics_changed(
-        &mut self,
-        now: Now,
-        topics: &dyn Topics,
-        deleted: &[String],
-        out: &mut Outcome,
-    ) {
-        let step = &mut Step { now, topics, out };
-        if !deleted.is_empty() {
-            let deleted: BTreeSet<String> = deleted.iter().cloned().collect();
-            self.start_sweep(
-                step,
-                Sweep::Topics {
-                    deleted,
-                    done: None,
-                },
-            );
-        }
-    }
-
-    /// Does what is due. What would make too large a batch is left for the next call, which is wanted
-    /// at once then.
-    pub fn tick(&mut self, now: Now, topics: &dyn Topics, out: &mut Outcome) {
+    fn tick(&mut self, now: Now, topics: &dyn Topics, out: &mut Outcome<GroupResponse>) {
         let step = &mut Step { now, topics, out };
         while batch_bytes(&step.out.records) <= self.config.max_batch_bytes / 2
             && let Some(key) = self.timers.pop_due(now.mono)
@@ -213,18 +194,24 @@ impl GroupCoordinator {
         }
     }
 
-    /// Sets the time, in ms since the Unix epoch, by which offsets expire where it is earlier than the wall clock of a
-    /// step: one that has leapt ahead may be wrong.
-    pub const fn expire_by(&mut self, wall_ms: i64) {
-        self.expiry_ms = wall_ms;
-    }
-
-    /// When [`GroupCoordinator::tick`] is wanted.
-    #[must_use]
-    pub fn deadline(&self) -> Option<Mono> {
+    fn deadline(&self) -> Option<Mono> {
         self.timers.next()
     }
 
+    fn expire_by(&mut self, wall_ms: i64) {
+        self.expiry_ms = wall_ms;
+    }
+
+    fn subject(request: &GroupRequest) -> Option<Arc<str>> {
+        request.group_id().map(Arc::from)
+    }
+
+    fn appends(request: &GroupRequest) -> Appends {
+        request.appends()
+    }
+}
+
+impl GroupCoordinator {
     fn join(&mut self, step: &mut Step<'_>, waiter: Waiter, request: JoinGroup) {
         match self.groups.get(request.group_id.as_str()) {
             Some(Group::Consumer(group)) if !group.is_empty() => {
@@ -295,7 +282,7 @@ impl GroupCoordinator {
         record: CoordinatorRecord,
         encoded: Record,
     ) {
-        step.out.records.push(encoded);
+        step.out.emit(record.group_id(), encoded);
         let applied = self.apply(record, step.now.wall_ms);
         debug_assert_eq!(applied, Ok(()), "records of our own can be applied");
     }

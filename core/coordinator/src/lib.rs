@@ -2,10 +2,11 @@
 //! `__consumer_offsets`.
 //!
 //! A request is turned into records and replies; durable state changes only in
-//! [`GroupCoordinator::replay`], which serves loading and service alike. The caller appends the
-//! records to the coordinator's partition and holds the replies until they, and everything before
-//! them, are as durable as the partition asks for. What Kafka keeps in memory only (who waits in a
-//! rebalance, sessions) is soft state here too, and starts anew after loading.
+//! `GroupCoordinator::apply`, which serves loading and service alike. The host appends the
+//! records to the coordinator's partition and holds the replies of a group until its records are as
+//! durable as the partition asks for. What Kafka keeps in memory only (who waits in a rebalance,
+//! sessions) is soft state here too, and starts anew after loading. What a host does is the same for
+//! every [`Coordinator`].
 //!
 //! **Invariant**: no reply tells of anything that a crash could take back, provided the caller holds
 //! replies as said. Nothing here reads a clock, a file or a socket.
@@ -16,6 +17,7 @@ mod config;
 mod consumer;
 mod coordinator;
 mod group;
+mod machine;
 mod offsets;
 mod outcome;
 mod record;
@@ -29,6 +31,7 @@ mod topics;
 
 pub use config::GroupConfig;
 pub use coordinator::GroupCoordinator;
+pub use machine::{Appends, Coordinator};
 pub use outcome::{Outcome, Record, Waiter};
 pub use request::{
     CommitOffsets, CommittedPartition, ConsumerHeartbeat, DeleteOffsets, FetchOffsets,

@@ -1,8 +1,8 @@
 //! What the coordinator wants done.
 
-use bytes::Bytes;
+use std::sync::Arc;
 
-use crate::response::GroupResponse;
+use bytes::Bytes;
 
 /// The request that a reply belongs to, chosen by the caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -18,11 +18,33 @@ pub struct Record {
 }
 
 /// Records to append as one batch, in order and already replayed into the coordinator that made
-/// them; and replies that may leave once all records of the partition, these included, are safe.
-#[derive(Debug, Default)]
-pub struct Outcome {
+/// them; and replies that may leave once the records of whom they speak of, these included, are safe.
+#[derive(Debug)]
+pub struct Outcome<R> {
     /// To be appended.
     pub records: Vec<Record>,
+    /// Of whom the records are: groups, for group coordinators. Some may be named more than once.
+    pub subjects: Vec<Arc<str>>,
     /// To be sent after that.
-    pub replies: Vec<(Waiter, GroupResponse)>,
+    pub replies: Vec<(Waiter, R)>,
+}
+
+impl<R> Default for Outcome<R> {
+    fn default() -> Self {
+        Self {
+            records: Vec::new(),
+            subjects: Vec::new(),
+            replies: Vec::new(),
+        }
+    }
+}
+
+impl<R> Outcome<R> {
+    /// Emits a record of `subject`.
+    pub(crate) fn emit(&mut self, subject: &Arc<str>, record: Record) {
+        self.records.push(record);
+        if self.subjects.last() != Some(subject) {
+            self.subjects.push(Arc::clone(subject));
+        }
+    }
 }

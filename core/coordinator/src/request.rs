@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use chronik_model::{Offset, TopicId};
 
+use crate::machine::Appends;
+
 /// What a group is asked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GroupRequest {
@@ -39,6 +41,45 @@ pub enum GroupRequest {
         /// The group.
         group_id: String,
     },
+}
+
+impl GroupRequest {
+    /// The group, unless all are asked for.
+    pub(crate) fn group_id(&self) -> Option<&str> {
+        let group_id = match self {
+            Self::Join(request) => &request.group_id,
+            Self::Sync(request) => &request.group_id,
+            Self::Heartbeat(request) => &request.group_id,
+            Self::Leave(request) => &request.group_id,
+            Self::CommitOffsets(request) => &request.group_id,
+            Self::FetchOffsets(request) => &request.group_id,
+            Self::DeleteOffsets(request) => &request.group_id,
+            Self::ConsumerHeartbeat(request) => &request.group_id,
+            Self::DescribeClassic { group_id }
+            | Self::DescribeConsumer { group_id }
+            | Self::Delete { group_id } => group_id,
+            Self::List(_) => return None,
+        };
+        Some(group_id)
+    }
+
+    /// See [`Appends`].
+    pub(crate) const fn appends(&self) -> Appends {
+        match self {
+            Self::Join(_)
+            | Self::Sync(_)
+            | Self::Leave(_)
+            | Self::Delete { .. }
+            | Self::CommitOffsets(_)
+            | Self::DeleteOffsets(_) => Appends::Records,
+            Self::ConsumerHeartbeat(request) if request.member_epoch == 0 => Appends::Records,
+            Self::ConsumerHeartbeat(_) | Self::Heartbeat(_) => Appends::Little,
+            Self::DescribeClassic { .. }
+            | Self::List(_)
+            | Self::FetchOffsets(_)
+            | Self::DescribeConsumer { .. } => Appends::Nothing,
+        }
+    }
 }
 
 /// JoinGroup.

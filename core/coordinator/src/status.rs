@@ -93,6 +93,7 @@ impl Group {
 mod tests {
     use super::*;
     use crate::config::GroupConfig;
+    use crate::machine::Coordinator;
     use crate::record::{CoordinatorRecord, OffsetValue};
 
     fn coordinator(commits: &[(&str, &str, i32, i64)]) -> GroupCoordinator {

@@ -18,7 +18,7 @@ pub(crate) struct Step<'a> {
     /// The topics.
     pub(crate) topics: &'a dyn Topics,
     /// The outcome.
-    pub(crate) out: &'a mut Outcome,
+    pub(crate) out: &'a mut Outcome<GroupResponse>,
 }
 
 impl Step<'_> {

@@ -8,6 +8,8 @@ pub mod error_code;
 pub mod ids;
 pub mod mutant;
 pub mod offset;
+pub mod principal;
+pub mod rights;
 pub mod rng;
 pub mod time;
 
@@ -17,4 +19,5 @@ pub use ids::{
     TopicName, TopicPartition,
 };
 pub use offset::Offset;
+pub use principal::Principal;
 pub use time::{Mono, Now};

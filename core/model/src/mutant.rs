@@ -102,6 +102,9 @@ mod chosen {
         ProducerIdsAnsweredEarly: "producer ids are handed out before their block is durable",
         StopForgetsLateWrites: "a stop ends the journal while clients still write",
         MetadataTrimmedEarly: "the metadata log lets go of entries before their snapshot is durable",
+        PositionBeforeSync: "a follower's position counts before its disk has the records",
+        OldPositionCounts: "a follower's position counts although it is one of an earlier leader epoch",
+        HighWatermarkOfLeaderAlone: "the high watermark is the leader's own durable end, whatever followers have",
     }
 
     thread_local! {

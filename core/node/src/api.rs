@@ -3,6 +3,13 @@
 
 use bytes::Bytes;
 use chronik_controller::{ControllerReply, ControllerRequest};
+use chronik_coordinator::GroupRequest;
+use chronik_model::rights::Operation::{
+    Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite,
+    Read, Write,
+};
+use chronik_model::rights::ResourceType::{Cluster, Group, Topic, TransactionalId};
+use chronik_model::rights::Right;
 use chronik_model::{ErrorCode, Now, TopicPartition};
 use chronik_protocol::messages::{DecodeError, EncodeError};
 use chronik_protocol::{ApiKey, ApiVersionRange, WireError};
@@ -11,6 +18,7 @@ use crate::frontend::Notice;
 use crate::loggers::{LoggerChange, Loggers};
 use crate::messages::{Client, PartitionAnswer, PartitionOp};
 use crate::view::{ClusterView, Identity};
+use Purpose::Clients;
 
 mod alter_configs;
 mod alter_partition_reassignments;
@@ -60,7 +68,7 @@ pub(crate) mod support;
 mod sync_group;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 /// One request as its handler sees it.
 #[derive(Debug, Clone, Copy)]
@@ -115,6 +123,8 @@ pub(crate) enum Outcome {
     Partitions(Vec<(TopicPartition, PartitionOp)>, AfterPartitions),
     /// The same, and how large the volume is that they are on: that is the last answer.
     PartitionsAndVolume(Vec<(TopicPartition, PartitionOp)>, AfterPartitions),
+    /// Ask the group coordinators of these partitions of `__consumer_offsets`.
+    Groups(Vec<(TopicPartition, Box<GroupRequest>)>, AfterPartitions),
     /// Take an id from this node's block of producer ids; the function makes the reply of the id.
     ProducerId(AfterProducerId),
     /// Change levels of the log, and go on.
@@ -149,6 +159,10 @@ pub(crate) struct Row {
     pub(crate) min_version: i16,
     pub(crate) max_version: i16,
     pub(crate) way: Way,
+    /// On which listeners it is served.
+    pub(crate) served_to: &'static [Purpose],
+    /// All that its requests may be checked for. Which of these one request needs depends on what it names.
+    pub(crate) rights: &'static [Right],
 }
 
 /// Who serves an API.
@@ -162,131 +176,110 @@ pub(crate) enum Way {
     Fetch,
 }
 
-const fn row(key: ApiKey, min_version: i16, max_version: i16, handler: Handler) -> Row {
-    Row {
-        key,
-        min_version,
-        max_version,
-        way: Way::Handler(handler),
-    }
+/// Whom a listener is for. One listener may be for several.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// Producers, consumers and tools.
+    Clients,
+    /// Other brokers, which replicate partitions.
+    Brokers,
+    /// Nodes that vote on the metadata or follow it.
+    Controllers,
+}
+
+const fn row(
+    key: ApiKey,
+    min_version: i16,
+    max_version: i16,
+    served_to: &'static [Purpose],
+    handler: Handler,
+    rights: &'static [Right],
+) -> Row {
+    let way = Way::Handler(handler);
+    woven(key, min_version, max_version, served_to, way, rights)
 }
 
 /// An API on the hot path, which is a part of the frontend.
-const fn woven(key: ApiKey, min_version: i16, max_version: i16, way: Way) -> Row {
+const fn woven(
+    key: ApiKey,
+    min_version: i16,
+    max_version: i16,
+    served_to: &'static [Purpose],
+    way: Way,
+    rights: &'static [Right],
+) -> Row {
     Row {
         key,
         min_version,
         max_version,
         way,
+        served_to,
+        rights,
     }
 }
 
-/// Everything that is served.
+/// Everything that is served: versions, listeners, who serves it, and what somebody must be allowed to do.
+#[rustfmt::skip] // A table has one line for each row.
 pub(crate) const TABLE: &[Row] = &[
-    woven(ApiKey::Produce, 0, 13, Way::Produce),
-    woven(ApiKey::Fetch, 4, 18, Way::Fetch),
-    row(ApiKey::ListOffsets, 1, 11, list_offsets::handle),
-    row(ApiKey::Metadata, 0, 13, metadata::handle),
-    row(ApiKey::OffsetCommit, 2, 10, offset_commit::handle),
-    row(ApiKey::OffsetFetch, 1, 10, offset_fetch::handle),
-    row(ApiKey::FindCoordinator, 0, 6, find_coordinator::handle),
-    row(ApiKey::JoinGroup, 0, 9, join_group::handle),
-    row(ApiKey::Heartbeat, 0, 4, heartbeat::handle),
-    row(ApiKey::LeaveGroup, 0, 5, leave_group::handle),
-    row(ApiKey::SyncGroup, 0, 5, sync_group::handle),
-    row(ApiKey::DescribeGroups, 0, 6, describe_groups::handle),
-    row(ApiKey::ListGroups, 0, 5, list_groups::handle),
-    row(ApiKey::ApiVersions, 0, 4, api_versions::handle),
-    row(ApiKey::CreateTopics, 2, 7, create_topics::handle),
-    row(ApiKey::DeleteTopics, 1, 6, delete_topics::handle),
-    row(ApiKey::DeleteRecords, 0, 2, delete_records::handle),
-    row(ApiKey::InitProducerId, 0, 5, init_producer_id::handle),
-    row(
-        ApiKey::OffsetForLeaderEpoch,
-        2,
-        4,
-        offset_for_leader_epoch::handle,
-    ),
-    row(ApiKey::DescribeAcls, 1, 3, describe_acls::handle),
-    row(ApiKey::CreateAcls, 1, 3, create_acls::handle),
-    row(ApiKey::DeleteAcls, 1, 3, delete_acls::handle),
-    row(ApiKey::DescribeConfigs, 1, 4, describe_configs::handle),
-    row(ApiKey::AlterConfigs, 0, 2, alter_configs::handle),
-    row(
-        ApiKey::AlterReplicaLogDirs,
-        1,
-        2,
-        alter_replica_log_dirs::handle,
-    ),
-    row(ApiKey::DescribeLogDirs, 1, 5, describe_log_dirs::handle),
-    row(ApiKey::CreatePartitions, 0, 3, create_partitions::handle),
-    row(ApiKey::DeleteGroups, 0, 2, delete_groups::handle),
-    row(ApiKey::ElectLeaders, 0, 2, elect_leaders::handle),
-    row(
-        ApiKey::IncrementalAlterConfigs,
-        0,
-        1,
-        incremental_alter_configs::handle,
-    ),
-    row(
-        ApiKey::AlterPartitionReassignments,
-        0,
-        1,
-        alter_partition_reassignments::handle,
-    ),
-    row(
-        ApiKey::ListPartitionReassignments,
-        0,
-        0,
-        list_partition_reassignments::handle,
-    ),
-    row(ApiKey::OffsetDelete, 0, 0, offset_delete::handle),
-    row(
-        ApiKey::DescribeClientQuotas,
-        0,
-        1,
-        describe_client_quotas::handle,
-    ),
-    row(
-        ApiKey::DescribeUserScramCredentials,
-        0,
-        0,
-        describe_user_scram_credentials::handle,
-    ),
-    row(ApiKey::DescribeQuorum, 0, 2, describe_quorum::handle),
-    row(ApiKey::DescribeCluster, 0, 2, describe_cluster::handle),
-    row(ApiKey::DescribeProducers, 0, 0, describe_producers::handle),
-    row(
-        ApiKey::DescribeTransactions,
-        0,
-        0,
-        describe_transactions::handle,
-    ),
-    row(ApiKey::ListTransactions, 0, 2, list_transactions::handle),
-    row(
-        ApiKey::ConsumerGroupHeartbeat,
-        0,
-        1,
-        consumer_group_heartbeat::handle,
-    ),
-    row(
-        ApiKey::ConsumerGroupDescribe,
-        0,
-        1,
-        consumer_group_describe::handle,
-    ),
-    row(
-        ApiKey::ListConfigResources,
-        0,
-        1,
-        list_config_resources::handle,
-    ),
-    row(
-        ApiKey::DescribeTopicPartitions,
-        0,
-        0,
-        describe_topic_partitions::handle,
-    ),
+    woven(ApiKey::Produce, 0, 13, &[Clients], Way::Produce, &[Write.on(Topic), Write.on(TransactionalId)]),
+    woven(ApiKey::Fetch, 4, 18, &[Clients], Way::Fetch, &[Read.on(Topic), ClusterAction.on(Cluster)]),
+    row(ApiKey::ListOffsets, 1, 11, &[Clients], list_offsets::handle, &[Describe.on(Topic)]),
+    row(ApiKey::Metadata, 0, 13, &[Clients], metadata::handle,
+        &[Describe.on(Topic), Describe.on(Cluster), Create.on(Cluster), Create.on(Topic)]),
+    row(ApiKey::OffsetCommit, 2, 10, &[Clients], offset_commit::handle, &[Read.on(Group), Read.on(Topic)]),
+    row(ApiKey::OffsetFetch, 1, 10, &[Clients], offset_fetch::handle, &[Describe.on(Group), Describe.on(Topic)]),
+    row(ApiKey::FindCoordinator, 0, 6, &[Clients], find_coordinator::handle,
+        &[Describe.on(Group), Describe.on(TransactionalId), ClusterAction.on(Cluster)]),
+    row(ApiKey::JoinGroup, 0, 9, &[Clients], join_group::handle, &[Read.on(Group)]),
+    row(ApiKey::Heartbeat, 0, 4, &[Clients], heartbeat::handle, &[Read.on(Group)]),
+    row(ApiKey::LeaveGroup, 0, 5, &[Clients], leave_group::handle, &[Read.on(Group)]),
+    row(ApiKey::SyncGroup, 0, 5, &[Clients], sync_group::handle, &[Read.on(Group)]),
+    row(ApiKey::DescribeGroups, 0, 6, &[Clients], describe_groups::handle, &[Describe.on(Group)]),
+    row(ApiKey::ListGroups, 0, 5, &[Clients], list_groups::handle, &[Describe.on(Cluster), Describe.on(Group)]),
+    row(ApiKey::ApiVersions, 0, 4, &[Clients], api_versions::handle, &[]),
+    row(ApiKey::CreateTopics, 2, 7, &[Clients], create_topics::handle,
+        &[Create.on(Cluster), Create.on(Topic), DescribeConfigs.on(Topic)]),
+    row(ApiKey::DeleteTopics, 1, 6, &[Clients], delete_topics::handle,
+        &[Delete.on(Cluster), Delete.on(Topic), Describe.on(Topic)]),
+    row(ApiKey::DeleteRecords, 0, 2, &[Clients], delete_records::handle, &[Delete.on(Topic)]),
+    row(ApiKey::InitProducerId, 0, 5, &[Clients], init_producer_id::handle,
+        &[Write.on(TransactionalId), IdempotentWrite.on(Cluster), Write.on(Topic)]),
+    row(ApiKey::OffsetForLeaderEpoch, 2, 4, &[Clients], offset_for_leader_epoch::handle,
+        &[ClusterAction.on(Cluster), Describe.on(Topic)]),
+    row(ApiKey::DescribeAcls, 1, 3, &[Clients], describe_acls::handle, &[Describe.on(Cluster)]),
+    row(ApiKey::CreateAcls, 1, 3, &[Clients], create_acls::handle, &[Alter.on(Cluster)]),
+    row(ApiKey::DeleteAcls, 1, 3, &[Clients], delete_acls::handle, &[Alter.on(Cluster)]),
+    row(ApiKey::DescribeConfigs, 1, 4, &[Clients], describe_configs::handle,
+        &[DescribeConfigs.on(Cluster), DescribeConfigs.on(Topic), DescribeConfigs.on(Group)]),
+    row(ApiKey::AlterConfigs, 0, 2, &[Clients], alter_configs::handle,
+        &[AlterConfigs.on(Cluster), AlterConfigs.on(Topic), AlterConfigs.on(Group)]),
+    row(ApiKey::AlterReplicaLogDirs, 1, 2, &[Clients], alter_replica_log_dirs::handle, &[Alter.on(Cluster)]),
+    row(ApiKey::DescribeLogDirs, 1, 5, &[Clients], describe_log_dirs::handle, &[Describe.on(Cluster)]),
+    row(ApiKey::CreatePartitions, 0, 3, &[Clients], create_partitions::handle, &[Alter.on(Topic)]),
+    row(ApiKey::DeleteGroups, 0, 2, &[Clients], delete_groups::handle, &[Delete.on(Group)]),
+    row(ApiKey::ElectLeaders, 0, 2, &[Clients], elect_leaders::handle, &[Alter.on(Cluster)]),
+    row(ApiKey::IncrementalAlterConfigs, 0, 1, &[Clients], incremental_alter_configs::handle,
+        &[AlterConfigs.on(Cluster), AlterConfigs.on(Topic), AlterConfigs.on(Group)]),
+    row(ApiKey::AlterPartitionReassignments, 0, 1, &[Clients], alter_partition_reassignments::handle,
+        &[Alter.on(Cluster)]),
+    row(ApiKey::ListPartitionReassignments, 0, 0, &[Clients], list_partition_reassignments::handle,
+        &[Describe.on(Cluster)]),
+    row(ApiKey::OffsetDelete, 0, 0, &[Clients], offset_delete::handle, &[Delete.on(Group), Read.on(Topic)]),
+    row(ApiKey::DescribeClientQuotas, 0, 1, &[Clients], describe_client_quotas::handle, &[DescribeConfigs.on(Cluster)]),
+    row(ApiKey::DescribeUserScramCredentials, 0, 0, &[Clients], describe_user_scram_credentials::handle,
+        &[Describe.on(Cluster)]),
+    row(ApiKey::DescribeQuorum, 0, 2, &[Clients], describe_quorum::handle, &[Describe.on(Cluster)]),
+    row(ApiKey::DescribeCluster, 0, 2, &[Clients], describe_cluster::handle, &[Describe.on(Cluster)]),
+    row(ApiKey::DescribeProducers, 0, 0, &[Clients], describe_producers::handle, &[Read.on(Topic)]),
+    row(ApiKey::DescribeTransactions, 0, 0, &[Clients], describe_transactions::handle,
+        &[Describe.on(TransactionalId), Describe.on(Topic)]),
+    row(ApiKey::ListTransactions, 0, 2, &[Clients], list_transactions::handle, &[Describe.on(TransactionalId)]),
+    row(ApiKey::ConsumerGroupHeartbeat, 0, 1, &[Clients], consumer_group_heartbeat::handle,
+        &[Read.on(Group), Describe.on(Topic)]),
+    row(ApiKey::ConsumerGroupDescribe, 0, 1, &[Clients], consumer_group_describe::handle,
+        &[Describe.on(Group), Describe.on(Topic)]),
+    row(ApiKey::ListConfigResources, 0, 1, &[Clients], list_config_resources::handle, &[DescribeConfigs.on(Cluster)]),
+    row(ApiKey::DescribeTopicPartitions, 0, 0, &[Clients], describe_topic_partitions::handle, &[Describe.on(Topic)]),
 ];
 
 /// The row of an API.
@@ -294,10 +287,18 @@ pub(crate) fn find(key: i16) -> Option<&'static Row> {
     TABLE.iter().find(|row| row.key.code() == key)
 }
 
-/// The version ranges that ApiVersions advertises.
+/// What somebody must be allowed to do for the requests of an API, if it is served.
+#[must_use]
+pub fn rights(key: ApiKey) -> Option<&'static [Right]> {
+    find(key.code()).map(|row| row.rights)
+}
+
+/// The version ranges that ApiVersions advertises to clients.
 #[must_use]
 pub fn served_versions() -> Vec<ApiVersionRange> {
-    let ranges = TABLE.iter().map(|row| ApiVersionRange {
+    let rows = TABLE.iter();
+    let for_clients = rows.filter(|row| row.served_to.contains(&Clients));
+    let ranges = for_clients.map(|row| ApiVersionRange {
         api_key: row.key,
         min_version: row.min_version,
         max_version: row.max_version,

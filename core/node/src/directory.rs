@@ -201,6 +201,8 @@ impl Directory {
             self.trim = if is_written {
                 out.push(Message::Process(Order::TrimJournal(start)));
                 Trim::Idle
+            } else if self.offline {
+                Trim::Idle
             } else {
                 Trim::Failed(start, now.mono + CHECKPOINT_RETRY)
             };
@@ -213,6 +215,10 @@ impl Directory {
     fn failed(&mut self, reason: &str, out: &mut Vec<Message>) {
         if std::mem::replace(&mut self.offline, true) {
             return;
+        }
+        // Only the journal has what the segments lack now. A checkpoint on its way to the disk is from before the failure.
+        if !matches!(self.trim, Trim::Writing(_)) {
+            self.trim = Trim::Idle;
         }
         self.tell_shards(|| ShardInput::JournalFailed(reason.to_owned()), out);
         out.push(Message::Quorum(QuorumInput::Offline));

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_controller::ControllerReply;
+use chronik_controller::{AllocateProducerIds, ControllerReply, ControllerRequest};
 use chronik_model::compression::Decompressor;
 use chronik_model::{ErrorCode, Mono, Now, Offset};
 use chronik_protocol::ApiVersionRange;
@@ -24,7 +24,7 @@ use chronik_protocol::ApiVersionRange;
 use crate::api::{Context, HandlerError, Outcome, Request, Way};
 use crate::loggers::{LoggerChange, Loggers};
 use crate::messages::{
-    Client, ConnectionId, FrontendId, Pieces, ShardId, ShardReply, ShardRequest, Ticket,
+    Asker, Client, ConnectionId, FrontendId, Pieces, ShardId, ShardReply, ShardRequest, Ticket,
 };
 use crate::quorum::QuorumInput;
 use crate::view::{ClusterView, Identity};
@@ -33,6 +33,9 @@ use fetch::FetchSessions;
 use produce::{Familiar, Responses};
 pub(crate) use slots::Slot;
 use timers::Timers;
+
+/// Producer ids that a frontend takes at once, so that few producers have to wait for the controller.
+const PRODUCER_ID_BLOCK: i32 = 1000;
 
 /// How a frontend is set up.
 #[derive(Debug, Clone)]
@@ -90,12 +93,7 @@ pub enum FrontendOutput {
     /// Change levels of the log, and tell every frontend.
     Loggers(Vec<LoggerChange>),
     /// Ask how large the volume of the data directory is. The answer comes like one of a partition.
-    Volume {
-        /// Where it belongs.
-        ticket: Ticket,
-        /// Which part of the request it is.
-        part: u32,
-    },
+    Volume(Ticket),
     /// Tell the operator what a client wanted.
     Notice(ConnectionId, Notice),
 }
@@ -206,10 +204,7 @@ impl Frontend {
             observations: Vec::new(),
             familiar: None,
             produce_responses: Responses::default(),
-            nobody: Arc::new(Client {
-                listener: 0,
-                host: "".into(),
-            }),
+            nobody: Arc::new(Client::anonymous(0, "")),
         }
     }
 
@@ -344,17 +339,11 @@ impl Frontend {
         let Some(connection) = place.take_if(|connection| connection.id == id) else {
             return;
         };
-        let frontend = self.config.id;
-        let ticket = |request| Ticket {
-            frontend,
-            connection: id,
-            request,
-        };
         if let Some((at, request)) = connection.produce_timer {
-            self.timers.disarm(at, ticket(request));
+            self.timers.disarm(at, self.ticket(id, request));
         }
         for (request, deadline, slot) in connection.waiting_fetches() {
-            let ticket = ticket(request);
+            let ticket = self.ticket(id, request);
             self.timers.disarm(deadline, ticket);
             for shard in slot.shards() {
                 out.push(FrontendOutput::Shard(
@@ -474,7 +463,8 @@ impl Frontend {
                     if let Some(connection) = self.connection(id) {
                         connection.barrier = true;
                     }
-                    let ask = QuorumInput::Request { ticket, request };
+                    let asker = Asker::Request(ticket);
+                    let ask = QuorumInput::Request { asker, request };
                     out.push(FrontendOutput::Quorum(ask));
                 }
             }
@@ -483,6 +473,9 @@ impl Frontend {
             }
             Outcome::PartitionsAndVolume(operations, finish) => {
                 self.start_partitions_and_volume(id, operations, finish, out);
+            }
+            Outcome::Groups(requests, finish) => {
+                self.start_partitions(now, id, requests, finish, out);
             }
             Outcome::ProducerId(finish) => {
                 if let Some(ticket) = self.push(id, Slot::ProducerId(finish)) {
@@ -498,27 +491,27 @@ impl Frontend {
         let request = self
             .connection(id)
             .map_or(0, |connection| connection.next());
-        Ticket {
-            frontend: self.config.id,
-            connection: id,
-            request,
-        }
+        self.ticket(id, request)
     }
 
     /// Takes the next slot of a connection.
     pub(crate) fn push(&mut self, id: ConnectionId, slot: Slot) -> Option<Ticket> {
-        let frontend = self.config.id;
         // Only a finished reply or a new fetch can have work to do in this step.
         if matches!(slot, Slot::Ready(_) | Slot::Fetch(_)) {
             self.look_at(id);
         }
         let connection = self.connection(id)?;
         let request = connection.push(slot);
-        Some(Ticket {
-            frontend,
-            connection: id,
+        Some(self.ticket(id, request))
+    }
+
+    const fn ticket(&self, connection: ConnectionId, request: u64) -> Ticket {
+        Ticket {
+            frontend: self.config.id,
+            connection,
             request,
-        })
+            part: 0,
+        }
     }
 
     /// Fills a slot with its reply.
@@ -557,7 +550,7 @@ impl Frontend {
 
     /// Sends the replies at the front of the connection's slots.
     fn send_ready(&mut self, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
-        let (limit, frontend) = (self.config.max_pipelined, self.config.id);
+        let limit = self.config.max_pipelined;
         let Some(connection) = self.connection(id) else {
             return;
         };
@@ -568,24 +561,18 @@ impl Frontend {
         if connection.resumes(limit) {
             out.push(FrontendOutput::Resume(id));
         }
-        self.to_begin.extend(to_begin.map(|request| Ticket {
-            frontend,
-            connection: id,
-            request,
-        }));
+        let to_begin = to_begin.map(|request| self.ticket(id, request));
+        self.to_begin.extend(to_begin);
     }
 
     fn shard_reply(&mut self, now: Now, reply: ShardReply, out: &mut Vec<FrontendOutput>) {
         match reply {
             ShardReply::Produced { run, result } => self.produced(now, run, result, out),
+            ShardReply::Unanswered { ticket, error } => self.unanswered(ticket, error, out),
             ShardReply::Fetched { ticket, parts } => self.fetched(now, ticket, parts, out),
             ShardReply::FetchReady(ticket) => self.fetch_ready(now, ticket, out),
-            ShardReply::Partition {
-                ticket,
-                part,
-                answer,
-            } => {
-                self.partition_answer(now, ticket, part, answer, out);
+            ShardReply::Partition { ticket, answer } => {
+                self.partition_answer(now, ticket, answer, out);
             }
         }
     }
@@ -646,13 +633,23 @@ impl Frontend {
         while let Some(ticket) = self.wants_producer_id.front().copied() {
             let Some(id) = self.producer_ids.next() else {
                 if !std::mem::replace(&mut self.producer_ids_asked, true) {
-                    let ask = QuorumInput::ProducerIds(self.config.id);
-                    out.push(FrontendOutput::Quorum(ask));
+                    out.push(FrontendOutput::Quorum(self.ask_producer_ids()));
                 }
                 return;
             };
             self.wants_producer_id.pop_front();
             self.answer_producer_id(ticket, Ok(id), out);
+        }
+    }
+
+    fn ask_producer_ids(&self) -> QuorumInput {
+        let block = AllocateProducerIds {
+            node_id: self.config.identity.node_id,
+            count: PRODUCER_ID_BLOCK,
+        };
+        QuorumInput::Request {
+            asker: Asker::Frontend(self.config.id),
+            request: ControllerRequest::AllocateProducerIds(block),
         }
     }
 
@@ -708,20 +705,14 @@ impl Frontend {
 
     /// Answers produces whose clients give up now, and times the next one.
     fn time_produces(&mut self, now: Now, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
-        let frontend = self.config.id;
         while let Some(connection) = self.connection(id) {
             connection.produce_timer = None;
             let Some((request, deadline)) = connection.oldest_produce() else {
                 return;
             };
-            let ticket = Ticket {
-                frontend,
-                connection: id,
-                request,
-            };
+            let ticket = self.ticket(id, request);
             if deadline > now.mono {
-                connection.produce_timer = Some((deadline, request));
-                self.timers.arm(deadline, ticket);
+                self.watch_produce(ticket);
                 return;
             }
             self.produce_expired(now, ticket, out);

@@ -16,6 +16,7 @@ mod loggers;
 mod messages;
 pub mod metadata_log;
 mod metadata_snapshot;
+mod peers;
 mod quorum;
 mod shard;
 mod start;
@@ -35,11 +36,14 @@ pub use frontend::{
 };
 pub use loggers::{LogLevel, LoggerChange, Loggers, ROOT_LOGGER};
 pub use messages::{
-    ActiveProducer, Client, ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, Noted,
-    NotedTraffic, PartitionAnswer, PartitionOp, Piece, Pieces, ProducePart, ProduceRun, Produced,
-    ShardId, ShardReply, ShardRequest, Ticket, VolumeBytes,
+    Acks, ActiveProducer, Asker, Client, ConnectionId, FetchPart, FetchParts, FetchedPart,
+    FrontendId, Noted, NotedTraffic, PartitionAnswer, PartitionOp, Piece, Pieces, ProducePart,
+    ProduceRun, Produced, ShardId, ShardReply, ShardRequest, Ticket, VolumeBytes,
 };
 pub use metadata_snapshot::{MetadataTrim, SnapshotId, Snapshots};
+pub use peers::{
+    LinkId, Peer, PeerAddress, PeerTicket, Peers, PeersConfig, PeersInput, PeersOutput,
+};
 pub use quorum::{Quorum, QuorumInput, SnapshotWritten};
 pub use shard::{
     Ahead, GroupCursor, PartitionStatus, Shard, ShardConfig, ShardInput, ShardOutputs, Traffic,

@@ -3,8 +3,12 @@
 use bytes::Bytes;
 use chronik_coordinator::{GroupRequest, GroupResponse};
 use chronik_model::batch::BatchHeader;
-use chronik_model::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicPartition};
-use chronik_storage::disk::FileRange;
+use chronik_model::{
+    ErrorCode, LeaderEpoch, NodeId, Offset, Principal, ProducerEpoch, ProducerId, TopicPartition,
+};
+use chronik_storage::request::FileRange;
+
+use crate::peers::PeerTicket;
 
 /// One event loop's frontend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -47,33 +51,43 @@ pub struct Client {
     pub listener: usize,
     /// Address without port, for group members and logs.
     pub host: Box<str>,
+    /// Who it is to access rules, from the moment when it connects.
+    pub principal: Principal,
 }
 
-/// Where an answer belongs: the reply slot of one request.
+impl Client {
+    /// A client that has not said who it is.
+    #[must_use]
+    pub fn anonymous(listener: usize, host: &str) -> Self {
+        Self {
+            listener,
+            host: host.into(),
+            principal: Principal::ANONYMOUS,
+        }
+    }
+}
+
+/// Names one part of a request: its frontend finds the slot of the reply by it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket {
-    /// The frontend that asked.
+    /// The frontend that has the connection.
     pub frontend: FrontendId,
     /// The connection.
     pub connection: ConnectionId,
     /// Number of the request on that connection, from 0.
     pub request: u64,
+    /// Number of the part, from 0. A request that is not divided is its own part 0.
+    pub part: u32,
 }
 
 impl Ticket {
-    /// The ticket of a Produce request. With `acks=0` no reply is sent, and a failed append closes the connection.
+    /// Of another part of the same request.
     #[must_use]
-    pub const fn with_acks(self, acks: i16) -> Self {
-        match acks {
-            0 => Self {
-                request: u64::MAX,
-                ..self
-            },
-            _ => self,
-        }
+    pub const fn of_part(self, part: u32) -> Self {
+        Self { part, ..self }
     }
 
-    /// Of a later request of the same connection.
+    /// Of the same part of a later request of the same connection.
     #[must_use]
     pub const fn behind(self, requests: u32) -> Self {
         Self {
@@ -81,12 +95,20 @@ impl Ticket {
             ..self
         }
     }
+}
 
-    /// Whether its request gets an answer.
-    #[must_use]
-    pub const fn is_answered(&self) -> bool {
-        self.request != u64::MAX
-    }
+/// Who asks a shard or the controller, and so where the answer goes. Produce and Fetch come by requests only, and carry
+/// the bare [`Ticket`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Asker {
+    /// A request on a connection, be it of a client or of another broker.
+    Request(Ticket),
+    /// A frontend that has no producer ids left.
+    Frontend(FrontendId),
+    /// The quorum, which registers this broker.
+    Quorum,
+    /// Another node, which takes this one for the controller.
+    Node(PeerTicket),
 }
 
 /// Bytes of a reply.
@@ -169,14 +191,21 @@ pub enum ShardRequest {
     Count(Vec<Noted>),
     /// Do one thing to one partition.
     Partition {
-        /// Where the answer belongs.
-        ticket: Ticket,
-        /// Which part of the request this is.
-        part: u32,
+        /// Where the answer goes.
+        asker: Asker,
         /// The partition.
         partition: TopicPartition,
         /// What to do.
         op: PartitionOp,
+    },
+    /// Ask the group coordinator of a partition of `__consumer_offsets`.
+    Group {
+        /// Where the answer goes.
+        asker: Asker,
+        /// The partition.
+        partition: TopicPartition,
+        /// What it is asked.
+        request: Box<GroupRequest>,
     },
 }
 
@@ -201,10 +230,10 @@ pub enum NotedTraffic {
 /// One partition of a Produce request.
 #[derive(Debug)]
 pub struct ProducePart {
-    /// Where the answer belongs.
+    /// Where the answer goes.
     pub ticket: Ticket,
-    /// Which part of the request this is.
-    pub part: u32,
+    /// What the answer waits for.
+    pub acks: Acks,
     /// The partition.
     pub partition: TopicPartition,
     /// The batch, checked.
@@ -215,10 +244,21 @@ pub struct ProducePart {
     pub append_time: bool,
 }
 
+/// What a producer waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Acks {
+    /// `acks=0`: there is no answer, and a failed append closes the connection.
+    None,
+    /// `acks=1`: the records are as safe on the leader's disk as their topic asks for.
+    Leader,
+    /// `acks=all`: they are so on all replicas in sync.
+    All,
+}
+
 /// Partitions of a fetch that one shard owns.
 #[derive(Debug)]
 pub struct FetchParts {
-    /// Where the answer belongs.
+    /// Where the answer goes.
     pub ticket: Ticket,
     /// The partitions.
     pub parts: Vec<FetchPart>,
@@ -226,6 +266,8 @@ pub struct FetchParts {
     pub max_bytes: usize,
     /// Send [`ShardReply::FetchReady`] once when one of them can give more than it did now.
     pub watch: bool,
+    /// The node whose replicas ask; `None` for consumers.
+    pub replica: Option<NodeId>,
 }
 
 /// One partition of a fetch.
@@ -272,11 +314,9 @@ pub enum PartitionOp {
     Size,
     /// DescribeProducers: who writes with sequences.
     Producers,
-    /// A request to the group coordinator of this partition of `__consumer_offsets`.
-    Group(Box<GroupRequest>),
 }
 
-/// The answer to a [`PartitionOp`].
+/// The answer to a [`PartitionOp`], or to a [`GroupRequest`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PartitionAnswer {
     /// ListOffsets found this; offset and timestamp -1 for nothing.
@@ -302,6 +342,12 @@ pub enum PartitionAnswer {
     Volume(VolumeBytes),
     /// Refused.
     Failed(ErrorCode),
+}
+
+impl From<GroupResponse> for PartitionAnswer {
+    fn from(response: GroupResponse) -> Self {
+        Self::Group(Box::new(response))
+    }
 }
 
 /// The volume that the data directory is on.
@@ -336,6 +382,13 @@ pub enum ShardReply {
         /// What came of the first one; the others follow it in the log, or failed as well.
         result: Result<Produced, ErrorCode>,
     },
+    /// A batch of a Produce request without an answer is not in the log.
+    Unanswered {
+        /// Whose it was.
+        ticket: Ticket,
+        /// Why.
+        error: ErrorCode,
+    },
     /// All partitions of a [`FetchParts`] are read.
     Fetched {
         /// Whom it belongs to.
@@ -345,12 +398,10 @@ pub enum ShardReply {
     },
     /// A watched fetch can give more now.
     FetchReady(Ticket),
-    /// A [`PartitionOp`] is done.
+    /// What one partition was asked for is done: a [`PartitionOp`] or a [`GroupRequest`].
     Partition {
         /// Whom it belongs to.
         ticket: Ticket,
-        /// Which part.
-        part: u32,
         /// What came of it.
         answer: PartitionAnswer,
     },
@@ -365,6 +416,7 @@ impl ShardReply {
                 run: ProduceRun { ticket, .. },
                 ..
             }
+            | Self::Unanswered { ticket, .. }
             | Self::Fetched { ticket, .. }
             | Self::FetchReady(ticket)
             | Self::Partition { ticket, .. } => *ticket,
@@ -400,10 +452,8 @@ impl ShardReply {
 /// Requests in a row of one connection, whose batches are in a row in one partition: they are decided together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProduceRun {
-    /// The first request.
+    /// The first request, and which part of each it is.
     pub ticket: Ticket,
-    /// Which part of each request it is.
-    pub part: u32,
     /// Number of requests.
     pub requests: u32,
     /// Records of each batch.

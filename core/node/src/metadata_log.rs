@@ -12,7 +12,7 @@ use chronik_storage::disk::{Disk, DiskError, DiskErrorKind, Steady};
 use chronik_storage::log::PartitionLog;
 use chronik_storage::store::METADATA_DIRECTORY;
 
-use crate::metadata_snapshot::{self, Snapshots};
+use crate::metadata_snapshot::{self, SnapshotInstall, Snapshots};
 
 /// Bytes read at once: any entry (the controller allows 4 MiB of data) with what its batch adds.
 const READ_BYTES: usize = (4 << 20) + (64 << 10);
@@ -54,6 +54,19 @@ fn hard_state_of(vote: Vote) -> Option<HardState> {
     })
 }
 
+/// What consensus wants written, all of it before it is told.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MetadataWrite {
+    /// Reported when everything is durable.
+    pub sequence: u64,
+    /// Raft's hard state, when it changed.
+    pub hard_state: Option<HardState>,
+    /// A snapshot that takes the place of the whole log first.
+    pub install: Option<SnapshotInstall>,
+    /// Entries. They take the place of those that the log has from the first one's index on.
+    pub entries: Vec<Entry>,
+}
+
 /// What an earlier life left of the metadata.
 #[derive(Debug, Default)]
 pub struct Loaded {
@@ -65,7 +78,8 @@ pub struct Loaded {
     pub warnings: Vec<String>,
 }
 
-/// Reads the newest intact snapshot of the metadata and the log behind it.
+/// Reads the newest intact snapshot of the metadata and the log behind it. One of several voters may have got a snapshot
+/// from another one, and have crashed before the log went on behind it.
 ///
 /// # Errors
 /// The disk fails, the log is damaged, or a snapshot is whose content the log no longer has.
@@ -73,6 +87,7 @@ pub fn load(
     disk: &mut dyn Disk,
     log: Option<&PartitionLog>,
     vote: Vote,
+    is_alone: bool,
 ) -> Result<Loaded, DiskError> {
     let disk = &mut Steady(disk);
     let (start, end) = log.map_or_else(Default::default, |log| (log.log_start, log.log_end));
@@ -83,7 +98,7 @@ pub fn load(
         ..Default::default()
     };
     let taken = snapshot_index(&recovered);
-    if end.0.unsigned_abs() < taken {
+    if end.0.unsigned_abs() < taken && is_alone {
         let detail = format!(
             "the log ends at offset {end}, before its snapshot of {taken} entries: restore the directory from a copy"
         );

@@ -65,6 +65,17 @@ pub struct MetadataTrim {
     pub remove: Vec<SnapshotId>,
 }
 
+/// A snapshot of another voter, in place of the metadata log up to its end.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SnapshotInstall {
+    /// The snapshot.
+    pub id: SnapshotId,
+    /// The content of its file.
+    pub bytes: Bytes,
+    /// Snapshots to remove once it is durable.
+    pub remove: Vec<SnapshotId>,
+}
+
 /// The snapshots that there are.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Snapshots {
@@ -74,6 +85,17 @@ pub struct Snapshots {
 }
 
 impl Snapshots {
+    /// One of another voter takes the place of all that this node has.
+    pub(crate) fn install(&mut self, snapshot: ConsensusSnapshot) -> SnapshotInstall {
+        let ConsensusSnapshot { index, term, bytes } = snapshot;
+        let id = SnapshotId { index, term };
+        let mut remove = std::mem::take(&mut self.damaged);
+        remove.append(&mut self.intact);
+        remove.retain(|other| *other != id);
+        self.intact.push(id);
+        SnapshotInstall { id, bytes, remove }
+    }
+
     /// A new one is durable: what it makes superfluous.
     pub(crate) fn add(&mut self, id: SnapshotId) -> MetadataTrim {
         self.damaged.retain(|damaged| *damaged != id);

@@ -5,41 +5,52 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use chronik_controller::{
-    AllocateProducerIds, ConsensusSnapshot, Controller, ControllerConfig, ControllerInput,
-    ControllerOutput, ControllerReply, ControllerRequest, MetadataDelta, OpenError, RegisterBroker,
+    ConsensusSnapshot, Controller, ControllerConfig, ControllerInput, ControllerOutput,
+    ControllerReply, ControllerRequest, DirectoryId, MetadataDelta, OpenError, PeerMessage,
+    RegisterBroker,
 };
-use chronik_model::{Mono, Now, Offset, mutant};
+use chronik_model::{Mono, NodeId, Now, Offset, mutant};
 
 use crate::directory::DirectoryInput;
 use crate::frontend::FrontendInput;
-use crate::messages::{FrontendId, ShardId, Ticket};
-use crate::metadata_log::Loaded;
+use crate::messages::{Asker, ShardId};
+use crate::metadata_log::{Loaded, MetadataWrite};
 use crate::metadata_snapshot::{MetadataTrim, SnapshotId, Snapshots};
+use crate::peers::{PeerTicket, PeersInput};
 use crate::shard::ShardInput;
 use crate::view::{ClusterView, ViewBuilder};
 use crate::wiring::{Message, Order};
 
-/// Producer ids that a frontend takes at once.
-const PRODUCER_ID_BLOCK: i32 = 1000;
-
 /// What the node tells the controller.
 #[derive(Debug)]
 pub enum QuorumInput {
-    /// A request of a client.
+    /// The controller is asked.
     Request {
-        /// Where the answer belongs.
-        ticket: Ticket,
+        /// Where the answer goes.
+        asker: Asker,
         /// The request.
         request: ControllerRequest,
     },
-    /// A frontend has no producer ids left.
-    ProducerIds(FrontendId),
     /// Entries up to this persist sequence are durable.
     Persisted(u64),
     /// A snapshot is durable, or could not be written.
     Snapshot(SnapshotWritten),
     /// A shard has acted on the next of the views that it was told.
     ViewTaken(ShardId),
+    /// Another voter has a message.
+    Peer {
+        /// The voter.
+        from: NodeId,
+        /// Where it has its data.
+        directory: DirectoryId,
+        /// What it says.
+        message: PeerMessage,
+    },
+    /// Another node asks the controller, which it takes this one for.
+    Asked(PeerTicket, ControllerRequest),
+    /// The controller on another node answers the question with this number; or its answer is lost, and nobody knows what
+    /// came of the request.
+    Answered(u64, Option<(ControllerReply, Offset)>),
     /// [`Quorum::deadline`] passed.
     Tick,
     /// Nothing can be decided any more: the directory with the metadata log is offline, or the process stops.
@@ -56,16 +67,13 @@ pub struct SnapshotWritten {
     pub durable: bool,
 }
 
-#[derive(Debug, Clone, Copy)]
-enum Asker {
-    Client(Ticket),
-    ProducerIds(FrontendId),
-    Registration,
-}
+/// Raft's clock: a leader is heard of every other tick, and replaced after 10 to 20 without a word.
+const TICK_MS: i64 = 100;
 
 /// See the module.
 #[derive(Debug)]
 pub struct Quorum {
+    node_id: NodeId,
     controller: Controller,
     views: ViewBuilder,
     snapshots: Snapshots,
@@ -73,7 +81,10 @@ pub struct Quorum {
     writing: Option<SnapshotId>,
     asked: BTreeMap<u64, Asker>,
     next_ticket: u64,
-    node_id: chronik_model::NodeId,
+    /// What this broker registers with, until it is registered.
+    registration: Option<RegisterBroker>,
+    /// When Raft is told that time has passed; `None` for a lone voter.
+    next_tick: Option<Mono>,
     outputs: Vec<ControllerOutput>,
     publications: Publications,
     /// Every shard has acted on the view of this offset.
@@ -101,24 +112,24 @@ impl Quorum {
         let mut outputs = Vec::new();
         let controller = Controller::open(config, loaded.recovered, &mut outputs)?;
         let mut quorum = Self {
+            node_id,
             controller,
             views,
             snapshots: loaded.snapshots,
             writing: None,
             asked: BTreeMap::new(),
             next_ticket: 0,
-            node_id,
+            registration: Some(registration),
+            next_tick: None,
             outputs,
             publications: Publications::new(shard_count),
             published: None,
             registered: None,
             offline: false,
         };
-        quorum.ask(
-            now,
-            Asker::Registration,
-            ControllerRequest::RegisterBroker(registration),
-        );
+        let needs_ticks = quorum.controller.needs_ticks();
+        quorum.next_tick = needs_ticks.then(|| now.mono.plus_ms(TICK_MS));
+        quorum.register(now, out);
         quorum.emit(out);
         Ok(quorum)
     }
@@ -126,8 +137,15 @@ impl Quorum {
     /// When [`QuorumInput::Tick`] is wanted.
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {
-        let deadline = self.controller.snapshot_deadline();
+        let snapshot = self.controller.snapshot_deadline().into_iter();
+        let deadline = snapshot.chain(self.next_tick).min();
         deadline.filter(|_| !self.offline)
+    }
+
+    /// The term in which this node decides for the cluster, if it does.
+    #[must_use]
+    pub fn deciding_term(&self) -> Option<u64> {
+        self.controller.deciding_term()
     }
 
     /// Takes one input; what is to be done goes to `out`.
@@ -142,24 +160,32 @@ impl Quorum {
             QuorumInput::Offline => {
                 self.offline = true;
                 let asked = std::mem::take(&mut self.asked).into_values();
-                out.extend(asked.map(refusal));
+                // Nobody misses the registration of a broker that ends.
+                let others = asked.filter(|asker| !matches!(asker, Asker::Quorum));
+                out.extend(others.map(refusal));
                 out.push(Message::Directory(DirectoryInput::ControllerEnded));
                 return;
             }
             QuorumInput::ViewTaken(_) => {}
-            QuorumInput::Request { ticket, request } => {
-                self.ask(now, Asker::Client(ticket), request)
+            QuorumInput::Request { asker, request } => self.ask(now, asker, request, out),
+            QuorumInput::Peer {
+                from,
+                directory,
+                message,
+            } => {
+                if self.may_vote(from, directory) {
+                    self.tell(now, ControllerInput::Peer(message));
+                }
             }
-            QuorumInput::ProducerIds(frontend) => {
-                let block = AllocateProducerIds {
-                    node_id: self.node_id,
-                    count: PRODUCER_ID_BLOCK,
-                };
-                self.ask(
-                    now,
-                    Asker::ProducerIds(frontend),
-                    ControllerRequest::AllocateProducerIds(block),
+            // Were it passed on once more, two nodes that take each other for the controller would do so for ever.
+            QuorumInput::Asked(ticket, request) => self.ask_here(now, Asker::Node(ticket), request),
+            QuorumInput::Answered(number, answered) => {
+                let lost = (
+                    ControllerReply::NotController { leader: None },
+                    Offset::ZERO,
                 );
+                let (reply, offset) = answered.unwrap_or(lost);
+                self.reply(number, reply, offset, out);
             }
             QuorumInput::Persisted(sequence) => {
                 self.tell(now, ControllerInput::Persisted { sequence });
@@ -173,7 +199,7 @@ impl Quorum {
                 };
                 self.tell(now, written);
             }
-            QuorumInput::Tick => self.tell(now, ControllerInput::SnapshotDue),
+            QuorumInput::Tick => self.tick(now, out),
         }
         self.emit(out);
     }
@@ -196,11 +222,81 @@ impl Quorum {
         }
     }
 
-    fn ask(&mut self, now: Now, asker: Asker, request: ControllerRequest) {
-        let ticket = self.next_ticket;
-        self.next_ticket += 1;
-        self.asked.insert(ticket, asker);
+    /// Others count on what a voter has confirmed. What is in another directory, which somebody started by mistake, must not
+    /// count in its place: the right one could never come back.
+    fn may_vote(&self, node_id: NodeId, directory: DirectoryId) -> bool {
+        let broker = self.controller.image().broker(node_id);
+        let known = broker.and_then(|broker| broker.directory);
+        known.is_none_or(|known| known == directory)
+    }
+
+    fn tick(&mut self, now: Now, out: &mut Vec<Message>) {
+        self.tell(now, ControllerInput::SnapshotDue);
+        if self.next_tick.is_some_and(|due| due <= now.mono) {
+            self.next_tick = Some(now.mono.plus_ms(TICK_MS));
+            self.tell(now, ControllerInput::Tick);
+            self.register(now, out);
+        }
+    }
+
+    /// Registers this broker, unless it is or that is under way. Until there is a controller, every tick tries again.
+    fn register(&mut self, now: Now, out: &mut Vec<Message>) {
+        let asks = self
+            .asked
+            .values()
+            .any(|asker| matches!(asker, Asker::Quorum));
+        if let Some(registration) = self.registration.clone().filter(|_| !asks) {
+            let request = ControllerRequest::RegisterBroker(registration);
+            self.ask(now, Asker::Quorum, request, out);
+        }
+    }
+
+    /// Asks the controller, on whichever node it is.
+    fn ask(&mut self, now: Now, asker: Asker, request: ControllerRequest, out: &mut Vec<Message>) {
+        let leader = self.controller.leader();
+        let Some(to) = leader.filter(|leader| *leader != self.node_id) else {
+            return self.ask_here(now, asker, request);
+        };
+        let number = self.note(asker);
+        out.push(Message::Peers(PeersInput::Ask {
+            to,
+            number,
+            request,
+        }));
+    }
+
+    fn ask_here(&mut self, now: Now, asker: Asker, request: ControllerRequest) {
+        let ticket = self.note(asker);
         self.tell(now, ControllerInput::Request { ticket, request });
+    }
+
+    /// Remembers who waits for an answer.
+    fn note(&mut self, asker: Asker) -> u64 {
+        let number = self.next_ticket;
+        self.next_ticket += 1;
+        self.asked.insert(number, asker);
+        number
+    }
+
+    fn reply(
+        &mut self,
+        number: u64,
+        reply: ControllerReply,
+        offset: Offset,
+        out: &mut Vec<Message>,
+    ) {
+        let asker = self.asked.remove(&number);
+        let asker = asker.expect("the controller answers what it was asked, once");
+        match (asker, &reply) {
+            (Asker::Quorum, ControllerReply::RegisterBroker(Ok(_))) => {
+                self.registration = None;
+                self.registered = Some(offset);
+                self.serve(out);
+            }
+            // There is none yet, or another one by now.
+            (Asker::Quorum, ControllerReply::NotController { .. }) if self.next_tick.is_some() => {}
+            _ => out.push(answer(asker, reply, offset)),
+        }
     }
 
     fn tell(&mut self, now: Now, input: ControllerInput) {
@@ -214,14 +310,16 @@ impl Quorum {
                 ControllerOutput::Persist {
                     sequence,
                     hard_state,
-                    reset: _,
+                    reset,
                     entries,
                 } => {
-                    out.push(metadata_log(ShardInput::Persist {
+                    let install = reset.map(|snapshot| self.snapshots.install(snapshot));
+                    out.push(metadata_log(ShardInput::Persist(MetadataWrite {
                         sequence,
                         hard_state,
+                        install,
                         entries,
-                    }));
+                    })));
                 }
                 ControllerOutput::Publish { image, delta } => {
                     let view = self.views.build(image, &delta);
@@ -231,16 +329,7 @@ impl Quorum {
                     ticket,
                     reply,
                     offset,
-                } => {
-                    let asker = self.asked.remove(&ticket);
-                    let asker = asker.expect("the controller answers what it was asked, once");
-                    if matches!(asker, Asker::Registration) && is_registered(&reply) {
-                        self.registered = Some(offset);
-                        self.serve(out);
-                    } else {
-                        out.push(answer(asker, reply, offset));
-                    }
-                }
+                } => self.reply(ticket, reply, offset, out),
                 ControllerOutput::Halt { reason } => {
                     out.push(Message::Process(Order::Halt(reason)));
                 }
@@ -261,8 +350,9 @@ impl Quorum {
                         out.push(metadata_log(ShardInput::TrimMetadata(trim)));
                     }
                 }
-                // A lone voter sends nothing.
-                ControllerOutput::Send(_) => {}
+                ControllerOutput::Send(message) => {
+                    out.push(Message::Peers(PeersInput::Vote(message)));
+                }
             }
         }
     }
@@ -312,16 +402,14 @@ impl Publications {
     }
 }
 
-const fn is_registered(reply: &ControllerReply) -> bool {
-    matches!(reply, ControllerReply::RegisterBroker(Ok(_)))
-}
-
 /// Answers what is asked of a controller that can not write.
 fn refuse(input: QuorumInput, out: &mut Vec<Message>) {
     let asker = match input {
-        QuorumInput::Request { ticket, .. } => Asker::Client(ticket),
-        QuorumInput::ProducerIds(frontend) => Asker::ProducerIds(frontend),
-        QuorumInput::Persisted(_)
+        QuorumInput::Request { asker, .. } => asker,
+        QuorumInput::Asked(ticket, _) => Asker::Node(ticket),
+        QuorumInput::Peer { .. }
+        | QuorumInput::Answered(..)
+        | QuorumInput::Persisted(_)
         | QuorumInput::Snapshot(_)
         | QuorumInput::ViewTaken(_)
         | QuorumInput::Tick
@@ -338,11 +426,11 @@ fn refusal(asker: Asker) -> Message {
 
 fn answer(asker: Asker, reply: ControllerReply, offset: Offset) -> Message {
     match (asker, reply) {
-        (Asker::Client(ticket), reply) => {
+        (Asker::Request(ticket), reply) => {
             let input = FrontendInput::Controller(ticket, reply, offset);
             Message::Frontend(ticket.frontend, input)
         }
-        (Asker::ProducerIds(frontend), reply) => {
+        (Asker::Frontend(frontend), reply) => {
             let ids = if let ControllerReply::AllocateProducerIds(Ok(block)) = reply {
                 block.first.0..block.first.0 + i64::from(block.count)
             } else {
@@ -351,8 +439,14 @@ fn answer(asker: Asker, reply: ControllerReply, offset: Offset) -> Message {
             };
             Message::Frontend(frontend, FrontendInput::ProducerIds(ids))
         }
-        (Asker::Registration, reply) => {
-            let reason = format!("this broker can not be registered: {reply:?}");
+        (Asker::Node(ticket), reply) => Message::Peers(PeersInput::Answer(ticket, reply, offset)),
+        (Asker::Quorum, reply) => {
+            let reason = if let ControllerReply::RegisterBroker(Err(error)) = reply {
+                error.message
+            } else {
+                format!("{reply:?}")
+            };
+            let reason = format!("this broker can not be registered: {reason}");
             Message::Process(Order::Halt(reason))
         }
     }

@@ -1,44 +1,49 @@
 //! A shard owns partitions: it appends, reads, and keeps the replies that wait.
 
+mod coordinators;
 mod disk;
 mod fetch;
-mod groups;
 mod maintenance;
 mod metadata;
 mod metadata_log;
 mod operations;
+mod parked;
 mod partition;
 mod produce;
+mod replication;
 mod traffic;
 mod wall_clock;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_controller::{Entry, HardState, MetadataDelta};
-use chronik_model::{Mono, Now, Offset, TopicPartition};
+use chronik_controller::MetadataDelta;
+use chronik_coordinator::GroupCoordinator;
+use chronik_model::{Mono, NodeId, Now, Offset, TopicPartition};
 use chronik_storage::checkpoint::{CheckpointPart, LogCheckpoint, Vote};
-use chronik_storage::disk::{DiskDone, DiskRequest};
 use chronik_storage::journal::SealedFrame;
 use chronik_storage::journal::frame::CommittedFrame;
 use chronik_storage::log::PartitionLog;
+use chronik_storage::request::{DiskDone, DiskRequest};
 use chronik_storage::store::{DELETION_UNDERWAY, Keep, StoreLimits, TrimProgress};
 use chronik_storage::{LogSlot, LogStore};
 use rustc_hash::FxHashMap;
 
 use crate::directory::DirectoryInput;
-use crate::messages::{PartitionOp, ShardId, ShardReply, ShardRequest, Ticket};
+use crate::messages::{Asker, PartitionAnswer, ShardId, ShardReply, ShardRequest};
+use crate::metadata_log::MetadataWrite;
 use crate::metadata_snapshot::{MetadataTrim, SnapshotId};
 use crate::view::ClusterView;
 use crate::wiring::Message;
+use coordinators::Coordinators;
+pub(crate) use coordinators::OFFSETS_TOPIC;
+pub use coordinators::{Ahead, GroupCursor};
 use fetch::{ColdReads, Watches};
-use groups::Groups;
-pub(crate) use groups::OFFSETS_TOPIC;
-pub use groups::{Ahead, GroupCursor};
 use operations::Lookups;
 use partition::Partition;
 pub use partition::PartitionStatus;
+use replication::Replication;
 pub use traffic::Traffic;
 
 /// How a shard is set up.
@@ -72,14 +77,14 @@ pub enum ShardInput {
     Disk(DiskDone),
     /// New metadata.
     View(Arc<ClusterView>, Arc<MetadataDelta>),
-    /// Entries for the metadata log, which this shard hosts.
-    Persist {
-        /// Reported when durable.
-        sequence: u64,
-        /// Raft's hard state, when it changed.
-        hard_state: Option<HardState>,
-        /// Entries.
-        entries: Vec<Entry>,
+    /// For the metadata log, which this shard hosts.
+    Persist(MetadataWrite),
+    /// The answer to a Fetch of this shard; nothing if the connection is lost.
+    Fetched {
+        /// The leader that was asked.
+        from: NodeId,
+        /// The frame, without its length prefix.
+        frame: Option<Bytes>,
     },
     /// All metadata, to be written beside the metadata log.
     Snapshot {
@@ -118,6 +123,16 @@ pub struct ShardOutputs {
 }
 
 impl ShardOutputs {
+    /// Answers a [`PartitionOp`]: the one place that knows the way to each asker.
+    fn answer(&mut self, asker: Asker, answer: PartitionAnswer) {
+        match asker {
+            Asker::Request(ticket) => self.replies.push(ShardReply::Partition { ticket, answer }),
+            Asker::Frontend(_) | Asker::Quorum | Asker::Node(_) => {
+                panic!("{asker:?} asks the controller only")
+            }
+        }
+    }
+
     /// Whether anything is wanted beside replies and disk operations, which is rare.
     #[must_use]
     pub fn are_more_than_replies(&self) -> bool {
@@ -148,9 +163,12 @@ pub struct Shard {
     slots: FxHashMap<TopicPartition, LogSlot>,
     partitions: Vec<Option<Partition>>,
     watches: Watches,
+    /// Fetches of followers, which wait for the leader's disk only.
+    follower_watches: Watches,
     cold: ColdReads,
     lookups: Lookups,
-    groups: Groups,
+    groups: Coordinators<GroupCoordinator>,
+    replication: Replication,
     /// Control tokens and what they were for.
     controls: FxHashMap<u64, Control>,
     next_control: u64,
@@ -159,6 +177,8 @@ pub struct Shard {
     metadata: Option<LogSlot>,
     /// The snapshot of the metadata that is on its way to disk.
     snapshot: Option<SnapshotId>,
+    /// What waits for another voter's snapshot to be durable, in order: the first of them brought it.
+    installing: VecDeque<MetadataWrite>,
     vote: Vote,
     flushing: bool,
     trimming: bool,
@@ -172,8 +192,7 @@ enum Control {
         sequence: u64,
     },
     DeleteRecords {
-        ticket: Ticket,
-        part: u32,
+        asker: Asker,
         partition: TopicPartition,
         start: Offset,
     },
@@ -208,14 +227,17 @@ impl Shard {
             slots: FxHashMap::default(),
             partitions: Vec::new(),
             watches: Watches::default(),
+            follower_watches: Watches::default(),
             cold: ColdReads::default(),
             lookups: Lookups::default(),
-            groups: Groups::default(),
+            groups: Coordinators::default(),
+            replication: Replication::default(),
             controls: FxHashMap::default(),
             next_control: 0,
             asked: 0,
             metadata,
             snapshot: None,
+            installing: VecDeque::new(),
             vote,
             flushing: false,
             trimming: false,
@@ -242,12 +264,9 @@ impl Shard {
             }
             ShardInput::Disk(done) => self.disk_done(now, done, out),
             ShardInput::View(view, delta) => self.apply_view(now, view, &delta, out),
-            ShardInput::Persist {
-                sequence,
-                hard_state,
-                entries,
-            } => {
-                self.persist(sequence, hard_state, &entries);
+            ShardInput::Persist(write) => self.persist(write),
+            ShardInput::Fetched { from, frame } => {
+                self.fetched_from(now, from, frame.as_ref(), out);
             }
             ShardInput::Snapshot { id, bytes } => self.write_snapshot(id, bytes),
             ShardInput::TrimMetadata(trim) => self.trim_metadata(&trim),
@@ -263,7 +282,8 @@ impl Shard {
             ShardInput::RetryWrites => self.store.retry_writes(),
             ShardInput::Tick => {
                 self.maintain(now, out);
-                self.tick_groups(now, out);
+                self.tick_coordinators::<GroupCoordinator>(now, out);
+                self.retry_fetches(now, out);
             }
         }
         self.settle(now, out);
@@ -290,7 +310,9 @@ impl Shard {
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {
         let maintenance = self.maintenance.next().into_iter();
-        maintenance.chain(self.groups.deadline()).min()
+        let replication = self.replication.deadline();
+        let others = self.groups.deadline().into_iter().chain(replication);
+        maintenance.chain(others).min()
     }
 
     /// Why the directory is offline, if it is.
@@ -322,30 +344,33 @@ impl Shard {
         match request {
             ShardRequest::Produce(part) => self.produce(now, &part, out),
             ShardRequest::Fetch(parts) => self.fetch(parts, out),
-            ShardRequest::CancelFetch(ticket) => self.watches.cancel(ticket),
+            ShardRequest::CancelFetch(ticket) => {
+                self.watches.cancel(ticket);
+                self.follower_watches.cancel(ticket);
+            }
             ShardRequest::Count(noted) => self.count(&noted),
             ShardRequest::Partition {
-                ticket,
-                part,
-                partition,
-                op: PartitionOp::Group(request),
-            } => self.ask_group(now, (ticket, part), partition, request, out),
-            ShardRequest::Partition {
-                ticket,
-                part,
+                asker,
                 partition,
                 op,
-            } => {
-                self.operate((ticket, part), partition, op, out);
-            }
+            } => self.operate(asker, partition, op, out),
+            ShardRequest::Group {
+                asker,
+                partition,
+                request,
+            } => self.ask_coordinator::<GroupCoordinator>(now, asker, partition, *request, out),
         }
     }
 
     /// What follows from any input: replies whose condition holds now, disk operations, trims.
     fn settle(&mut self, now: Now, out: &mut ShardOutputs) {
         self.store.end_run();
-        for slot in self.store.take_advanced() {
-            self.advance(now, slot, out);
+        let advanced = self.store.take_advanced();
+        for slot in &advanced {
+            self.advance(now, *slot, out);
+        }
+        if !advanced.is_empty() {
+            self.fetch_from_leaders(out);
         }
         self.compact(now, out);
         self.answer_trim(out);
@@ -353,6 +378,11 @@ impl Shard {
     }
 
     fn answer_trim(&mut self, out: &mut ShardOutputs) {
+        // Nothing more will be written, and the journal is all that has what the segments lack: nobody is to build a
+        // checkpoint on this shard. The machine of the directory hears of the failure itself.
+        if self.store.offline().is_some() {
+            return;
+        }
         let flushed = self.flushing && self.store.is_clean();
         let trimmed =
             self.trimming && matches!(self.store.trim_progress(), Some(TrimProgress::Ready(_)));
@@ -364,12 +394,9 @@ impl Shard {
             self.store.end_flush();
         }
         self.trimming = false;
-        // Of a directory that is offline nothing more will be written: there is nothing to wait for,
-        // and the journal is all that has what the segments lack.
-        let clean = flushed && self.store.offline().is_none();
         let answer = TrimAnswer {
             shard: self.config.id,
-            clean,
+            clean: flushed,
             part: CheckpointPart {
                 logs: self.checkpoints(),
                 vote: self.metadata.is_some().then_some(self.vote),

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_controller::{
-    ControllerConfig, ControllerSettings, IncarnationId, OpenError, RegisterBroker, SnapshotPolicy,
+    ControllerConfig, ControllerSettings, DirectoryId, IncarnationId, OpenError, RegisterBroker,
+    SnapshotPolicy,
 };
 use chronik_model::rng::Rng;
 use chronik_model::{LogId, Now};
@@ -20,6 +21,7 @@ use crate::config_validator::{RegistryValidator, controller_settings, snapshot_p
 use crate::directory::Directory;
 use crate::messages::ShardId;
 use crate::metadata_log;
+use crate::peers::{Peer, Peers, PeersConfig};
 use crate::quorum::Quorum;
 use crate::shard::{Shard, ShardConfig};
 use crate::view::{Identity, ViewBuilder};
@@ -44,6 +46,8 @@ pub struct Start {
     pub max_request_bytes: usize,
     /// When the metadata is written down as a whole; `None` for what the settings say.
     pub snapshots: Option<SnapshotPolicy>,
+    /// The other nodes of the cluster. All of them vote.
+    pub peers: Vec<Peer>,
 }
 
 /// Why a broker does not start.
@@ -69,6 +73,8 @@ pub struct Started {
     pub shards: Vec<Shard>,
     /// What concerns the data directory as a whole.
     pub directory: Directory,
+    /// Connections to other nodes.
+    pub peers: Peers,
     /// The journal, empty.
     pub ring: Ring,
     /// Where the journal begins.
@@ -100,17 +106,24 @@ impl Start {
         let (checkpoint, mut report) = (recovered.checkpoint, recovered.report);
         let mut logs = recovered.logs.iter();
         let log = logs.find(|log| log.log_id == LogId::METADATA);
-        let metadata = metadata_log::load(disk, log, checkpoint.vote)?;
+        let metadata = metadata_log::load(disk, log, checkpoint.vote, self.peers.is_empty())?;
         report.warnings.extend(metadata.warnings.iter().cloned());
         let mut messages = Vec::new();
         let shards = self.shards(recovered.logs, &checkpoint);
         let directory = Directory::new(self.shard_count, &checkpoint);
         let (files, bytes) = (self.meta.journal_files, self.meta.journal_file_bytes);
         let ring = Ring::new(self.meta.directory_id, files, bytes, checkpoint.start);
+        let peers = Peers::new(PeersConfig {
+            node_id: self.identity.node_id,
+            directory: DirectoryId(self.meta.directory_id),
+            cluster_id: self.identity.cluster_id.clone(),
+            peers: self.peers.clone(),
+        });
         let quorum = self.quorum(metadata, now, &mut messages)?;
         Ok(Started {
             quorum,
             directory,
+            peers,
             shards,
             ring,
             journal_start: checkpoint.start,
@@ -154,11 +167,15 @@ impl Start {
             cluster_id,
             listeners,
             rack,
+            nodes: _,
         } = self.identity;
         let snapshots = self.snapshots;
+        let others = self.peers.iter().map(|peer| peer.node_id);
+        let mut voters: Vec<_> = others.chain([node_id]).collect();
+        voters.sort_unstable();
         let controller = ControllerConfig {
             node_id,
-            voters: vec![node_id],
+            voters,
             cluster_id: cluster_id.clone(),
             seed: seed(self.incarnation),
             settings: ControllerSettings {
@@ -172,12 +189,15 @@ impl Start {
             snapshots: snapshots.unwrap_or_else(|| snapshot_policy(&self.settings)),
         };
         let incarnation = IncarnationId(self.incarnation);
+        let directory = DirectoryId(self.meta.directory_id);
+        let directory = (!self.peers.is_empty()).then_some(directory);
         let registration = RegisterBroker {
             node_id,
             cluster_id,
             incarnation,
             endpoints: listeners,
             rack,
+            directory,
         };
         let views = ViewBuilder::new(node_id, incarnation, Arc::new(self.settings));
         let views = (views, self.shard_count);

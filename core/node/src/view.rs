@@ -20,6 +20,8 @@ pub struct Identity {
     pub listeners: Vec<Endpoint>,
     /// `broker.rack`.
     pub rack: Option<String>,
+    /// Nodes of the cluster, this one included, as the configuration lists them.
+    pub nodes: usize,
 }
 
 impl Identity {

@@ -13,6 +13,7 @@ use chronik_storage::recovery::CLEAN_SHUTDOWN_PATH;
 use crate::directory::DirectoryInput;
 use crate::frontend::FrontendInput;
 use crate::messages::{FrontendId, ShardId};
+use crate::peers::PeersInput;
 use crate::quorum::QuorumInput;
 use crate::shard::ShardInput;
 use crate::view::ClusterView;
@@ -31,6 +32,8 @@ pub enum Message {
     Quorum(QuorumInput),
     /// For the machine of the data directory.
     Directory(DirectoryInput),
+    /// For another node.
+    Peers(PeersInput),
     /// For the process.
     Process(Order),
 }

@@ -5,6 +5,7 @@
 //! (KIP-516), v15 the replica's state (KIP-903), v16 leader hints (KIP-951), v17 the follower's
 //! directory (KIP-853), v18 the high watermark that the follower knows (KIP-1166).
 
+pub mod replica;
 mod request;
 mod response;
 

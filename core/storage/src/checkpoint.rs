@@ -12,7 +12,7 @@ use crate::journal::format::{ChainLink, MAX_COUNTER};
 use crate::journal::ring::JournalStart;
 use crate::log::cut::CutState;
 use crate::log::producers::ProducerTable;
-use crate::log::{EpochHistory, PartitionLog, RecoveryPoint, Segment, SegmentId};
+use crate::log::{EpochHistory, PartitionLog, RecoveryPoint, SegmentCheckpoint};
 
 /// Version of the checkpoint file; the first one is read too.
 pub const CHECKPOINT_FORMAT_VERSION: u16 = 2;
@@ -32,57 +32,6 @@ pub struct Vote {
     pub vote: u64,
     /// Highest index known to be committed.
     pub commit: u64,
-}
-
-/// A segment that is durable, at least in part.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SegmentCheckpoint {
-    /// Which segment.
-    pub id: SegmentId,
-    /// Bytes that are durable.
-    pub bytes: u64,
-    /// Largest timestamp, in ms.
-    pub max_timestamp_ms: i64,
-    /// First offset of the batch that has it.
-    pub max_timestamp_offset: Offset,
-    /// Timestamp of the first batch, in ms.
-    pub first_timestamp_ms: Option<i64>,
-}
-
-impl SegmentCheckpoint {
-    /// The durable part of a segment.
-    #[must_use]
-    pub const fn of(segment: &Segment) -> Self {
-        Self {
-            id: segment.id(),
-            bytes: segment.synced_bytes,
-            max_timestamp_ms: segment.max_timestamp_ms,
-            max_timestamp_offset: segment.max_timestamp_offset,
-            first_timestamp_ms: segment.first_timestamp_ms,
-        }
-    }
-
-    pub(crate) fn encode(&self, out: &mut impl BufMut) {
-        out.put_i64_le(self.id.base_offset.0);
-        out.put_u32_le(self.id.generation);
-        out.put_u64_le(self.bytes);
-        out.put_i64_le(self.max_timestamp_ms);
-        out.put_i64_le(self.max_timestamp_offset.0);
-        out.put_i64_le(self.first_timestamp_ms.unwrap_or(i64::MIN));
-    }
-
-    pub(crate) fn decode(reader: &mut Reader<'_>, version: u16) -> Result<Self, Truncated> {
-        Ok(Self {
-            id: SegmentId {
-                base_offset: Offset(reader.i64()?),
-                generation: if version < 2 { 0 } else { reader.u32()? },
-            },
-            bytes: reader.u64()?,
-            max_timestamp_ms: reader.i64()?,
-            max_timestamp_offset: Offset(reader.i64()?),
-            first_timestamp_ms: Some(reader.i64()?).filter(|first| *first != i64::MIN),
-        })
-    }
 }
 
 /// A truncation or reset that is reflected in a checkpoint, but may be in the journal only later, or
@@ -408,6 +357,7 @@ fn decode_log(reader: &mut Reader<'_>, version: u16) -> Result<LogCheckpoint, Tr
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log::SegmentId;
 
     fn sample() -> Checkpoint {
         let log = LogCheckpoint {

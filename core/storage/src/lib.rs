@@ -1,6 +1,6 @@
 //! One data directory as pure decisions: a shared journal that makes appends durable, partition
 //! logs that serve reads, checkpoints that bound recovery. Nothing here touches a file: running
-//! machines emit [`disk::DiskOp`]s and learn their outcome, recovery is handed a [`disk::Disk`].
+//! machines emit [`request::DiskOp`]s and learn their outcome, recovery is handed a [`disk::Disk`].
 
 #![warn(clippy::indexing_slicing)]
 
@@ -12,8 +12,10 @@ pub mod journal;
 pub mod log;
 pub mod meta_properties;
 pub mod recovery;
+pub mod request;
 pub mod select;
 pub mod store;
 
 pub use disk::{Disk, DiskError};
-pub use store::{LogSlot, LogStore};
+pub use log::LogSlot;
+pub use store::LogStore;

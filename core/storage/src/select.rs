@@ -2,8 +2,8 @@
 //! same code runs on a pool thread and in the simulator.
 
 use bytes::Bytes;
-use chronik_model::batch::{self, BatchError, BatchHeader, HEADER_BYTES};
-use chronik_model::compression::{CompressionError, DecompressLimits, Decompressor};
+use chronik_model::batch::{self, BatchHeader, HEADER_BYTES};
+use chronik_model::compression::Decompressor;
 use chronik_model::{LeaderEpoch, Offset, mutant};
 
 use crate::disk::DiskError;
@@ -301,40 +301,20 @@ pub fn timestamp_in_batch(
 ) -> Result<Option<TimestampHit>, String> {
     let view = batch::verify(bytes).map_err(|error| error.to_string())?;
     let leader_epoch = view.header().leader_epoch();
-    let mut scratch = Decompressor::default();
-    let limits = DecompressLimits::default();
-    let records = match batch::records(&view, &mut scratch, limits) {
-        Ok(records) => records,
-        Err(BatchError::Compression(CompressionError::LimitExceeded { .. })) => {
-            // A consumer that begins too early misses nothing.
-            let header = view.header();
-            let hit = TimestampHit {
-                offset: header.base_offset().max(query.from),
-                timestamp_ms: header.max_timestamp(),
-                leader_epoch,
-            };
-            let is_wanted = hit.timestamp_ms >= query.timestamp_ms && hit.offset < query.bound;
-            return Ok(is_wanted.then_some(hit));
-        }
-        Err(error) => return Err(error.to_string()),
-    };
     let (mut found, mut least) = (None, query.timestamp_ms);
-    for record in records {
-        let record = record.map_err(|error| error.to_string())?;
-        let wanted = record.timestamp >= least && record.offset >= query.from;
-        if wanted && record.offset < query.bound {
-            let (offset, timestamp_ms) = (record.offset, record.timestamp);
+    let look = |offset: Offset, timestamp_ms: i64| {
+        let is_in_reach = offset >= query.from && offset < query.bound;
+        if timestamp_ms >= least && is_in_reach && (query.newest || found.is_none()) {
             found = Some(TimestampHit {
                 offset,
                 timestamp_ms,
                 leader_epoch,
             });
-            if !query.newest {
-                break;
-            }
             least = timestamp_ms.saturating_add(1);
         }
-    }
+    };
+    batch::record_times(&view, &mut Decompressor::new(), look)
+        .map_err(|error| error.to_string())?;
     Ok(found)
 }
 
@@ -426,6 +406,7 @@ impl HeaderWalk {
 #[cfg(test)]
 mod tests {
     use chronik_model::batch::{BatchBuilder, BatchSpec};
+    use chronik_model::compression::Codec;
 
     use super::*;
 
@@ -545,5 +526,40 @@ mod tests {
             20,
             "the batch has offsets 16 to 20, but only 16 to 19 can be here",
         );
+    }
+
+    #[test]
+    fn the_record_of_a_time_is_named_however_much_its_batch_holds() {
+        let mut builder = BatchBuilder::new(BatchSpec {
+            base_offset: Offset(10),
+            codec: Codec::Zstd,
+            ..BatchSpec::default()
+        });
+        let value = vec![0; 7 << 20];
+        for timestamp in [1000, 3000, 2000, 3000] {
+            builder.append(timestamp, None, Some(&value), &[]).unwrap();
+        }
+        let bytes = builder.finish().unwrap();
+        let check = |timestamp_ms, newest, expected: Option<(i64, i64)>| {
+            let query = TimestampQuery {
+                timestamp_ms,
+                newest,
+                from: Offset(0),
+                bound: Offset(100),
+                start: Boundary {
+                    position: 0,
+                    offset: Offset(10),
+                },
+                end_position: bytes.len() as u64,
+                offsets: Offsets::Dense,
+            };
+            let found = timestamp_in_batch(&bytes, &query).unwrap();
+            let found = found.map(|hit| (hit.offset.0, hit.timestamp_ms));
+            assert_eq!(found, expected, "{timestamp_ms} {newest}");
+        };
+        check(0, true, Some((11, 3000)));
+        check(0, false, Some((10, 1000)));
+        check(1500, false, Some((11, 3000)));
+        check(3001, false, None);
     }
 }

@@ -10,12 +10,11 @@ use chronik_model::{LeaderEpoch, LogId, Offset, PartitionIndex, TopicId, TopicPa
 use rustc_hash::FxHashMap;
 
 use crate::checkpoint::LogCheckpoint;
-use crate::disk::{DiskOp, DiskRequest, DiskToken, FileKey};
-use crate::journal::frame::CHUNK_BYTES;
-use crate::journal::frame::CommittedFrame;
+use crate::journal::frame::{CHUNK_BYTES, CommittedFrame};
 use crate::journal::{OpenFrame, Operation, SealedFrame};
 use crate::log::partition_log::{ModeSwitch, NewBatch, Placement};
-use crate::log::{LogConfig, Mode, PartitionLog, SegmentId};
+use crate::log::{FileKey, LogConfig, Mode, PartitionLog, SegmentId};
+use crate::request::{DiskOp, DiskRequest, DiskToken};
 
 mod bulk;
 mod compact;
@@ -29,6 +28,7 @@ mod read;
 mod side_files;
 mod write_back;
 
+use crate::log::LogSlot;
 use compact::Compactor;
 pub use complete::Completion;
 pub use maintain::{DELETION_UNDERWAY, TrimProgress};
@@ -56,16 +56,6 @@ pub fn directory_name(topic: &str, log_id: LogId, partition: TopicPartition) -> 
         "{TOPICS_DIRECTORY}/{name}-{index}.{}.{}",
         log_id.0, partition.topic_id
     )
-}
-
-/// A log's place in its store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LogSlot(pub u32);
-
-impl LogSlot {
-    const fn index(self) -> usize {
-        self.0 as usize
-    }
 }
 
 /// Bounds of one store.

@@ -6,8 +6,8 @@
 mod accept;
 mod connection;
 mod memory;
-mod output;
-mod receive;
+pub(crate) mod output;
+pub(crate) mod receive;
 mod shards;
 
 use std::collections::VecDeque;
@@ -46,8 +46,6 @@ const READS_PER_TURN: usize = 8;
 const FEW_REQUESTS: usize = 16;
 /// The same trouble of connections is logged once in this time.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
-/// How often connections are looked at for idleness.
-const IDLE_SWEEP: Duration = Duration::from_secs(30);
 
 /// How a loop is set up.
 #[derive(Debug)]
@@ -70,6 +68,8 @@ pub(crate) struct EventLoop {
     /// Sockets, each with the index of its listener.
     listeners: Vec<(usize, TcpListener)>,
     frontend: Frontend,
+    /// Which of the published views the frontend has.
+    view: u64,
     connections: Vec<Option<Connection>>,
     free: Vec<u32>,
     generation: u32,
@@ -126,6 +126,7 @@ impl EventLoop {
             poll,
             listeners: Vec::new(),
             frontend,
+            view: 0,
             connections: Vec::new(),
             free: Vec::new(),
             generation: 0,
@@ -259,6 +260,7 @@ impl EventLoop {
                 self.draining = true;
                 self.listeners.clear();
             }
+            LoopMessage::NewView => self.catch_up(now),
             LoopMessage::NewLevels => self.step(now, FrontendInput::Loggers(logging::loggers())),
             LoopMessage::Stop => self.stopped = true,
         }
@@ -363,6 +365,7 @@ impl EventLoop {
             connection.last_active = now.mono;
             self.counters.received(chunk.bytes as u64);
         }
+        self.catch_up(now);
         loop {
             let open = self.connection(id).filter(|connection| !connection.closing);
             let Some(connection) = open else {
@@ -387,6 +390,18 @@ impl EventLoop {
                 Ok(None) => return Received::Some,
                 Err(error) => return Received::Failed(error.to_string()),
             }
+        }
+    }
+
+    /// Gives the frontend the newest metadata. Whatever another loop has told a client is known here before a request of
+    /// that client is handled.
+    fn catch_up(&mut self, now: Now) {
+        let newest = self.hub.views();
+        if newest != self.view
+            && let Some(view) = self.hub.view()
+        {
+            self.view = newest;
+            self.step(now, FrontendInput::View(view));
         }
     }
 
@@ -492,11 +507,10 @@ impl EventLoop {
                 }
                 inputs.push_back(FrontendInput::Loggers(logging::loggers()));
             }
-            FrontendOutput::Volume { ticket, part } => {
+            FrontendOutput::Volume(ticket) => {
                 let answer = volume(&self.config.data_dir);
                 inputs.push_back(FrontendInput::Shard(vec![ShardReply::Partition {
                     ticket,
-                    part,
                     answer,
                 }]));
             }
@@ -516,7 +530,6 @@ impl EventLoop {
         self.hub
             .tick(now, self.config.index, self.config.loop_count);
         if self.next_sweep <= now.mono {
-            self.next_sweep = now.mono + IDLE_SWEEP;
             self.close_idle(now);
         }
         self.look_for_stalled(now);

@@ -57,7 +57,7 @@ pub(crate) fn serve(
     metrics: Metrics,
     health: HealthCheck,
 ) -> io::Result<SocketAddr> {
-    let sockets = listen(address, BACKLOG, false)?;
+    let sockets = listen(address, Some(BACKLOG), false)?;
     let bound = sockets.first().map(StdListener::local_addr);
     let bound = bound.unwrap_or_else(|| Err(io::ErrorKind::AddrNotAvailable.into()))?;
     let runtime = runtime::Builder::new_current_thread()

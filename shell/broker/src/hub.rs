@@ -15,14 +15,16 @@ use chronik_node::{
     Client, ClusterView, ConnectionId, DirectoryInput, FrontendId, FrontendInput, Message, Order,
     Quorum, QuorumInput, Shard, ShardInput, ShardOutputs, ShardReply,
 };
-use chronik_storage::disk::{DiskDone, DiskOp, DiskRequest};
 use chronik_storage::journal::frame::CommittedFrame;
 use chronik_storage::journal::{JournalStart, SealedFrame};
+use chronik_storage::request::{DiskDone, DiskOp, DiskRequest};
 
 use crate::clock::Clock;
 use crate::connection_limits::{OpenConnections, Pass};
 use crate::disk::pool::DiskPool;
+use crate::inbox::Inbox;
 use crate::journal::JournalHandle;
+use crate::links::{LinksHandle, LinksMessage};
 use crate::memory::{ColdReads, Doors, Lease, Memory, ShardBytes};
 
 /// What other threads hand to an event loop.
@@ -36,6 +38,8 @@ pub(crate) enum LoopMessage {
     Granted(ConnectionId, Lease),
     /// Somebody waits for memory: close what holds some and does not move.
     CloseStalled,
+    /// Metadata was published.
+    NewView,
     /// Levels of the log have changed.
     NewLevels,
     /// Read no more requests.
@@ -45,50 +49,7 @@ pub(crate) enum LoopMessage {
 }
 
 /// The side of an event loop that other threads see.
-#[derive(Debug)]
-pub(crate) struct LoopHandle {
-    inbox: Mutex<Vec<LoopMessage>>,
-    waker: mio::Waker,
-    /// The loop is awake and will look into its inbox before it sleeps.
-    awake: AtomicBool,
-}
-
-impl LoopHandle {
-    pub(crate) const fn new(waker: mio::Waker) -> Self {
-        Self {
-            inbox: Mutex::new(Vec::new()),
-            waker,
-            awake: AtomicBool::new(true),
-        }
-    }
-
-    /// Hands messages over, and wakes the loop if it sleeps.
-    pub(crate) fn send(&self, messages: impl IntoIterator<Item = LoopMessage>) {
-        lock(&self.inbox).extend(messages);
-        self.wake();
-    }
-
-    fn wake(&self) {
-        if !self.awake.swap(true, Ordering::SeqCst)
-            && let Err(error) = self.waker.wake()
-        {
-            tracing::error!(%error, "an event loop can not be woken");
-        }
-    }
-
-    /// Takes what was handed over, for an empty vector whose memory is used again. The loop calls this
-    /// after it woke.
-    pub(crate) fn take(&self, messages: &mut Vec<LoopMessage>) {
-        self.awake.store(true, Ordering::SeqCst);
-        std::mem::swap(&mut *lock(&self.inbox), messages);
-    }
-
-    /// Says that the loop is about to sleep; `false` when something came in meanwhile.
-    pub(crate) fn may_sleep(&self) -> bool {
-        self.awake.store(false, Ordering::SeqCst);
-        lock(&self.inbox).is_empty()
-    }
-}
+pub(crate) type LoopHandle = Inbox<LoopMessage>;
 
 /// What a shard wanted when it was last stepped, for those who only want to know that and need no lock for it.
 #[derive(Debug)]
@@ -114,11 +75,15 @@ pub(crate) struct Hub {
     quorum: Mutex<Option<Quorum>>,
     /// For the controller. Whoever steps it takes what others bring meanwhile.
     for_quorum: Mutex<VecDeque<QuorumInput>>,
-    /// Deadline of the controller, for the first loop; `u64::MAX` for none.
+    /// Deadline of the controller, for who ticks it; `u64::MAX` for none.
     quorum_deadline: AtomicU64,
     loops: OnceLock<Vec<Arc<LoopHandle>>>,
+    /// Connections to other nodes; a single server has none, and its first loop ticks the controller.
+    links: OnceLock<Arc<LinksHandle>>,
     pool: OnceLock<DiskPool>,
     view: Mutex<Option<Arc<ClusterView>>>,
+    /// How many views there were.
+    views: AtomicU64,
     registered: AtomicBool,
     events: Sender<HubEvent>,
 }
@@ -135,6 +100,8 @@ pub(crate) enum HubEvent {
     Stop,
     /// An event loop has ended.
     LoopEnded,
+    /// The thread that talks to other nodes has ended.
+    LinksEnded,
     /// The journal has ended: where the next life begins to write, unless a write has failed.
     JournalEnded(Option<JournalStart>),
 }
@@ -194,8 +161,10 @@ impl Hub {
             for_quorum: Mutex::default(),
             quorum_deadline: never(),
             loops: OnceLock::new(),
+            links: OnceLock::new(),
             pool: OnceLock::new(),
             view: Mutex::new(None),
+            views: AtomicU64::new(0),
             registered: AtomicBool::new(false),
             events,
         }
@@ -212,6 +181,15 @@ impl Hub {
 
     pub(crate) fn loops(&self) -> &[Arc<LoopHandle>] {
         self.loops.get().map_or(&[], Vec::as_slice)
+    }
+
+    pub(crate) fn set_links(&self, links: Arc<LinksHandle>) {
+        drop(self.links.set(links));
+    }
+
+    /// The thread that talks to other nodes, if there are any.
+    pub(crate) fn links(&self) -> Option<&LinksHandle> {
+        self.links.get().map(Arc::as_ref)
     }
 
     pub(crate) const fn shard_count(&self) -> usize {
@@ -249,38 +227,51 @@ impl Hub {
         drop(self.events.send(event));
     }
 
-    /// When the shards of a home loop want a tick.
+    /// When the shards of a home loop want a tick, or the controller of a single server does.
     pub(crate) fn deadline(&self, home: usize, loop_count: usize) -> Option<Mono> {
         let homes = self.wishes.iter().skip(home).step_by(loop_count.max(1));
-        let homes = homes.map(|wishes| &wishes.deadline);
-        let homes = homes.chain((home == 0).then_some(&self.quorum_deadline));
-        let soonest = homes
-            .map(|deadline| deadline.load(Ordering::Relaxed))
-            .min()?;
-        (soonest != u64::MAX).then_some(Mono(soonest))
+        let homes = homes.filter_map(|wishes| known_deadline(&wishes.deadline));
+        let quorum = self.quorum_deadline();
+        let quorum = quorum.filter(|_| home == 0 && self.links().is_none());
+        homes.chain(quorum).min()
+    }
+
+    /// When the controller wants a tick.
+    pub(crate) fn quorum_deadline(&self) -> Option<Mono> {
+        known_deadline(&self.quorum_deadline)
+    }
+
+    /// Steps the controller if its deadline has passed.
+    pub(crate) fn tick_quorum(&self, now: Now) {
+        if self.quorum_deadline().is_some_and(|due| due <= now.mono) {
+            self.step_quorum(QuorumInput::Tick);
+        }
     }
 
     /// Steps the shards of a home loop whose deadline has passed.
     pub(crate) fn tick(&self, now: Now, home: usize, loop_count: usize) {
-        let mono = now.mono.0;
-        if home == 0 && self.quorum_deadline.load(Ordering::Relaxed) <= mono {
-            self.step_quorum(QuorumInput::Tick);
+        if home == 0 && self.links().is_none() {
+            self.tick_quorum(now);
         }
         for index in (home..self.shards.len()).step_by(loop_count.max(1)) {
             let due = self
                 .wishes
                 .get(index)
-                .is_some_and(|wishes| wishes.deadline.load(Ordering::Relaxed) <= mono);
+                .is_some_and(|wishes| wishes.deadline.load(Ordering::Relaxed) <= now.mono.0);
             if due {
                 self.step_shard(index, ShardInput::Tick);
-                // What a coordinator appended may go past the journal.
-                if self.wants_end_turn(index) {
-                    self.step_shard(index, ShardInput::EndTurn);
-                }
-                if self.wants_commit(index) {
-                    self.journal.mark();
-                }
+                self.end_turn(index);
             }
+        }
+    }
+
+    /// Ends the turn of a shard that no request of a frontend has begun: what was appended may go past the journal.
+    pub(crate) fn end_turn(&self, index: usize) {
+        if self.wants_end_turn(index) {
+            self.step_shard(index, ShardInput::EndTurn);
+        }
+        if self.wants_commit(index) {
+            self.journal.mark();
         }
     }
 
@@ -412,6 +403,11 @@ impl Hub {
                 Message::Published(view) => self.publish(&view),
                 Message::Quorum(input) => self.step_quorum(input),
                 Message::Directory(input) => self.tell_directory(input),
+                Message::Peers(input) => {
+                    if let Some(links) = self.links() {
+                        links.send([LinksMessage::Peers(input)]);
+                    }
+                }
                 Message::Process(order) => self.event(HubEvent::Order(order)),
             }
         }
@@ -481,16 +477,16 @@ impl Hub {
 
     fn note_deadline_of(&self, quorum: &Quorum) {
         let deadline = quorum.deadline().map_or(u64::MAX, |deadline| deadline.0);
-        self.set_deadline(&self.quorum_deadline, 0, deadline);
+        match self.links() {
+            Some(links) if is_sooner(&self.quorum_deadline, deadline) => links.wake(),
+            Some(_) => {}
+            None => self.set_deadline(&self.quorum_deadline, 0, deadline),
+        }
     }
 
     fn set_deadline(&self, known: &AtomicU64, index: usize, deadline: u64) {
-        if known.load(Ordering::Relaxed) == deadline {
-            return;
-        }
-        let before = known.swap(deadline, Ordering::Relaxed);
         let loops = self.loops();
-        if deadline < before && !loops.is_empty() {
+        if is_sooner(known, deadline) && !loops.is_empty() {
             // Its home loop may sleep for longer.
             loops
                 .iter()
@@ -551,12 +547,19 @@ impl Hub {
         }
     }
 
-    /// Hands new metadata to every frontend.
+    /// Tells every loop that there is new metadata. A loop that reads a request first looks itself, by
+    /// [`Hub::views`]: the client may know from another loop what has changed.
     fn publish(&self, view: &Arc<ClusterView>) {
         *lock(&self.view) = Some(Arc::clone(view));
+        self.views.fetch_add(1, Ordering::Release);
         for handle in self.loops() {
-            handle.send([LoopMessage::Frontend(FrontendInput::View(Arc::clone(view)))]);
+            handle.send([LoopMessage::NewView]);
         }
+    }
+
+    /// How many views were published: [`Hub::view`] is at least as new as the last of them.
+    pub(crate) fn views(&self) -> u64 {
+        self.views.load(Ordering::Acquire)
     }
 
     pub(crate) fn to_frontend(&self, frontend: FrontendId, message: FrontendInput) {
@@ -564,6 +567,16 @@ impl Hub {
             handle.send([LoopMessage::Frontend(message)]);
         }
     }
+}
+
+fn known_deadline(known: &AtomicU64) -> Option<Mono> {
+    let deadline = known.load(Ordering::Relaxed);
+    (deadline != u64::MAX).then_some(Mono(deadline))
+}
+
+/// Notes a deadline, and says whether it is before the one that was known.
+fn is_sooner(known: &AtomicU64, deadline: u64) -> bool {
+    known.load(Ordering::Relaxed) != deadline && deadline < known.swap(deadline, Ordering::Relaxed)
 }
 
 /// A disk operation that needs no queue.

@@ -9,10 +9,11 @@ use crate::config::HostPort;
 const PICKS: usize = 16;
 
 /// Listens on the first address that this machine has, or on both of `localhost`. One that is taken is taken: who asks
-/// for the port by the other family of addresses would come to somebody else.
+/// for the port by the other family of addresses would come to somebody else. Without a `backlog` the port is only taken,
+/// and who connects is refused until [`begin`].
 pub(crate) fn listen(
     bind: &HostPort,
-    backlog: i32,
+    backlog: Option<i32>,
     shares_port: bool,
 ) -> io::Result<Vec<StdListener>> {
     let addresses = bind.bind_addresses()?;
@@ -31,6 +32,11 @@ pub(crate) fn listen(
         }
         _ => Ok(vec![listen_on_first(&addresses, open)?]),
     }
+}
+
+/// Lets those in who come to a port that was only taken.
+pub(crate) fn begin(socket: &StdListener, backlog: i32) -> io::Result<()> {
+    Ok(rustix::net::listen(socket, backlog)?)
 }
 
 fn listen_on_first(
@@ -63,7 +69,7 @@ fn listen_on_both(
     }
 }
 
-fn open(address: SocketAddr, backlog: i32, shares_port: bool) -> io::Result<StdListener> {
+fn open(address: SocketAddr, backlog: Option<i32>, shares_port: bool) -> io::Result<StdListener> {
     let domain = socket2::Domain::for_address(address);
     let socket = socket2::Socket::new(domain, socket2::Type::STREAM, None)?;
     socket.set_reuse_address(true)?;
@@ -73,7 +79,9 @@ fn open(address: SocketAddr, backlog: i32, shares_port: bool) -> io::Result<StdL
         socket.set_only_v6(shares_port)?;
     }
     socket.bind(&address.into())?;
-    socket.listen(backlog)?;
+    if let Some(backlog) = backlog {
+        socket.listen(backlog)?;
+    }
     socket.set_nonblocking(true)?;
     Ok(StdListener::from(socket))
 }
@@ -84,7 +92,7 @@ mod tests {
 
     #[test]
     fn localhost_is_one_port_of_both_families() {
-        let listeners = listen(&HostPort::new("localhost", 0), 1, false).unwrap();
+        let listeners = listen(&HostPort::new("localhost", 0), Some(1), false).unwrap();
         let addresses = listeners.iter().map(|one| one.local_addr().unwrap());
         let addresses: Vec<SocketAddr> = addresses.collect();
         assert!(addresses.iter().all(|address| address.ip().is_loopback()));
@@ -96,7 +104,11 @@ mod tests {
         let has_ipv6 = std::net::TcpListener::bind("[::1]:0").is_ok();
         assert_eq!(addresses.len(), if has_ipv6 { 2 } else { 1 });
 
-        let taken = listen(&HostPort::new("localhost", addresses[0].port()), 1, false);
+        let taken = listen(
+            &HostPort::new("localhost", addresses[0].port()),
+            Some(1),
+            false,
+        );
         assert_eq!(taken.unwrap_err().kind(), io::ErrorKind::AddrInUse);
     }
 

@@ -88,20 +88,26 @@ pub(crate) fn run(flags: &ServerFlags) -> ExitCode {
 
 fn serve(mut config: ServerConfig, started: Instant, to_people: bool) -> Result<(), Failure> {
     let directory = DataDirectory::open(&mut config)?;
-    let listeners = listeners::bind(&mut config)?;
+    let sockets = listeners::bind(&mut config)?;
     let (events_in, events) = channel();
     let startup = Startup {
         config: &config,
-        listeners,
+        sockets,
         clock: Clock::start(),
         cores: std::thread::available_parallelism().map_or(1, usize::from),
         events_in: events_in.clone(),
         events,
     };
     // From here on a signal is a wish: whatever is served by then is stopped cleanly.
-    let on_stop = move |_signal| drop(events_in.send(HubEvent::Stop));
+    let shutdown_timeout = config.shutdown_timeout;
+    let on_stop = move |_signal| {
+        process::end_at_last(shutdown_timeout);
+        drop(events_in.send(HubEvent::Stop));
+    };
     signals::on_stop(on_stop).map_err(|error| Failure::new(Failure::RUNTIME, error.to_string()))?;
-    let running = startup.run(directory)?;
+    let Some(running) = startup.run(directory)? else {
+        return Ok(());
+    };
     running.announce(&config, started, to_people);
     running.process.run()
 }

@@ -3,6 +3,7 @@
 mod batches;
 mod compression;
 mod decoders;
+mod forwarded;
 mod frames;
 mod groups;
 mod handlers;
@@ -47,6 +48,8 @@ pub fn all() -> Vec<(Share, Box<dyn Target>)> {
         (12, Box::new(groups::Groups::new(&directory))),
         (12, Box::new(metadata::Records::new())),
         (12, Box::new(metadata::Snapshot::new(&directory))),
+        (12, Box::new(forwarded::Forwarded::requests())),
+        (12, Box::new(forwarded::Forwarded::replies())),
         (6, Box::new(properties::Properties)),
     ];
     for kind in recovery::Kind::ALL {

@@ -5,9 +5,9 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use chronik_model::rng::Rng;
 use chronik_storage::compaction::Step as CompactionStep;
-use chronik_storage::disk::{
-    Disk, DiskData, DiskError, DiskErrorKind, DiskOp, FileKey, replace_file,
-};
+use chronik_storage::disk::{Disk, DiskError, DiskErrorKind, replace_file};
+use chronik_storage::log::FileKey;
+use chronik_storage::request::{DiskData, DiskOp};
 use chronik_storage::select::{self, ReadAt, ReadFailure};
 
 use crate::SimDisk;

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use chronik_storage::disk::{DiskRequest, Turn};
+use chronik_storage::request::{DiskRequest, Turn};
 
 /// Operations that are not carried out yet, as they were asked for. Whose log is first has its turn.
 #[derive(Debug, Default)]
@@ -64,8 +64,9 @@ mod tests {
     use std::sync::Arc;
 
     use chronik_model::{LogId, Offset};
-    use chronik_storage::disk::{DiskOp, DiskToken, FileKey};
+    use chronik_storage::log::FileKey;
     use chronik_storage::log::SegmentId;
+    use chronik_storage::request::{DiskOp, DiskToken};
 
     use super::*;
 

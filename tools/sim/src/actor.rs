@@ -13,6 +13,20 @@ pub struct ActorId(pub u16);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BrokerId(pub u16);
 
+impl BrokerId {
+    /// Its id in the cluster, which counts from 1.
+    #[must_use]
+    pub const fn node_id(self) -> i32 {
+        self.0 as i32 + 1
+    }
+
+    /// The broker that has this id in the cluster.
+    #[must_use]
+    pub fn of_node(id: i32) -> Option<Self> {
+        u16::try_from(id - 1).ok().map(Self)
+    }
+}
+
 /// A connection, named by the actor that opens it. No actor uses a number twice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Link(pub u32);

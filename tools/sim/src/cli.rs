@@ -19,7 +19,7 @@ use std::thread;
 use chronik_sim::launch::Launch;
 use chronik_sim::plan::FaultKind;
 use chronik_sim::run::Options;
-use chronik_sim::scenario::parse_kinds;
+use chronik_sim::scenario::{MOST_BROKERS, parse_kinds};
 use clap::{Args, Parser, Subcommand};
 
 /// A whole broker with its clients, disk, network and everything that goes wrong, decided by one seed.
@@ -63,6 +63,9 @@ struct DrawArgs {
     /// Operations that clients do, at least
     #[arg(long, default_value_t = Options::default().operations)]
     operations: u64,
+    /// Brokers there are
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=i64::from(MOST_BROKERS)))]
+    brokers: u16,
     /// A deliberate bug to switch on
     #[cfg(mutants)]
     #[arg(long)]
@@ -143,6 +146,7 @@ impl DrawArgs {
         Options {
             kinds: self.faults.kinds.clone(),
             operations: self.operations,
+            brokers: self.brokers,
             ..Options::default()
         }
     }
@@ -167,6 +171,9 @@ impl DrawArgs {
         }
         if self.operations != defaults.operations {
             words.push_str(&format!(" --operations {}", self.operations));
+        }
+        if self.brokers != defaults.brokers {
+            words.push_str(&format!(" --brokers {}", self.brokers));
         }
         #[cfg(mutants)]
         if let Some(mutant) = self.mutant {
@@ -244,6 +251,7 @@ mod tests {
             "chronik-sim run --seed 7",
             "chronik-sim run --seed 7 --faults crash,torn",
             "chronik-sim run --seed 7 --faults none --operations 50",
+            "chronik-sim run --seed 7 --brokers 3",
         ] {
             let parsed = Cli::try_parse_from(line.split_whitespace()).unwrap();
             let Command::Run(args) = parsed.command else {

@@ -40,6 +40,7 @@ impl Launch {
     pub fn of_scenario(scenario: &Scenario) -> Self {
         let mut options = Options {
             operations: scenario.operations,
+            brokers: scenario.brokers,
             ..Options::default()
         };
         if let Faults::Drawn(kinds) = &scenario.faults {
@@ -90,6 +91,7 @@ impl Launch {
             guards,
             seed: self.script.seed.0,
             operations: setup.operations,
+            brokers: setup.brokers,
             duration_ns: Some(setup.duration_ns),
             idle: self.idle.clone(),
             faults: Faults::Listed(self.script.plan.clone()),
@@ -124,6 +126,7 @@ impl Launch {
                 *actor = Box::new(Idle);
             }
         }
+        let judge = judge.of_brokers(self.script.setup.brokers);
         let cast = Cast {
             actors,
             scanners,

@@ -2,6 +2,7 @@
 //! then, and a last look at everything after one more crash.
 
 mod panics;
+mod replicas;
 mod script;
 mod setup;
 
@@ -120,7 +121,8 @@ fn perform(
         within(world, "after the faults", |world| {
             all_serve(world) && all_done(world)
         })?;
-        within(world, "the last look", |world| look(world, scanners))
+        within(world, "the last look", |world| look(world, scanners))?;
+        compare_replicas(world)
     };
     match phases(world) {
         Ok(()) => world.finish(),
@@ -169,6 +171,31 @@ fn all_done(world: &mut World) -> bool {
 
 /// One more crash takes what was only believed to be there.
 fn look(world: &mut World, scanners: Vec<Box<dyn Actor>>) -> bool {
+    if !cut_power(world) || !replicas::converge(world) {
+        return false;
+    }
+    for scanner in scanners {
+        world.enter(scanner);
+    }
+    all_done(world)
+}
+
+/// Followers catch up, and a last start writes all that there is to the logs.
+fn compare_replicas(world: &mut World) -> Result<(), Stuck> {
+    if world.hosts().len() == 1 {
+        return Ok(());
+    }
+    within(world, "replicas become equal", replicas::converge)?;
+    let spans = replicas::spans(world);
+    within(world, "the last start", cut_power)?;
+    if let Err(violation) = replicas::compare(world, &spans) {
+        world.accuse(violation);
+    }
+    Ok(())
+}
+
+/// The power of all brokers fails at once. Whether they come back.
+fn cut_power(world: &mut World) -> bool {
     /// The machines are without power for so long.
     const DARK_NS: u64 = 1_000_000;
     let brokers = u16::try_from(world.hosts().len()).unwrap_or(u16::MAX);
@@ -181,13 +208,7 @@ fn look(world: &mut World, scanners: Vec<Box<dyn Actor>>) -> bool {
             seed: world.trace().hash(),
         });
     }
-    if !all_serve(world) {
-        return false;
-    }
-    for scanner in scanners {
-        world.enter(scanner);
-    }
-    all_done(world)
+    all_serve(world)
 }
 
 /// Who is waiting for what.
@@ -196,6 +217,9 @@ fn whereabouts(world: &World) -> String {
     let mut lines = vec![format!("{dark} brokers do not serve")];
     let actors = (0..).zip(world.actors());
     let waiting = actors.filter(|(_, actor)| !actor.is_done());
+    if world.hosts().len() > 1 {
+        lines.push(replicas::differences(world));
+    }
     lines.extend(waiting.map(|(id, actor): (u16, _)| format!("actor {id}: {}", actor.state())));
     lines.join("; ")
 }

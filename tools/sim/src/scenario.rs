@@ -6,10 +6,12 @@
 //! operations  300
 //! duration    12.5s
 //! idle        1 4 5
+//! brokers     3
 //! fault       12.000345678s broker 0 power for 4ms chance 0x1f2e3d
 //! ```
 //!
-//! Only `seed` and `operations` have to be there. `idle` are the clients that do nothing. A file without
+//! Only `seed` and `operations` have to be there. `idle` are the clients that do nothing. There is one
+//! broker where `brokers` does not say otherwise. A file without
 //! `fault` lines and without `faults none` has the faults that its seed draws;
 //! `faults crash,torn` has those of some kinds drawn.
 
@@ -31,6 +33,8 @@ pub struct Scenario {
     pub seed: u64,
     /// Client operations.
     pub operations: u64,
+    /// Brokers there are.
+    pub brokers: u16,
     /// How long clients work, in ns; as long as the seed says for `None`.
     pub duration_ns: Option<u64>,
     /// Clients that do nothing, by number.
@@ -81,6 +85,9 @@ impl fmt::Display for Scenario {
         }
         writeln!(f, "seed        {}", self.seed)?;
         writeln!(f, "operations  {}", self.operations)?;
+        if self.brokers > 1 {
+            writeln!(f, "brokers     {}", self.brokers)?;
+        }
         if let Some(duration) = self.duration_ns {
             writeln!(f, "duration    {duration}ns")?;
         }
@@ -133,6 +140,7 @@ struct Draft {
     guards: Vec<String>,
     seed: Option<u64>,
     operations: Option<u64>,
+    brokers: Option<u16>,
     duration_ns: Option<u64>,
     idle: BTreeSet<u16>,
     kinds: Option<Vec<FaultKind>>,
@@ -151,6 +159,15 @@ impl Draft {
             "" => Ok(()),
             "seed" => once(&mut self.seed, key, parse_number(value)?),
             "operations" => once(&mut self.operations, key, parse_number(value)?),
+            "brokers" => {
+                let brokers = u16::try_from(parse_number(value)?);
+                let brokers = brokers
+                    .ok()
+                    .filter(|brokers| (1..=MOST_BROKERS).contains(brokers));
+                let brokers =
+                    brokers.ok_or_else(|| format!("there can be 1 to {MOST_BROKERS} brokers"))?;
+                once(&mut self.brokers, key, brokers)
+            }
             "duration" => once(&mut self.duration_ns, key, parse_time(value)?),
             "idle" => {
                 let numbers = value.split_whitespace().map(str::parse::<u16>);
@@ -165,7 +182,7 @@ impl Draft {
                 Ok(())
             }
             other => Err(format!(
-                "{other:?} is none of seed, operations, duration, idle, faults and fault"
+                "{other:?} is none of seed, operations, brokers, duration, idle, faults and fault"
             )),
         }
     }
@@ -192,12 +209,16 @@ impl Draft {
             guards: self.guards.join("\n"),
             seed: self.seed.ok_or("there is no `seed`")?,
             operations: self.operations.ok_or("there is no `operations`")?,
+            brokers: self.brokers.unwrap_or(1),
             duration_ns: self.duration_ns,
             idle: self.idle,
             faults,
         })
     }
 }
+
+/// Brokers of a run, at most.
+pub const MOST_BROKERS: u16 = 7;
 
 fn once<T>(field: &mut Option<T>, key: &str, value: T) -> Result<(), String> {
     match field.replace(value) {

@@ -35,7 +35,15 @@ impl Workload {
     pub fn draw(seed: Seed, setup: &Setup) -> Self {
         let mut dice = Dice::new(seed.stream(Purpose::Actor, u16::MAX));
         let topics = Topics::draw(&mut dice, setup.segment_bytes);
-        let parts = Parts::draw(&mut dice);
+        let is_cluster = setup.brokers > 1;
+        let (topics, parts) = if is_cluster {
+            (
+                topics.uncompacted(),
+                Parts::draw(&mut dice).without_groups(),
+            )
+        } else {
+            (topics, Parts::draw(&mut dice))
+        };
         let roles = parts.roles(&mut dice);
         let total: u64 = roles.iter().map(Part::weight).sum();
         let mut casting = Casting {
@@ -50,8 +58,11 @@ impl Workload {
             let budget = setup.operations * SURPLUS_PERCENT / 100 * part.weight() / total.max(1);
             actors.push(casting.play(part, budget));
         }
-        let (terms, dice) = casting.terms(u64::MAX);
-        let scanners: Vec<Box<dyn Actor>> = vec![Box::new(Scanner::new(terms, dice))];
+        let mut scanners: Vec<Box<dyn Actor>> = Vec::new();
+        for broker in (0..setup.brokers).map(BrokerId) {
+            let (terms, dice) = casting.terms(u64::MAX);
+            scanners.push(Box::new(Scanner::new(Terms { broker, ..terms }, dice)));
+        }
         Self { actors, scanners }
     }
 }
@@ -110,6 +121,19 @@ impl Parts {
         }
     }
 
+    /// Groups have one coordinator, and clients here know one broker only.
+    const fn without_groups(self) -> Self {
+        Self {
+            groups: 0,
+            consumers: if self.consumers > 0 {
+                self.consumers
+            } else {
+                2
+            },
+            ..self
+        }
+    }
+
     fn roles(self, dice: &mut Dice) -> Vec<Part> {
         let mut roles = vec![Part::Admin];
         roles.extend((0..self.idempotent).map(|_| Part::Producer(Kind::Idempotent)));
@@ -160,6 +184,7 @@ impl Casting<'_> {
         let terms = Terms {
             id: ActorId(id),
             broker: BrokerId(u16::try_from(broker).unwrap_or(0)),
+            brokers: self.setup.brokers,
             topics: self.topics.clone(),
             budget,
             until: Mono(self.setup.duration_ns),
@@ -172,7 +197,10 @@ impl Casting<'_> {
         match part {
             Part::Admin => Box::new(Admin::new(terms, dice)),
             Part::Producer(kind) => Box::new(Producer::new(terms, kind, WALL_START_MS, dice)),
-            Part::Consumer(group) => Box::new(Consumer::new(terms, group, WALL_START_MS, dice)),
+            Part::Consumer(group) => {
+                let group = group.filter(|_| terms.brokers == 1);
+                Box::new(Consumer::new(terms, group, WALL_START_MS, dice))
+            }
             Part::Member(group) => {
                 let plans = self.plans_of(group);
                 match protocol_of(group) {

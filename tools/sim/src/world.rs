@@ -8,15 +8,16 @@ mod trace;
 
 use std::fmt;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use chronik_model::Mono;
-use chronik_node::Shard;
+use chronik_node::{ClusterView, Shard};
 
-use crate::actor::{Actor, ActorId, ActorInput, ActorOutputs, BrokerId, LinkOp};
+use crate::actor::{Actor, ActorId, ActorInput, ActorOutputs, BrokerId, Link, LinkOp};
 use crate::checker::Violation;
 use crate::history::{Entry, Happening};
 use crate::host::Host;
-use crate::network::{Network, NetworkEvent, Piece, WireId};
+use crate::network::{Caller, Network, NetworkEvent, Piece, Port};
 use crate::plan::{Fault, Plan};
 use crate::random::{Purpose, Seed};
 use crate::run::Setup;
@@ -51,6 +52,27 @@ pub trait Watch: fmt::Debug {
     /// # Errors
     /// An invariant of it does not hold.
     fn after_shard_step(&mut self, step: &ShardStep<'_>) -> Result<(), Violation>;
+
+    /// A broker has acted on metadata.
+    ///
+    /// # Errors
+    /// Others know something else.
+    fn published(
+        &mut self,
+        _at: Mono,
+        _broker: BrokerId,
+        _view: &Arc<ClusterView>,
+    ) -> Result<(), Violation> {
+        Ok(())
+    }
+
+    /// A broker decides for all in this term.
+    ///
+    /// # Errors
+    /// Another one does so, too.
+    fn decides(&mut self, _at: Mono, _broker: BrokerId, _term: u64) -> Result<(), Violation> {
+        Ok(())
+    }
 
     /// The history goes on.
     ///
@@ -312,32 +334,50 @@ impl World {
     }
 
     fn arrive(&mut self, event: NetworkEvent) {
-        let (NetworkEvent::Up(wire) | NetworkEvent::Down(wire)) = event;
-        let broker = self.stage.network.broker(wire);
-        let host = broker.and_then(|broker| self.hosts.get_mut(usize::from(broker.0)));
-        let Some(host) = host else { return };
-        if let NetworkEvent::Up(wire) = event {
-            let until = host.paused_until();
-            if until > self.stage.now {
-                let stage = &mut self.stage;
-                return stage.on_network(|network, times| network.hold(times, event, until));
+        let network = &self.stage.network;
+        match event {
+            NetworkEvent::Up(wire) => {
+                if let Some((broker, _)) = network.called(wire) {
+                    self.arrive_at(broker, event, |host, stage, piece| {
+                        host.receive(stage, wire, piece);
+                    });
+                }
             }
-            let arrived = self
-                .stage
-                .on_network(|network, times| network.arrive(times, event));
-            if let Some(piece) = arrived {
-                self.stage.note(Note::Event(Event::Network(event)));
-                host.receive(&mut self.stage, wire, piece);
-            }
-            return;
+            NetworkEvent::Down(wire) => match network.caller(wire) {
+                Some(Caller::Actor(actor, link)) => self.hear(event, (actor, link)),
+                Some(Caller::Broker(broker, life, number)) => {
+                    self.arrive_at(broker, event, |host, stage, piece| {
+                        host.hear(stage, (life, number), piece);
+                    });
+                }
+                None => {}
+            },
         }
-        self.hear(event, wire);
     }
 
-    fn hear(&mut self, event: NetworkEvent, wire: WireId) {
-        let Some((actor, link)) = self.stage.network.ends(wire) else {
+    /// Something comes to a broker, unless that stands still.
+    fn arrive_at(
+        &mut self,
+        broker: BrokerId,
+        event: NetworkEvent,
+        act: impl FnOnce(&mut Host, &mut Stage, Piece),
+    ) {
+        let stage = &mut self.stage;
+        let Some(host) = self.hosts.get_mut(usize::from(broker.0)) else {
             return;
         };
+        let until = host.paused_until();
+        if until > stage.now {
+            return stage.on_network(|network, times| network.hold(times, event, until));
+        }
+        let arrived = stage.on_network(|network, times| network.arrive(times, event));
+        if let Some(piece) = arrived {
+            stage.note(Note::Event(Event::Network(event)));
+            act(host, stage, piece);
+        }
+    }
+
+    fn hear(&mut self, event: NetworkEvent, (actor, link): (ActorId, Link)) {
         let arrived = self
             .stage
             .on_network(|network, times| network.arrive(times, event));
@@ -402,16 +442,19 @@ impl World {
         match operation {
             LinkOp::Open(link, broker) => {
                 stage.note(Note::Opens(actor, link, broker));
-                stage.on_network(|network, times| network.open(times, (actor, link), broker));
+                let (caller, called) = (Caller::Actor(actor, link), (broker, Port::Clients));
+                stage.on_network(|network, times| network.open(times, caller, called));
             }
             LinkOp::Send(link, bytes) => {
                 stage.note(Note::Up(actor, link, bytes.len()));
                 stage.trace.bytes(&bytes);
                 stage.counters.add("bytes-received", bytes.len() as u64);
-                stage.on_network(|network, times| network.send_up(times, (actor, link), bytes));
+                let caller = Caller::Actor(actor, link);
+                stage.on_network(|network, times| network.send_up(times, caller, bytes));
             }
             LinkOp::Close(link) => {
-                stage.on_network(|network, times| network.close_up(times, (actor, link)));
+                let caller = Caller::Actor(actor, link);
+                stage.on_network(|network, times| network.close_up(times, caller));
             }
         }
     }

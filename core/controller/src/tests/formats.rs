@@ -7,7 +7,7 @@ use chronik_model::{
 
 use super::{Node, config, create, topic};
 use crate::{
-    BrokerRegistered, ConfigSet, ConfigTarget, DecodeError, Endpoint, IncarnationId,
+    BrokerRegistered, ConfigSet, ConfigTarget, DecodeError, DirectoryId, Endpoint, IncarnationId,
     MetadataRecord, PartitionEpoch, PartitionRecord, SnapshotError, decode_batch, decode_snapshot,
     encode_batch, encode_snapshot,
 };
@@ -41,6 +41,7 @@ fn samples() -> Vec<MetadataRecord> {
         }],
         rack: Some("r".into()),
         broker_epoch: Some(BrokerEpoch(6)),
+        directory: None,
     };
     vec![
         MetadataRecord::ClusterCreated {
@@ -48,6 +49,10 @@ fn samples() -> Vec<MetadataRecord> {
         },
         MetadataRecord::BrokerRegistered(BrokerRegistered {
             broker_epoch: None,
+            ..broker.clone()
+        }),
+        MetadataRecord::BrokerRegistered(BrokerRegistered {
+            directory: Some(DirectoryId([8; 16])),
             ..broker.clone()
         }),
         MetadataRecord::BrokerRegistered(broker),

@@ -6,6 +6,7 @@ mod formats;
 mod ordering;
 mod peers;
 mod recovery;
+mod request_bytes;
 mod requests;
 
 use std::collections::VecDeque;
@@ -279,6 +280,7 @@ fn register(id: i32, incarnation: u8) -> ControllerRequest {
             port: 9092,
         }],
         rack: None,
+        directory: None,
     })
 }
 

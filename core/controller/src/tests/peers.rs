@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use chronik_model::NodeId;
 
-use crate::{Consensus, Entry, RaftConsensus, Recovered};
+use crate::{Consensus, Entry, LostEntries, RaftConsensus, Recovered};
 
 /// Voters on a perfect network with disks that are instant.
 struct Group {
@@ -44,7 +44,7 @@ impl Group {
                 for message in ready.messages {
                     let to = usize::try_from(message.to().0).unwrap();
                     if self.unreachable != Some(to) && self.unreachable != Some(from) {
-                        self.voters[to].step(message);
+                        self.voters[to].step(message).unwrap();
                     }
                 }
             }
@@ -135,4 +135,27 @@ fn the_seed_decides_elections() {
         (0..40).map(|seed| leader(seed * 10)).collect::<Vec<_>>()
     );
     assert!((0..3).all(|id| leaders.contains(&id)), "{leaders:?}");
+}
+
+#[test]
+fn a_voter_that_has_lost_what_it_had_does_not_go_on() {
+    let mut group = Group::new(3, 5);
+    let leader = group.tick_until_led();
+    let data = Bytes::from_static(b"one");
+    group.voters[leader].propose(data).unwrap();
+    group.run();
+    let ids: Vec<NodeId> = (0..3).map(NodeId).collect();
+    let wiped = (leader + 1) % 3;
+    let mut empty = RaftConsensus::new(ids[wiped], &ids, Recovered::default(), 9).unwrap();
+    for _ in 0..10 {
+        group.voters[leader].tick();
+        for message in group.voters[leader].ready().messages {
+            if message.to() == ids[wiped] {
+                let lost = LostEntries { had: 2, left: 0 };
+                assert_eq!(empty.step(message), Err(lost));
+                return;
+            }
+        }
+    }
+    panic!("a leader is heard of");
 }

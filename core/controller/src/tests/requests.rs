@@ -5,7 +5,7 @@ use chronik_model::{NodeId, PartitionIndex, TopicId};
 use super::{Node, config, create, register, text, topic};
 use crate::{
     AllocateProducerIds, ControllerConfig, ControllerRequest, ControllerSettings, CreatePartitions,
-    CreateTopics, DeleteTopics, NewPartitions, NewTopic, RegisterBroker, TopicRef,
+    CreateTopics, DeleteTopics, DirectoryId, NewPartitions, NewTopic, RegisterBroker, TopicRef,
 };
 
 /// Asks a cluster of three brokers with the topics `old` and `dotted.name`; checks the answer.
@@ -431,6 +431,27 @@ fn producer_ids_are_given_or_refused() {
 }
 
 #[test]
+fn a_process_takes_the_place_of_one_with_the_same_directory_only() {
+    let mut node = Node::with_brokers(config(1), 1);
+    let mut with = |id, incarnation, directory| {
+        let mut request = register(id, incarnation);
+        if let ControllerRequest::RegisterBroker(request) = &mut request {
+            request.directory = Some(DirectoryId([directory; 16]));
+        }
+        text(&node.ask(request))
+    };
+    assert_eq!(with(1, 1, 1), "epoch 4");
+    assert_eq!(with(1, 2, 1), "epoch 5");
+    assert!(with(1, 3, 2).starts_with("DUPLICATE_BROKER_REGISTRATION"));
+    assert_eq!(
+        with(0, 2, 1),
+        "epoch 6",
+        "it had said nothing of its directory"
+    );
+    assert!(with(0, 3, 2).starts_with("DUPLICATE_BROKER_REGISTRATION"));
+}
+
+#[test]
 fn brokers_are_registered_or_refused() {
     let with = |id, incarnation, change: fn(&mut RegisterBroker)| {
         let mut request = register(id, incarnation);
@@ -449,7 +470,7 @@ fn brokers_are_registered_or_refused() {
     check(with(0, 2, unchanged), "epoch 7");
     check(
         with(1, 2, unchanged),
-        "DUPLICATE_BROKER_REGISTRATION: another process is registered as broker 1",
+        "DUPLICATE_BROKER_REGISTRATION: another process is registered as broker 1: give each node its own node id, and start a node that was there before with the data directory that it had",
     );
     check(
         with(7, 1, |request| request.cluster_id = "other".into()),

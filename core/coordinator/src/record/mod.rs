@@ -78,6 +78,15 @@ pub(crate) enum RecordError {
 }
 
 impl CoordinatorRecord {
+    /// The group that it is of.
+    pub(crate) const fn group_id(&self) -> &Arc<str> {
+        match self {
+            Self::OffsetCommit { group_id, .. }
+            | Self::GroupMetadata { group_id, .. }
+            | Self::Consumer(ConsumerRecord { group_id, .. }) => group_id,
+        }
+    }
+
     /// As bytes.
     pub(crate) fn encode(&self) -> Record {
         match self {

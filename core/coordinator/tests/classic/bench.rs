@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use chronik_coordinator::{
-    ClassicDescription, CommitOffsets, CommittedPartition, FetchOffsets, FetchedTopic, GroupConfig,
-    GroupCoordinator, GroupRequest, GroupResponse, Heartbeat, JoinGroup, JoinResponse, LeaveGroup,
-    LeavingMember, ListGroups, ListedGroup, NoTopics, OffsetsFence, Outcome, Record, SyncGroup,
-    SyncResponse, TopicInfo, Topics, Waiter,
+    ClassicDescription, CommitOffsets, CommittedPartition, Coordinator, FetchOffsets, FetchedTopic,
+    GroupConfig, GroupCoordinator, GroupRequest, GroupResponse, Heartbeat, JoinGroup, JoinResponse,
+    LeaveGroup, LeavingMember, ListGroups, ListedGroup, NoTopics, OffsetsFence, Outcome, Record,
+    SyncGroup, SyncResponse, TopicInfo, Topics, Waiter,
 };
 use chronik_model::{ErrorCode, Mono, Now, Offset, TopicId};
 
@@ -76,7 +76,8 @@ impl Bench {
             answered: BTreeMap::new(),
             next_waiter: 0,
         };
-        bench.step(|bench, out| bench.coordinator.loaded(bench.now, &AnyTopic, out));
+        bench.coordinator.loaded(now, &AnyTopic);
+        bench.step(|bench, out| bench.coordinator.tick(bench.now, &AnyTopic, out));
         bench
     }
 
@@ -131,15 +132,11 @@ impl Bench {
     /// Deletes topics.
     pub(crate) fn delete_topics(&mut self, topics: &[&str]) {
         let topics: Vec<String> = topics.iter().map(|topic| (*topic).to_owned()).collect();
-        self.step(|bench, out| {
-            bench
-                .coordinator
-                .topics_changed(bench.now, &NoTopics, &topics, out);
-        });
+        self.coordinator.topics_deleted(self.now, topics);
         self.pass(0);
     }
 
-    fn step(&mut self, act: impl FnOnce(&mut Self, &mut Outcome)) {
+    fn step(&mut self, act: impl FnOnce(&mut Self, &mut Outcome<GroupResponse>)) {
         let mut out = Outcome::default();
         act(self, &mut out);
         let size = |record: &Record| record.key.len() + record.value.as_ref().map_or(0, Bytes::len);

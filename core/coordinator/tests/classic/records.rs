@@ -1,7 +1,7 @@
 //! The records of `__consumer_offsets`, byte by byte.
 
 use bytes::Bytes;
-use chronik_coordinator::{CommitOffsets, GroupConfig, GroupCoordinator, Record};
+use chronik_coordinator::{CommitOffsets, Coordinator, GroupConfig, GroupCoordinator, Record};
 use chronik_model::TopicId;
 
 use crate::bench::{Bench, START_MS, at, commit, join, no_member, static_join};

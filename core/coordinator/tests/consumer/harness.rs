@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_coordinator::{
-    ConsumerDescription, ConsumerHeartbeat, ConsumerHeartbeatResponse, GroupConfig,
+    ConsumerDescription, ConsumerHeartbeat, ConsumerHeartbeatResponse, Coordinator, GroupConfig,
     GroupCoordinator, GroupRequest, GroupResponse, ListGroups, ListedGroup, Outcome, Record,
     TopicAssignment, TopicInfo, Topics, Waiter,
 };
@@ -138,14 +138,12 @@ impl World {
 
     /// Tells the coordinator that a topic was deleted.
     pub(crate) fn delete_offsets_of(&mut self, topic: &str) {
-        let mut out = Outcome::default();
-        let deleted = [topic.to_owned()];
-        self.coordinator
-            .topics_changed(self.now, &self.topics, &deleted, &mut out);
-        self.take(out);
+        let deleted = vec![topic.to_owned()];
+        self.coordinator.topics_deleted(self.now, deleted);
+        self.advance(0);
     }
 
-    fn take(&mut self, out: Outcome) {
+    fn take(&mut self, out: Outcome<GroupResponse>) {
         for record in &out.records {
             let bytes = record.key.len() + record.value.as_ref().map_or(0, |value| value.len());
             assert!(bytes < self.config.max_batch_bytes, "{bytes} in a record");
@@ -246,9 +244,8 @@ impl World {
         for (record, written_ms) in self.log.iter().zip(&self.written_ms) {
             self.coordinator.replay(record, *written_ms).unwrap();
         }
-        let mut out = Outcome::default();
-        self.coordinator.loaded(self.now, &self.topics, &mut out);
-        self.take(out);
+        self.coordinator.loaded(self.now, &self.topics);
+        self.advance(0);
         assert_eq!(self.picture(), before);
     }
 }

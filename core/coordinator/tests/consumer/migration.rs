@@ -1,5 +1,7 @@
 use bytes::Bytes;
-use chronik_coordinator::{ConsumerHeartbeat, GroupConfig, GroupRequest, GroupResponse};
+use chronik_coordinator::{
+    ConsumerHeartbeat, Coordinator, GroupConfig, GroupRequest, GroupResponse,
+};
 use chronik_model::ErrorCode;
 
 use crate::classic_client::{assignment, join as classic, read_assignment, subscription};

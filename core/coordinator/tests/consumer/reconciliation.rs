@@ -1,4 +1,4 @@
-use chronik_coordinator::{ConsumerHeartbeat, GroupRequest, GroupResponse};
+use chronik_coordinator::{ConsumerHeartbeat, Coordinator, GroupRequest, GroupResponse};
 use chronik_model::ErrorCode;
 
 use crate::harness::{PAUSE_MS, World, count, join, owning, pairs, stay};

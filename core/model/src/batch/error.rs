@@ -202,6 +202,8 @@ impl BatchError {
             }
             Self::AppendTimeFromClient => ErrorCode::InvalidTimestamp,
             Self::Refused(records) => records.error_code(),
+            // Java takes the first LZ4 frame for all, and then misses records.
+            Self::Compression(CompressionError::Trailing { .. }) => ErrorCode::InvalidRecord,
             // What Kafka says of records that it can not unpack. Clients do not try again.
             Self::LinkedBlocks | Self::Compression(_) => ErrorCode::UnknownServerError,
             Self::InvalidProducer {

@@ -201,6 +201,14 @@ impl BatchHeader {
         self.base_timestamp
     }
 
+    /// The timestamp of a record by what it says itself.
+    pub(super) const fn timestamp_of(&self, timestamp_delta: i64) -> i64 {
+        match self.timestamp_type() {
+            TimestampType::CreateTime => self.base_timestamp.saturating_add(timestamp_delta),
+            TimestampType::LogAppendTime => self.max_timestamp,
+        }
+    }
+
     /// The largest timestamp of the records as the producer states it, or the time of the append;
     /// milliseconds since the Unix epoch, [`NO_TIMESTAMP`] for none.
     #[must_use]

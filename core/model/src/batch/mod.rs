@@ -35,6 +35,7 @@ mod record;
 mod refused;
 #[cfg(test)]
 mod tests;
+mod times;
 mod validate;
 mod varint;
 mod view;
@@ -49,6 +50,7 @@ pub use patch::BatchMut;
 pub use recompress::recompress;
 pub use record::{Header, Headers, RecordView, Records, records};
 pub use refused::{Refusal, RefusedRecord, RefusedRecords};
+pub use times::record_times;
 pub use validate::{
     ProduceRules, RecordsSummary, TimestampRule, ValidatedBatch, check_records, validate_produced,
 };

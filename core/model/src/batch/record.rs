@@ -7,7 +7,7 @@
 //! ```
 
 use super::error::{BatchError, RecordError};
-use super::header::{BatchHeader, TimestampType};
+use super::header::BatchHeader;
 use super::varint;
 use super::view::BatchView;
 use crate::Offset;
@@ -188,13 +188,9 @@ fn take_record<'a>(
         rest: body,
     };
     headers.check()?;
-    let timestamp = match header.timestamp_type() {
-        TimestampType::CreateTime => header.base_timestamp().saturating_add(timestamp_delta),
-        TimestampType::LogAppendTime => header.max_timestamp(),
-    };
     let record = RecordView {
         offset: header.base_offset() + i64::from(offset_delta),
-        timestamp,
+        timestamp: header.timestamp_of(timestamp_delta),
         key,
         value,
         headers,

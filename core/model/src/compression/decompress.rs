@@ -23,8 +23,8 @@ impl DecompressLimits {
     /// [`DecompressLimits::max_bytes`]: who sends that much is no bomb.
     pub const HARMLESS_RATIO: usize = 4;
 
-    /// For records that are checked piece by piece, in a topic that takes batches of this size. They
-    /// cost no memory, so the limit only bounds the time that one batch can take.
+    /// For records that are checked piece by piece, in a topic that takes batches of this size. What they
+    /// cost in memory has a bound of its own, so the limit is for the time that one batch can take.
     #[must_use]
     pub const fn of_topic(max_message_bytes: usize) -> Self {
         /// What a batch may hold in any topic.
@@ -109,6 +109,12 @@ impl Decompressor {
         Pieces::open(&mut self.tools, codec, input, limit_bytes)
     }
 
+    /// Bytes of memory that are kept for the next batch, beside the output.
+    #[cfg(test)]
+    pub(super) fn held_bytes(&self) -> usize {
+        self.tools.held_bytes()
+    }
+
     /// Bytes that came out since this was asked last.
     pub const fn take_unpacked_bytes(&mut self) -> u64 {
         std::mem::replace(&mut self.tools.unpacked_bytes, 0)
@@ -147,6 +153,14 @@ fn extend(output: &mut Vec<u8>, piece: &[u8], limit_bytes: usize) {
         output.reserve_exact(target - output.len());
     }
     output.extend_from_slice(piece);
+}
+
+/// Bytes of its output that a codec may have to hold at once, for so much input: as far back as zstd may refer to, and
+/// the whole of a Snappy block.
+pub(super) fn most_held_bytes(input_bytes: usize) -> usize {
+    /// The window of all levels of zstd but the last two.
+    const ANY_INPUT_BYTES: usize = 32 * 1024 * 1024;
+    ANY_INPUT_BYTES.max(input_bytes.saturating_mul(DecompressLimits::HARMLESS_RATIO))
 }
 
 /// Capacity that a decompressor keeps between batches.

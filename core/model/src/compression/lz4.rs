@@ -120,18 +120,18 @@ impl<'a> Blocks<'a> {
     }
 
     /// Compares what came out with what the frame says of it.
-    fn finish(&mut self) -> Result<(), &'static str> {
+    fn finish(&mut self) -> Result<(), Stop> {
         if self.frame.content_checksum && self.input.u32()? != self.content.finish_32() {
-            return Err("the content checksum does not match");
+            return Err("the content checksum does not match".into());
         }
         let announced = self.frame.content_bytes;
         if announced.is_some_and(|announced| announced != self.content_bytes) {
-            return Err("the content has another length than announced");
+            return Err("the content has another length than announced".into());
         }
         if self.input.rest.is_empty() {
             Ok(())
         } else {
-            Err("bytes follow the frame")
+            Err(Stop::Trailing)
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Compression codecs of record batches.
 //!
 //! Compressing is plain; decompressing is written for hostile input: it never grows its output
-//! above the caller's limit, and never allocates for what a header merely claims.
+//! above the caller's limit, never allocates for what a header merely claims, and holds little of a large
+//! output at a time unless the codec needs more.
 
 #![warn(clippy::indexing_slicing)]
 
@@ -101,6 +102,12 @@ pub enum CompressionError {
         codec: Codec,
         /// What the codec found.
         detail: String,
+    },
+    /// Bytes follow the end of what the codec writes, where it may end but once.
+    #[error("bytes follow the {codec} data")]
+    Trailing {
+        /// The codec that was asked to decompress.
+        codec: Codec,
     },
     /// The output would have been larger than allowed.
     #[error("{codec} data decompresses to more than {limit_bytes} bytes")]

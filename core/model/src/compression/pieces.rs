@@ -19,6 +19,14 @@ pub(super) struct Tools {
     zstd: Option<ZstdDecoder>,
 }
 
+#[cfg(test)]
+impl Tools {
+    pub(super) fn held_bytes(&self) -> usize {
+        let of_zstd = self.zstd.as_ref().map_or(0, ZstdDecoder::held_bytes);
+        self.piece.buffer.capacity() + of_zstd
+    }
+}
+
 /// The output of a decoder, of which the newest piece can be looked at.
 pub struct Pieces<'a> {
     codec: Codec,
@@ -57,7 +65,6 @@ impl<'a> Pieces<'a> {
                 Source::Zstd(ZstdFrames::open(tools.zstd.get_or_insert_default(), input))
             }
         };
-        tools.piece.clear();
         Ok(Self {
             codec,
             source,
@@ -132,6 +139,13 @@ impl<'a> Pieces<'a> {
     }
 }
 
+/// Memory for a large piece is not kept until the next batch comes.
+impl Drop for Pieces<'_> {
+    fn drop(&mut self) {
+        self.piece.clear();
+    }
+}
+
 impl fmt::Debug for Pieces<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Pieces")
@@ -145,6 +159,10 @@ impl fmt::Debug for Pieces<'_> {
 pub(super) enum Stop {
     /// There is more than may be.
     Full,
+    /// So many bytes of output may be held at once, and the input asks for more.
+    Held(usize),
+    /// Bytes follow the end of what the codec writes.
+    Trailing,
     /// The input is not what the codec writes.
     Corrupt(String),
 }
@@ -157,6 +175,8 @@ impl Stop {
     fn told(self, codec: Codec, limit_bytes: usize) -> CompressionError {
         match self {
             Self::Full => CompressionError::LimitExceeded { codec, limit_bytes },
+            Self::Held(limit_bytes) => CompressionError::LimitExceeded { codec, limit_bytes },
+            Self::Trailing => CompressionError::Trailing { codec },
             Self::Corrupt(detail) => CompressionError::Corrupt { codec, detail },
         }
     }

@@ -4,6 +4,7 @@
 //! big-endian version numbers), then blocks, each with its compressed length in four big-endian
 //! bytes. Some clients write one bare block instead; reading takes both.
 
+use super::decompress::{KEEP_BYTES, most_held_bytes};
 use super::pieces::{Piece, Stop};
 use super::{Codec, CompressionError};
 
@@ -105,11 +106,60 @@ fn decompress_block(block: &[u8], piece: &mut Piece, left: usize) -> Result<bool
     if length > left {
         return Err(Stop::Full);
     }
+    if length > KEEP_BYTES {
+        if length_of_elements(block) != Some(length) {
+            return Err("a block holds another length than it claims".into());
+        }
+        let most = most_held_bytes(block.len());
+        if length > most {
+            return Err(Stop::Held(most));
+        }
+    }
     snap::raw::Decoder::new()
         .decompress(block, piece.room(length))
         .map_err(Stop::corrupt)?;
     piece.fill(length);
     Ok(length > 0)
+}
+
+/// Bytes that a block unpacks to by its elements, which nothing is unpacked for; `None` where one is cut off.
+///
+/// ```text
+/// length varint | { tag | what the tag says }*
+/// tag, low two bits: 0 literal, 1 copy with 3 bits of length, 2 and 3 copies with 6 bits of length
+/// ```
+fn length_of_elements(block: &[u8]) -> Option<usize> {
+    let claim = block.iter().position(|byte| *byte < 0x80)?;
+    let mut rest = block.get(claim + 1..)?;
+    let mut total = 0_usize;
+    while let Some((tag, behind)) = rest.split_first() {
+        let high = usize::from(tag >> 2);
+        let (length, skipped) = match tag & 3 {
+            0 => literal(high, behind)?,
+            1 => (4 + (high & 7), 1),
+            2 => (high + 1, 2),
+            _ => (high + 1, 4),
+        };
+        total = total.checked_add(length)?;
+        rest = behind.get(skipped..)?;
+    }
+    Some(total)
+}
+
+/// The length of a literal, and the bytes behind its tag.
+fn literal(high: usize, behind: &[u8]) -> Option<(usize, usize)> {
+    /// Larger numbers say in how many bytes the length follows.
+    const LONGEST_IN_TAG: usize = 59;
+    let more = high.saturating_sub(LONGEST_IN_TAG);
+    let length = match more {
+        0 => high,
+        _ => behind
+            .get(..more)?
+            .iter()
+            .rev()
+            .fold(0, |length, byte| (length << 8) | usize::from(*byte)),
+    };
+    Some((length + 1, more + length + 1))
 }
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];

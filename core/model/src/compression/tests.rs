@@ -140,12 +140,11 @@ fn truncated_input_is_malformed() {
 
 #[test]
 fn bare_snappy_blocks_are_read() {
-    let input = sample(50_000);
-    let packed = snap::raw::Encoder::new().compress_vec(&input).unwrap();
-    assert_eq!(
-        decompress(Codec::Snappy, &packed, input.len()).unwrap(),
-        input
-    );
+    for input in [sample(50_000), sample(3 << 20), noise(3 << 20)] {
+        let packed = snap::raw::Encoder::new().compress_vec(&input).unwrap();
+        let found = decompress(Codec::Snappy, &packed, input.len());
+        assert!(found.unwrap() == input);
+    }
 }
 
 #[test]
@@ -226,29 +225,62 @@ fn what_a_batch_may_hold_follows_what_its_topic_takes() {
     check(usize::MAX, 1 << 20, 1 << 30);
 }
 
-#[test]
-fn a_large_window_is_filled_only_so_far() {
-    use std::io::Write;
-    let pack = |length: usize| {
-        let mut encoder = zstd::Encoder::new(Vec::new(), 1).unwrap();
-        encoder.window_log(27).unwrap();
-        encoder.write_all(&vec![0; length]).unwrap();
-        encoder.finish().unwrap()
-    };
-    let length = |packed: &[u8]| {
-        let mut decompressor = Decompressor::new();
-        let mut pieces = decompressor.pieces(Codec::Zstd, packed, 1 << 30)?;
+/// Bytes that come out piece by piece, and what the decompressor keeps to itself afterwards.
+fn unpack(codec: Codec, packed: &[u8]) -> (Result<usize, CompressionError>, usize) {
+    let mut decompressor = Decompressor::new();
+    let mut count = || {
+        let mut pieces = decompressor.pieces(codec, packed, 1 << 30)?;
         let mut length = 0;
         while pieces.advance()? {
             length += pieces.bytes().len();
         }
-        Ok::<_, CompressionError>(length)
+        Ok(length)
     };
-    assert_eq!(length(&pack(9 << 20)), Ok(9 << 20));
-    assert!(matches!(
-        length(&pack(33 << 20)),
-        Err(CompressionError::LimitExceeded { .. })
-    ));
+    let length = count();
+    (length, decompressor.held_bytes())
+}
+
+fn is_refused(length: &Result<usize, CompressionError>) -> bool {
+    matches!(length, Err(CompressionError::LimitExceeded { .. }))
+}
+
+#[test]
+fn a_large_window_is_filled_only_so_far_and_given_back() {
+    use std::io::Write;
+    let check = |window_log: u32, noisy: usize, length: usize, expected: bool| {
+        let mut encoder = zstd::Encoder::new(Vec::new(), 1).unwrap();
+        encoder.window_log(window_log).unwrap();
+        encoder.write_all(&noise(noisy)).unwrap();
+        encoder.write_all(&vec![0; length - noisy]).unwrap();
+        let (found, held) = unpack(Codec::Zstd, &encoder.finish().unwrap());
+        assert_eq!(found == Ok(length), expected, "{window_log} {length}");
+        assert_eq!(is_refused(&found), !expected, "{window_log} {length}");
+        assert!(held <= 11 << 20, "{held} bytes are held");
+    };
+    check(25, 0, 40 << 20, true);
+    check(27, 0, 31 << 20, true);
+    check(27, 0, 33 << 20, false);
+    check(27, 9 << 20, 33 << 20, true);
+}
+
+#[test]
+fn a_snappy_block_gets_room_for_what_it_holds_and_gives_it_back() {
+    let check = |packed: &[u8], most: usize| {
+        let (found, held) = unpack(Codec::Snappy, packed);
+        assert!(held <= most, "{held} bytes are held");
+        found
+    };
+    let pack = |length: usize| {
+        let input = vec![0; length];
+        snap::raw::Encoder::new().compress_vec(&input).unwrap()
+    };
+    assert_eq!(check(&pack(30 << 20), 1 << 20), Ok(30 << 20));
+    assert!(is_refused(&check(&pack(40 << 20), 1 << 20)));
+    // It claims 20 MiB, and its elements end before.
+    let mut cut = pack(20 << 20);
+    cut.truncate(cut.len() - 3);
+    let found = check(&cut, 0);
+    assert!(matches!(found, Err(CompressionError::Corrupt { .. })));
 }
 
 #[test]

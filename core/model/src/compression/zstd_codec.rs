@@ -2,6 +2,7 @@
 
 use zstd::zstd_safe::{self, DCtx, DParameter, InBuffer, OutBuffer, ResetDirective};
 
+use super::decompress::most_held_bytes;
 use super::pieces::{PIECE_BYTES, Piece, Stop};
 use super::{Codec, CompressionError};
 
@@ -19,21 +20,34 @@ impl Default for ZstdDecoder {
     }
 }
 
+#[cfg(test)]
+impl ZstdDecoder {
+    pub(super) fn held_bytes(&self) -> usize {
+        self.0.sizeof()
+    }
+}
+
 /// Frames that follow each other are one stream.
 pub(super) struct ZstdFrames<'a> {
     decoder: &'a mut ZstdDecoder,
     input: InBuffer<'a>,
     /// A frame has begun, or has to.
     is_open: bool,
-    /// Bytes that may still come from frames with a window above [`WINDOW_LOG`].
+    /// Bytes that may still come once a frame had a window above [`WINDOW_LOG`]: no more of it is filled.
     left_of_wide: Option<usize>,
+}
+
+/// A large window is not kept until the next batch comes.
+impl Drop for ZstdFrames<'_> {
+    fn drop(&mut self) {
+        if self.decoder.0.sizeof() > KEEP_STATE_BYTES {
+            *self.decoder = ZstdDecoder::default();
+        }
+    }
 }
 
 impl<'a> ZstdFrames<'a> {
     pub(super) fn open(decoder: &'a mut ZstdDecoder, input: &'a [u8]) -> Self {
-        if decoder.0.sizeof() > KEEP_STATE_BYTES {
-            *decoder = ZstdDecoder::default();
-        }
         Self {
             decoder,
             input: InBuffer::around(input),
@@ -46,15 +60,15 @@ impl<'a> ZstdFrames<'a> {
         if self.input.pos() == 0 {
             self.begin(WINDOW_LOG)?;
         }
-        let left = left.min(self.left_of_wide.unwrap_or(left));
+        let most = left.min(self.left_of_wide.unwrap_or(left));
         // One byte more than may be tells whether there is more.
-        let mut room = OutBuffer::around(piece.room(PIECE_BYTES.min(left.saturating_add(1))));
+        let mut room = OutBuffer::around(piece.room(PIECE_BYTES.min(most.saturating_add(1))));
         while room.pos() < room.capacity() && (self.is_open || !self.at_end()) {
             let before = (self.input.pos(), room.pos());
             match self.decoder.0.decompress_stream(&mut room, &mut self.input) {
                 Ok(hint) => self.is_open = hint != 0,
                 Err(WINDOW_TOO_LARGE) if self.left_of_wide.is_none() => {
-                    self.left_of_wide = Some(WIDE_BYTES);
+                    self.left_of_wide = Some(most_held_bytes(self.input.src.len()));
                     self.begin(WIDEST_WINDOW_LOG)?;
                     continue;
                 }
@@ -67,6 +81,9 @@ impl<'a> ZstdFrames<'a> {
         let count = room.pos();
         if count > left {
             return Err(Stop::Full);
+        }
+        if count > most {
+            return Err(Stop::Held(most_held_bytes(self.input.src.len())));
         }
         if let Some(wide) = &mut self.left_of_wide {
             *wide -= count;
@@ -91,13 +108,11 @@ impl<'a> ZstdFrames<'a> {
     }
 }
 
-/// Windows up to 8 MiB are what every level but the last three asks for.
-const WINDOW_LOG: u32 = 23;
-/// The largest window that any decoder of the library takes unasked.
+/// Windows up to 32 MiB are what every level but the last two asks for.
+const WINDOW_LOG: u32 = 25;
+/// The largest window that any decoder of the library takes unasked, among them that of Kafka.
 const WIDEST_WINDOW_LOG: u32 = 27;
-/// Frames with a larger window may unpack to so much, and thus fill no more of it.
-const WIDE_BYTES: usize = 32 * 1024 * 1024;
-/// A state with a larger window is not kept.
+/// A state with a larger window than 8 MiB is not kept.
 const KEEP_STATE_BYTES: usize = 10 * 1024 * 1024;
 
 /// `-ZSTD_error_frameParameter_windowTooLarge`, the form in which zstd returns its errors.

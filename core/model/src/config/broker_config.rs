@@ -219,7 +219,11 @@ fn groups(broker: &Broker<'_>) -> GroupSettings {
     const MILLIS_PER_MINUTE: i64 = 60_000;
     let retention_minutes: i64 = broker.number("offsets.retention.minutes");
     GroupSettings {
-        consumer_assignors: broker.list("group.consumer.assignors"),
+        consumer_assignors: broker
+            .list("group.consumer.assignors")
+            .iter()
+            .map(|assignor| assignor_name(assignor).to_owned())
+            .collect(),
         consumer_migration: MigrationPolicy::parse(&broker.text("group.consumer.migration.policy")),
         consumer_regex_refresh_interval_ms: broker
             .number("group.consumer.regex.refresh.interval.ms"),
@@ -239,6 +243,15 @@ fn groups(broker: &Broker<'_>) -> GroupSettings {
         offsets_topic_num_partitions: broker.number("offsets.topic.num.partitions"),
         offsets_topic_replication_factor: broker.number("offsets.topic.replication.factor"),
         offsets_topic_segment_bytes: broker.number("offsets.topic.segment.bytes"),
+    }
+}
+
+/// The name of an assignor that may be written as the class that it is in Kafka.
+fn assignor_name(assignor: &str) -> &str {
+    match assignor.rsplit('.').next() {
+        Some("UniformAssignor") => "uniform",
+        Some("RangeAssignor") => "range",
+        _ => assignor,
     }
 }
 
@@ -366,6 +379,10 @@ mod tests {
             ("default.replication.factor", "0"),
             ("auto.create.topics.enable", "False"),
             ("broker.rack", "b"),
+            (
+                "group.consumer.assignors",
+                "org.apache.kafka.coordinator.group.assignor.RangeAssignor, uniform",
+            ),
             ("connections.max.idle.ms", "-1"),
             ("metadata.log.max.snapshot.interval.ms", "0"),
         ]);
@@ -376,6 +393,9 @@ mod tests {
         );
         assert!(!config.auto_create_topics_enable);
         assert_eq!(config.rack.as_deref(), Some("b"));
+        assert_eq!(config.groups.consumer_assignors, ["range", "uniform"]);
+        let unknown = resolve(&[("group.consumer.assignors", "foo")]);
+        assert_eq!(unknown.groups.consumer_assignors, ["uniform", "range"]);
         assert_eq!(config.network.connections_max_idle_ms, None);
     }
 }

@@ -51,6 +51,26 @@ pub fn describe_topic(
         .collect()
 }
 
+/// The same for the answer to CreateTopics. There Kafka names the source of each value, where [`describe_topic`] passes
+/// over a setting in another unit.
+#[must_use]
+pub fn describe_new_topic(
+    overrides: &BTreeMap<String, String>,
+    layers: &Layers<'_>,
+) -> Vec<DescribedConfig> {
+    let mut all = describe_topic(overrides, layers);
+    for one in &mut all {
+        if one.source == ConfigSource::Default {
+            let synonyms = one.key.synonyms.iter();
+            let is_set = |map| synonyms.clone().any(|it| lookup(map, it.name).is_some());
+            let mut sources = layers.sources().into_iter();
+            let winner = sources.find(|(map, _source)| is_set(*map));
+            one.source = winner.map_or(ConfigSource::Default, |(_map, source)| source);
+        }
+    }
+    all
+}
+
 /// All keys of a group in alphabetical order.
 #[must_use]
 pub fn describe_group(
@@ -250,6 +270,13 @@ mod tests {
              Default:log.segment.bytes=1073741824]",
         );
         check("segment.ms", "3600000 Default []");
+        let new = describe_new_topic(&BTreeMap::new(), &layers);
+        for (name, expected) in [
+            ("segment.ms", "3600000 Static []"),
+            ("remote.storage.enable", "false Default []"),
+        ] {
+            assert_eq!(line(&new, name), expected, "{name}");
+        }
         check(
             "flush.messages",
             "1 Default [Default:log.flush.interval.messages=1]",

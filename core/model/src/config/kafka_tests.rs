@@ -12,6 +12,7 @@ const KAFKA: &str = include_str!("../../testdata/kafka-4.3.1-keys.tsv");
 const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("default.replication.factor", "rule", NO_REPLICAS),
     ("flush.messages", "default", SYNCED),
+    ("group.consumer.assignors", "rule", BESIDE_THE_RULES),
     ("listener.security.protocol.map", "update", AT_THE_START),
     ("listeners", "update", AT_THE_START),
     ("log.flush.interval.messages", "default", SYNCED),

@@ -21,10 +21,10 @@ mod kafka_tests;
 pub use broker_config::{
     BrokerConfig, ConsumerTimes, GroupSettings, MigrationPolicy, NetworkSettings,
 };
-pub use broker_keys::{begins_like_a_broker_key, broker_key, broker_keys};
+pub use broker_keys::{begins_like_a_broker_key, broker_key, broker_keys, is_key_of_kafka_3};
 pub use describe::{
     DescribedConfig, DescribedSynonym, describe_broker, describe_cluster_default, describe_group,
-    describe_topic,
+    describe_new_topic, describe_topic,
 };
 pub use group_keys::{group_key, group_keys, validate_group};
 pub use key::{ConfigKey, ConfigType, Effect, Synonym, Unit, UpdateMode, Validator};

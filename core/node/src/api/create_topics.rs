@@ -13,7 +13,7 @@ use chronik_controller::{
     ConfigMap, ControllerReply, ControllerRequest, CreateTopics, CreatedTopic, NewTopic,
     RequestError,
 };
-use chronik_model::config::{DescribedConfig, describe_topic};
+use chronik_model::config::{DescribedConfig, describe_new_topic};
 use chronik_model::{ErrorCode, NodeId, PartitionIndex};
 use chronik_protocol::messages::create_topics_request::CreatableTopic;
 use chronik_protocol::messages::create_topics_response::{
@@ -123,7 +123,7 @@ fn topic_result(
     }
     match overrides {
         Some(overrides) => {
-            let configs = describe_topic(overrides, &context.view.layers());
+            let configs = describe_new_topic(overrides, &context.view.layers());
             response.with_configs(Some(configs.into_iter().map(topic_config).collect()))
         }
         // The error is about the configs alone: the topic was created.

@@ -53,7 +53,7 @@ pub(super) fn handle(
         return Ok(Outcome::Reply(question.answer(context)?));
     }
     let create = ControllerRequest::CreateTopics(CreateTopics {
-        topics: vec![offsets_topic(context.view)],
+        topics: vec![offsets_topic(context)],
         validate_only: false,
     });
     let finish = move |context: &Context<'_>, reply: ControllerReply| {
@@ -74,10 +74,11 @@ pub(super) fn handle(
     Ok(Outcome::Controller(create, Box::new(finish)))
 }
 
-/// `__consumer_offsets` as Kafka makes it; with fewer brokers than replicas wanted, on all there are.
-fn offsets_topic(view: &ClusterView) -> NewTopic {
-    let settings = &view.broker.groups;
-    let brokers = i16::try_from(view.image.brokers().count().max(1)).unwrap_or(i16::MAX);
+/// `__consumer_offsets` as Kafka makes it; in a cluster of fewer nodes than replicas wanted, on all of them. Until as many
+/// are registered it is not created: it would have too few replicas for good.
+fn offsets_topic(context: &Context<'_>) -> NewTopic {
+    let settings = &context.view.broker.groups;
+    let brokers = i16::try_from(context.identity.nodes).unwrap_or(i16::MAX);
     let configs = [
         ("cleanup.policy", "compact".to_owned()),
         ("compression.type", "producer".to_owned()),

@@ -16,7 +16,7 @@ use chronik_protocol::messages::{GroupId, StrBytes};
 
 use super::{Context, HandlerError, Outcome, support};
 use crate::error_code;
-use crate::messages::{PartitionAnswer, PartitionOp};
+use crate::messages::PartitionAnswer;
 use crate::view::ClusterView;
 
 /// The topic whose partitions hold the groups.
@@ -84,14 +84,14 @@ pub(super) fn ask_each<T: 'static>(
     + Send
     + 'static,
 ) -> Result<Outcome, HandlerError> {
-    let mut ops = Vec::new();
+    let mut requests = Vec::new();
     let mut slots = Vec::with_capacity(questions.len());
     for (group_id, request) in questions {
-        let op = request.and_then(|request| {
+        let request = request.and_then(|request| {
             let partition = owner(context.view, &group_id)?;
-            Ok((partition, PartitionOp::Group(Box::new(request))))
+            Ok((partition, Box::new(request)))
         });
-        slots.push((group_id, op.map(|op| ops.push(op))));
+        slots.push((group_id, request.map(|request| requests.push(request))));
     }
     let after = move |answers: Vec<PartitionAnswer>| {
         let mut answers = answers.into_iter();
@@ -105,11 +105,11 @@ pub(super) fn ask_each<T: 'static>(
         }
         finish(answered)
     };
-    if ops.is_empty() {
+    if requests.is_empty() {
         return Ok(Outcome::Reply(after(Vec::new())?));
     }
-    Ok(Outcome::Partitions(
-        ops,
+    Ok(Outcome::Groups(
+        requests,
         Box::new(move |_, answers| after(answers)),
     ))
 }

@@ -15,7 +15,7 @@ use chronik_protocol::messages::{
 use super::groups::{OFFSETS_TOPIC, read};
 use super::support::{ReplyTo, decode, find_topic, led_partition, text};
 use super::{Context, HandlerError, Outcome, Request};
-use crate::messages::{PartitionAnswer, PartitionOp};
+use crate::messages::PartitionAnswer;
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -28,14 +28,14 @@ pub(super) fn handle(
         states: strings(body.states_filter),
         types: strings(body.types_filter),
     };
-    let mut ops = Vec::new();
+    let mut requests = Vec::new();
     if let Ok(topic) = find_topic(context.view, TopicRef::Name(OFFSETS_TOPIC)) {
         let indexes = (0..).map(PartitionIndex).take(topic.partitions.len());
         let led = indexes.filter_map(|index| led_partition(context.view, topic, index).ok());
-        let op = || PartitionOp::Group(Box::new(GroupRequest::List(list.clone())));
-        ops.extend(led.map(|partition| (partition, op())));
+        let request = || Box::new(GroupRequest::List(list.clone()));
+        requests.extend(led.map(|partition| (partition, request())));
     }
-    if ops.is_empty() {
+    if requests.is_empty() {
         return Ok(Outcome::Reply(
             reply.encode(&ListGroupsResponse::default())?,
         ));
@@ -47,7 +47,7 @@ pub(super) fn handle(
         };
         reply.encode(&response)
     };
-    Ok(Outcome::Partitions(ops, Box::new(after)))
+    Ok(Outcome::Groups(requests, Box::new(after)))
 }
 
 fn pick(response: GroupResponse) -> Option<Vec<ListedGroup>> {

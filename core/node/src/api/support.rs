@@ -3,6 +3,10 @@
 
 use bytes::Bytes;
 use chronik_controller::{ControllerReply, RequestError, TopicImage};
+use chronik_model::rights::Operation::{
+    self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
+    IdempotentWrite, Read, Write,
+};
 use chronik_model::{ErrorCode, NodeId, PartitionIndex, TopicPartition};
 use chronik_protocol::header::response_header_version;
 use chronik_protocol::messages::{
@@ -18,16 +22,30 @@ use crate::view::ClusterView;
 
 /// `authorized_operations` when the client did not ask for them (KIP-430).
 pub(super) const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
-/// What anyone may do to the cluster where nothing is forbidden, as bits of `AclOperation`: Create,
-/// Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite.
-pub(super) const ALL_CLUSTER_OPERATIONS: i32 = bits(&[5, 7, 8, 9, 10, 11, 12]);
-/// What anyone may do to a topic where nothing is forbidden, as bits of `AclOperation`: Read,
-/// Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs.
-pub(super) const ALL_TOPIC_OPERATIONS: i32 = bits(&[3, 4, 5, 6, 7, 8, 10, 11]);
-
-/// What anyone may do to a group where nothing is forbidden, as bits of `AclOperation`: Read,
-/// Delete, Describe, DescribeConfigs, AlterConfigs.
-pub(super) const ALL_GROUP_OPERATIONS: i32 = bits(&[3, 6, 8, 10, 11]);
+/// What anyone may do to the cluster where nothing is forbidden.
+pub(super) const ALL_CLUSTER_OPERATIONS: i32 = bits(&[
+    Create,
+    Alter,
+    Describe,
+    ClusterAction,
+    DescribeConfigs,
+    AlterConfigs,
+    IdempotentWrite,
+]);
+/// What anyone may do to a topic where nothing is forbidden.
+pub(super) const ALL_TOPIC_OPERATIONS: i32 = bits(&[
+    Read,
+    Write,
+    Create,
+    Delete,
+    Alter,
+    Describe,
+    DescribeConfigs,
+    AlterConfigs,
+]);
+/// What anyone may do to a group where nothing is forbidden.
+pub(super) const ALL_GROUP_OPERATIONS: i32 =
+    bits(&[Read, Delete, Describe, DescribeConfigs, AlterConfigs]);
 
 /// What is said with SECURITY_DISABLED.
 pub(super) const NO_AUTHORIZER: &str = "there is no authorizer, so there are no access rules";
@@ -44,11 +62,12 @@ pub(super) fn no_transactions(request: &Request<'_>, id: Option<&StrBytes>) -> N
     }
 }
 
-const fn bits(operations: &[u32]) -> i32 {
+/// `authorized_operations`: a bit for the number of each operation.
+const fn bits(operations: &[Operation]) -> i32 {
     let mut field = 0;
     let mut rest = operations;
     while let Some((operation, behind)) = rest.split_first() {
-        field |= 1 << *operation;
+        field |= 1 << *operation as u8;
         rest = behind;
     }
     field

@@ -197,3 +197,41 @@ fn a_stop_that_takes_too_long_leaves_the_rest_to_the_next_start() {
     assert_eq!(story.tell(DirectoryInput::FrontendsEnded), "EndJournal");
     assert_eq!(story.tell(journal_ended()), "End");
 }
+
+#[test]
+fn a_failure_ends_a_trim_that_shards_were_asked_for() {
+    for stops in [false, true] {
+        let mut story = Story::new();
+        story.tell(DirectoryInput::TrimWanted(start(10)));
+        if stops {
+            story.tell(stop(1000));
+        }
+        story.tell(answer(0, false));
+        story.tell(DirectoryInput::Failed("EIO".to_owned()));
+        assert_eq!(
+            story.tell(answer(1, false)),
+            "",
+            "the segments lack records"
+        );
+        assert_eq!(story.pass(60_000), "");
+    }
+}
+
+#[test]
+fn a_checkpoint_from_before_a_failure_holds_and_one_that_fails_is_not_tried_again() {
+    for written in [true, false] {
+        let mut story = Story::new();
+        story.tell(DirectoryInput::TrimWanted(start(10)));
+        story.tell(answer(0, false));
+        assert_eq!(story.tell(answer(1, false)), "write-1");
+        story.tell(DirectoryInput::Failed("EIO".to_owned()));
+        let result = if written {
+            Ok(())
+        } else {
+            Err("EIO".to_owned())
+        };
+        let then = if written { "TrimJournal" } else { "" };
+        assert_eq!(story.tell(DirectoryInput::Written(result)), then);
+        assert_eq!(story.pass(60_000), "");
+    }
+}

@@ -13,7 +13,7 @@ mod session;
 
 use std::collections::BTreeMap;
 
-use chronik_model::{ErrorCode, Mono, Now, Offset, TopicPartition};
+use chronik_model::{ErrorCode, Mono, NodeId, Now, Offset, TopicPartition};
 use chronik_protocol::fetch::{
     EpochEndOffset, FetchPartitionResponse, FetchPiece, FetchRequest, FetchResponseWriter,
 };
@@ -49,6 +49,8 @@ pub(crate) struct FetchSlot {
     moved: bool,
     expired: bool,
     max_wait_ms: i32,
+    /// The node whose replicas ask.
+    replica: Option<NodeId>,
     /// Set once it has begun.
     deadline: Option<Mono>,
     shard_count: u16,
@@ -171,6 +173,7 @@ impl Frontend {
             moved: false,
             expired: false,
             max_wait_ms: fetch.max_wait_ms,
+            replica: fetch.is_from_follower().then_some(fetch.replica_id),
             deadline: None,
             shard_count: self.config().shard_count,
             wanted,
@@ -217,6 +220,7 @@ impl Frontend {
         slot.outstanding = by_shard.len();
         slot.moved = false;
         let watch = slot.watches && !slot.expired;
+        let replica = slot.replica;
         let max_bytes = slot.max_bytes / by_shard.len().max(1);
         for (shard, parts) in by_shard {
             let parts = FetchParts {
@@ -224,6 +228,7 @@ impl Frontend {
                 parts,
                 max_bytes,
                 watch,
+                replica,
             };
             out.push(FrontendOutput::Shard(shard, ShardRequest::Fetch(parts)));
         }

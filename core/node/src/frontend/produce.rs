@@ -56,7 +56,7 @@ impl Frontend {
             Ok(produce) => produce,
             Err(error) => return Ok(Err(error.into())),
         };
-        let ticket = self.next_ticket(id).with_acks(produce.acks);
+        let ticket = self.next_ticket(id);
         let (parts, arrival) = self.hand_on(now, ticket, request.version, &produce, out);
         self.remember(frame, request.version, &produce, &parts);
         let slot = ProduceSlot {
@@ -77,7 +77,7 @@ impl Frontend {
         slot: ProduceSlot,
         out: &mut Vec<FrontendOutput>,
     ) -> Result<(), CloseReason> {
-        if !ticket.is_answered() {
+        if !slot.arrival.is_answered() {
             self.observe(slot.arrival.done(now));
             self.count_refused(slot.refused(), out);
             // Without answers the closed connection tells of it. The other partitions get theirs.
@@ -126,7 +126,10 @@ impl Frontend {
                     (None, Some(_)) if unpacked_bytes > MOST_UNPACKED_BYTES => {
                         Err(PartResult::Failed(ErrorCode::MessageTooLarge))
                     }
-                    (None, Some(checks)) => checks.check((ticket, number), partition, scratch),
+                    (None, Some(checks)) => {
+                        let ticket = ticket.of_part(number);
+                        checks.check((ticket, arrival.waits_for()), partition, scratch)
+                    }
                     (None, None) => Err(PartResult::Failed(unknown(topic.topic))),
                 };
                 parts.push(Part {
@@ -150,12 +153,6 @@ impl Frontend {
         out: &mut Vec<FrontendOutput>,
     ) {
         let id = run.ticket.connection;
-        if let (false, Err(error)) = (run.ticket.is_answered(), &first) {
-            self.observe(Observation::ProduceFailed { bytes: 0 });
-            let reason = CloseReason::UnacknowledgedFailure(*error);
-            out.push(FrontendOutput::Close(id, reason));
-            return;
-        }
         let records = if mutant!(RunToldOneOffset) {
             0
         } else {
@@ -166,7 +163,7 @@ impl Frontend {
             let Some(Slot::Produce(slot)) = self.slot(ticket) else {
                 continue;
             };
-            if let Some(part) = slot.parts.as_mut_slice().get_mut(run.part as usize) {
+            if let Some(part) = slot.parts.as_mut_slice().get_mut(run.ticket.part as usize) {
                 part.result = match first {
                     Ok(first) => PartResult::Done(Produced {
                         base_offset: first.base_offset + records * i64::from(number),
@@ -179,6 +176,18 @@ impl Frontend {
             self.finish_produce(now, ticket, out);
         }
         self.send_responses(id, out);
+    }
+
+    /// A batch of a request without an answer is not in the log: the closed connection tells of it.
+    pub(crate) fn unanswered(
+        &mut self,
+        ticket: Ticket,
+        error: ErrorCode,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        self.observe(Observation::ProduceFailed { bytes: 0 });
+        let reason = CloseReason::UnacknowledgedFailure(error);
+        out.push(FrontendOutput::Close(ticket.connection, reason));
     }
 
     /// The client has waited as long as it wants to. The batch may still become durable; a retry by

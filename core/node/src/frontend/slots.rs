@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use chronik_coordinator::GroupRequest;
 use chronik_model::{Now, TopicPartition};
 
 use super::fetch::FetchSlot;
@@ -9,7 +10,7 @@ use super::produce::ProduceSlot;
 use super::{Frontend, FrontendOutput};
 use crate::api::{AfterController, AfterPartitions, AfterProducerId, Context};
 use crate::messages::{
-    ConnectionId, PartitionAnswer, PartitionOp, Pieces, ShardId, ShardRequest, Ticket,
+    Asker, ConnectionId, PartitionAnswer, PartitionOp, Pieces, ShardId, ShardRequest, Ticket,
 };
 
 /// A request in flight.
@@ -51,22 +52,47 @@ pub(crate) struct PartitionsSlot {
     finish: AfterPartitions,
 }
 
+/// What the shard of a partition is asked, and answers once.
+pub(super) trait AskPartition {
+    fn request(self, ticket: Ticket, partition: TopicPartition) -> ShardRequest;
+}
+
+impl AskPartition for PartitionOp {
+    fn request(self, ticket: Ticket, partition: TopicPartition) -> ShardRequest {
+        ShardRequest::Partition {
+            asker: Asker::Request(ticket),
+            partition,
+            op: self,
+        }
+    }
+}
+
+impl AskPartition for Box<GroupRequest> {
+    fn request(self, ticket: Ticket, partition: TopicPartition) -> ShardRequest {
+        ShardRequest::Group {
+            asker: Asker::Request(ticket),
+            partition,
+            request: self,
+        }
+    }
+}
+
 impl Frontend {
     pub(super) fn start_partitions(
         &mut self,
         now: Now,
         id: ConnectionId,
-        operations: Vec<(TopicPartition, PartitionOp)>,
+        asks: Vec<(TopicPartition, impl AskPartition)>,
         finish: AfterPartitions,
         out: &mut Vec<FrontendOutput>,
     ) {
-        let Some(ticket) = self.await_answers(id, operations.len(), finish) else {
+        let Some(ticket) = self.await_answers(id, asks.len(), finish) else {
             return;
         };
-        if operations.is_empty() {
+        if asks.is_empty() {
             self.finish_partitions(now, ticket, out);
         }
-        self.ask_partitions(ticket, operations, out);
+        self.ask_partitions(ticket, asks, out);
     }
 
     /// The last answer is that about the volume.
@@ -81,7 +107,7 @@ impl Frontend {
             return;
         };
         let part = u32::try_from(operations.len()).unwrap_or(u32::MAX);
-        out.push(FrontendOutput::Volume { ticket, part });
+        out.push(FrontendOutput::Volume(ticket.of_part(part)));
         self.ask_partitions(ticket, operations, out);
     }
 
@@ -102,17 +128,12 @@ impl Frontend {
     fn ask_partitions(
         &self,
         ticket: Ticket,
-        operations: Vec<(TopicPartition, PartitionOp)>,
+        asks: Vec<(TopicPartition, impl AskPartition)>,
         out: &mut Vec<FrontendOutput>,
     ) {
-        for (part, (partition, op)) in (0..).zip(operations) {
+        for (part, (partition, ask)) in (0..).zip(asks) {
             let shard = ShardId::of(partition, self.config.shard_count);
-            let request = ShardRequest::Partition {
-                ticket,
-                part,
-                partition,
-                op,
-            };
+            let request = ask.request(ticket.of_part(part), partition);
             out.push(FrontendOutput::Shard(shard, request));
         }
     }
@@ -121,7 +142,6 @@ impl Frontend {
         &mut self,
         now: Now,
         ticket: Ticket,
-        part: u32,
         answer: PartitionAnswer,
         out: &mut Vec<FrontendOutput>,
     ) {
@@ -131,7 +151,7 @@ impl Frontend {
         let Some(Slot::Partitions(slot)) = slot else {
             return;
         };
-        if let Some(place) = slot.answers.get_mut(part as usize) {
+        if let Some(place) = slot.answers.get_mut(ticket.part as usize) {
             slot.missing -= usize::from(place.is_none());
             *place = Some(answer);
         }

@@ -1,13 +1,14 @@
 //! What a shard makes of the journal's and the disk's answers.
 
+use chronik_coordinator::GroupCoordinator;
 use chronik_model::{ErrorCode, Now};
-use chronik_storage::disk::DiskDone;
 use chronik_storage::journal::frame::CommittedFrame;
+use chronik_storage::request::DiskDone;
 use chronik_storage::store::Completion;
 
 use super::{Control, Shard, ShardOutputs};
 use crate::directory::DirectoryInput;
-use crate::messages::{PartitionAnswer, ShardReply};
+use crate::messages::PartitionAnswer;
 use crate::quorum::QuorumInput;
 use crate::wiring::Message;
 
@@ -24,8 +25,7 @@ impl Shard {
                     persisted = persisted.max(Some(sequence));
                 }
                 Some(Control::DeleteRecords {
-                    ticket,
-                    part,
+                    asker,
                     partition,
                     start,
                 }) => {
@@ -34,11 +34,7 @@ impl Shard {
                     } else {
                         PartitionAnswer::Failed(ErrorCode::UnknownTopicOrPartition)
                     };
-                    out.replies.push(ShardReply::Partition {
-                        ticket,
-                        part,
-                        answer,
-                    });
+                    out.answer(asker, answer);
                 }
                 None => {}
             }
@@ -51,10 +47,14 @@ impl Shard {
         let was_online = self.store.offline().is_none();
         let was_out_of_space = self.store.is_out_of_space();
         match self.store.disk_done(done) {
-            Some(Completion::Read { ticket, result }) if self.is_group_load(ticket) => {
-                self.group_load_done(now, ticket, result, out);
+            Some(Completion::Read { ticket, result }) => {
+                match self.loaded_by_read::<GroupCoordinator>(ticket) {
+                    Some(slot) => {
+                        self.load_read_done::<GroupCoordinator>(now, slot, result, out);
+                    }
+                    None => self.cold_read_done(ticket, result, out),
+                }
             }
-            Some(Completion::Read { ticket, result }) => self.cold_read_done(ticket, result, out),
             Some(Completion::Range {
                 ticket,
                 range,
@@ -100,19 +100,15 @@ impl Shard {
             "data directory offline: {reason}. Nothing is acknowledged until the disk is repaired and the server started again"
         ));
         for partition in self.partitions.iter_mut().flatten() {
-            partition.refuse_waiting(ErrorCode::KafkaStorageError, &mut out.replies);
+            partition.refuse_waiting(ErrorCode::KafkaStorageError, out);
         }
-        self.fail_groups(out);
+        self.fail_coordinators::<GroupCoordinator>(out);
         let mut controls: Vec<_> = self.controls.drain().collect();
         controls.sort_unstable_by_key(|(token, _)| *token);
         for (_, control) in controls {
-            if let Control::DeleteRecords { ticket, part, .. } = control {
-                let answer = PartitionAnswer::Failed(ErrorCode::KafkaStorageError);
-                out.replies.push(ShardReply::Partition {
-                    ticket,
-                    part,
-                    answer,
-                });
+            if let Control::DeleteRecords { asker, .. } = control {
+                let error = ErrorCode::KafkaStorageError;
+                out.answer(asker, PartitionAnswer::Failed(error));
             }
         }
     }

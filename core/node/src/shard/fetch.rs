@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use chronik_model::{ErrorCode, Offset, TopicPartition, mutant};
-use chronik_storage::disk::{DiskError, FileRange};
+use chronik_model::{ErrorCode, NodeId, Offset, TopicPartition, mutant};
+use chronik_storage::disk::DiskError;
+use chronik_storage::request::FileRange;
 use chronik_storage::select::Selected;
 use chronik_storage::store::{ReadOutcome, ReadRequest};
 use rustc_hash::FxHashMap;
@@ -99,7 +100,7 @@ impl Shard {
         let mut found_any = false;
         let mut watched = Vec::new();
         for part in &fetch.parts {
-            let (mut fetched, bound) = self.prepare(part);
+            let (mut fetched, bound) = self.prepare(part, fetch.replica, out);
             self.count_read(part.partition, &fetched);
             if !fetched.error.is_none() || fetched.diverging.is_some() {
                 found_any = true;
@@ -147,8 +148,12 @@ impl Shard {
             }
         }
         if fetch.watch {
-            self.watches.cancel(fetch.ticket);
-            self.watches.watch(fetch.ticket, watched);
+            let watches = match fetch.replica {
+                Some(_) => &mut self.follower_watches,
+                None => &mut self.watches,
+            };
+            watches.cancel(fetch.ticket);
+            watches.watch(fetch.ticket, watched);
         }
         let fetch = ColdFetch {
             ticket: fetch.ticket,
@@ -171,7 +176,12 @@ impl Shard {
     }
 
     /// Everything about a partition but its records, and the bound for reading them.
-    fn prepare(&self, part: &FetchPart) -> (FetchedPart, Offset) {
+    fn prepare(
+        &mut self,
+        part: &FetchPart,
+        replica: Option<NodeId>,
+        out: &mut ShardOutputs,
+    ) -> (FetchedPart, Offset) {
         let mut fetched = FetchedPart {
             part: part.part,
             error: ErrorCode::None,
@@ -182,8 +192,16 @@ impl Shard {
             records: Vec::new(),
             bytes: 0,
         };
-        match self.bounds(part, &mut fetched) {
-            Ok(bound) => (fetched, bound),
+        match self.bounds(part, replica, &mut fetched) {
+            Ok(bound) => {
+                if let Some(follower) = replica.filter(|_| fetched.diverging.is_none())
+                    && let Some(slot) = self.slots.get(&part.partition).copied()
+                {
+                    self.follower_has(slot, follower, part.offset, out);
+                    fetched.high_watermark = self.high_watermark(slot).unwrap_or_default();
+                }
+                (fetched, bound)
+            }
             Err(error) => {
                 fetched.error = error;
                 (fetched, Offset::ZERO)
@@ -191,7 +209,13 @@ impl Shard {
         }
     }
 
-    fn bounds(&self, part: &FetchPart, fetched: &mut FetchedPart) -> Result<Offset, ErrorCode> {
+    /// Where reading ends: consumers see what all replicas have, followers what the leader has on its disk.
+    fn bounds(
+        &self,
+        part: &FetchPart,
+        replica: Option<NodeId>,
+        fetched: &mut FetchedPart,
+    ) -> Result<Offset, ErrorCode> {
         let slot = self
             .slots
             .get(&part.partition)
@@ -203,22 +227,39 @@ impl Shard {
             .store
             .log(*slot)
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
-        check_epoch(part.current_leader_epoch, partition.replica.leader_epoch())?;
+        let current = partition.replica.leader_epoch();
+        let is_old = part.current_leader_epoch < current && mutant!(OldPositionCounts);
+        if replica.is_none() || !is_old {
+            check_epoch(part.current_leader_epoch, current)?;
+        }
         if log.failed.is_some() {
             return Err(ErrorCode::KafkaStorageError);
         }
         let high_watermark = partition.replica.high_watermark();
         fetched.high_watermark = high_watermark;
         fetched.log_start = log.log_start;
-        if part.last_fetched_epoch.0 >= 0 {
+        if part.last_fetched_epoch.0 >= 0 && !is_old {
             let end = log.epochs.end_of(part.last_fetched_epoch, log.log_end);
             let diverges =
                 |(epoch, end): &(_, Offset)| *epoch < part.last_fetched_epoch || *end < part.offset;
             fetched.diverging = end.filter(diverges);
         }
+        let is_follower = replica.is_some_and(|node| partition.replica.is_followed_by(node));
+        if is_follower && fetched.diverging.is_some() {
+            return Ok(part.offset);
+        }
         let gone = part.offset < log.log_start && !mutant!(DeletedRecordsServed);
-        if gone || part.offset > high_watermark.max(log.log_start) {
+        // After a start the high watermark may lie before what consumers have read.
+        let readable_end = if partition.replica.has_followers() {
+            log.stable_end()
+        } else {
+            high_watermark
+        };
+        if gone || part.offset > readable_end.max(log.log_start) {
             return Err(ErrorCode::OffsetOutOfRange);
+        }
+        if is_follower {
+            return Ok(readable_end);
         }
         if mutant!(FetchBeyondHighWatermark) {
             return Ok(log.log_end);

@@ -180,7 +180,8 @@ impl Shard {
             .map_or(i64::MAX, |view| view.broker.producer_id_expiration_ms);
         let slots: Vec<LogSlot> = self.slots.values().copied().collect();
         for slot in slots {
-            self.store.retain(slot, trusted);
+            let visible_end = self.high_watermark(slot).unwrap_or_default();
+            self.store.retain(slot, trusted, visible_end);
             self.store
                 .expire_producers(slot, wall_ms.saturating_sub(expiration));
             self.schedule_retention(now, slot);

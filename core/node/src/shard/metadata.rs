@@ -1,15 +1,17 @@
 //! What a shard makes of metadata: it hosts, configures and drops partitions.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
-use chronik_controller::{MetadataDelta, TopicImage};
+use chronik_controller::{MetadataDelta, PartitionImage, TopicImage};
+use chronik_coordinator::GroupCoordinator;
 use chronik_model::config::TopicConfig;
-use chronik_model::{ErrorCode, LeaderEpoch, Now, TopicPartition};
+use chronik_model::{ErrorCode, NodeId, Now, TopicPartition};
 use chronik_replication::Replica;
-use chronik_storage::compaction::CompactionConfig;
-use chronik_storage::log::{LogConfig, PartitionLog};
+use chronik_storage::LogSlot;
+use chronik_storage::log::CompactionConfig;
+use chronik_storage::log::LogConfig;
 
+use super::parked::ParkedReplies;
 use super::partition::Partition;
 use super::{OFFSETS_TOPIC, Shard, ShardOutputs, Traffic};
 use crate::messages::{ShardId, ShardReply};
@@ -34,13 +36,13 @@ impl Shard {
             .iter()
             .chain(&delta.partitions_changed);
         for partition in changed {
-            self.host_or_lead(now, &view, *partition);
+            self.host_or_lead(now, &view, *partition, out);
         }
         if delta.reset {
             let all: Vec<TopicPartition> =
                 view.partitions().map(|(_, partition)| partition).collect();
             for partition in all {
-                self.host_or_lead(now, &view, partition);
+                self.host_or_lead(now, &view, partition, out);
             }
         }
         let reconfigured = if delta.broker_configs_changed.is_empty() {
@@ -54,12 +56,9 @@ impl Shard {
         for topic_id in reconfigured {
             self.configure_topic(now, &view, topic_id);
         }
-        // A coordinator removes offsets of topics that are gone, and must not take one for gone that
-        // the view has yet to reach.
-        if view.is_current {
-            self.load_groups(now, out);
-        }
+        self.load_coordinators::<GroupCoordinator>(now, out);
         self.groups_see(now, &view, delta, out);
+        self.fetch_from_leaders(out);
         let taken = QuorumInput::ViewTaken(self.config.id);
         out.messages.push(Message::Quorum(taken));
     }
@@ -81,7 +80,13 @@ impl Shard {
         ShardId::of(partition, self.config.count) == self.config.id
     }
 
-    fn host_or_lead(&mut self, now: Now, view: &ClusterView, partition: TopicPartition) {
+    fn host_or_lead(
+        &mut self,
+        now: Now,
+        view: &ClusterView,
+        partition: TopicPartition,
+        out: &mut ShardOutputs,
+    ) {
         if !self.owns(partition) {
             return;
         }
@@ -91,52 +96,70 @@ impl Shard {
         let Some(state) = topic.partition(partition.partition) else {
             return;
         };
-        if state.leader != Some(view.node_id) {
-            return;
-        }
-        if let Some(slot) = self.slots.get(&partition).copied() {
-            if let Some(hosted) = self.partition_mut(slot) {
-                hosted.replica.lead(state.leader_epoch);
+        if state.leader == Some(view.node_id) {
+            let slot = self.lead(now, view, topic, partition, state);
+            if topic.name.as_str() == OFFSETS_TOPIC {
+                self.lead_coordinator::<GroupCoordinator>(slot, view, out);
             }
             return;
         }
-        self.host_new(now, view, topic, partition, state.leader_epoch);
+        self.resign(partition, out);
+        if state.replicas.contains(&view.node_id) {
+            self.follow(view, topic, partition, state);
+        }
     }
 
-    fn host_new(
+    /// Another broker leads a partition: who waits for this one asks there.
+    fn resign(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
+        let Some(slot) = self.slots.get(&partition).copied() else {
+            return;
+        };
+        self.resign_coordinator::<GroupCoordinator>(slot, out);
+        self.slots.remove(&partition);
+        let place = self.partitions.get_mut(slot.0 as usize);
+        if let Some(mut hosted) = place.and_then(Option::take) {
+            hosted.refuse_waiting(ErrorCode::NotLeaderOrFollower, out);
+        }
+        for ticket in self.watches.fire(partition) {
+            out.replies.push(ShardReply::FetchReady(ticket));
+        }
+        self.keep_log(partition, slot);
+    }
+
+    fn lead(
         &mut self,
         now: Now,
         view: &ClusterView,
         topic: &TopicImage,
         partition: TopicPartition,
-        leader_epoch: LeaderEpoch,
-    ) {
-        let config = log_config(view.topic_config(topic.id));
-        let slot = match self.recovered.remove(&partition) {
-            Some(log) => {
-                let slot = self.store.adopt(log);
-                self.store.configure(slot, config);
-                slot
+        state: &PartitionImage,
+    ) -> LogSlot {
+        if let Some(slot) = self.slots.get(&partition).copied() {
+            if let Some(hosted) = self.partition_mut(slot) {
+                hosted.replica.lead(state.leader_epoch);
             }
-            None => self.store.create(partition, topic.name.as_str(), config),
-        };
-        let stable_end = self
-            .store
-            .log(slot)
-            .map_or_else(Default::default, PartitionLog::stable_end);
+            return slot;
+        }
+        let known = self.unfollow(partition);
+        let slot = known.unwrap_or_else(|| self.open_log(view, topic, partition));
+        let log = self.store.log(slot);
+        let log = log.expect("it was just opened");
+        let (log_start, stable_end) = (log.log_start, log.stable_end());
+        let others = |node: &NodeId| *node != view.node_id;
+        let followers = state.isr.iter().copied().filter(others);
         let hosted = Partition {
             partition,
             topic: topic.name.clone(),
-            replica: Replica::leading(leader_epoch, stable_end),
-            parked: VecDeque::new(),
+            replica: Replica::leading(state.leader_epoch, stable_end)
+                .followed_by(followers, log_start),
+            parked: ParkedReplies::default(),
+            parked_for_leader: ParkedReplies::default(),
             lookups: Vec::new(),
             traffic: Traffic::default(),
         };
         self.host(slot, hosted);
-        if topic.name.as_str() == OFFSETS_TOPIC {
-            self.host_groups(slot, view);
-        }
         self.schedule_retention(now, slot);
+        slot
     }
 
     fn configure_topic(&mut self, now: Now, view: &ClusterView, topic_id: chronik_model::TopicId) {
@@ -152,7 +175,8 @@ impl Shard {
                 topic_id,
                 partition: chronik_model::PartitionIndex(index),
             };
-            if let Some(slot) = self.slots.get(&partition).copied() {
+            let led = self.slots.get(&partition).copied();
+            if let Some(slot) = led.or_else(|| self.replication.slot(partition)) {
                 self.store.configure(slot, config.clone());
                 self.note_written(now, slot);
             }
@@ -168,13 +192,17 @@ impl Shard {
                 topic_id: topic.id,
                 partition: chronik_model::PartitionIndex(index),
             };
+            if let Some(slot) = self.unfollow(partition) {
+                self.maintenance.flushed(slot);
+                self.store.delete(slot);
+            }
             let Some(slot) = self.slots.remove(&partition) else {
                 continue;
             };
-            self.drop_groups(slot, out);
+            self.resign_coordinator::<GroupCoordinator>(slot, out);
             let place = self.partitions.get_mut(slot.0 as usize);
             if let Some(mut hosted) = place.and_then(Option::take) {
-                hosted.refuse_waiting(ErrorCode::UnknownTopicOrPartition, &mut out.replies);
+                hosted.refuse_waiting(ErrorCode::UnknownTopicOrPartition, out);
             }
             for ticket in self.watches.fire(partition) {
                 out.replies.push(ShardReply::FetchReady(ticket));

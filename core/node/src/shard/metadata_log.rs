@@ -4,11 +4,13 @@
 //! snapshot: close the segment - write the file - durable, told to the controller - trim
 //! ```
 
+use std::cmp::Ordering;
+
 use bytes::Bytes;
-use chronik_controller::{Entry, HardState};
-use chronik_model::LogId;
 use chronik_model::batch::BatchHeader;
 use chronik_model::config::TopicConfig;
+use chronik_model::{LogId, Offset};
+use chronik_storage::LogSlot;
 use chronik_storage::disk::DiskError;
 use chronik_storage::journal::Operation;
 use chronik_storage::log::{LogConfig, PartitionLog};
@@ -16,31 +18,65 @@ use chronik_storage::store::{Append, METADATA_DIRECTORY, METADATA_PARTITION};
 
 use super::metadata::log_config;
 use super::{Control, Shard, ShardOutputs};
-use crate::metadata_log::{encode_entry, vote_of};
-use crate::metadata_snapshot::{MetadataTrim, SnapshotId};
+use crate::directory::DirectoryInput;
+use crate::metadata_log::{MetadataWrite, encode_entry, vote_of};
+use crate::metadata_snapshot::{MetadataTrim, SnapshotId, SnapshotInstall};
 use crate::quorum::{QuorumInput, SnapshotWritten};
 use crate::wiring::Message;
 
 impl Shard {
-    /// Appends entries to the metadata log. The hard state goes last into the same or a later frame,
-    /// so that its being durable says that the entries are.
-    pub(super) fn persist(
-        &mut self,
-        sequence: u64,
-        hard_state: Option<HardState>,
-        entries: &[Entry],
-    ) {
-        let slot = self.metadata.unwrap_or_else(|| {
-            let log = PartitionLog::new(
+    /// Writes what consensus wants written, in its order.
+    pub(super) fn persist(&mut self, write: MetadataWrite) {
+        if !self.installing.is_empty() {
+            self.installing.push_back(write);
+        } else if let Some(install) = &write.install {
+            let slot = self.metadata_log();
+            let (id, bytes) = (install.id, install.bytes.clone());
+            self.store
+                .replace_file(slot, &id.file_name(), bytes, id.index);
+            self.installing.push_back(write);
+        } else {
+            self.append_metadata(&write);
+        }
+    }
+
+    /// Another voter's snapshot is durable: the log goes on behind it.
+    fn installed(&mut self, install: &SnapshotInstall) {
+        let slot = self.metadata_log();
+        self.store.reset(slot, install.id.end(), None);
+        for id in &install.remove {
+            self.store.remove_file(slot, &id.file_name());
+        }
+        let first = self.installing.pop_front();
+        self.append_metadata(&first.expect("it brought the snapshot"));
+        for write in std::mem::take(&mut self.installing) {
+            self.persist(write);
+        }
+    }
+
+    fn metadata_log(&mut self) -> LogSlot {
+        let store = &mut self.store;
+        *self.metadata.get_or_insert_with(|| {
+            store.adopt(PartitionLog::new(
                 LogId::METADATA,
                 METADATA_PARTITION,
                 METADATA_DIRECTORY.into(),
                 config(),
+            ))
+        })
+    }
+
+    /// Appends entries to the metadata log. The hard state goes last into the same or a later frame,
+    /// so that its being durable says that the entries are.
+    fn append_metadata(&mut self, write: &MetadataWrite) {
+        let slot = self.metadata_log();
+        if let Some(first) = write.entries.first() {
+            self.make_room(
+                slot,
+                Offset(i64::try_from(first.index - 1).unwrap_or(i64::MAX)),
             );
-            self.store.adopt(log)
-        });
-        self.metadata = Some(slot);
-        for entry in entries {
+        }
+        for entry in &write.entries {
             // What is left out here would be missing from the log for good, and the controller would go on.
             let bytes = encode_entry(entry);
             let bytes =
@@ -56,13 +92,26 @@ impl Shard {
             let placement = self.store.append(slot, &append);
             assert!(placement.is_some(), "the metadata log is open");
         }
-        if let Some(state) = hard_state {
+        if let Some(state) = write.hard_state {
             self.vote = vote_of(&state);
         }
-        let token = self.control(Control::Persist { sequence });
+        let token = self.control(Control::Persist {
+            sequence: write.sequence,
+        });
         let (term, vote, commit) = (self.vote.term, self.vote.vote, self.vote.commit);
         self.store
             .journal_directory_control(&Operation::Vote { term, vote, commit }, Some(token));
+    }
+
+    /// Entries of a new leader take the place of those that no majority had. Where entries are missing before them, a
+    /// snapshot has what they said, and a crash came before the log was told.
+    fn make_room(&mut self, slot: LogSlot, next: Offset) {
+        let log = self.store.log(slot).expect("the metadata log is open");
+        match next.cmp(&log.log_end) {
+            Ordering::Less => self.store.truncate(slot, next, None),
+            Ordering::Equal => {}
+            Ordering::Greater => self.store.reset(slot, next, None),
+        }
     }
 
     /// Writes a snapshot behind the entries that it holds. Those go as whole segments, so the one that
@@ -81,6 +130,21 @@ impl Shard {
         result: Result<(), DiskError>,
         out: &mut ShardOutputs,
     ) {
+        let installing = self.installing.front();
+        let installing = installing.and_then(|write| write.install.clone());
+        if let Some(install) = installing.filter(|install| install.id.index == ticket) {
+            match result {
+                Ok(()) => self.installed(&install),
+                // Without it this voter would have a gap in what it knows.
+                Err(error) => {
+                    let reason = format!("the controller's snapshot is not written: {error}");
+                    self.go_offline(&reason, out);
+                    let failed = DirectoryInput::Failed(reason);
+                    out.messages.push(Message::Directory(failed));
+                }
+            }
+            return;
+        }
         let Some(id) = self.snapshot.take_if(|id| id.index == ticket) else {
             return;
         };

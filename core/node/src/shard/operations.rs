@@ -12,7 +12,7 @@ use rustc_hash::FxHashMap;
 use super::partition::{ParkedLookup, check_epoch};
 use super::{Control, Shard, ShardOutputs};
 use crate::error_code;
-use crate::messages::{ActiveProducer, PartitionAnswer, PartitionOp, ShardReply, Ticket};
+use crate::messages::{ActiveProducer, Asker, PartitionAnswer, PartitionOp};
 
 /// ListOffsets' names for special places (KIP-734, KIP-405, KIP-1005).
 const LATEST: i64 = -1;
@@ -25,7 +25,7 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 /// Lookups by time that are on their way to the disk.
 #[derive(Debug, Default)]
 pub(super) struct Lookups {
-    waiting: FxHashMap<u64, (Ticket, u32)>,
+    waiting: FxHashMap<u64, Asker>,
     next: u64,
 }
 
@@ -38,7 +38,7 @@ const NOTHING: PartitionAnswer = PartitionAnswer::Offset {
 impl Shard {
     pub(super) fn operate(
         &mut self,
-        (ticket, part): (Ticket, u32),
+        asker: Asker,
         partition: TopicPartition,
         op: PartitionOp,
         out: &mut ShardOutputs,
@@ -52,34 +52,26 @@ impl Shard {
             PartitionOp::ListOffset {
                 timestamp,
                 current_leader_epoch,
-            } => self.list_offset((ticket, part), slot, timestamp, current_leader_epoch),
-            PartitionOp::DeleteRecords { before } => {
-                self.delete_records((ticket, part), slot, before)
-            }
+            } => self.list_offset(asker, slot, timestamp, current_leader_epoch),
+            PartitionOp::DeleteRecords { before } => self.delete_records(asker, slot, before),
             PartitionOp::EpochEnd {
                 epoch,
                 current_leader_epoch,
             } => self.epoch_end(slot, epoch, current_leader_epoch),
             PartitionOp::Size => self.size(slot),
             PartitionOp::Producers => self.producers(slot),
-            // Coordinators are asked in `groups.rs`.
-            PartitionOp::Group(_) => Err(ErrorCode::NotCoordinator),
         });
         let answer = match answer {
             Ok(Some(answer)) => answer,
             Ok(None) => return,
             Err(error) => PartitionAnswer::Failed(error),
         };
-        out.replies.push(ShardReply::Partition {
-            ticket,
-            part,
-            answer,
-        });
+        out.answer(asker, answer);
     }
 
     fn list_offset(
         &mut self,
-        owner: (Ticket, u32),
+        asker: Asker,
         slot: LogSlot,
         timestamp: i64,
         stated_epoch: LeaderEpoch,
@@ -91,6 +83,7 @@ impl Shard {
             partition.replica.leader_epoch(),
             partition.replica.high_watermark(),
         );
+        let is_caught_up = partition.replica.is_caught_up();
         check_epoch(stated_epoch, current)?;
         let log = self.store.log(slot).ok_or(ErrorCode::NotLeaderOrFollower)?;
         if log.failed.is_some() {
@@ -104,6 +97,8 @@ impl Shard {
             }))
         };
         match timestamp {
+            // It may lie before what consumers have seen in the epoch before.
+            LATEST if !is_caught_up => Err(ErrorCode::OffsetNotAvailable),
             LATEST => place(high_watermark, current),
             EARLIEST | EARLIEST_LOCAL => place(
                 log.log_start,
@@ -115,21 +110,21 @@ impl Shard {
                 let (newest, bound) = (log.newest(), log.log_end);
                 let is_stuck = self.store.offline().is_some() || self.store.is_out_of_space();
                 if bound <= high_watermark || is_stuck {
-                    return Ok(self.find(owner, |store, lookup| {
+                    return Ok(self.find(asker, |store, lookup| {
                         store.find_newest(slot, newest, high_watermark, lookup)
                     }));
                 }
                 // It may be that of a record which nobody may see yet.
                 if let Some(partition) = self.partition_mut(slot) {
                     partition.lookups.push(ParkedLookup {
-                        owner,
+                        asker,
                         newest,
                         bound,
                     });
                 }
                 Ok(None)
             }
-            time if time >= 0 => Ok(self.find(owner, |store, lookup| {
+            time if time >= 0 => Ok(self.find(asker, |store, lookup| {
                 store.find_timestamp(slot, time, high_watermark, lookup)
             })),
             _ => Err(ErrorCode::InvalidRequest),
@@ -152,25 +147,21 @@ impl Shard {
     /// Starts a lookup that has waited.
     pub(super) fn look_up(&mut self, parked: ParkedLookup, slot: LogSlot, out: &mut ShardOutputs) {
         let ParkedLookup {
-            owner: (ticket, part),
+            asker,
             newest,
             bound,
         } = parked;
-        let found = self.find((ticket, part), |store, lookup| {
+        let found = self.find(asker, |store, lookup| {
             store.find_newest(slot, newest, bound, lookup)
         });
         if let Some(answer) = found {
-            out.replies.push(ShardReply::Partition {
-                ticket,
-                part,
-                answer,
-            });
+            out.answer(asker, answer);
         }
     }
 
     fn find(
         &mut self,
-        owner: (Ticket, u32),
+        asker: Asker,
         find: impl FnOnce(&mut LogStore, u64) -> Result<Option<TimestampHit>, OnDisk>,
     ) -> Option<PartitionAnswer> {
         let lookup = self.lookups.next;
@@ -178,7 +169,7 @@ impl Shard {
         match find(&mut self.store, lookup) {
             Ok(hit) => Some(answer_of(hit)),
             Err(OnDisk) => {
-                self.lookups.waiting.insert(lookup, owner);
+                self.lookups.waiting.insert(lookup, asker);
                 None
             }
         }
@@ -191,7 +182,7 @@ impl Shard {
         result: Result<Option<TimestampHit>, DiskError>,
         out: &mut ShardOutputs,
     ) {
-        let Some((ticket, part)) = self.lookups.waiting.remove(&lookup) else {
+        let Some(asker) = self.lookups.waiting.remove(&lookup) else {
             return;
         };
         let answer = match result {
@@ -201,11 +192,7 @@ impl Shard {
                 PartitionAnswer::Failed(error_code::of_disk(&error))
             }
         };
-        out.replies.push(ShardReply::Partition {
-            ticket,
-            part,
-            answer,
-        });
+        out.answer(asker, answer);
     }
 
     /// Kafka's leader knows its own epoch from the moment it leads: it starts at the end of what was
@@ -269,7 +256,7 @@ impl Shard {
 
     fn delete_records(
         &mut self,
-        (ticket, part): (Ticket, u32),
+        asker: Asker,
         slot: LogSlot,
         before: Offset,
     ) -> Result<Option<PartitionAnswer>, ErrorCode> {
@@ -294,8 +281,7 @@ impl Shard {
         let start = before.max(log_start);
         let partition = partition.partition;
         let token = self.control(Control::DeleteRecords {
-            ticket,
-            part,
+            asker,
             partition,
             start,
         });

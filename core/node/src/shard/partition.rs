@@ -1,14 +1,16 @@
 //! What a shard keeps of a partition beside its log.
 
-use std::collections::VecDeque;
-
-use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, TopicName, TopicPartition, mutant};
+use chronik_coordinator::GroupCoordinator;
+use chronik_model::{
+    ErrorCode, LeaderEpoch, NodeId, Now, Offset, TopicName, TopicPartition, mutant,
+};
 use chronik_replication::Replica;
 use chronik_storage::LogSlot;
 use chronik_storage::log::Newest;
 
+use super::parked::ParkedReplies;
 use super::{Shard, ShardOutputs, Traffic};
-use crate::messages::{PartitionAnswer, ProduceRun, Produced, ShardReply, Ticket};
+use crate::messages::{Asker, PartitionAnswer, ProduceRun, Produced, ShardReply};
 
 /// A partition that this broker hosts.
 #[derive(Debug)]
@@ -16,8 +18,10 @@ pub(super) struct Partition {
     pub(super) partition: TopicPartition,
     pub(super) topic: TopicName,
     pub(super) replica: Replica,
-    /// Produce replies in order of the offsets they wait for.
-    pub(super) parked: VecDeque<ParkedProduce>,
+    /// Replies that wait for the high watermark.
+    pub(super) parked: ParkedReplies,
+    /// Those that wait for the leader's disk only, while there are followers.
+    pub(super) parked_for_leader: ParkedReplies,
     /// Lookups of the newest record that wait for records under way.
     pub(super) lookups: Vec<ParkedLookup>,
     pub(super) traffic: Traffic,
@@ -26,7 +30,7 @@ pub(super) struct Partition {
 /// A lookup of the newest record, which may not be durable yet.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ParkedLookup {
-    pub(super) owner: (Ticket, u32),
+    pub(super) asker: Asker,
     pub(super) newest: Newest,
     /// It starts when the high watermark is here, and looks no further.
     pub(super) bound: Offset,
@@ -34,20 +38,12 @@ pub(super) struct ParkedLookup {
 
 impl Partition {
     /// Answers all that waits for records to become durable: that is not to be expected any more.
-    pub(super) fn refuse_waiting(&mut self, error: ErrorCode, replies: &mut Vec<ShardReply>) {
-        replies.extend(self.parked.drain(..).map(|parked| ShardReply::Produced {
-            run: parked.run,
-            result: Err(error),
-        }));
-        replies.extend(self.lookups.drain(..).map(|lookup| {
-            let (ticket, part) = lookup.owner;
-            let answer = PartitionAnswer::Failed(error);
-            ShardReply::Partition {
-                ticket,
-                part,
-                answer,
-            }
-        }));
+    pub(super) fn refuse_waiting(&mut self, error: ErrorCode, out: &mut ShardOutputs) {
+        self.parked_for_leader.refuse(error, out);
+        self.parked.refuse(error, out);
+        for lookup in self.lookups.drain(..) {
+            out.answer(lookup.asker, PartitionAnswer::Failed(error));
+        }
     }
 }
 
@@ -152,30 +148,51 @@ impl Shard {
             return;
         }
         self.note_written(now, slot);
+        self.load_further::<GroupCoordinator>(now, slot, out);
         let Some(partition) = self.partition_mut(slot) else {
             return;
         };
-        if !partition.replica.advance(stable) {
+        let partition_id = partition.partition;
+        partition.parked_for_leader.release(stable, log_start, out);
+        if partition.replica.advance(stable) {
+            self.show(slot, out);
+        }
+        for ticket in self.follower_watches.fire(partition_id) {
+            out.replies.push(ShardReply::FetchReady(ticket));
+        }
+    }
+
+    /// A follower has fetched everything before `end`, and has it on its disk.
+    pub(super) fn follower_has(
+        &mut self,
+        slot: LogSlot,
+        follower: NodeId,
+        end: Offset,
+        out: &mut ShardOutputs,
+    ) {
+        let partition = self.partition_mut(slot);
+        if partition.is_some_and(|partition| partition.replica.follower_has(follower, end)) {
+            self.show(slot, out);
+        }
+    }
+
+    /// The high watermark has moved: answers who waited for that.
+    fn show(&mut self, slot: LogSlot, out: &mut ShardOutputs) {
+        let log_start = self
+            .store
+            .log(slot)
+            .map_or(Offset::ZERO, |log| log.log_start);
+        let Some(partition) = self.partition_mut(slot) else {
             return;
-        }
+        };
         let high_watermark = partition.replica.high_watermark();
-        while let Some(parked) = partition.parked.front() {
-            if parked.last_offset >= high_watermark {
-                break;
-            }
-            out.replies.push(ShardReply::Produced {
-                run: parked.run,
-                result: Ok(parked.produced(log_start)),
-            });
-            partition.parked.pop_front();
-        }
+        partition.parked.release(high_watermark, log_start, out);
         let is_due = |lookup: &mut ParkedLookup| lookup.bound <= high_watermark;
         let due: Vec<ParkedLookup> = partition.lookups.extract_if(.., is_due).collect();
         let partition = partition.partition;
         for lookup in due {
             self.look_up(lookup, slot, out);
         }
-        self.release_groups(slot, out);
         for ticket in self.watches.fire(partition) {
             out.replies.push(ShardReply::FetchReady(ticket));
         }
@@ -186,6 +203,12 @@ impl Shard {
     pub fn high_watermark(&self, slot: LogSlot) -> Option<Offset> {
         let partition = self.partitions.get(slot.0 as usize)?.as_ref()?;
         Some(partition.replica.high_watermark())
+    }
+
+    /// Other nodes with a replica in sync of the partition whose log is in `slot`; none where another node leads.
+    pub fn followers(&self, slot: LogSlot) -> impl Iterator<Item = NodeId> + '_ {
+        let partition = self.partition_of(slot).into_iter();
+        partition.flat_map(|partition| partition.replica.followers())
     }
 
     /// State of every partition.

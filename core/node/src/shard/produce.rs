@@ -6,10 +6,11 @@ use chronik_storage::log::partition_log::sequenced;
 use chronik_storage::log::producers::SequenceCheck;
 use chronik_storage::store::Append;
 
+use super::parked::Parked;
 use super::partition::ParkedProduce;
 use super::{Shard, ShardOutputs};
 use crate::error_code;
-use crate::messages::{Noted, NotedTraffic, ProducePart, ProduceRun, Produced, ShardReply};
+use crate::messages::{Acks, Noted, NotedTraffic, ProducePart, ProduceRun, Produced, ShardReply};
 
 /// A batch that stands in the log, now or since an earlier try.
 struct Appended {
@@ -22,14 +23,22 @@ struct Appended {
 impl Shard {
     pub(super) fn produce(&mut self, now: Now, part: &ProducePart, out: &mut ShardOutputs) {
         let appended = self.append(now, part);
+        let ticket = part.ticket;
+        if part.acks == Acks::None {
+            if let Err(error) = appended {
+                // The frontend counts what it answers.
+                let (partition, what) = (part.partition, NotedTraffic::Refused);
+                self.count(&[Noted { partition, what }]);
+                out.replies.push(ShardReply::Unanswered { ticket, error });
+            }
+            return;
+        }
         let run = ProduceRun {
-            ticket: part.ticket,
-            part: part.part,
+            ticket,
             requests: 1,
             records: i64::from(part.header.record_count()),
         };
         let result = match appended {
-            Ok(_) if !run.ticket.is_answered() => return,
             Ok(appended) => {
                 let parked = ParkedProduce {
                     run,
@@ -38,19 +47,12 @@ impl Shard {
                     append_time_ms: appended.append_time_ms,
                     asked: self.asked,
                 };
-                match self.park(appended.slot, parked) {
+                match self.park(appended.slot, part.acks, parked) {
                     Some(safe) => Ok(safe),
                     None => return,
                 }
             }
-            Err(error) => {
-                if !run.ticket.is_answered() {
-                    // The frontend counts what it answers.
-                    let (partition, what) = (part.partition, NotedTraffic::Refused);
-                    self.count(&[Noted { partition, what }]);
-                }
-                Err(error)
-            }
+            Err(error) => Err(error),
         };
         out.replies.push(ShardReply::Produced { run, result });
     }
@@ -117,33 +119,30 @@ impl Shard {
     }
 
     /// Keeps a reply until its records are safe, or returns it if they are already.
-    fn park(&mut self, slot: LogSlot, parked: ParkedProduce) -> Option<Produced> {
-        let log_start = self
-            .store
-            .log(slot)
-            .map_or(Offset::ZERO, |log| log.log_start);
+    fn park(&mut self, slot: LogSlot, acks: Acks, parked: ParkedProduce) -> Option<Produced> {
+        let log = self.store.log(slot)?;
+        let (log_start, stable_end) = (log.log_start, log.stable_end());
         let partition = self.partition_mut(slot)?;
         let mut hasty = mutant!(AckBeforeSync);
         if mutant!(DuplicateAnsweredEarly) {
-            let is_original = |other: &ParkedProduce| {
-                (other.base_offset..=other.last_offset).contains(&parked.last_offset)
+            let is_original = |other: &Parked| match other {
+                Parked::Produced(other) => {
+                    (other.base_offset..=other.last_offset).contains(&parked.last_offset)
+                }
+                Parked::Answer(_) => false,
             };
             hasty = partition.parked.iter().any(is_original);
         }
-        if hasty || parked.last_offset < partition.replica.high_watermark() {
+        // Without followers both are the same, and answers keep the order of their records in one queue.
+        let (queue, safe_end) = if acks == Acks::Leader && partition.replica.has_followers() {
+            (&mut partition.parked_for_leader, stable_end)
+        } else {
+            (&mut partition.parked, partition.replica.high_watermark())
+        };
+        if hasty || parked.last_offset < safe_end {
             return Some(parked.produced(log_start));
         }
-        if (partition.parked.back_mut()).is_some_and(|newest| newest.take_in(&parked)) {
-            return None;
-        }
-        let is_behind = |other: &ParkedProduce| other.last_offset <= parked.last_offset;
-        if partition.parked.back().is_none_or(is_behind) {
-            partition.parked.push_back(parked);
-        } else {
-            // Only a duplicate of a batch in flight can wait for an offset below the newest one.
-            let place = partition.parked.partition_point(is_behind);
-            partition.parked.insert(place, parked);
-        }
+        queue.park(Parked::Produced(parked));
         None
     }
 }

@@ -1,7 +1,7 @@
 //! Groups over the whole node: their coordinators lie on several shards, are loaded from disk, and
 //! answer everybody once whatever happens below them.
 
-mod asking;
+pub(crate) mod asking;
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ const NOT_COORDINATOR: i16 = ErrorCode::NotCoordinator.code();
 /// Their hashes are consecutive, so with six partitions and three shards all shards have some.
 const GROUPS: [&str; 6] = ["g0", "g1", "g2", "g3", "g4", "g5"];
 
-fn options() -> Options {
+pub(crate) fn options() -> Options {
     Options {
         broker: &[
             ("offsets.topic.num.partitions", "6"),

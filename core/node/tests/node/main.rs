@@ -3,6 +3,7 @@
 
 mod admin;
 mod compaction;
+mod coordinators;
 mod crash;
 mod describe;
 mod failure;

@@ -9,8 +9,8 @@ use chronik_model::{Offset, mutant};
 
 use super::OffsetMap;
 
-/// What is unpacked of a batch, which has to be in memory as a whole here. Larger ones stay as they are: with a single one that
-/// can not be read no other would be compacted.
+/// What is unpacked of a batch, which has to be in memory as a whole here. Larger ones stay as they are, and so do the tombstones
+/// behind them, whose keys they may hold.
 const STORED_BATCH: DecompressLimits = DecompressLimits {
     max_bytes: 64 << 20,
     max_ratio: 4_096,
@@ -33,6 +33,8 @@ pub struct Rules {
 pub enum Remainder {
     /// All of it: the bytes stay as they are.
     Whole,
+    /// The same, as nobody could look through it.
+    Unread,
     /// This, with the offsets of the original.
     Part(Vec<u8>),
     /// Nothing.
@@ -117,7 +119,7 @@ impl Rules {
             return Ok(Remainder::Whole);
         }
         let Some(records) = records_within_memory(batch, scratch)? else {
-            return Ok(Remainder::Whole);
+            return Ok(Remainder::Unread);
         };
         let mut kept = Vec::new();
         for record in records {
@@ -152,9 +154,9 @@ impl Rules {
         }
         let Some(key) = record.key else { return false };
         let newest = map.get(key).is_none_or(|newest| record.offset >= newest);
-        let expired = header
-            .delete_horizon_ms()
-            .is_some_and(|horizon| horizon <= self.now_ms);
+        let horizon = header.delete_horizon_ms();
+        let expired =
+            horizon.is_some_and(|horizon| horizon <= self.now_ms) && !map.has_passed_unread();
         newest && (record.value.is_some() || !expired) && !mutant!(CompactionDropsNewest)
     }
 
@@ -268,7 +270,7 @@ mod tests {
     /// Offsets of what is left.
     fn left(original: &[u8], remainder: &Remainder) -> Option<Vec<i64>> {
         let bytes = match remainder {
-            Remainder::Whole => original,
+            Remainder::Whole | Remainder::Unread => original,
             Remainder::Part(bytes) => bytes,
             Remainder::Nothing => return None,
         };
@@ -308,7 +310,7 @@ mod tests {
         let learned = learn(&mut map, &view, Offset(0), &mut Decompressor::new());
         assert_eq!((learned, map.covered()), (Ok(true), Offset(10)));
         assert!(map.put(b"a", Offset(50)));
-        assert_eq!(filter(&map, &original, false), Remainder::Whole);
+        assert_eq!(filter(&map, &original, false), Remainder::Unread);
     }
 
     #[test]

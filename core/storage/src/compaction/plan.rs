@@ -2,8 +2,10 @@
 
 use chronik_model::Offset;
 
-use crate::journal::operation::MAX_REPLACED_SEGMENTS;
 use crate::log::{PartitionLog, Segment, SegmentId};
+
+/// Segments that one operation replaces at most, so that it fits a block of the journal.
+pub const MAX_REPLACED_SEGMENTS: usize = 128;
 
 /// A segment that is compacted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

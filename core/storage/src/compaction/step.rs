@@ -129,10 +129,98 @@ impl Step {
                 let left = rules.filter(&self.map, view, *keep_end && at_end, scratch);
                 match left.map_err(|error| error.to_string())? {
                     Remainder::Whole => kept.push(bytes()),
+                    Remainder::Unread => {
+                        self.map.pass_unread();
+                        kept.push(bytes())
+                    }
                     Remainder::Part(part) => kept.push(part.into()),
                     Remainder::Nothing => Ok(()),
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_model::batch::{BatchBuilder, BatchSpec};
+    use chronik_model::compression::Codec;
+
+    use super::*;
+    use crate::select::Offsets;
+
+    /// Offsets that are left of a segment which a compaction learned and copied, one batch at a time.
+    fn compacted(segment: &Bytes) -> Vec<i64> {
+        let end_position = segment.len() as u64;
+        let start = Boundary {
+            position: 0,
+            offset: Offset(10),
+        };
+        let mut read = |position: u64, length: usize| {
+            let start = usize::try_from(position).unwrap();
+            Ok(segment.slice(start..(start + length).min(segment.len())))
+        };
+        let mut step = Step {
+            selection: Selection {
+                from: start.offset,
+                bound: Offset(i64::MAX),
+                start,
+                end_position,
+                offsets: Offsets::Dense,
+                max_bytes: 1,
+            },
+            map: OffsetMap::new(100, 10_000, 7),
+            work: Work::Learn {
+                from: Offset(0),
+                full: false,
+            },
+            next: start,
+        };
+        let mut go = |step: &mut Step| {
+            while step.next.position < end_position {
+                step.selection.start = step.next;
+                step.selection.from = step.next.offset;
+                step.run(&mut read).unwrap();
+            }
+        };
+        go(&mut step);
+        let rules = Rules {
+            now_ms: 5000,
+            delete_retention_ms: 100,
+            last_of_producers: Vec::new(),
+        };
+        step.work = Work::Copy {
+            rules: Arc::new(rules),
+            keep_end: false,
+            kept: Kept::default(),
+        };
+        step.next = start;
+        go(&mut step);
+        let Work::Copy { kept, .. } = step.work else {
+            panic!("{:?}", step.work);
+        };
+        let offsets = kept.batches.iter().map(|batch| batch.base_offset.0);
+        offsets.collect()
+    }
+
+    #[test]
+    fn a_tombstone_outlives_what_nobody_could_look_through() {
+        let batch = |offset: i64, value: Option<&[u8]>| {
+            let mut builder = BatchBuilder::new(BatchSpec {
+                base_offset: Offset(offset),
+                codec: Codec::Zstd,
+                delete_horizon_ms: value.is_none().then_some(4999),
+                ..BatchSpec::default()
+            });
+            builder.append(1000, Some(b"a"), value, &[]).unwrap();
+            builder.finish().unwrap()
+        };
+        let check = |value: &[u8], expected: &[i64]| {
+            let segment = [batch(10, Some(value)), batch(11, None)].concat();
+            assert_eq!(compacted(&segment.into()), expected);
+        };
+        check(b"small", &[]);
+        // This compresses too well to be unpacked in memory.
+        check(&vec![0; 5 << 20], &[10, 11]);
     }
 }

@@ -5,10 +5,9 @@ use chronik_model::{
     LeaderEpoch, LogId, Offset, PartitionIndex, ProducerId, TopicId, TopicPartition,
 };
 
-use crate::checkpoint::SegmentCheckpoint;
 use crate::codec::{Reader, Truncated, put_count, put_string};
-use crate::log::SegmentId;
 use crate::log::producers::RememberedBatch;
+use crate::log::{RecoveryPoint, SegmentCheckpoint, SegmentId};
 
 /// Bytes of an operation's header.
 const OPERATION_HEADER_BYTES: usize = 16;
@@ -109,12 +108,9 @@ pub struct Replacement {
     pub end: Offset,
     /// What lies below was compacted.
     pub clean_end: Offset,
-    /// The replaced segments, oldest first; at most [`MAX_REPLACED_SEGMENTS`].
+    /// The replaced segments, oldest first; at most [`MAX_REPLACED_SEGMENTS`](crate::compaction::MAX_REPLACED_SEGMENTS).
     pub replaced: Vec<SegmentId>,
 }
-
-/// Segments that one operation replaces at most, so that it fits a block of the journal.
-pub const MAX_REPLACED_SEGMENTS: usize = 128;
 
 const OPEN: u8 = 1;
 const APPEND: u8 = 2;
@@ -136,6 +132,20 @@ const SEGMENT_LAYOUT: u16 = 2;
 const CRITICAL: u8 = 1;
 
 impl Operation<'_> {
+    /// How far a log's segments hold everything, in a log of this generation.
+    pub(crate) const fn recovery_point(
+        point: RecoveryPoint,
+        generation: u32,
+    ) -> Operation<'static> {
+        Operation::RecoveryPoint {
+            offset: point.offset,
+            segment: point.segment,
+            position: point.position,
+            unjournaled: point.unjournaled,
+            generation,
+        }
+    }
+
     const fn kind(&self) -> u8 {
         match self {
             Self::Open { .. } => OPEN,
@@ -408,6 +418,7 @@ mod tests {
     use chronik_model::ProducerEpoch;
 
     use super::*;
+    use crate::compaction::MAX_REPLACED_SEGMENTS;
     use crate::journal::format::FRAME_ALIGNMENT;
 
     fn every_operation() -> Vec<Operation<'static>> {

@@ -332,8 +332,8 @@ mod tests {
 
     use super::*;
     use crate::journal::OpenFrame;
+    use crate::log::LogSlot;
     use crate::log::partition_log::Placement;
-    use crate::store::LogSlot;
 
     const FRAME_BYTES: u64 = FRAME_ALIGNMENT as u64;
 

@@ -56,17 +56,19 @@ impl PartitionLog {
 
 #[cfg(test)]
 mod tests {
-    use chronik_model::{LogId, Offset};
+    use chronik_model::{LogId, Offset, PartitionIndex, TopicId, TopicPartition};
 
     use super::*;
     use crate::log::LogConfig;
-    use crate::store::METADATA_PARTITION;
 
     #[test]
     #[should_panic(expected = "not true that synced is below written")]
     fn ends_that_contradict_each_other_stop_the_process() {
-        let mut log =
-            PartitionLog::new(LogId(1), METADATA_PARTITION, "t".into(), LogConfig::UNKNOWN);
+        let partition = TopicPartition {
+            topic_id: TopicId::ZERO,
+            partition: PartitionIndex(0),
+        };
+        let mut log = PartitionLog::new(LogId(1), partition, "t".into(), LogConfig::UNKNOWN);
         log.invariants();
         (log.log_end, log.synced_end) = (Offset(2), Offset(1));
         log.invariants();

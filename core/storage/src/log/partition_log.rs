@@ -21,9 +21,7 @@ use super::cut::Cut;
 use super::epochs::EpochHistory;
 use super::producers::{ProducerTable, Sequenced};
 use super::segment::{AppendedBatch, Segment, SegmentId, TailRun};
-use crate::compaction::{CompactionConfig, CompactionState};
-use crate::disk::FileKey;
-use crate::journal::Operation;
+use crate::log::{CompactionConfig, CompactionState, FileKey};
 use crate::select::Offsets;
 
 /// Smallest distance of index entries, whatever the topic asks for.
@@ -122,17 +120,6 @@ impl RecoveryPoint {
         position: 0,
         unjournaled: false,
     };
-
-    /// What the journal is told of it, in a log of this generation.
-    pub(crate) const fn operation(self, generation: u32) -> Operation<'static> {
-        Operation::RecoveryPoint {
-            offset: self.offset,
-            segment: self.segment,
-            position: self.position,
-            unjournaled: self.unjournaled,
-            generation,
-        }
-    }
 }
 
 /// A change of mode that is on its way (rule J8): nothing at or behind `at` is acknowledged before

@@ -14,12 +14,14 @@ use chronik_model::{Offset, mutant};
 
 use super::plan::{Change, LogPlan, Remains};
 use super::scan::{Scan, position_of, segment_files, walk_headers};
-use crate::checkpoint::{LogCheckpoint, SegmentCheckpoint};
+use crate::checkpoint::LogCheckpoint;
 use crate::disk::{Disk, DiskError, Steady};
 use crate::journal::Replacement;
 use crate::log::partition_log::NewBatch;
 use crate::log::segment::{Checked, IndexState};
-use crate::log::{LogConfig, Mode, PartitionLog, RecoveryPoint, Segment, SegmentId};
+use crate::log::{
+    LogConfig, Mode, PartitionLog, RecoveryPoint, Segment, SegmentCheckpoint, SegmentId,
+};
 
 /// Bytes gathered per log before they are written.
 const WRITE_BYTES: usize = 256 << 10;

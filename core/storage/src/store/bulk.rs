@@ -1,8 +1,10 @@
 //! Commits of logs that are [in bulk](crate::log::bulk): write, sync, tell the journal.
 
+use crate::journal::Operation;
+use crate::log::LogSlot;
 use chronik_model::{Offset, mutant};
 
-use super::{LogSlot, LogStore, Token};
+use super::{LogStore, Token};
 use crate::log::bulk::BulkPoint;
 
 impl LogStore {
@@ -37,7 +39,7 @@ impl LogStore {
     /// Has the journal say how far the log is durable without it.
     fn commit_until(&mut self, slot: LogSlot, end: Offset) {
         let log = self.held_mut(slot);
-        let operation = log.recovery_point().operation(log.generation);
+        let operation = Operation::recovery_point(log.recovery_point(), log.generation);
         let token = Token::Bulk(log.log_id).encode();
         if let Some(bulk) = &mut log.bulk {
             let bytes = std::mem::take(&mut bulk.appended_bytes);

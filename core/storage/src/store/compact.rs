@@ -14,15 +14,15 @@ use std::sync::Arc;
 
 use chronik_model::{Mono, Now, Offset};
 
-use super::{Doomed, LogSlot, LogStore, Pending, Token};
-use crate::checkpoint::SegmentCheckpoint;
+use super::{Doomed, LogStore, Pending, Token};
 use crate::compaction::{
     CompactionReport, CompactionSettings, CompactionStats, Dirt, Kept, Source, Step, Work,
 };
-use crate::disk::{DiskData, DiskError, DiskErrorKind, DiskOp, FileKey};
+use crate::disk::{DiskError, DiskErrorKind};
 use crate::journal::{Operation, Replacement};
 use crate::log::segment::IndexState;
-use crate::log::{PartitionLog, Segment};
+use crate::log::{FileKey, LogSlot, PartitionLog, Segment, SegmentCheckpoint};
+use crate::request::{DiskData, DiskOp};
 use crate::select::Selection;
 use run::{Asked, Phase, Run};
 

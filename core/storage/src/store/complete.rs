@@ -5,10 +5,12 @@ use chronik_model::{LogId, Offset, mutant};
 
 use super::read::WantedRange;
 use super::{Extent, LoadedIndex, LogSlot, LogStore, Pending, ReadRequest};
-use crate::disk::{DiskData, DiskDone, DiskError, DiskErrorKind, DiskOp, FileRange, PinnedFile};
+use crate::disk::{DiskError, DiskErrorKind};
+use crate::journal::Operation;
 use crate::log::index::SegmentIndex;
 use crate::log::segment::IndexState;
 use crate::log::{Mode, PartitionLog, Segment, SegmentId};
+use crate::request::{DiskData, DiskDone, DiskOp, FileRange, PinnedFile};
 use crate::select::{Boundary, Selected, TimestampHit};
 
 /// A finished operation that somebody outside the store waits for.
@@ -360,7 +362,7 @@ impl LogStore {
             return;
         }
         let is_closed = log.segments.back().map(|active| active.base_offset) != Some(segment);
-        let operation = log.recovery_point().operation(log.generation);
+        let operation = Operation::recovery_point(log.recovery_point(), log.generation);
         self.open.vouch(bytes);
         if is_closed {
             self.journal_control(slot, &operation, None);

@@ -2,11 +2,12 @@
 
 use chronik_model::Offset;
 
-use super::{LogSlot, LogStore, Pending, Token};
-use crate::disk::{DiskData, DiskError, DiskErrorKind, DiskOp};
+use super::{LogStore, Pending, Token};
+use crate::disk::{DiskError, DiskErrorKind};
 use crate::journal::Operation;
 use crate::log::cut::{Cut, CutState};
-use crate::log::{Mode, PartitionLog, SegmentId};
+use crate::log::{LogSlot, Mode, PartitionLog, SegmentId};
+use crate::request::{DiskData, DiskOp};
 use crate::select::{Selected, Selection};
 
 impl LogStore {

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use chronik_model::{LogId, Now, Offset, mutant};
 
-use super::{Deletion, Doomed, LogSlot, LogStore, Pending, Token};
+use super::{Deletion, Doomed, LogStore, Pending, Token};
 use crate::checkpoint::LogCheckpoint;
-use crate::disk::DiskOp;
 use crate::journal::Operation;
 use crate::log::cut::CutState;
-use crate::log::{Mode, PartitionLog, Segment};
+use crate::log::{LogSlot, Mode, PartitionLog, Segment};
+use crate::request::DiskOp;
 
 /// Why a recovered log failed that a crash kept from being deleted: delete it again.
 pub const DELETION_UNDERWAY: &str = "its deletion was underway";
@@ -253,8 +253,8 @@ impl LogStore {
         }
     }
 
-    /// Applies `retention.ms` and `retention.bytes` to one log.
-    pub fn retain(&mut self, slot: LogSlot, now: Now) {
+    /// Applies `retention.ms` and `retention.bytes` to what one log holds before `visible_end`.
+    pub fn retain(&mut self, slot: LogSlot, now: Now, visible_end: Offset) {
         let Some(log) = self.log_mut(slot) else {
             return;
         };
@@ -271,7 +271,7 @@ impl LogStore {
                 None => segment.generation > 0,
             })
         };
-        let stable = log.stable_end();
+        let stable = log.stable_end().min(visible_end);
         let old: Vec<bool> = log.segments.iter_mut().map(is_old).collect();
         // With `retention.bytes=0` not even the newest segment is within the limit.
         let takes_all = log.config.retention_bytes == Some(0) && log.active().bytes > 0;

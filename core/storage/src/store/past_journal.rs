@@ -3,10 +3,11 @@
 //! Batches that come together and follow each other in their segment stay together: the segment, the tail and the
 //! memory's accounts have one stretch of bytes instead of many small ones.
 
+use crate::log::LogSlot;
 use bytes::BytesMut;
 use chronik_model::LogId;
 
-use super::{LogSlot, LogStore};
+use super::LogStore;
 use crate::log::partition_log::Placement;
 
 /// Bytes that are allocated at once, for many batches; a larger one gets as much as it takes.

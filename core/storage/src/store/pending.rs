@@ -2,10 +2,9 @@
 
 use chronik_model::{LogId, Offset};
 
-use super::LogSlot;
 use super::ReadRequest;
 use super::read::{Question, WantedRange};
-use crate::log::SegmentId;
+use crate::log::{LogSlot, SegmentId};
 use crate::select::{TimestampHit, TimestampQuery};
 
 /// A part of a segment that is written or synced.

@@ -4,10 +4,10 @@ use bytes::Bytes;
 use chronik_model::batch::BatchView;
 use chronik_model::{LogId, Offset, mutant};
 
-use super::{Completion, LogSlot, LogStore, Pending};
-use crate::disk::{DiskOp, FileRange, PinnedFile};
+use super::{Completion, LogStore, Pending};
 use crate::log::segment::{IndexState, TailRun};
-use crate::log::{Newest, PartitionLog, Segment, SegmentId};
+use crate::log::{LogSlot, Newest, PartitionLog, Segment, SegmentId};
+use crate::request::{DiskOp, FileRange, PinnedFile};
 use crate::select::{
     Boundary, Offsets, Selected, Selection, TimestampHit, TimestampQuery, timestamp_in_batch,
 };

@@ -1,9 +1,10 @@
 //! Whole files beside a log's segments, such as snapshots of what the log says.
 
+use crate::log::LogSlot;
 use bytes::Bytes;
 
-use super::{LogSlot, LogStore, Pending};
-use crate::disk::DiskOp;
+use super::{LogStore, Pending};
+use crate::request::DiskOp;
 
 impl LogStore {
     /// Puts a file beside the segments of a log, behind everything that was asked for before.

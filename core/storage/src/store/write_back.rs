@@ -2,9 +2,10 @@
 
 use chronik_model::{LogId, Offset, mutant};
 
-use super::{Extent, LogSlot, LogStore, Pending, Token};
-use crate::disk::DiskOp;
-use crate::log::{Mode, PartitionLog, RecoveryPoint};
+use super::{Extent, LogStore, Pending, Token};
+use crate::journal::Operation;
+use crate::log::{LogSlot, Mode, PartitionLog, RecoveryPoint};
+use crate::request::DiskOp;
 
 /// Bytes of one write, so that a large backlog does not hold up others.
 const MAX_WRITE_BYTES: u64 = 4 << 20;
@@ -230,7 +231,7 @@ impl LogStore {
             ..log.recovery_point()
         };
         let token = Token::Switch(log.log_id).encode();
-        let operation = point.operation(log.generation + 1);
+        let operation = Operation::recovery_point(point, log.generation + 1);
         self.journal_control(slot, &operation, Some(token));
         if let Some(log) = self.log_mut(slot) {
             log.generation += 1;

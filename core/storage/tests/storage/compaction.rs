@@ -8,9 +8,10 @@ use chronik_model::rng::Rng;
 use chronik_model::{Mono, Now, Offset, ProducerEpoch, ProducerId};
 use chronik_sim_disk::{Crash, Failure};
 use chronik_storage::checkpoint::CHECKPOINT_PATHS;
-use chronik_storage::compaction::{CompactionConfig, CompactionSettings};
+use chronik_storage::compaction::CompactionSettings;
 use chronik_storage::disk::{Disk, DiskErrorKind};
 use chronik_storage::journal::frame::CHUNK_BYTES;
+use chronik_storage::log::CompactionConfig;
 use chronik_storage::log::partition_log::sequenced;
 use chronik_storage::log::producers::SequenceCheck;
 use chronik_storage::log::{LogConfig, PartitionLog};
@@ -681,7 +682,7 @@ fn retention_goes_on_in_a_log_that_does_both() {
         mono: Mono(0),
         wall_ms: 8500,
     };
-    story.shell.store.retain(slot, now);
+    story.shell.store.retain(slot, now, Offset(i64::MAX));
     story.drain();
     assert_eq!(story.log().log_start, Offset(2));
     assert_eq!(story.offsets(), [2, 3]);

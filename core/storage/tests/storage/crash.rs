@@ -1,7 +1,7 @@
 //! Random lives of a directory, each cut short at every disk operation it makes.
 
 use chronik_model::rng::Rng;
-use chronik_model::{Mono, Now};
+use chronik_model::{Mono, Now, Offset};
 use chronik_sim_disk::{Crash, SimDisk};
 use chronik_storage::disk::DiskError;
 use chronik_storage::journal::frame::CHUNK_BYTES;
@@ -119,7 +119,7 @@ fn change(shell: &mut Shell, model: &mut Model, rng: &mut Rng, id: u64) {
                 mono: Mono(0),
                 wall_ms: 2000,
             };
-            shell.store.retain(slot, now);
+            shell.store.retain(slot, now, Offset(i64::MAX));
             log.start.1 = start.max(shell.store.log(slot).unwrap().log_start.0);
         }
         _ => shell.flush_timed(),

@@ -9,7 +9,7 @@ use chronik_model::{
 };
 use chronik_sim_disk::{Crash, SimDisk};
 use chronik_storage::LogSlot;
-use chronik_storage::compaction::CompactionConfig;
+use chronik_storage::log::CompactionConfig;
 use chronik_storage::log::partition_log::sequenced;
 use chronik_storage::log::producers::SequenceCheck;
 use chronik_storage::log::{LogConfig, PartitionLog};

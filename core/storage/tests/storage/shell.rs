@@ -7,16 +7,18 @@ use chronik_model::{BrokerEpoch, Mono, Now, Offset};
 use chronik_sim_disk::{DiskQueue, SimDisk};
 use chronik_storage::checkpoint::{Checkpoint, Vote};
 use chronik_storage::compaction::CompactionSettings;
-use chronik_storage::disk::{DiskDone, DiskError, DiskErrorKind, DiskOp, FileKey, replace_file};
+use chronik_storage::disk::{DiskError, DiskErrorKind, replace_file};
 use chronik_storage::journal::format::FRAME_HEADER_BYTES;
 use chronik_storage::journal::frame::CommittedFrame;
 use chronik_storage::journal::operation::{Operation, Operations};
 use chronik_storage::journal::replay::ReplayError;
 use chronik_storage::journal::ring::{Ring, ring_path};
 use chronik_storage::journal::{JournalStart, RingError, SealedFrame};
+use chronik_storage::log::FileKey;
 use chronik_storage::recovery::{
     CLEAN_SHUTDOWN_PATH, DirectoryShape, RecoveryReport, clean_marker, recover,
 };
+use chronik_storage::request::{DiskDone, DiskOp};
 use chronik_storage::store::{Completion, StoreLimits, TrimProgress};
 use chronik_storage::{LogSlot, LogStore};
 

@@ -3,7 +3,8 @@
 
 use chronik_model::rng::Rng;
 use chronik_sim_disk::{Action, Crash, Failure, Fault, Losses, SimDisk, Where};
-use chronik_storage::disk::{DiskErrorKind, DiskOp};
+use chronik_storage::disk::DiskErrorKind;
+use chronik_storage::request::DiskOp;
 
 use super::crash::{LIMITS, step};
 use super::enumeration::{RING_FILE_BYTES, Trace, comes_back, seeds};

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use toml::{Table, Value};
 
 use super::HostPort;
+use super::cluster::{self, Cluster};
 use super::failure::ConfigFailure;
 use super::settings::{Origin, Setting, closest};
 
@@ -15,16 +16,22 @@ use super::settings::{Origin, Setting, closest};
 pub(super) struct ClusterFile {
     /// Its values under Kafka's names.
     pub(super) settings: Vec<Setting>,
-    /// What an operator should know, such as addresses that are not used yet.
+    /// What an operator should know, such as addresses that are not used.
     pub(super) notes: Vec<String>,
+    /// The cluster that it describes; `None` for a single server.
+    pub(super) cluster: Option<Cluster>,
 }
 
-/// Reads the text of the file that people call `file`.
+/// Reads the text of the file that people call `file`. All nodes of a cluster can share one: `node_id` says which of
+/// them this is, where the command line or the environment does.
 ///
 /// # Errors
-/// It is not TOML, has unknown or mistyped keys, contradicts itself, or describes more than one
-/// node.
-pub(super) fn read(file: &str, text: &str) -> Result<ClusterFile, ConfigFailure> {
+/// It is not TOML, has unknown or mistyped keys, or contradicts itself.
+pub(super) fn read(
+    file: &str,
+    text: &str,
+    node_id: Option<i32>,
+) -> Result<ClusterFile, ConfigFailure> {
     let mistyped = |error: toml::de::Error| {
         let line = error.span().map(|span| line_of(text, span.start));
         let line = line.map(|line| format!(":{line}")).unwrap_or_default();
@@ -38,11 +45,11 @@ pub(super) fn read(file: &str, text: &str) -> Result<ClusterFile, ConfigFailure>
     check_names(file, &table, &mut failure);
     failure.unless_any(())?;
     let parsed: Parsed = toml::from_str(text).map_err(mistyped)?;
-    translate(file, &parsed)
+    translate(file, &parsed, node_id)
 }
 
 #[derive(Debug, Deserialize)]
-struct Parsed {
+pub(super) struct Parsed {
     node_id: Option<i32>,
     cluster_id: Option<String>,
     data_dir: Option<String>,
@@ -51,35 +58,46 @@ struct Parsed {
     replication_factor: Option<i16>,
     min_insync_replicas: Option<i32>,
     #[serde(default)]
-    bind: Addresses,
+    pub(super) bind: Addresses,
     #[serde(default)]
-    advertise: Addresses,
+    pub(super) advertise: Addresses,
     #[serde(default)]
-    peers: Vec<Peer>,
+    pub(super) peers: Vec<ListedNode>,
     #[serde(default)]
     config: Table,
 }
 
 #[derive(Debug, Default, Deserialize)]
-struct Addresses {
-    kafka: Option<String>,
-    wal: Option<String>,
-    raft: Option<String>,
+pub(super) struct Addresses {
+    pub(super) kafka: Option<String>,
+    pub(super) wal: Option<String>,
+    pub(super) raft: Option<String>,
     metrics: Option<String>,
     search: Option<String>,
 }
 
+/// One of `[[peers]]`.
 #[derive(Debug, Deserialize)]
-struct Peer {
-    id: i32,
+pub(super) struct ListedNode {
+    pub(super) id: i32,
     #[serde(flatten)]
-    addresses: Addresses,
+    pub(super) addresses: Addresses,
 }
 
-fn translate(file: &str, parsed: &Parsed) -> Result<ClusterFile, ConfigFailure> {
+fn translate(
+    file: &str,
+    parsed: &Parsed,
+    node_id: Option<i32>,
+) -> Result<ClusterFile, ConfigFailure> {
     let mut failure = ConfigFailure::default();
-    check_peers(file, parsed, &mut failure);
     check_addresses(file, parsed, &mut failure);
+    let cluster = if parsed.peers.len() > 1 {
+        let node_id = node_id.or(parsed.node_id);
+        cluster::resolve(file, parsed, node_id, &mut failure)
+    } else {
+        check_only_peer(file, parsed, &mut failure);
+        None
+    };
     let origin = Origin::File {
         file: file.to_owned(),
         line: None,
@@ -89,7 +107,8 @@ fn translate(file: &str, parsed: &Parsed) -> Result<ClusterFile, ConfigFailure> 
         settings.extend(value.map(|value| Setting::new(name, &value, origin.clone())));
     };
     set("node.id", parsed.node_id.map(|id| id.to_string()));
-    set("cluster.id", parsed.cluster_id.clone());
+    let derived = cluster.as_ref().map(|cluster| cluster.id.clone());
+    set("cluster.id", parsed.cluster_id.clone().or(derived));
     set("log.dirs", parsed.data_dir.clone());
     set("log.level", parsed.log_level.clone());
     set("broker.rack", parsed.rack.clone());
@@ -103,7 +122,16 @@ fn translate(file: &str, parsed: &Parsed) -> Result<ClusterFile, ConfigFailure> 
     );
     set("metrics.listener", parsed.bind.metrics.clone());
     set("listeners", parsed.bind.kafka.as_deref().map(plaintext));
-    set("advertised.listeners", advertised(parsed).map(plaintext));
+    let listed = match &cluster {
+        Some(cluster) => cluster.kafka.as_deref(),
+        None => parsed
+            .peers
+            .first()
+            .and_then(|only| only.addresses.kafka.as_deref()),
+    };
+    // What others are told: `[advertise]`, or what the list says of this node.
+    let advertised = parsed.advertise.kafka.as_deref().or(listed);
+    set("advertised.listeners", advertised.map(plaintext));
     let mut own = Vec::new();
     flatten("", &parsed.config, &origin, &mut own, &mut failure);
     for setting in &own {
@@ -112,9 +140,18 @@ fn translate(file: &str, parsed: &Parsed) -> Result<ClusterFile, ConfigFailure> 
         }
     }
     settings.append(&mut own);
+    let is_said = settings.iter().any(|setting| setting.name == "listeners");
+    if let Some(kafka) = listed.filter(|_| cluster.is_some() && !is_said) {
+        settings.push(Setting::new("listeners", &plaintext(kafka), origin));
+    }
     failure.unless_any(ClusterFile {
         settings,
-        notes: notes(file, parsed),
+        notes: if cluster.is_some() {
+            Vec::new()
+        } else {
+            notes(file, parsed)
+        },
+        cluster,
     })
 }
 
@@ -122,30 +159,14 @@ fn plaintext(address: &str) -> String {
     format!("PLAINTEXT://{address}")
 }
 
-/// What others are told: `[advertise]`, or what the list of peers says of this node.
-fn advertised(parsed: &Parsed) -> Option<&str> {
-    let listed = || {
-        parsed
-            .peers
-            .first()
-            .and_then(|peer| peer.addresses.kafka.as_deref())
-    };
-    parsed.advertise.kafka.as_deref().or_else(listed)
-}
-
-fn check_peers(file: &str, parsed: &Parsed, failure: &mut ConfigFailure) {
-    match (parsed.peers.as_slice(), parsed.node_id) {
-        ([], _) | ([_], None) => {}
-        ([peer], Some(node_id)) if peer.id == node_id => {}
-        ([peer], Some(node_id)) => failure.add(format!(
+fn check_only_peer(file: &str, parsed: &Parsed, failure: &mut ConfigFailure) {
+    if let ([peer], Some(node_id)) = (parsed.peers.as_slice(), parsed.node_id)
+        && peer.id != node_id
+    {
+        failure.add(format!(
             "{file}: node_id is {node_id}, but the only one of [[peers]] has id {}",
             peer.id
-        )),
-        (peers, _) => failure.add_not_built(format!(
-            "{file}: clusters are not built yet, and [[peers]] lists {} nodes: keep this node \
-             alone in it to run a single server",
-            peers.len()
-        )),
+        ));
     }
 }
 
@@ -167,7 +188,7 @@ fn check_addresses(file: &str, parsed: &Parsed, failure: &mut ConfigFailure) {
 }
 
 impl Addresses {
-    fn named(&self) -> impl Iterator<Item = (&'static str, &str)> {
+    pub(super) fn named(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let all = [
             ("kafka", &self.kafka),
             ("wal", &self.wal),
@@ -191,7 +212,7 @@ fn notes(file: &str, parsed: &Parsed) -> Vec<String> {
         return Vec::new();
     }
     vec![format!(
-        "{file}: {} wait for clusters and are not used yet",
+        "{file}: {} are for clusters, and a single server does not use them",
         unused.join(" and ")
     )]
 }
@@ -326,7 +347,7 @@ mod tests {
     "#;
 
     fn values(text: &str) -> Vec<(String, String)> {
-        let file = read("n.toml", text).unwrap();
+        let file = read("n.toml", text, None).unwrap();
         file.settings
             .into_iter()
             .map(|setting| (setting.name, setting.value))
@@ -351,7 +372,7 @@ mod tests {
         ]);
         assert_eq!(values(NODE), expected);
         assert_eq!(values(&format!("{NODE}{PEER}")), expected);
-        assert_eq!(read("n.toml", NODE).unwrap().notes.len(), 1);
+        assert_eq!(read("n.toml", NODE, None).unwrap().notes.len(), 1);
     }
 
     #[test]
@@ -387,14 +408,12 @@ mod tests {
     #[test]
     fn mistakes_are_named() {
         let check = |text: &str, status: u8, part: &str| {
-            let failure = read("n.toml", text).expect_err(part);
+            let failure = read("n.toml", text, None).expect_err(part);
             let message = failure.to_string();
             assert!(message.starts_with("n.toml"), "{message}");
             assert!(message.contains(part), "{message}");
             assert_eq!(failure.exit_status(), status, "{message}");
         };
-        let two = format!("node_id = 1\n{PEER}{}", PEER.replace("id = 1", "id = 2"));
-        check(&two, 2, "clusters are not built yet");
         check(
             "[bind]\nsearch = \"0.0.0.0:6080\"",
             2,

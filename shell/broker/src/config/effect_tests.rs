@@ -27,6 +27,7 @@ const VALUES: &[&str] = &[
     "disabled",
     "SSL",
     "broker",
+    "range",
     "*",
     "other",
 ];

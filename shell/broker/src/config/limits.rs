@@ -30,7 +30,7 @@ pub(super) fn max_request_bytes(
         && is_limited
         && asked > USUAL_REQUEST_BYTES
     {
-        failure.add(request.problem(format!(
+        failure.add(request.problem_with_value(&format!(
             "{asked} bytes do not fit into {MEMORY}={memory}: raise that, or lower this"
         )));
     }
@@ -39,7 +39,7 @@ pub(super) fn max_request_bytes(
         && let Ok(bytes) = batch.value.parse::<usize>()
         && bytes > most
     {
-        failure.add(batch.problem(format!(
+        failure.add(batch.problem_with_value(&format!(
             "a request has at most {most} bytes, and a batch comes in one: raise {REQUEST}, or lower this"
         )));
     }

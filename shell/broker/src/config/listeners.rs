@@ -197,7 +197,7 @@ fn endpoints(
         match endpoint(item) {
             Ok(endpoint) => found.push(endpoint),
             Err(reason) => failure.add(match settings.get(key) {
-                Some(setting) => setting.problem(reason),
+                Some(setting) => setting.problem_with_value(&reason),
                 None => reason,
             }),
         }
@@ -268,14 +268,15 @@ fn protocol_map(setting: &Setting, failure: &mut ConfigFailure) -> BTreeMap<Stri
     let mut map = BTreeMap::new();
     for item in items(&setting.value) {
         let Some((name, protocol)) = item.split_once(':') else {
-            failure.add(setting.problem(format!("{item:?} is not NAME:PROTOCOL")));
+            let reason = format!("{item:?} is not NAME:PROTOCOL");
+            failure.add(setting.problem_with_value(&reason));
             continue;
         };
         let (name, protocol) = (name.trim().to_ascii_uppercase(), protocol.trim());
         let protocol = protocol.to_ascii_uppercase();
         if !PROTOCOLS.contains(&protocol.as_str()) {
-            failure
-                .add(setting.problem(format!("{protocol:?} is none of {}", PROTOCOLS.join(", "))));
+            let reason = format!("{protocol:?} is none of {}", PROTOCOLS.join(", "));
+            failure.add(setting.problem_with_value(&reason));
         }
         map.insert(name, protocol);
     }

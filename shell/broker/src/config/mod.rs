@@ -2,12 +2,14 @@
 //! order of strength, checked and turned into one [`ServerConfig`].
 
 mod address;
+mod cluster;
 mod cluster_file;
 mod environment;
 mod failure;
 mod limits;
 mod listeners;
 mod properties;
+mod providers;
 mod settings;
 
 use std::collections::BTreeMap;
@@ -17,7 +19,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use chronik_model::NodeId;
-use chronik_model::config::{BrokerConfig, Effect, Layers, broker_key};
+use chronik_model::config::{BrokerConfig, Effect, Layers, broker_key, is_key_of_kafka_3};
+use chronik_node::Peer;
 
 pub(crate) use address::{Advertise, HostPort};
 pub(crate) use failure::{ConfigFailure, NotBuilt};
@@ -26,6 +29,8 @@ pub(crate) use listeners::Listener;
 use crate::args::ServerFlags;
 use crate::logging::LogFormat;
 use address::LOCALHOST;
+use cluster::Cluster;
+use cluster_file::ClusterFile;
 use environment::Environment;
 use listeners::{Overrides, items};
 use settings::{Origin, Setting, Settings, is_known, is_of_others};
@@ -42,6 +47,10 @@ pub(crate) struct ServerConfig {
     pub(crate) data_dir: PathBuf,
     /// Where Kafka clients connect; never empty, the first is the one that flags speak of.
     pub(crate) listeners: Vec<Listener>,
+    /// All other nodes of the cluster; none for a single server.
+    pub(crate) peers: Vec<Peer>,
+    /// Where a node of a cluster listens for the quorum.
+    pub(crate) quorum: Option<HostPort>,
     /// Where metrics and health are served over HTTP.
     pub(crate) metrics: HostPort,
     /// Values of the broker's keys, for [`Layers::of_static`] and DescribeConfigs.
@@ -138,37 +147,79 @@ fn load_from(
     with_search.map_or(Ok(()), |flags| flags.check_built())?;
     let mut settings = Settings::default();
     let mut notes = Vec::new();
+    let mut cluster = None;
     if let Some(path) = flags.config.as_deref().or(environment.config.as_deref()) {
-        for setting in read_config(path, read_file, &mut notes)? {
-            settings.set(setting);
-        }
+        let node_id = chosen_node(flags, &environment);
+        let file = read_config(path, read_file, node_id)?;
+        file.settings
+            .into_iter()
+            .for_each(|setting| settings.set(setting));
+        notes = file.notes;
+        cluster = file.cluster;
     }
     for setting in environment.settings.drain(..).chain(of_flags(flags)) {
         settings.set(setting);
     }
+    let world = providers::World {
+        variables,
+        read_file,
+    };
+    providers::resolve(&mut settings, &world)?;
     let mut failure = ConfigFailure::default();
     settings.check(&mut failure);
     check_built(&settings, &mut failure);
-    resolve(&settings, flags, environment, notes, failure)
+    let mut config = resolve(&settings, flags, environment, notes, failure)?;
+    if let Some(cluster) = cluster {
+        join(&mut config, cluster)?;
+    }
+    let nodes = config.peers.len() + 1;
+    let unreachable = unreachable_replicas(&config.static_broker, nodes);
+    config.warnings.extend(unreachable);
+    Ok(config)
+}
+
+/// Which node this is, where that is said outside of files.
+fn chosen_node(flags: &ServerFlags, environment: &Environment) -> Option<i32> {
+    let mut variables = environment.settings.iter();
+    let variable = variables.find(|one| matches!(one.name.as_str(), "node.id" | "broker.id"));
+    flags
+        .node_id
+        .or_else(|| variable.and_then(|setting| setting.value.parse().ok()))
+}
+
+/// Makes a server one of several.
+fn join(config: &mut ServerConfig, cluster: Cluster) -> Result<(), ConfigFailure> {
+    let name = &cluster.brokers.name;
+    if config.listeners.iter().any(|one| one.name == *name) {
+        return Err(ConfigFailure::invalid(format!(
+            "listeners: {name} is the listener for other nodes, which bind.wal stands for: choose another name"
+        )));
+    }
+    config.listeners.push(cluster.brokers);
+    config.peers = cluster.peers;
+    config.quorum = Some(cluster.quorum);
+    Ok(())
 }
 
 fn read_config(
     path: &Path,
     read_file: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
-    notes: &mut Vec<String>,
-) -> Result<Vec<Setting>, ConfigFailure> {
+    node_id: Option<i32>,
+) -> Result<ClusterFile, ConfigFailure> {
     let file = path.display().to_string();
     let bytes = read_file(path)
         .map_err(|error| ConfigFailure::invalid(format!("can not read {file}: {error}")))?;
     let is_toml = |extension: &OsStr| extension.eq_ignore_ascii_case("toml");
     if !path.extension().is_some_and(is_toml) {
-        return properties::read(&file, &bytes);
+        return Ok(ClusterFile {
+            settings: properties::read(&file, &bytes)?,
+            notes: Vec::new(),
+            cluster: None,
+        });
     }
     let text = str::from_utf8(&bytes)
         .map_err(|error| ConfigFailure::invalid(format!("{file}: not UTF-8: {error}")))?;
-    let mut parsed = cluster_file::read(&file, text)?;
-    notes.append(&mut parsed.notes);
-    Ok(parsed.settings)
+    cluster_file::read(&file, text, node_id)
 }
 
 fn of_flags(flags: &ServerFlags) -> impl Iterator<Item = Setting> {
@@ -255,15 +306,13 @@ fn resolve(
     notes.extend(without_effect(settings));
     let mut warnings = environment.warnings;
     warnings.extend(of_others(settings));
-    warnings.extend(unreachable_replicas(
-        &static_broker,
-        "default.replication.factor",
-    ));
     Ok(ServerConfig {
         node_id,
         cluster_id: settings.text("cluster.id").map(str::to_owned),
         data_dir,
         listeners,
+        peers: Vec::new(),
+        quorum: None,
         metrics: metrics(
             settings,
             flags.metrics_port.or(environment.metrics_port),
@@ -297,16 +346,13 @@ fn node_id(settings: &Settings, failure: &mut ConfigFailure) -> Option<NodeId> {
         && newer.origin.rank() == older.origin.rank()
         && newer.value != older.value
     {
-        failure.add(older.problem(format!(
-            "it is {}, but node.id is {}",
-            older.value, newer.value
-        )));
+        failure.add(older.problem("it has to be the same as node.id"));
     }
     let setting = settings.stronger("node.id", "broker.id")?;
     match setting.value.parse().ok()? {
         -1 => None, // Kafka's "not chosen".
         id if id < 0 => {
-            failure.add(setting.problem(format!("{id} is negative")));
+            failure.add(setting.problem_with_value(&format!("{id} is negative")));
             None
         }
         id => Some(NodeId(id)),
@@ -361,7 +407,8 @@ fn flag(settings: &Settings, name: &str) -> bool {
 fn without_effect(settings: &Settings) -> Option<String> {
     let is_idle = |name: &str| {
         let key = broker_key(name);
-        key.is_some_and(|key| key.name != name || key.effect == Effect::AcceptedNoEffect)
+        is_key_of_kafka_3(name)
+            || key.is_some_and(|key| key.name != name || key.effect == Effect::AcceptedNoEffect)
     };
     listed(settings, is_idle).map(|names| format!("accepted without effect: {names}"))
 }
@@ -381,14 +428,16 @@ fn listed(settings: &Settings, is_meant: impl Fn(&str) -> bool) -> Option<String
     (!names.is_empty()).then(|| names.join(", "))
 }
 
-/// Replicas that new topics ask for and a single server does not have.
-fn unreachable_replicas(values: &BTreeMap<String, String>, key: &str) -> Option<String> {
-    let count: i64 = values.get(key)?.parse().ok()?;
-    (count > 1).then(|| {
-        format!(
-            "{key} is {count}, but a single server holds one replica: topics that rely on the \
-             default can not be created"
-        )
+/// Replicas that new topics ask for, and that there are not enough nodes for.
+fn unreachable_replicas(values: &BTreeMap<String, String>, nodes: usize) -> Option<String> {
+    const KEY: &str = "default.replication.factor";
+    let count: usize = values.get(KEY)?.parse().ok()?;
+    let held = match nodes {
+        1 => "a single server holds one replica".to_owned(),
+        _ => format!("there are {nodes} nodes"),
+    };
+    (count > nodes).then(|| {
+        format!("{KEY} is {count}, but {held}: topics that rely on the default can not be created")
     })
 }
 

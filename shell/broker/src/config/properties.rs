@@ -1,6 +1,6 @@
 //! `server.properties`, in the syntax of Java.
 
-use java_properties::{LineContent, PropertiesIter};
+use java_properties::{LineContent, PropertiesError, PropertiesIter};
 
 use super::failure::ConfigFailure;
 use super::settings::{Origin, Setting};
@@ -30,6 +30,14 @@ pub(super) fn read(file: &str, bytes: &[u8]) -> Result<Vec<Setting>, ConfigFailu
         }
     }
     Ok(settings)
+}
+
+/// Keys and values of a file that a config provider reads, which is UTF-8.
+pub(super) fn entries(bytes: &[u8]) -> Result<Vec<(String, String)>, PropertiesError> {
+    let mut entries = Vec::new();
+    PropertiesIter::new_with_encoding(bytes, encoding_rs::UTF_8)
+        .read_into(|name, value| entries.push((name, value)))?;
+    Ok(entries)
 }
 
 #[cfg(test)]

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use chronik_model::config::{
-    begins_like_a_broker_key, broker_key, broker_keys, topic_key, validate,
+    ConfigError, begins_like_a_broker_key, broker_key, broker_keys, is_key_of_kafka_3, topic_key,
+    validate,
 };
 
 use super::failure::ConfigFailure;
+use super::providers;
 
 /// Where a value was written. Later variants win over earlier ones.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,6 +61,8 @@ pub(crate) struct Setting {
     pub(crate) value: String,
     /// Where it was written.
     pub(crate) origin: Origin,
+    /// What was written, where a config provider has given the value. Such a value is not printed.
+    variable: Option<String>,
 }
 
 impl fmt::Debug for Setting {
@@ -75,12 +79,31 @@ impl Setting {
             name: name.to_owned(),
             value: value.trim().to_owned(),
             origin,
+            variable: None,
         }
     }
 
-    /// A sentence about what is wrong with this value.
-    pub(crate) fn problem(&self, reason: impl fmt::Display) -> String {
-        format!("{}: {}: {reason}", self.origin, self.name)
+    /// Takes the value that a config provider has for what was written.
+    pub(super) fn provide(&mut self, value: &str) {
+        let written = std::mem::replace(&mut self.value, value.trim().to_owned());
+        self.variable = Some(written);
+    }
+
+    /// A sentence about what is wrong with this value. The reason does not quote it.
+    pub(crate) fn problem(&self, reason: &str) -> String {
+        let Self { origin, name, .. } = self;
+        match &self.variable {
+            Some(variable) => format!("{origin}: {name}: {variable}: {reason}"),
+            None => format!("{origin}: {name}: {reason}"),
+        }
+    }
+
+    /// Like [`Setting::problem`], with a reason that may quote the value.
+    pub(crate) fn problem_with_value(&self, reason: &str) -> String {
+        match self.variable {
+            Some(_) => self.problem("what this stands for is no value for this key"),
+            None => self.problem(reason),
+        }
     }
 }
 
@@ -123,6 +146,11 @@ impl Settings {
         self.0.values()
     }
 
+    /// The same, to be changed.
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Setting> {
+        self.0.values_mut()
+    }
+
     /// Values of the registry's keys: the broker's static configuration.
     pub(crate) fn static_broker(&self) -> BTreeMap<String, String> {
         self.iter()
@@ -143,10 +171,10 @@ impl Settings {
 
 fn check_one(setting: &Setting) -> Result<(), String> {
     if let Some(key) = local_key(&setting.name) {
-        return (key.check)(&setting.value).map_err(|reason| setting.problem(reason));
+        return (key.check)(&setting.value).map_err(|reason| setting.problem_with_value(&reason));
     }
     let Some(key) = broker_key(&setting.name) else {
-        return if is_of_others(&setting.name) {
+        return if is_known(&setting.name) || is_of_others(&setting.name) {
             Ok(())
         } else {
             Err(unknown(setting))
@@ -154,6 +182,9 @@ fn check_one(setting: &Setting) -> Result<(), String> {
     };
     match validate(key, &setting.value) {
         Ok(()) => Ok(()),
+        Err(ConfigError::Invalid { reason, .. }) if setting.variable.is_some() => {
+            Err(setting.problem(&reason))
+        }
         Err(error) => Err(format!("{}: {error}", setting.origin)),
     }
 }
@@ -172,8 +203,8 @@ pub(crate) fn unknown(setting: &Setting) -> String {
     }
 }
 
-/// Whether an unknown key belongs to something else, which Kafka would hand it to: a plug-in, or an older version. It
-/// looks like none of ours, and none of ours begins like it.
+/// Whether an unknown key belongs to a plug-in, which Kafka would hand it to. It looks like none of ours, and none of ours
+/// begins like it.
 pub(crate) fn is_of_others(name: &str) -> bool {
     name.contains('.')
         && topic_key(name).is_none()
@@ -214,7 +245,10 @@ pub(super) fn closest<'a>(
 
 /// Whether some part of the server understands this key.
 pub(crate) fn is_known(name: &str) -> bool {
-    local_key(name).is_some() || broker_key(name).is_some()
+    local_key(name).is_some()
+        || broker_key(name).is_some()
+        || is_key_of_kafka_3(name)
+        || providers::is_key(name)
 }
 
 /// A key of the process around the broker, which clients neither see nor change.
@@ -372,17 +406,14 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_plug_ins_and_of_older_versions_are_no_mistakes() {
+    fn keys_of_plug_ins_are_no_mistakes() {
         for name in [
             "client.quota.callback.static.produce",
-            "config.providers.env.class",
             "confluent.metrics.reporter.topic.replicas",
             "cruise.control.metrics.reporter.bootstrap.servers",
             "kafka.csv.metrics.dir",
             "listener.name.external.opa.url",
-            "log.message.downconversion.enable",
             "opa.authorizer.url",
-            "password.encoder.secret",
         ] {
             assert!(is_of_others(name), "{name}");
             assert_eq!(check_one(&Setting::new(name, "1", file(7))), Ok(()));

@@ -134,6 +134,84 @@ fn kafkas_own_file_works() {
 }
 
 #[test]
+fn a_file_made_for_kafka_3_works() {
+    let config = properties(
+        "delegation.token.master.key=x\n\
+         log.message.downconversion.enable=true\n\
+         log.message.timestamp.difference.max.ms=9223372036854775807\n\
+         password.encoder.secret=x\n",
+    )
+    .unwrap();
+    assert_eq!(
+        config.notes,
+        [
+            "accepted without effect: delegation.token.master.key, log.message.downconversion.enable, \
+             log.message.timestamp.difference.max.ms, password.encoder.secret"
+        ]
+    );
+    assert!(config.warnings.is_empty(), "{:?}", config.warnings);
+}
+
+const PROVIDER: &str = "config.providers=env\n\
+     config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n";
+
+#[test]
+fn config_providers_give_values_to_files_and_to_the_environment() {
+    let file = format!("{PROVIDER}broker.rack=${{env:THREE}}\nnum.partitions=${{env:THREE}}");
+    let file = Some(("server.properties", file.as_str()));
+    let variables = [("THREE", "3"), ("KAFKA_BROKER_RACK", "r${env:THREE}")];
+    let config = loaded(file, &variables, ServerFlags::default()).unwrap();
+    assert_eq!(config.static_broker["num.partitions"], "3");
+    assert_eq!(config.static_broker["broker.rack"], "r3");
+    let (notes, warnings) = (config.notes, config.warnings);
+    assert!(
+        notes.is_empty() && warnings.is_empty(),
+        "{notes:?} {warnings:?}"
+    );
+    let variables = [
+        ("THREE", "3"),
+        ("KAFKA_CONFIG_PROVIDERS", "env"),
+        (
+            "KAFKA_CONFIG_PROVIDERS_ENV_CLASS",
+            "org.apache.kafka.common.config.provider.EnvVarConfigProvider",
+        ),
+        ("KAFKA_BROKER_RACK", "${env:THREE}"),
+    ];
+    let config = loaded(None, &variables, ServerFlags::default()).unwrap();
+    assert_eq!(config.static_broker["broker.rack"], "3");
+}
+
+#[test]
+fn values_of_config_providers_are_not_printed() {
+    let check = |name: &str, secret: &str, reason: &str| {
+        let text = format!("{PROVIDER}{name}=${{env:SECRET}}");
+        let file = Some(("f", text.as_str()));
+        let result = loaded(file, &[("SECRET", secret)], ServerFlags::default());
+        let message = result.expect_err(name).to_string();
+        let expected = format!("f:3: {name}: ${{env:SECRET}}: {reason}");
+        assert_eq!(message.lines().next(), Some(expected.as_str()));
+        assert!(!message.contains(secret), "{message}");
+    };
+    check("num.partitions", "hunter2", "Not a number of type INT");
+    check(
+        "group.consumer.assignors",
+        "hunter2",
+        "String must be one of: uniform, range, \
+         org.apache.kafka.coordinator.group.assignor.UniformAssignor, \
+         org.apache.kafka.coordinator.group.assignor.RangeAssignor",
+    );
+    check(
+        "log.dirs",
+        "/hunter2,/hunter3",
+        "there is one data directory: name one, and join several disks with RAID or LVM",
+    );
+    let hidden = "what this stands for is no value for this key";
+    check("listeners", "hunter2", hidden);
+    check("log.format", "hunter2", hidden);
+    check("node.id", "-7", hidden);
+}
+
+#[test]
 fn requests_are_as_large_as_was_asked_for_or_the_start_says_why_not() {
     let check = |text: &str, expected: Result<usize, &str>| {
         let found = properties(text).map(|config| config.max_request_bytes);
@@ -270,6 +348,7 @@ fn mistakes_are_refused_together() {
     );
     check("node.id=-2", 78, &["node.id"]);
     check("node.id=1\nbroker.id=2", 78, &["broker.id"]);
+    check("group.consumer.assignors=foo", 78, &["uniform, range"]);
     check("log.dirs=/a,/b", 78, &["one data directory"]);
     check(
         "log.dirs=/a\nmetadata.log.dir=/b",

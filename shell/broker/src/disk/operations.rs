@@ -6,7 +6,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use chronik_storage::disk::{DiskData, DiskError, DiskErrorKind, DiskOp, FileKey, PinnedFile};
+use chronik_storage::disk::{DiskError, DiskErrorKind};
+use chronik_storage::log::FileKey;
+use chronik_storage::request::{DiskData, DiskOp, PinnedFile};
 use chronik_storage::select::{self, ReadFailure, Selection};
 
 use super::background::Background;

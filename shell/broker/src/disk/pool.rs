@@ -27,7 +27,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::thread::{self, JoinHandle};
 
 use chronik_model::LogId;
-use chronik_storage::disk::{DiskData, DiskDone, DiskError, DiskOp, DiskRequest, Turn};
+use chronik_storage::disk::DiskError;
+use chronik_storage::request::{DiskData, DiskDone, DiskOp, DiskRequest, Turn};
 
 use super::background::Background;
 use super::file_table::FileTable;
@@ -376,7 +377,7 @@ impl Completions {
 
 #[cfg(test)]
 mod tests {
-    use chronik_storage::disk::DiskToken;
+    use chronik_storage::request::DiskToken;
 
     use super::*;
 

@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use chronik_model::batch::{BatchBuilder, BatchSpec};
 use chronik_model::{LogId, Offset};
-use chronik_storage::disk::{
-    DiskData, DiskDone, DiskErrorKind, DiskOp, DiskRequest, DiskToken, FileKey,
-};
+use chronik_storage::disk::DiskErrorKind;
+use chronik_storage::log::FileKey;
 use chronik_storage::log::SegmentId;
+use chronik_storage::request::{DiskData, DiskDone, DiskOp, DiskRequest, DiskToken};
 use chronik_storage::select::{Boundary, Offsets, Selection, TimestampQuery};
 use rustix::fs::{CWD, FallocateFlags, FileType, Mode, fallocate, mknodat};
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use chronik_model::Now;
+use chronik_model::{Mono, Now};
 use chronik_node::{Client, ConnectionId, FrontendInput};
 use mio::net::TcpStream;
 use mio::{Interest, Token};
@@ -15,6 +15,8 @@ use crate::hub::LoopMessage;
 
 /// How long to wait for files, or whatever else was missing to accept a connection.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+/// Connections are looked at for idleness no more often than this, so that many of them are closed at once.
+const SWEEP_GAP: Duration = Duration::from_secs(1);
 
 impl EventLoop {
     /// Accepts all who wait at a listener.
@@ -106,20 +108,29 @@ impl EventLoop {
         self.step(now, FrontendInput::Closed(id));
     }
 
-    /// Closes connections that have been idle for too long.
+    /// Closes connections that have been idle for too long, and says when to look again.
     pub(super) fn close_idle(&mut self, now: Now) {
         let Some(idle) = self.config.idle else { return };
         let idle_ids: Vec<ConnectionId> = self
             .connections
             .iter()
             .flatten()
-            .filter(|connection| now.mono.since(connection.last_active) > idle)
+            .filter(|connection| now.mono.since(connection.last_active) >= idle)
             .map(|connection| connection.id)
             .collect();
         for id in idle_ids {
             self.close(now, id);
         }
+        let connections = self.connections.iter().flatten();
+        let oldest = connections.map(|connection| connection.last_active).min();
+        self.next_sweep = next_sweep(now.mono, idle, oldest);
     }
+}
+
+/// When the connection that was active the longest ago may have been idle for too long. Those that come later are active
+/// later.
+fn next_sweep(now: Mono, idle: Duration, oldest: Option<Mono>) -> Mono {
+    (oldest.unwrap_or(now) + idle).max(now + SWEEP_GAP)
 }
 
 /// Has what goes to a client on this machine sent without pacing. BBR, which some systems have for all connections, sends
@@ -137,17 +148,14 @@ fn send_unpaced_if_local(stream: &TcpStream) {
 
 fn client(listener: usize, address: std::net::SocketAddr) -> Client {
     let host = address.ip().to_canonical().to_string();
-    Client {
-        listener,
-        host: host.into(),
-    }
+    Client::anonymous(listener, &host)
 }
 
 #[cfg(test)]
 mod tests {
     use rustix::net::sockopt::tcp_congestion;
 
-    use super::{TcpStream, send_unpaced_if_local};
+    use super::*;
 
     #[test]
     fn nothing_is_paced_on_its_way_to_the_same_machine() {
@@ -157,5 +165,21 @@ mod tests {
         let stream = TcpStream::from_std(stream);
         send_unpaced_if_local(&stream);
         assert_eq!(tcp_congestion(&stream).unwrap(), "reno");
+    }
+
+    #[test]
+    fn idle_connections_are_looked_at_when_the_first_is_due() {
+        let at = |seconds: u64| Mono(0) + Duration::from_secs(seconds);
+        let check = |idle, oldest: Option<u64>, expected| {
+            let found = next_sweep(at(100), Duration::from_secs(idle), oldest.map(at));
+            assert_eq!(found, at(expected), "{idle} {oldest:?}");
+        };
+        check(8, Some(100), 108);
+        check(8, Some(95), 103);
+        check(600, Some(40), 640);
+        check(600, None, 700);
+        // Many that are due one behind the other.
+        check(8, Some(92), 101);
+        check(0, Some(100), 101);
     }
 }

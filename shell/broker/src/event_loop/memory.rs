@@ -123,7 +123,8 @@ impl EventLoop {
             }
             other @ (ShardRequest::Produce(_)
             | ShardRequest::Count(_)
-            | ShardRequest::Partition { .. }) => {
+            | ShardRequest::Partition { .. }
+            | ShardRequest::Group { .. }) => {
                 return Some(other);
             }
         };

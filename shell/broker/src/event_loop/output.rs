@@ -7,7 +7,7 @@ use std::os::fd::AsFd;
 
 use bytes::{Buf, BytesMut};
 use chronik_node::Piece;
-use chronik_storage::disk::FileRange;
+use chronik_storage::request::FileRange;
 use rustix::net::{SendAncillaryBuffer, SendFlags};
 
 use crate::disk::file_io::read_ahead;
@@ -21,7 +21,7 @@ const PIECES_PER_WRITE: usize = 64;
 
 /// See the module.
 #[derive(Debug, Default)]
-pub(super) struct Output {
+pub(crate) struct Output {
     pieces: VecDeque<Piece>,
     /// Small replies, behind all pieces.
     small: BytesMut,
@@ -30,7 +30,7 @@ pub(super) struct Output {
 
 impl Output {
     /// Bytes that have not left.
-    pub(super) const fn bytes(&self) -> usize {
+    pub(crate) const fn bytes(&self) -> usize {
         self.bytes
     }
 
@@ -55,7 +55,7 @@ impl Output {
         }
     }
 
-    pub(super) fn push(&mut self, piece: Piece) {
+    pub(crate) fn push(&mut self, piece: Piece) {
         self.bytes += piece.len();
         match &piece {
             Piece::Memory(bytes) if bytes.len() <= SMALL_PIECE_BYTES => {
@@ -73,7 +73,7 @@ impl Output {
 
     /// Writes once, and says how many bytes the socket took; none of them when it, or a file that
     /// they were to come from, has ended.
-    pub(super) fn write(&mut self, socket: impl AsFd) -> io::Result<usize> {
+    pub(crate) fn write(&mut self, socket: impl AsFd) -> io::Result<usize> {
         let written = match self.pieces.front() {
             None => rustix::net::send(socket, &self.small, SendFlags::NOSIGNAL)?,
             Some(Piece::Memory(_)) => self.write_memory(socket)?,

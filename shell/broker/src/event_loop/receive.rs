@@ -9,7 +9,7 @@ use std::os::fd::AsFd;
 use bytes::BytesMut;
 
 /// Reads once into the spare capacity of `buffer`, which must not be empty.
-pub(super) fn receive(stream: impl AsFd, buffer: &mut BytesMut, most: usize) -> io::Result<usize> {
+pub(crate) fn receive(stream: impl AsFd, buffer: &mut BytesMut, most: usize) -> io::Result<usize> {
     let spare = buffer.spare_capacity_mut();
     let most = most.min(spare.len());
     let ((filled, _), _) =

@@ -142,7 +142,9 @@ const LOGGERS: &[&str] = &[
     "chronik_server::event_loop",
     "chronik_server::http",
     "chronik_server::hub",
+    "chronik_server::inbox",
     "chronik_server::journal",
+    "chronik_server::links",
     "chronik_server::logging",
     "chronik_server::server",
 ];

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use chronik_storage::disk::{DiskData, DiskDone, DiskOp, DiskRequest};
+use chronik_storage::request::{DiskData, DiskDone, DiskOp, DiskRequest};
 
 use super::{Kind, Lease, Memory};
 use crate::hub::lock;

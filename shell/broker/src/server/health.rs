@@ -102,6 +102,8 @@ pub(super) fn check(hub: &Arc<Hub>) -> HealthCheck {
         let mut not_ready: Vec<String> = offline.clone().into_iter().collect();
         if !hub.is_registered() {
             not_ready.push("waiting for the registration with the controller".to_owned());
+        } else if hub.loops().is_empty() {
+            not_ready.push("clients are about to be let in".to_owned());
         }
         let view = hub.view();
         Health {

@@ -1,20 +1,28 @@
-//! The sockets that clients connect to.
+//! The sockets that clients and other nodes connect to.
 
 use std::net::TcpListener as StdListener;
 
 use super::Failure;
 use crate::config::{HostPort, Listener, ServerConfig};
-use crate::listen::listen;
+use crate::listen::{begin, listen};
 
 /// Connections that may wait to be accepted, whatever `socket.listen.backlog.size` says.
 const MIN_BACKLOG: i32 = 1024;
 
-/// Binds every listener, and puts the ports that were bound into the configuration. Each socket comes with the index of
-/// its listener, which can have two.
-pub(super) fn bind(config: &mut ServerConfig) -> Result<Vec<(usize, StdListener)>, Failure> {
-    let backlog = config.static_broker.get("socket.listen.backlog.size");
-    let backlog = backlog.and_then(|value| value.parse().ok());
-    let backlog = backlog.unwrap_or(MIN_BACKLOG).max(MIN_BACKLOG);
+/// What the process listens on.
+#[derive(Debug)]
+pub(super) struct Sockets {
+    /// Those of clients and brokers, each with the index of its listener, which can have two.
+    pub(super) listeners: Vec<(usize, StdListener)>,
+    /// Those of the quorum; a single server has none.
+    pub(super) quorum: Vec<StdListener>,
+}
+
+/// Binds every listener, and puts the ports that were bound into the configuration. A node of a cluster may have to wait
+/// for others before it can serve: until [`open`], its clients are refused, so that they try another node.
+pub(super) fn bind(config: &mut ServerConfig) -> Result<Sockets, Failure> {
+    let backlog = config.quorum.is_none().then(|| backlog(config));
+    let quorum = bind_quorum(config)?;
     let mut bound = Vec::new();
     let mut ports = Vec::new();
     for (index, Listener { name, bind, .. }) in config.listeners.iter().enumerate() {
@@ -40,7 +48,44 @@ pub(super) fn bind(config: &mut ServerConfig) -> Result<Vec<(usize, StdListener)
         }
     }
     config.bound(&ports);
-    Ok(bound)
+    Ok(Sockets {
+        listeners: bound,
+        quorum,
+    })
+}
+
+fn bind_quorum(config: &ServerConfig) -> Result<Vec<StdListener>, Failure> {
+    let Some(bind) = &config.quorum else {
+        return Ok(Vec::new());
+    };
+    listen(bind, Some(MIN_BACKLOG), false).map_err(|error| {
+        let message = format!(
+            "E0107 cannot listen on {bind}: {error}. Stop what listens there, or choose another address with bind.raft."
+        );
+        Failure::new(Failure::PORT_IN_USE, message)
+    })
+}
+
+/// Lets clients in, if [`bind`] did not.
+pub(super) fn open(config: &ServerConfig, sockets: &[(usize, StdListener)]) -> Result<(), Failure> {
+    if config.quorum.is_none() {
+        return Ok(());
+    }
+    let backlog = backlog(config);
+    let opened = sockets
+        .iter()
+        .try_for_each(|(_, socket)| begin(socket, backlog));
+    opened.map_err(|error| {
+        let message =
+            format!("E0107 cannot listen: {error}. Stop what has taken a port of this node.");
+        Failure::new(Failure::PORT_IN_USE, message)
+    })
+}
+
+fn backlog(config: &ServerConfig) -> i32 {
+    let backlog = config.static_broker.get("socket.listen.backlog.size");
+    let backlog = backlog.and_then(|value| value.parse().ok());
+    backlog.unwrap_or(MIN_BACKLOG).max(MIN_BACKLOG)
 }
 
 /// Whether another listener has the same port, for the other family of addresses.

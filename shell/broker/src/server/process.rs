@@ -7,11 +7,13 @@ use std::time::{Duration, Instant};
 
 use chronik_node::{Directory, DirectoryInput, Order};
 use chronik_storage::journal::JournalStart;
+use signal_hook::low_level;
 
 use super::{Failure, disk_failure};
 use crate::disk::os_disk::OsDisk;
 use crate::hub::{Hub, HubEvent, LoopMessage};
 use crate::journal::Journal;
+use crate::links::{Links, LinksMessage};
 
 /// See the module.
 pub(super) struct Process {
@@ -20,7 +22,8 @@ pub(super) struct Process {
     disk: OsDisk,
     events: Receiver<HubEvent>,
     shutdown_timeout: Duration,
-    loops: Vec<JoinHandle<()>>,
+    /// Those that are waited for at the end.
+    threads: Vec<JoinHandle<()>>,
     /// Event loops that run.
     loops_left: usize,
     journal: JournalState,
@@ -62,13 +65,23 @@ impl Process {
             disk,
             events,
             shutdown_timeout,
-            loops: Vec::new(),
+            threads: Vec::new(),
             loops_left: 0,
             journal: JournalState::Runs,
             halted: None,
             stop_wanted: false,
             ended: None,
         })
+    }
+
+    /// Starts the thread that talks to other nodes.
+    pub(super) fn start_links(&mut self, links: Links) -> Result<(), Failure> {
+        let hub = Arc::clone(&self.hub);
+        self.threads.push(spawn("links", move || {
+            links.run();
+            hub.event(HubEvent::LinksEnded);
+        })?);
+        Ok(())
     }
 
     /// Waits until this broker is registered with the controller.
@@ -98,10 +111,25 @@ impl Process {
         Ok(())
     }
 
+    /// Waits until this node is registered with the controller of its cluster, however long that takes: more than half
+    /// of the nodes have to be there. Returns `false` when a stop began meanwhile, which [`Process::run`] finishes.
+    pub(super) fn join_cluster(&mut self) -> bool {
+        while !self.hub.is_registered() {
+            if let Some(event) = self.next_event(None) {
+                let is_stop = matches!(event, HubEvent::Stop);
+                self.handle(event);
+                if is_stop || self.halted.is_some() {
+                    return false;
+                }
+            }
+        }
+        true
+    }
+
     /// Takes the event loops' threads, which are to be waited for at the end.
     pub(super) fn set_loops(&mut self, loops: Vec<JoinHandle<()>>) {
         self.loops_left = loops.len();
-        self.loops = loops;
+        self.threads.extend(loops);
     }
 
     /// Serves until somebody asks for a stop, then finishes what is in flight and writes everything back.
@@ -117,7 +145,7 @@ impl Process {
                 self.handle(event);
             }
         };
-        for thread in self.loops {
+        for thread in self.threads {
             drop(thread.join());
         }
         if let Some(failure) = self.halted {
@@ -164,9 +192,10 @@ impl Process {
             HubEvent::LoopEnded => {
                 self.loops_left -= 1;
                 if self.loops_left == 0 {
-                    self.step(DirectoryInput::FrontendsEnded);
+                    self.end_links();
                 }
             }
+            HubEvent::LinksEnded => self.step(DirectoryInput::FrontendsEnded),
             HubEvent::JournalEnded(successor) => {
                 let before = std::mem::replace(&mut self.journal, JournalState::Ended(successor));
                 if matches!(before, JournalState::Ending) {
@@ -200,7 +229,10 @@ impl Process {
                 } else {
                     Failure::BUG
                 };
-                self.halted = Some(Failure::new(status, reason));
+                // What follows from the first reason is none of its own.
+                self.halted
+                    .get_or_insert_with(|| Failure::new(status, reason));
+                end_at_last(self.shutdown_timeout);
                 self.stop();
             }
             Order::Write(write) => {
@@ -214,6 +246,8 @@ impl Process {
             Order::TrimJournal(start) => self.hub.journal.trim(start),
             Order::AbandonJournal(_reason) => self.hub.journal.directory_failed(),
             Order::Drain => self.tell_loops(|| LoopMessage::Drain),
+            // A node that waits for its cluster has none.
+            Order::EndFrontends if self.loops_left == 0 => self.end_links(),
             Order::EndFrontends => self.tell_loops(|| LoopMessage::Stop),
             Order::EndJournal => {
                 if let JournalState::Ended(successor) = self.journal {
@@ -223,6 +257,14 @@ impl Process {
                 self.hub.journal.stop();
             }
             Order::End { clean } => self.ended = Some(clean),
+        }
+    }
+
+    /// Nobody is left who asks for anything but other nodes, which do so until their connections end.
+    fn end_links(&mut self) {
+        match self.hub.links() {
+            Some(links) => links.send([LinksMessage::Stop]),
+            None => self.step(DirectoryInput::FrontendsEnded),
         }
     }
 
@@ -239,6 +281,20 @@ impl Process {
             broker_epoch,
         });
     }
+}
+
+/// Ends the process if a stop that begins now is not over in time. Whatever waits for a disk that hangs waits for ever, this
+/// process's main thread too; and the next start needs nothing that a stop does.
+pub(super) fn end_at_last(shutdown_timeout: Duration) {
+    /// What a stop that was given up may take to end its threads.
+    const GRACE: Duration = Duration::from_secs(5);
+    let end = move || {
+        std::thread::sleep(shutdown_timeout.saturating_add(GRACE));
+        crate::complain(&"the stop takes too long; the next start replays the journal");
+        low_level::exit(i32::from(Failure::DISK));
+    };
+    // Where there is no thread to be had, a second signal ends the process.
+    drop(spawn("last-call", end));
 }
 
 /// Starts a thread with a name.

@@ -8,11 +8,12 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use chronik_model::config::{BrokerConfig, Layers};
-use chronik_node::{Endpoint, Frontend, FrontendConfig, FrontendId, Identity, Start, seed};
+use chronik_node::{Endpoint, Frontend, FrontendConfig, FrontendId, Identity, Peers, Start, seed};
 use chronik_storage::meta_properties::MetaProperties;
 use chronik_storage::store::StoreLimits;
 
 use super::directory::DataDirectory;
+use super::listeners::{self, Sockets};
 use super::open_files::OpenFiles;
 use super::process::{Process, spawn};
 use super::{Failure, Running, disk_failure, groups, health};
@@ -24,6 +25,7 @@ use crate::disk::pool::{self, DEFAULT_WORKERS, DiskPool};
 use crate::event_loop::{EventLoop, LoopConfig};
 use crate::hub::{Hub, HubEvent, LoopHandle};
 use crate::journal::{Journal, JournalHandle};
+use crate::links::Links;
 use crate::memory::Memory;
 use crate::metrics::{JournalCounters, LoopCounters, Metrics, Sources};
 use crate::{http, logging};
@@ -36,7 +38,7 @@ const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// What a broker is started with.
 pub(super) struct Startup<'a> {
     pub(super) config: &'a ServerConfig,
-    pub(super) listeners: Vec<(usize, StdListener)>,
+    pub(super) sockets: Sockets,
     pub(super) clock: Clock,
     pub(super) cores: usize,
     pub(super) events_in: Sender<HubEvent>,
@@ -44,8 +46,8 @@ pub(super) struct Startup<'a> {
 }
 
 impl Startup<'_> {
-    /// Recovers the directory, puts the machines together and lets them serve.
-    pub(super) fn run(self, mut data: DataDirectory) -> Result<Running, Failure> {
+    /// Recovers the directory, puts the machines together and lets them serve. `None` when a stop came first.
+    pub(super) fn run(self, mut data: DataDirectory) -> Result<Option<Running>, Failure> {
         let (config, clock) = (self.config, self.clock);
         let open_files = OpenFiles::claim(data.meta.journal_files, DEFAULT_WORKERS, self.cores);
         let identity = identity(config, &data);
@@ -74,28 +76,41 @@ impl Startup<'_> {
         let directory = (started.directory, disk);
         let (events, timeout) = (self.events, config.shutdown_timeout);
         let mut process = Process::start(Arc::clone(&hub), directory, journal, events, timeout)?;
-        hub.start_quorum(started.quorum, started.messages);
-        process.register(REGISTRATION_TIMEOUT)?;
         let counters: Vec<_> = (0..self.cores)
             .map(|_| Arc::new(LoopCounters::new(self.config.listeners.len())))
             .collect();
+        // Whoever finds the broker finds its metrics too, and a node that waits for its cluster says so.
+        let loops = counters.clone();
+        let metrics = serve_metrics(&hub, config, &meta, loops, journal_counters)?;
+        let links = links(&hub, config, started.peers, self.sockets.quorum)?;
+        hub.start_quorum(started.quorum, started.messages);
+        if let Some(links) = links {
+            process.start_links(links)?;
+            if !process.join_cluster() {
+                process.run()?;
+                drop(lock);
+                return Ok(None);
+            }
+        } else {
+            process.register(REGISTRATION_TIMEOUT)?;
+        }
+        listeners::open(config, &self.sockets.listeners)?;
         let identity = Arc::new(identity);
         let doors = Doors {
-            listeners: self.listeners,
+            listeners: self.sockets.listeners,
             connections: open_files.connections,
             seed: seed(incarnation),
             data_dir: self.config.data_dir.clone(),
             max_frame_bytes: u32::try_from(self.config.max_request_bytes).unwrap_or(u32::MAX),
         };
         process.set_loops(start_loops(&hub, &identity, doors, &counters)?);
-        let metrics = serve_metrics(&hub, config, &meta, counters, journal_counters)?;
         warn_of_unclaimed(&hub);
-        Ok(Running {
+        Ok(Some(Running {
             process,
             identity,
             metrics,
             _lock: lock,
-        })
+        }))
     }
 }
 
@@ -113,7 +128,26 @@ fn start(config: &ServerConfig, data: &DataDirectory, identity: Identity, cores:
         },
         max_request_bytes: config.max_request_bytes,
         snapshots: None,
+        peers: config.peers.clone(),
     }
+}
+
+/// What talks to other nodes, if there are any.
+fn links(
+    hub: &Arc<Hub>,
+    config: &ServerConfig,
+    machine: Peers,
+    listeners: Vec<StdListener>,
+) -> Result<Option<Links>, Failure> {
+    if config.peers.is_empty() {
+        return Ok(None);
+    }
+    let peers = (machine, config.peers.clone());
+    let most = u32::try_from(config.max_request_bytes).unwrap_or(u32::MAX);
+    let links = Links::new(Arc::clone(hub), peers, listeners, most);
+    let links = links.map_err(|error| Failure::new(Failure::RUNTIME, format!("links: {error}")))?;
+    hub.set_links(links.handle());
+    Ok(Some(links))
 }
 
 fn open_journal(
@@ -185,6 +219,7 @@ fn identity(config: &ServerConfig, directory: &DataDirectory) -> Identity {
         cluster_id: directory.meta.cluster_id.clone(),
         listeners: config.listeners.iter().map(endpoint).collect(),
         rack: broker.rack,
+        nodes: config.peers.len() + 1,
     }
 }
 

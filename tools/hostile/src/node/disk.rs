@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use chronik_storage::disk::{
-    DirEntry, Disk, DiskData, DiskError, DiskErrorKind, DiskOp, replace_file,
-};
+use chronik_storage::disk::{DirEntry, Disk, DiskError, DiskErrorKind, replace_file};
+use chronik_storage::request::{DiskData, DiskOp};
 use chronik_storage::select::{self, ReadFailure};
 
 /// Files by path.

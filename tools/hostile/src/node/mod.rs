@@ -15,7 +15,7 @@ use chronik_node::{
     FrontendOutput, Message, Order, PartitionAnswer, Pieces, Quorum, QuorumInput, Shard, ShardId,
     ShardInput, ShardOutputs, ShardReply,
 };
-use chronik_storage::disk::{DiskDone, DiskRequest};
+use chronik_storage::request::{DiskDone, DiskRequest};
 
 pub use disk::MemoryDisk;
 use journal::Journal;
@@ -79,10 +79,7 @@ impl Node {
                 generation: other / PLACES,
             },
         };
-        let client = Client {
-            listener: 0,
-            host: "127.0.0.1".into(),
-        };
+        let client = Client::anonymous(0, "127.0.0.1");
         self.step_frontend(FrontendInput::Connected(id, client));
         id
     }
@@ -180,6 +177,7 @@ impl Node {
             }
             Message::Quorum(input) => self.quorum.step(now, input, &mut out),
             Message::Directory(input) => self.directory.step(now, input, &mut out),
+            Message::Peers(input) => panic!("a broker without peers has {input:?}"),
             Message::Process(order) => self.obey(order),
         }
         self.queue.extend(out);
@@ -281,13 +279,9 @@ impl Node {
             FrontendOutput::Quorum(input) => self.queue.push_back(Message::Quorum(input)),
             // Nothing is logged here.
             FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
-            FrontendOutput::Volume { ticket, part } => {
+            FrontendOutput::Volume(ticket) => {
                 let answer = PartitionAnswer::Failed(ErrorCode::KafkaStorageError);
-                let reply = ShardReply::Partition {
-                    ticket,
-                    part,
-                    answer,
-                };
+                let reply = ShardReply::Partition { ticket, answer };
                 let input = FrontendInput::Shard(vec![reply]);
                 let message = Message::Frontend(start::FRONTEND, input);
                 self.queue.push_back(message);

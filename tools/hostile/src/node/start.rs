@@ -72,6 +72,7 @@ impl Node {
                 bytes: 1 << 20,
                 interval_ms: None,
             }),
+            peers: Vec::new(),
         };
         let started = start.run(&mut disk, Now::default());
         let started = started.map_err(|error| error.to_string())?;
@@ -106,6 +107,7 @@ fn identity() -> Identity {
             port: 9092,
         }],
         rack: None,
+        nodes: 1,
     }
 }
 

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use chronik_coordinator::{
-    GroupConfig, GroupCoordinator, GroupRequest, ListGroups, NoTopics, Outcome, Record, Waiter,
+    Coordinator, GroupConfig, GroupCoordinator, GroupRequest, ListGroups, NoTopics, Outcome,
+    Record, Waiter,
 };
 use chronik_model::batch::{batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
@@ -90,7 +91,7 @@ impl Target for Groups {
                 mono: Mono(1),
                 wall_ms: super::samples::NOW_MS,
             };
-            coordinator.loaded(now, &NoTopics, &mut out);
+            coordinator.loaded(now, &NoTopics);
             let list = ListGroups {
                 states: Vec::new(),
                 types: Vec::new(),

@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use chronik_controller::{
-    BrokerRegistered, ConfigSet, ConfigTarget, Endpoint, IncarnationId, MetadataRecord,
-    PartitionEpoch, PartitionRecord, decode_batch, decode_snapshot, encode_batch, encode_snapshot,
+    BrokerRegistered, ConfigSet, ConfigTarget, DirectoryId, Endpoint, IncarnationId,
+    MetadataRecord, PartitionEpoch, PartitionRecord, decode_batch, decode_snapshot, encode_batch,
+    encode_snapshot,
 };
 use chronik_model::rng::Rng;
 use chronik_model::{
@@ -71,6 +72,7 @@ fn one_of_each() -> Vec<MetadataRecord> {
             }],
             rack: Some("left".to_owned()),
             broker_epoch: Some(BrokerEpoch(4)),
+            directory: Some(DirectoryId([3; 16])),
         }),
         MetadataRecord::PartitionCreated(partition.clone()),
         config(ConfigTarget::Topic(topic_id)),

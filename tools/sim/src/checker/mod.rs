@@ -8,12 +8,14 @@
 //! | `groups` | who owns which partition |
 //! | `commits` | which committed offsets may be read |
 //! | `replica` | a replica's own numbers, after each step |
+//! | `cluster` | what holds between brokers, after each step |
 //!
 //! Two things decide what is binding. *When it was asked*: an answer has to know of everything that
 //! was known before its question was sent. *What may be gone*: a power cut may take any suffix of a
 //! partition that is flushed now and then, a removed topic everything, a damaged partition what was
 //! damaged; nothing may ever take anything else.
 
+mod cluster;
 mod commits;
 mod groups;
 mod judge;
@@ -27,6 +29,7 @@ mod stairs;
 #[cfg(test)]
 mod tests;
 
+pub use cluster::{Batch, ClusterChecker, Replica};
 pub use judge::Judge;
 pub use replica::{ReplicaChecker, ReplicaState};
 pub use rule::{Rule, Violation};
@@ -54,6 +57,13 @@ impl Checker {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// The same for partitions with several replicas.
+    #[must_use]
+    pub const fn of_replicated(mut self) -> Self {
+        self.records.has_followers = true;
+        self
     }
 
     /// Takes the next entry of the history; entries come by their time.

@@ -61,6 +61,8 @@ pub(super) struct Records {
     power_cuts: Vec<Mono>,
     /// When a process died last.
     died_at: Mono,
+    /// Whether leaders learn from followers how far consumers may read.
+    pub(super) has_followers: bool,
     /// What the world says is synced of partitions flushed now and then.
     synced: FxHashMap<Place, i64>,
 }
@@ -185,7 +187,9 @@ impl Records {
         for (offset, value) in (base..).zip(values) {
             self.see(place, offset, value, era)?;
         }
-        if era == self.power_cuts.len() || !self.log(place).lazy {
+        // With acks=1 followers may lack it, and so consumers too.
+        let is_shown = !self.has_followers || self.sends.get(id).is_on_all();
+        if is_shown && (era == self.power_cuts.len() || !self.log(place).lazy) {
             let now = self.now;
             self.log(place).ends.raise(now, end);
         }
@@ -266,7 +270,7 @@ impl Records {
             return Ok(());
         }
         self.check_deleted(fetched)?;
-        self.check_end(fetched.place, fetched.asked, fetched.high_watermark)?;
+        self.check_shown_end(fetched)?;
         self.check_start(fetched.place, fetched.asked, fetched.log_start)?;
         self.check_offsets(fetched)?;
         let era = self.era(fetched.asked);
@@ -274,6 +278,16 @@ impl Records {
             self.see(fetched.place, *offset, *value, era)?;
         }
         self.check_position(fetched)
+    }
+
+    /// A leader that has just begun shows a lower high watermark until it has heard of all followers. It may do so to
+    /// readers, who wait then, but not to those who ask for the end.
+    fn check_shown_end(&mut self, fetched: &Fetched<'_>) -> Result<(), Violation> {
+        let (place, asked, end) = (fetched.place, fetched.asked, fetched.high_watermark);
+        if self.has_followers && end < self.log(place).ends.before(asked) {
+            return Ok(());
+        }
+        self.check_end(place, asked, end)
     }
 
     /// An end was given to somebody who asked at that time.

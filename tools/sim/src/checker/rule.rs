@@ -51,6 +51,12 @@ pub enum Rule {
     Protocol,
     /// The replica's own numbers fit together.
     Replica,
+    /// One controller decides in a term.
+    Controllers,
+    /// One offset of the metadata log, one state of the cluster.
+    Metadata,
+    /// What is below the high watermark is the same on all replicas in sync.
+    Replicas,
     /// The coordinator's state is what its records say.
     Coordinator,
     /// When all is healed, everything that waits is answered.
@@ -63,7 +69,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule.
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 29] = [
         Self::Lost,
         Self::Withdrawn,
         Self::Unseen,
@@ -86,6 +92,9 @@ impl Rule {
         Self::CommitInvented,
         Self::Protocol,
         Self::Replica,
+        Self::Controllers,
+        Self::Metadata,
+        Self::Replicas,
         Self::Coordinator,
         Self::Stuck,
         Self::Panicked,
@@ -210,6 +219,19 @@ impl Rule {
                 "replica invariant",
                 "Inside a replica: log start <= high watermark <= durable end <= log end, and none of \
                  them goes back in one life.",
+            ),
+            Self::Controllers => (
+                "two controllers",
+                "A term of the quorum has one leader. Two would decide different things.",
+            ),
+            Self::Metadata => (
+                "metadata differ",
+                "Brokers that have applied the metadata log up to the same entry know the same.",
+            ),
+            Self::Replicas => (
+                "replicas differ",
+                "Every replica in sync has on its disk what is below the high watermark, batch by batch as \
+                 the leader has it, and nothing ever takes its place.",
             ),
             Self::Coordinator => (
                 "coordinator invariant",

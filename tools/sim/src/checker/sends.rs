@@ -53,6 +53,11 @@ impl Batch {
         allowed.max(usize::from(self.is_open()))
     }
 
+    /// Whether its acknowledgement speaks for all replicas in sync.
+    pub(super) const fn is_on_all(&self) -> bool {
+        self.acks == -1
+    }
+
     /// Whether any attempt has not ended.
     pub(super) const fn is_open(&self) -> bool {
         self.ended < self.attempts

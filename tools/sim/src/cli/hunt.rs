@@ -22,6 +22,13 @@ pub(super) struct HuntArgs {
     list: bool,
 }
 
+/// What only several brokers have.
+const OF_CLUSTERS: [Mutant; 3] = [
+    Mutant::PositionBeforeSync,
+    Mutant::OldPositionCounts,
+    Mutant::HighWatermarkOfLeaderAlone,
+];
+
 /// The last line says what became of it; `xtask mutants` reads that.
 pub(super) fn run(args: &HuntArgs) -> Outcome {
     if args.list {
@@ -35,12 +42,20 @@ pub(super) fn run(args: &HuntArgs) -> Outcome {
         "none" => None,
         name => Some(name.parse::<Mutant>()?),
     };
+    let options = Options {
+        brokers: if chosen.is_some_and(|it| OF_CLUSTERS.contains(&it)) {
+            3
+        } else {
+            1
+        },
+        ..Options::default()
+    };
     let seeds = args.seeds.clone().unwrap_or(0..1);
     let count = seeds.end - seeds.start;
     let mut reached = 0;
     for seed in seeds {
         mutant::set(chosen);
-        let report = Launch::draw(seed, &Options::default()).run();
+        let report = Launch::draw(seed, &options).run();
         reached += mutant::reached();
         if let Some(violation) = report.violation {
             println!("{violation}");

@@ -9,7 +9,7 @@ use chronik_protocol::messages::{
 };
 
 use super::topics::{Role, Topics};
-use crate::actor::ActorOutputs;
+use crate::actor::{ActorOutputs, BrokerId};
 use crate::history::{Fact, Place};
 
 /// A topic that exists, as far as the actor knows.
@@ -35,6 +35,10 @@ pub struct Spot {
 pub struct Catalog {
     topics: Topics,
     known: Vec<Option<Known>>,
+    /// The broker that is asked; `None` where it leads everything.
+    home: Option<BrokerId>,
+    /// By topic, the partitions that `home` leads.
+    led: Vec<Vec<i32>>,
     told: BTreeSet<TopicId>,
     /// The topics that last are gone, or others have their names.
     wiped: bool,
@@ -43,12 +47,15 @@ pub struct Catalog {
 impl Catalog {
     /// Knows the conventions, and of no topic that it exists.
     #[must_use]
-    pub fn new(topics: Topics) -> Self {
+    pub fn new(topics: Topics, home: Option<BrokerId>) -> Self {
         let known = topics.all().iter().map(|_| None).collect();
+        let led = topics.all().iter().map(|_| Vec::new()).collect();
         let told = BTreeSet::new();
         Self {
             topics,
             known,
+            home,
+            led,
             told,
             wiped: false,
         }
@@ -73,10 +80,13 @@ impl Catalog {
         TopicName(StrBytes::from_string(name.unwrap_or_default()))
     }
 
-    /// The partitions of one topic that exist.
+    /// The partitions of one topic that can be written and read where this actor is connected.
     pub fn spots(&self, plan: usize) -> impl Iterator<Item = Spot> + use<> {
         let known = self.known(plan);
+        let led = self.led.get(plan).filter(|_| self.home.is_some()).cloned();
         let partitions = 0..known.map_or(0, |it| it.partitions);
+        let partitions =
+            partitions.filter(move |it| led.as_ref().is_none_or(|led| led.contains(it)));
         let topic = known.map_or(TopicId::ZERO, |it| it.id);
         partitions.map(move |partition| Spot {
             plan,
@@ -95,6 +105,19 @@ impl Catalog {
     pub fn knows_lasting(&self) -> bool {
         let lasting = self.topics.which(|plan| plan.role == Role::Lasting);
         lasting.iter().any(|plan| self.known(*plan).is_some())
+    }
+
+    /// Another broker is asked from now on. Until it has answered, it leads nothing.
+    pub fn turn_to(&mut self, broker: BrokerId) {
+        self.home = Some(broker);
+        self.led.iter_mut().for_each(Vec::clear);
+    }
+
+    /// Whether that partition can be written and read where this actor is connected.
+    #[must_use]
+    pub fn is_led(&self, spot: &Spot) -> bool {
+        let led = self.led.get(spot.plan);
+        self.home.is_none() || led.is_some_and(|led| led.contains(&spot.place.partition))
     }
 
     /// Whether that partition is still one of the topic of that name.
@@ -128,6 +151,11 @@ impl Catalog {
             let Some(plan) = self.topics.index_of(name) else {
                 continue;
             };
+            if let Some((home, led)) = self.home.zip(self.led.get_mut(plan)) {
+                let partitions = topic.partitions.iter();
+                let of_home = partitions.filter(|it| it.leader_id.0 == home.node_id());
+                *led = of_home.map(|it| it.partition_index).collect();
+            }
             let partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
             match topic.error_code {
                 0 => self.note(plan, topic_id(topic.topic_id), partitions, out),

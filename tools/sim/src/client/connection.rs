@@ -167,6 +167,11 @@ impl<A> Connection<A> {
         }
     }
 
+    /// From the next link on it leads to this broker.
+    pub const fn turn_to(&mut self, broker: BrokerId) {
+        self.habits.broker = broker;
+    }
+
     /// Closes it until [`Connection::open_at`]; what is in flight stays open for ever.
     pub fn close(&mut self, out: &mut ActorOutputs) -> Vec<A> {
         if matches!(self.state, State::Opening(_) | State::Open) {

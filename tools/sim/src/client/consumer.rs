@@ -82,6 +82,9 @@ impl Consumer {
             return;
         }
         self.next_at = self.desk.think(now);
+        if self.desk.moves_on(now, out) {
+            return self.fetcher.forget_session();
+        }
         if self.desk.dice.chance(self.fickle) && !self.fetcher.lanes.is_empty() {
             let index = self.desk.dice.index(self.fetcher.lanes.len());
             if let Some(lane) = self.fetcher.lanes.get(index).copied() {

@@ -41,6 +41,8 @@ pub struct Terms {
     pub id: ActorId,
     /// Whom it connects to.
     pub broker: BrokerId,
+    /// Brokers there are, each of which leads some partitions.
+    pub brokers: u16,
     /// The run's topics.
     pub topics: Topics,
     /// Requests by which it sets its pace. A run without enough of them goes on, and everybody in it.
@@ -61,6 +63,7 @@ pub struct Desk<A> {
     /// Its topics.
     pub(crate) catalog: Catalog,
     connection: Connection<Errand<A>>,
+    brokers: u16,
     budget: u64,
     until: Mono,
     /// Whether Metadata was answered on this link.
@@ -87,7 +90,8 @@ impl<A> Desk<A> {
             id: terms.id,
             dice,
             versions,
-            catalog: Catalog::new(terms.topics),
+            catalog: Catalog::new(terms.topics, (terms.brokers > 1).then_some(terms.broker)),
+            brokers: terms.brokers,
             connection,
             budget: terms.budget,
             until: terms.until,
@@ -209,6 +213,20 @@ impl<A> Desk<A> {
         own(lost)
     }
 
+    /// Goes to another broker now and then, which leads other partitions. Whether it does; only for who has nothing under
+    /// way here.
+    pub fn moves_on(&mut self, now: Mono, out: &mut ActorOutputs) -> bool {
+        if self.brokers == 1 || self.in_flight() > 0 || !self.dice.chance(RESTLESS_PERCENT) {
+            return false;
+        }
+        let broker = self.dice.index(usize::from(self.brokers));
+        let broker = BrokerId(u16::try_from(broker).unwrap_or(0));
+        self.connection.turn_to(broker);
+        self.catalog.turn_to(broker);
+        self.reconnect(now, out);
+        true
+    }
+
     /// Hangs up for good.
     pub fn close(&mut self, out: &mut ActorOutputs) -> Vec<A> {
         self.ready = false;
@@ -324,5 +342,7 @@ fn own<A>(errands: Vec<Errand<A>>) -> Vec<A> {
     own.collect()
 }
 
+/// Of a hundred times that a client could go to another broker, those that it does.
+const RESTLESS_PERCENT: u64 = 3;
 /// First version of Metadata that tells topic ids, and can ask for them.
 const WITH_TOPIC_IDS: i16 = 10;

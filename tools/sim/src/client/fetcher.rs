@@ -143,10 +143,11 @@ impl Fetcher {
         self.session = None;
     }
 
-    /// A Fetch for all partitions whose position is known; none where there is no such partition.
+    /// A Fetch for all partitions of this broker whose position is known; none where there is no such partition.
     pub fn request(&mut self, now: Mono, catalog: &Catalog) -> Option<(FetchRequest, Asked)> {
         self.lanes.sort_unstable_by_key(|lane| lane.spot);
         let ready = self.lanes.iter().filter(|lane| lane.position.is_some());
+        let ready = ready.filter(|lane| catalog.is_led(&lane.spot));
         let ready: Vec<Lane> = ready.copied().collect();
         if ready.is_empty() {
             return None;

@@ -14,6 +14,8 @@ pub enum Machine {
     Quorum,
     /// What concerns the data directory as a whole.
     Directory,
+    /// Connections to other brokers.
+    Peers,
 }
 
 /// See the module. Where something waits in a queue, the event says which queue moves.
@@ -41,6 +43,8 @@ pub enum HostEvent {
     Directory(u16),
     /// The checkpoint is written.
     CheckpointEnd,
+    /// The machine of connections to other brokers takes what is first in this line.
+    Peers(u16),
     /// The process, or with it the machine, dies.
     Die {
         /// The machine.
@@ -64,6 +68,8 @@ impl HostEvent {
             Self::Tick(Machine::Shard(shard)) => 10 << 32 | shard as u64,
             Self::Tick(Machine::Quorum) => 11 << 32,
             Self::Tick(Machine::Directory) => 12 << 32,
+            Self::Tick(Machine::Peers) => 16 << 32,
+            Self::Peers(line) => 17 << 32 | line as u64,
             Self::Directory(line) => 13 << 32 | line as u64,
             Self::CheckpointEnd => 14 << 32,
             Self::Die { power } => 15 << 32 | power as u64,

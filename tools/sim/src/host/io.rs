@@ -3,7 +3,8 @@
 use chronik_model::LogId;
 use chronik_node::{Client, ConnectionId, DirectoryInput, FrontendInput, Pieces};
 use chronik_sim_disk::SimDisk;
-use chronik_storage::disk::{DiskErrorKind, DiskOp};
+use chronik_storage::disk::DiskErrorKind;
+use chronik_storage::request::DiskOp;
 
 use super::HostEvent;
 use super::doors::Read;
@@ -12,7 +13,7 @@ use super::mail::Class;
 use super::node::{From, Moment, Node};
 use super::pool;
 use super::process::Ending;
-use crate::network::{Piece, Socket, WireId};
+use crate::network::{Caller, Piece, Socket, WireId};
 use crate::world::{Note, Stage, Trace};
 
 impl Node {
@@ -20,17 +21,14 @@ impl Node {
     pub(super) fn accept(&mut self, stage: &mut Stage, moment: &Moment, wire: WireId) {
         stage.count("connections");
         let (frontend, id) = self.doors.open(wire);
-        let client = Client {
-            listener: 0,
-            host: "client.sim".into(),
-        };
+        let client = Client::anonymous(0, "client.sim");
         self.step_frontend(
             stage,
             moment,
             frontend,
             FrontendInput::Connected(id, client),
         );
-        let socket = Socket { frontend, id };
+        let socket = Socket::Frontend(frontend, id);
         stage.on_network(|network, times| network.accepted(times, wire, socket));
     }
 
@@ -39,12 +37,12 @@ impl Node {
         &mut self,
         stage: &mut Stage,
         moment: &Moment,
-        socket: Socket,
+        (frontend, id): (u16, ConnectionId),
         piece: Piece,
     ) {
-        if let Some(door) = self.doors.get(socket.frontend, socket.id) {
+        if let Some(door) = self.doors.get(frontend, id) {
             door.put(piece);
-            self.read(stage, moment, socket.frontend, socket.id);
+            self.read(stage, moment, frontend, id);
         }
     }
 
@@ -103,7 +101,7 @@ impl Node {
         let bytes = pieces.joined().unwrap_or_default();
         stage.trace.bytes(&bytes);
         stage.counters.add("bytes-sent", bytes.len() as u64);
-        if let Some((actor, link)) = stage.network.ends(wire) {
+        if let Some(Caller::Actor(actor, link)) = stage.network.caller(wire) {
             stage.note(Note::Down(actor, link, bytes.len()));
         }
         stage.on_network(|network, times| network.send_down(times, wire, bytes));

@@ -9,7 +9,7 @@ use chronik_storage::recovery::RecoveryReport;
 use super::node::{From, Moment, Node};
 use super::process::{self, Ending};
 use super::start;
-use super::{Ambush, Damaged, Host, HostEvent, State, Wanted};
+use super::{Ambush, Damaged, Host, HostEvent, Machine, State, Wanted};
 use crate::checker::{Rule, Violation};
 use crate::history::Happening;
 use crate::world::{Event, Note, Stage};
@@ -94,6 +94,11 @@ impl Host {
         let moment = self.moment(stage);
         if let State::Up(node) = &mut self.state {
             node.deliver(stage, &moment, From::Quorum, wanted);
+            if self.setup.brokers > 1 {
+                // Nobody says anything before the first election.
+                let deadline = node.quorum.deadline();
+                node.arm(stage, &moment, Machine::Quorum, deadline);
+            }
         }
     }
 
@@ -116,7 +121,7 @@ impl Host {
             return;
         };
         if !self.serves && node.registered && node.ending == Ending::No {
-            node.open_frontends(self.id);
+            node.open_frontends(start::identity(self.id, &self.setup));
             self.serves = true;
             stage.note(Note::Serves(self.id, self.life));
             stage.happened(Happening::Serves { life: self.life });

@@ -8,6 +8,8 @@ mod faults;
 mod io;
 mod journal;
 mod life;
+mod links;
+mod logs;
 mod mail;
 mod node;
 mod pool;
@@ -16,16 +18,18 @@ mod start;
 mod steps;
 
 pub use event::{HostEvent, Machine};
+pub use logs::Span;
 
 use std::rc::Rc;
 
 use chronik_model::Mono;
 use chronik_model::rng::Rng;
+use chronik_node::LinkId;
 use chronik_sim_disk::SimDisk;
 
 use crate::actor::BrokerId;
 use crate::clock::Clocks;
-use crate::network::{Piece, Times, WireId};
+use crate::network::{Piece, Port, Socket, Times, WireId};
 use crate::plan::Fault;
 use crate::random::{Purpose, Seed};
 use crate::run::Setup;
@@ -170,14 +174,38 @@ impl Host {
             State::Idle => refuse(stage, wire),
             State::Up(node) => {
                 let socket = stage.network.socket(wire);
+                let port = stage.network.called(wire).map(|(_, port)| port);
                 match (piece, socket) {
-                    (Piece::Open, _) if self.serves && node.ending == Ending::No => {
+                    // Nobody is registered before voters have been heard.
+                    (Piece::Open, _) if port == Some(Port::Quorum) && node.hears_voters() => {
+                        node.accept_voter(stage, wire);
+                    }
+                    (Piece::Open, _)
+                        if port == Some(Port::Clients)
+                            && self.serves
+                            && node.ending == Ending::No =>
+                    {
                         node.accept(stage, &moment, wire);
                     }
-                    (piece, Some(socket)) => node.receive(stage, &moment, socket, piece),
+                    (piece, Some(Socket::Frontend(frontend, id))) => {
+                        node.receive(stage, &moment, (frontend, id), piece);
+                    }
+                    (piece, Some(Socket::Quorum(number))) => {
+                        node.hear_link(stage, &moment, LinkId::Accepted(number), piece);
+                    }
                     (Piece::Open | Piece::Bytes(_) | Piece::End, None) => refuse(stage, wire),
                 }
             }
+        }
+    }
+
+    /// Something from the network on a connection that a life of this broker has opened.
+    pub(crate) fn hear(&mut self, stage: &mut Stage, (life, number): (u32, u64), piece: Piece) {
+        let moment = self.moment(stage);
+        if let State::Up(node) = &mut self.state
+            && life == self.life
+        {
+            node.hear_link(stage, &moment, LinkId::Opened(number), piece);
         }
     }
 
@@ -213,6 +241,11 @@ impl Host {
             HostEvent::Quorum(line) => {
                 if let Some(input) = node.take_for_quorum(line) {
                     node.step_quorum(stage, &moment, input);
+                }
+            }
+            HostEvent::Peers(line) => {
+                if let Some(input) = node.take_for_peers(line) {
+                    node.step_peers(stage, &moment, input);
                 }
             }
             HostEvent::EndTurn(frontend) => node.end_turn(stage, &moment, frontend),

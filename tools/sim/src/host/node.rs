@@ -5,16 +5,16 @@ use std::sync::Arc;
 use chronik_model::{Mono, Now};
 use chronik_node::{
     ClusterView, Directory, DirectoryInput, DirectoryWrite, FrameLimits, Frontend, FrontendConfig,
-    FrontendId, FrontendInput, Message, Quorum, QuorumInput, Shard, ShardInput, ShardRequest,
-    Started,
+    FrontendId, FrontendInput, Identity, Message, Peers, PeersInput, Quorum, QuorumInput, Shard,
+    ShardInput, ShardRequest, Started,
 };
 
 use super::doors::Doors;
 use super::journal::Journal;
+use super::links::Links;
 use super::mail::{Class, Delays, Mail};
 use super::pool::Pool;
 use super::process::Ending;
-use super::start::identity;
 use super::{HostEvent, Machine};
 use crate::actor::BrokerId;
 use crate::clock::Clocks;
@@ -31,6 +31,8 @@ pub(super) enum From {
     Disk,
     Directory,
     Process,
+    /// There is none in a broker that is alone.
+    Peers,
 }
 
 impl From {
@@ -59,6 +61,8 @@ struct Armed {
 pub(super) struct Node {
     pub(super) quorum: Quorum,
     pub(super) directory: Directory,
+    pub(super) peers: Peers,
+    pub(super) links: Links,
     pub(super) shards: Vec<Shard>,
     pub(super) frontends: Vec<Frontend>,
     pub(super) journal: Journal,
@@ -72,16 +76,18 @@ pub(super) struct Node {
     to_frontend: Mail<FrontendInput>,
     to_quorum: Mail<QuorumInput>,
     to_directory: Mail<DirectoryInput>,
+    to_peers: Mail<PeersInput>,
     /// By frontend: shards that it asked since its last end of turn, as bits.
     pub(super) turns: Vec<u64>,
     pub(super) view: Option<Arc<ClusterView>>,
-    /// Shards first, then frontends, the controller and the directory.
+    /// Shards first, then frontends, the controller, the directory and the peers.
     armed: Vec<Option<Armed>>,
     pub(super) registered: bool,
     /// The process is to end.
     pub(super) halted: bool,
     pub(super) frontend_count: u16,
     max_pipelined: usize,
+    has_peers: bool,
 }
 
 impl Node {
@@ -90,10 +96,12 @@ impl Node {
         let limits = FrameLimits {
             max_frame_bytes: setup.max_frame_bytes,
         };
-        let senders = frontends + shards + From::OTHERS;
+        let senders = frontends + shards + From::OTHERS + u16::from(setup.brokers > 1);
         let node = Self {
             quorum: started.quorum,
             directory: started.directory,
+            peers: started.peers,
+            links: Links::default(),
             shards: started.shards,
             frontends: Vec::new(),
             journal: Journal::new(started.ring),
@@ -106,23 +114,25 @@ impl Node {
             to_frontend: Mail::new(frontends, senders),
             to_quorum: Mail::new(1, senders),
             to_directory: Mail::new(1, senders),
+            to_peers: Mail::new(1, senders),
             turns: vec![0; usize::from(frontends)],
             view: None,
-            armed: vec![None; usize::from(shards + frontends) + 2],
+            armed: vec![None; usize::from(shards + frontends) + 3],
             registered: false,
             halted: false,
             frontend_count: frontends,
             max_pipelined: setup.max_pipelined,
+            has_peers: setup.brokers > 1,
         };
         (node, started.messages)
     }
 
     /// Opens the doors, once registered.
-    pub(super) fn open_frontends(&mut self, broker: BrokerId) {
+    pub(super) fn open_frontends(&mut self, identity: Identity) {
         let Some(view) = self.view.clone() else {
             panic!("registration publishes a view");
         };
-        let identity = Arc::new(identity(broker));
+        let identity = Arc::new(identity);
         let frontend = |id| {
             let config = FrontendConfig {
                 id: FrontendId(id),
@@ -152,6 +162,7 @@ impl Node {
             From::Disk => frontends + shards + 2,
             From::Directory => frontends + shards + 3,
             From::Process => frontends + shards + 4,
+            From::Peers => frontends + shards + 5,
         }
     }
 
@@ -168,7 +179,7 @@ impl Node {
             From::Disk => Class::DiskDone,
             From::Journal => Class::Committed,
             From::Quorum => Class::View,
-            From::Directory | From::Process => Class::Main,
+            From::Directory | From::Process | From::Peers => Class::Main,
         };
         let at = self.delays.message(stage.now, class);
         let (line, at) = self.to_shard.put(shard, self.place(from), input, at);
@@ -250,6 +261,18 @@ impl Node {
         moment.at(stage, at, HostEvent::Directory(line));
     }
 
+    pub(super) fn tell_peers(
+        &mut self,
+        stage: &mut Stage,
+        moment: &Moment,
+        from: From,
+        input: PeersInput,
+    ) {
+        let at = self.delays.message(stage.now, Class::Main);
+        let (line, at) = self.to_peers.put(0, self.place(from), input, at);
+        moment.at(stage, at, HostEvent::Peers(line));
+    }
+
     /// Whether no message is on its way to a machine that could ask for something.
     pub(super) fn is_quiet(&self) -> bool {
         self.to_shard.is_empty() && self.to_quorum.is_empty()
@@ -271,10 +294,17 @@ impl Node {
         self.to_directory.take(line).map(|(_, input)| input)
     }
 
+    pub(super) fn take_for_peers(&mut self, line: u16) -> Option<PeersInput> {
+        self.to_peers.take(line).map(|(_, input)| input)
+    }
+
     /// Ticks a machine whose deadline has passed, if it still has one.
     pub(super) fn tick(&mut self, stage: &mut Stage, moment: &Moment, machine: Machine) {
         let place = self.place_of(machine);
-        if self.armed[place].is_none_or(|armed| armed.at != stage.now) {
+        // After a pause it comes late. In a broker that is alone it is lost then: its seeds keep their histories.
+        let is_due =
+            |armed: Armed| armed.at == stage.now || (self.has_peers && armed.at < stage.now);
+        if !self.armed[place].is_some_and(is_due) {
             return;
         }
         self.armed[place] = None;
@@ -293,6 +323,7 @@ impl Node {
             }
             Machine::Quorum => self.step_quorum(stage, moment, QuorumInput::Tick),
             Machine::Directory => self.step_directory(stage, moment, DirectoryInput::Tick),
+            Machine::Peers => self.step_peers(stage, moment, PeersInput::Tick),
         }
     }
 
@@ -305,6 +336,7 @@ impl Node {
             }
             Machine::Quorum => self.quorum.deadline(),
             Machine::Directory => self.directory.deadline(),
+            Machine::Peers => self.peers.deadline(),
         }
     }
 
@@ -332,6 +364,7 @@ impl Node {
             Machine::Frontend(frontend) => self.shards.len() + usize::from(frontend),
             Machine::Quorum => self.shards.len() + usize::from(self.frontend_count),
             Machine::Directory => self.shards.len() + usize::from(self.frontend_count) + 1,
+            Machine::Peers => self.shards.len() + usize::from(self.frontend_count) + 2,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chronik_model::LogId;
 use chronik_model::rng::Rng;
 use chronik_sim_disk::{DiskQueue, SimDisk};
-use chronik_storage::disk::{DiskDone, DiskOp, DiskRequest};
+use chronik_storage::request::{DiskDone, DiskOp, DiskRequest};
 
 /// See the module. The first operation of every queue is under way, and what may overtake it.
 #[derive(Debug, Default)]

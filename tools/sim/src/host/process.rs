@@ -4,7 +4,7 @@ use chronik_model::LogId;
 use chronik_model::rng::Rng;
 use chronik_node::{DirectoryInput, DirectoryWrite, Order};
 use chronik_sim_disk::SimDisk;
-use chronik_storage::disk::DiskOp;
+use chronik_storage::request::DiskOp;
 
 use super::HostEvent;
 use super::node::{From, Moment, Node};
@@ -62,6 +62,7 @@ impl Node {
                 for wire in self.doors.all() {
                     stage.on_network(|network, times| network.close_down(times, wire));
                 }
+                self.end_links(stage, moment);
                 self.frontends.clear();
                 self.ending = Ending::FrontendsGone;
             }

@@ -3,7 +3,7 @@
 use chronik_model::ids::base64_url;
 use chronik_model::rng::Rng;
 use chronik_model::{NodeId, Now};
-use chronik_node::{Endpoint, Identity, Start, Started};
+use chronik_node::{Endpoint, Identity, Peer, PeerAddress, Start, Started};
 use chronik_storage::Disk;
 use chronik_storage::disk::{DiskErrorKind, replace_file};
 use chronik_storage::journal::ring::{RING_DIRECTORY, ring_path};
@@ -11,10 +11,13 @@ use chronik_storage::meta_properties::{META_PROPERTIES_PATH, MetaProperties};
 use chronik_storage::store::StoreLimits;
 
 use crate::actor::BrokerId;
+use crate::network::Port;
 use crate::run::Setup;
 
 /// Of all brokers.
 const CLUSTER_ID: &str = "simulated-cluster-000";
+const CLIENT_PORT: u16 = 9092;
+const QUORUM_PORT: u16 = 9093;
 /// `meta.properties` is a few lines.
 const MAX_META_BYTES: usize = 64 << 10;
 
@@ -37,7 +40,7 @@ pub(super) fn start(
     let half_a_file = usize::try_from(setup.journal_file_bytes / 2).unwrap_or(usize::MAX);
     let start = Start {
         meta,
-        identity: identity(broker),
+        identity: identity(broker, setup),
         settings: setup.settings.iter().cloned().collect(),
         incarnation: chance.bytes16(),
         shard_count: setup.shards,
@@ -52,30 +55,64 @@ pub(super) fn start(
         },
         max_request_bytes: usize::MAX,
         snapshots: None,
+        peers: peers(setup, broker),
     };
     start.run(disk, now).map_err(|error| error.to_string())
 }
 
 /// Who a broker is.
-pub(super) fn identity(broker: BrokerId) -> Identity {
+pub(super) fn identity(broker: BrokerId, setup: &Setup) -> Identity {
     Identity {
         node_id: node_id(broker),
         cluster_id: CLUSTER_ID.to_owned(),
         listeners: vec![endpoint(broker)],
         rack: None,
+        nodes: usize::from(setup.brokers),
     }
 }
 
 fn node_id(broker: BrokerId) -> NodeId {
-    NodeId(i32::from(broker.0) + 1)
+    NodeId(broker.node_id())
 }
 
 fn endpoint(broker: BrokerId) -> Endpoint {
     Endpoint {
         listener: "PLAINTEXT".to_owned(),
-        host: format!("broker-{}.sim", broker.0),
-        port: 9092,
+        host: host(broker),
+        port: CLIENT_PORT,
     }
+}
+
+fn host(broker: BrokerId) -> String {
+    format!("broker-{}.sim", broker.0)
+}
+
+/// All other brokers.
+fn peers(setup: &Setup, broker: BrokerId) -> Vec<Peer> {
+    let others = (0..setup.brokers).map(BrokerId);
+    let others = others.filter(|other| *other != broker);
+    let address = |broker, port| PeerAddress {
+        host: host(broker),
+        port,
+    };
+    let peer = |other| Peer {
+        node_id: node_id(other),
+        brokers: address(other, CLIENT_PORT),
+        quorum: address(other, QUORUM_PORT),
+    };
+    others.map(peer).collect()
+}
+
+/// What an address of [`peers`] leads to.
+pub(super) fn called(address: &PeerAddress) -> (BrokerId, Port) {
+    let name = address.host.strip_prefix("broker-");
+    let number = name.and_then(|name| name.strip_suffix(".sim")?.parse().ok());
+    let broker = number.unwrap_or_else(|| panic!("there is no {address}"));
+    let port = match address.port {
+        QUORUM_PORT => Port::Quorum,
+        _ => Port::Clients,
+    };
+    (BrokerId(broker), port)
 }
 
 fn read_meta(disk: &mut dyn Disk) -> Result<Option<MetaProperties>, String> {

@@ -20,6 +20,10 @@ impl Node {
         let mut out = Vec::new();
         self.quorum.step(moment.now, input, &mut out);
         self.deliver(stage, moment, From::Quorum, out);
+        if let Some(term) = self.quorum.deciding_term() {
+            let verdict = stage.watch.decides(stage.now, moment.broker, term);
+            stage.judge(verdict);
+        }
         let deadline = self.quorum.deadline();
         self.arm(stage, moment, Machine::Quorum, deadline);
     }
@@ -55,6 +59,8 @@ impl Node {
                     self.tell_frontend(stage, moment, (from, frontend.0), input);
                 }
                 Message::Published(view) => {
+                    let verdict = stage.watch.published(stage.now, moment.broker, &view);
+                    stage.judge(verdict);
                     for frontend in 0..self.frontend_count {
                         let input = FrontendInput::View(Arc::clone(&view));
                         self.tell_frontend(stage, moment, (from, frontend), input);
@@ -74,6 +80,7 @@ impl Node {
                     }
                     self.tell_directory(stage, moment, from, input);
                 }
+                Message::Peers(input) => self.tell_peers(stage, moment, from, input),
                 Message::Process(order) => self.obey(stage, moment, order),
             }
         }
@@ -205,11 +212,10 @@ impl Node {
             }
             // Nothing is logged here.
             FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
-            FrontendOutput::Volume { ticket, part } => {
+            FrontendOutput::Volume(ticket) => {
                 let answer = PartitionAnswer::Failed(ErrorCode::KafkaStorageError);
                 inputs.push_back(FrontendInput::Shard(vec![ShardReply::Partition {
                     ticket,
-                    part,
                     answer,
                 }]));
             }
@@ -225,7 +231,7 @@ impl Node {
     }
 }
 
-fn follow(stage: &mut Stage, machine: &str, input: &dyn std::fmt::Debug) {
+pub(super) fn follow(stage: &mut Stage, machine: &str, input: &dyn std::fmt::Debug) {
     if stage.trace.is_followed() {
         let detail = format!("{machine} is told {input:?}");
         stage.trace.detail(stage.now, &detail);

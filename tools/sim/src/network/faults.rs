@@ -3,7 +3,7 @@
 use chronik_model::Mono;
 use chronik_model::rng::Rng;
 
-use super::{Network, Piece, Times, Way, WireId, index};
+use super::{Caller, Network, Piece, Times, Way, WireId, index};
 use crate::actor::BrokerId;
 
 impl Network {
@@ -19,15 +19,14 @@ impl Network {
         hit.len() as u64
     }
 
-    /// The client's side of some connections is gone, and the broker is never told. Returns how many.
+    /// The caller's side of some connections is gone, and the broker is never told. Returns how many.
     pub(crate) fn halve(&mut self, times: &mut Times<'_>, broker: BrokerId, rng: &mut Rng) -> u64 {
         let hit = self.choose(broker, rng);
         for id in &hit {
             self.cut_short(*id, rng);
             self.put(times, *id, Way::Down, Piece::End);
             if let Some(wire) = self.wires.get_mut(index(*id)) {
-                let from = (wire.actor, wire.link);
-                self.by_link.remove(&from);
+                self.by_caller.remove(&wire.caller);
             }
         }
         hit.len() as u64
@@ -54,23 +53,41 @@ impl Network {
     }
 
     /// A broker's process is gone: its machine ends all its connections, and any part of what was
-    /// under way to the clients arrives.
+    /// under way from it arrives.
     pub(crate) fn process_died(&mut self, times: &mut Times<'_>, broker: BrokerId, rng: &mut Rng) {
         for id in self.standing(broker) {
             self.cut_short(id, rng);
             self.close_down(times, id);
         }
+        for (caller, id) in self.opened_by(broker) {
+            self.cut_short(id, rng);
+            self.close_up(times, caller);
+        }
     }
 
-    /// A broker's machine is gone: nobody says so to the clients. They learn of it when they write
-    /// and the machine is there again.
+    /// A broker's machine is gone: nobody says so to the others. They learn of it when they write
+    /// and the machine is there again; those whom it had called never do.
     pub(crate) fn machine_died(&mut self, broker: BrokerId, rng: &mut Rng) {
+        for (caller, id) in self.opened_by(broker) {
+            self.cut_short(id, rng);
+            self.by_caller.remove(&caller);
+            self.deafen(id);
+        }
         for id in self.standing(broker) {
             self.cut_short(id, rng);
             if let Some(wire) = self.wires.get_mut(index(id)) {
                 wire.socket = None;
             }
         }
+    }
+
+    /// Connections that a broker has opened to others.
+    fn opened_by(&self, broker: BrokerId) -> Vec<(Caller, WireId)> {
+        let opened = self.by_caller.iter();
+        opened
+            .filter(|(caller, _)| caller.broker() == Some(broker))
+            .map(|(caller, id)| (*caller, *id))
+            .collect()
     }
 
     fn standing(&self, broker: BrokerId) -> Vec<WireId> {

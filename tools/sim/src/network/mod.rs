@@ -1,4 +1,4 @@
-//! Byte streams between actors and brokers: in order, late, cut anywhere, and sometimes lost.
+//! Byte streams to brokers, from actors and from other brokers: in order, late, cut anywhere, and sometimes lost.
 
 mod faults;
 mod pipe;
@@ -23,12 +23,39 @@ const RETRANSMIT_NS: u64 = 200_000_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WireId(pub u32);
 
+/// Who opened a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Caller {
+    /// An actor.
+    Actor(ActorId, Link),
+    /// A broker in one of its lives, which counts the connections that it opens.
+    Broker(BrokerId, u32, u64),
+}
+
+impl Caller {
+    const fn broker(self) -> Option<BrokerId> {
+        match self {
+            Self::Actor(..) => None,
+            Self::Broker(broker, ..) => Some(broker),
+        }
+    }
+}
+
+/// What a broker listens on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Port {
+    /// For clients, and replicas that fetch.
+    Clients,
+    /// For other voters.
+    Quorum,
+}
+
 /// What the network does next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NetworkEvent {
     /// What stands first on its way to the broker arrives.
     Up(WireId),
-    /// What stands first on its way to the actor arrives.
+    /// What stands first on its way to the caller arrives.
     Down(WireId),
 }
 
@@ -51,7 +78,7 @@ impl NetworkEvent {
 /// One thing on its way.
 #[derive(Debug, Clone)]
 pub(crate) enum Piece {
-    /// To a broker: somebody wants to connect. To an actor: the connection stands.
+    /// To a broker: somebody wants to connect. To the caller: the connection stands.
     Open,
     /// Bytes.
     Bytes(Bytes),
@@ -61,20 +88,22 @@ pub(crate) enum Piece {
 
 /// Where a connection ends in a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Socket {
-    pub(crate) frontend: u16,
-    pub(crate) id: ConnectionId,
+pub(crate) enum Socket {
+    /// At a frontend.
+    Frontend(u16, ConnectionId),
+    /// Where voters are heard, with the broker's number for the connection.
+    Quorum(u64),
 }
 
 /// See the module.
 #[derive(Debug)]
 struct Wire {
-    actor: ActorId,
-    link: Link,
+    caller: Caller,
     broker: BrokerId,
+    port: Port,
     /// The broker's side, once it has accepted.
     socket: Option<Socket>,
-    /// The actor wants to hear of it.
+    /// The caller wants to hear of it.
     heard: bool,
     up: Pipe,
     down: Pipe,
@@ -86,7 +115,7 @@ pub struct Network {
     pace: Pace,
     rng: Rng,
     wires: Vec<Wire>,
-    by_link: BTreeMap<(ActorId, Link), WireId>,
+    by_caller: BTreeMap<Caller, WireId>,
     /// By broker: until when bytes stand still on their way to it, and from it.
     clogged: Vec<[Mono; 2]>,
 }
@@ -103,7 +132,7 @@ impl Network {
             pace,
             rng,
             wires: Vec::new(),
-            by_link: BTreeMap::new(),
+            by_caller: BTreeMap::new(),
             clogged: vec![[Mono(0); 2]; usize::from(brokers)],
         }
     }
@@ -112,33 +141,37 @@ impl Network {
         self.wires.get(index(id))
     }
 
-    /// An actor connects.
-    pub(crate) fn open(&mut self, times: &mut Times<'_>, from: (ActorId, Link), broker: BrokerId) {
+    /// Somebody connects.
+    pub(crate) fn open(
+        &mut self,
+        times: &mut Times<'_>,
+        caller: Caller,
+        (broker, port): (BrokerId, Port),
+    ) {
         let id = WireId(u32::try_from(self.wires.len()).unwrap_or(u32::MAX));
-        let (actor, link) = from;
         self.wires.push(Wire {
-            actor,
-            link,
+            caller,
             broker,
+            port,
             socket: None,
             heard: true,
             up: Pipe::default(),
             down: Pipe::default(),
         });
-        self.by_link.insert(from, id);
+        self.by_caller.insert(caller, id);
         self.put(times, id, Way::Up, Piece::Open);
     }
 
-    /// An actor writes.
-    pub(crate) fn send_up(&mut self, times: &mut Times<'_>, from: (ActorId, Link), bytes: Bytes) {
-        if let Some(id) = self.by_link.get(&from).copied() {
+    /// A caller writes.
+    pub(crate) fn send_up(&mut self, times: &mut Times<'_>, caller: Caller, bytes: Bytes) {
+        if let Some(id) = self.by_caller.get(&caller).copied() {
             self.put_bytes(times, id, Way::Up, bytes);
         }
     }
 
-    /// An actor closes, and hears nothing more.
-    pub(crate) fn close_up(&mut self, times: &mut Times<'_>, from: (ActorId, Link)) {
-        if let Some(id) = self.by_link.remove(&from) {
+    /// A caller closes, and hears nothing more.
+    pub(crate) fn close_up(&mut self, times: &mut Times<'_>, caller: Caller) {
+        if let Some(id) = self.by_caller.remove(&caller) {
             self.put(times, id, Way::Up, Piece::End);
             self.deafen(id);
         }
@@ -181,14 +214,14 @@ impl Network {
         self.wire(id).and_then(|wire| wire.socket)
     }
 
-    /// The actor's side of a connection.
-    pub(crate) fn ends(&self, id: WireId) -> Option<(ActorId, Link)> {
-        self.wire(id).map(|wire| (wire.actor, wire.link))
+    /// Who opened a connection.
+    pub(crate) fn caller(&self, id: WireId) -> Option<Caller> {
+        self.wire(id).map(|wire| wire.caller)
     }
 
-    /// The broker at the end of a connection.
-    pub(crate) fn broker(&self, id: WireId) -> Option<BrokerId> {
-        self.wire(id).map(|wire| wire.broker)
+    /// Whom a connection was opened to.
+    pub(crate) fn called(&self, id: WireId) -> Option<(BrokerId, Port)> {
+        self.wire(id).map(|wire| (wire.broker, wire.port))
     }
 
     /// What would arrive now arrives later.
@@ -203,10 +236,8 @@ impl Network {
     /// What arrives with an event; none where it is stopped on its way, or nobody hears it.
     pub(crate) fn arrive(&mut self, times: &mut Times<'_>, event: NetworkEvent) -> Option<Piece> {
         let (id, way) = event.parts();
-        let wire = self.wires.get_mut(index(id))?;
-        let clogged = self.clogged.get(usize::from(wire.broker.0));
-        let until = clogged.map_or(Mono(0), |ways| ways[way as usize]);
-        let pipe = wire.pipe(way);
+        let until = self.clogged_until(id, way);
+        let pipe = self.wires.get_mut(index(id))?.pipe(way);
         if pipe.is_empty() {
             return None;
         }
@@ -222,14 +253,27 @@ impl Network {
         }
     }
 
+    /// Until when bytes stand still, be it at the one end or the other.
+    fn clogged_until(&self, id: WireId, way: Way) -> Mono {
+        let at = |broker: BrokerId, way: Way| {
+            let ways = self.clogged.get(usize::from(broker.0));
+            ways.map_or(Mono(0), |ways| ways[way as usize])
+        };
+        let Some(wire) = self.wire(id) else {
+            return Mono(0);
+        };
+        let far = wire.caller.broker().map(|caller| at(caller, way.back()));
+        at(wire.broker, way).max(far.unwrap_or(Mono(0)))
+    }
+
     fn heard(&mut self, id: WireId, piece: Piece) -> Option<Piece> {
         let wire = self.wires.get_mut(index(id))?;
         if !wire.heard {
             return None;
         }
         if matches!(piece, Piece::End) {
-            let from = (wire.actor, wire.link);
-            self.by_link.remove(&from);
+            let caller = wire.caller;
+            self.by_caller.remove(&caller);
             self.deafen(id);
         }
         Some(piece)

@@ -9,10 +9,20 @@ use super::Piece;
 /// Which direction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Way {
-    /// From the actor to the broker.
+    /// From the caller to the broker.
     Up = 0,
-    /// From the broker to the actor.
+    /// From the broker to the caller.
     Down = 1,
+}
+
+impl Way {
+    /// The other direction.
+    pub(super) const fn back(self) -> Self {
+        match self {
+            Self::Up => Self::Down,
+            Self::Down => Self::Up,
+        }
+    }
 }
 
 /// What is on its way, oldest first. Every piece has an event of its own in the schedule, and none is

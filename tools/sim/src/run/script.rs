@@ -16,6 +16,8 @@ pub struct Options {
     pub operations: u64,
     /// Most faults of a run.
     pub most_faults: u64,
+    /// Brokers there are.
+    pub brokers: u16,
 }
 
 impl Default for Options {
@@ -24,6 +26,7 @@ impl Default for Options {
             kinds: FaultKind::ALL.iter().map(|(kind, _)| *kind).collect(),
             operations: 2_000,
             most_faults: 24,
+            brokers: 1,
         }
     }
 }
@@ -43,9 +46,13 @@ impl Script {
     /// The script of a seed.
     #[must_use]
     pub fn draw(seed: Seed, options: &Options) -> Self {
-        let setup = Setup::draw(seed, options.operations);
+        let mut setup = Setup::draw(seed, options.operations);
+        if options.brokers > 1 {
+            setup.join(options.brokers);
+        }
         let mut rng = seed.stream(Purpose::Faults, 0);
         let kinds = options.kinds.iter().copied();
+        let kinds = kinds.filter(|kind| options.brokers == 1 || !UNSUITED.contains(kind));
         let kinds: Vec<_> = kinds.filter(|kind| is_in(&mut rng, *kind)).collect();
         let odds = Odds {
             count: if kinds.is_empty() {
@@ -61,6 +68,9 @@ impl Script {
         Self { seed, setup, plan }
     }
 }
+
+/// What clusters do not survive yet: they elect no other leader, and replace no disk.
+const UNSUITED: [FaultKind; 3] = [FaultKind::Rot, FaultKind::Misdirect, FaultKind::Wipe];
 
 /// Whether a seed that may take a kind of fault does. Kinds that hide others, as they are excuses for
 /// almost everything, are rare.

@@ -92,6 +92,23 @@ impl Setup {
     }
 }
 
+impl Setup {
+    /// Makes a cluster of it, in which every partition has up to three replicas.
+    pub(super) fn join(&mut self, brokers: u16) {
+        self.brokers = brokers;
+        let replicas = brokers.min(MOST_REPLICAS).to_string();
+        for name in [
+            "default.replication.factor",
+            "offsets.topic.replication.factor",
+        ] {
+            self.settings.push((name.to_owned(), replicas.clone()));
+        }
+        // Followers can not copy a log with gaps yet.
+        let setting = ("log.cleaner.enable".to_owned(), "false".to_owned());
+        self.settings.push(setting);
+    }
+}
+
 impl Pace {
     fn draw(rng: &mut Rng) -> Self {
         let slow = rng.below(16);
@@ -141,6 +158,8 @@ fn settings(rng: &mut Rng) -> Vec<(String, String)> {
         .collect()
 }
 
+const MOST_REPLICAS: u16 = 3;
+
 /// One of several values, the same one being likelier where it is named twice.
 fn pick<T: Copy>(rng: &mut Rng, values: &[T]) -> T {
     let drawn = usize::try_from(rng.below(values.len() as u64)).unwrap_or(0);
@@ -155,7 +174,10 @@ mod tests {
     fn every_drawn_setting_exists_and_is_valid() {
         use chronik_model::config::{broker_key, validate};
         for seed in 0..50 {
-            for (name, value) in Setup::draw(Seed(seed), 1).settings {
+            let mut cluster = Setup::draw(Seed(seed), 1);
+            cluster.join(3);
+            let settings = Setup::draw(Seed(seed), 1).settings;
+            for (name, value) in settings.into_iter().chain(cluster.settings) {
                 let key = broker_key(&name).unwrap_or_else(|| panic!("{name}"));
                 assert_eq!(validate(key, &value), Ok(()), "{name}={value}");
             }

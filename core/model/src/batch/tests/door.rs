@@ -6,7 +6,7 @@ use crate::batch::{
     RecordError, Refusal, RefusedRecord, RefusedRecords, TimestampRule, TimestampType,
     check_records, recompress, validate_produced, verify,
 };
-use crate::compression::{Codec, CompressionError, DecompressLimits, Decompressor};
+use crate::compression::{Codec, CompressionError, DecompressLimits, Decompressor, compress};
 use crate::{ErrorCode, LeaderEpoch, Offset};
 
 pub(super) const RULES: ProduceRules = ProduceRules {
@@ -466,6 +466,23 @@ fn lz4_blocks_that_java_can_not_read_are_refused() {
     let view = verify(&bytes).unwrap();
     let result = check_records(&view, &RULES, &mut Decompressor::new());
     assert_eq!(result, Err(BatchError::LinkedBlocks));
+}
+
+#[test]
+fn records_in_two_lz4_frames_are_invalid() {
+    let plain = sample(Codec::None);
+    let (one, two) = plain[61..].split_at(20);
+    let mut bytes = sample(Codec::Lz4);
+    bytes.truncate(61);
+    for half in [one, two] {
+        bytes.extend(compress(Codec::Lz4, None, half).unwrap());
+    }
+    let length = u32::try_from(bytes.len() - 12).unwrap();
+    bytes[8..12].copy_from_slice(&length.to_be_bytes());
+    reseal(&mut bytes);
+    let view = verify(&bytes).unwrap();
+    let refused = check_records(&view, &RULES, &mut Decompressor::new()).unwrap_err();
+    assert_eq!(refused.error_code(), ErrorCode::InvalidRecord, "{refused}");
 }
 
 #[test]

@@ -9,8 +9,8 @@ config_keys! { ACCEPTED:
         "Threads for background work.";
     "client.quota.callback.class" Class [] ANY, ReadOnly AcceptedNoEffect
         "Java class that sets client quotas.";
-    "config.providers" List [""] ANY, ClusterWide AcceptedNoEffect
-        "Java classes that look up values elsewhere.";
+    "config.providers" List [""] ANY, ClusterWide Honoured
+        "Names of those who look up values elsewhere when a broker starts.";
     "control.plane.listener.name" String [] ANY, ReadOnly AcceptedNoEffect
         "Listener for the controller in ZooKeeper mode.";
     "controlled.shutdown.enable" Boolean ["true"] ANY, ReadOnly AcceptedNoEffect

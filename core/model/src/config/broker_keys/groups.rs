@@ -3,6 +3,13 @@
 use crate::config::key::{ANY, Validator, at_least, config_keys};
 
 const REBALANCE_PROTOCOLS: &[&str] = &["consumer", "classic", "share", "streams"];
+/// Names, and the classes that Kafka has under them.
+const CONSUMER_ASSIGNORS: &[&str] = &[
+    "uniform",
+    "range",
+    "org.apache.kafka.coordinator.group.assignor.UniformAssignor",
+    "org.apache.kafka.coordinator.group.assignor.RangeAssignor",
+];
 const MIGRATION_POLICIES: &[&str] = &["DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"];
 
 config_keys! { GROUPS:
@@ -12,7 +19,7 @@ config_keys! { GROUPS:
         "First wait in milliseconds before a partition is added to a transaction again.";
     "group.consumer.assignment.interval.ms" Int ["1000"] at_least(0), ClusterWide Honoured
         "Milliseconds between two assignments of a group of the new protocol (KIP-1263).";
-    "group.consumer.assignors" List ["uniform,range"] ANY, ReadOnly Honoured
+    "group.consumer.assignors" List ["uniform,range"] Validator::ListOf(CONSUMER_ASSIGNORS), ReadOnly Honoured
         "Assignors that the broker offers to groups of the new protocol, the default first (KIP-848).";
     "group.consumer.heartbeat.interval.ms" Int ["5000"] at_least(1), ReadOnly Honoured
         "Milliseconds between heartbeats that members of the new protocol are told to keep.";

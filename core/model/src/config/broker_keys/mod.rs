@@ -2,6 +2,7 @@
 
 mod accepted;
 mod groups;
+mod kafka_3;
 mod network;
 mod replication;
 mod security;
@@ -10,6 +11,8 @@ mod unserved_groups;
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
+
+pub use kafka_3::is_key_of_kafka_3;
 
 use super::{ConfigKey, ConfigType, Effect, UpdateMode, Validator};
 

@@ -10,9 +10,10 @@ use chronik_protocol::messages::leave_group_request::MemberIdentity;
 use chronik_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use chronik_protocol::messages::*;
 
-use super::{Cluster, NONE, coordinator, name, versions};
+use super::{Cluster, NONE, coordinator, encode_body, handle, name, versions};
+use crate::api::Outcome;
 use crate::api::groups::partition_of;
-use crate::messages::{PartitionAnswer, PartitionOp};
+use crate::messages::PartitionAnswer;
 
 pub(super) const NOT_COORDINATOR: i16 = ErrorCode::NotCoordinator.code();
 pub(super) const INVALID_GROUP_ID: i16 = ErrorCode::InvalidGroupId.code();
@@ -448,13 +449,14 @@ impl Cluster {
         version: i16,
         request: &Q,
     ) -> Vec<(TopicPartition, GroupRequest)> {
-        let ops = self.operations(key, version, request).into_iter();
-        ops.map(|(partition, op)| {
-            let PartitionOp::Group(request) = op else {
-                panic!("{op:?}")
-            };
-            (partition, *request)
-        })
-        .collect()
+        let body = encode_body(version, request).unwrap();
+        let outcome = handle(&self.view, &self.identity, key, version, &body);
+        let Outcome::Groups(requests, _) = outcome else {
+            panic!("no coordinator is asked")
+        };
+        let requests = requests.into_iter();
+        requests
+            .map(|(partition, request)| (partition, *request))
+            .collect()
     }
 }

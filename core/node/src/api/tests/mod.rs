@@ -8,6 +8,7 @@ mod listeners;
 mod offsets;
 mod partitions;
 mod refusals;
+mod rights;
 mod topics;
 mod versions;
 
@@ -21,7 +22,7 @@ use chronik_controller::{
     NewTopic, Recovered, RegisterBroker, SnapshotPolicy,
 };
 use chronik_model::{
-    ErrorCode, LeaderEpoch, NodeId, Now, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition,
+    ErrorCode, LeaderEpoch, NodeId, Now, Offset, ProducerEpoch, ProducerId, TopicId,
 };
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::{
@@ -65,10 +66,10 @@ fn endpoints(id: u16, host: &str) -> Vec<Endpoint> {
 }
 
 /// Brokers 1 and 2, of which 1 is this one and has the controller.
-struct Cluster {
+pub(crate) struct Cluster {
     controller: Controller,
     views: ViewBuilder,
-    view: Arc<ClusterView>,
+    pub(crate) view: Arc<ClusterView>,
     identity: Identity,
     /// What requests have changed of [`LOGGERS`].
     new_levels: Vec<LoggerChange>,
@@ -78,7 +79,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn new(settings: &[(&str, &str)]) -> Self {
+    pub(crate) fn new(settings: &[(&str, &str)]) -> Self {
         let node_id = NodeId(1);
         let config = ControllerConfig {
             node_id,
@@ -103,6 +104,7 @@ impl Cluster {
             cluster_id: "test-cluster".to_owned(),
             listeners: endpoints(1, "one.test"),
             rack: Some("left".to_owned()),
+            nodes: 2,
         };
         let replies = BTreeMap::new();
         let mut cluster = Self {
@@ -127,11 +129,17 @@ impl Cluster {
             incarnation: INCARNATION,
             endpoints: endpoints(id, host),
             rack: None,
+            directory: None,
         }));
     }
 
     /// A topic with one partition led by each of `leaders`.
-    fn create(&mut self, name: &str, leaders: &[i32], configs: &[(&str, &str)]) -> TopicId {
+    pub(crate) fn create(
+        &mut self,
+        name: &str,
+        leaders: &[i32],
+        configs: &[(&str, &str)],
+    ) -> TopicId {
         let assignments = (0..).map(chronik_model::PartitionIndex).zip(leaders);
         let assignments = assignments.map(|(index, leader)| (index, vec![NodeId(*leader)]));
         let config = |(key, value): &(&str, &str)| ((*key).to_owned(), Some((*value).to_owned()));
@@ -209,30 +217,14 @@ impl Cluster {
     ) -> A {
         let body = encode_body(version, request).unwrap();
         let outcome = handle(&self.view, &self.identity, key, version, &body);
-        let (Outcome::Partitions(_, after) | Outcome::PartitionsAndVolume(_, after)) = outcome
+        let (Outcome::Partitions(_, after)
+        | Outcome::PartitionsAndVolume(_, after)
+        | Outcome::Groups(_, after)) = outcome
         else {
             panic!("nobody is asked")
         };
         let frame = after(&context(&self.view, &self.identity), answers).unwrap();
         read_reply(&frame, key, version)
-    }
-
-    /// What a request has the partitions asked.
-    fn operations<Q: Encodable>(
-        &self,
-        key: ApiKey,
-        version: i16,
-        request: &Q,
-    ) -> Vec<(TopicPartition, PartitionOp)> {
-        let body = encode_body(version, request).unwrap();
-        match handle(&self.view, &self.identity, key, version, &body) {
-            Outcome::Partitions(ops, _) | Outcome::PartitionsAndVolume(ops, _) => ops,
-            Outcome::Reply(_)
-            | Outcome::Refusal(..)
-            | Outcome::Controller(..)
-            | Outcome::ProducerId(_)
-            | Outcome::Loggers(..) => panic!("nobody is asked"),
-        }
     }
 
     fn finish(&mut self, outcome: Outcome) -> Result<Bytes, HandlerError> {
@@ -256,6 +248,13 @@ impl Cluster {
                 let answers = answers.chain([volume]).collect();
                 after(&context(&self.view, &self.identity), answers)
             }
+            Outcome::Groups(requests, after) => {
+                assert!(!requests.is_empty(), "nobody would finish the reply");
+                let answers = requests.into_iter().map(|(_, request)| {
+                    PartitionAnswer::Group(Box::new(coordinator::answer(*request)))
+                });
+                after(&context(&self.view, &self.identity), answers.collect())
+            }
             Outcome::ProducerId(after) => after(Ok(NEW_PRODUCER_ID)),
             Outcome::Loggers(changes, then) => {
                 self.new_levels.extend(changes);
@@ -265,10 +264,8 @@ impl Cluster {
     }
 }
 
-static NOBODY: std::sync::LazyLock<Client> = std::sync::LazyLock::new(|| Client {
-    listener: CLIENTS,
-    host: "127.0.0.1".into(),
-});
+static NOBODY: std::sync::LazyLock<Client> =
+    std::sync::LazyLock::new(|| Client::anonymous(CLIENTS, "127.0.0.1"));
 
 /// Levels of this broker's log.
 static LOGGERS: std::sync::LazyLock<Loggers> = std::sync::LazyLock::new(|| {
@@ -330,9 +327,6 @@ fn partition_answer(op: PartitionOp) -> PartitionAnswer {
             last_sequence: 41,
             last_timestamp_ms: 1234,
         }]),
-        PartitionOp::Group(request) => {
-            PartitionAnswer::Group(Box::new(coordinator::answer(*request)))
-        }
     }
 }
 

@@ -12,7 +12,7 @@ use chronik_model::{ErrorCode, Now, Offset, TopicPartition};
 use chronik_protocol::produce::ProducePartition;
 
 use super::slot::PartResult;
-use crate::messages::{ProducePart, Ticket};
+use crate::messages::{Acks, ProducePart, Ticket};
 use crate::view::ClusterView;
 
 /// What holds for every batch of one topic.
@@ -39,10 +39,10 @@ impl<'a> TopicChecks<'a> {
         }
     }
 
-    /// The batch as it may be appended, with the request and the part of it that get the answer.
+    /// The batch as it may be appended, with where the answer goes and what it waits for.
     pub(super) fn check(
         &self,
-        (ticket, part): (Ticket, u32),
+        (ticket, acks): (Ticket, Acks),
         partition: ProducePartition,
         scratch: &mut Decompressor,
     ) -> Result<ProducePart, PartResult> {
@@ -61,7 +61,7 @@ impl<'a> TopicChecks<'a> {
             .map_err(|error| PartResult::Refused(Box::new(error)))?;
         Ok(ProducePart {
             ticket,
-            part,
+            acks,
             partition: TopicPartition {
                 topic_id: self.topic.id,
                 partition: partition.index,

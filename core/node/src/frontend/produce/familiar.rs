@@ -33,18 +33,17 @@ impl Frontend {
         frame: &Bytes,
         out: &mut Vec<FrontendOutput>,
     ) -> Option<Result<(), CloseReason>> {
-        let (next, shard_count) = (self.next_ticket(id), self.config().shard_count);
+        let (ticket, shard_count) = (self.next_ticket(id), self.config().shard_count);
         let (view, scratch, familiar) = self.produce_tools();
         let familiar = familiar.as_ref()?;
         let (correlation_id, records) = familiar.envelope.open(frame)?;
-        let ticket = next.with_acks(familiar.acks);
         let mut arrival = Arrival::new(now, (familiar.acks, familiar.timeout_ms));
         let partition = ProducePartition {
             index: familiar.index,
             records: Some(records),
         };
         let checks = TopicChecks::new(view, &familiar.topic, now, familiar.version);
-        let checked = checks.check((ticket, 0), partition, scratch);
+        let checked = checks.check((ticket, arrival.waits_for()), partition, scratch);
         let part = Part {
             topic: TopicLabel::Known(Arc::clone(&familiar.topic)),
             topic_number: 0,

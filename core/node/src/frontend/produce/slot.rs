@@ -9,7 +9,7 @@ use chronik_model::{ErrorCode, Mono, Now, PartitionIndex, TopicId, TopicPartitio
 use chronik_protocol::TopicRef;
 
 use crate::frontend::{FrontendOutput, Observation};
-use crate::messages::{ProducePart, Produced, ShardId, ShardRequest};
+use crate::messages::{Acks, ProducePart, Produced, ShardId, ShardRequest};
 
 /// A Produce request in flight.
 #[derive(Debug)]
@@ -77,6 +77,20 @@ impl Arrival {
             bytes: 0,
             named_records: 0,
         }
+    }
+
+    /// Whether the client gets a reply.
+    /// What the answer waits for.
+    pub(super) const fn waits_for(&self) -> Acks {
+        match self.acks {
+            0 => Acks::None,
+            1 => Acks::Leader,
+            _ => Acks::All,
+        }
+    }
+
+    pub(super) const fn is_answered(&self) -> bool {
+        self.acks != 0
     }
 
     /// Hands a batch of the request to its shard, unless it is refused.

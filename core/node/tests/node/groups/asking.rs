@@ -18,7 +18,7 @@ use chronik_protocol::messages::{
 use crate::harness::Sim;
 use crate::harness::client::{Call, Topic, name};
 
-pub(super) const NONE: i16 = 0;
+pub(crate) const NONE: i16 = 0;
 const MEMBER_ID_REQUIRED: i16 = ErrorCode::MemberIdRequired.code();
 
 fn text(text: &str) -> StrBytes {
@@ -31,15 +31,15 @@ fn group(id: &str) -> GroupId {
 
 /// A member of a group, on a connection of its own.
 #[derive(Debug, Clone)]
-pub(super) struct Member {
-    pub(super) connection: usize,
-    pub(super) group: &'static str,
-    pub(super) id: String,
-    pub(super) generation: i32,
+pub(crate) struct Member {
+    pub(crate) connection: usize,
+    pub(crate) group: &'static str,
+    pub(crate) id: String,
+    pub(crate) generation: i32,
 }
 
 impl Member {
-    pub(super) fn new(sim: &mut Sim, frontend: u16, group: &'static str) -> Self {
+    pub(crate) fn new(sim: &mut Sim, frontend: u16, group: &'static str) -> Self {
         Self {
             connection: sim.connect(frontend),
             group,
@@ -48,7 +48,7 @@ impl Member {
         }
     }
 
-    pub(super) fn send_join(&self, sim: &mut Sim) -> Call {
+    pub(crate) fn send_join(&self, sim: &mut Sim) -> Call {
         let protocol = JoinGroupRequestProtocol::default()
             .with_name(text("range"))
             .with_metadata(Bytes::from_static(b"subscription"));
@@ -63,7 +63,7 @@ impl Member {
     }
 
     /// Asks for a member id, and joins with it.
-    pub(super) fn begin_join(&mut self, sim: &mut Sim) -> Call {
+    pub(crate) fn begin_join(&mut self, sim: &mut Sim) -> Call {
         let call = self.send_join(sim);
         let told: JoinGroupResponse = sim.wait(call);
         assert_eq!(told.error_code, MEMBER_ID_REQUIRED);
@@ -71,7 +71,7 @@ impl Member {
         self.send_join(sim)
     }
 
-    pub(super) fn end_join(&mut self, sim: &mut Sim, call: Call) -> JoinGroupResponse {
+    pub(crate) fn end_join(&mut self, sim: &mut Sim, call: Call) -> JoinGroupResponse {
         let joined: JoinGroupResponse = sim.wait(call);
         assert_eq!(joined.error_code, NONE);
         self.generation = joined.generation_id;
@@ -79,7 +79,7 @@ impl Member {
     }
 
     /// Asks for its assignment; the leader brings those of all, which are their own ids.
-    pub(super) fn send_sync(&self, sim: &mut Sim, joined: &JoinGroupResponse) -> Call {
+    pub(crate) fn send_sync(&self, sim: &mut Sim, joined: &JoinGroupResponse) -> Call {
         let assignment = |member: &StrBytes| {
             SyncGroupRequestAssignment::default()
                 .with_member_id(member.clone())
@@ -94,7 +94,7 @@ impl Member {
         sim.send(self.connection, ApiKey::SyncGroup, 4, &request)
     }
 
-    pub(super) fn heartbeat(&self, sim: &mut Sim) -> i16 {
+    pub(crate) fn heartbeat(&self, sim: &mut Sim) -> i16 {
         let request = HeartbeatRequest::default()
             .with_group_id(group(self.group))
             .with_generation_id(self.generation)
@@ -105,7 +105,7 @@ impl Member {
 }
 
 /// Joins of all members at once, until each has its assignment.
-pub(super) fn settle_group(sim: &mut Sim, members: &mut [Member]) {
+pub(crate) fn settle_group(sim: &mut Sim, members: &mut [Member]) {
     let calls: Vec<Call> = members
         .iter_mut()
         .map(|member| member.begin_join(sim))
@@ -126,7 +126,7 @@ pub(super) fn settle_group(sim: &mut Sim, members: &mut [Member]) {
     }
 }
 
-pub(super) fn find(sim: &mut Sim, connection: usize) {
+pub(crate) fn find(sim: &mut Sim, connection: usize) {
     let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![text("any")]);
     let response: FindCoordinatorResponse =
         sim.call(connection, ApiKey::FindCoordinator, 4, &request);
@@ -134,7 +134,7 @@ pub(super) fn find(sim: &mut Sim, connection: usize) {
 }
 
 /// A commit from outside of the group.
-pub(super) fn send_commit(
+pub(crate) fn send_commit(
     sim: &mut Sim,
     connection: usize,
     group_id: &str,
@@ -155,12 +155,12 @@ pub(super) fn send_commit(
     sim.send(connection, ApiKey::OffsetCommit, 8, &request)
 }
 
-pub(super) fn commit_error(sim: &mut Sim, call: Call) -> i16 {
+pub(crate) fn commit_error(sim: &mut Sim, call: Call) -> i16 {
     let response: OffsetCommitResponse = sim.wait(call);
     response.topics[0].partitions[0].error_code
 }
 
-pub(super) fn send_fetch(sim: &mut Sim, connection: usize, group_id: &str) -> Call {
+pub(crate) fn send_fetch(sim: &mut Sim, connection: usize, group_id: &str) -> Call {
     let wanted = OffsetFetchRequestGroup::default()
         .with_group_id(group(group_id))
         .with_topics(None);
@@ -169,7 +169,7 @@ pub(super) fn send_fetch(sim: &mut Sim, connection: usize, group_id: &str) -> Ca
 }
 
 /// What an OffsetFetch found: the offset, or none.
-pub(super) fn fetched(response: &OffsetFetchResponse) -> Result<Option<i64>, i16> {
+pub(crate) fn fetched(response: &OffsetFetchResponse) -> Result<Option<i64>, i16> {
     let found = &response.groups[0];
     if found.error_code != NONE {
         return Err(found.error_code);
@@ -178,20 +178,25 @@ pub(super) fn fetched(response: &OffsetFetchResponse) -> Result<Option<i64>, i16
     Ok(partitions.map(|partition| partition.committed_offset))
 }
 
-pub(super) fn fetch(sim: &mut Sim, connection: usize, group_id: &str) -> Result<Option<i64>, i16> {
+pub(crate) fn fetch(sim: &mut Sim, connection: usize, group_id: &str) -> Result<Option<i64>, i16> {
     let call = send_fetch(sim, connection, group_id);
     fetched(&sim.wait(call))
 }
 
-/// How many groups there are.
-pub(super) fn listed(sim: &mut Sim, connection: usize) -> usize {
+pub(crate) fn send_list(sim: &mut Sim, connection: usize) -> Call {
     let request = ListGroupsRequest::default();
-    let response: ListGroupsResponse = sim.call(connection, ApiKey::ListGroups, 4, &request);
+    sim.send(connection, ApiKey::ListGroups, 4, &request)
+}
+
+/// How many groups there are.
+pub(crate) fn listed(sim: &mut Sim, connection: usize) -> usize {
+    let call = send_list(sim, connection);
+    let response: ListGroupsResponse = sim.wait(call);
     assert_eq!(response.error_code, NONE);
     response.groups.len()
 }
 
-pub(super) fn consumer_heartbeat(
+pub(crate) fn consumer_heartbeat(
     sim: &mut Sim,
     connection: usize,
     member_id: &str,

@@ -204,7 +204,8 @@ impl Sim {
             closed: None,
             lost: false,
         });
-        self.step_frontend(frontend, FrontendInput::Connected(id, client()));
+        let client = Client::anonymous(0, "127.0.0.1");
+        self.step_frontend(frontend, FrontendInput::Connected(id, client));
         index
     }
 
@@ -413,11 +414,4 @@ pub(crate) fn produce_errors(response: &ProduceResponse) -> Vec<i16> {
         .iter()
         .flat_map(|topic| &topic.partition_responses);
     parts.map(|part| part.error_code).collect()
-}
-
-fn client() -> Client {
-    Client {
-        listener: 0,
-        host: "127.0.0.1".into(),
-    }
 }

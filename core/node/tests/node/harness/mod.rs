@@ -7,17 +7,19 @@ pub(crate) mod ledger;
 pub(crate) mod node;
 
 use std::hash::Hasher;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_controller::{ControllerRequest, MetadataDelta};
 use chronik_model::rng::Rng;
 use chronik_model::{LogId, Mono, Now};
 use chronik_node::{
-    DirectoryInput, FrontendInput, FrontendOutput, PartitionAnswer, QuorumInput, ShardInput,
+    Asker, DirectoryInput, FrontendInput, FrontendOutput, PartitionAnswer, QuorumInput, ShardInput,
     ShardOutputs, ShardReply, VolumeBytes,
 };
 use chronik_sim_disk::{Crash, SimDisk};
-use chronik_storage::disk::{DiskDone, DiskOp};
 use chronik_storage::journal::ring::ring_path;
+use chronik_storage::request::{DiskDone, DiskOp};
 use rustc_hash::FxHasher;
 
 use client::Connection;
@@ -392,10 +394,44 @@ impl Sim {
         self.node.deliver(From::Quorum, out, now, &mut self.disk);
     }
 
+    /// The broker registers anew, with `rack`: a new leader epoch begins in all that it leads.
+    pub(crate) fn begin_epochs(&mut self, rack: &str) {
+        let request = node::registration(self.lives, rack);
+        let request = ControllerRequest::RegisterBroker(request);
+        let asker = Asker::Quorum;
+        let input = QuorumInput::Request { asker, request };
+        self.node.push_to_quorum(From::Quorum, input);
+    }
+
+    /// Shards hear that another broker leads everything, which nobody else learns.
+    pub(crate) fn depose(&mut self) {
+        let view = Arc::new(self.node.view_of_another());
+        let everything = Arc::new(MetadataDelta {
+            reset: true,
+            ..MetadataDelta::default()
+        });
+        for shard in 0..self.node.shard_count() {
+            let input = ShardInput::View(Arc::clone(&view), Arc::clone(&everything));
+            let mut out = self.take_step(shard, input);
+            out.messages.clear();
+            self.carry_out(shard, out);
+        }
+    }
+
     fn step_shard(&mut self, shard: u16, input: ShardInput) {
+        let out = self.take_step(shard, input);
+        self.carry_out(shard, out);
+    }
+
+    fn take_step(&mut self, shard: u16, input: ShardInput) -> ShardOutputs {
         let mut out = ShardOutputs::default();
         let now = self.now();
         self.node.shards[usize::from(shard)].step(now, input, &mut out);
+        out
+    }
+
+    fn carry_out(&mut self, shard: u16, mut out: ShardOutputs) {
+        let now = self.now();
         self.note(format_args!(
             "{:?} {:?} {:?}",
             out.replies, out.disk, out.messages
@@ -501,13 +537,9 @@ impl Sim {
             }
             // Nothing is logged here.
             FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
-            FrontendOutput::Volume { ticket, part } => {
+            FrontendOutput::Volume(ticket) => {
                 let answer = PartitionAnswer::Volume(VOLUME);
-                let reply = ShardReply::Partition {
-                    ticket,
-                    part,
-                    answer,
-                };
+                let reply = ShardReply::Partition { ticket, answer };
                 self.step_frontend(frontend, FrontendInput::Shard(vec![reply]));
             }
         }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use chronik_controller::{IncarnationId, RegisterBroker};
 use chronik_model::{LogId, Mono, NodeId, Now};
 use chronik_node::{
     ClusterView, ConnectionId, Directory, DirectoryInput, Endpoint, Frontend, FrontendConfig,
@@ -189,6 +190,7 @@ impl Node {
                     self.push_to_quorum(from, input);
                 }
                 Message::Directory(input) => self.step_directory(input, now, disk),
+                Message::Peers(input) => panic!("a broker without peers has {input:?}"),
                 Message::Process(order) => self.obey(order, now, disk),
             }
         }
@@ -214,6 +216,20 @@ impl Node {
             Order::Drain | Order::EndFrontends | Order::EndJournal | Order::End { .. } => {
                 unreachable!("nobody asks for a stop")
             }
+        }
+    }
+
+    /// The last view as another broker has it.
+    pub(crate) fn view_of_another(&self) -> ClusterView {
+        let view = self.view.as_ref().expect("registration publishes a view");
+        ClusterView {
+            image: Arc::clone(&view.image),
+            broker: view.broker.clone(),
+            static_broker: Arc::clone(&view.static_broker),
+            topics: view.topics.clone(),
+            node_id: NodeId(NODE_ID.0 + 1),
+            topics_version: view.topics_version,
+            is_current: true,
         }
     }
 
@@ -262,12 +278,26 @@ fn start(options: &Options, life: u8) -> Start {
         },
         max_request_bytes: usize::MAX,
         snapshots: Some(options.snapshots),
+        peers: Vec::new(),
     }
 }
 
 /// Recovers a directory without serving it.
 pub(crate) fn recover(options: &Options, disk: &mut SimDisk) -> Result<Started, StartError> {
     start(options, 0).run(disk, Now::default())
+}
+
+/// What a life of the broker registers.
+pub(crate) fn registration(life: u8, rack: &str) -> RegisterBroker {
+    let identity = identity();
+    RegisterBroker {
+        node_id: NODE_ID,
+        cluster_id: identity.cluster_id,
+        incarnation: IncarnationId([life; 16]),
+        endpoints: identity.listeners,
+        rack: Some(rack.to_owned()),
+        directory: None,
+    }
 }
 
 fn identity() -> Identity {
@@ -280,5 +310,6 @@ fn identity() -> Identity {
             port: 9092,
         }],
         rack: None,
+        nodes: 1,
     }
 }

@@ -7,10 +7,9 @@ use chronik_model::{LogId, Offset};
 use super::read_ahead::{AHEAD_BYTES, ReadAhead};
 use super::{JournalEnd, Replay, ReplayError, Replayed};
 use crate::disk::{DirEntry, Disk, DiskError, DiskErrorKind};
-use crate::journal::Operation;
 use crate::journal::format::{ChainLink, FRAME_ALIGNMENT};
 use crate::journal::ring::{JournalStart, Ring, ring_path};
-use crate::journal::{OpenFrame, SealedFrame};
+use crate::journal::{OpenFrame, Operation, SealedFrame};
 
 const DIRECTORY_ID: [u8; 16] = [3; 16];
 const FILES: usize = 3;

@@ -7,10 +7,9 @@ use std::time::Duration;
 use chronik_model::rng::Rng;
 use chronik_model::{LogId, Mono, Now, Offset};
 
-use super::LogSlot;
 use crate::compaction::filter::Rules;
 use crate::compaction::{CompactionReport, CompactionSettings, Dirt, OffsetMap, Source, group};
-use crate::log::{PartitionLog, Segment};
+use crate::log::{LogSlot, PartitionLog, Segment};
 use crate::select::Boundary;
 
 /// A compaction of one log.

@@ -103,7 +103,7 @@ fn j7_an_emptied_log_goes_on_where_it_ended_without_checkpoints() {
         mono: Mono(0),
         wall_ms: i64::MAX,
     };
-    story.shell.store.retain(slot, now);
+    story.shell.store.retain(slot, now, Offset(i64::MAX));
     story.drain();
     assert_eq!(story.of(id).log_start, Offset(3));
     // The journal comes to have nothing of the log.

@@ -3,8 +3,9 @@
 use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec};
 use chronik_model::{LeaderEpoch, Mono, Now, Offset};
 use chronik_sim_disk::{Action, Crash, Failure, Fault};
-use chronik_storage::disk::{Disk, DiskErrorKind, DiskOp};
+use chronik_storage::disk::{Disk, DiskErrorKind};
 use chronik_storage::log::LogConfig;
+use chronik_storage::request::DiskOp;
 use chronik_storage::store::Append;
 
 use super::{DURABLE, LAZY, Story};
@@ -184,7 +185,7 @@ fn retain_late(story: &mut Story, id: u64) {
         mono: Mono(0),
         wall_ms: i64::MAX,
     };
-    story.shell.store.retain(slot, now);
+    story.shell.store.retain(slot, now, Offset(i64::MAX));
 }
 
 #[test]
@@ -225,7 +226,7 @@ fn with_no_bytes_to_keep_all_records_go() {
         story.shell.store.configure(slot, config);
         // What is not in its segment yet is written first.
         for _ in 0..2 {
-            story.shell.store.retain(slot, now);
+            story.shell.store.retain(slot, now, Offset(i64::MAX));
             story.drain();
         }
         assert_eq!(story.of(id).log_start, Offset(log_start));
@@ -404,6 +405,7 @@ fn a_log_that_is_deleted_while_it_is_written_leaves_nothing_behind() {
             mono: Mono(0),
             wall_ms: 0,
         },
+        Offset(i64::MAX),
     );
     story.crash(Crash::Power);
 }

@@ -1,6 +1,6 @@
 //! Writes that overtake a sync.
 
-use chronik_storage::disk::{DiskDone, DiskOp, DiskRequest};
+use chronik_storage::request::{DiskDone, DiskOp, DiskRequest};
 
 use super::{LAZY, Story};
 

@@ -6,7 +6,7 @@ use chronik_model::Offset;
 use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec, batches};
 use chronik_model::compression::Codec;
 use chronik_sim_disk::Crash;
-use chronik_storage::disk::{DiskData, DiskDone, DiskOp, DiskRequest};
+use chronik_storage::request::{DiskData, DiskDone, DiskOp, DiskRequest};
 use chronik_storage::select::TimestampHit;
 use chronik_storage::store::{Completion, OnDisk, ReadOutcome, ReadRequest};
 

@@ -1,5 +1,6 @@
 //! Each rule with a history that breaks it and its neighbours that do not.
 
+mod cluster;
 mod commits;
 mod groups;
 mod records;

@@ -60,12 +60,15 @@ pub struct Admin {
     /// Fleeting topics that are to be missing for a while, until then.
     resting: BTreeMap<usize, Mono>,
     ends: BTreeMap<Spot, i64>,
+    /// Copies of each new partition; -1 for what the brokers are set up with.
+    replicas: i16,
 }
 
 impl Admin {
     /// The admin of the run.
     #[must_use]
     pub fn new(terms: Terms, dice: Dice) -> Self {
+        let replicas = if terms.brokers > 1 { -1 } else { 1 };
         let desk = Desk::new(terms, dice);
         Self {
             desk,
@@ -74,6 +77,7 @@ impl Admin {
             retired: BTreeSet::new(),
             resting: BTreeMap::new(),
             ends: BTreeMap::new(),
+            replicas,
         }
     }
 
@@ -82,6 +86,9 @@ impl Admin {
             return;
         }
         self.next_at = self.desk.think(now);
+        if self.desk.moves_on(now, out) {
+            return;
+        }
         if self.create_missing(now, out) || !self.desk.may_begin() {
             return;
         }
@@ -114,8 +121,9 @@ impl Admin {
             return false;
         }
         let wanted = missing.iter().filter_map(|plan| topics.get(*plan));
+        let wanted = wanted.map(|plan| creatable(plan, self.replicas));
         let request = CreateTopicsRequest::default()
-            .with_topics(wanted.map(creatable).collect())
+            .with_topics(wanted.collect())
             .with_timeout_ms(30_000);
         self.busy.extend(&missing);
         let api = self.desk.versions.of(ApiKey::CreateTopics);
@@ -402,7 +410,7 @@ impl Admin {
     }
 }
 
-fn creatable(plan: &TopicPlan) -> CreatableTopic {
+fn creatable(plan: &TopicPlan, replicas: i16) -> CreatableTopic {
     let configs = plan.configs.iter().map(|(key, value)| {
         CreatableTopicConfig::default()
             .with_name(StrBytes::from_static_str(key))
@@ -413,7 +421,7 @@ fn creatable(plan: &TopicPlan) -> CreatableTopic {
             plan.name.clone(),
         )))
         .with_num_partitions(plan.partitions)
-        .with_replication_factor(1)
+        .with_replication_factor(replicas)
         .with_configs(configs.collect())
 }
 

@@ -140,6 +140,9 @@ impl Producer {
         }
         if self.next_at <= now && self.desk.may_begin() {
             self.next_at = self.desk.think(now);
+            if !self.has_pending() && self.desk.moves_on(now, out) {
+                return;
+            }
             if self.desk.dice.between(0, 999) < self.manner.restless {
                 self.begin_anew(now, out);
             } else if self.has_room() {

@@ -41,6 +41,7 @@ impl Bench {
         let terms = Terms {
             id: ActorId(5),
             broker: BrokerId(0),
+            brokers: 1,
             topics: topics.clone(),
             budget: 100_000,
             until: Mono(200_000 * MS),

@@ -6,8 +6,8 @@ use chronik_coordinator::GroupStatus;
 use chronik_model::{Offset, TopicPartition};
 use chronik_storage::LogSlot;
 
-use super::State;
 use crate::shard::Shard;
+use crate::shard::coordinators::State;
 
 /// How far somebody got through the groups of a shard; see [`Shard::group_status`].
 #[derive(Debug, Default)]
@@ -39,7 +39,7 @@ impl Shard {
                 Some((at, after)) if at == slot => after.clone(),
                 Some(_) | None => None,
             };
-            for group in hosted.coordinator.status(after.as_deref()) {
+            for group in hosted.machine.status(after.as_deref()) {
                 weight += 1 + group.offsets.len() + group.members;
                 cursor.0 = Some((*slot, Some(Arc::clone(&group.group_id))));
                 found.push(group);

@@ -1,0 +1,80 @@
+//! What every coordinator is to its host: the state machine of one partition of an internal topic.
+
+use std::sync::Arc;
+
+use chronik_model::{Mono, Now};
+
+use crate::outcome::{Outcome, Record, Waiter};
+use crate::topics::Topics;
+
+/// A state machine whose records are kept in one partition. It does no IO: the host loads it from
+/// the partition, appends what it emits, and holds its replies until that is safe.
+///
+/// Of what a host appends it must take all or none: a coordinator goes on from what it emitted, so
+/// that after a refusal only a new one can, loaded from what is there.
+pub trait Coordinator {
+    /// Settings that it obeys.
+    type Config;
+    /// What it is asked.
+    type Request;
+    /// What it answers.
+    type Response;
+
+    /// New settings hold for what comes.
+    fn configure(&mut self, config: Self::Config);
+
+    /// Takes in one record of the partition, in order, with the time in ms that it bears there. A record that can not be
+    /// read says why; it changes nothing, and the ones behind it still count.
+    ///
+    /// # Errors
+    /// The record is of no known kind, or damaged.
+    fn replay(&mut self, record: &Record, written_ms: i64) -> Result<(), String>;
+
+    /// All records were replayed. Who is in them has a whole session from now on to be heard of.
+    fn loaded(&mut self, now: Now, topics: &dyn Topics);
+
+    /// Topics of these names were deleted. What follows is done by the next tick, which is wanted at
+    /// once then.
+    fn topics_deleted(&mut self, now: Now, names: Vec<String>);
+
+    /// Takes one request. Its reply comes with this or a later outcome, once. `out` is empty: its
+    /// records become one batch.
+    fn handle(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        waiter: Waiter,
+        request: Self::Request,
+        out: &mut Outcome<Self::Response>,
+    );
+
+    /// Does what is due. What would make too large a batch is left for the next call, which is wanted
+    /// at once then.
+    fn tick(&mut self, now: Now, topics: &dyn Topics, out: &mut Outcome<Self::Response>);
+
+    /// When [`Coordinator::tick`] is wanted.
+    fn deadline(&self) -> Option<Mono>;
+
+    /// Sets the time, in ms since the Unix epoch, by which state expires where it is earlier than the wall clock of a
+    /// step: one that has leapt ahead may be wrong.
+    fn expire_by(&mut self, wall_ms: i64);
+
+    /// Whom a request is about: its reply tells of the records of that subject, or of all that there
+    /// are; see [`Outcome::subjects`].
+    fn subject(request: &Self::Request) -> Option<Arc<str>>;
+
+    /// What a request may append.
+    fn appends(request: &Self::Request) -> Appends;
+}
+
+/// How much a request may append.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Appends {
+    /// It only reads.
+    Nothing,
+    /// Mostly nothing, and what there is fits into the space that is kept in reserve. Refusing it
+    /// would cost somebody the place that he has.
+    Little,
+    /// It is there to write.
+    Records,
+}

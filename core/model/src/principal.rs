@@ -1,0 +1,36 @@
+//! Who somebody is to access rules.
+
+use std::borrow::Cow;
+
+/// Kafka's principal, written `User:alice`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Principal {
+    /// Its type: `User` for all who log in.
+    pub kind: Cow<'static, str>,
+    /// Its name among those of its type.
+    pub name: Cow<'static, str>,
+}
+
+impl Principal {
+    /// Everybody who has not said who they are.
+    pub const ANONYMOUS: Self = Self {
+        kind: Cow::Borrowed("User"),
+        name: Cow::Borrowed("ANONYMOUS"),
+    };
+}
+
+impl std::fmt::Display for Principal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}:{}", self.kind, self.name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Principal;
+
+    #[test]
+    fn principals_are_written_as_kafka_writes_them() {
+        assert_eq!(Principal::ANONYMOUS.to_string(), "User:ANONYMOUS");
+    }
+}

@@ -1,0 +1,115 @@
+//! The rights that the table names, beside those of Kafka.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_protocol::ApiKey;
+
+use super::TABLE;
+
+/// "Operations and Resources on Protocols", from the chapter "Authorization and ACLs" of Kafka's documentation.
+const PUBLISHED: &str = "
+Produce: Write TransactionalId, IdempotentWrite Cluster, Write Topic
+Fetch: ClusterAction Cluster, Read Topic
+ListOffsets: Describe Topic
+Metadata: Describe Topic, Create Cluster, Create Topic
+OffsetCommit: Read Group, Read Topic
+OffsetFetch: Describe Group, Describe Topic
+FindCoordinator: Describe Group, Describe TransactionalId
+JoinGroup: Read Group
+Heartbeat: Read Group
+LeaveGroup: Read Group
+SyncGroup: Read Group
+DescribeGroups: Describe Group
+ListGroups: Describe Cluster, Describe Group
+ApiVersions:
+CreateTopics: Create Cluster, Create Topic
+DeleteTopics: Delete Topic
+DeleteRecords: Delete Topic
+InitProducerId: Write TransactionalId, IdempotentWrite Cluster
+OffsetForLeaderEpoch: ClusterAction Cluster, Describe Topic
+DescribeAcls: Describe Cluster
+CreateAcls: Alter Cluster
+DeleteAcls: Alter Cluster
+DescribeConfigs: DescribeConfigs Cluster, DescribeConfigs Topic
+AlterConfigs: AlterConfigs Cluster, AlterConfigs Topic
+AlterReplicaLogDirs: Alter Cluster
+DescribeLogDirs: Describe Cluster
+CreatePartitions: Alter Topic
+DeleteGroups: Delete Group
+ElectLeaders: ClusterAction Cluster
+IncrementalAlterConfigs: AlterConfigs Cluster, AlterConfigs Topic
+AlterPartitionReassignments: Alter Cluster
+ListPartitionReassignments: Describe Cluster
+OffsetDelete: Delete Group, Read Topic
+DescribeClientQuotas: DescribeConfigs Cluster
+DescribeUserScramCredentials: Describe Cluster
+DescribeQuorum: Describe Cluster
+DescribeCluster: Describe Cluster
+DescribeProducers: Read Topic
+DescribeTransactions: Describe TransactionalId
+ListTransactions: Describe TransactionalId
+ConsumerGroupHeartbeat: Read Group
+ConsumerGroupDescribe: Read Group
+ListConfigResources: DescribeConfigs Cluster
+DescribeTopicPartitions: Describe Topic
+";
+
+/// Where Kafka's brokers check something else than its documentation says: `-` for what they do not ask for, `+` for
+/// what they ask for as well.
+const CHECKED: &[(ApiKey, &str)] = &[
+    // Only InitProducerId asks whether somebody may write idempotently (KIP-679).
+    (ApiKey::Produce, "-IdempotentWrite Cluster"),
+    // Old versions tell what the client may do to the cluster.
+    (ApiKey::Metadata, "+Describe Cluster"),
+    // Coordinators of share groups are for brokers.
+    (ApiKey::FindCoordinator, "+ClusterAction Cluster"),
+    // The reply has the settings of the topic.
+    (ApiKey::CreateTopics, "+DescribeConfigs Topic"),
+    // Whoever may not see a topic is not told whether it exists.
+    (ApiKey::DeleteTopics, "+Delete Cluster, +Describe Topic"),
+    // Whoever may write to a topic may do so idempotently (KIP-679).
+    (ApiKey::InitProducerId, "+Write Topic"),
+    // Groups have settings as well (KIP-848).
+    (ApiKey::DescribeConfigs, "+DescribeConfigs Group"),
+    (ApiKey::AlterConfigs, "+AlterConfigs Group"),
+    (ApiKey::IncrementalAlterConfigs, "+AlterConfigs Group"),
+    (
+        ApiKey::ElectLeaders,
+        "-ClusterAction Cluster, +Alter Cluster",
+    ),
+    // The topics of a transaction, of members and of their subscriptions are shown to those who may see them.
+    (ApiKey::DescribeTransactions, "+Describe Topic"),
+    (ApiKey::ConsumerGroupHeartbeat, "+Describe Topic"),
+    (
+        ApiKey::ConsumerGroupDescribe,
+        "-Read Group, +Describe Group, +Describe Topic",
+    ),
+];
+
+#[test]
+fn every_api_needs_the_rights_that_kafka_asks_for() {
+    let published: BTreeMap<&str, &str> = PUBLISHED
+        .lines()
+        .filter_map(|line| line.split_once(':'))
+        .collect();
+    for row in TABLE {
+        let mut expected = rights(published[row.key.name()]);
+        let differences = CHECKED.iter().find(|(key, _)| *key == row.key);
+        for difference in differences.map_or_else(BTreeSet::new, |(_, text)| rights(text)) {
+            let differs = match difference.split_at(1) {
+                ("-", right) => expected.remove(right),
+                (_, right) => expected.insert(right),
+            };
+            assert!(differs, "{}: {difference} is no difference", row.key);
+        }
+        let named: Vec<String> = row.rights.iter().map(ToString::to_string).collect();
+        let distinct: BTreeSet<&str> = named.iter().map(String::as_str).collect();
+        assert_eq!(distinct, expected, "{}", row.key);
+        assert_eq!(distinct.len(), named.len(), "{} names one twice", row.key);
+    }
+}
+
+fn rights(text: &str) -> BTreeSet<&str> {
+    let rights = text.split(',').map(str::trim);
+    rights.filter(|right| !right.is_empty()).collect()
+}

@@ -1,0 +1,175 @@
+//! Two nodes on wires that a test carries bytes over.
+
+use chronik_controller::{AllocateProducerIds, ProducerIdBlock};
+use chronik_model::ProducerId;
+
+use super::*;
+
+const ONE: NodeId = NodeId(1);
+const TWO: NodeId = NodeId(2);
+const SHARD: ShardId = ShardId(3);
+const REQUEST: ControllerRequest = ControllerRequest::AllocateProducerIds(AllocateProducerIds {
+    node_id: ONE,
+    count: 10,
+});
+
+fn peers(node_id: NodeId, cluster_id: &str) -> Peers {
+    let address = |host: &str, port| PeerAddress {
+        host: host.to_owned(),
+        port,
+    };
+    let peer = |node_id| Peer {
+        node_id,
+        brokers: address("wal.test", 9291),
+        quorum: address("raft.test", 5001),
+    };
+    let others = [ONE, TWO].into_iter().filter(|other| *other != node_id);
+    Peers::new(PeersConfig {
+        node_id,
+        directory: DirectoryId([7; 16]),
+        cluster_id: cluster_id.to_owned(),
+        peers: others.map(peer).collect(),
+    })
+}
+
+fn step(peers: &mut Peers, at_ms: i64, input: PeersInput) -> Vec<PeersOutput> {
+    let now = Now {
+        mono: Mono(0).plus_ms(at_ms),
+        wall_ms: 0,
+    };
+    let mut out = Vec::new();
+    peers.step(now, input, &mut out);
+    out
+}
+
+fn ask(number: u64) -> PeersInput {
+    PeersInput::Ask {
+        to: TWO,
+        number,
+        request: REQUEST,
+    }
+}
+
+/// The connection that is opened first, and where it leads.
+fn connected(out: &[PeersOutput]) -> (LinkId, String) {
+    match out {
+        [PeersOutput::Connect(id, address)] => (*id, address.to_string()),
+        other => panic!("{other:?}"),
+    }
+}
+
+/// The one frame that is sent, without its length prefix.
+fn sent(out: &[PeersOutput]) -> Bytes {
+    match out {
+        [PeersOutput::Send(_, frame)] => frame.slice(4..),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_question_is_answered_across_the_network() {
+    let (mut one, mut two) = (peers(ONE, "c"), peers(TWO, "c"));
+    let (link, address) = connected(&step(&mut one, 0, ask(7)));
+    assert_eq!(address, "raft.test:5001");
+    let question = sent(&step(&mut one, 0, PeersInput::Opened(link)));
+    let asked = step(
+        &mut two,
+        0,
+        PeersInput::Frame(LinkId::Accepted(1), question),
+    );
+    let [PeersOutput::Message(Message::Quorum(QuorumInput::Asked(ticket, request)))] = &asked[..]
+    else {
+        panic!("{asked:?}");
+    };
+    assert_eq!(*request, REQUEST);
+    let block = ProducerIdBlock {
+        first: ProducerId(1000),
+        count: 10,
+    };
+    let reply = ControllerReply::AllocateProducerIds(Ok(block));
+    let answer = PeersInput::Answer(*ticket, reply.clone(), Offset(5));
+    let answer = sent(&step(&mut two, 0, answer));
+    let answered = step(&mut one, 0, PeersInput::Frame(link, answer));
+    let [PeersOutput::Message(Message::Quorum(QuorumInput::Answered(7, found)))] = &answered[..]
+    else {
+        panic!("{answered:?}");
+    };
+    assert_eq!(*found, Some((reply, Offset(5))));
+    assert_eq!(one.deadline(), None);
+}
+
+#[test]
+fn who_waits_on_a_lost_connection_is_told() {
+    let mut one = peers(ONE, "c");
+    let (link, _) = connected(&step(&mut one, 0, ask(1)));
+    assert!(
+        step(&mut one, 0, ask(2)).is_empty(),
+        "it waits for the connection"
+    );
+    let told = step(&mut one, 0, PeersInput::Lost(link));
+    let numbers = told.iter().map(|output| {
+        let PeersOutput::Message(Message::Quorum(QuorumInput::Answered(number, None))) = output
+        else {
+            panic!("{output:?}");
+        };
+        *number
+    });
+    assert_eq!(numbers.collect::<Vec<_>>(), [1, 2]);
+    let (next, _) = connected(&step(&mut one, 0, ask(3)));
+    assert_ne!(next, link);
+    assert!(step(&mut one, 0, PeersInput::Opened(link)).is_empty());
+}
+
+#[test]
+fn a_node_that_does_not_answer_is_given_up() {
+    let mut one = peers(ONE, "c");
+    let fetch = PeersInput::Fetch {
+        to: TWO,
+        shard: SHARD,
+        frame: Bytes::from_static(b"\0\0\0\x08fetching"),
+    };
+    let (link, address) = connected(&step(&mut one, 0, fetch));
+    assert_eq!(address, "wal.test:9291");
+    step(&mut one, 0, PeersInput::Opened(link));
+    let due = Mono(0).plus_ms(ANSWER_TIMEOUT_MS);
+    assert_eq!(one.deadline(), Some(due));
+    assert!(step(&mut one, ANSWER_TIMEOUT_MS - 1, PeersInput::Tick).is_empty());
+    let given_up = step(&mut one, ANSWER_TIMEOUT_MS, PeersInput::Tick);
+    let [
+        PeersOutput::Close(closed, _),
+        PeersOutput::Message(Message::Shard(
+            SHARD,
+            ShardInput::Fetched {
+                from: TWO,
+                frame: None,
+            },
+        )),
+    ] = &given_up[..]
+    else {
+        panic!("{given_up:?}");
+    };
+    assert_eq!(*closed, link);
+}
+
+#[test]
+fn nodes_of_another_cluster_and_strangers_are_refused() {
+    let refused = |from: &mut Peers, to: &mut Peers, expected: &str| {
+        let (link, _) = connected(&step(from, 0, ask(1)));
+        let question = sent(&step(from, 0, PeersInput::Opened(link)));
+        let out = step(to, 0, PeersInput::Frame(LinkId::Accepted(1), question));
+        let [PeersOutput::Close(_, reason)] = &out[..] else {
+            panic!("{out:?}");
+        };
+        assert!(reason.contains(expected), "{reason}");
+    };
+    let foreign = "node 1 belongs to cluster b, and this node to c";
+    refused(&mut peers(ONE, "b"), &mut peers(TWO, "c"), foreign);
+    let confused = "node 1 took this node for node 2, which is node 1";
+    refused(&mut peers(ONE, "c"), &mut peers(ONE, "c"), confused);
+    let mut two = peers(TWO, "c");
+    for garbage in [&b"\0\x12\0\x03\0\0\0\0\xff\xff\0"[..], b"GET", b""] {
+        let frame = PeersInput::Frame(LinkId::Accepted(1), Bytes::from_static(garbage));
+        let out = step(&mut two, 0, frame);
+        assert!(matches!(&out[..], [PeersOutput::Close(..)]), "{out:?}");
+    }
+}

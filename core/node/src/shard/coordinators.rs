@@ -1,0 +1,151 @@
+//! The host of coordinators. Each lives on a partition of an internal topic that this broker leads:
+//! it is loaded from there, asked, and its records are appended there. Its replies leave when the
+//! records of whom they speak of are below the high watermark, so that none tells of what a crash
+//! could take back.
+//!
+//! ```text
+//!  new leader epoch                 all is replayed
+//! ------------------> Loading ------------------------> Ready
+//!                        ^                                |
+//!                        '---- an append was refused -----'
+//! ```
+
+mod append;
+mod groups;
+mod host;
+mod load;
+#[cfg(test)]
+mod tests;
+mod written;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use chronik_coordinator::{Coordinator, Waiter};
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, Offset};
+use chronik_storage::LogSlot;
+
+use super::{Shard, ShardOutputs};
+use crate::messages::{Asker, PartitionAnswer};
+use crate::view::ClusterView;
+pub(crate) use groups::OFFSETS_TOPIC;
+pub use groups::{Ahead, GroupCursor};
+use load::Reading;
+use written::Written;
+
+/// What is special about one kind of coordinator.
+pub(super) trait Kind: Coordinator<Response: Into<PartitionAnswer>> + Sized {
+    /// Each partition of this topic has one.
+    const TOPIC: &'static str;
+
+    /// One without state. `seed` makes the ids that it gives, and is never the same twice.
+    fn start(view: &ClusterView, seed: u64) -> Self;
+
+    /// Largest batch that its partition takes.
+    fn max_batch_bytes(view: &ClusterView) -> usize;
+
+    /// Those of a shard.
+    fn home(shard: &mut Shard) -> &mut Coordinators<Self>;
+}
+
+/// The coordinators of one kind on one shard.
+#[derive(Debug)]
+pub(super) struct Coordinators<C> {
+    hosted: BTreeMap<LogSlot, Hosted<C>>,
+    /// Who asked and was not answered yet, by the number that the coordinator knows.
+    waiters: BTreeMap<Waiter, Asked>,
+    next_waiter: u64,
+    /// How many there were so far.
+    started: u64,
+}
+
+/// The coordinator of one partition.
+#[derive(Debug)]
+struct Hosted<C> {
+    machine: C,
+    state: State,
+    /// With the next one it is loaded anew.
+    leader_epoch: LeaderEpoch,
+    /// The read that its load waits for.
+    reading: Option<Reading>,
+    /// Its partition took no appends: nothing is tried before.
+    resume_at: Option<Mono>,
+    written: Written,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// Records before `next` are replayed; those before `end` will be.
+    Loading { next: Offset, end: Offset },
+    /// It answers.
+    Ready,
+    /// Its partition can not be read, or the directory is offline.
+    Failed,
+}
+
+/// A question to a coordinator.
+#[derive(Debug)]
+struct Asked {
+    slot: LogSlot,
+    asker: Asker,
+    /// See [`Coordinator::subject`].
+    subject: Option<Arc<str>>,
+}
+
+impl<C> Default for Coordinators<C> {
+    fn default() -> Self {
+        Self {
+            hosted: BTreeMap::new(),
+            waiters: BTreeMap::new(),
+            next_waiter: 0,
+            started: 0,
+        }
+    }
+}
+
+impl<C: Coordinator> Coordinators<C> {
+    /// When one of them wants a tick.
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        self.hosted.values().filter_map(Hosted::deadline).min()
+    }
+
+    fn get_mut(&mut self, slot: LogSlot) -> &mut Hosted<C> {
+        let hosted = self.hosted.get_mut(&slot);
+        hosted.expect("only coordinators that are hosted do anything")
+    }
+
+    fn slots_where(&self, chosen: impl Fn(&Hosted<C>) -> bool) -> Vec<LogSlot> {
+        let found = self.hosted.iter().filter(|(_, hosted)| chosen(hosted));
+        found.map(|(slot, _)| *slot).collect()
+    }
+
+    fn wait(&mut self, asked: Asked) -> Waiter {
+        let waiter = Waiter(self.next_waiter);
+        self.next_waiter += 1;
+        self.waiters.insert(waiter, asked);
+        waiter
+    }
+
+    /// Answers everybody whom the coordinator of `slot`, or any one, has yet to answer.
+    fn refuse_waiting(&mut self, slot: Option<LogSlot>, error: ErrorCode, out: &mut ShardOutputs) {
+        let refused = self
+            .waiters
+            .extract_if(.., |_, asked| slot.is_none_or(|slot| slot == asked.slot));
+        for (_, asked) in refused {
+            out.answer(asked.asker, PartitionAnswer::Failed(error));
+        }
+    }
+}
+
+impl<C: Coordinator> Hosted<C> {
+    fn deadline(&self) -> Option<Mono> {
+        match self.state {
+            State::Loading { .. } => self.resume_at,
+            State::Ready => {
+                let due = self.machine.deadline()?;
+                Some(self.resume_at.map_or(due, |at| at.max(due)))
+            }
+            State::Failed => None,
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Records of coordinators on their way into the log.
+
+use chronik_coordinator::Record;
+use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec};
+use chronik_model::{LeaderEpoch, Now};
+use chronik_storage::LogSlot;
+use chronik_storage::store::Append;
+
+use crate::shard::Shard;
+
+/// Most bytes that a record takes beside its key and value.
+const RECORD_OVERHEAD: usize = 32;
+
+impl Shard {
+    /// Appends what the coordinator of `leader_epoch` emitted: one batch, unless that would be larger
+    /// than `most` bytes. After an error the log may have some of it.
+    pub(super) fn append_records(
+        &mut self,
+        (now, most): (Now, usize),
+        (slot, leader_epoch): (LogSlot, LeaderEpoch),
+        records: &[Record],
+    ) -> Result<(), String> {
+        if records.is_empty() {
+            return Ok(());
+        }
+        let mut builder = BatchBuilder::new(BatchSpec::default());
+        for record in records {
+            let bytes = record.key.len() + record.value.as_ref().map_or(0, bytes::Bytes::len);
+            if builder.record_count() > 0 && builder.size_bytes() + bytes + RECORD_OVERHEAD > most {
+                let full = std::mem::replace(&mut builder, BatchBuilder::new(BatchSpec::default()));
+                self.append_batch(slot, leader_epoch, full)?;
+            }
+            let (key, value) = (Some(&*record.key), record.value.as_deref());
+            let appended = builder.append(now.wall_ms, key, value, &[]);
+            appended.map_err(|error| format!("a record is too large: {error}"))?;
+        }
+        self.append_batch(slot, leader_epoch, builder)
+    }
+
+    fn append_batch(
+        &mut self,
+        slot: LogSlot,
+        leader_epoch: LeaderEpoch,
+        batch: BatchBuilder,
+    ) -> Result<(), String> {
+        let batch = batch.finish().map_err(|error| error.to_string())?;
+        let header = BatchHeader::parse(&batch).map_err(|error| error.to_string())?;
+        let partition = self.partition_of(slot).ok_or("its partition is not here")?;
+        let current = partition.replica.leader_epoch();
+        if leader_epoch != current {
+            let (LeaderEpoch(old), LeaderEpoch(new)) = (leader_epoch, current);
+            return Err(format!("leader epoch {new} has followed on {old}"));
+        }
+        let append = Append {
+            header: &header,
+            batch: &batch,
+            leader_epoch,
+            append_time_ms: None,
+        };
+        let placement = self.store.append(slot, &append);
+        placement.ok_or("its log is not here")?;
+        if let Some(partition) = self.partition_mut(slot) {
+            partition.traffic.appended(&header, batch.len());
+        }
+        Ok(())
+    }
+}

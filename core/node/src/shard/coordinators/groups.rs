@@ -1,0 +1,99 @@
+//! Group coordinators: those of the partitions of `__consumer_offsets`.
+
+mod status;
+
+use std::sync::Arc;
+
+use chronik_controller::MetadataDelta;
+use chronik_coordinator::{Coordinator, GroupConfig, GroupCoordinator};
+use chronik_model::config::ConsumerTimes;
+use chronik_model::{Now, TopicId};
+
+use super::{Coordinators, Kind, State};
+use crate::shard::{Shard, ShardOutputs};
+use crate::view::ClusterView;
+pub use status::{Ahead, GroupCursor};
+
+/// The topic in which groups are kept.
+pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+impl Kind for GroupCoordinator {
+    const TOPIC: &'static str = OFFSETS_TOPIC;
+
+    fn start(view: &ClusterView, seed: u64) -> Self {
+        Self::new(config(view), seed)
+    }
+
+    /// Bounded by the topic's `max.message.bytes`, as in Kafka: who has larger groups raises that.
+    fn max_batch_bytes(view: &ClusterView) -> usize {
+        /// Without room for a few records no group could do anything.
+        const LEAST: usize = 16 << 10;
+        let topic = view.image.topic_by_name(OFFSETS_TOPIC);
+        let topic_id = topic.map_or(TopicId::ZERO, |topic| topic.id);
+        view.topic_config(topic_id).max_message_bytes.max(LEAST)
+    }
+
+    fn home(shard: &mut Shard) -> &mut Coordinators<Self> {
+        &mut shard.groups
+    }
+}
+
+impl Shard {
+    /// Tells the coordinators of new settings and of topics that are gone.
+    pub(in crate::shard) fn groups_see(
+        &mut self,
+        now: Now,
+        view: &ClusterView,
+        delta: &MetadataDelta,
+        out: &mut ShardOutputs,
+    ) {
+        let is_reconfigured = delta.reset
+            || !delta.broker_configs_changed.is_empty()
+            || !delta.topic_configs_changed.is_empty()
+            || !delta.group_configs_changed.is_empty();
+        if is_reconfigured {
+            let config = config(view);
+            for hosted in self.groups.hosted.values_mut() {
+                hosted.machine.configure(config.clone());
+            }
+        }
+        if delta.topics_deleted.is_empty() {
+            return;
+        }
+        // A name that was deleted and is there again is another topic: its offsets go as well.
+        let deleted = delta.topics_deleted.values();
+        let deleted: Vec<String> = deleted.map(|topic| topic.name.to_string()).collect();
+        for slot in (self.groups).slots_where(|hosted| hosted.state == State::Ready) {
+            let machine = &mut self.groups.get_mut(slot).machine;
+            machine.topics_deleted(now, deleted.clone());
+            self.run_timers::<GroupCoordinator>(now, slot, out);
+        }
+    }
+}
+
+fn config(view: &ClusterView) -> GroupConfig {
+    let groups = &view.broker.groups;
+    let layers = view.layers();
+    let with_own = view.image.groups_with_configs();
+    let own_times = with_own.map(|(group_id, configs)| {
+        let times = ConsumerTimes::resolve(configs, &layers);
+        (group_id.clone(), times)
+    });
+    GroupConfig {
+        min_session_timeout_ms: groups.min_session_timeout_ms,
+        max_session_timeout_ms: groups.max_session_timeout_ms,
+        initial_rebalance_delay_ms: groups.initial_rebalance_delay_ms,
+        max_size: groups.max_size,
+        offset_metadata_max_length: groups.offset_metadata_max_length,
+        offsets_retention_ms: groups.offsets_retention_ms,
+        offsets_retention_check_interval_ms: groups.offsets_retention_check_interval_ms,
+        consumer_times: groups.consumer_times,
+        own_times: Arc::new(own_times.collect()),
+        consumer_max_size: groups.consumer_max_size,
+        consumer_assignors: groups.consumer_assignors.clone(),
+        allow_upgrade: groups.consumer_migration.allows_upgrade(),
+        allow_downgrade: groups.consumer_migration.allows_downgrade(),
+        regex_refresh_interval_ms: groups.consumer_regex_refresh_interval_ms,
+        max_batch_bytes: GroupCoordinator::max_batch_bytes(view),
+    }
+}

@@ -1,0 +1,137 @@
+//! What follows when a partition refuses records of its coordinator.
+
+use std::sync::Arc;
+
+use chronik_controller::MetadataDelta;
+use chronik_coordinator::{
+    CommitOffsets, CommittedPartition, GroupRequest, GroupResponse, ListGroups, OffsetsFence,
+};
+use chronik_model::{
+    ErrorCode, LeaderEpoch, Mono, Now, Offset, PartitionIndex, TopicId, TopicPartition,
+};
+use chronik_storage::LogSlot;
+use chronik_storage::checkpoint::Vote;
+use chronik_storage::store::StoreLimits;
+
+use super::OFFSETS_TOPIC;
+use crate::api::tests::Cluster;
+use crate::messages::{
+    Asker, ConnectionId, FrontendId, PartitionAnswer, ShardId, ShardReply, ShardRequest, Ticket,
+};
+use crate::shard::{Shard, ShardConfig, ShardInput, ShardOutputs};
+
+/// A shard with the one partition of `__consumer_offsets`.
+struct Bench {
+    shard: Shard,
+    partition: TopicPartition,
+    now: Now,
+}
+
+impl Bench {
+    fn new() -> Self {
+        let mut cluster = Cluster::new(&[]);
+        let topic_id = cluster.create(OFFSETS_TOPIC, &[1], &[]);
+        let config = ShardConfig {
+            id: ShardId(0),
+            count: 1,
+            limits: StoreLimits::default(),
+            next_log_id: 1,
+            seed: 7,
+        };
+        let mut bench = Self {
+            shard: Shard::new(config, Vec::new(), Vote::default()),
+            partition: TopicPartition {
+                topic_id,
+                partition: PartitionIndex(0),
+            },
+            now: Now::default(),
+        };
+        let everything = MetadataDelta {
+            reset: true,
+            ..MetadataDelta::default()
+        };
+        bench.step(ShardInput::View(cluster.view, Arc::new(everything)));
+        bench
+    }
+
+    fn step(&mut self, input: ShardInput) -> ShardOutputs {
+        let mut out = ShardOutputs::default();
+        self.shard.step(self.now, input, &mut out);
+        out
+    }
+
+    /// The answer that comes at once, if one does.
+    fn ask(&mut self, request: GroupRequest) -> Option<PartitionAnswer> {
+        let request = ShardRequest::Group {
+            asker: Asker::Request(Ticket {
+                frontend: FrontendId(0),
+                connection: ConnectionId {
+                    index: 0,
+                    generation: 0,
+                },
+                request: 0,
+                part: 0,
+            }),
+            partition: self.partition,
+            request: Box::new(request),
+        };
+        let replies = self.step(ShardInput::Requests(vec![request])).replies;
+        let answers = replies.into_iter().map(|reply| {
+            let ShardReply::Partition { answer, .. } = reply else {
+                panic!("{reply:?}");
+            };
+            answer
+        });
+        answers.last()
+    }
+
+    fn commit(&mut self, group_id: &str) -> Option<PartitionAnswer> {
+        let partition = CommittedPartition {
+            topic: "t".to_owned(),
+            topic_id: TopicId::ZERO,
+            partition: 0,
+            offset: Offset(5),
+            leader_epoch: -1,
+            metadata: String::new(),
+        };
+        self.ask(GroupRequest::CommitOffsets(CommitOffsets {
+            group_id: group_id.to_owned(),
+            fence: OffsetsFence {
+                member_id: String::new(),
+                group_instance_id: None,
+                generation_or_epoch: -1,
+            },
+            retention_ms: None,
+            partitions: vec![partition],
+            api_version: 9,
+        }))
+    }
+
+    fn list(&mut self) -> Option<PartitionAnswer> {
+        self.ask(GroupRequest::List(ListGroups {
+            states: Vec::new(),
+            types: Vec::new(),
+        }))
+    }
+}
+
+#[test]
+fn a_refused_append_has_the_coordinator_loaded_again() {
+    let mut bench = Bench::new();
+    let nothing = PartitionAnswer::from(GroupResponse::List(Vec::new()));
+    assert_eq!(bench.list(), Some(nothing.clone()));
+    // The partition knows of another epoch before its coordinator does.
+    let partition = bench.shard.partition_mut(LogSlot(0)).unwrap();
+    let LeaderEpoch(epoch) = partition.replica.leader_epoch();
+    partition.replica.lead(LeaderEpoch(epoch + 1));
+    let refused = PartitionAnswer::Failed(ErrorCode::CoordinatorNotAvailable);
+    assert_eq!(bench.commit("g"), Some(refused));
+    let loading = PartitionAnswer::Failed(ErrorCode::CoordinatorLoadInProgress);
+    assert_eq!(bench.list(), Some(loading));
+    let due = bench.shard.groups.deadline();
+    assert_eq!(due, Some(bench.now.mono.plus_ms(100)));
+    bench.now.mono = due.unwrap_or(Mono(0));
+    bench.step(ShardInput::Tick);
+    assert_eq!(bench.list(), Some(nothing), "what was refused is forgotten");
+    assert_eq!(bench.commit("g"), None, "it waits for the disk");
+}

@@ -1,0 +1,52 @@
+//! Messages from any thread to one that sleeps in a poll.
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::hub::lock;
+
+/// The side of a polling thread that others see.
+#[derive(Debug)]
+pub(crate) struct Inbox<M> {
+    messages: Mutex<Vec<M>>,
+    waker: mio::Waker,
+    /// The thread is awake and will look here before it sleeps.
+    awake: AtomicBool,
+}
+
+impl<M> Inbox<M> {
+    pub(crate) const fn new(waker: mio::Waker) -> Self {
+        Self {
+            messages: Mutex::new(Vec::new()),
+            waker,
+            awake: AtomicBool::new(true),
+        }
+    }
+
+    /// Hands messages over, and wakes the thread if it sleeps.
+    pub(crate) fn send(&self, messages: impl IntoIterator<Item = M>) {
+        lock(&self.messages).extend(messages);
+        self.wake();
+    }
+
+    /// Has the thread look at what it waits for once more.
+    pub(crate) fn wake(&self) {
+        if !self.awake.swap(true, Ordering::SeqCst)
+            && let Err(error) = self.waker.wake()
+        {
+            tracing::error!(%error, "a thread can not be woken");
+        }
+    }
+
+    /// Takes what was handed over, for an empty vector whose memory is used again. The thread calls this after it woke.
+    pub(crate) fn take(&self, messages: &mut Vec<M>) {
+        self.awake.store(true, Ordering::SeqCst);
+        std::mem::swap(&mut *lock(&self.messages), messages);
+    }
+
+    /// Says that the thread is about to sleep; `false` when something came in meanwhile.
+    pub(crate) fn may_sleep(&self) -> bool {
+        self.awake.store(false, Ordering::SeqCst);
+        lock(&self.messages).is_empty()
+    }
+}

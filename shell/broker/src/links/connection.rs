@@ -1,0 +1,167 @@
+//! One socket between two nodes, and the way to it.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use chronik_model::Mono;
+use chronik_node::{FrameLimits, FrameReader, PeerAddress, Piece};
+use mio::net::TcpStream;
+
+use crate::event_loop::output::Output;
+use crate::event_loop::receive::receive;
+
+/// A node that takes no more than this is cut off: what waits for it is repeated on the next connection.
+const MAX_QUEUED_BYTES: usize = 64 << 20;
+/// How long each address of a node has to answer.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// After this without a sign of life, bytes that were sent are taken for lost, and with them the connection. The system
+/// alone would try for a quarter of an hour, at ever longer intervals, and not notice that the node is back.
+const SEND_TIMEOUT_MS: u32 = 5_000;
+
+/// A connection that this node is opening.
+#[derive(Debug)]
+pub(super) struct Attempt {
+    pub(super) address: PeerAddress,
+    /// Where the name leads; the next to be tried is the last.
+    pub(super) left: Vec<SocketAddr>,
+    /// The one that is being tried, and until when.
+    pub(super) trying: Option<(TcpStream, Mono)>,
+}
+
+/// What became of an attempt.
+#[derive(Debug)]
+pub(super) enum Progress {
+    /// There is nothing to be seen yet.
+    Waiting,
+    Connected(TcpStream),
+    Failed(io::Error),
+}
+
+impl Attempt {
+    pub(super) const fn new(address: PeerAddress) -> Self {
+        Self {
+            address,
+            left: Vec::new(),
+            trying: None,
+        }
+    }
+
+    /// Tries the next address; `None` if there is none left.
+    pub(super) fn next(&mut self, now: Mono) -> Option<io::Result<&mut TcpStream>> {
+        let address = self.left.pop()?;
+        Some(TcpStream::connect(address).map(|stream| {
+            let trying = self.trying.insert((stream, now + CONNECT_TIMEOUT));
+            &mut trying.0
+        }))
+    }
+
+    /// Whether the address that is being tried has had its time.
+    pub(super) fn is_late(&self, now: Mono) -> bool {
+        self.trying.as_ref().is_some_and(|(_, due)| *due <= now)
+    }
+
+    /// Looks at the socket, which may be ready.
+    pub(super) fn progress(&mut self) -> Progress {
+        let Some((stream, _)) = &self.trying else {
+            return Progress::Waiting;
+        };
+        let result = match stream.take_error() {
+            Ok(Some(error)) | Err(error) => Err(error),
+            Ok(None) => stream.peer_addr(),
+        };
+        match result {
+            // A port that nobody listens on can be the one that the system has picked for this end.
+            Ok(other) if stream.local_addr().is_ok_and(|own| own == other) => {
+                Progress::Failed(io::ErrorKind::ConnectionRefused.into())
+            }
+            Ok(_) => match self.trying.take() {
+                Some((stream, _)) => Progress::Connected(stream),
+                None => Progress::Waiting,
+            },
+            Err(error) if error.kind() == io::ErrorKind::NotConnected => Progress::Waiting,
+            Err(error) => Progress::Failed(error),
+        }
+    }
+}
+
+/// A connection that stands.
+#[derive(Debug)]
+pub(super) struct Connection {
+    pub(super) stream: TcpStream,
+    /// Where it leads, if this node has opened it.
+    pub(super) address: Option<PeerAddress>,
+    pub(super) last_read: Mono,
+    reader: FrameReader,
+    output: Output,
+}
+
+impl Connection {
+    pub(super) fn new(
+        stream: TcpStream,
+        address: Option<PeerAddress>,
+        max_frame_bytes: u32,
+        now: Mono,
+    ) -> Self {
+        // Without these the connection works as well, only later and for longer than it should.
+        drop(stream.set_nodelay(true));
+        let _kept_alive = rustix::net::sockopt::set_socket_keepalive(&stream, true);
+        let _cut_off = rustix::net::sockopt::set_tcp_user_timeout(&stream, SEND_TIMEOUT_MS);
+        Self {
+            stream,
+            address,
+            last_read: now,
+            reader: FrameReader::new(FrameLimits { max_frame_bytes }),
+            output: Output::default(),
+        }
+    }
+
+    /// Reads once, and adds the frames that are whole; `false` when there was nothing to read.
+    pub(super) fn read(
+        &mut self,
+        scratch: &mut BytesMut,
+        frames: &mut Vec<Bytes>,
+    ) -> Result<bool, String> {
+        let room = scratch.spare_capacity_mut().len();
+        match receive(&self.stream, scratch, room) {
+            Ok(0) => return Err("the other end has closed the connection".to_owned()),
+            Ok(_) => {}
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(true),
+            Err(error) => return Err(error.to_string()),
+        }
+        loop {
+            match self.reader.next(scratch) {
+                Ok(Some(frame)) => frames.push(frame),
+                Ok(None) => return Ok(true),
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+    }
+
+    /// Queues a frame, which [`Connection::flush`] sends.
+    pub(super) fn send(&mut self, frame: Bytes) -> Result<(), String> {
+        let queued = self.output.bytes();
+        if queued > 0 && queued + frame.len() > MAX_QUEUED_BYTES {
+            return Err(format!(
+                "{queued} bytes wait for the other end to take them"
+            ));
+        }
+        self.output.push(Piece::Memory(frame));
+        Ok(())
+    }
+
+    /// Writes as much as the socket takes. Readiness tells when it takes more.
+    pub(super) fn flush(&mut self) -> Result<(), String> {
+        while self.output.bytes() > 0 {
+            match self.output.write(&self.stream) {
+                Ok(_) => {}
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+        Ok(())
+    }
+}

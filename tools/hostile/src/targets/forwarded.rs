@@ -1,0 +1,195 @@
+//! What nodes pass on to the controller, and its answers.
+
+use std::fmt;
+
+use bytes::Bytes;
+use chronik_controller::{
+    AllocateProducerIds, AlterConfigs, ConfigChange, ConfigOp, ConfigResource, ControllerReply,
+    ControllerRequest, CreatePartitions, CreateTopics, CreatedTopic, DecodeError, DeleteTopics,
+    DeletedTopic, Endpoint, IncarnationId, NewPartitions, NewTopic, ProducerIdBlock,
+    RegisterBroker, RequestError, ResourceChanges, TopicRef,
+};
+use chronik_model::rng::Rng;
+use chronik_model::{BrokerEpoch, ErrorCode, NodeId, PartitionIndex, ProducerId, TopicId};
+
+use crate::chance::{one_in, pick};
+use crate::mutate::mutate;
+use crate::target::{CONSTANT_BYTES, Failure, Handled, Target, handled};
+
+/// Messages of one type. An input is a message.
+#[derive(Debug)]
+pub(super) struct Forwarded<T> {
+    name: &'static str,
+    samples: Vec<Bytes>,
+    encode: fn(&T) -> Bytes,
+    decode: fn(&[u8]) -> Result<T, DecodeError>,
+    /// The smallest elements of a list become structs, in a vector that has just grown.
+    bytes_per_input_byte: u64,
+}
+
+impl Forwarded<ControllerRequest> {
+    pub(super) fn requests() -> Self {
+        Self {
+            name: "controller-requests",
+            samples: requests().iter().map(ControllerRequest::encode).collect(),
+            encode: ControllerRequest::encode,
+            decode: ControllerRequest::decode,
+            bytes_per_input_byte: 48,
+        }
+    }
+}
+
+impl Forwarded<ControllerReply> {
+    pub(super) fn replies() -> Self {
+        Self {
+            name: "controller-replies",
+            samples: replies().iter().map(ControllerReply::encode).collect(),
+            encode: ControllerReply::encode,
+            decode: ControllerReply::decode,
+            bytes_per_input_byte: 96,
+        }
+    }
+}
+
+impl<T: fmt::Debug> Target for Forwarded<T> {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn generate(&mut self, rng: &mut Rng) -> Vec<u8> {
+        let mut bytes = pick(rng, &self.samples).to_vec();
+        if !one_in(rng, 8) {
+            let other = pick(rng, &self.samples);
+            mutate(rng, &mut bytes, other);
+        }
+        bytes
+    }
+
+    fn run(&mut self, input: &[u8]) -> Result<Handled, Failure> {
+        handled(|| {
+            let Ok(message) = (self.decode)(input) else {
+                return Ok(false);
+            };
+            // A message has one form only.
+            if (self.encode)(&message) == input {
+                Ok(true)
+            } else {
+                Err(format!("other bytes when written again: {message:?}"))
+            }
+        })
+    }
+
+    fn allowance(&self, length: usize) -> u64 {
+        let length = u64::try_from(length).unwrap_or(u64::MAX);
+        length.saturating_mul(self.bytes_per_input_byte) + CONSTANT_BYTES
+    }
+}
+
+fn requests() -> Vec<ControllerRequest> {
+    let topic = NewTopic {
+        name: "orders".to_owned(),
+        partitions: -1,
+        replication_factor: -1,
+        assignments: vec![(PartitionIndex(0), vec![NodeId(1), NodeId(2)])],
+        configs: vec![("retention.ms".to_owned(), Some("1000".to_owned()))],
+    };
+    let partitions = NewPartitions {
+        name: "orders".to_owned(),
+        new_total: 2,
+        assignments: Some(vec![vec![NodeId(2), NodeId(1)]]),
+    };
+    let changes = |resource| ResourceChanges {
+        resource,
+        changes: vec![ConfigChange {
+            key: "retention.ms".to_owned(),
+            op: ConfigOp::Set,
+            value: Some("1000".to_owned()),
+        }],
+    };
+    vec![
+        ControllerRequest::RegisterBroker(RegisterBroker {
+            node_id: NodeId(1),
+            cluster_id: "hostile".to_owned(),
+            incarnation: IncarnationId([1; 16]),
+            endpoints: vec![Endpoint {
+                listener: "PLAINTEXT".to_owned(),
+                host: "broker.test".to_owned(),
+                port: 9092,
+            }],
+            rack: Some("left".to_owned()),
+            directory: None,
+        }),
+        ControllerRequest::CreateTopics(CreateTopics {
+            topics: vec![topic],
+            validate_only: false,
+        }),
+        ControllerRequest::DeleteTopics(DeleteTopics {
+            topics: topic_refs().into(),
+        }),
+        ControllerRequest::CreatePartitions(CreatePartitions {
+            topics: vec![partitions],
+            validate_only: false,
+        }),
+        ControllerRequest::AlterConfigs(AlterConfigs {
+            resources: resources().map(changes).into(),
+            incremental: true,
+            validate_only: false,
+        }),
+        ControllerRequest::AllocateProducerIds(AllocateProducerIds {
+            node_id: NodeId(1),
+            count: 1_000,
+        }),
+    ]
+}
+
+fn replies() -> Vec<ControllerReply> {
+    let refused = || RequestError {
+        code: ErrorCode::InvalidRequest,
+        message: "no".to_owned(),
+    };
+    let [by_name, by_id] = topic_refs();
+    let topic_id = TopicId([3; 16]);
+    let created = CreatedTopic {
+        topic_id,
+        partitions: 1,
+        replication_factor: 1,
+    };
+    let deleted = DeletedTopic {
+        name: "orders".to_owned(),
+        topic_id,
+    };
+    let name = || "orders".to_owned();
+    vec![
+        ControllerReply::RegisterBroker(Ok(BrokerEpoch(4))),
+        ControllerReply::CreateTopics(vec![(name(), Ok(created)), (name(), Err(refused()))]),
+        ControllerReply::DeleteTopics(vec![(by_name, Ok(deleted)), (by_id, Err(refused()))]),
+        ControllerReply::CreatePartitions(vec![(name(), Ok(())), (name(), Err(refused()))]),
+        ControllerReply::AlterConfigs(resources().map(|resource| (resource, Ok(()))).into()),
+        ControllerReply::AllocateProducerIds(Ok(ProducerIdBlock {
+            first: ProducerId(1_000),
+            count: 1_000,
+        })),
+        ControllerReply::AllocateProducerIds(Err(refused())),
+        ControllerReply::NotController {
+            leader: Some(NodeId(1)),
+        },
+        ControllerReply::Overloaded,
+        ControllerReply::TooLarge,
+    ]
+}
+
+fn topic_refs() -> [TopicRef; 2] {
+    [
+        TopicRef::Name("orders".to_owned()),
+        TopicRef::Id(TopicId([3; 16])),
+    ]
+}
+
+fn resources() -> [ConfigResource; 4] {
+    [
+        ConfigResource::Topic("orders".to_owned()),
+        ConfigResource::Broker(Some(NodeId(1))),
+        ConfigResource::Broker(None),
+        ConfigResource::Group("readers".to_owned()),
+    ]
+}

@@ -1,0 +1,103 @@
+//! What logs a broker has, for whoever compares brokers.
+
+use std::collections::BTreeMap;
+
+use chronik_model::batch::batches;
+use chronik_model::{LogId, Offset};
+use chronik_storage::log::{Mode, PartitionLog};
+
+use super::faults::place_of;
+use super::{Host, State};
+use crate::actor::BrokerId;
+use crate::history::Place;
+
+/// From where to where a log goes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Span {
+    /// First offset that there is.
+    pub log_start: i64,
+    /// Behind the last.
+    pub log_end: i64,
+    /// Whether no power cut takes anything of it.
+    pub is_durable: bool,
+}
+
+impl Host {
+    /// Which broker it is.
+    #[must_use]
+    pub const fn id(&self) -> BrokerId {
+        self.id
+    }
+
+    /// Every log, and whether nothing of it is on its way to the disk or to followers.
+    #[must_use]
+    pub fn logs(&self) -> BTreeMap<Place, (Span, bool)> {
+        let State::Up(node) = &self.state else {
+            return BTreeMap::new();
+        };
+        let logs = node.shards.iter().flat_map(|shard| {
+            let slots = shard.store().slots();
+            slots.filter_map(|slot| Some((shard.store().log(slot)?, shard.high_watermark(slot))))
+        });
+        let logs = logs.filter(|(log, _)| log.log_id != LogId::METADATA);
+        logs.map(|(log, high_watermark)| (place(log), state(log, high_watermark)))
+            .collect()
+    }
+
+    /// Every log; `None` while something is on its way.
+    #[must_use]
+    pub fn spans(&self) -> Option<BTreeMap<Place, Span>> {
+        if !self.is_up() {
+            return None;
+        }
+        let logs = self.logs().into_iter();
+        logs.map(|(place, (span, settled))| settled.then_some((place, span)))
+            .collect()
+    }
+
+    /// The first offset of a partition, if this broker has a replica open.
+    #[must_use]
+    pub fn log_start(&self, place: Place) -> Option<i64> {
+        let logs = self.logs();
+        logs.get(&place).map(|(span, _)| span.log_start)
+    }
+
+    /// The batches of a partition that are on the disk, from an offset on.
+    #[must_use]
+    pub fn stored(&self, place: Place, from: i64) -> Vec<u8> {
+        let mut paths = self.disk.paths();
+        paths.retain(|path| path.ends_with(".log") && place_of(path) == Some(place));
+        let mut stored = Vec::new();
+        for path in paths {
+            let content = self.disk.content(&path).unwrap_or_default();
+            for batch in batches(content).map_while(Result::ok) {
+                if batch.header().last_offset().0 >= from {
+                    stored.extend_from_slice(batch.bytes());
+                }
+            }
+        }
+        stored
+    }
+}
+
+fn place(log: &PartitionLog) -> Place {
+    Place {
+        topic: log.partition.topic_id,
+        partition: log.partition.partition.0,
+    }
+}
+
+fn state(log: &PartitionLog, high_watermark: Option<Offset>) -> (Span, bool) {
+    let span = Span {
+        log_start: log.log_start.0,
+        log_end: log.log_end.0,
+        is_durable: log.config.flush_messages <= 1
+            && log.mode == Mode::Journaled
+            && log.switch.is_none(),
+    };
+    let shown = high_watermark.unwrap_or(log.log_end);
+    (
+        span,
+        log.stable_end() == log.log_end && shown == log.log_end,
+    )
+}
