@@ -14,12 +14,14 @@ use crate::log::cut::CutState;
 use crate::log::producers::ProducerTable;
 use crate::log::{EpochHistory, PartitionLog, RecoveryPoint, SegmentCheckpoint};
 
-/// Version of the checkpoint file; the first one is read too.
-pub const CHECKPOINT_FORMAT_VERSION: u16 = 2;
+/// Version of the checkpoint file; earlier ones are read too.
+pub const CHECKPOINT_FORMAT_VERSION: u16 = 3;
 /// First bytes of the file: "CHCK".
 pub const CHECKPOINT_MAGIC: u32 = 0x4B43_4843;
 /// No log gets here in its life, and all offsets can be counted up from here.
 const MAX_OFFSET: Offset = Offset(i64::MAX / 2);
+/// Producer id, first offset and offset of the marker.
+const ABORTED_TRANSACTION_BYTES: usize = 24;
 /// The two generations; a new checkpoint replaces the older one.
 pub const CHECKPOINT_PATHS: [&str; 2] = ["checkpoint.0", "checkpoint.1"];
 
@@ -73,6 +75,8 @@ pub struct LogCheckpoint {
     pub epochs: EpochHistory,
     /// Idempotent producers; may be ahead of the recovery point, never behind.
     pub producers: ProducerTable,
+    /// The high watermark of a log with other replicas; may be ahead of the recovery point.
+    pub high_watermark: Option<Offset>,
 }
 
 impl LogCheckpoint {
@@ -97,6 +101,7 @@ impl LogCheckpoint {
             recovery_point,
             segments: segments.collect(),
             epochs: log.epochs.clone(),
+            high_watermark: log.high_watermark.map(|_| log.high_watermark()),
             producers: if mutant!(ProducersNotInCheckpoint) {
                 ProducerTable::default()
             } else {
@@ -294,7 +299,7 @@ fn encode_log(log: &LogCheckpoint, out: &mut BytesMut) {
     out.put_u8(u8::from(log.recovery_point.unjournaled));
     put_count(out, log.segments.len());
     for segment in &log.segments {
-        segment.encode(out);
+        segment.encode(out, CHECKPOINT_FORMAT_VERSION);
     }
     put_count(out, log.epochs.pairs().len());
     for (epoch, start) in log.epochs.pairs() {
@@ -302,6 +307,9 @@ fn encode_log(log: &LogCheckpoint, out: &mut BytesMut) {
         out.put_i64_le(start.0);
     }
     log.producers.encode(out);
+    out.put_i64_le(log.high_watermark.map_or(-1, |known| known.0));
+    // Aborted transactions.
+    put_count(out, 0);
 }
 
 fn decode_log(reader: &mut Reader<'_>, version: u16) -> Result<LogCheckpoint, Truncated> {
@@ -338,6 +346,13 @@ fn decode_log(reader: &mut Reader<'_>, version: u16) -> Result<LogCheckpoint, Tr
     for _ in 0..reader.count(12)? {
         epochs.push((LeaderEpoch(reader.i32()?), Offset(reader.i64()?)));
     }
+    let producers = ProducerTable::decode(reader, version)?;
+    let mut high_watermark = None;
+    if version >= 3 {
+        high_watermark = Some(Offset(reader.i64()?)).filter(|known| known.0 >= 0);
+        let aborted = reader.count(ABORTED_TRANSACTION_BYTES)?;
+        reader.bytes(aborted * ABORTED_TRANSACTION_BYTES)?;
+    }
     Ok(LogCheckpoint {
         log_id,
         partition,
@@ -350,7 +365,8 @@ fn decode_log(reader: &mut Reader<'_>, version: u16) -> Result<LogCheckpoint, Tr
         recovery_point,
         segments,
         epochs: EpochHistory::from_pairs(epochs),
-        producers: ProducerTable::decode(reader, version)?,
+        producers,
+        high_watermark,
     })
 }
 
@@ -391,9 +407,11 @@ mod tests {
                 max_timestamp_ms: 12,
                 max_timestamp_offset: Offset(60),
                 first_timestamp_ms: None,
+                dense_from: Offset(55),
             }],
             epochs: EpochHistory::from_pairs([(LeaderEpoch(1), Offset(0))]),
             producers: ProducerTable::default(),
+            high_watermark: Some(Offset(70)),
         };
         Checkpoint {
             generation: 9,
@@ -461,6 +479,8 @@ mod tests {
         let mut expected = sample();
         for log in &mut expected.logs {
             log.clean_end = Offset(i64::MIN);
+            log.high_watermark = None;
+            log.segments[0].dense_from = Offset(50);
             log.segments[0].id = SegmentId::appended(Offset(50));
         }
         assert_eq!(Checkpoint::decode(&first_format()), Some(expected));

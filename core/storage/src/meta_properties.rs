@@ -10,7 +10,7 @@ use crate::journal::format::FRAME_ALIGNMENT;
 
 /// Version of the directory as a whole; a directory of a later version is refused, one of an earlier
 /// version is read.
-pub const DIRECTORY_FORMAT_VERSION: u32 = 2;
+pub const DIRECTORY_FORMAT_VERSION: u32 = 3;
 /// Name of the file.
 pub const META_PROPERTIES_PATH: &str = "meta.properties";
 
@@ -120,6 +120,20 @@ impl MetaProperties {
     }
 }
 
+/// The file's text with the current format version, if it names an earlier one. All other lines stay as they are.
+pub(crate) fn upgraded(text: &str) -> Option<String> {
+    const KEY: &str = "chronik.format.version";
+    let is_earlier = |line: &str| {
+        let version = line.split_once('=').filter(|(key, _)| key.trim() == KEY);
+        let version = version.and_then(|(_, value)| value.trim().parse::<u32>().ok());
+        version.is_some_and(|version| version < DIRECTORY_FORMAT_VERSION)
+    };
+    let current = format!("{KEY}={DIRECTORY_FORMAT_VERSION}\n");
+    let lines = text.split_inclusive('\n');
+    let lines = lines.map(|line| if is_earlier(line) { &current } else { line });
+    text.lines().any(is_earlier).then(|| lines.collect())
+}
+
 fn number<T: std::str::FromStr>(
     pairs: &BTreeMap<&str, &str>,
     key: &'static str,
@@ -165,7 +179,7 @@ mod tests {
     fn directories_of_an_earlier_version_are_read() {
         let text = sample()
             .encode()
-            .replace("format.version=2", "format.version=1");
+            .replace("format.version=3", "format.version=1");
         assert_eq!(MetaProperties::decode(&text), Ok(sample()));
     }
 
@@ -176,9 +190,9 @@ mod tests {
             assert_eq!(MetaProperties::decode(&text), Err(expected));
         };
         check(
-            "format.version=2",
             "format.version=3",
-            MetaPropertiesError::TooNew { found: 3 },
+            "format.version=4",
+            MetaPropertiesError::TooNew { found: 4 },
         );
         check(
             "incompatible=",

@@ -27,6 +27,7 @@ use crate::journal::format::ChainLink;
 use crate::journal::replay::{JournalEnd, Replay, ReplayError};
 use crate::journal::ring::{JournalStart, ring_path};
 use crate::log::PartitionLog;
+use crate::meta_properties::{META_PROPERTIES_PATH, upgraded};
 use plan::Plans;
 use replayer::{Outcome, Replayer};
 
@@ -67,7 +68,7 @@ pub struct RecoveryReport {
 /// A directory that is ready to be appended to.
 #[derive(Debug)]
 pub struct Recovered {
-    /// The logs, the metadata log among them.
+    /// The logs, the metadata log among them; at most one for each partition.
     pub logs: Vec<PartitionLog>,
     /// The checkpoint that was written at the end.
     pub checkpoint: Checkpoint,
@@ -123,6 +124,7 @@ pub fn recover(disk: &mut dyn Disk, shape: &DirectoryShape) -> Result<Recovered,
     report.batches = outcome.batches;
     report.warnings.extend(outcome.warnings.iter().cloned());
     remove_stale_files(disk)?;
+    upgrade_directory(disk)?;
     let checkpoint = next_checkpoint(&checkpoint, &outcome, end, shape);
     replace_file(disk, checkpoint.path(), &checkpoint.encode())?;
     Ok(Recovered {
@@ -146,6 +148,16 @@ fn settle(disk: &mut dyn Disk, shape: &DirectoryShape) -> Result<(), DiskError> 
         return Ok(());
     }
     disk.sync_directory("")
+}
+
+/// Raises the directory's format version before the first file of that version is written. An earlier server then
+/// refuses the directory; otherwise it would take the checkpoints for damaged.
+fn upgrade_directory(disk: &mut dyn Disk) -> Result<(), DiskError> {
+    let found = read_whole(disk, META_PROPERTIES_PATH)?.unwrap_or_default();
+    match upgraded(&String::from_utf8_lossy(&found)) {
+        Some(text) => replace_file(disk, META_PROPERTIES_PATH, text.as_bytes()),
+        None => Ok(()),
+    }
 }
 
 /// The checkpoint that begins a new incarnation, in the ring file behind the one that ended.

@@ -25,6 +25,7 @@ mod maintain;
 mod past_journal;
 mod pending;
 mod read;
+mod replica;
 mod side_files;
 mod write_back;
 
@@ -331,13 +332,7 @@ impl LogStore {
     pub fn append(&mut self, slot: LogSlot, append: &Append<'_>) -> Option<Placement> {
         self.ensure_open(slot);
         let log = self.logs.get_mut(slot.index())?.as_mut()?;
-        let past_journal = match log.mode {
-            Mode::Journaled => {
-                let is_large = append.batch.len() > self.limits.journaled_batch_bytes;
-                log.appends_in_bulk(self.limits.bulk_bytes, is_large)
-            }
-            Mode::Unjournaled => true,
-        };
+        let past_journal = goes_past_journal(log, &self.limits, append.batch);
         let base_offset = log.log_end;
         let header = append.header;
         let append_time_ms = append
@@ -353,12 +348,7 @@ impl LogStore {
         });
         log.invariants();
         let log_id = log.log_id;
-        self.unwritten_bytes += append.batch.len() as u64;
-        let copy = if past_journal {
-            self.append_past_journal((slot, log_id), placement, append.batch)
-        } else {
-            self.open.append((slot, log_id), placement, append.batch)
-        };
+        let copy = self.copy_in((slot, log_id), placement, append.batch, past_journal);
         if let Ok(mut batch) = BatchMut::new(copy) {
             batch.assign(base_offset, append.leader_epoch);
             if let Some(time) = append_time_ms {
@@ -366,6 +356,23 @@ impl LogStore {
             }
         }
         Some(placement)
+    }
+
+    /// Copies a placed batch into the open frame or past the journal, and returns the copy.
+    #[inline]
+    fn copy_in(
+        &mut self,
+        log: (LogSlot, LogId),
+        placement: Placement,
+        batch: &[u8],
+        past_journal: bool,
+    ) -> &mut [u8] {
+        self.unwritten_bytes += batch.len() as u64;
+        if past_journal {
+            self.append_past_journal(log, placement, batch)
+        } else {
+            self.open.append(log, placement, batch)
+        }
     }
 
     fn keep_resident(&mut self, bytes: usize, entries: Vec<(LogSlot, LogId, Offset)>) {
@@ -445,7 +452,7 @@ impl LogStore {
         std::mem::take(&mut self.requests)
     }
 
-    /// Logs whose stable end, written or synced data moved since the last call.
+    /// Logs whose stable end, replicable end, written or synced data moved since the last call.
     pub fn take_advanced(&mut self) -> Vec<LogSlot> {
         std::mem::take(&mut self.advanced)
     }
@@ -476,12 +483,9 @@ impl LogStore {
             let Some(log) = self.same_log(entry.slot, entry.log_id) else {
                 continue;
             };
-            let generation = entry.placement.generation;
-            let mut run = entry.placement.holding(bytes);
-            run.truncate(log.surviving_end(generation, run.last_offset.next()));
-            if run.bytes.is_empty() {
+            let Some(run) = log.surviving_run(entry.placement, bytes) else {
                 continue;
-            }
+            };
             let last_offset = run.last_offset;
             let end = last_offset.next();
             log.attach(run);
@@ -608,4 +612,11 @@ impl LogStore {
         self.push_bulk(slot);
         self.continue_trim(slot);
     }
+}
+
+/// Whether the next batch of a log is written to its segment only.
+#[inline]
+fn goes_past_journal(log: &mut PartitionLog, limits: &StoreLimits, batch: &[u8]) -> bool {
+    let is_large = batch.len() > limits.journaled_batch_bytes;
+    log.mode == Mode::Unjournaled || log.appends_in_bulk(limits.bulk_bytes, is_large)
 }

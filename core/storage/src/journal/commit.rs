@@ -4,7 +4,7 @@
 //! Waiting --place--> Commit --(the host writes, in order)--> complete --> CommittedFrame, by owner
 //! ```
 
-use super::frame::{CommittedFrame, SealedFrame};
+use super::frame::{CommittedFrame, SealedFrame, WritingFrame};
 use super::ring::{CommitPlan, Ring, RingError, RingWrite};
 
 /// Frames that wait for the journal, in order, each with the number of the shard that owns it.
@@ -101,6 +101,21 @@ impl Commit {
     #[must_use]
     pub fn batches(&self) -> u64 {
         self.frames.iter().map(SealedFrame::batches).sum()
+    }
+
+    /// The frames with batches, in order, of the shards that have followers. Those shards see them before the write.
+    pub fn writing(
+        &self,
+        has_followers: impl Fn(u16) -> bool,
+    ) -> impl Iterator<Item = (u16, WritingFrame)> {
+        let buffers = self.plan.writes.iter().flat_map(|write| &write.buffers);
+        let frames = self.owners.iter().zip(&self.frames).zip(buffers);
+        frames
+            .filter(move |((owner, frame), _)| has_followers(**owner) && !frame.entries.is_empty())
+            .map(|((owner, frame), bytes)| {
+                let (bytes, entries) = (bytes.clone(), frame.entries.clone());
+                (*owner, WritingFrame { bytes, entries })
+            })
     }
 
     /// All writes are durable. Returns the frames in order, each with the shard that is to be told.

@@ -77,6 +77,15 @@ impl SealedFrame {
     }
 }
 
+/// A frame that has its place in the ring, and is not durable yet.
+#[derive(Debug)]
+pub struct WritingFrame {
+    /// Header, operations and padding, shared with the write.
+    pub bytes: Bytes,
+    /// The batches in it.
+    pub entries: Vec<FrameEntry>,
+}
+
 /// A frame that is durable.
 #[derive(Debug)]
 pub struct CommittedFrame {

@@ -26,7 +26,7 @@ pub enum Operation<'a> {
     },
     /// Record batches that follow each other, as they stand in the segment.
     Append {
-        /// First offset of the first.
+        /// End of the log before them. The first batch begins here, unless it is a copy behind a gap.
         base_offset: Offset,
         /// Last offset of the last.
         last_offset: Offset,
@@ -318,7 +318,7 @@ fn write_replacement(replacement: &Replacement, out: &mut BytesMut) {
     out.put_u32_le(replacement.generation);
     out.put_i64_le(replacement.end.0);
     out.put_i64_le(replacement.clean_end.0);
-    replacement.segment.encode(out);
+    replacement.segment.encode(out, SEGMENT_LAYOUT);
     put_count(out, replacement.replaced.len());
     for replaced in &replacement.replaced {
         out.put_i64_le(replaced.base_offset.0);
@@ -471,6 +471,7 @@ mod tests {
                         generation: 1,
                     },
                     bytes: 77,
+                    dense_from: Offset(0),
                     max_timestamp_ms: 5,
                     max_timestamp_offset: Offset(3),
                     first_timestamp_ms: Some(4),

@@ -2,6 +2,8 @@
 
 use chronik_model::{Mono, Offset};
 
+use super::SegmentId;
+
 /// The settings of a compacted topic that compaction obeys.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct CompactionConfig {
@@ -52,9 +54,9 @@ impl CompactionState {
         self.idle_at = None;
     }
 
-    /// A segment file of this generation exists.
-    pub(crate) fn note_generation(&mut self, generation: u32) {
-        self.newest_generation = self.newest_generation.max(generation);
+    /// The file of this segment exists.
+    pub(crate) fn note_generation(&mut self, id: SegmentId) {
+        self.newest_generation = self.newest_generation.max(id.compaction());
     }
 
     /// A generation that no file of the log ever had.

@@ -8,8 +8,11 @@
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
 use chronik_model::Offset;
 
+use super::partition_log::Placement;
+use super::segment::TailRun;
 use super::{PartitionLog, Segment, SegmentId};
 use crate::log::epochs::EpochHistory;
 use crate::log::producers::ProducerTable;
@@ -50,16 +53,73 @@ impl PartitionLog {
         later.fold(end, |end, cut| end.min(cut.end))
     }
 
+    /// The batches of a frame that no truncation has removed since they were placed.
+    pub(crate) fn surviving_run(&mut self, placement: Placement, bytes: Bytes) -> Option<TailRun> {
+        let end = self.surviving_end(placement.generation, placement.last_offset.next());
+        let mut run = placement.holding(bytes);
+        run.truncate(end);
+        if run.last_offset.next() < end {
+            self.fail_inside_batch(end);
+        }
+        (!run.bytes.is_empty()).then_some(run)
+    }
+
+    /// Where the log ends after a truncation to `end`. A log always ends with a batch, never with a gap.
+    ///
+    /// Batches in memory tell the exact place. Among gaps on disk it is the base of the segment. Only committed records are
+    /// compacted, so only an unclean election cuts there, and the follower fetches the segment again.
+    #[must_use]
+    pub fn truncation_point(&self, end: Offset) -> Offset {
+        if end >= self.log_end {
+            return self.log_end;
+        }
+        if end <= self.log_start {
+            return end;
+        }
+        let segment = self.segment_of(end).expect("a log has a segment");
+        let mut runs = self.tail.iter().chain(&self.writing).chain(&self.held);
+        if let Some(run) = runs.find(|run| (run.base_offset..=run.last_offset).contains(&end)) {
+            let mut kept = run.clone();
+            kept.truncate(end);
+            kept.last_offset.next()
+        } else if segment.id().is_compacted() || end < segment.dense_from {
+            segment.base_offset
+        } else {
+            end
+        }
+    }
+
+    /// Takes the log out of service: a truncation to `end` turned out to lie inside a batch. Appends may have followed,
+    /// so the end can not be lowered any more.
+    pub(crate) fn fail_inside_batch(&mut self, end: Offset) {
+        let reason = format!(
+            "{}: truncated to offset {end}, which lies inside a batch",
+            self.directory
+        );
+        self.failed.get_or_insert(reason);
+    }
+
+    /// Names of the files that the segments from `end` on may have.
+    fn files_from(&self, end: Offset) -> Vec<SegmentId> {
+        let gone = self
+            .segments
+            .iter()
+            .filter(|segment| segment.base_offset >= end);
+        gone.flat_map(|segment| segment.former_id().into_iter().chain([segment.id()]))
+            .collect()
+    }
+
     /// Forgets everything at and behind `end`, which is a batch boundary above the log start.
     pub fn truncate_to(&mut self, end: Offset) {
         self.generation += 1;
-        let runs = [&mut self.tail, &mut self.held].into_iter().flatten();
+        let runs = [&mut self.tail, &mut self.writing, &mut self.held]
+            .into_iter()
+            .flatten();
         for run in runs.filter(|run| run.base_offset < end) {
             run.truncate(end);
         }
         let shortened = self.shortened_by(end);
-        let removed = self.segments.iter().map(Segment::id);
-        let removed = removed.filter(|id| id.base_offset >= end).collect();
+        let removed = self.files_from(end);
         self.compaction.taken_back(end);
         self.segments.retain(|segment| segment.base_offset < end);
         if let (Some(segment), Some((_, position))) = (self.segments.back_mut(), shortened) {
@@ -69,6 +129,8 @@ impl PartitionLog {
         self.segments.push_back(Segment::new(end));
         self.tail.retain(|batch| batch.last_offset < end);
         self.held.retain(|batch| batch.last_offset < end);
+        self.writing.retain(|batch| batch.last_offset < end);
+        self.lower_high_watermark(end);
         self.epochs.truncate_end(end);
         self.producers.truncate_end(end);
         self.log_end = end;
@@ -96,8 +158,8 @@ impl PartitionLog {
     /// Empties the log; it goes on at `start`.
     pub fn reset_to(&mut self, start: Offset) {
         self.generation += 1;
-        let removed = self.segments.iter().map(Segment::id);
-        let removed = removed.collect();
+        let removed = self.files_from(Offset(i64::MIN));
+        self.lower_high_watermark(start);
         self.compaction.taken_back(Offset(i64::MIN));
         self.restart_at(start);
         self.epochs = EpochHistory::default();
@@ -115,6 +177,7 @@ impl PartitionLog {
         self.segments = VecDeque::from([Segment::new(start)]);
         self.tail.clear();
         self.held.clear();
+        self.writing.clear();
         self.unsynced.clear();
         for bound in [
             &mut self.log_start,

@@ -30,6 +30,18 @@ impl EpochHistory {
         true
     }
 
+    /// Notes a batch that continues the log at `start`. It replaces a later epoch that began there and wrote nothing:
+    /// a former leader may copy records that are older than its own epoch.
+    pub(crate) fn note_batch(&mut self, epoch: LeaderEpoch, start: Offset) {
+        if self.latest() == Some(epoch) {
+            return;
+        }
+        if self.of_offset(start) > Some(epoch) {
+            self.truncate_end(start);
+        }
+        self.assign(epoch, start);
+    }
+
     /// The newest epoch.
     #[must_use]
     pub fn latest(&self) -> Option<LeaderEpoch> {

@@ -10,6 +10,7 @@ mod invariants;
 pub mod partition_log;
 mod place;
 pub mod producers;
+mod replica;
 pub mod segment;
 mod segment_checkpoint;
 

@@ -180,7 +180,7 @@ impl<'a> NewBatch<'a> {
 /// Where an appended batch stands, or several that follow each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Placement {
-    /// Its first offset.
+    /// End of the log before it: its first offset, unless it is a copy behind a gap.
     pub base_offset: Offset,
     /// Its last offset.
     pub last_offset: Offset,
@@ -267,6 +267,10 @@ pub struct PartitionLog {
     pub tail: VecDeque<TailRun>,
     /// Batches past the journal that wait for those before them, which are on their way to it.
     pub held: VecDeque<TailRun>,
+    /// Batches behind the tail that the journal is writing. Only followers read them.
+    pub(crate) writing: VecDeque<TailRun>,
+    /// The last high watermark that was set; `None` for a log without other replicas.
+    pub(crate) high_watermark: Option<Offset>,
     /// Counts truncations, resets and changes of mode, so that recovery can order them.
     pub generation: u32,
     /// The newest generation that the journal has made durable.
@@ -319,6 +323,8 @@ impl PartitionLog {
             segments: VecDeque::from([Segment::new(start)]),
             tail: VecDeque::new(),
             held: VecDeque::new(),
+            writing: VecDeque::new(),
+            high_watermark: None,
             generation: 0,
             journaled_generation: 0,
             cuts: VecDeque::new(),
@@ -355,41 +361,43 @@ impl PartitionLog {
 
     /// Records a batch of an idempotent producer.
     pub(crate) fn remember(&mut self, batch: &NewBatch<'_>) {
-        if let Some(sequenced) = sequenced(batch.header) {
+        if let Some(mut sequenced) = sequenced(batch.header) {
             let last_offset = batch.base_offset + i64::from(batch.header.last_offset_delta());
             let offsets = (batch.base_offset, last_offset);
-            let durable = self.durable_end();
-            // As it is in the log: the broker's clock may have set it.
-            let sequenced = Sequenced {
-                timestamp_ms: batch.max_timestamp_ms,
-                ..sequenced
-            };
-            self.producers.record(&sequenced, offsets, durable);
+            // The broker's clock may have set the time. A batch without records has one in its header only.
+            if batch.max_timestamp_ms != i64::MIN {
+                sequenced.timestamp_ms = batch.max_timestamp_ms;
+            }
+            self.producers.record(&sequenced, offsets, self.final_end());
         }
     }
 
     /// Takes a batch in: offsets, place, producer state and epoch, but not its bytes.
     pub fn place(&mut self, new: &NewBatch<'_>) -> Placement {
         if self.must_roll(&new.appended()) {
-            self.segments.push_back(Segment::new(new.base_offset));
+            self.segments.push_back(Segment::new(self.log_end));
+        }
+        if new.base_offset != self.log_end {
+            self.allow_gap(new.base_offset);
         }
         self.place_in_active(new)
     }
 
     /// Like [`PartitionLog::place`], in the last segment whatever the settings say.
     pub(crate) fn place_in_active(&mut self, new: &NewBatch<'_>) -> Placement {
-        let NewBatch {
-            base_offset,
-            leader_epoch,
-            ..
-        } = *new;
+        let base_offset = self.log_end;
         let batch = new.appended();
         let last_offset = batch.last_offset;
         let interval = self.index_interval();
         let active = self.active();
         let segment = active.base_offset;
         let position = active.append(&batch, interval);
-        self.epochs.assign(leader_epoch, base_offset);
+        if new.base_offset != base_offset {
+            active.dense_from = last_offset.next();
+        }
+        // A gap counts for the epoch behind it. Otherwise another replica could keep records of the earlier epoch there
+        // that were never committed.
+        self.epochs.note_batch(new.leader_epoch, base_offset);
         self.remember(new);
         if new.timestamp_type == TimestampType::LogAppendTime {
             self.append_time_ms = Some(new.max_timestamp_ms);
@@ -406,6 +414,8 @@ impl PartitionLog {
 
     /// Keeps placed batches in memory once they are durable in the journal.
     pub fn attach(&mut self, run: TailRun) {
+        self.writing
+            .pop_front_if(|shown| shown.base_offset == run.base_offset);
         self.tail.push_back(run);
     }
 
@@ -465,7 +475,7 @@ impl PartitionLog {
         let Some(active) = self.segments.back() else {
             return true;
         };
-        if active.generation > 0 {
+        if active.id().is_compacted() {
             return true;
         }
         if active.bytes == 0 {
@@ -572,7 +582,7 @@ impl PartitionLog {
             .partition_point(|known| known.base_offset < end);
         let removed = self.segments.drain(first..behind.max(first));
         let removed: Vec<SegmentId> = removed.map(|segment| segment.id()).collect();
-        self.compaction.note_generation(segment.generation);
+        self.compaction.note_generation(segment.id());
         self.segments.insert(first, segment);
         removed
     }
@@ -619,11 +629,12 @@ impl PartitionLog {
         }
     }
 
-    /// First offset of the tail.
+    /// First offset that is read from memory.
     #[must_use]
     pub fn tail_start(&self) -> Offset {
         self.tail
             .front()
+            .or_else(|| self.writing.front())
             .map_or(self.log_end, |batch| batch.base_offset)
     }
 

@@ -11,11 +11,13 @@ use rustc_hash::FxHashMap;
 
 use crate::codec::{Reader, Truncated, put_count};
 
-/// Batches remembered per producer, as many as a client may have in flight. Older ones stay until
-/// these are durable, so that a crash that loses the newest still knows the ones before.
+/// Batches remembered per producer, as many as a client may have in flight. Older ones stay until these are durable and
+/// below the high watermark, so that the state is exact after a crash or a truncation.
 pub const BATCHES_REMEMBERED: usize = 5;
 /// Batches remembered per producer at most.
 const MAX_BATCHES: usize = 64;
+/// First byte of a checkpoint's entry for a batch outside of transactions.
+const DATA_ENTRY: u8 = 0;
 /// Producers remembered per partition; the longest idle ones give way.
 pub const MAX_PRODUCERS: usize = 100_000;
 
@@ -111,8 +113,6 @@ pub struct TransactionState {
     pub first_offset: Option<Offset>,
     /// Epoch of the transaction coordinator that wrote the last marker; -1 for none.
     pub coordinator_epoch: i32,
-    /// `transaction.version` that the transaction runs under.
-    pub version: i16,
 }
 
 impl TransactionState {
@@ -120,7 +120,6 @@ impl TransactionState {
     pub const NONE: Self = Self {
         first_offset: None,
         coordinator_epoch: -1,
-        version: 0,
     };
 }
 
@@ -139,12 +138,12 @@ pub struct ProducerTable {
 
 impl Producer {
     /// Keeps the newest batches and, as long as any of them may be lost, those before them.
-    fn forget_old(&mut self, durable: Offset) {
-        let newer_are_durable = |batches: &VecDeque<RememberedBatch>| {
+    fn forget_old(&mut self, final_end: Offset) {
+        let newer_are_final = |batches: &VecDeque<RememberedBatch>| {
             let newer = batches.get(BATCHES_REMEMBERED);
-            newer.is_some_and(|newer| newer.last_offset < durable)
+            newer.is_some_and(|newer| newer.last_offset < final_end)
         };
-        while newer_are_durable(&self.batches) || self.batches.len() > MAX_BATCHES {
+        while newer_are_final(&self.batches) || self.batches.len() > MAX_BATCHES {
             self.batches.pop_front();
         }
     }
@@ -208,12 +207,12 @@ impl ProducerTable {
         Ok(SequenceCheck::New)
     }
 
-    /// Records an appended batch without judging it; everything below `durable` survives a crash.
+    /// Records an appended batch without checking it. No crash or truncation removes records below `final_end`.
     pub fn record(
         &mut self,
         batch: &Sequenced,
         (base_offset, last_offset): (Offset, Offset),
-        durable: Offset,
+        final_end: Offset,
     ) {
         let remembered = RememberedBatch {
             epoch: batch.epoch,
@@ -223,7 +222,7 @@ impl ProducerTable {
             last_offset,
             timestamp_ms: batch.timestamp_ms,
         };
-        self.remember(batch.producer_id, remembered, durable);
+        self.remember(batch.producer_id, remembered, final_end);
     }
 
     /// Takes in what a producer wrote. Batches that are known already, as replay meets them, change nothing.
@@ -231,7 +230,7 @@ impl ProducerTable {
         &mut self,
         producer_id: ProducerId,
         batch: RememberedBatch,
-        durable: Offset,
+        final_end: Offset,
     ) {
         if self.producers.len() >= MAX_PRODUCERS && !self.producers.contains_key(&producer_id.0) {
             self.forget_idle();
@@ -260,17 +259,14 @@ impl ProducerTable {
             .batches
             .back()
             .map_or(batch.epoch, |last| last.epoch);
-        producer.forget_old(durable);
+        producer.forget_old(final_end);
     }
 
-    /// Forgets batches that only a crash could have called for; everything below `durable`
-    /// survives one.
-    pub fn settle(&mut self, durable: Offset) {
-        for id in self.sorted_ids() {
-            if let Some(producer) = self.producers.get_mut(&id) {
-                producer.forget_old(durable);
-            }
-        }
+    /// Forgets the batches that were kept for a crash or a truncation below `final_end`.
+    pub fn settle(&mut self, final_end: Offset) {
+        self.producers
+            .values_mut()
+            .for_each(|producer| producer.forget_old(final_end));
     }
 
     /// Forgets batches at and behind `end`, as their records are gone.
@@ -390,9 +386,10 @@ impl ProducerTable {
             let transaction = producer.transaction;
             out.put_i64_le(transaction.first_offset.map_or(-1, |first| first.0));
             out.put_i32_le(transaction.coordinator_epoch);
-            out.put_i16_le(transaction.version);
+
             put_count(out, producer.batches.len());
             for batch in &producer.batches {
+                out.put_u8(DATA_ENTRY);
                 batch.encode(out);
             }
         }
@@ -402,10 +399,10 @@ impl ProducerTable {
     /// transactions.
     ///
     /// # Errors
-    /// The bytes end too early.
+    /// The bytes end too early, or an entry is of a transaction.
     pub fn decode(reader: &mut Reader<'_>, version: u16) -> Result<Self, Truncated> {
         const FIRST_BYTES: usize = 12;
-        const BYTES: usize = 28;
+        const BYTES: usize = 26;
         let min_bytes = if version < 2 { FIRST_BYTES } else { BYTES };
         let mut table = Self::default();
         for _ in 0..reader.count(min_bytes)? {
@@ -417,11 +414,16 @@ impl ProducerTable {
                 transaction = TransactionState {
                     first_offset: Some(Offset(reader.i64()?)).filter(|first| first.0 >= 0),
                     coordinator_epoch: reader.i32()?,
-                    version: reader.i16()?,
                 };
+            }
+            if version == 2 {
+                let _transaction_version = reader.i16()?;
             }
             let mut batches = VecDeque::new();
             for _ in 0..reader.count(34)? {
+                if version >= 3 && reader.u8()? != DATA_ENTRY {
+                    return Err(Truncated);
+                }
                 batches.push_back(RememberedBatch::decode(reader)?);
             }
             if let Some(epoch) = epoch.or_else(|| batches.back().map(|batch| batch.epoch)) {
@@ -503,12 +505,12 @@ mod tests {
     fn a_checkpoint_gives_the_table_back_and_replay_changes_nothing() {
         let mut bytes = BytesMut::new();
         table().encode(&mut bytes);
-        let mut restored = ProducerTable::decode(&mut Reader::new(&bytes), 2).unwrap();
+        let mut restored = ProducerTable::decode(&mut Reader::new(&bytes), 3).unwrap();
         assert_eq!(restored, table());
         restored.record(&batch(1, 50, 59), (Offset(50), Offset(59)), Offset(0));
         assert_eq!(restored, table());
         for length in 0..bytes.len() {
-            assert!(ProducerTable::decode(&mut Reader::new(&bytes[..length]), 2).is_err());
+            assert!(ProducerTable::decode(&mut Reader::new(&bytes[..length]), 3).is_err());
         }
     }
 
@@ -519,11 +521,10 @@ mod tests {
         producer.transaction = TransactionState {
             first_offset: Some(Offset(50)),
             coordinator_epoch: 3,
-            version: 2,
         };
         let mut bytes = BytesMut::new();
         with_transaction.encode(&mut bytes);
-        let restored = ProducerTable::decode(&mut Reader::new(&bytes), 2);
+        let restored = ProducerTable::decode(&mut Reader::new(&bytes), 3);
         assert_eq!(restored, Ok(with_transaction));
     }
 

@@ -16,11 +16,26 @@ use crate::select::Boundary;
 pub struct SegmentId {
     /// First offset it may hold.
     pub base_offset: Offset,
-    /// 0 for segments that were appended to, from 1 for what compaction wrote.
+    /// 0 or [`SegmentId::WITH_GAPS`] for segments that were appended to, from 1 for those that compaction wrote.
     pub generation: u32,
 }
 
 impl SegmentId {
+    /// Generation of an appended segment whose offsets may have gaps: a follower's copy of a compacted log.
+    pub const WITH_GAPS: u32 = 1 << 31;
+
+    /// Which compaction of the log wrote the segment; 0 if it was appended to.
+    #[must_use]
+    pub const fn compaction(self) -> u32 {
+        self.generation & !Self::WITH_GAPS
+    }
+
+    /// Whether compaction wrote the segment. Such a segment takes no appends.
+    #[must_use]
+    pub const fn is_compacted(self) -> bool {
+        self.compaction() > 0
+    }
+
     /// The segment of appends that starts at `base_offset`.
     #[must_use]
     pub const fn appended(base_offset: Offset) -> Self {
@@ -36,9 +51,10 @@ impl SegmentId {
 pub struct Segment {
     /// First offset it may hold; names the file.
     pub base_offset: Offset,
-    /// 0, or which compaction of the log wrote it: then it takes no appends, and its offsets have
-    /// gaps.
+    /// See [`SegmentId::generation`].
     pub generation: u32,
+    /// End of the newest batch that was appended behind a gap, or the base offset. No gap was appended from here on.
+    pub dense_from: Offset,
     /// Bytes appended, whether written yet or not.
     pub bytes: u64,
     /// Bytes that are in the file.
@@ -86,6 +102,7 @@ impl Segment {
         Self {
             base_offset,
             generation: 0,
+            dense_from: base_offset,
             bytes: 0,
             written_bytes: 0,
             synced_bytes: 0,
@@ -109,6 +126,12 @@ impl Segment {
             base_offset: self.base_offset,
             generation: self.generation,
         }
+    }
+
+    /// The segment's name before it got a gap, while an empty file of that name may exist.
+    pub(crate) fn former_id(&self) -> Option<SegmentId> {
+        let may_exist = self.generation == SegmentId::WITH_GAPS && self.written_bytes == 0;
+        may_exist.then_some(SegmentId::appended(self.base_offset))
     }
 
     /// Bytes that are appended but not in the file.
@@ -212,7 +235,7 @@ pub struct AppendedBatch {
 /// Batches in memory that follow each other in one segment.
 #[derive(Debug, Clone)]
 pub struct TailRun {
-    /// First offset of the first.
+    /// End of the log before the first batch. A gap belongs to the run behind it, so runs follow each other without gaps.
     pub base_offset: Offset,
     /// Last offset of the last.
     pub last_offset: Offset,

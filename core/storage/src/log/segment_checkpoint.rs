@@ -19,6 +19,8 @@ pub struct SegmentCheckpoint {
     pub max_timestamp_offset: Offset,
     /// Timestamp of the first batch, in ms.
     pub first_timestamp_ms: Option<i64>,
+    /// See [`Segment::dense_from`].
+    pub dense_from: Offset,
 }
 
 impl SegmentCheckpoint {
@@ -31,28 +33,41 @@ impl SegmentCheckpoint {
             max_timestamp_ms: segment.max_timestamp_ms,
             max_timestamp_offset: segment.max_timestamp_offset,
             first_timestamp_ms: segment.first_timestamp_ms,
+            dense_from: segment.dense_from,
         }
     }
 
-    pub(crate) fn encode(&self, out: &mut impl BufMut) {
+    pub(crate) fn encode(&self, out: &mut impl BufMut, version: u16) {
         out.put_i64_le(self.id.base_offset.0);
         out.put_u32_le(self.id.generation);
         out.put_u64_le(self.bytes);
         out.put_i64_le(self.max_timestamp_ms);
         out.put_i64_le(self.max_timestamp_offset.0);
         out.put_i64_le(self.first_timestamp_ms.unwrap_or(i64::MIN));
+        if version >= 3 {
+            out.put_i64_le(self.dense_from.0);
+            // Aborted transactions.
+            out.put_u32_le(0);
+        }
     }
 
     pub(crate) fn decode(reader: &mut Reader<'_>, version: u16) -> Result<Self, Truncated> {
-        Ok(Self {
+        let base_offset = Offset(reader.i64()?);
+        let mut segment = Self {
+            dense_from: base_offset,
             id: SegmentId {
-                base_offset: Offset(reader.i64()?),
+                base_offset,
                 generation: if version < 2 { 0 } else { reader.u32()? },
             },
             bytes: reader.u64()?,
             max_timestamp_ms: reader.i64()?,
             max_timestamp_offset: Offset(reader.i64()?),
             first_timestamp_ms: Some(reader.i64()?).filter(|first| *first != i64::MIN),
-        })
+        };
+        if version >= 3 {
+            segment.dense_from = Offset(reader.i64()?);
+            let _aborted_transactions = reader.u32()?;
+        }
+        Ok(segment)
     }
 }

@@ -40,8 +40,10 @@ pub(super) struct Recovering {
     unsure_from: Option<Offset>,
     /// The log start that checkpoint and journal know.
     start: Offset,
-    /// Batches of the journal that do not follow are not acknowledged and passed over.
-    gaps_allowed: bool,
+    /// The log did not journal, so a crash may have taken batches. Those of the journal behind them were not acknowledged.
+    may_lack_batches: bool,
+    /// Whether the checkpoint has a high watermark for the log.
+    has_high_watermark: bool,
     rebuilt: bool,
 }
 
@@ -64,10 +66,12 @@ impl Recovering {
         log.log_start = from.log_start;
         log.epochs = from.epochs.clone();
         log.producers = from.producers.clone();
+        // The log may have got other replicas since the checkpoint: producer state is kept for any truncation.
+        log.high_watermark = from.high_watermark.or(Some(Offset::ZERO));
         log.segments = from.segments.iter().map(restore_segment).collect();
         log.compaction.clean_end = from.clean_end;
         for segment in &from.segments {
-            log.compaction.note_generation(segment.id.generation);
+            log.compaction.note_generation(segment.id);
         }
         log.generation = plan.generation.max(from.generation);
         log.journaled_generation = log.generation;
@@ -79,7 +83,8 @@ impl Recovering {
             buffer_at: (Offset(-1), 0),
             unsure_from: None,
             start: from.log_start,
-            gaps_allowed: false,
+            may_lack_batches: false,
+            has_high_watermark: from.high_watermark.is_some(),
             rebuilt,
         };
         this.set_end(from.recovery_point.offset);
@@ -97,7 +102,7 @@ impl Recovering {
             .point
             .filter(|(known, point)| (*known, point.offset) > newest);
         let (generation, point) = newer.unwrap_or((from.generation, from.recovery_point));
-        self.gaps_allowed = point.unjournaled;
+        self.may_lack_batches = point.unjournaled;
         let mut known = from.generation;
         if self.rebuilt {
             // The scan found whatever a journaled point vouches for, and more.
@@ -143,11 +148,16 @@ impl Recovering {
         for change in plan.changes(known) {
             match change {
                 Change::Cut(end) => {
-                    self.cut_to(disk, files, end)?;
+                    let is_inside_batch = self.cut_to(disk, files, end)?;
+                    // Behind a lower cut, the file may hold other batches by now.
+                    if is_inside_batch && plan.lowest_cut(known) == Some(end) {
+                        self.log.fail_inside_batch(end);
+                    }
                     learned = learned.min(end);
                 }
                 Change::Restart(start) => {
                     self.log.restart_at(start);
+                    self.log.lower_high_watermark(start);
                     self.start = plan.log_start.map_or(start, |known| known.max(start));
                     self.log.epochs.truncate_end(Offset(i64::MIN));
                     self.log.producers.truncate_end(Offset(i64::MIN));
@@ -171,7 +181,7 @@ impl Recovering {
         } = replacement;
         let log = &mut self.log;
         let known = log.segment_of(segment.id.base_offset);
-        if known.is_some_and(|known| known.generation > segment.id.generation) {
+        if known.is_some_and(|known| known.id().compaction() > segment.id.generation) {
             // A checkpoint was written between this compaction and the next, and has that one's.
             return;
         }
@@ -188,7 +198,7 @@ impl Recovering {
     fn learn(&mut self, disk: &mut dyn Disk, from: Offset) -> Result<(), DiskError> {
         let compacted = self.log.segments.iter();
         let compacted: Vec<SegmentId> = compacted
-            .filter(|segment| segment.generation > 0)
+            .filter(|segment| segment.id().is_compacted())
             .map(Segment::id)
             .collect();
         let end = self.log.log_end;
@@ -200,10 +210,11 @@ impl Recovering {
             }
             let path = self.log.file_of(id).log_path();
             let log = &mut self.log;
+            let mut after = from.max(id.base_offset);
             walk_headers(disk, &path, from, &mut |header| {
                 if header.last_offset() < end {
-                    log.epochs
-                        .assign(header.leader_epoch(), header.base_offset());
+                    log.epochs.note_batch(header.leader_epoch(), after);
+                    after = header.next_offset();
                     log.remember(&NewBatch::stored(header));
                 }
             })?;
@@ -222,6 +233,7 @@ impl Recovering {
         }
         let active = log.active();
         active.truncate(point.position);
+        active.dense_from = active.dense_from.min(point.offset);
         active.bytes = point.position;
         active.written_bytes = point.position;
         active.synced_bytes = point.position;
@@ -283,35 +295,39 @@ impl Recovering {
         }
     }
 
-    /// Forgets what a truncation took back from the part that the checkpoint vouches for.
+    /// Forgets what a truncation took back from the part that the checkpoint vouches for. Returns whether `end`
+    /// lies inside a batch of that part.
     fn cut_to(
         &mut self,
         disk: &mut dyn Disk,
         files: &[(SegmentId, u64)],
         end: Offset,
-    ) -> Result<(), DiskError> {
+    ) -> Result<bool, DiskError> {
         let start = self.start;
         let log = &mut self.log;
-        if end > log.log_end {
-            return Ok(());
-        }
+        // These three may be ahead of the recovery point.
         log.epochs.truncate_end(end);
         log.producers.truncate_end(end);
+        log.lower_high_watermark(end);
+        if end > log.log_end {
+            return Ok(false);
+        }
         log.compaction.taken_back(end);
         log.segments.retain(|segment| segment.base_offset < end);
         // What a cut left of a segment may be gone with a later log start.
         let is_gone = |last: &Segment| start >= end && size_of(files, last.id()) == 0;
         if log.segments.back().is_none_or(is_gone) {
             log.restart_at(end);
-            return Ok(());
+            return Ok(false);
         }
         let base = log.active().base_offset;
-        let position = position_of(disk, &log.file(base).log_path(), end)?;
+        let (position, is_inside_batch) = position_of(disk, &log.file(base).log_path(), end)?;
         let active = log.active();
         active.truncate(position.min(active.bytes));
         active.sealed = false;
+        active.dense_from = active.dense_from.min(end);
         self.set_end(end);
-        Ok(())
+        Ok(is_inside_batch)
     }
 
     /// Takes in what a journaled recovery point says is durable.
@@ -345,7 +361,7 @@ impl Recovering {
     ) -> Result<u64, DiskError> {
         // What compaction wrote is in the log already, or was never put in place.
         let log = &self.log;
-        let wanted = |id: &SegmentId| id.generation == 0 || log.segment(*id).is_some();
+        let wanted = |id: &SegmentId| !id.is_compacted() || log.segment(*id).is_some();
         let files: Vec<_> = files.iter().copied().filter(|(id, _)| wanted(id)).collect();
         let scan = Scan {
             files: &files,
@@ -381,20 +397,22 @@ impl Recovering {
         Ok(())
     }
 
-    /// Takes one batch of the journal in; false when the log has it already.
+    /// Takes in a batch of the journal that was appended when the log ended at `after`; false when the log has it already.
     pub(super) fn append(
         &mut self,
         disk: &mut dyn Disk,
         batch: &BatchView<'_>,
+        after: Offset,
     ) -> Result<bool, DiskError> {
         let header = batch.header();
         let base_offset = header.base_offset();
         if base_offset < self.log.log_end {
-            self.log.epochs.assign(header.leader_epoch(), base_offset);
+            self.log.epochs.assign(header.leader_epoch(), after);
             self.log.remember(&NewBatch::stored(header));
             return Ok(false);
         }
-        if base_offset > self.log.log_end && !self.bridge(base_offset) {
+        let after = after.min(base_offset);
+        if after > self.log.log_end && !self.bridge(after) {
             return Ok(false);
         }
         let placement = self.log.place(&NewBatch::stored(header));
@@ -416,7 +434,7 @@ impl Recovering {
             self.log.restart_at(base_offset);
             return true;
         }
-        if !self.gaps_allowed {
+        if !self.may_lack_batches {
             let end = self.log.log_end;
             self.log.failed = Some(format!(
                 "journal: offset {base_offset} of {} does not follow {end}; the partition stays offline",
@@ -447,6 +465,10 @@ impl Recovering {
         if self.log.failed.is_some() {
             // The start may be one that only the journal reaches.
             self.set_end(self.log.log_end.max(self.log.log_start));
+            // Nothing more is written of this log.
+            for segment in &mut self.log.segments {
+                segment.bytes = segment.written_bytes;
+            }
             return Ok(());
         }
         self.flush(disk)?;
@@ -491,7 +513,12 @@ impl Recovering {
         if mutant!(ProducersForgotten) {
             self.log.producers.truncate_end(Offset(i64::MIN));
         }
-        self.log.producers.settle(self.log.log_end);
+        self.log.lower_high_watermark(self.log.log_end);
+        if self.has_high_watermark {
+            self.log.producers.settle(self.log.high_watermark());
+        } else {
+            self.log.high_watermark = None;
+        }
         self.log.cuts.clear();
         self.log.uncovered_cut = None;
         self.cut_files(disk)
@@ -539,6 +566,7 @@ fn restore_segment(from: &SegmentCheckpoint) -> Segment {
         index_state: IndexState::OnDisk,
         sealed: true,
         generation: from.id.generation,
+        dense_from: from.dense_from,
         ..Segment::new(from.id.base_offset)
     }
 }

@@ -10,7 +10,7 @@ use crate::checkpoint::{LogCheckpoint, Vote};
 use crate::disk::{Disk, DiskError};
 use crate::journal::Operation;
 use crate::log::{LogConfig, PartitionLog};
-use crate::store::TOPICS_DIRECTORY;
+use crate::store::{DELETION_UNDERWAY, TOPICS_DIRECTORY};
 
 /// Bytes that are gathered for all logs before they are written: with thousands of them each would keep its share.
 const MOST_GATHERED_BYTES: usize = 32 << 20;
@@ -115,7 +115,9 @@ impl Replayer {
                 epoch,
                 start_offset,
             } => {
+                // Where the log has batches, they tell the epoch.
                 if let Some(recovering) = self.logs.get_mut(&log_id)
+                    && *start_offset >= recovering.log.log_end
                     && recovering.plan.survives(self.order, *start_offset)
                 {
                     recovering.log.epochs.assign(*epoch, *start_offset);
@@ -127,8 +129,9 @@ impl Replayer {
                     && recovering.plan.survives(self.order, batch.last_offset)
                 {
                     let log = &mut recovering.log;
-                    let durable = log.durable_end();
-                    log.producers.remember(*producer_id, *batch, durable);
+
+                    log.producers
+                        .remember(*producer_id, *batch, log.final_end());
                 }
                 Ok(())
             }
@@ -173,10 +176,15 @@ impl Replayer {
             return Ok(());
         };
         let mut batches = batch::batches(bytes);
+        let mut end = base_offset;
         for batch in batches.by_ref().map_while(Result::ok) {
             let last_offset = batch.header().last_offset();
+            let after = std::mem::replace(&mut end, last_offset.next());
             let survives = recovering.plan.survives(self.order, last_offset);
-            if survives && recovering.log.failed.is_none() && recovering.append(disk, &batch)? {
+            if survives
+                && recovering.log.failed.is_none()
+                && recovering.append(disk, &batch, after)?
+            {
                 self.batches += 1;
                 self.gathered_bytes += batch.bytes().len();
             }
@@ -199,10 +207,28 @@ impl Replayer {
     }
 
     /// Writes and syncs what is left, so that everything that was recovered is durable.
-    pub(super) fn finish(self, disk: &mut dyn Disk) -> Result<Outcome, DiskError> {
+    pub(super) fn finish(mut self, disk: &mut dyn Disk) -> Result<Outcome, DiskError> {
         let mut logs = Vec::with_capacity(self.logs.len());
         let mut warnings = Vec::new();
-        for (_, mut recovering) in self.logs {
+        // A replica drops a failed log and creates another one, which has a larger id.
+        let newest: BTreeMap<TopicPartition, LogId> = self
+            .logs
+            .iter()
+            .map(|(log_id, recovering)| (recovering.log.partition, *log_id))
+            .collect();
+        for (log_id, mut recovering) in self.logs {
+            let log = &recovering.log;
+            if newest.get(&log.partition) != Some(&log_id) {
+                if log.failed.as_deref() == Some(DELETION_UNDERWAY) {
+                    self.deleted.push(log.directory.to_string());
+                } else {
+                    warnings.push(format!(
+                        "{}: its partition has a newer log, set aside",
+                        log.directory
+                    ));
+                }
+                continue;
+            }
             recovering.finish(disk)?;
             warnings.extend(recovering.log.failed.clone());
             logs.push(recovering.log);

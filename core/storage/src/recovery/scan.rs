@@ -1,5 +1,7 @@
 //! Walking a segment file batch by batch, for logs whose end nothing else tells.
 
+use std::cmp::Reverse;
+
 use bytes::Bytes;
 use chronik_model::batch::{self, BatchHeader};
 use chronik_model::{Offset, mutant};
@@ -9,7 +11,8 @@ use crate::log::partition_log::NewBatch;
 use crate::log::{PartitionLog, Segment, SegmentId};
 use crate::select::{HeaderWalk, ReadFailure};
 
-/// The segments in a directory with their sizes, oldest first.
+/// The segments in a directory with their sizes, oldest first. Of two appended files with one base offset, one is empty and
+/// comes second.
 pub(super) fn segment_files(
     disk: &mut dyn Disk,
     directory: &str,
@@ -19,7 +22,14 @@ pub(super) fn segment_files(
         .iter()
         .filter_map(|entry| Some((parse_name(&entry.name)?, entry.bytes)))
         .collect();
-    files.sort_unstable();
+    files.sort_unstable_by_key(|(id, bytes)| {
+        (
+            id.base_offset,
+            id.compaction(),
+            Reverse(*bytes),
+            id.generation,
+        )
+    });
     Ok(files)
 }
 
@@ -43,7 +53,7 @@ pub(super) struct Scan<'a> {
     pub(super) files: &'a [(SegmentId, u64)],
     /// Only batches that end before this offset.
     pub(super) limit: Offset,
-    /// Each batch must begin where the one before it ended.
+    /// Compacted segments must have no gaps either.
     pub(super) gapless: bool,
 }
 
@@ -57,14 +67,20 @@ impl Scan<'_> {
     ) -> Result<u64, DiskError> {
         let mut batches = 0;
         for (place, (id, size)) in self.files.iter().enumerate() {
-            let active = log.active().id();
             let base = id.base_offset;
+            let active = log.active();
+            let are_appended = !id.is_compacted() && !active.id().is_compacted();
+            if base == active.base_offset && active.bytes == 0 && *size > 0 && are_appended {
+                // An empty segment changes its name if its first batch follows a gap.
+                active.generation = id.generation;
+            }
+            let active = active.id();
             if base < active.base_offset || (base == active.base_offset && *id != active) {
                 continue;
             }
             if base > active.base_offset {
                 // Compaction may have left a gap at an end that was taken back later.
-                let gap = !self.gapless && active.generation > 0 && base > log.log_end;
+                let gap = !self.gapless && active.is_compacted() && base > log.log_end;
                 if (base != log.log_end && !gap) || base >= self.limit {
                     break;
                 }
@@ -73,7 +89,10 @@ impl Scan<'_> {
                 segment.generation = id.generation;
                 log.segments.push_back(segment);
             }
-            let next = self.files.get(place + 1).map(|(next, _)| next.base_offset);
+            let later = self.files.iter().skip(place);
+            let next = later
+                .map(|(next, _)| next.base_offset)
+                .find(|next| *next > base);
             let limit = next.map_or(self.limit, |next| next.min(self.limit));
             if !self.extend_from_file(disk, log, (*size, limit), &mut batches)? {
                 break;
@@ -97,7 +116,8 @@ impl Scan<'_> {
         batches: &mut u64,
     ) -> Result<bool, DiskError> {
         // Offsets are not in a batch's checksum; only compaction leaves gaps between them.
-        let gapless = self.gapless || log.active().generation == 0;
+        let id = log.active().id();
+        let gapless = id.generation == 0 || (self.gapless && id.is_compacted());
         let base = log.active().base_offset;
         let path = log.file(base).log_path();
         let mut walk = HeaderWalk::new(log.active().bytes, size);
@@ -181,18 +201,26 @@ fn reader(disk: &mut dyn Disk, path: &str) -> impl FnMut(u64, usize) -> Result<B
     }
 }
 
-/// Byte of the first batch of a file that reaches `end` or lies behind it.
-pub(super) fn position_of(disk: &mut dyn Disk, path: &str, end: Offset) -> Result<u64, DiskError> {
+/// Byte of the first batch of a file that reaches `end` or lies behind it, and whether `end` lies inside that batch.
+pub(super) fn position_of(
+    disk: &mut dyn Disk,
+    path: &str,
+    end: Offset,
+) -> Result<(u64, bool), DiskError> {
     let mut disk = Steady(disk);
     let mut read = reader(&mut disk, path);
     let mut walk = HeaderWalk::new(0, u64::MAX);
     let mut position = 0;
     loop {
         match walk.next(&mut read) {
-            Ok(Some((at, header))) if header.last_offset() >= end => return Ok(at),
+            Ok(Some((at, header))) if header.last_offset() >= end => {
+                return Ok((at, header.base_offset() < end));
+            }
             Ok(Some((at, header))) => position = at + header.size_bytes() as u64,
-            Ok(None) | Err(ReadFailure::Corrupt { .. }) => return Ok(position),
-            Err(ReadFailure::Disk(error)) if error.kind == DiskErrorKind::NotFound => return Ok(0),
+            Ok(None) | Err(ReadFailure::Corrupt { .. }) => return Ok((position, false)),
+            Err(ReadFailure::Disk(error)) if error.kind == DiskErrorKind::NotFound => {
+                return Ok((0, false));
+            }
             Err(ReadFailure::Disk(error)) => return Err(error),
         }
     }

@@ -91,6 +91,12 @@ impl LogStore {
                 self.index_done(slot, log_id, segment, result);
                 self.answer(slot, log_id, &question, ticket)
             }
+            Pending::Outdated {
+                slot,
+                log_id,
+                question,
+                ticket,
+            } => self.answer(slot, log_id, &question, ticket),
             Pending::Replace { ticket } => Some(Completion::Replaced {
                 ticket,
                 result: result.map(drop),
@@ -186,6 +192,7 @@ impl LogStore {
             | Pending::Read { .. }
             | Pending::Timestamp { .. }
             | Pending::Index { .. }
+            | Pending::Outdated { .. }
             | Pending::Replace { .. } => {}
         }
     }

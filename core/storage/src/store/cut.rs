@@ -1,6 +1,6 @@
 //! Taking the end of a log back: the journal first, then the files.
 
-use chronik_model::Offset;
+use chronik_model::{LogId, Offset};
 
 use super::{LogStore, Pending, Token};
 use crate::disk::{DiskError, DiskErrorKind};
@@ -11,18 +11,23 @@ use crate::request::{DiskData, DiskOp};
 use crate::select::{Selected, Selection};
 
 impl LogStore {
-    /// Takes back everything at and behind `end_offset`, which must be a batch boundary; at or below
-    /// the log start that is a [`LogStore::reset`]. Appends may follow at once; `token` comes back
-    /// when the truncation is durable.
+    /// Removes all records at and behind `end_offset`. The log then ends at its
+    /// [truncation point](PartitionLog::truncation_point), which may be lower. At or below the log start it is emptied.
+    /// Appends may follow at once; `token` comes back when the truncation is durable.
+    ///
+    /// If `end_offset` lies inside a batch that is not in memory, the log fails once that batch is seen.
     pub fn truncate(&mut self, slot: LogSlot, end_offset: Offset, token: Option<u64>) {
-        let log = self.held(slot);
+        let log = self.held_mut(slot);
+        let end_offset = log.truncation_point(end_offset);
         if end_offset <= log.log_start {
-            self.reset(slot, end_offset, token);
-            return;
+            return self.truncate_all(slot, end_offset, token);
         }
-        let end_offset = end_offset.min(log.log_end);
-        if end_offset < log.log_end {
+        let removes_records = end_offset < log.log_end;
+        if removes_records {
             self.cut(slot, end_offset, |log| log.truncate_to(end_offset));
+        } else {
+            // An epoch without records may begin at the end.
+            log.epochs.truncate_end(end_offset);
         }
         let generation = self.held(slot).generation;
         let operation = Operation::Truncate {
@@ -30,7 +35,21 @@ impl LogStore {
             generation,
         };
         self.journal_control(slot, &operation, token);
-        self.tell_cut(slot, generation);
+        if removes_records {
+            self.tell_cut(slot, generation);
+        }
+    }
+
+    /// Empties the log, but keeps the state of producers whose batches lie below `end`.
+    fn truncate_all(&mut self, slot: LogSlot, end: Offset, token: Option<u64>) {
+        let kept = self.held(slot).producers.batches_in(Offset::ZERO..end);
+        self.reset(slot, end, token);
+        for (producer_id, batch) in kept {
+            self.held_mut(slot)
+                .producers
+                .remember(producer_id, batch, end);
+            self.journal_control(slot, &Operation::ProducerBatch { producer_id, batch }, None);
+        }
     }
 
     /// Empties the log, which goes on at `start_offset`; `token` comes back when that is durable.
@@ -59,6 +78,9 @@ impl LogStore {
                 .entries
                 .retain(|(_, other, last)| *other != log_id || *last < end);
         }
+        for pending in self.pending.values_mut() {
+            pending.truncate(log_id, end);
+        }
         self.advanced.push(slot);
     }
 
@@ -66,9 +88,12 @@ impl LogStore {
     fn tell_cut(&mut self, slot: LogSlot, generation: u32) {
         let log = self.held(slot);
         let newest = log.cuts.back().map(|cut| (cut.generation, cut.state));
-        if newest == Some((generation, CutState::Journaling)) {
-            self.open.tell(Token::Cut(log.log_id).encode());
-        }
+        assert_eq!(
+            newest,
+            Some((generation, CutState::Journaling)),
+            "the cut was just made"
+        );
+        self.open.tell(Token::Cut(log.log_id).encode());
     }
 
     pub(super) fn cut_committed(&mut self, slot: LogSlot) {
@@ -165,8 +190,22 @@ impl LogStore {
         end_position: u64,
         result: Result<Selected, DiskError>,
     ) {
+        let log = self.held_mut(slot);
+        let end = log.cuts.front().expect("a cut asked for the place").end;
         let position = match result {
             Ok(selected) if selected.bytes.is_empty() => end_position,
+            Ok(selected) if selected.base_offset < end => {
+                // The file stays whole, so that a start finds the same.
+                log.fail_inside_batch(end);
+                self.advanced.push(slot);
+                return self.cut_done(slot, Ok(DiskData::Done));
+            }
+            // Damage in one log does not take the directory offline.
+            Err(error) if error.kind == DiskErrorKind::Corrupt && log.log_id != LogId::METADATA => {
+                log.failed.get_or_insert_with(|| error.to_string());
+                self.advanced.push(slot);
+                return self.cut_done(slot, Ok(DiskData::Done));
+            }
             Ok(selected) => selected.position,
             Err(error) if error.kind == DiskErrorKind::NotFound => 0,
             Err(error) => {
@@ -180,7 +219,8 @@ impl LogStore {
         if !later.any(|later| later.end <= id.base_offset)
             && let Some(segment) = log.segment_mut(id.base_offset)
         {
-            segment.truncate(position);
+            // A later cut may also have shortened it further.
+            segment.truncate(position.min(segment.bytes));
         }
         self.shorten(slot, id, position);
     }

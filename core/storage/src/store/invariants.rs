@@ -17,7 +17,6 @@ impl LogStore {
             .logs
             .iter()
             .flatten()
-            .filter(|log| log.failed.is_none())
             .map(PartitionLog::unwritten_bytes)
             .sum();
         let rules = [

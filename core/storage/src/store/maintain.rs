@@ -268,7 +268,7 @@ impl LogStore {
             retention_ms.is_some_and(|retention_ms| match newest_ms {
                 Some(newest_ms) => now.wall_ms.saturating_sub(newest_ms) > retention_ms,
                 // Where compaction has left no record there is nothing to keep.
-                None => segment.generation > 0,
+                None => segment.bytes > 0 || segment.id().is_compacted(),
             })
         };
         let stable = log.stable_end().min(visible_end);
@@ -310,6 +310,7 @@ impl LogStore {
     pub fn expire_producers(&mut self, slot: LogSlot, before_ms: i64) {
         if let Some(log) = self.log_mut(slot) {
             log.producers.expire(before_ms);
+            log.producers.settle(log.final_end());
         }
     }
 

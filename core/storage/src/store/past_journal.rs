@@ -86,6 +86,10 @@ impl LogStore {
         if let Some(bulk) = &mut log.bulk {
             bulk.appended_bytes += length as u64;
         }
+        // Followers read these batches while the segment is written and synced.
+        if log.high_watermark.is_some() {
+            self.advanced.push(slot);
+        }
         if self.past_journal.slots.last() != Some(&slot) {
             self.past_journal.slots.push(slot);
         }

@@ -72,6 +72,13 @@ pub(super) enum Pending {
         question: Question,
         ticket: u64,
     },
+    /// A read or lookup whose log was truncated meanwhile. Its result is dropped, and the question is asked again.
+    Outdated {
+        slot: LogSlot,
+        log_id: LogId,
+        question: Question,
+        ticket: u64,
+    },
     /// A step of a compaction.
     Compact { run: u64 },
     /// Removes a segment that compaction has replaced.
@@ -80,6 +87,69 @@ pub(super) enum Pending {
     SyncName,
     /// Nobody waits for it.
     Chore,
+}
+
+impl Pending {
+    /// The log `truncated` ends at `end` now. No read that is under way may return records behind that.
+    pub(super) fn truncate(&mut self, truncated: LogId, end: Offset) {
+        let (slot, log_id, mut question, ticket) = match *self {
+            Self::Read {
+                slot,
+                log_id,
+                request,
+                ticket,
+                ..
+            } => (slot, log_id, Question::Read(request), ticket),
+            Self::Timestamp {
+                slot,
+                log_id,
+                query,
+                ticket,
+                ..
+            } => (
+                slot,
+                log_id,
+                Question::Timestamp { after: None, query },
+                ticket,
+            ),
+            Self::Index {
+                slot,
+                log_id,
+                question,
+                ticket,
+                ..
+            }
+            | Self::Outdated {
+                slot,
+                log_id,
+                question,
+                ticket,
+            } => (slot, log_id, question, ticket),
+            Self::Write { .. }
+            | Self::Sync { .. }
+            | Self::Locate { .. }
+            | Self::Cut { .. }
+            | Self::Replace { .. }
+            | Self::Removal { .. }
+            | Self::Compact { .. }
+            | Self::Superseded { .. }
+            | Self::SyncName
+            | Self::Chore => return,
+        };
+        if log_id == truncated {
+            let bound = match &mut question {
+                Question::Read(request) => &mut request.bound,
+                Question::Timestamp { query, .. } => &mut query.bound,
+            };
+            *bound = end.min(*bound);
+            *self = Self::Outdated {
+                slot,
+                log_id,
+                question,
+                ticket,
+            };
+        }
+    }
 }
 
 /// What a control operation in the journal is for. The upper bits of a token say so; those of the

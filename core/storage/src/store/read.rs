@@ -88,7 +88,11 @@ impl LogStore {
             .tail
             .partition_point(|run| run.last_offset < next_offset);
         let (mut pieces, mut bytes) = (Vec::new(), 0);
-        for run in log.tail.iter().skip(first) {
+        let writing = log
+            .writing
+            .iter()
+            .skip_while(|run| run.last_offset < request.from);
+        for run in log.tail.range(first..).chain(writing) {
             let room = request.max_bytes.saturating_sub(bytes);
             let at_least_one = pieces.is_empty() && request.at_least_one;
             let (piece, next) = run.select(next_offset, request.bound, room, at_least_one);
@@ -544,7 +548,15 @@ fn boundary_of_read(
         position: segment.bytes,
         offset,
     });
-    end.or_else(|| segment.index.last_within(limit, request.bound))
+    // If the wanted offset lies in a gap, the next index entry may be the start of the wanted batch.
+    let is_behind_batch = segment.generation == 0 || start.offset == request.from;
+    let indexed = || {
+        segment
+            .index
+            .last_within(limit, request.bound)
+            .filter(|_| is_behind_batch)
+    };
+    end.or_else(indexed)
         .filter(|end| end.offset > request.from && end.position > start.position)
 }
 

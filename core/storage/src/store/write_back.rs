@@ -4,7 +4,7 @@ use chronik_model::{LogId, Offset, mutant};
 
 use super::{Extent, LogStore, Pending, Token};
 use crate::journal::Operation;
-use crate::log::{LogSlot, Mode, PartitionLog, RecoveryPoint};
+use crate::log::{LogSlot, Mode, PartitionLog, RecoveryPoint, Segment};
 use crate::request::DiskOp;
 
 /// Bytes of one write, so that a large backlog does not hold up others.
@@ -90,6 +90,11 @@ impl LogStore {
             log_id,
             extent,
         };
+        // A scan must not find two appended files with one base offset.
+        if let Some(former) = log.segment(file.segment).and_then(Segment::former_id) {
+            let file = log.file_of(former);
+            self.request(DiskOp::RemoveSegment { file }, Pending::Chore);
+        }
         self.writing.insert(log_id, ());
         self.request(
             DiskOp::Write {

@@ -85,10 +85,9 @@ impl ModelLog {
         found: &[(i64, Vec<u8>)],
     ) -> Timeline {
         let end = check_places(id, log, found);
-        // Where an end was taken back in the middle of a gap, no batch reaches up to it.
-        let cut = end < log.log_end.0 && self.outdated > 0;
+
         assert!(
-            end == log.log_end.0 || cut,
+            end == log.log_end.0,
             "log {id}: what is there ends at {end}: {}",
             super::model::ends(log)
         );

@@ -168,8 +168,11 @@ fn start(mut disk: SimDisk, worst: Crash, rng: &mut Rng, counts: &mut Counts) ->
     }
 }
 
+/// So many steps of one life.
+pub(crate) type Live = fn(&mut Shell, &mut Model, &mut Rng, u64) -> Result<(), DiskError>;
+
 /// Lives three lives; the first one ends at `crash_at`. Returns whether it got there.
-fn run(seed: u64, crash_at: u64, counts: &mut Counts) -> bool {
+fn run(live: Live, seed: u64, crash_at: u64, counts: &mut Counts) -> bool {
     let mut rng = Rng::new(seed);
     let mut model = Model::default();
     let mut chance = Rng::new(seed.rotate_left(32) ^ crash_at);
@@ -235,8 +238,8 @@ pub(crate) fn same_logs(first: &Shell, second: &Shell) {
     assert_eq!(logs(first), logs(second));
 }
 
-#[test]
-fn nothing_acknowledged_is_lost_wherever_a_life_is_cut_short() {
+/// Cuts the lives of some seeds short at each of their disk operations.
+pub(crate) fn crash_everywhere(live: Live) -> Counts {
     let mut counts = Counts::default();
     // `CHRONIK_SEEDS=100..200 cargo test` tries other seeds, `CHRONIK_CRASH_AT=17` one crash.
     let number = |text: &str| text.parse::<u64>().unwrap();
@@ -247,7 +250,7 @@ fn nothing_acknowledged_is_lost_wherever_a_life_is_cut_short() {
     for seed in seeds {
         let mut crash_at = option_env!("CHRONIK_CRASH_AT").map_or(1, number);
         while std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            run(seed, crash_at, &mut counts)
+            run(live, seed, crash_at, &mut counts)
         }))
         .unwrap_or_else(|_| panic!("seed {seed}, crash at operation {crash_at}"))
         {
@@ -256,6 +259,12 @@ fn nothing_acknowledged_is_lost_wherever_a_life_is_cut_short() {
         counts.add("crash points", crash_at);
     }
     println!("{:#?}", counts.0);
+    counts
+}
+
+#[test]
+fn nothing_acknowledged_is_lost_wherever_a_life_is_cut_short() {
+    let counts = crash_everywhere(live);
     for what in [
         "commits",
         "commits in bulk",

@@ -11,6 +11,7 @@ mod compaction;
 mod crash;
 mod enumeration;
 mod model;
+mod replica;
 mod rules;
 mod shell;
 mod sync_failure;

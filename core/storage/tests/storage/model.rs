@@ -21,6 +21,8 @@ use super::shell::Shell;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Kept {
     pub(crate) bytes: Vec<u8>,
+    /// End of the log before it.
+    pub(crate) after: i64,
     pub(crate) end: i64,
     /// It is durable once it is acknowledged.
     pub(crate) journaled: bool,
@@ -55,7 +57,11 @@ pub(crate) struct ModelLog {
     pub(crate) starts: Vec<(u64, i64)>,
     pub(crate) end: i64,
     pub(crate) next_sequence: BTreeMap<i64, i32>,
-    /// Its end was taken back once: duplicates of what stayed may have been forgotten.
+    /// The highest high watermark that was set, if the log has other replicas.
+    pub(crate) high_watermark: Option<i64>,
+    /// Highest end of a batch that was copied behind a gap.
+    pub(crate) gaps_end: i64,
+    /// It was truncated below its high watermark: duplicates of what stayed may have been forgotten.
     pub(crate) retaken: bool,
     /// `flush.messages`.
     pub(crate) flush_messages: u64,
@@ -68,7 +74,7 @@ pub(crate) struct ModelLog {
 }
 
 impl ModelLog {
-    fn count_sequences(&mut self) {
+    pub(crate) fn count_sequences(&mut self) {
         self.next_sequence.clear();
         for kept in self.batches.values() {
             let header = BatchHeader::parse(&kept.bytes).unwrap();
@@ -124,7 +130,7 @@ impl ModelLog {
         for (base, bytes) in &found {
             let header = BatchHeader::parse(bytes).unwrap();
             assert!(
-                next.is_none_or(|next| next == *base),
+                next.is_none_or(|next| next == timeline[base].after),
                 "log {id}: gap before {base}"
             );
             next = Some(header.next_offset().0);
@@ -137,7 +143,10 @@ impl ModelLog {
 
 /// End of what compaction may have looked at to see which records are outdated.
 fn compacted_end(log: &PartitionLog) -> i64 {
-    let compacted = log.segments.iter().any(|segment| segment.generation > 0);
+    let compacted = log
+        .segments
+        .iter()
+        .any(|segment| segment.id().is_compacted());
     if compacted { log.log_end.0 } else { 0 }
 }
 
@@ -248,7 +257,12 @@ impl Model {
             cleanup,
             ..ModelLog::default()
         };
-        let slot = shell.store.create(partition(number), "t", log.config());
+        let index = i32::try_from(shell.store.next_log_id()).unwrap();
+        let partition = TopicPartition {
+            partition: PartitionIndex(index),
+            ..partition(number)
+        };
+        let slot = shell.store.create(partition, "t", log.config());
         let id = shell.store.log(slot).unwrap().log_id.0;
         let earlier = self.logs.insert(id, log);
         assert!(
@@ -302,6 +316,7 @@ impl Model {
         );
         model.end = end;
         let kept = Kept {
+            after: placement.base_offset.0,
             bytes,
             end,
             journaled,
@@ -365,13 +380,29 @@ impl Model {
             log.starts.clear();
             shell.store.reset(slot, Offset(end), Some(token));
         } else {
-            log.batches.retain(|_, kept| kept.end <= end);
             shell.store.truncate(slot, Offset(end), Some(token));
+        }
+        let asked = end;
+        let end = shell.store.log(slot).unwrap().log_end.0;
+        assert!(end <= asked, "log {id}: ends at {end}, not at {asked}");
+        let has_gaps = asked < log.gaps_end;
+        let is_exact = !log
+            .batches
+            .values()
+            .any(|kept| end < kept.end && kept.end <= asked);
+        assert!(
+            is_exact || has_gaps || log.outdated > 0,
+            "log {id}: cut to {end}, not to {asked}"
+        );
+        log.batches.retain(|_, kept| kept.end <= end);
+        log.start.0 = log.start.0.min(end);
+        for (_, start) in &mut log.starts {
+            *start = end.min(*start);
         }
         log.end = end;
         log.acked = log.acked.min(end);
         log.safe = log.safe.min(end);
-        log.retaken = true;
+        log.retaken |= reset || log.high_watermark.is_none_or(|known| end < known);
         log.count_sequences();
     }
 

@@ -9,7 +9,7 @@ use chronik_storage::checkpoint::{Checkpoint, Vote};
 use chronik_storage::compaction::CompactionSettings;
 use chronik_storage::disk::{DiskError, DiskErrorKind, replace_file};
 use chronik_storage::journal::format::FRAME_HEADER_BYTES;
-use chronik_storage::journal::frame::CommittedFrame;
+use chronik_storage::journal::frame::{CommittedFrame, WritingFrame};
 use chronik_storage::journal::operation::{Operation, Operations};
 use chronik_storage::journal::replay::ReplayError;
 use chronik_storage::journal::ring::{Ring, ring_path};
@@ -55,6 +55,8 @@ pub(crate) struct Shell {
     pub(crate) ring: Ring,
     pub(crate) checkpoint: Checkpoint,
     pub(crate) counts: Counts,
+    /// The store sees frames before they are written.
+    pub(crate) has_followers: bool,
     clock: Mono,
     /// Disk operations not carried out yet.
     queue: DiskQueue,
@@ -109,6 +111,7 @@ impl Shell {
             ring: Ring::new(DIRECTORY_ID, RING_FILES, file_bytes, start),
             checkpoint: recovered.checkpoint,
             counts: Counts::default(),
+            has_followers: false,
             clock: Mono(1),
             queue: DiskQueue::default(),
             overtakes: false,
@@ -165,6 +168,13 @@ impl Shell {
         };
         let in_bulk = self.waiting.iter().filter(|frame| frame.vouched_bytes > 0);
         self.counts.add("commits in bulk", in_bulk.count() as u64);
+        if self.has_followers {
+            let buffers = plan.writes.iter().flat_map(|write| &write.buffers);
+            for (frame, bytes) in self.waiting.iter().zip(buffers) {
+                let (bytes, entries) = (bytes.clone(), frame.entries.clone());
+                self.store.writing(&WritingFrame { bytes, entries });
+            }
+        }
         let mut bytes = Vec::new();
         for write in &plan.writes {
             let mut position = write.position;
@@ -241,11 +251,11 @@ impl Shell {
 
     /// What compaction is about to do with an operation, if it is one of its own.
     fn compaction_stage(&self, op: &DiskOp) -> Option<&'static str> {
-        let compacted = |file: &FileKey| file.segment.generation > 0;
+        let compacted = |file: &FileKey| file.segment.is_compacted();
         if let DiskOp::RemoveSegment { file } = op {
             let log = self.store.log(self.slot_of(file.log_id.0)?)?;
             let holder = log.segment_of(file.segment.base_offset)?;
-            let replaced = holder.generation > 0 && log.segment(file.segment).is_none();
+            let replaced = holder.id().is_compacted() && log.segment(file.segment).is_none();
             return replaced.then_some("crashes: a replaced segment is removed");
         }
         let stages: [(&str, bool); 4] = [

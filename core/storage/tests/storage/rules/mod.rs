@@ -8,6 +8,7 @@ mod history;
 mod journal;
 mod overtaking;
 mod reading;
+mod replica;
 
 use chronik_model::LogId;
 use chronik_model::rng::Rng;

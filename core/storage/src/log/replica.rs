@@ -1,0 +1,64 @@
+//! A log as one of several replicas: its high watermark, the gaps of copies, and how far followers may read.
+
+use chronik_model::Offset;
+
+use super::segment::TailRun;
+use super::{PartitionLog, SegmentId};
+
+impl PartitionLog {
+    /// The last high watermark that was set or checkpointed, between the log start and the stable end. It is a hint: after
+    /// a crash it may be lower than it was. The log start if none was ever set.
+    #[must_use]
+    pub fn high_watermark(&self) -> Offset {
+        let known = self.high_watermark.unwrap_or(self.log_start);
+        known.min(self.stable_end()).max(self.log_start)
+    }
+
+    /// End of the batches that a follower may read; at least the stable end. A crash may lose those behind the stable end.
+    #[must_use]
+    pub fn replicable_end(&self) -> Offset {
+        self.readable_end().max(self.stable_end())
+    }
+
+    fn readable_end(&self) -> Offset {
+        let newest = self.writing.back();
+        newest.map_or_else(|| self.tail_end(), |run| run.last_offset.next())
+    }
+
+    /// End of the records that neither a crash nor a cleanly elected leader takes back.
+    pub(crate) fn final_end(&self) -> Offset {
+        let durable = self.durable_end();
+        self.high_watermark
+            .map_or(durable, |known| known.min(durable))
+    }
+
+    /// Keeps the high watermark at or below `end`.
+    pub(crate) fn lower_high_watermark(&mut self, end: Offset) {
+        self.high_watermark = self.high_watermark.map(|known| known.min(end));
+    }
+
+    /// Lets followers read batches that the journal is writing. Returns false if the frame before them was not shown.
+    pub(crate) fn show(&mut self, run: TailRun) -> bool {
+        let follows = run.base_offset == self.readable_end();
+        if follows {
+            self.writing.push_back(run);
+        }
+        follows
+    }
+
+    /// Makes the active segment one that may have gaps, for a batch at `base_offset`. A new segment begins at the log end,
+    /// not at the batch: a scan can then tell a gap from a segment that has lost its end.
+    #[cold]
+    pub(super) fn allow_gap(&mut self, base_offset: Offset) {
+        assert!(
+            base_offset > self.log_end,
+            "a batch does not overlap the log"
+        );
+        if self.active().generation != SegmentId::WITH_GAPS {
+            self.roll();
+            let active = self.active();
+            assert_eq!(active.bytes, 0, "only an empty segment changes its name");
+            active.generation = SegmentId::WITH_GAPS;
+        }
+    }
+}

@@ -1,0 +1,297 @@
+//! Logs that have other replicas (rules J17 to J20).
+
+use chronik_model::batch::BatchHeader;
+use chronik_model::{LeaderEpoch, Offset};
+use chronik_sim_disk::Crash;
+use chronik_storage::Disk;
+use chronik_storage::checkpoint::CHECKPOINT_PATHS;
+use chronik_storage::meta_properties::META_PROPERTIES_PATH;
+use chronik_storage::store::{Completion, ReadOutcome, ReadRequest};
+
+use super::{DURABLE, JOURNALED_BATCH_BYTES, LAZY, Story, start};
+use crate::model::{batch, config};
+use crate::shell::new_directory;
+
+impl Story {
+    /// Copies a batch of two records.
+    fn copy(&mut self, id: u64, gap: i64, epoch: i32, bytes: usize) {
+        let bytes = batch(&mut self.rng, 2, bytes, None);
+        self.model.copy(&mut self.shell, id, (gap, epoch), bytes);
+    }
+
+    fn ask(&mut self, id: u64, from: i64, max_bytes: usize) -> ReadOutcome {
+        let request = ReadRequest {
+            from: Offset(from),
+            bound: self.of(id).replicable_end(),
+            max_bytes,
+            at_least_one: true,
+            as_range: false,
+        };
+        let slot = self.shell.slot_of(id).unwrap();
+        self.shell.store.read(slot, &request, 0)
+    }
+
+    /// First and next offset of what a read gave.
+    fn answer(&mut self, outcome: ReadOutcome) -> (i64, i64) {
+        let (bytes, next) = match outcome {
+            ReadOutcome::Batches {
+                pieces,
+                next_offset,
+                ..
+            } => (pieces.concat(), next_offset),
+            ReadOutcome::OnDisk => {
+                self.drain();
+                let Some(Completion::Read {
+                    result: Ok(found), ..
+                }) = self.shell.completions.pop()
+                else {
+                    panic!("the read has failed")
+                };
+                (found.bytes.to_vec(), found.next_offset)
+            }
+        };
+        (BatchHeader::parse(&bytes).unwrap().base_offset().0, next.0)
+    }
+
+    fn epochs(&self, id: u64) -> Vec<(i32, i64)> {
+        self.of(id)
+            .epochs
+            .pairs()
+            .map(|(epoch, start)| (epoch.0, start.0))
+            .collect()
+    }
+}
+
+#[test]
+fn j17_gaps_survive_a_start_with_and_without_checkpoints() {
+    for (mode, bytes) in [
+        (DURABLE, 3000),
+        (DURABLE, JOURNALED_BATCH_BYTES),
+        (LAZY, 3000),
+    ] {
+        let mut story = Story::new();
+        let id = story.log(mode);
+        for gap in [5, 0, 0, 0, 1, 1 << 33, 0, 7].repeat(5) {
+            story.copy(id, gap, 3, bytes);
+            story.drain();
+        }
+        story.shell.flush_timed();
+        story.drain();
+        let mut disk = story.shell.disk.after(Crash::Power, &mut story.rng);
+        for path in CHECKPOINT_PATHS {
+            disk.remove(path).unwrap();
+        }
+        story.check_damaged(disk, "no checkpoints");
+        let end = story.of(id).log_end;
+        story.crash(Crash::Power);
+        assert_eq!(story.of(id).log_end, end);
+    }
+}
+
+#[test]
+fn j17_a_read_from_a_gap_before_an_index_entry_gives_the_next_batch() {
+    let mut story = Story::new();
+    let id = story.log(DURABLE);
+    for _ in 0..30 {
+        story.copy(id, 8, 3, 5000);
+        story.drain();
+    }
+    for from in [35, 15, 10, 0] {
+        let asked = story.ask(id, from, 6000);
+        assert!(matches!(asked, ReadOutcome::OnDisk));
+        assert_eq!(story.answer(asked).0, from / 10 * 10 + 8);
+    }
+}
+
+#[test]
+fn j17_copies_replace_an_own_epoch_without_records() {
+    for mode in [DURABLE, LAZY] {
+        let mut story = Story::new();
+        let id = story.log(mode);
+        let slot = story.shell.slot_of(id).unwrap();
+        story.copy(id, 0, 1, 100);
+        story.shell.store.begin_epoch(slot, LeaderEpoch(5), None);
+        story.copy(id, 3, 2, 100);
+        story.drain();
+        assert_eq!(story.epochs(id), [(1, 0), (2, 2)]);
+        story.crash(Crash::Kill);
+        assert_eq!(story.epochs(id), [(1, 0), (2, 2)]);
+    }
+}
+
+#[test]
+fn j18_a_truncated_log_ends_with_a_batch() {
+    // Batches 0..2, then in another segment 5..7, 10..12 and 12..14.
+    for (end, in_memory, on_disk) in [
+        (20, 14, 14),
+        (12, 12, 12),
+        (11, 7, 2),
+        (8, 7, 2),
+        (4, 2, 2),
+        (0, 0, 0),
+    ] {
+        for (restarts, expected) in [(0, in_memory), (2, on_disk)] {
+            let mut story = Story::new();
+            let id = story.log(DURABLE);
+            for gap in [0, 3, 3, 0] {
+                story.copy(id, gap, 3, 100);
+            }
+            story.drain();
+            for _ in 0..restarts {
+                story.crash(Crash::Power);
+            }
+            // The second one removes nothing, while the first one is under way.
+            for _ in 0..2 {
+                story.model.truncate(&mut story.shell, id, end, false);
+            }
+            assert_eq!(story.of(id).log_end.0, expected, "{end}");
+            story.copy(id, 1, 4, 100);
+            story.drain();
+            story.crash(Crash::Power);
+        }
+    }
+}
+
+#[test]
+fn j18_a_read_under_way_gives_no_truncated_records() {
+    let mut story = Story::new();
+    let id = story.log(DURABLE);
+    for _ in 0..3 {
+        story.copy(id, 0, 3, 100);
+    }
+    story.drain();
+    story.crash(Crash::Power);
+    let asked = story.ask(id, 0, 10_000);
+    story.model.truncate(&mut story.shell, id, 2, false);
+    assert_eq!(story.answer(asked), (0, 2));
+}
+
+#[test]
+fn j19_producers_and_epochs_survive_a_truncation_to_the_high_watermark() {
+    for (has_checkpoint, restarts) in [(true, 0), (true, 2), (false, 2)] {
+        let mut story = Story::new();
+        let id = story.log(DURABLE);
+        let slot = story.shell.slot_of(id).unwrap();
+        story.shell.store.set_high_watermark(slot, Offset(7));
+        story.model.logs.get_mut(&id).unwrap().high_watermark = Some(7);
+        for sequence in 0..20 {
+            let bytes = batch(&mut story.rng, 1, 10, Some((1, sequence)));
+            story
+                .model
+                .copy(&mut story.shell, id, (0, 1 + sequence / 10), bytes);
+            story.commit();
+        }
+        if has_checkpoint {
+            story.shell.checkpoint_now().unwrap();
+        }
+        for _ in 0..restarts {
+            story.crash(Crash::Power);
+        }
+        assert_eq!(
+            story.of(id).high_watermark().0,
+            if has_checkpoint { 7 } else { 0 }
+        );
+        story.model.truncate(&mut story.shell, id, 7, false);
+        for _ in 0..10 {
+            story.copy(id, 0, 1, 10);
+        }
+        story.commit();
+        story.crash(Crash::Power);
+        assert_eq!(story.epochs(id), [(1, 0)]);
+    }
+}
+
+#[test]
+fn j19_a_truncation_lowers_the_high_watermark_for_good() {
+    let mut story = Story::new();
+    let id = story.log(DURABLE);
+    let slot = story.shell.slot_of(id).unwrap();
+    for _ in 0..3 {
+        story.copy(id, 0, 3, 10);
+    }
+    story.shell.store.set_high_watermark(slot, Offset(6));
+    assert_eq!(story.of(id).high_watermark().0, 0);
+    story.commit();
+    assert_eq!(story.of(id).high_watermark().0, 6);
+    story.shell.checkpoint_now().unwrap();
+    story.model.truncate(&mut story.shell, id, 2, false);
+    story.copy(id, 0, 4, 10);
+    story.commit();
+    assert_eq!(story.of(id).high_watermark().0, 2);
+    story.crash(Crash::Power);
+    assert_eq!(story.of(id).high_watermark().0, 2);
+}
+
+#[test]
+fn j20_followers_read_a_frame_before_it_is_durable() {
+    let mut story = Story::new();
+    story.shell.has_followers = true;
+    let id = story.log(DURABLE);
+    story.append(id, 100);
+    assert_eq!(story.of(id).replicable_end().0, 0);
+    story.shell.commit().unwrap();
+    assert_eq!(
+        story.shell.store.take_advanced(),
+        [story.shell.slot_of(id).unwrap()]
+    );
+    assert_eq!(story.of(id).stable_end().0, 0);
+    let asked = story.ask(id, 0, 1000);
+    assert!(matches!(asked, ReadOutcome::Batches { .. }));
+    assert_eq!(story.answer(asked), (0, 1));
+}
+
+#[test]
+fn j6_a_failed_log_gives_way_to_a_new_one_wherever_a_crash_comes() {
+    for crash_after in 1.. {
+        let mut story = Story::new();
+        let id = story.log(DURABLE);
+        story.copy(id, 0, 3, 100);
+        story.drain();
+        story.crash(Crash::Power);
+        let slot = story.shell.slot_of(id).unwrap();
+        story.shell.store.truncate(slot, Offset(1), None);
+        story.shell.drain().unwrap();
+        assert!(
+            story
+                .of(id)
+                .failed
+                .as_ref()
+                .unwrap()
+                .contains("inside a batch")
+        );
+        let partition = story.of(id).partition;
+        let shell = &mut story.shell;
+        shell.store.delete(slot);
+        let slot = shell
+            .store
+            .create(partition, "t", config(12 << 10, DURABLE));
+        let bytes = batch(&mut story.rng, 3, 100, None);
+        shell
+            .store
+            .append_copy(slot, &BatchHeader::parse(&bytes).unwrap(), &bytes);
+        shell.disk.faults().crash_at = Some(shell.disk.operations() + crash_after);
+        let done = shell.checkpoint_now().and_then(|()| shell.drain());
+        let store = start(shell.disk.after(Crash::Power, &mut story.rng))
+            .unwrap()
+            .store;
+        let logs: Vec<_> = store.slots().filter_map(|slot| store.log(slot)).collect();
+        assert_eq!(logs.len(), 1, "crash after {crash_after}");
+        assert_eq!(logs[0].failed.is_some(), logs[0].log_id.0 == id);
+        if done.is_ok() {
+            assert_eq!(logs[0].log_end.0, 3);
+            break;
+        }
+    }
+}
+
+#[test]
+fn j15_a_start_raises_the_version_of_an_earlier_directory() {
+    let text = |version| format!("# note\nchronik.format.version={version}\nnode.id=2\n");
+    let mut disk = new_directory();
+    disk.plant(META_PROPERTIES_PATH, text(2).as_bytes());
+    let shell = start(disk).unwrap();
+    assert_eq!(
+        shell.disk.content(META_PROPERTIES_PATH),
+        Some(text(3).as_bytes())
+    );
+}
