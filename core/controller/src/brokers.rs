@@ -2,6 +2,7 @@
 
 use chronik_model::{BrokerEpoch, ErrorCode, Offset};
 
+use crate::cause::Cause;
 use crate::controller::{Context, Outcome};
 use crate::image::BrokerImage;
 use crate::record::{BrokerRegistered, MetadataRecord};
@@ -29,8 +30,16 @@ pub(crate) fn register(
         broker_epoch: None,
         directory: request.directory,
     });
+    // In a cluster the broker is fenced until it has caught up with this entry, and says so.
+    let fenced = context
+        .settings
+        .failover
+        .map(|_| MetadataRecord::BrokerChanged {
+            node_id: request.node_id,
+            fenced: Some(Cause::Restarted),
+        });
     Outcome {
-        records: vec![record],
+        records: [record].into_iter().chain(fenced).collect(),
         reply: ControllerReply::RegisterBroker(Ok(BrokerEpoch(next_offset.0))),
     }
 }
@@ -70,7 +79,7 @@ fn may_replace(context: &Context<'_>, existing: &BrokerImage, request: &Register
         (Some(known), Some(own)) => known == own,
         _ => request.node_id == context.node_id,
     };
-    existing.incarnation == request.incarnation || is_same_directory
+    existing.incarnation == request.incarnation || is_same_directory || !existing.is_live()
 }
 
 /// Whether the first answer got lost and the broker asks again.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use chronik_model::ErrorCode;
+use chronik_model::{ErrorCode, NodeId};
 
 use crate::controller::{Context, Outcome};
-use crate::image::ConfigMap;
+use crate::image::{ConfigMap, MIN_INSYNC_REPLICAS};
 use crate::record::{ConfigSet, ConfigTarget, MetadataRecord};
 use crate::request::{
     AlterConfigs, ConfigChange, ConfigOp, ConfigResource, ConfigScope, ControllerReply,
@@ -64,11 +64,30 @@ fn alter(
     }
     let together = match target {
         ConfigTarget::Topic(_) => context.validator.topic_as_a_whole(&altered),
-        ConfigTarget::Broker(_) => Ok(()),
+        ConfigTarget::Broker(node_id) => keep_min_isr_shared(context, node_id, &mut altered),
         ConfigTarget::Group(_) => context.validator.group(&altered),
     };
     together.map_err(|message| RequestError::new(ErrorCode::InvalidConfig, message))?;
     Ok(difference(&target, current, &altered))
+}
+
+/// In a cluster `min.insync.replicas` is one value for all brokers. Removing it brings back that of the controller's file.
+fn keep_min_isr_shared(
+    context: &Context<'_>,
+    node_id: Option<NodeId>,
+    altered: &mut ConfigMap,
+) -> Result<(), String> {
+    match (context.settings.failover, node_id) {
+        (Some(_), Some(_)) if altered.contains_key(MIN_INSYNC_REPLICAS) => Err(format!(
+            "{MIN_INSYNC_REPLICAS} can not be set for one broker: set it for all brokers, or for a topic"
+        )),
+        (Some(settings), None) => {
+            let entry = altered.entry(MIN_INSYNC_REPLICAS.to_owned());
+            entry.or_insert_with(|| settings.min_insync_replicas.to_string());
+            Ok(())
+        }
+        (Some(_) | None, _) => Ok(()),
+    }
 }
 
 /// Whose overrides, and what they are.

@@ -19,10 +19,18 @@ pub trait Consensus: fmt::Debug + Send {
     fn propose(&mut self, data: Bytes) -> Result<Proposal, NotLeader>;
 
     /// Takes a peer's message. One that makes no sense is dropped, as if the network had.
-    ///
-    /// # Errors
-    /// [`LostEntries`]: this node must not go on.
-    fn step(&mut self, message: PeerMessage) -> Result<(), LostEntries>;
+    fn step(&mut self, message: PeerMessage);
+
+    /// The leader seems dead. This voter grants pre-votes until it hears from a leader again. A majority must have forgotten
+    /// the leader, so the error of one voter deposes nobody.
+    fn forget_leader(&mut self);
+
+    /// Asks for pre-votes after [`Consensus::forget_leader`]. Returns `false`, and does nothing, once there is a leader or a
+    /// candidate: a second campaign would void the votes that are on their way.
+    fn campaign(&mut self) -> bool;
+
+    /// If this voter leads, it asks the successor with the longest log to take over. It proposes nothing meanwhile.
+    fn hand_over(&mut self, successors: &[NodeId]);
 
     /// Time passes. Only needed while [`Consensus::needs_ticks`].
     fn tick(&mut self);
@@ -42,6 +50,9 @@ pub trait Consensus: fmt::Debug + Send {
 
     /// The term in which this node leads now.
     fn leading_term(&self) -> Option<u64>;
+
+    /// The latest term that this node has seen.
+    fn term(&self) -> u64;
 
     /// The leader, when it is known.
     fn leader(&self) -> Option<NodeId>;
@@ -109,19 +120,6 @@ pub struct Proposal {
 pub struct NotLeader {
     /// Who does, when it is known.
     pub leader: Option<NodeId>,
-}
-
-/// The leader knows that this node had entries, and they are gone. If it went on, a majority could be short of what it had
-/// agreed on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "this node had {had} entries of the metadata log, and its data directory has {left}: start it with the directory that it had"
-)]
-pub struct LostEntries {
-    /// Entries that it confirmed once.
-    pub had: u64,
-    /// Entries that there are.
-    pub left: u64,
 }
 
 /// What consensus wants done.

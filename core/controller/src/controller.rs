@@ -4,23 +4,29 @@
 //! request -> records -> propose -> Persist ... Persisted -> committed -> replay -> Publish -> Reply
 //! ```
 
-use std::collections::VecDeque;
+mod cluster;
+
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_model::rng::Rng;
 use chronik_model::{Mono, NodeId, Now, Offset, mutant};
 
+use crate::cause::Cause;
 use crate::codec::DecodeError;
 use crate::consensus::{Consensus, ConsensusSnapshot, Entry, Recovered};
 use crate::controller_io::{ControllerConfig, ControllerInput, ControllerOutput, OpenError};
 use crate::delta::MetadataDelta;
-use crate::image::MetadataImage;
+use crate::failover::Failover;
+use crate::heartbeat::Heartbeat;
+use crate::image::{MIN_INSYNC_REPLICAS, MetadataImage};
 use crate::raft_consensus::RaftConsensus;
-use crate::record::{MetadataRecord, decode_batch, encode_batch};
+use crate::record::{ConfigSet, ConfigTarget, MetadataRecord, decode_batch, encode_batch};
 use crate::replay::ReplayError;
 use crate::request::{ConfigValidator, ControllerReply, ControllerRequest, ControllerSettings};
 use crate::snapshot::{decode_with_delta, encode_snapshot};
+use crate::succession::Succession;
 use crate::{brokers, configs, producer_ids, topics, topics_create};
 
 /// The cluster's metadata and the right to change it, while this node leads.
@@ -36,6 +42,14 @@ pub struct Controller {
     active: Option<Active>,
     /// Requests that arrived before that.
     early: VecDeque<(u64, ControllerRequest)>,
+    /// The last heartbeat of each broker that arrived before that.
+    early_heartbeats: BTreeMap<NodeId, Heartbeat>,
+    /// The nodes whose connections have ended.
+    gone: BTreeMap<NodeId, Cause>,
+    /// Set while Raft's leader is gone and has no successor.
+    succession: Option<Succession>,
+    /// The time of this step.
+    now: Mono,
     snapshots: SnapshotProgress,
     halted: bool,
 }
@@ -49,11 +63,15 @@ struct Active {
     pending: MetadataImage,
     /// Replies in the order of the offsets they wait for.
     waiting: VecDeque<Waiting>,
+    /// `None` for a broker that is alone.
+    failover: Option<Failover>,
 }
 
 #[derive(Debug)]
 struct Waiting {
     offset: Offset,
+    /// Until this time the reply also waits for all live brokers: the next request of the client may go to any of them.
+    spread_until: Mono,
     ticket: u64,
     reply: ControllerReply,
 }
@@ -109,11 +127,18 @@ impl Controller {
             None => MetadataImage::default(),
             Some(snapshot) => load(snapshot, &mut delta)?,
         };
+        let mut is_member = image.brokers().any(|broker| broker.directory.is_some());
         for entry in &recovered.entries {
-            decode_batch(&entry.data).map_err(|error| OpenError::Entry {
+            let records = decode_batch(&entry.data).map_err(|error| OpenError::Entry {
                 index: entry.index,
                 error,
             })?;
+            is_member |= records
+                .iter()
+                .any(|record| matches!(record, MetadataRecord::BrokerChanged { .. }));
+        }
+        if is_member && config.voters.len() == 1 {
+            return Err(OpenError::NotAlone);
         }
         let consensus = RaftConsensus::new(config.node_id, &config.voters, recovered, config.seed)?;
         let mut controller = Self {
@@ -123,6 +148,10 @@ impl Controller {
             delta,
             active: None,
             early: VecDeque::new(),
+            early_heartbeats: BTreeMap::new(),
+            gone: BTreeMap::new(),
+            succession: None,
+            now: Mono::default(),
             snapshots: SnapshotProgress::default(),
             halted: false,
         };
@@ -135,27 +164,41 @@ impl Controller {
         if self.halted {
             return;
         }
+        self.now = now.mono;
         match input {
             ControllerInput::Request { ticket, request } => self.request(ticket, request, out),
             ControllerInput::Persisted { sequence } => self.consensus.persisted(sequence),
             ControllerInput::SnapshotPersisted { index } => self.snapshot_persisted(index, out),
             ControllerInput::SnapshotFailed { index } => self.snapshot_failed(index),
-            ControllerInput::SnapshotDue => {}
-            ControllerInput::Peer(message) => {
-                if let Err(lost) = self.consensus.step(message) {
-                    return self.stop(lost.to_string(), out);
-                }
+            ControllerInput::Due => {}
+            ControllerInput::Heartbeat(heartbeat) => self.heartbeat(&heartbeat, out),
+            ControllerInput::Gone(node_id, cause) => self.node_gone(node_id, cause),
+            ControllerInput::Back(node_id) => drop(self.gone.remove(&node_id)),
+            ControllerInput::HandOver => {
+                let successors: Vec<NodeId> = self.successors().collect();
+                self.consensus.hand_over(&successors);
             }
+            ControllerInput::Peer(message) => self.consensus.step(message),
             ControllerInput::Tick => self.consensus.tick(),
         }
+        self.campaign_if_due();
+        // Before anything is applied: another leader's entries may stand at the offsets that replies wait for.
+        self.follow_leadership(out);
+        self.supervise(out);
         self.run(out);
+        self.release_replies(out);
         self.snapshot_if_due(now.mono, out);
     }
 
-    /// When [`ControllerInput::SnapshotDue`] is wanted: only while something changed since the last
-    /// snapshot.
+    /// When [`ControllerInput::Due`] is wanted.
     #[must_use]
-    pub fn snapshot_deadline(&self) -> Option<Mono> {
+    pub fn deadline(&self) -> Option<Mono> {
+        let campaign = self.succession.filter(|_| !self.halted).map(|it| it.due);
+        campaign.into_iter().chain(self.snapshot_deadline()).min()
+    }
+
+    /// There is one only while something has changed since the last snapshot.
+    fn snapshot_deadline(&self) -> Option<Mono> {
         let interval_ms = self.config.snapshots.interval_ms?;
         let since = self.snapshots.since?;
         let waits = !self.halted && self.snapshots.writing.is_none();
@@ -178,6 +221,12 @@ impl Controller {
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         self.consensus.leader()
+    }
+
+    /// The latest term that this node has seen.
+    #[must_use]
+    pub fn term(&self) -> u64 {
+        self.consensus.term()
     }
 
     /// The term in which this node decides requests, if it does.
@@ -222,14 +271,19 @@ impl Controller {
         request: &ControllerRequest,
         out: &mut Vec<ControllerOutput>,
     ) {
-        let Some(active) = &mut self.active else {
-            return self.reply_not_controller(ticket, out);
-        };
         let applied = self.image.offset();
         let refused = |reply| ControllerOutput::Reply {
             ticket,
             reply,
             offset: applied,
+        };
+        if let ControllerRequest::RegisterBroker(request) = request
+            && let Err(error) = self.make_room_for(request, out)
+        {
+            return out.push(refused(ControllerReply::RegisterBroker(Err(error))));
+        }
+        let Some(active) = &mut self.active else {
+            return self.reply_not_controller(ticket, out);
         };
         if active.waiting.len() >= MAX_WAITING {
             return out.push(refused(ControllerReply::Overloaded));
@@ -249,6 +303,12 @@ impl Controller {
         if !records.is_empty() {
             self.propose(data, &records, out);
         }
+        if let (ControllerRequest::AlterConfigs(_), Some((failover, _))) =
+            (request, self.failover())
+        {
+            failover.configs_changed();
+            self.supervise(out);
+        }
         let Some(active) = &mut self.active else {
             return self.reply_not_controller(ticket, out);
         };
@@ -264,8 +324,13 @@ impl Controller {
                 offset: applied,
             });
         } else {
+            let is_own = matches!(
+                request,
+                ControllerRequest::RegisterBroker(_) | ControllerRequest::AllocateProducerIds(_)
+            );
             active.waiting.push_back(Waiting {
                 offset,
+                spread_until: self.now.plus_ms(if is_own { 0 } else { SPREAD_MS }),
                 ticket,
                 reply,
             });
@@ -358,13 +423,19 @@ impl Controller {
             return;
         };
         let applied = self.image.offset();
+        let is_due = |waiting: &mut Waiting| {
+            let is_spread = |failover: &Failover| {
+                waiting.spread_until <= self.now
+                    || failover.is_known_to_all(&self.image, waiting.offset)
+            };
+            waiting.offset <= applied && active.failover.as_ref().is_none_or(is_spread)
+        };
         while let Some(Waiting {
             offset,
             ticket,
             reply,
-        }) = active
-            .waiting
-            .pop_front_if(|waiting| waiting.offset <= applied)
+            ..
+        }) = active.waiting.pop_front_if(is_due)
         {
             out.push(ControllerOutput::Reply {
                 ticket,
@@ -402,13 +473,16 @@ impl Controller {
             self.resign(out);
         }
         if leading.is_none() {
+            self.early_heartbeats.clear();
             for (ticket, _) in std::mem::take(&mut self.early) {
                 self.reply_not_controller(ticket, out);
             }
         }
         // An applied entry of its own term: all that any predecessor committed is applied too.
+        // After a hand-over that failed, its own entries may still be on their way.
+        let is_ready = !self.halted && index_of(self.image.offset()) == self.consensus.last_index();
         match leading {
-            Some(term) if self.active.is_none() && self.image.term() == term => {
+            Some(term) if self.active.is_none() && is_ready && self.image.term() == term => {
                 self.activate(term, out);
                 self.active.is_some()
             }
@@ -417,18 +491,33 @@ impl Controller {
     }
 
     fn activate(&mut self, term: u64, out: &mut Vec<ControllerOutput>) {
+        let failover = self.config.settings.failover;
         self.active = Some(Active {
             term,
-            // Each term draws other ids, also when every life of the node gets the same seed.
-            rng: Rng::new(self.config.seed ^ Rng::new(term).next_u64()),
+            // Each activation draws other ids, also when every life of the node gets the same seed.
+            rng: Rng::new(self.config.seed ^ Rng::new(self.consensus.last_index()).next_u64()),
             pending: (*self.image).clone(),
             waiting: VecDeque::new(),
+            failover: failover.map(|settings| Failover::new(self.now, settings)),
         });
         if self.image.cluster_id().is_none() {
             let cluster_id = self.config.cluster_id.clone();
-            let records = [MetadataRecord::ClusterCreated { cluster_id }];
+            let mut records = vec![MetadataRecord::ClusterCreated { cluster_id }];
+            records.extend(failover.map(|settings| {
+                MetadataRecord::ConfigSet(ConfigSet {
+                    target: ConfigTarget::Broker(None),
+                    key: MIN_INSYNC_REPLICAS.to_owned(),
+                    value: Some(settings.min_insync_replicas.to_string()),
+                })
+            }));
             self.propose(encode_batch(&records), &records, out);
         }
+        // The predecessor may have fenced a broker, and died before it had changed all partitions.
+        self.supervise(out);
+        for heartbeat in std::mem::take(&mut self.early_heartbeats).into_values() {
+            self.heartbeat(&heartbeat, out);
+        }
+        self.supervise(out);
         for (ticket, request) in std::mem::take(&mut self.early) {
             self.decide(ticket, &request, out);
         }
@@ -499,10 +588,7 @@ impl Controller {
     }
 
     fn halt(&mut self, index: u64, reason: &str, out: &mut Vec<ControllerOutput>) {
-        self.stop(format!("metadata log entry {index}: {reason}"), out);
-    }
-
-    fn stop(&mut self, reason: String, out: &mut Vec<ControllerOutput>) {
+        let reason = format!("metadata log entry {index}: {reason}");
         self.halted = true;
         self.resign(out);
         out.push(ControllerOutput::Halt { reason });
@@ -567,3 +653,5 @@ fn index_of(offset: Offset) -> u64 {
 
 /// Requests that may wait at once, before and after they are proposed.
 const MAX_WAITING: usize = 10_000;
+/// How long the reply to a client waits for brokers that have not applied the change.
+const SPREAD_MS: i64 = 500;

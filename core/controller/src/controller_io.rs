@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use chronik_model::{NodeId, Offset};
 
+use crate::cause::Cause;
 use crate::codec::DecodeError;
 use crate::consensus::{ConsensusSnapshot, Entry, HardState, RecoveryError};
 use crate::delta::MetadataDelta;
+use crate::heartbeat::Heartbeat;
 use crate::image::MetadataImage;
 use crate::peer_message::PeerMessage;
 use crate::request::{ConfigValidator, ControllerReply, ControllerRequest, ControllerSettings};
@@ -79,8 +81,16 @@ pub enum ControllerInput {
         /// The index.
         index: u64,
     },
-    /// [`Controller::snapshot_deadline`](crate::Controller::snapshot_deadline) passed.
-    SnapshotDue,
+    /// [`Controller::deadline`](crate::Controller::deadline) passed.
+    Due,
+    /// A broker's heartbeat. Only the active controller acts on it.
+    Heartbeat(Heartbeat),
+    /// The connections to a node have ended, for this reason.
+    Gone(NodeId, Cause),
+    /// That node is connected again.
+    Back(NodeId),
+    /// Another voter is to lead, if this one does.
+    HandOver,
     /// A voter's message.
     Peer(PeerMessage),
     /// Time passes, at a constant rate. Only while
@@ -157,6 +167,11 @@ pub enum OpenError {
         /// What it says.
         found: i64,
     },
+    /// Alone, a member of a cluster would write metadata that contradicts the cluster's.
+    #[error(
+        "the data directory belongs to a node of a cluster: start it with its cluster file (start --config)"
+    )]
+    NotAlone,
     /// An entry of the log.
     #[error("entry {index} of the metadata log: {error}")]
     Entry {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_model::{NodeId, PartitionIndex, TopicId, TopicPartition};
+use chronik_model::{NodeId, TopicId, TopicPartition};
 
 use crate::image::TopicImage;
 
@@ -15,6 +15,8 @@ pub struct MetadataDelta {
     pub reset: bool,
     /// Brokers that registered, again or for the first time.
     pub brokers_registered: BTreeSet<NodeId>,
+    /// Brokers that were fenced or unfenced.
+    pub brokers_changed: BTreeSet<NodeId>,
     /// New topics.
     pub topics_created: BTreeSet<TopicId>,
     /// Topics that are gone, as they last were.
@@ -55,11 +57,7 @@ impl MetadataDelta {
 
     pub(crate) fn topic_deleted(&mut self, topic: Arc<TopicImage>) {
         let topic_id = topic.id;
-        for (partition, _) in (0..).map(PartitionIndex).zip(&topic.partitions) {
-            let partition = TopicPartition {
-                topic_id,
-                partition,
-            };
+        for partition in topic.identities() {
             self.partitions_created.remove(&partition);
             self.partitions_changed.remove(&partition);
         }

@@ -9,7 +9,11 @@ use chronik_model::{
 };
 use imbl::OrdMap;
 
+use crate::cause::Cause;
 use crate::record::{DirectoryId, Endpoint, IncarnationId};
+
+/// In a cluster the metadata always sets this key for all brokers, so that leaders and controller agree on it.
+pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// Config overrides by key.
 pub type ConfigMap = BTreeMap<String, String>;
@@ -31,6 +35,8 @@ pub struct MetadataImage {
     /// By group id; only groups that have any.
     pub(crate) group_configs: OrdMap<String, ConfigMap>,
     pub(crate) next_producer_id: ProducerId,
+    /// The highest leader epoch that a deleted topic had.
+    pub(crate) retired_epoch: LeaderEpoch,
 }
 
 /// A registered broker.
@@ -48,6 +54,16 @@ pub struct BrokerImage {
     pub rack: Option<String>,
     /// Where it has its data, if that is known.
     pub directory: Option<DirectoryId>,
+    /// Why the broker is fenced, if it is. A fenced broker leads nothing and is in no ISR.
+    pub fenced: Option<Cause>,
+}
+
+impl BrokerImage {
+    /// Whether the broker serves, as far as the controller knows.
+    #[must_use]
+    pub const fn is_live(&self) -> bool {
+        self.fenced.is_none()
+    }
 }
 
 /// A topic with its partitions.
@@ -64,6 +80,16 @@ pub struct TopicImage {
 }
 
 impl TopicImage {
+    /// The identity of each partition, by index.
+    pub fn identities(&self) -> impl Iterator<Item = TopicPartition> + use<> {
+        let topic_id = self.id;
+        let indexes = (0..).map(PartitionIndex).take(self.partitions.len());
+        indexes.map(move |partition| TopicPartition {
+            topic_id,
+            partition,
+        })
+    }
+
     /// One partition; `None` when the topic has fewer.
     #[must_use]
     pub fn partition(&self, partition: PartitionIndex) -> Option<&PartitionImage> {
@@ -84,11 +110,46 @@ pub struct PartitionImage {
     pub leader_epoch: LeaderEpoch,
     /// Counts changes.
     pub partition_epoch: PartitionEpoch,
+    /// Eligible leader replicas (KIP-966): not in sync, but no record was committed without them.
+    pub elr: Vec<NodeId>,
+    /// The members of the ELR that have crashed since they were in sync.
+    pub crashed: Vec<NodeId>,
+    /// Why the leader last changed.
+    pub cause: Cause,
+}
+
+impl PartitionImage {
+    /// A new partition. All replicas are in sync, and the first one leads.
+    #[must_use]
+    pub fn new(replicas: Vec<NodeId>, leader_epoch: LeaderEpoch) -> Self {
+        Self {
+            isr: replicas.clone(),
+            leader: replicas.first().copied(),
+            replicas,
+            leader_epoch,
+            partition_epoch: PartitionEpoch(0),
+            elr: Vec::new(),
+            crashed: Vec::new(),
+            cause: Cause::Created,
+        }
+    }
+
+    /// Whether the replica counts as having every committed record.
+    #[must_use]
+    pub fn is_eligible(&self, node_id: NodeId) -> bool {
+        self.isr.contains(&node_id) || self.elr.contains(&node_id)
+    }
 }
 
 /// Counts the changes of one partition's replicas, ISR and leader (KIP-497).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionEpoch(pub i32);
+
+impl PartitionEpoch {
+    pub(crate) const fn next(self) -> Self {
+        Self(self.0.saturating_add(1))
+    }
+}
 
 impl Default for MetadataImage {
     /// Before the first entry of the log.
@@ -104,6 +165,7 @@ impl Default for MetadataImage {
             broker_configs: OrdMap::new(),
             group_configs: OrdMap::new(),
             next_producer_id: ProducerId(0),
+            retired_epoch: LeaderEpoch(0),
         }
     }
 }
@@ -138,6 +200,18 @@ impl MetadataImage {
         self.brokers.values()
     }
 
+    /// The brokers that are not fenced, by id.
+    pub fn live_brokers(&self) -> impl Iterator<Item = &Arc<BrokerImage>> {
+        self.brokers().filter(|broker| broker.is_live())
+    }
+
+    /// The epoch of a broker that is not fenced.
+    #[must_use]
+    pub fn live_epoch(&self, node_id: NodeId) -> Option<BrokerEpoch> {
+        let broker = self.broker(node_id)?;
+        broker.is_live().then_some(broker.epoch)
+    }
+
     /// A topic by name.
     #[must_use]
     pub fn topic_by_name(&self, name: &str) -> Option<&Arc<TopicImage>> {
@@ -168,6 +242,31 @@ impl MetadataImage {
     pub fn partition(&self, partition: TopicPartition) -> Option<&PartitionImage> {
         self.topic(partition.topic_id)?
             .partition(partition.partition)
+    }
+
+    /// All partitions of all topics.
+    pub fn partitions(&self) -> impl Iterator<Item = (TopicPartition, &PartitionImage)> {
+        self.topics
+            .values()
+            .flat_map(|topic| topic.identities().zip(&topic.partitions))
+    }
+
+    /// How many replicas must be in sync for the high watermark to move: `min.insync.replicas`, but no more than there are.
+    #[must_use]
+    pub fn min_isr(&self, topic: &TopicImage, partition: &PartitionImage) -> usize {
+        let set = self.setting(topic, MIN_INSYNC_REPLICAS);
+        let wanted = set.and_then(|value| value.parse().ok()).unwrap_or(1);
+        partition.replicas.len().min(wanted).max(1)
+    }
+
+    /// The override of a topic, or else that of all brokers, for a key that has one name in both places.
+    pub(crate) fn setting<'a>(&'a self, topic: &'a TopicImage, key: &str) -> Option<&'a str> {
+        let of_cluster = || self.broker_configs(None)?.get(key);
+        topic
+            .configs
+            .get(key)
+            .or_else(of_cluster)
+            .map(|value| value.trim())
     }
 
     /// Dynamic overrides of one broker, or with `None` those of all brokers.

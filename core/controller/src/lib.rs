@@ -8,12 +8,15 @@
 //! every output of [`Controller::step`].
 
 mod brokers;
+mod cause;
 mod codec;
 mod configs;
 mod consensus;
 mod controller;
 mod controller_io;
 mod delta;
+mod failover;
+mod heartbeat;
 mod image;
 mod peer_message;
 mod placement;
@@ -26,22 +29,26 @@ mod reply_codec;
 mod request;
 mod request_codec;
 mod snapshot;
+mod succession;
 mod topics;
 mod topics_create;
 
 #[cfg(test)]
 mod tests;
 
+pub use cause::Cause;
 pub use codec::DecodeError;
 pub use consensus::{
-    Consensus, ConsensusSnapshot, Entry, HardState, LostEntries, NotLeader, Proposal, Ready,
-    Recovered, RecoveryError,
+    Consensus, ConsensusSnapshot, Entry, HardState, NotLeader, Proposal, Ready, Recovered,
+    RecoveryError,
 };
 pub use controller::Controller;
 pub use controller_io::{
     ControllerConfig, ControllerInput, ControllerOutput, OpenError, SnapshotPolicy,
 };
 pub use delta::MetadataDelta;
+pub use failover::FailoverSettings;
+pub use heartbeat::{BrokerWish, Heartbeat, LogEnd, PartitionNews, PartitionReport};
 pub use image::{
     BrokerImage, ConfigMap, MetadataImage, PartitionEpoch, PartitionImage, TopicImage,
 };

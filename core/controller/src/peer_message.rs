@@ -36,6 +36,15 @@ impl PeerMessage {
         self.inner.msg_type == MessageType::MsgSnapshot
     }
 
+    /// Whether only an elected leader sends such a message. All other messages count towards a majority, or ask for one.
+    #[must_use]
+    pub const fn is_from_leader(&self) -> bool {
+        matches!(
+            self.inner.msg_type,
+            MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot
+        )
+    }
+
     /// The message as bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {

@@ -5,21 +5,25 @@ use std::collections::BTreeSet;
 use chronik_model::rng::Rng;
 use chronik_model::{ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicId};
 
-use crate::image::{MetadataImage, PartitionEpoch};
+use crate::image::{MetadataImage, PartitionImage};
 use crate::record::{MetadataRecord, PartitionRecord};
 use crate::request::RequestError;
 
 /// Chooses replicas for `partitions` new partitions. Leaders go round robin over the brokers from
 /// a random start; followers follow at a distance that grows with each round, so that the load of
-/// a failed leader spreads. Racks are not considered.
+/// a failed leader spreads. Fenced brokers get replicas only if there are too few others. Racks are not considered.
 pub(crate) fn place(
     image: &MetadataImage,
     rng: &mut Rng,
     partitions: i32,
     replication_factor: i16,
 ) -> Result<Vec<Vec<NodeId>>, RequestError> {
-    let brokers: Vec<NodeId> = image.brokers().map(|broker| broker.node_id).collect();
     let replicas = usize::try_from(replication_factor).unwrap_or(0);
+    let needs_fenced = image.live_brokers().count() < replicas;
+    let brokers = image
+        .brokers()
+        .filter(|broker| broker.is_live() || needs_fenced);
+    let brokers: Vec<NodeId> = brokers.map(|broker| broker.node_id).collect();
     if replicas > brokers.len() {
         let message = format!(
             "replication factor {replication_factor} is larger than the number of live brokers: {}",
@@ -88,29 +92,33 @@ pub(crate) fn check_assignment(
     }
 }
 
-/// The records of new partitions, from index `first` on, led by their first replica.
+/// The records of new partitions, from index `first` on, led by their first live replica.
 ///
 /// Clients may know an earlier topic of that name, and ignore leaders of a lower epoch (librdkafka does, whatever the
-/// topic's id). A start raises the term as well as all epochs, so that the term of now is no lower than any.
+/// topic's id). The term covers topics that were deleted before snapshots kept their epoch.
 pub(crate) fn partition_records(
-    term: u64,
+    image: &MetadataImage,
     topic_id: TopicId,
     first: i32,
     assignments: Vec<Vec<NodeId>>,
-) -> impl Iterator<Item = MetadataRecord> {
-    let leader_epoch = LeaderEpoch(i32::try_from(term).unwrap_or(i32::MAX));
+) -> Vec<MetadataRecord> {
+    let term = LeaderEpoch(i32::try_from(image.term()).unwrap_or(i32::MAX));
+    let record = |(partition, replicas)| {
+        let mut state = PartitionImage::new(replicas, term.max(image.retired_epoch));
+        state.isr.retain(|node| image.live_epoch(*node).is_some());
+        state.leader = state.isr.first().copied();
+        if state.leader.is_none() {
+            state.elr.clone_from(&state.replicas);
+        }
+        MetadataRecord::PartitionCreated(PartitionRecord {
+            topic_id,
+            partition,
+            state,
+        })
+    };
     (first..)
         .map(PartitionIndex)
         .zip(assignments)
-        .map(move |(partition, replicas)| {
-            MetadataRecord::PartitionCreated(PartitionRecord {
-                topic_id,
-                partition,
-                isr: replicas.clone(),
-                leader: replicas.first().copied(),
-                replicas,
-                leader_epoch,
-                partition_epoch: PartitionEpoch(0),
-            })
-        })
+        .map(record)
+        .collect()
 }

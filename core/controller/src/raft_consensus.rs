@@ -1,19 +1,23 @@
 //! [`Consensus`] by the `raft` crate.
 
-use std::collections::VecDeque;
+mod amnesia;
+
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 use bytes::Bytes;
 use chronik_model::NodeId;
 use chronik_model::rng::Rng;
-use raft::{RawNode, StateRole, eraftpb};
+use raft::eraftpb::{self, MessageType};
+use raft::{INVALID_ID, ProgressState, RawNode, SnapshotStatus, StateRole};
 
 use crate::consensus::{
-    Consensus, ConsensusSnapshot, Entry, HardState, LostEntries, NotLeader, Proposal, Ready,
-    Recovered, RecoveryError,
+    Consensus, ConsensusSnapshot, Entry, HardState, NotLeader, Proposal, Ready, Recovered,
+    RecoveryError,
 };
 use crate::peer_message::PeerMessage;
 use crate::raft_storage::{RaftStorage, empty_snapshot};
+use amnesia::Amnesia;
 
 /// A voter of a Raft group. With itself as the only voter it leads from the start and never needs
 /// the time; with others it uses pre-votes and checks its quorum.
@@ -21,8 +25,13 @@ pub struct RaftConsensus {
     node: RawNode<RaftStorage>,
     /// Draws election timeouts, so that the seed decides elections too.
     rng: Rng,
-    /// The term for which a timeout was drawn.
-    timed_term: u64,
+    /// Ticks without a leader before the next election.
+    election_ticks: usize,
+    /// The term whose leader this voter has forgotten, until Raft's own timeout takes over.
+    orphaned_term: Option<u64>,
+    /// Ticks since a snapshot left, by its receiver.
+    snapshot_ticks: BTreeMap<u64, usize>,
+    amnesia: Amnesia,
     /// The hard state, while what is on disk or on its way there is older. A commit index alone is
     /// not worth a write, and goes along with the next.
     unwritten: Option<HardState>,
@@ -64,13 +73,16 @@ impl RaftConsensus {
             .map(raft_id)
             .collect::<Result<Vec<_>, _>>()?;
         let alone = voters == [config.id];
-        let storage = recover(voters, recovered)?;
+        let storage = recover(node_id, voters, recovered)?;
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let node = RawNode::new(&config, storage, &logger).map_err(refused)?;
         let mut consensus = Self {
             node,
             rng: Rng::new(seed),
-            timed_term: u64::MAX,
+            election_ticks: ELECTION_TICKS,
+            orphaned_term: None,
+            snapshot_ticks: BTreeMap::new(),
+            amnesia: Amnesia::default(),
             unwritten: None,
             written: 0,
             durable: 0,
@@ -84,6 +96,31 @@ impl RaftConsensus {
 
     fn alone(&self) -> bool {
         self.node.store().voters == [self.node.raft.id]
+    }
+
+    /// Two voters that ask each other for pre-votes at once would split the vote. With equal logs the lower id goes on.
+    fn outranks(&self, message: &eraftpb::Message) -> bool {
+        let raft = &self.node.raft;
+        let own_log = (raft.raft_log.last_term(), raft.raft_log.last_index());
+        message.msg_type == MessageType::MsgRequestPreVote
+            && raft.state == StateRole::PreCandidate
+            && self.orphaned_term == Some(raft.term)
+            && (message.log_term, message.index) == own_log
+            && raft.id < message.from
+    }
+
+    /// The library sends a voter nothing until it is told what came of the snapshot, which the network may have lost.
+    fn expire_snapshots(&mut self) {
+        for voter in self.node.store().voters.clone() {
+            let progress = self.node.raft.prs().get(voter);
+            let waits = progress.is_some_and(|it| it.state == ProgressState::Snapshot);
+            let ticks = self.snapshot_ticks.entry(voter).or_default();
+            *ticks = if waits { *ticks + 1 } else { 0 };
+            if *ticks > SNAPSHOT_TICKS {
+                *ticks = 0;
+                self.node.report_snapshot(voter, SnapshotStatus::Failure);
+            }
+        }
     }
 
     /// Takes one ready of the library into `out`.
@@ -151,32 +188,60 @@ impl Consensus for RaftConsensus {
         })
     }
 
-    fn step(&mut self, PeerMessage { inner, .. }: PeerMessage) -> Result<(), LostEntries> {
-        let is_new = inner.term >= self.node.raft.term;
-        let is_heartbeat = inner.msg_type == eraftpb::MessageType::MsgHeartbeat;
-        let left = self.last_index();
-        if is_heartbeat && is_new && inner.commit > left {
-            // A leader tells each voter no more than that one has confirmed. The library would panic.
-            let had = inner.commit;
-            return Err(LostEntries { had, left });
+    fn step(&mut self, PeerMessage { inner, .. }: PeerMessage) {
+        let is_of_peer =
+            inner.from != self.node.raft.id && self.node.store().voters.contains(&inner.from);
+        // The library takes a message without a term for one of its own.
+        if is_of_peer && inner.term > 0 && !self.outranks(&inner) {
+            self.amnesia.step(&mut self.node, inner);
         }
-        if self.node.store().voters.contains(&inner.from) {
-            // The library refuses what it can not use.
-            drop(self.node.step(inner));
+    }
+
+    fn forget_leader(&mut self) {
+        let raft = &mut self.node.raft;
+        assert_ne!(
+            raft.state,
+            StateRole::Leader,
+            "a leader does not doubt itself"
+        );
+        raft.leader_id = INVALID_ID;
+        self.orphaned_term = Some(raft.term);
+    }
+
+    fn campaign(&mut self) -> bool {
+        let is_open = self.orphaned_term == Some(self.node.raft.term) && self.leader().is_none();
+        is_open && self.amnesia.may_lead(self.last_index()) && self.node.campaign().is_ok()
+    }
+
+    fn hand_over(&mut self, successors: &[NodeId]) {
+        let matched = |id: &u64| self.node.raft.prs().get(*id).map(|it| it.matched);
+        let ids = successors.iter().filter_map(|node| raft_id(*node).ok());
+        if let Some(successor) = ids.max_by_key(matched)
+            && self.leading_term().is_some()
+        {
+            self.node.transfer_leader(successor);
         }
-        Ok(())
     }
 
     fn tick(&mut self) {
-        if self.timed_term != self.node.raft.term {
-            self.timed_term = self.node.raft.term;
-            let extra = self
-                .rng
-                .below(u64::try_from(ELECTION_TICKS).unwrap_or(u64::MAX));
-            let timeout = ELECTION_TICKS + usize::try_from(extra).unwrap_or(0);
-            self.node.raft.set_randomized_election_timeout(timeout);
+        let elapsed = self.node.raft.election_elapsed;
+        if elapsed == 0 {
+            let extra = self.rng.below(ELECTION_TICKS as u64);
+            self.election_ticks = ELECTION_TICKS + usize::try_from(extra).unwrap_or(0);
+        } else if elapsed + 1 >= ELECTION_TICKS {
+            self.orphaned_term = None;
         }
-        self.node.tick();
+        // The library draws a timeout from the thread's random source at every change of role.
+        self.node
+            .raft
+            .set_randomized_election_timeout(self.election_ticks);
+        if self.amnesia.may_lead(self.last_index()) {
+            self.node.tick();
+        } else {
+            // The leader's lease still runs out.
+            self.node.raft.election_elapsed += 1;
+        }
+        self.expire_snapshots();
     }
 
     fn needs_ticks(&self) -> bool {
@@ -210,7 +275,12 @@ impl Consensus for RaftConsensus {
     }
 
     fn leading_term(&self) -> Option<u64> {
-        (self.node.raft.state == StateRole::Leader).then_some(self.node.raft.term)
+        let raft = &self.node.raft;
+        (raft.state == StateRole::Leader && raft.lead_transferee.is_none()).then_some(raft.term)
+    }
+
+    fn term(&self) -> u64 {
+        self.node.raft.term
     }
 
     fn leader(&self) -> Option<NodeId> {
@@ -233,19 +303,40 @@ impl fmt::Debug for RaftConsensus {
     }
 }
 
+/// A follower writes the leader's snapshot, then entries, then its hard state. A crash may come between any two of them.
+fn finish_interrupted_write(node_id: NodeId, recovered: &mut Recovered) {
+    let (index, term) = recovered
+        .snapshot
+        .as_ref()
+        .map_or((0, 0), |it| (it.index, it.term));
+    let next = recovered.entries.iter().find(|entry| entry.index > index);
+    if next.is_none_or(|entry| entry.term < term) {
+        // The snapshot was to replace these entries.
+        recovered.entries.clear();
+    }
+    let term = recovered.entries.back().map_or(term, |last| last.term);
+    let stored = recovered.hard_state.get_or_insert_default();
+    if stored.term < term {
+        // That term has had its leader, so this voter's vote is spent.
+        (stored.term, stored.vote) = (term, Some(node_id));
+    }
+}
+
 /// Checks what the library would panic about, and what it would not notice.
-fn recover(voters: Vec<u64>, recovered: Recovered) -> Result<RaftStorage, RecoveryError> {
+fn recover(
+    node_id: NodeId,
+    voters: Vec<u64>,
+    mut recovered: Recovered,
+) -> Result<RaftStorage, RecoveryError> {
+    if voters.len() > 1 {
+        finish_interrupted_write(node_id, &mut recovered);
+    }
     let snapshot = recovered.snapshot.unwrap_or(empty_snapshot());
-    let stored = match recovered.hard_state {
-        Some(stored) => stored,
-        // What a lone voter ever promised, its entries show. One of several does not guess: it may have
-        // given its vote in a term of which it knows nothing any more.
-        None if voters.len() == 1 => HardState {
-            term: (recovered.entries.back()).map_or(snapshot.term, |last| last.term),
-            ..HardState::default()
-        },
-        None => HardState::default(),
-    };
+    // The entries of a lone voter show all that it ever promised.
+    let stored = recovered.hard_state.unwrap_or_else(|| HardState {
+        term: (recovered.entries.back()).map_or(snapshot.term, |last| last.term),
+        ..HardState::default()
+    });
     let mut last = (snapshot.index, snapshot.term);
     let mut entries = VecDeque::new();
     for entry in recovered
@@ -341,5 +432,7 @@ fn refused(error: raft::Error) -> RecoveryError {
 /// Ticks without a leader before an election, at least; at most twice as many.
 const ELECTION_TICKS: usize = 10;
 const HEARTBEAT_TICKS: usize = 2;
+/// Ticks after which an unanswered snapshot is sent again.
+const SNAPSHOT_TICKS: usize = 30;
 /// Bytes of entries in one message to a peer.
 const MAX_APPEND_BYTES: u64 = 1 << 20;

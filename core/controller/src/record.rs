@@ -14,8 +14,9 @@ use chronik_model::{
     BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicId, TopicName,
 };
 
+use crate::cause::Cause;
 use crate::codec::{DecodeError, Reader, Writer};
-use crate::image::PartitionEpoch;
+use crate::image::{PartitionEpoch, PartitionImage};
 
 /// One change of cluster metadata. The records of one log entry are applied together or not at all.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +53,15 @@ pub enum MetadataRecord {
     },
     /// The whole new state of an existing partition.
     PartitionChanged(PartitionRecord),
+    /// A broker is fenced, or no longer is.
+    BrokerChanged {
+        /// The broker.
+        node_id: NodeId,
+        /// Why it is fenced, if it is.
+        fenced: Option<Cause>,
+    },
+    /// In snapshots: the highest leader epoch that a deleted topic had.
+    EpochRetired(LeaderEpoch),
 }
 
 /// A broker's registration. Replaying it also starts a new leader epoch in every partition that the
@@ -99,16 +109,8 @@ pub struct PartitionRecord {
     pub topic_id: TopicId,
     /// The partition.
     pub partition: PartitionIndex,
-    /// All replicas; the first is the preferred leader.
-    pub replicas: Vec<NodeId>,
-    /// The replicas in sync.
-    pub isr: Vec<NodeId>,
-    /// The leader, when there is one.
-    pub leader: Option<NodeId>,
-    /// Counts leaders.
-    pub leader_epoch: LeaderEpoch,
-    /// Counts changes.
-    pub partition_epoch: PartitionEpoch,
+    /// Its whole state.
+    pub state: PartitionImage,
 }
 
 /// One config override.
@@ -174,16 +176,39 @@ pub(crate) fn encode_record(record: &MetadataRecord, out: &mut Writer) {
     out.framed(|out| encode_body(record, out));
 }
 
-/// A broker that is alone names no directory, so that versions that know none can read what it wrote.
-const fn version_of(record: &MetadataRecord) -> u8 {
-    let names_directory = matches!(
-        record,
-        MetadataRecord::BrokerRegistered(broker) if broker.directory.is_some()
-    );
-    if names_directory {
-        WITH_DIRECTORY
+/// A broker that is alone writes version 0 only.
+fn version_of(record: &MetadataRecord) -> u8 {
+    let is_of_cluster = if let MetadataRecord::PartitionCreated(partition)
+    | MetadataRecord::PartitionChanged(partition) = record
+    {
+        has_failover_fields(&partition.state)
+    } else {
+        matches!(record, MetadataRecord::BrokerRegistered(broker) if broker.directory.is_some())
+    };
+    if is_of_cluster {
+        CLUSTER_VERSION
     } else {
         VERSION
+    }
+}
+
+fn has_failover_fields(state: &PartitionImage) -> bool {
+    state.cause != Cause::Created || !state.elr.is_empty() || !state.crashed.is_empty()
+}
+
+/// The newest version of a kind; `None` for an unknown kind.
+const fn newest_version(kind: u8) -> Option<u8> {
+    match kind {
+        BROKER_REGISTERED | PARTITION_CREATED | PARTITION_CHANGED => Some(CLUSTER_VERSION),
+        CLUSTER_CREATED
+        | TOPIC_CREATED
+        | TOPIC_DELETED
+        | CONFIG_SET
+        | PRODUCER_IDS_RESERVED
+        | BROKER_CHANGED
+        | GROUP_CONFIG_SET
+        | EPOCH_RETIRED => Some(VERSION),
+        _ => None,
     }
 }
 
@@ -200,6 +225,8 @@ const fn kind_of(record: &MetadataRecord) -> u8 {
         },
         MetadataRecord::ProducerIdsReserved { .. } => PRODUCER_IDS_RESERVED,
         MetadataRecord::PartitionChanged(_) => PARTITION_CHANGED,
+        MetadataRecord::BrokerChanged { .. } => BROKER_CHANGED,
+        MetadataRecord::EpochRetired(_) => EPOCH_RETIRED,
     }
 }
 
@@ -228,6 +255,14 @@ fn encode_body(record: &MetadataRecord, out: &mut Writer) {
             out.i32(node_id.0);
             out.i64(next_producer_id.0);
         }
+        MetadataRecord::BrokerChanged { node_id, fenced } => {
+            out.i32(node_id.0);
+            out.bool(fenced.is_some());
+            if let Some(cause) = fenced {
+                out.u8(*cause as u8);
+            }
+        }
+        MetadataRecord::EpochRetired(epoch) => out.i32(epoch.0),
     }
 }
 
@@ -251,11 +286,17 @@ pub(crate) fn encode_endpoint(endpoint: &Endpoint, out: &mut Writer) {
 fn encode_partition(partition: &PartitionRecord, out: &mut Writer) {
     out.raw(&partition.topic_id.0);
     out.i32(partition.partition.0);
-    out.i32(partition.leader.map_or(NO_NODE, |leader| leader.0));
-    out.i32(partition.leader_epoch.0);
-    out.i32(partition.partition_epoch.0);
-    out.node_ids(&partition.replicas);
-    out.node_ids(&partition.isr);
+    let state = &partition.state;
+    out.i32(state.leader.map_or(NO_NODE, |leader| leader.0));
+    out.i32(state.leader_epoch.0);
+    out.i32(state.partition_epoch.0);
+    out.node_ids(&state.replicas);
+    out.node_ids(&state.isr);
+    if has_failover_fields(state) {
+        out.node_ids(&state.elr);
+        out.node_ids(&state.crashed);
+        out.u8(state.cause as u8);
+    }
 }
 
 fn encode_target(target: &ConfigTarget, out: &mut Writer) {
@@ -279,39 +320,34 @@ fn decode_record(reader: &mut Reader<'_>) -> Result<Option<MetadataRecord>, Deco
     let kind = reader.u8()?;
     let version = reader.u8()?;
     let mut body = Reader::new(reader.framed()?);
-    if !(CLUSTER_CREATED..=PARTITION_CHANGED).contains(&kind) && kind != GROUP_CONFIG_SET {
-        let skip = kind & IGNORABLE != 0;
-        return if skip {
-            Ok(None)
-        } else {
-            Err(DecodeError::UnknownKind(kind))
-        };
+    match newest_version(kind) {
+        None if kind & IGNORABLE != 0 => return Ok(None),
+        None => return Err(DecodeError::UnknownKind(kind)),
+        Some(newest) if version > newest => {
+            return Err(DecodeError::UnknownVersion { kind, version });
+        }
+        Some(_) => {}
     }
-    let has_directory = (kind, version) == (BROKER_REGISTERED, WITH_DIRECTORY);
-    if version != VERSION && !has_directory {
-        return Err(DecodeError::UnknownVersion { kind, version });
-    }
-    let mut record = decode_body(kind, &mut body)?;
-    if let MetadataRecord::BrokerRegistered(broker) = &mut record
-        && has_directory
-    {
-        broker.directory = Some(DirectoryId(body.bytes16()?));
-    }
+    let record = decode_body(kind, version, &mut body)?;
     body.finish()?;
     Ok(Some(record))
 }
 
-fn decode_body(kind: u8, body: &mut Reader<'_>) -> Result<MetadataRecord, DecodeError> {
+fn decode_body(
+    kind: u8,
+    version: u8,
+    body: &mut Reader<'_>,
+) -> Result<MetadataRecord, DecodeError> {
     Ok(match kind {
         CLUSTER_CREATED => MetadataRecord::ClusterCreated {
             cluster_id: body.string()?.into(),
         },
-        BROKER_REGISTERED => MetadataRecord::BrokerRegistered(decode_broker(body)?),
+        BROKER_REGISTERED => MetadataRecord::BrokerRegistered(decode_broker(version, body)?),
         TOPIC_CREATED => MetadataRecord::TopicCreated {
             topic_id: body.topic_id()?,
             name: TopicName::new(body.string()?).or(Err(DecodeError::Invalid("topic name")))?,
         },
-        PARTITION_CREATED => MetadataRecord::PartitionCreated(decode_partition(body)?),
+        PARTITION_CREATED => MetadataRecord::PartitionCreated(decode_partition(version, body)?),
         TOPIC_DELETED => MetadataRecord::TopicDeleted {
             topic_id: body.topic_id()?,
         },
@@ -321,7 +357,15 @@ fn decode_body(kind: u8, body: &mut Reader<'_>) -> Result<MetadataRecord, Decode
             node_id: NodeId(body.i32()?),
             next_producer_id: ProducerId(body.i64()?),
         },
-        PARTITION_CHANGED => MetadataRecord::PartitionChanged(decode_partition(body)?),
+        PARTITION_CHANGED => MetadataRecord::PartitionChanged(decode_partition(version, body)?),
+        BROKER_CHANGED => MetadataRecord::BrokerChanged {
+            node_id: NodeId(body.i32()?),
+            fenced: match body.bool("fenced")? {
+                true => Some(Cause::decode(body.u8()?)?),
+                false => None,
+            },
+        },
+        EPOCH_RETIRED => MetadataRecord::EpochRetired(LeaderEpoch(body.i32()?)),
         unknown => return Err(DecodeError::UnknownKind(unknown)),
     })
 }
@@ -337,7 +381,7 @@ fn decode_config(
     }))
 }
 
-fn decode_broker(body: &mut Reader<'_>) -> Result<BrokerRegistered, DecodeError> {
+fn decode_broker(version: u8, body: &mut Reader<'_>) -> Result<BrokerRegistered, DecodeError> {
     let node_id = NodeId(body.i32()?);
     let incarnation = IncarnationId(body.bytes16()?);
     let broker_epoch = Some(body.i64()?)
@@ -351,7 +395,10 @@ fn decode_broker(body: &mut Reader<'_>) -> Result<BrokerRegistered, DecodeError>
         endpoints,
         rack,
         broker_epoch,
-        directory: None,
+        directory: match version {
+            VERSION => None,
+            _ => Some(DirectoryId(body.bytes16()?)),
+        },
     })
 }
 
@@ -363,10 +410,9 @@ pub(crate) fn decode_endpoint(body: &mut Reader<'_>) -> Result<Endpoint, DecodeE
     })
 }
 
-fn decode_partition(body: &mut Reader<'_>) -> Result<PartitionRecord, DecodeError> {
-    Ok(PartitionRecord {
-        topic_id: body.topic_id()?,
-        partition: PartitionIndex(body.i32()?),
+fn decode_partition(version: u8, body: &mut Reader<'_>) -> Result<PartitionRecord, DecodeError> {
+    let (topic_id, partition) = (body.topic_id()?, PartitionIndex(body.i32()?));
+    let mut state = PartitionImage {
         leader: Some(body.i32()?)
             .filter(|leader| *leader != NO_NODE)
             .map(NodeId),
@@ -374,6 +420,19 @@ fn decode_partition(body: &mut Reader<'_>) -> Result<PartitionRecord, DecodeErro
         partition_epoch: PartitionEpoch(body.i32()?),
         replicas: body.node_ids()?,
         isr: body.node_ids()?,
+        elr: Vec::new(),
+        crashed: Vec::new(),
+        cause: Cause::Created,
+    };
+    if version == CLUSTER_VERSION {
+        state.elr = body.node_ids()?;
+        state.crashed = body.node_ids()?;
+        state.cause = Cause::decode(body.u8()?)?;
+    }
+    Ok(PartitionRecord {
+        topic_id,
+        partition,
+        state,
     })
 }
 
@@ -389,10 +448,9 @@ fn decode_target(body: &mut Reader<'_>) -> Result<ConfigTarget, DecodeError> {
 }
 
 const BATCH_FORMAT: u8 = 1;
-/// The only version of every kind but one.
 const VERSION: u8 = 0;
-/// Of the registration of a broker whose directory is known.
-const WITH_DIRECTORY: u8 = 1;
+/// A registration with its directory; a partition with its ELR and its cause.
+const CLUSTER_VERSION: u8 = 1;
 /// Kinds with this bit may be skipped by versions that do not know them.
 const IGNORABLE: u8 = 0x80;
 
@@ -404,7 +462,9 @@ const TOPIC_DELETED: u8 = 5;
 const CONFIG_SET: u8 = 6;
 const PRODUCER_IDS_RESERVED: u8 = 7;
 const PARTITION_CHANGED: u8 = 8;
+const BROKER_CHANGED: u8 = 9;
 const GROUP_CONFIG_SET: u8 = IGNORABLE | 1;
+const EPOCH_RETIRED: u8 = IGNORABLE | 2;
 
 const TARGET_TOPIC: u8 = 0;
 const TARGET_BROKER: u8 = 1;

@@ -8,9 +8,7 @@ use chronik_model::{
 };
 
 use crate::delta::MetadataDelta;
-use crate::image::{
-    BrokerImage, MetadataImage, PartitionEpoch, PartitionImage, TopicImage, collision_key,
-};
+use crate::image::{BrokerImage, MetadataImage, TopicImage, collision_key};
 use crate::record::{BrokerRegistered, ConfigSet, ConfigTarget, MetadataRecord, PartitionRecord};
 
 /// A record that contradicts those before it: the log is damaged or was written by a broken
@@ -23,6 +21,9 @@ pub enum ReplayError {
     /// A topic id or name that is in use.
     #[error("topic {0} already exists")]
     TopicExists(TopicName),
+    /// A change to a broker that is not registered.
+    #[error("broker {} is not registered", .0.0)]
+    NoBroker(NodeId),
     /// A change to a topic that does not exist.
     #[error("topic id {0} does not exist")]
     NoTopic(TopicId),
@@ -56,7 +57,7 @@ impl MetadataImage {
         Ok(())
     }
 
-    fn replay(
+    pub(crate) fn replay(
         &mut self,
         offset: Offset,
         record: &MetadataRecord,
@@ -79,6 +80,16 @@ impl MetadataImage {
                 next_producer_id,
             } => self.reserve_producer_ids(*next_producer_id),
             MetadataRecord::PartitionChanged(partition) => self.change_partition(partition, delta),
+            MetadataRecord::BrokerChanged { node_id, fenced } => {
+                let broker = self.brokers.get_mut(node_id);
+                Arc::make_mut(broker.ok_or(ReplayError::NoBroker(*node_id))?).fenced = *fenced;
+                delta.brokers_changed.insert(*node_id);
+                Ok(())
+            }
+            MetadataRecord::EpochRetired(epoch) => {
+                self.retired_epoch = self.retired_epoch.max(*epoch);
+                Ok(())
+            }
         }
     }
 
@@ -103,6 +114,7 @@ impl MetadataImage {
             endpoints: broker.endpoints.clone(),
             rack: broker.rack.clone(),
             directory: broker.directory,
+            fenced: None,
         };
         self.brokers.insert(broker.node_id, Arc::new(image));
         delta.brokers_registered.insert(broker.node_id);
@@ -130,8 +142,7 @@ impl MetadataImage {
                 .zip(&mut Arc::make_mut(topic).partitions);
             for (index, partition) in partitions.filter(|(_, p)| p.leader == Some(leader)) {
                 partition.leader_epoch = LeaderEpoch(partition.leader_epoch.0.saturating_add(1));
-                partition.partition_epoch =
-                    PartitionEpoch(partition.partition_epoch.0.saturating_add(1));
+                partition.partition_epoch = partition.partition_epoch.next();
                 delta.partition_changed(TopicPartition {
                     topic_id,
                     partition: index,
@@ -173,7 +184,7 @@ impl MetadataImage {
         if usize::try_from(record.partition.0) != Ok(partitions.len()) {
             return Err(ReplayError::NoPartition(record.partition, partitions.len()));
         }
-        partitions.push(partition_image(record));
+        partitions.push(record.state.clone());
         delta.partitions_created.insert(identity(record));
         Ok(())
     }
@@ -189,7 +200,7 @@ impl MetadataImage {
             .ok()
             .and_then(|index| partitions.get_mut(index))
             .ok_or(ReplayError::NoPartition(record.partition, count))?;
-        *partition = partition_image(record);
+        *partition = record.state.clone();
         delta.partition_changed(identity(record));
         Ok(())
     }
@@ -207,6 +218,8 @@ impl MetadataImage {
         if let Some(key) = collision_key(topic.name.as_str()) {
             self.collisions.remove(&key);
         }
+        let epochs = topic.partitions.iter().map(|state| state.leader_epoch);
+        self.retired_epoch = epochs.fold(self.retired_epoch, LeaderEpoch::max);
         delta.topic_deleted(topic);
         Ok(())
     }
@@ -261,16 +274,6 @@ impl MetadataImage {
             .get_mut(&topic_id)
             .ok_or(ReplayError::NoTopic(topic_id))?;
         Ok(Arc::make_mut(topic))
-    }
-}
-
-fn partition_image(record: &PartitionRecord) -> PartitionImage {
-    PartitionImage {
-        replicas: record.replicas.clone(),
-        isr: record.isr.clone(),
-        leader: record.leader,
-        leader_epoch: record.leader_epoch,
-        partition_epoch: record.partition_epoch,
     }
 }
 

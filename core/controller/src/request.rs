@@ -4,6 +4,7 @@ use std::fmt;
 
 use chronik_model::{BrokerEpoch, ErrorCode, NodeId, PartitionIndex, ProducerId, TopicId};
 
+use crate::failover::FailoverSettings;
 use crate::image::ConfigMap;
 use crate::record::{DirectoryId, Endpoint, IncarnationId};
 
@@ -84,6 +85,8 @@ pub struct RegisterBroker {
     pub rack: Option<String>,
     /// Where it has its data; a broker that is alone does not say it.
     pub directory: Option<DirectoryId>,
+    /// The epoch of the process before this one, if that stopped cleanly (KIP-966).
+    pub stopped_epoch: Option<BrokerEpoch>,
 }
 
 /// Topics to create.
@@ -253,6 +256,8 @@ pub struct ControllerSettings {
     pub delete_topic_enable: bool,
     /// Bytes of an entry, at most: it has to fit in one frame of the journal.
     pub max_entry_bytes: usize,
+    /// `None` for a broker that is alone: it has no sessions and no elections.
+    pub failover: Option<FailoverSettings>,
 }
 
 impl Default for ControllerSettings {
@@ -262,6 +267,7 @@ impl Default for ControllerSettings {
             default_replication_factor: 1,
             delete_topic_enable: true,
             max_entry_bytes: MAX_ENTRY_BYTES,
+            failover: None,
         }
     }
 }

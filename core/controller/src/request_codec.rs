@@ -10,7 +10,7 @@
 //! Everything is little-endian. An enum begins with its kind, a u8.
 
 use bytes::Bytes;
-use chronik_model::{NodeId, PartitionIndex};
+use chronik_model::{BrokerEpoch, NodeId, PartitionIndex};
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::record::{DirectoryId, IncarnationId, decode_endpoint, encode_endpoint};
@@ -118,6 +118,7 @@ fn encode_register_broker(request: &RegisterBroker, out: &mut Writer) {
     if let Some(DirectoryId(directory)) = &request.directory {
         out.raw(directory);
     }
+    out.i64(request.stopped_epoch.map_or(-1, |epoch| epoch.0));
 }
 
 fn decode_register_broker(reader: &mut Reader<'_>) -> Result<RegisterBroker, DecodeError> {
@@ -131,6 +132,7 @@ fn decode_register_broker(reader: &mut Reader<'_>) -> Result<RegisterBroker, Dec
             true => Some(DirectoryId(reader.bytes16()?)),
             false => None,
         },
+        stopped_epoch: Some(BrokerEpoch(reader.i64()?)).filter(|epoch| epoch.0 >= 0),
     })
 }
 

@@ -88,6 +88,10 @@ fn write_records(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
     }
     for broker in image.brokers() {
         write(MetadataRecord::BrokerRegistered(broker_record(broker)));
+        if !broker.is_live() {
+            let (node_id, fenced) = (broker.node_id, broker.fenced);
+            write(MetadataRecord::BrokerChanged { node_id, fenced });
+        }
     }
     for (node_id, configs) in &image.broker_configs {
         write_configs(&ConfigTarget::Broker(*node_id), configs, &mut write);
@@ -98,6 +102,9 @@ fn write_records(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
     }
     for topic in image.topics() {
         write_topic(topic, &mut write);
+    }
+    if image.retired_epoch.0 > 0 {
+        write(MetadataRecord::EpochRetired(image.retired_epoch));
     }
     write(MetadataRecord::ProducerIdsReserved {
         node_id: NO_NODE,
@@ -125,11 +132,7 @@ fn write_topic(topic: &TopicImage, write: &mut impl FnMut(MetadataRecord)) {
         write(MetadataRecord::PartitionCreated(PartitionRecord {
             topic_id: topic.id,
             partition,
-            replicas: state.replicas.clone(),
-            isr: state.isr.clone(),
-            leader: state.leader,
-            leader_epoch: state.leader_epoch,
-            partition_epoch: state.partition_epoch,
+            state: state.clone(),
         }));
     }
     write_configs(&ConfigTarget::Topic(topic.id), &topic.configs, write);

@@ -123,7 +123,7 @@ fn add_partitions(
     rng: &mut Rng,
     request: &NewPartitions,
     before: usize,
-) -> Result<impl Iterator<Item = MetadataRecord> + use<>, RequestError> {
+) -> Result<Vec<MetadataRecord>, RequestError> {
     let topic = context.image.topic_by_name(&request.name).ok_or_else(|| {
         let message = format!("topic {} does not exist", request.name);
         RequestError::new(ErrorCode::UnknownTopicOrPartition, message)
@@ -158,7 +158,7 @@ fn add_partitions(
         }
     };
     Ok(partition_records(
-        context.image.term(),
+        context.image,
         topic.id,
         current,
         assignments,

@@ -86,7 +86,7 @@ impl Batch<'_> {
         self.records
             .push(MetadataRecord::TopicCreated { topic_id, name });
         self.records.extend(partition_records(
-            self.context.image.term(),
+            self.context.image,
             topic_id,
             0,
             assignments,

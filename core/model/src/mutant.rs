@@ -105,6 +105,16 @@ mod chosen {
         PositionBeforeSync: "a follower's position counts before its disk has the records",
         OldPositionCounts: "a follower's position counts although it is one of an earlier leader epoch",
         HighWatermarkOfLeaderAlone: "the high watermark is the leader's own durable end, whatever followers have",
+        LogsNotCompared: "a follower keeps records that its new leader does not have",
+        NewLeaderCommitsItsLog: "a new leader takes its whole log for committed",
+        MinIsrIgnored: "the high watermark moves although the ISR is smaller than min.insync.replicas",
+        FollowerJoinsEarly: "a follower joins the ISR before it has all committed records",
+        ShrinkCountsAtOnce: "a leader stops waiting for a follower before the controller has removed it from the ISR",
+        DeadFollowerJoins: "the controller adds a follower to the ISR that was fenced or restarted since its Fetch",
+        AlwaysEligible: "a replica stays eligible although enough others go on without it",
+        AnyReplicaLeads: "a replica that is neither in sync nor eligible is elected",
+        CrashedReplicaLeadsAlone: "a crashed replica leads without a second log to compare with",
+        WipedDiskStaysEligible: "a broker with a new data directory keeps its place in the ELR",
     }
 
     thread_local! {

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use chronik_controller::{ConfigScope, ConfigValidator, SnapshotPolicy};
+use chronik_controller::{ConfigScope, ConfigValidator, FailoverSettings, SnapshotPolicy};
 use chronik_model::NodeId;
 use chronik_model::config::{
-    ConfigKey, ConfigType, Layers, UpdateScope, broker_key, check_dynamic_update,
+    ConfigKey, ConfigType, Layers, TopicConfig, UpdateScope, broker_key, check_dynamic_update,
     check_topic_update, group_key, topic_key, validate_group, validate_topic,
 };
 
@@ -112,6 +112,20 @@ pub fn controller_settings(
         default_replication_factor: broker.default_replication_factor,
         delete_topic_enable: broker.delete_topic_enable,
         ..Default::default()
+    }
+}
+
+/// Settings of failover, from what a member of a cluster was started with.
+pub(crate) fn failover_settings(static_broker: &BTreeMap<String, String>) -> FailoverSettings {
+    let layers = Layers::of_static(static_broker);
+    let cluster = chronik_model::config::BrokerConfig::resolve(&layers).cluster;
+    let topic = TopicConfig::resolve(&BTreeMap::new(), &layers);
+    FailoverSettings {
+        session_timeout: cluster.session_timeout,
+        recovery_timeout: cluster.recovery_timeout,
+        rebalance_interval: cluster.rebalance_interval,
+        min_insync_replicas: topic.min_insync_replicas,
+        unclean_leader_election: topic.unclean_leader_election,
     }
 }
 

@@ -42,6 +42,8 @@ pub enum DirectoryInput {
         /// What is not written back by this time is left to the next start.
         deadline: Mono,
     },
+    /// Other nodes lead in place of this one, or will not in time.
+    HandedOver,
     /// [`Order::EndFrontends`] was carried out.
     FrontendsEnded,
     /// The controller decides nothing any more.
@@ -82,6 +84,8 @@ pub struct Directory {
     /// When segment writes that found no space are tried again.
     retry_at: Option<Mono>,
     offline: bool,
+    /// Other nodes can take over at a stop.
+    has_peers: bool,
     stop: Option<Stop>,
 }
 
@@ -97,8 +101,15 @@ impl Directory {
             trim: Trim::Idle,
             retry_at: None,
             offline: false,
+            has_peers: false,
             stop: None,
         }
+    }
+
+    /// With peers, a stop begins by handing leadership to them.
+    #[must_use]
+    pub fn with_peers(self, has_peers: bool) -> Self {
+        Self { has_peers, ..self }
     }
 
     /// Whether a write or a sync has failed.
@@ -130,6 +141,7 @@ impl Directory {
             }
             DirectoryInput::Failed(reason) => self.failed(&reason, out),
             DirectoryInput::Stop { deadline } => self.begin_stop(deadline, out),
+            DirectoryInput::HandedOver => self.drain(out),
             DirectoryInput::FrontendsEnded => self.frontends_ended(out),
             DirectoryInput::ControllerEnded => self.controller_ended(out),
             DirectoryInput::JournalEnded {

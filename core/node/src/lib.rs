@@ -24,8 +24,8 @@ mod view;
 mod wiring;
 
 pub use chronik_controller::{
-    ControllerConfig, Endpoint, IncarnationId, MetadataDelta, Recovered as RecoveredMetadata,
-    RegisterBroker, SnapshotPolicy,
+    Cause, ControllerConfig, Endpoint, IncarnationId, MetadataDelta, MetadataImage, PartitionImage,
+    Recovered as RecoveredMetadata, RegisterBroker, SnapshotPolicy,
 };
 pub use chronik_coordinator::{CommittedOffset, GroupStatus};
 pub use chronik_protocol::frame::{FrameError, FrameLimits, FrameReader};
@@ -51,4 +51,4 @@ pub use shard::{
 };
 pub use start::{Start, StartError, Started, seed};
 pub use view::{ClusterView, Identity, ViewBuilder};
-pub use wiring::{DirectoryWrite, Message, Order};
+pub use wiring::{DirectoryWrite, Message, Order, Severity};

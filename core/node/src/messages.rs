@@ -4,7 +4,8 @@ use bytes::Bytes;
 use chronik_coordinator::{GroupRequest, GroupResponse};
 use chronik_model::batch::BatchHeader;
 use chronik_model::{
-    ErrorCode, LeaderEpoch, NodeId, Offset, Principal, ProducerEpoch, ProducerId, TopicPartition,
+    BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, Principal, ProducerEpoch, ProducerId,
+    TopicPartition,
 };
 use chronik_storage::request::FileRange;
 
@@ -266,8 +267,8 @@ pub struct FetchParts {
     pub max_bytes: usize,
     /// Send [`ShardReply::FetchReady`] once when one of them can give more than it did now.
     pub watch: bool,
-    /// The node whose replicas ask; `None` for consumers.
-    pub replica: Option<NodeId>,
+    /// The node whose replicas ask, and its epoch; `None` for consumers.
+    pub replica: Option<(NodeId, BrokerEpoch)>,
 }
 
 /// One partition of a fetch.
@@ -283,6 +284,8 @@ pub struct FetchPart {
     pub current_leader_epoch: LeaderEpoch,
     /// Epoch of the record before `offset`, or [`LeaderEpoch::NONE`] (KIP-595).
     pub last_fetched_epoch: LeaderEpoch,
+    /// Where a follower's log begins.
+    pub log_start: Offset,
     /// Most bytes.
     pub max_bytes: usize,
 }

@@ -1,21 +1,25 @@
-//! Connections between brokers: votes of the quorum, what only the controller decides, and the fetches of replicas.
+//! Connections between nodes: Raft's messages, heartbeats, questions for the controller, and the fetches of followers.
 //!
-//! A connection is opened when there is something to send and closed by whoever has trouble with it. What waited on it is
-//! answered with nothing then: those who asked know best whether to ask again, and when.
+//! One connection to each node always stands, and tells whether the node is there. The others are opened when there is
+//! something to send. When a connection ends, each request on it is answered with nothing: its sender decides whether to ask
+//! again.
+
+mod envelope;
+mod watch;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 use bytes::Bytes;
-use chronik_controller::{ControllerReply, ControllerRequest, DirectoryId, PeerMessage};
+use chronik_controller::{ControllerReply, ControllerRequest, DirectoryId, Heartbeat, PeerMessage};
 use chronik_model::{Mono, NodeId, Now, Offset};
-use chronik_protocol::frame::{seal_frame, start_frame};
-use chronik_protocol::{Reader, RequestHeader, WireError, Writer};
 
 use crate::messages::ShardId;
 use crate::quorum::QuorumInput;
 use crate::shard::ShardInput;
 use crate::wiring::Message;
+use envelope::{Envelope, Kind, encode_answer, encode_pong, envelope, read_answer, read_envelope};
+use watch::Watch;
 
 /// Another node, as the configuration lists it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,7 +59,7 @@ pub enum LinkId {
 /// What a connection is for. What is small and urgent never waits behind what is large.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Lane {
-    /// Raft's messages.
+    /// Raft's messages, heartbeats and pings.
     Votes,
     /// Raft's snapshots.
     Snapshots,
@@ -76,6 +80,10 @@ pub struct PeerTicket {
 /// What this machine is told.
 #[derive(Debug)]
 pub enum PeersInput {
+    /// Keep a connection to every node from now on, and tell the quorum which nodes are gone.
+    Watch,
+    /// A heartbeat for the controller on this node.
+    Heartbeat(NodeId, Heartbeat),
     /// A message for another voter.
     Vote(PeerMessage),
     /// A question for the controller on another node; [`QuorumInput::Answered`] follows, with the same number.
@@ -93,8 +101,10 @@ pub enum PeersInput {
     Fetch {
         /// The node.
         to: NodeId,
-        /// Who asks. It has one Fetch under way to each node.
+        /// The shard that asks.
         shard: ShardId,
+        /// The frame's correlation id.
+        number: i32,
         /// The whole frame, length prefix included.
         frame: Bytes,
     },
@@ -102,6 +112,8 @@ pub enum PeersInput {
     Opened(LinkId),
     /// A connection is gone, or did not come about.
     Lost(LinkId),
+    /// A connection did not come about, as nothing listens at the address.
+    Refused(LinkId),
     /// A frame came in, without its length prefix.
     Frame(LinkId, Bytes),
     /// [`Peers::deadline`] passed.
@@ -111,7 +123,7 @@ pub enum PeersInput {
 /// What this machine wants done.
 #[derive(Debug)]
 pub enum PeersOutput {
-    /// Open a connection; [`PeersInput::Opened`] or [`PeersInput::Lost`] follows.
+    /// Open a connection; [`PeersInput::Opened`], [`PeersInput::Refused`] or [`PeersInput::Lost`] follows.
     Connect(LinkId, PeerAddress),
     /// Write to a connection.
     Send(LinkId, Bytes),
@@ -139,6 +151,7 @@ pub struct PeersConfig {
 pub struct Peers {
     config: PeersConfig,
     links: BTreeMap<(NodeId, Lane), Link>,
+    watches: BTreeMap<NodeId, Watch>,
     opened: u64,
 }
 
@@ -149,14 +162,13 @@ struct Link {
     /// Frames that wait for the connection to stand, in order.
     queued: VecDeque<Bytes>,
     queued_bytes: usize,
-    /// Who waits for answers, which come in the order of the requests.
+    /// The requests without an answer, oldest first.
     waiting: VecDeque<Waiting>,
-    next_correlation_id: i32,
 }
 
 #[derive(Debug)]
 struct Waiting {
-    /// The quorum's number for its question; a shard has one Fetch under way, and needs none.
+    /// The quorum's number for its question; 0 on other lanes.
     number: u64,
     correlation_id: i32,
     deadline: Mono,
@@ -169,108 +181,153 @@ impl Peers {
         Self {
             config,
             links: BTreeMap::new(),
+            watches: BTreeMap::new(),
             opened: 0,
         }
+    }
+
+    /// What this machine was made with.
+    #[must_use]
+    pub const fn config(&self) -> &PeersConfig {
+        &self.config
     }
 
     /// When [`PeersInput::Tick`] is wanted.
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {
         let oldest = self.links.values().filter_map(|link| link.waiting.front());
-        oldest.map(|waiting| waiting.deadline).min()
+        let watches = self.watches.values().filter_map(Watch::deadline);
+        oldest.map(|waiting| waiting.deadline).chain(watches).min()
     }
 
     /// Takes one input; what is to be done goes to `out`.
     pub fn step(&mut self, now: Now, input: PeersInput, out: &mut Vec<PeersOutput>) {
         match input {
-            PeersInput::Vote(message) => self.vote(&message, out),
+            PeersInput::Watch => {
+                assert!(self.watches.is_empty(), "the quorum opens once");
+                let peers = self.config.peers.iter();
+                self.watches = peers
+                    .map(|peer| (peer.node_id, Watch::new(now.mono)))
+                    .collect();
+            }
+            PeersInput::Vote(message) => {
+                let lane = if message.is_snapshot() {
+                    Lane::Snapshots
+                } else {
+                    Lane::Votes
+                };
+                self.notify((message.to(), lane), Kind::Raft, &message.encode(), out);
+            }
+            PeersInput::Heartbeat(to, heartbeat) => {
+                self.notify((to, Lane::Votes), Kind::Heartbeat, &heartbeat.encode(), out);
+            }
             PeersInput::Ask {
                 to,
                 number,
                 request,
-            } => self.ask(now, (to, number), &request, out),
+            } => {
+                let id = i32::try_from(number % (1 << 31)).expect("31 bits fit");
+                let frame = envelope(&self.config, Kind::Request, (to, id), &request.encode());
+                self.request(now, (to, Lane::Controller), (number, id), frame, out);
+            }
             PeersInput::Answer(ticket, reply, offset) => {
+                assert!(
+                    matches!(ticket.link, LinkId::Accepted(_)),
+                    "questions come on accepted links"
+                );
                 let answer = encode_answer(ticket.correlation_id, &reply, offset);
                 out.push(PeersOutput::Send(ticket.link, answer));
             }
-            PeersInput::Fetch { to, shard, frame } => {
-                let key = (to, Lane::Replication(shard));
-                self.request(now, key, 0, |_| frame, out);
+            PeersInput::Fetch {
+                to,
+                shard,
+                number,
+                frame,
+            } => {
+                self.request(now, (to, Lane::Replication(shard)), (0, number), frame, out);
             }
             PeersInput::Opened(id) => self.is_open(id, out),
-            PeersInput::Lost(id) => self.lost(id, out),
-            PeersInput::Frame(id, frame) => self.frame(id, &frame, out),
+            PeersInput::Lost(id) => self.lost(now, id, false, out),
+            PeersInput::Refused(id) => self.lost(now, id, true, out),
+            PeersInput::Frame(id, frame) => self.frame(now, id, &frame, out),
             PeersInput::Tick => self.give_up(now, out),
         }
+        self.keep_watch(now, out);
     }
 
-    fn vote(&mut self, message: &PeerMessage, out: &mut Vec<PeersOutput>) {
-        let lane = if message.is_snapshot() {
-            Lane::Snapshots
-        } else {
-            Lane::Votes
-        };
-        let frame = envelope(
-            &self.config,
-            RAFT_MESSAGE,
-            (message.to(), 0),
-            &message.encode(),
-        );
-        let Some(link) = self.link((message.to(), lane), out) else {
-            return;
-        };
-        // Raft sends again what it has no answer to.
-        if link.queued_bytes + frame.len() <= MAX_QUEUED_VOTES || link.queued.is_empty() {
-            link.send(frame, out);
+    /// Sends the pings that are due, and tells the quorum of nodes that came or went.
+    fn keep_watch(&mut self, now: Now, out: &mut Vec<PeersOutput>) {
+        let mut due = Vec::new();
+        for (node_id, watch) in &mut self.watches {
+            if watch.judge(now.mono) {
+                let input = QuorumInput::Presence {
+                    node_id: *node_id,
+                    gone: watch.verdict(),
+                };
+                out.push(PeersOutput::Message(Message::Quorum(input)));
+            }
+            due.extend(watch.take_ping(now.mono).then_some(*node_id));
+        }
+        for to in due {
+            let ping = envelope(&self.config, Kind::Ping, (to, 0), &[]);
+            self.request(now, (to, Lane::Votes), (0, 0), ping, out);
         }
     }
 
-    fn ask(
+    /// Sends a message that has no answer. It may be dropped: Raft and heartbeats repeat themselves.
+    fn notify(
         &mut self,
-        now: Now,
-        (to, number): (NodeId, u64),
-        request: &ControllerRequest,
+        key: (NodeId, Lane),
+        kind: Kind,
+        content: &[u8],
         out: &mut Vec<PeersOutput>,
     ) {
-        let config = self.config.clone();
-        let frame = |correlation_id| {
-            let to = (to, correlation_id);
-            envelope(&config, CONTROLLER_REQUEST, to, &request.encode())
+        let frame = envelope(&self.config, kind, (key.0, 0), content);
+        // Only pings open the standing connection, so that their back-off holds.
+        let link = if key.1 == Lane::Votes {
+            self.links.get_mut(&key)
+        } else {
+            self.link(key, out)
         };
-        self.request(now, (to, Lane::Controller), number, frame, out);
+        let has_room = |link: &&mut Link| {
+            link.queued_bytes + frame.len() <= MAX_QUEUED_VOTES || link.queued.is_empty()
+        };
+        if let Some(link) = link.filter(has_room) {
+            link.send(frame, out);
+        }
     }
 
     fn request(
         &mut self,
         now: Now,
         key: (NodeId, Lane),
-        number: u64,
-        frame: impl FnOnce(i32) -> Bytes,
+        (number, correlation_id): (u64, i32),
+        frame: Bytes,
         out: &mut Vec<PeersOutput>,
     ) {
-        let Some(link) = self.link(key, out) else {
-            out.push(answer(key, number, None));
-            return;
-        };
-        // A shard has one Fetch under way, and writes its header itself.
-        let is_fetch = matches!(key.1, Lane::Replication(_));
-        let correlation_id = if is_fetch {
-            0
+        let timeout_ms = if key.1 == Lane::Votes {
+            PING_TIMEOUT_MS
         } else {
-            link.next_correlation_id
+            ANSWER_TIMEOUT_MS
         };
-        link.next_correlation_id = link.next_correlation_id.wrapping_add(1);
-        link.waiting.push_back(Waiting {
+        let waiting = Waiting {
             number,
             correlation_id,
-            deadline: now.mono.plus_ms(ANSWER_TIMEOUT_MS),
-        });
-        link.send(frame(correlation_id), out);
+            deadline: now.mono.plus_ms(timeout_ms),
+        };
+        match self.link(key, out) {
+            Some(link) => {
+                link.waiting.push_back(waiting);
+                link.send(frame, out);
+            }
+            None => out.extend(answer(key, &waiting, None)),
+        }
     }
 
     /// The connection for a lane, which is opened if there is none. `None` for a node that nobody listed.
     fn link(&mut self, key: (NodeId, Lane), out: &mut Vec<PeersOutput>) -> Option<&mut Link> {
         let (to, lane) = key;
+        assert_ne!(to, self.config.node_id, "a node does not connect to itself");
         let peer = self.config.peers.iter().find(|peer| peer.node_id == to)?;
         let link = self.links.entry(key).or_insert_with(|| {
             self.opened += 1;
@@ -286,7 +343,6 @@ impl Peers {
                 queued: VecDeque::new(),
                 queued_bytes: 0,
                 waiting: VecDeque::new(),
-                next_correlation_id: 0,
             }
         });
         Some(link)
@@ -301,6 +357,7 @@ impl Peers {
         // It may have been given up meanwhile.
         let key = self.key_of(id);
         if let Some(link) = key.and_then(|key| self.links.get_mut(&key)) {
+            assert!(!link.is_open, "{id:?} opens once");
             link.is_open = true;
             link.queued_bytes = 0;
             out.extend(
@@ -311,32 +368,54 @@ impl Peers {
         }
     }
 
-    fn lost(&mut self, id: LinkId, out: &mut Vec<PeersOutput>) {
+    fn lost(&mut self, now: Now, id: LinkId, is_refused: bool, out: &mut Vec<PeersOutput>) {
+        for watch in self.watches.values_mut() {
+            watch.inbound_lost(id);
+        }
+        // Another node has opened it, or it was given up already.
         let Some(key) = self.key_of(id) else { return };
-        let link = self.links.remove(&key);
-        let waiting = link.into_iter().flat_map(|link| link.waiting);
-        out.extend(waiting.map(|waiting| answer(key, waiting.number, None)));
-    }
-
-    fn close(&mut self, id: LinkId, reason: String, out: &mut Vec<PeersOutput>) {
-        out.push(PeersOutput::Close(id, reason));
-        self.lost(id, out);
-    }
-
-    fn frame(&mut self, id: LinkId, frame: &Bytes, out: &mut Vec<PeersOutput>) {
-        let taken = match id {
-            LinkId::Accepted(_) => self.asked(id, frame, out),
-            LinkId::Opened(_) => self.answered(id, frame, out),
-        };
-        if let Err(reason) = taken {
-            self.close(id, reason, out);
+        let link = self.links.remove(&key).expect("it was just found");
+        assert!(!(is_refused && link.is_open), "only a connect is refused");
+        out.extend(
+            link.waiting
+                .iter()
+                .filter_map(|waiting| answer(key, waiting, None)),
+        );
+        if key.1 == Lane::Votes {
+            self.watch(key.0).outbound_lost(now.mono, is_refused);
         }
     }
 
-    /// Another node has a vote or a question for this one.
-    fn asked(&self, link: LinkId, frame: &Bytes, out: &mut Vec<PeersOutput>) -> Result<(), String> {
+    fn watch(&mut self, node_id: NodeId) -> &mut Watch {
+        let watch = self.watches.get_mut(&node_id);
+        watch.expect("only a watch opens the standing connection")
+    }
+
+    fn close(&mut self, now: Now, id: LinkId, reason: String, out: &mut Vec<PeersOutput>) {
+        out.push(PeersOutput::Close(id, reason));
+        self.lost(now, id, false, out);
+    }
+
+    fn frame(&mut self, now: Now, id: LinkId, frame: &Bytes, out: &mut Vec<PeersOutput>) {
+        let taken = match id {
+            LinkId::Accepted(_) => self.asked(now, id, frame, out),
+            LinkId::Opened(_) => self.answered(now, id, frame, out),
+        };
+        if let Err(reason) = taken {
+            self.close(now, id, reason, out);
+        }
+    }
+
+    /// Another node has a message or a question for this one.
+    fn asked(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        frame: &Bytes,
+        out: &mut Vec<PeersOutput>,
+    ) -> Result<(), String> {
         let Envelope {
-            api_key,
+            kind,
             correlation_id,
             cluster_id,
             from,
@@ -357,28 +436,49 @@ impl Peers {
                 own.node_id.0
             ));
         }
-        let input = if api_key == RAFT_MESSAGE {
-            let message = PeerMessage::decode(&content).map_err(|error| error.to_string())?;
-            QuorumInput::Peer {
-                from: NodeId(from),
+        if !own.peers.iter().any(|peer| peer.node_id.0 == from) {
+            return Err(format!(
+                "node {from} is not listed here: compare the [[peers]] of both cluster files"
+            ));
+        }
+        let from = NodeId(from);
+        let input = match kind {
+            Kind::Ping => {
+                if let Some(watch) = self.watches.get_mut(&from) {
+                    watch.pinged(now.mono, link);
+                }
+                out.push(PeersOutput::Send(link, encode_pong(correlation_id)));
+                return Ok(());
+            }
+            Kind::Raft => PeerMessage::decode(&content).map(|message| QuorumInput::Peer {
+                from,
                 directory,
                 message,
-            }
-        } else {
-            let request = ControllerRequest::decode(&content);
-            let request = request.map_err(|error| error.to_string())?;
-            let ticket = PeerTicket {
-                link,
-                correlation_id,
-            };
-            QuorumInput::Asked(ticket, request)
+            }),
+            Kind::Heartbeat => Heartbeat::decode(&content).map(QuorumInput::Heartbeat),
+            Kind::Request => ControllerRequest::decode(&content).map(|request| {
+                QuorumInput::Asked(
+                    PeerTicket {
+                        link,
+                        correlation_id,
+                    },
+                    request,
+                )
+            }),
         };
+        let input = input.map_err(|error| {
+            format!(
+                "node {} sends what this version can not read: {error}",
+                from.0
+            )
+        })?;
         out.push(PeersOutput::Message(Message::Quorum(input)));
         Ok(())
     }
 
     fn answered(
         &mut self,
+        now: Now,
         id: LinkId,
         frame: &Bytes,
         out: &mut Vec<PeersOutput>,
@@ -390,11 +490,16 @@ impl Peers {
         let link = self.links.get_mut(&key).expect("it was just found");
         let correlation_id = frame.first_chunk::<4>();
         let correlation_id = correlation_id.ok_or("an answer without a header")?;
-        let is_next =
-            |waiting: &mut Waiting| waiting.correlation_id == i32::from_be_bytes(*correlation_id);
-        let waiting = link.waiting.pop_front_if(is_next);
+        // The controller refuses at once, and agrees only after a commit: its answers may overtake each other.
+        let is_asked =
+            |waiting: &Waiting| waiting.correlation_id == i32::from_be_bytes(*correlation_id);
+        let place = link.waiting.iter().position(is_asked);
+        let waiting = place.and_then(|place| link.waiting.remove(place));
         let waiting = waiting.ok_or("an answer to another question")?;
-        out.push(answer(key, waiting.number, Some(frame.clone())));
+        out.extend(answer(key, &waiting, Some(frame.clone())));
+        if key.1 == Lane::Votes {
+            self.watch(key.0).answered(now.mono);
+        }
         Ok(())
     }
 
@@ -407,8 +512,11 @@ impl Peers {
         let late = self.links.iter().filter(|(_, link)| is_late(link));
         let late: Vec<(NodeId, LinkId)> = late.map(|((to, _), link)| (*to, link.id)).collect();
         for (to, id) in late {
-            let reason = format!("node {} has not answered for {ANSWER_TIMEOUT_MS} ms", to.0);
-            self.close(id, reason, out);
+            let reason = format!(
+                "node {} does not answer: check its process and the network",
+                to.0
+            );
+            self.close(now, id, reason, out);
         }
     }
 }
@@ -424,106 +532,34 @@ impl Link {
     }
 }
 
-/// Hands an answer to who waits for it, or `None` if there will not be any.
-fn answer((from, lane): (NodeId, Lane), number: u64, frame: Option<Bytes>) -> PeersOutput {
-    PeersOutput::Message(match lane {
+/// The answer for the machine that asked; without a frame if there will not be any.
+fn answer(
+    (from, lane): (NodeId, Lane),
+    waiting: &Waiting,
+    frame: Option<Bytes>,
+) -> Option<PeersOutput> {
+    Some(PeersOutput::Message(match lane {
         Lane::Replication(shard) => {
-            let answer = ShardInput::Fetched { from, frame };
-            Message::Shard(shard, answer)
+            let number = waiting.correlation_id;
+            Message::Shard(
+                shard,
+                ShardInput::Fetched {
+                    from,
+                    number,
+                    frame,
+                },
+            )
         }
-        Lane::Votes | Lane::Snapshots | Lane::Controller => {
+        Lane::Controller => {
             let reply = frame.and_then(|frame| read_answer(&frame));
-            Message::Quorum(QuorumInput::Answered(number, reply))
+            Message::Quorum(QuorumInput::Answered(waiting.number, reply))
         }
-    })
+        Lane::Votes | Lane::Snapshots => return None,
+    }))
 }
 
-/// What one node tells another on the listener of the quorum.
-#[derive(Debug)]
-struct Envelope {
-    api_key: i16,
-    correlation_id: i32,
-    cluster_id: String,
-    from: i32,
-    /// Of the node that says it.
-    directory: DirectoryId,
-    to: i32,
-    content: Bytes,
-}
-
-fn envelope(
-    config: &PeersConfig,
-    api_key: i16,
-    (to, correlation_id): (NodeId, i32),
-    content: &[u8],
-) -> Bytes {
-    let mut frame = start_frame(content.len() + 64);
-    let header = RequestHeader {
-        api_key,
-        api_version: 0,
-        correlation_id,
-        client_id: None,
-    };
-    header.write(&mut frame);
-    let mut writer = Writer::new(&mut frame, true);
-    writer.string(&config.cluster_id);
-    writer.i32(config.node_id.0);
-    writer.uuid(config.directory.0);
-    writer.i32(to.0);
-    writer.bytes(content);
-    writer.tag_count(0);
-    seal_frame(&mut frame, 0).expect("metadata is far below 2 GiB");
-    frame.freeze()
-}
-
-fn read_envelope(frame: &Bytes) -> Result<Envelope, String> {
-    let (header, body) = RequestHeader::decode(frame).map_err(|error| error.to_string())?;
-    let (api_key, version) = (header.api_key, header.api_version);
-    if !matches!((api_key, version), (RAFT_MESSAGE | CONTROLLER_REQUEST, 0)) {
-        return Err(format!(
-            "request {api_key} version {version}, and this listener serves other nodes of the cluster only"
-        ));
-    }
-    let read = || -> Result<Envelope, WireError> {
-        let mut reader = Reader::new(&body, true);
-        let envelope = Envelope {
-            api_key,
-            correlation_id: header.correlation_id,
-            cluster_id: reader.string()?.to_owned(),
-            from: reader.i32()?,
-            directory: DirectoryId(reader.uuid()?),
-            to: reader.i32()?,
-            content: reader.bytes()?,
-        };
-        reader.skip_tags()?;
-        Ok(envelope)
-    };
-    read().map_err(|error| error.to_string())
-}
-
-fn encode_answer(correlation_id: i32, reply: &ControllerReply, offset: Offset) -> Bytes {
-    let reply = reply.encode();
-    let mut frame = start_frame(reply.len() + 16);
-    let mut writer = Writer::new(&mut frame, true);
-    writer.i32(correlation_id);
-    writer.i64(offset.0);
-    writer.bytes(&reply);
-    seal_frame(&mut frame, 0).expect("metadata is far below 2 GiB");
-    frame.freeze()
-}
-
-/// An answer that can not be read is as good as none: the asker does not know what came of its request.
-fn read_answer(frame: &Bytes) -> Option<(ControllerReply, Offset)> {
-    let mut reader = Reader::new(frame, true);
-    reader.i32().ok()?;
-    let offset = Offset(reader.i64().ok()?);
-    let reply = ControllerReply::decode(&reader.bytes().ok()?).ok()?;
-    Some((reply, offset))
-}
-
-/// Kafka's numbers end far below.
-const RAFT_MESSAGE: i16 = 10_001;
-const CONTROLLER_REQUEST: i16 = 10_002;
+/// As long as a session by default, so that a slow answer fences no broker sooner than silence does.
+const PING_TIMEOUT_MS: i64 = 3_000;
 /// No request waits this long at a broker that is well: a Fetch waits for half a second.
 const ANSWER_TIMEOUT_MS: i64 = 10_000;
 /// Bytes of votes that wait for one connection.

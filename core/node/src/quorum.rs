@@ -1,15 +1,20 @@
 //! The controller as the node sees it: requests of frontends in, entries for the metadata log, views
 //! and answers out.
 
-use std::collections::{BTreeMap, VecDeque};
+mod events;
+mod member;
+mod publications;
+mod session;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_controller::{
-    ConsensusSnapshot, Controller, ControllerConfig, ControllerInput, ControllerOutput,
-    ControllerReply, ControllerRequest, DirectoryId, MetadataDelta, OpenError, PeerMessage,
-    RegisterBroker,
+    Cause, ConsensusSnapshot, Controller, ControllerConfig, ControllerInput, ControllerOutput,
+    ControllerReply, ControllerRequest, DirectoryId, Heartbeat, MetadataDelta, MetadataImage,
+    OpenError, PartitionReport, PeerMessage, RegisterBroker,
 };
-use chronik_model::{Mono, NodeId, Now, Offset, mutant};
+use chronik_model::{ErrorCode, Mono, NodeId, Now, Offset, mutant};
 
 use crate::directory::DirectoryInput;
 use crate::frontend::FrontendInput;
@@ -20,6 +25,8 @@ use crate::peers::{PeerTicket, PeersInput};
 use crate::shard::ShardInput;
 use crate::view::{ClusterView, ViewBuilder};
 use crate::wiring::{Message, Order};
+use member::Member;
+use publications::Publications;
 
 /// What the node tells the controller.
 #[derive(Debug)]
@@ -51,6 +58,21 @@ pub enum QuorumInput {
     /// The controller on another node answers the question with this number; or its answer is lost, and nobody knows what
     /// came of the request.
     Answered(u64, Option<(ControllerReply, Offset)>),
+    /// Another broker's heartbeat.
+    Heartbeat(Heartbeat),
+    /// A node is gone, or back.
+    Presence {
+        /// The node.
+        node_id: NodeId,
+        /// Why it counts as gone, if it does.
+        gone: Option<Cause>,
+    },
+    /// A shard has news of its partitions for the controller.
+    Reports(Vec<PartitionReport>),
+    /// The journal of a shard has stopped moving, or moves again.
+    Stuck(ShardId, bool),
+    /// The process stops, and other nodes are to take over. [`DirectoryInput::HandedOver`] follows.
+    Leave,
     /// [`Quorum::deadline`] passed.
     Tick,
     /// Nothing can be decided any more: the directory with the metadata log is offline, or the process stops.
@@ -67,9 +89,6 @@ pub struct SnapshotWritten {
     pub durable: bool,
 }
 
-/// Raft's clock: a leader is heard of every other tick, and replaced after 10 to 20 without a word.
-const TICK_MS: i64 = 100;
-
 /// See the module.
 #[derive(Debug)]
 pub struct Quorum {
@@ -81,16 +100,18 @@ pub struct Quorum {
     writing: Option<SnapshotId>,
     asked: BTreeMap<u64, Asker>,
     next_ticket: u64,
-    /// What this broker registers with, until it is registered.
-    registration: Option<RegisterBroker>,
-    /// When Raft is told that time has passed; `None` for a lone voter.
-    next_tick: Option<Mono>,
+    /// What this broker registers with.
+    registration: RegisterBroker,
+    /// The controller has accepted it at this offset.
+    registered: Option<Offset>,
+    /// `None` for a broker that is alone.
+    member: Option<Member>,
     outputs: Vec<ControllerOutput>,
     publications: Publications,
-    /// Every shard has acted on the view of this offset.
-    published: Option<Offset>,
-    /// The broker is registered in views from this offset on. Clients come once such a view is published.
-    registered: Option<Offset>,
+    /// The newest view that every shard has acted on.
+    published: Option<Arc<ClusterView>>,
+    /// Clients were let in.
+    serves: bool,
     offline: bool,
 }
 
@@ -119,16 +140,19 @@ impl Quorum {
             writing: None,
             asked: BTreeMap::new(),
             next_ticket: 0,
-            registration: Some(registration),
-            next_tick: None,
+            registration,
+            member: None,
+            serves: false,
             outputs,
             publications: Publications::new(shard_count),
             published: None,
             registered: None,
             offline: false,
         };
-        let needs_ticks = quorum.controller.needs_ticks();
-        quorum.next_tick = needs_ticks.then(|| now.mono.plus_ms(TICK_MS));
+        if quorum.controller.needs_ticks() {
+            quorum.member = Some(Member::new(now.mono));
+            out.push(Message::Peers(PeersInput::Watch));
+        }
         quorum.register(now, out);
         quorum.emit(out);
         Ok(quorum)
@@ -137,8 +161,8 @@ impl Quorum {
     /// When [`QuorumInput::Tick`] is wanted.
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {
-        let snapshot = self.controller.snapshot_deadline().into_iter();
-        let deadline = snapshot.chain(self.next_tick).min();
+        let tick = self.member.iter().map(|member| member.next_tick);
+        let deadline = tick.chain(self.controller.deadline()).min();
         deadline.filter(|_| !self.offline)
     }
 
@@ -148,35 +172,45 @@ impl Quorum {
         self.controller.deciding_term()
     }
 
+    /// Raft's leader, if this node knows one.
+    #[must_use]
+    pub fn leader(&self) -> Option<NodeId> {
+        self.controller.leader()
+    }
+
+    /// Raft's current term on this node.
+    #[must_use]
+    pub fn term(&self) -> u64 {
+        self.controller.term()
+    }
+
     /// Takes one input; what is to be done goes to `out`.
     pub fn step(&mut self, now: Now, input: QuorumInput, out: &mut Vec<Message>) {
         if let QuorumInput::ViewTaken(shard) = input {
-            return self.view_taken(shard, out);
+            self.view_taken(shard, out);
         }
         if self.offline {
             return refuse(input, out);
         }
         match input {
-            QuorumInput::Offline => {
-                self.offline = true;
-                let asked = std::mem::take(&mut self.asked).into_values();
-                // Nobody misses the registration of a broker that ends.
-                let others = asked.filter(|asker| !matches!(asker, Asker::Quorum));
-                out.extend(others.map(refusal));
-                out.push(Message::Directory(DirectoryInput::ControllerEnded));
-                return;
-            }
+            QuorumInput::Offline => return self.go_offline(out),
             QuorumInput::ViewTaken(_) => {}
             QuorumInput::Request { asker, request } => self.ask(now, asker, request, out),
             QuorumInput::Peer {
                 from,
                 directory,
                 message,
-            } => {
-                if self.may_vote(from, directory) {
-                    self.tell(now, ControllerInput::Peer(message));
-                }
+            } => self.hear_voter(now, (from, directory), message, out),
+            QuorumInput::Heartbeat(heartbeat) => {
+                self.tell(now, ControllerInput::Heartbeat(heartbeat))
             }
+            QuorumInput::Presence { node_id, gone } => {
+                let gone = gone.map(|cause| ControllerInput::Gone(node_id, cause));
+                self.tell(now, gone.unwrap_or(ControllerInput::Back(node_id)));
+            }
+            QuorumInput::Reports(reports) => self.member().session.report(reports),
+            QuorumInput::Stuck(shard, is_stuck) => self.member().session.set_stuck(shard, is_stuck),
+            QuorumInput::Leave => self.member().leave(now.mono),
             // Were it passed on once more, two nodes that take each other for the controller would do so for ever.
             QuorumInput::Asked(ticket, request) => self.ask_here(now, Asker::Node(ticket), request),
             QuorumInput::Answered(number, answered) => {
@@ -199,43 +233,43 @@ impl Quorum {
                 };
                 self.tell(now, written);
             }
-            QuorumInput::Tick => self.tick(now, out),
+            QuorumInput::Tick => {
+                self.tell(now, ControllerInput::Due);
+                self.tick_raft(now, out);
+            }
+        }
+        if self.member.is_some() {
+            self.keep_session(now, out);
         }
         self.emit(out);
+    }
+
+    fn go_offline(&mut self, out: &mut Vec<Message>) {
+        self.offline = true;
+        let asked = std::mem::take(&mut self.asked).into_values();
+        // Nobody misses the registration of a broker that ends.
+        let others = asked.filter(|asker| !matches!(asker, Asker::Quorum));
+        out.extend(others.map(refusal));
+        out.push(Message::Directory(DirectoryInput::ControllerEnded));
     }
 
     /// Frontends get a view once every shard has acted on it: a topic that a client reads of is one that it can write to.
     fn view_taken(&mut self, shard: ShardId, out: &mut Vec<Message>) {
         for view in self.publications.taken(shard) {
-            self.published = Some(view.image.offset());
+            let offset = view.image.offset();
+            let before = self.published.replace(Arc::clone(&view));
+            assert!(
+                before.is_none_or(|before| before.image.offset() < offset),
+                "views are published in order"
+            );
+            if let Some(member) = &mut self.member {
+                member.session.hurry();
+            }
+            let is_live = view.is_live();
             out.push(Message::Published(view));
-        }
-        self.serve(out);
-    }
-
-    /// Lets clients come, once.
-    fn serve(&mut self, out: &mut Vec<Message>) {
-        let published = self.published;
-        let registered = self.registered.take_if(|from| Some(*from) <= published);
-        if registered.is_some() {
-            out.push(Message::Process(Order::Serve));
-        }
-    }
-
-    /// Others count on what a voter has confirmed. What is in another directory, which somebody started by mistake, must not
-    /// count in its place: the right one could never come back.
-    fn may_vote(&self, node_id: NodeId, directory: DirectoryId) -> bool {
-        let broker = self.controller.image().broker(node_id);
-        let known = broker.and_then(|broker| broker.directory);
-        known.is_none_or(|known| known == directory)
-    }
-
-    fn tick(&mut self, now: Now, out: &mut Vec<Message>) {
-        self.tell(now, ControllerInput::SnapshotDue);
-        if self.next_tick.is_some_and(|due| due <= now.mono) {
-            self.next_tick = Some(now.mono.plus_ms(TICK_MS));
-            self.tell(now, ControllerInput::Tick);
-            self.register(now, out);
+            if is_live && !std::mem::replace(&mut self.serves, true) {
+                out.push(Message::Process(Order::Serve));
+            }
         }
     }
 
@@ -245,8 +279,13 @@ impl Quorum {
             .asked
             .values()
             .any(|asker| matches!(asker, Asker::Quorum));
-        if let Some(registration) = self.registration.clone().filter(|_| !asks) {
-            let request = ControllerRequest::RegisterBroker(registration);
+        if let Some(view) = self.published.as_ref().filter(|view| !view.is_current) {
+            // A late request of a former process has replaced this registration.
+            self.registered
+                .take_if(|offset| *offset <= view.image.offset());
+        }
+        if self.registered.is_none() && !asks {
+            let request = ControllerRequest::RegisterBroker(self.registration.clone());
             self.ask(now, Asker::Quorum, request, out);
         }
     }
@@ -274,7 +313,8 @@ impl Quorum {
     fn note(&mut self, asker: Asker) -> u64 {
         let number = self.next_ticket;
         self.next_ticket += 1;
-        self.asked.insert(number, asker);
+        let known = self.asked.insert(number, asker);
+        assert!(known.is_none(), "no number is given twice");
         number
     }
 
@@ -289,18 +329,32 @@ impl Quorum {
         let asker = asker.expect("the controller answers what it was asked, once");
         match (asker, &reply) {
             (Asker::Quorum, ControllerReply::RegisterBroker(Ok(_))) => {
-                self.registration = None;
                 self.registered = Some(offset);
-                self.serve(out);
             }
-            // There is none yet, or another one by now.
-            (Asker::Quorum, ControllerReply::NotController { .. }) if self.next_tick.is_some() => {}
+            // The next tick tries again.
+            (Asker::Quorum, reply) if self.member.is_some() && is_transient(reply) => {}
             _ => out.push(answer(asker, reply, offset)),
         }
     }
 
     fn tell(&mut self, now: Now, input: ControllerInput) {
         self.controller.step(now, input, &mut self.outputs);
+    }
+
+    fn publish(
+        &mut self,
+        image: Arc<MetadataImage>,
+        delta: &Arc<MetadataDelta>,
+        out: &mut Vec<Message>,
+    ) {
+        let before = self.publications.newest().or(self.published.as_ref());
+        // What happened before this process was registered is history.
+        if let Some(before) = before.filter(|view| view.is_current) {
+            let lines = events::lines(&before.image, &image, delta).into_iter();
+            out.extend(lines.map(|(severity, line)| Message::Process(Order::Tell(severity, line))));
+        }
+        let view = self.views.build(image, delta);
+        self.publications.begin(&view, delta, out);
     }
 
     fn emit(&mut self, out: &mut Vec<Message>) {
@@ -321,10 +375,7 @@ impl Quorum {
                         entries,
                     })));
                 }
-                ControllerOutput::Publish { image, delta } => {
-                    let view = self.views.build(image, &delta);
-                    self.publications.begin(&view, &delta, out);
-                }
+                ControllerOutput::Publish { image, delta } => self.publish(image, &delta, out),
                 ControllerOutput::Reply {
                     ticket,
                     reply,
@@ -358,48 +409,12 @@ impl Quorum {
     }
 }
 
-/// Views that shards have been told, until all have acted on them.
-#[derive(Debug)]
-struct Publications {
-    /// The oldest first.
-    views: VecDeque<Arc<ClusterView>>,
-    /// By shard: how many of `views` it has acted on.
-    taken: Vec<usize>,
-}
-
-impl Publications {
-    fn new(shard_count: u16) -> Self {
-        Self {
-            views: VecDeque::new(),
-            taken: vec![0; usize::from(shard_count)],
-        }
-    }
-
-    fn begin(
-        &mut self,
-        view: &Arc<ClusterView>,
-        delta: &Arc<MetadataDelta>,
-        out: &mut Vec<Message>,
-    ) {
-        self.views.push_back(Arc::clone(view));
-        for shard in (0..).map(ShardId).take(self.taken.len()) {
-            let input = ShardInput::View(Arc::clone(view), Arc::clone(delta));
-            out.push(Message::Shard(shard, input));
-        }
-    }
-
-    /// A shard has acted on one more view. Returns those that all shards have acted on now.
-    fn taken(&mut self, shard: ShardId) -> Vec<Arc<ClusterView>> {
-        let taken = self.taken.get_mut(usize::from(shard.0));
-        let taken = taken.expect("only shards that there are take views");
-        *taken += 1;
-        assert!(*taken <= self.views.len(), "{shard:?} took an unknown view");
-        let done = self.taken.iter().min().copied().unwrap_or(0);
-        for taken in &mut self.taken {
-            *taken -= done;
-        }
-        self.views.drain(..done).collect()
-    }
+/// There is no controller yet, or it has not fenced the broker's former process yet.
+fn is_transient(reply: &ControllerReply) -> bool {
+    matches!(
+        reply,
+        ControllerReply::NotController { .. } | ControllerReply::Overloaded
+    ) || matches!(reply, ControllerReply::RegisterBroker(Err(error)) if error.code == ErrorCode::DuplicateBrokerRegistration)
 }
 
 /// Answers what is asked of a controller that can not write.
@@ -408,6 +423,11 @@ fn refuse(input: QuorumInput, out: &mut Vec<Message>) {
         QuorumInput::Request { asker, .. } => asker,
         QuorumInput::Asked(ticket, _) => Asker::Node(ticket),
         QuorumInput::Peer { .. }
+        | QuorumInput::Heartbeat(_)
+        | QuorumInput::Presence { .. }
+        | QuorumInput::Reports(_)
+        | QuorumInput::Stuck(..)
+        | QuorumInput::Leave
         | QuorumInput::Answered(..)
         | QuorumInput::Persisted(_)
         | QuorumInput::Snapshot(_)

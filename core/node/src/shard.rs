@@ -3,6 +3,8 @@
 mod coordinators;
 mod disk;
 mod fetch;
+mod following;
+mod leading;
 mod maintenance;
 mod metadata;
 mod metadata_log;
@@ -10,7 +12,7 @@ mod operations;
 mod parked;
 mod partition;
 mod produce;
-mod replication;
+mod pulse;
 mod traffic;
 mod wall_clock;
 
@@ -18,9 +20,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_controller::MetadataDelta;
+use chronik_controller::{MetadataDelta, PartitionReport};
 use chronik_coordinator::GroupCoordinator;
-use chronik_model::{Mono, NodeId, Now, Offset, TopicPartition};
+use chronik_model::{LeaderEpoch, Mono, NodeId, Now, Offset, TopicPartition};
 use chronik_storage::checkpoint::{CheckpointPart, LogCheckpoint, Vote};
 use chronik_storage::journal::SealedFrame;
 use chronik_storage::journal::frame::CommittedFrame;
@@ -34,16 +36,20 @@ use crate::directory::DirectoryInput;
 use crate::messages::{Asker, PartitionAnswer, ShardId, ShardReply, ShardRequest};
 use crate::metadata_log::MetadataWrite;
 use crate::metadata_snapshot::{MetadataTrim, SnapshotId};
+use crate::quorum::QuorumInput;
 use crate::view::ClusterView;
 use crate::wiring::Message;
 use coordinators::Coordinators;
 pub(crate) use coordinators::OFFSETS_TOPIC;
 pub use coordinators::{Ahead, GroupCursor};
 use fetch::{ColdReads, Watches};
+use following::Following;
+use leading::Leading;
+use metadata::OpenLog;
 use operations::Lookups;
 use partition::Partition;
 pub use partition::PartitionStatus;
-use replication::Replication;
+use pulse::Pulse;
 pub use traffic::Traffic;
 
 /// How a shard is set up.
@@ -83,6 +89,8 @@ pub enum ShardInput {
     Fetched {
         /// The leader that was asked.
         from: NodeId,
+        /// The Fetch's number.
+        number: i32,
         /// The frame, without its length prefix.
         frame: Option<Bytes>,
     },
@@ -160,6 +168,9 @@ pub struct Shard {
     view: Option<Arc<ClusterView>>,
     /// Logs that recovery found and no metadata has claimed yet.
     recovered: BTreeMap<TopicPartition, PartitionLog>,
+    /// The logs of all replicas.
+    logs: BTreeMap<TopicPartition, OpenLog>,
+    /// The logs of the partitions that this node leads.
     slots: FxHashMap<TopicPartition, LogSlot>,
     partitions: Vec<Option<Partition>>,
     watches: Watches,
@@ -168,7 +179,11 @@ pub struct Shard {
     cold: ColdReads,
     lookups: Lookups,
     groups: Coordinators<GroupCoordinator>,
-    replication: Replication,
+    leading: Leading,
+    following: Following,
+    /// News for the controller from this step.
+    reports: Vec<PartitionReport>,
+    pulse: Pulse,
     /// Control tokens and what they were for.
     controls: FxHashMap<u64, Control>,
     next_control: u64,
@@ -196,19 +211,33 @@ enum Control {
         partition: TopicPartition,
         start: Offset,
     },
+    FollowLogStart {
+        partition: TopicPartition,
+        leader_epoch: LeaderEpoch,
+    },
 }
 
 impl Shard {
     /// A shard with the logs that recovery found for it.
     #[must_use]
     pub fn new(config: ShardConfig, recovered: Vec<PartitionLog>, vote: Vote) -> Self {
-        let count = u64::from(config.count.max(1));
+        assert!(
+            config.id.0 < config.count,
+            "{:?} is no shard of this broker",
+            config.id
+        );
+        let count = u64::from(config.count);
         let first = config.next_log_id + u64::from(config.id.0);
         let mut store = LogStore::new(config.limits, first, count);
         let mut logs = BTreeMap::new();
         let mut metadata = None;
         for log in recovered {
             if log.log_id == chronik_model::LogId::METADATA {
+                assert_eq!(
+                    config.id,
+                    ShardId::METADATA,
+                    "one shard hosts the metadata log"
+                );
                 let slot = store.adopt(log);
                 store.configure(slot, metadata_log::config());
                 metadata = Some(slot);
@@ -231,7 +260,11 @@ impl Shard {
             cold: ColdReads::default(),
             lookups: Lookups::default(),
             groups: Coordinators::default(),
-            replication: Replication::default(),
+            logs: BTreeMap::new(),
+            leading: Leading::default(),
+            following: Following::default(),
+            reports: Vec::new(),
+            pulse: Pulse::default(),
             controls: FxHashMap::default(),
             next_control: 0,
             asked: 0,
@@ -247,6 +280,7 @@ impl Shard {
 
     /// Takes one input; what is to be done goes to `out`.
     pub fn step(&mut self, now: Now, input: ShardInput, out: &mut ShardOutputs) {
+        let is_of_clients = matches!(input, ShardInput::Requests(_) | ShardInput::EndTurn);
         match input {
             ShardInput::Requests(requests) => {
                 self.asked += 1;
@@ -265,8 +299,12 @@ impl Shard {
             ShardInput::Disk(done) => self.disk_done(now, done, out),
             ShardInput::View(view, delta) => self.apply_view(now, view, &delta, out),
             ShardInput::Persist(write) => self.persist(write),
-            ShardInput::Fetched { from, frame } => {
-                self.fetched_from(now, from, frame.as_ref(), out);
+            ShardInput::Fetched {
+                from,
+                number,
+                frame,
+            } => {
+                self.fetched_from(now, (from, number), frame.as_ref(), out);
             }
             ShardInput::Snapshot { id, bytes } => self.write_snapshot(id, bytes),
             ShardInput::TrimMetadata(trim) => self.trim_metadata(&trim),
@@ -283,10 +321,14 @@ impl Shard {
             ShardInput::Tick => {
                 self.maintain(now, out);
                 self.tick_coordinators::<GroupCoordinator>(now, out);
-                self.retry_fetches(now, out);
+                self.check_lag(now, out);
+                self.feel_pulse(now, out);
             }
         }
         self.settle(now, out);
+        if !is_of_clients {
+            self.fetch_from_leaders(now, out);
+        }
     }
 
     /// Whether frames wait for the journal.
@@ -303,16 +345,29 @@ impl Shard {
 
     /// Takes the frames that wait for the journal.
     pub fn seal(&mut self) -> Vec<SealedFrame> {
-        self.store.seal()
+        let frames = self.store.seal();
+        self.pulse.sealed(frames.len());
+        frames
     }
 
     /// When [`ShardInput::Tick`] is wanted.
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {
-        let maintenance = self.maintenance.next().into_iter();
-        let replication = self.replication.deadline();
-        let others = self.groups.deadline().into_iter().chain(replication);
-        maintenance.chain(others).min()
+        let own = self
+            .maintenance
+            .next()
+            .into_iter()
+            .chain(self.groups.deadline());
+        if self.pulse.due.is_none() {
+            // No partition has a second replica.
+            return own.min();
+        }
+        let replication = [
+            self.pulse.due,
+            self.leading.check_at,
+            self.following.deadline(),
+        ];
+        own.chain(replication.into_iter().flatten()).min()
     }
 
     /// Why the directory is offline, if it is.
@@ -328,6 +383,7 @@ impl Shard {
 
     /// Bytes that the hot tail may keep from now on.
     pub const fn set_tail_bytes(&mut self, bytes: usize) {
+        self.config.limits.tail_bytes = bytes;
         self.store.set_tail_bytes(bytes);
     }
 
@@ -343,7 +399,7 @@ impl Shard {
         }
         match request {
             ShardRequest::Produce(part) => self.produce(now, &part, out),
-            ShardRequest::Fetch(parts) => self.fetch(parts, out),
+            ShardRequest::Fetch(parts) => self.fetch(now, parts, out),
             ShardRequest::CancelFetch(ticket) => {
                 self.watches.cancel(ticket);
                 self.follower_watches.cancel(ticket);
@@ -369,12 +425,27 @@ impl Shard {
         for slot in &advanced {
             self.advance(now, *slot, out);
         }
-        if !advanced.is_empty() {
-            self.fetch_from_leaders(out);
+        if !self.reports.is_empty() {
+            let reports = QuorumInput::Reports(std::mem::take(&mut self.reports));
+            out.messages.push(Message::Quorum(reports));
         }
         self.compact(now, out);
         self.answer_trim(out);
         out.disk.extend(self.store.take_requests());
+    }
+
+    fn feel_pulse(&mut self, now: Now, out: &mut ShardOutputs) {
+        if let Some(is_stuck) = self.pulse.look(now.mono, self.store.wants_commit()) {
+            out.messages.push(Message::Quorum(QuorumInput::Stuck(
+                self.config.id,
+                is_stuck,
+            )));
+        }
+    }
+
+    /// The log of a partition that has a replica here.
+    fn held_log(&self, slot: LogSlot) -> &PartitionLog {
+        self.store.log(slot).expect("a replica has its log")
     }
 
     fn answer_trim(&mut self, out: &mut ShardOutputs) {

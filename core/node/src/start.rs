@@ -8,7 +8,7 @@ use chronik_controller::{
     SnapshotPolicy,
 };
 use chronik_model::rng::Rng;
-use chronik_model::{LogId, Now};
+use chronik_model::{BrokerEpoch, LogId, Now};
 use chronik_storage::checkpoint::Checkpoint;
 use chronik_storage::disk::{Disk, DiskError};
 use chronik_storage::journal::{JournalStart, ReplayError, Ring};
@@ -17,7 +17,9 @@ use chronik_storage::meta_properties::MetaProperties;
 use chronik_storage::recovery::{DirectoryShape, RecoveryReport, recover};
 use chronik_storage::store::StoreLimits;
 
-use crate::config_validator::{RegistryValidator, controller_settings, snapshot_policy};
+use crate::config_validator::{
+    RegistryValidator, controller_settings, failover_settings, snapshot_policy,
+};
 use crate::directory::Directory;
 use crate::messages::ShardId;
 use crate::metadata_log;
@@ -26,6 +28,13 @@ use crate::quorum::Quorum;
 use crate::shard::{Shard, ShardConfig};
 use crate::view::{Identity, ViewBuilder};
 use crate::wiring::Message;
+
+/// What a member of a cluster is started with, unless its settings say otherwise. Kafka's defaults, 2 s and 9 s, allow for
+/// pauses of a garbage collector.
+const CLUSTER_DEFAULTS: [(&str, &str); 2] = [
+    ("broker.heartbeat.interval.ms", "500"),
+    ("broker.session.timeout.ms", "3000"),
+];
 
 /// What a broker is started with, beside its disk.
 #[derive(Debug)]
@@ -97,7 +106,13 @@ impl Start {
     ///
     /// # Errors
     /// What is on the disk is damaged, or a later version wrote it.
-    pub fn run(self, disk: &mut dyn Disk, now: Now) -> Result<Started, StartError> {
+    pub fn run(mut self, disk: &mut dyn Disk, now: Now) -> Result<Started, StartError> {
+        let has_peers = !self.peers.is_empty();
+        for (key, value) in CLUSTER_DEFAULTS.into_iter().filter(|_| has_peers) {
+            self.settings
+                .entry(key.to_owned())
+                .or_insert_with(|| value.to_owned());
+        }
         let shape = DirectoryShape {
             directory_id: self.meta.directory_id,
             journal_files: self.meta.journal_files,
@@ -110,7 +125,7 @@ impl Start {
         report.warnings.extend(metadata.warnings.iter().cloned());
         let mut messages = Vec::new();
         let shards = self.shards(recovered.logs, &checkpoint);
-        let directory = Directory::new(self.shard_count, &checkpoint);
+        let directory = Directory::new(self.shard_count, &checkpoint).with_peers(has_peers);
         let (files, bytes) = (self.meta.journal_files, self.meta.journal_file_bytes);
         let ring = Ring::new(self.meta.directory_id, files, bytes, checkpoint.start);
         let peers = Peers::new(PeersConfig {
@@ -119,7 +134,7 @@ impl Start {
             cluster_id: self.identity.cluster_id.clone(),
             peers: self.peers.clone(),
         });
-        let quorum = self.quorum(metadata, now, &mut messages)?;
+        let quorum = self.quorum(metadata, report.stopped_epoch, now, &mut messages)?;
         Ok(Started {
             quorum,
             directory,
@@ -159,6 +174,7 @@ impl Start {
     fn quorum(
         self,
         metadata: metadata_log::Loaded,
+        stopped_epoch: Option<BrokerEpoch>,
         now: Now,
         out: &mut Vec<Message>,
     ) -> Result<Quorum, OpenError> {
@@ -173,6 +189,10 @@ impl Start {
         let others = self.peers.iter().map(|peer| peer.node_id);
         let mut voters: Vec<_> = others.chain([node_id]).collect();
         voters.sort_unstable();
+        assert!(
+            voters.is_sorted_by(|a, b| a < b),
+            "the configuration lists each node once"
+        );
         let controller = ControllerConfig {
             node_id,
             voters,
@@ -180,6 +200,7 @@ impl Start {
             seed: seed(self.incarnation),
             settings: ControllerSettings {
                 max_entry_bytes: most_entry_bytes(&self.meta),
+                failover: (!self.peers.is_empty()).then(|| failover_settings(&self.settings)),
                 ..controller_settings(&self.settings)
             },
             validator: Box::new(RegistryValidator::new(
@@ -198,6 +219,7 @@ impl Start {
             endpoints: listeners,
             rack,
             directory,
+            stopped_epoch,
         };
         let views = ViewBuilder::new(node_id, incarnation, Arc::new(self.settings));
         let views = (views, self.shard_count);

@@ -79,10 +79,17 @@ impl ClusterView {
         }
     }
 
-    /// The epoch that this broker is registered with, if it is.
+    /// The epoch that this process is registered with, if it is.
     #[must_use]
     pub fn broker_epoch(&self) -> Option<BrokerEpoch> {
-        self.image.broker(self.node_id).map(|broker| broker.epoch)
+        let own = self.image.broker(self.node_id).filter(|_| self.is_current);
+        own.map(|broker| broker.epoch)
+    }
+
+    /// Whether this process is registered and not fenced.
+    #[must_use]
+    pub fn is_live(&self) -> bool {
+        self.is_current && self.image.live_epoch(self.node_id).is_some()
     }
 
     /// Whether this broker leads the partition.
@@ -95,18 +102,8 @@ impl ClusterView {
 
     /// All partitions of all topics.
     pub fn partitions(&self) -> impl Iterator<Item = (&Arc<TopicImage>, TopicPartition)> {
-        self.image.topics().flat_map(|topic| {
-            let indexes = (0..).map(PartitionIndex).take(topic.partitions.len());
-            indexes.map(move |partition| {
-                (
-                    topic,
-                    TopicPartition {
-                        topic_id: topic.id,
-                        partition,
-                    },
-                )
-            })
-        })
+        let topics = self.image.topics();
+        topics.flat_map(|topic| topic.identities().map(move |partition| (topic, partition)))
     }
 }
 
@@ -175,6 +172,11 @@ impl ViewBuilder {
                 self.topics.insert(*topic_id, Arc::new(config));
             }
         }
+        assert_eq!(
+            self.topics.len(),
+            view.image.topic_count(),
+            "every topic has its settings"
+        );
         view.topics = self.topics.clone();
         Arc::new(view)
     }

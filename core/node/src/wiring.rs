@@ -45,6 +45,8 @@ pub enum Order {
     Serve,
     /// Metadata contradicts itself: the process must stop, for this reason.
     Halt(String),
+    /// Write a line to the operator's log.
+    Tell(Severity, String),
     /// Write a checkpoint; [`DirectoryInput::Written`] follows.
     Write(DirectoryWrite),
     /// The journal may use the files before this point again.
@@ -63,6 +65,15 @@ pub enum Order {
         /// Everything was written back.
         clean: bool,
     },
+}
+
+/// How much a line in the log matters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Severity {
+    /// Nothing is to be done.
+    Info,
+    /// The operator should look.
+    Warning,
 }
 
 /// A checkpoint on its way to the disk.

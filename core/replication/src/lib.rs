@@ -1,8 +1,11 @@
-//! One partition's replica: what is visible to whom, by Kafka's ISR protocol.
+//! Kafka's ISR protocol for one partition, as its leader runs it. `docs/replication.md` has the rules by number.
 //!
-//! With one replica the high watermark is the replica's own stable end; followers' positions join
-//! in where there are any.
+//! Positions of followers go in. The high watermark and proposals for the ISR come out.
 
+mod follower;
 mod replica;
+#[cfg(test)]
+mod tests;
 
-pub use replica::Replica;
+pub use follower::{Member, Position};
+pub use replica::{Membership, Proposal, Replica};

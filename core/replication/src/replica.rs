@@ -1,57 +1,80 @@
-//! The leader's view of its partition.
+//! The leader's view of its partition, for one leader epoch.
 
-use chronik_model::{LeaderEpoch, NodeId, Offset, mutant};
+use std::time::Duration;
+
+use chronik_model::{BrokerEpoch, LeaderEpoch, Mono, NodeId, Offset, mutant};
+
+use crate::follower::{Follower, Member, Position};
+
+/// A follower outside the ISR holds the high watermark back only while it lags by less than this.
+const JOINING_LAG: Duration = Duration::from_millis(250);
+
+/// The partition's replicas, as the controller has committed them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Membership {
+    /// Rises with every change.
+    pub partition_epoch: i32,
+    /// `min.insync.replicas`, but no more than there are replicas.
+    pub min_isr: usize,
+    /// All replicas but the leader.
+    pub followers: Vec<Member>,
+}
+
+/// The ISR that the leader wants.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Proposal {
+    /// The state that it would replace. Any later partition epoch answers the proposal.
+    pub partition_epoch: i32,
+    /// Its members beside the leader.
+    pub followers: Vec<(NodeId, BrokerEpoch)>,
+}
 
 /// A partition as its leader knows it.
 ///
-/// The high watermark is the smallest durable end of all replicas in sync, the leader's own included. One of whom nothing
-/// was heard in this epoch holds it back: it may lack what an earlier epoch wrote.
+/// The high watermark is the smallest durable end of all replicas that the controller may elect: the ISR, and the followers
+/// that a proposal would add (rule H1).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Replica {
     leader_epoch: LeaderEpoch,
+    partition_epoch: i32,
+    min_isr: usize,
     high_watermark: Offset,
     /// Where this epoch began in the leader's log. A high watermark below may be older than what consumers have seen.
     epoch_start: Offset,
     /// The leader's own durable end.
     stable_end: Offset,
     followers: Vec<Follower>,
-}
-
-/// A replica in sync on another node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Follower {
-    node_id: NodeId,
-    /// Its durable end; `None` before its first Fetch in this epoch.
-    end: Option<Offset>,
+    /// At most one is on its way (rule I2).
+    proposal: Option<Proposal>,
 }
 
 impl Replica {
-    /// A replica that leads in `leader_epoch`, whose log is stable up to `stable_end`, and which nobody follows.
+    /// A replica begins to lead. Its log ends at `log_end`, and is known to be committed up to `committed`.
     #[must_use]
-    pub const fn leading(leader_epoch: LeaderEpoch, stable_end: Offset) -> Self {
+    pub fn leading(
+        now: Mono,
+        leader_epoch: LeaderEpoch,
+        membership: &Membership,
+        committed: Offset,
+        log_end: Offset,
+    ) -> Self {
+        assert!(
+            committed <= log_end,
+            "{committed} is beyond the log's end {log_end}"
+        );
+        let followers = membership.followers.iter();
         Self {
             leader_epoch,
-            high_watermark: stable_end,
-            epoch_start: stable_end,
-            stable_end,
-            followers: Vec::new(),
+            partition_epoch: membership.partition_epoch,
+            min_isr: membership.min_isr,
+            high_watermark: committed,
+            epoch_start: log_end,
+            stable_end: committed,
+            followers: followers
+                .map(|member| Follower::new(*member, now))
+                .collect(),
+            proposal: None,
         }
-    }
-
-    /// The same with replicas in sync on other nodes. Nothing is known to be on all of them but what lies before
-    /// `known`, such as what was deleted.
-    #[must_use]
-    pub fn followed_by(
-        mut self,
-        followers: impl IntoIterator<Item = NodeId>,
-        known: Offset,
-    ) -> Self {
-        let heard_of = |node_id| Follower { node_id, end: None };
-        self.followers = followers.into_iter().map(heard_of).collect();
-        if !self.followers.is_empty() {
-            self.high_watermark = known;
-        }
-        self
     }
 
     /// The epoch in which this replica leads.
@@ -66,120 +89,160 @@ impl Replica {
         self.high_watermark
     }
 
-    /// Whether the high watermark has reached what was there when this epoch began. Until then it may lie before what
-    /// consumers were told.
+    /// Whether the high watermark has reached the start of this epoch. Until then it may lie before what consumers were
+    /// told (rule H3).
     #[must_use]
     pub fn is_caught_up(&self) -> bool {
         self.high_watermark >= self.epoch_start
     }
 
-    /// Whether other nodes have replicas in sync.
+    /// Whether the partition has other replicas, in sync or not.
     #[must_use]
     pub const fn has_followers(&self) -> bool {
         !self.followers.is_empty()
     }
 
-    /// The other nodes with a replica in sync.
-    pub fn followers(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.followers.iter().map(|follower| follower.node_id)
-    }
-
-    /// Whether the node has a replica in sync.
+    /// Whether the node has a replica.
     #[must_use]
     pub fn is_followed_by(&self, node_id: NodeId) -> bool {
-        (self.followers.iter()).any(|follower| follower.node_id == node_id)
+        self.followers.iter().any(|it| it.member.node_id == node_id)
     }
 
-    /// A later epoch begins; an earlier one changes nothing. What followers said in the one before counts no more.
-    pub fn lead(&mut self, leader_epoch: LeaderEpoch) {
-        if leader_epoch > self.leader_epoch {
-            self.leader_epoch = leader_epoch;
-            self.epoch_start = self.stable_end;
-            for follower in &mut self.followers {
-                follower.end = None;
-            }
-        }
+    /// Whether the ISR is large enough for the high watermark to move (rule H2).
+    #[must_use]
+    #[inline]
+    pub fn has_min_isr(&self) -> bool {
+        let in_sync = self.followers.iter().filter(|it| it.member.is_in_sync);
+        1 + in_sync.count() >= self.min_isr || mutant!(MinIsrIgnored)
     }
 
-    /// The replica's own log is stable up to `stable_end`. Returns whether the high watermark moved;
-    /// it never moves back.
+    /// Whether every replica that may lead next has deleted the records before `log_start`.
+    #[must_use]
+    pub fn all_start_at(&self, log_start: Offset) -> bool {
+        let wanted = Position {
+            log_start,
+            end: log_start,
+        };
+        self.has_min_isr() && self.electable().all(|follower| follower.has(wanted))
+    }
+
+    /// The metadata has changed within this leader epoch. Returns whether the high watermark moved.
+    pub fn update(&mut self, now: Mono, membership: &Membership) -> bool {
+        assert!(
+            membership.partition_epoch >= self.partition_epoch,
+            "metadata is applied in order"
+        );
+        (self.partition_epoch, self.min_isr) = (membership.partition_epoch, membership.min_isr);
+        self.proposal
+            .take_if(|it| it.partition_epoch < membership.partition_epoch);
+        // A position holds for one process of a broker: the next one may have lost its disk.
+        let updated = |member: &Member| {
+            let is_same = |known: &&Follower| {
+                (known.member.node_id, known.member.broker_epoch)
+                    == (member.node_id, member.broker_epoch)
+            };
+            let known = self.followers.iter().find(is_same).copied();
+            let mut follower = known.unwrap_or_else(|| Follower::new(*member, now));
+            follower.member = *member;
+            follower
+        };
+        self.followers = membership.followers.iter().map(updated).collect();
+        self.raise_high_watermark()
+    }
+
+    /// The leader's own log is durable up to `stable_end`. Returns whether the high watermark moved.
     pub fn advance(&mut self, stable_end: Offset) -> bool {
         self.stable_end = stable_end + i64::from(mutant!(HighWatermarkOffByOne));
-        self.settle()
+        self.raise_high_watermark()
     }
 
-    /// A follower has everything below `end` on its disk, and its log agrees with the leader's so far. Returns whether the
-    /// high watermark moved.
-    pub fn follower_has(&mut self, node_id: NodeId, end: Offset) -> bool {
-        let mut followers = self.followers.iter_mut();
-        let Some(follower) = followers.find(|follower| follower.node_id == node_id) else {
+    /// A follower has fetched in this leader epoch, while the leader could give records up to `leader_end`. Returns whether
+    /// the high watermark moved.
+    pub fn fetched(
+        &mut self,
+        now: Mono,
+        (node_id, broker_epoch): (NodeId, BrokerEpoch),
+        position: Position,
+        leader_end: Offset,
+    ) -> bool {
+        let is_sender = |it: &&mut Follower| {
+            it.member.node_id == node_id && it.member.broker_epoch == Some(broker_epoch)
+        };
+        // The follower is fenced, or one of the two nodes has older metadata.
+        let Some(follower) = self.followers.iter_mut().find(is_sender) else {
             return false;
         };
-        follower.end = Some(end);
-        self.settle()
+        let keeps_pace = follower.fetched(now, position, leader_end);
+        follower.is_joining = keeps_pace
+            && !follower.member.is_in_sync
+            && now.since(follower.caught_up_at) < JOINING_LAG;
+        self.raise_high_watermark()
     }
 
-    fn settle(&mut self) -> bool {
-        let followers = self.followers.iter();
-        let followers = followers.filter(|_| !mutant!(HighWatermarkOfLeaderAlone));
-        let mut ends = followers.map(|follower| follower.end);
-        let on_all = ends.try_fold(self.stable_end, |least, end| Some(least.min(end?)));
-        let reached = on_all.filter(|end| *end > self.high_watermark);
-        if let Some(end) = reached {
-            self.high_watermark = end;
+    /// Stops waiting for followers that were about to join and have fallen silent. Returns whether the high watermark moved.
+    pub fn forget_slow_joiners(&mut self, now: Mono) -> bool {
+        for follower in &mut self.followers {
+            follower.is_joining &= now.since(follower.caught_up_at) < JOINING_LAG;
         }
+        self.raise_high_watermark()
+    }
+
+    /// A new proposal, if the ISR should change and none is on its way. `leader` is the leader's own log.
+    ///
+    /// A follower leaves when it has lacked something for `max_lag`. It joins when it has everything that this leader or an
+    /// earlier one may have committed (rule I1).
+    pub fn propose(&mut self, now: Mono, leader: Position, max_lag: Duration) -> Option<&Proposal> {
+        let committed = Position {
+            end: self.high_watermark.max(self.epoch_start),
+            ..leader
+        };
+        let belongs = |follower: &&Follower| {
+            let is_timely = follower.has(leader) || now.since(follower.caught_up_at) <= max_lag;
+            let is_complete = follower.has(committed) || mutant!(FollowerJoinsEarly);
+            is_timely
+                && (follower.member.is_in_sync || (is_complete && follower.position.is_some()))
+        };
+        let is_settled = self
+            .followers
+            .iter()
+            .all(|it| belongs(&it) == it.member.is_in_sync);
+        if is_settled || self.proposal.is_some() {
+            return None;
+        }
+        let members = self.followers.iter().filter(belongs).map(|it| it.member);
+        let followers = members.filter_map(|it| Some((it.node_id, it.broker_epoch?)));
+        Some(self.proposal.insert(Proposal {
+            partition_epoch: self.partition_epoch,
+            followers: followers.collect(),
+        }))
+    }
+
+    /// The followers that are in the ISR, or may be by now.
+    fn electable(&self) -> impl Iterator<Item = &Follower> {
+        self.followers.iter().filter(|Follower { member, .. }| {
+            self.proposal
+                .as_ref()
+                .map_or(member.is_in_sync, |proposal| {
+                    let is_proposed = proposal
+                        .followers
+                        .iter()
+                        .any(|(node, _)| *node == member.node_id);
+                    is_proposed || (member.is_in_sync && !mutant!(ShrinkCountsAtOnce))
+                })
+        })
+    }
+
+    /// A follower without a position holds the high watermark back: it may lack what an earlier epoch wrote.
+    fn raise_high_watermark(&mut self) -> bool {
+        let joining = self.followers.iter().filter(|it| it.is_joining);
+        let awaited = self.electable().chain(joining);
+        let on_all = awaited
+            .filter(|_| !mutant!(HighWatermarkOfLeaderAlone))
+            .try_fold(self.stable_end, |least, it| {
+                Some(least.min(it.position?.end))
+            });
+        let reached = on_all.filter(|end| *end > self.high_watermark && self.has_min_isr());
+        self.high_watermark = reached.unwrap_or(self.high_watermark);
         reached.is_some()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const ONE: NodeId = NodeId(1);
-    const TWO: NodeId = NodeId(2);
-
-    #[test]
-    fn the_high_watermark_never_moves_back() {
-        let mut replica = Replica::leading(LeaderEpoch(3), Offset(10));
-        assert!(replica.advance(Offset(12)));
-        assert!(!replica.advance(Offset(11)));
-        assert_eq!(replica.high_watermark(), Offset(12));
-        replica.lead(LeaderEpoch(2));
-        assert_eq!(replica.leader_epoch(), LeaderEpoch(3));
-    }
-
-    #[test]
-    fn the_high_watermark_is_what_all_replicas_have() {
-        let replica = Replica::leading(LeaderEpoch(1), Offset(5));
-        let mut replica = replica.followed_by([ONE, TWO], Offset(2));
-        assert_eq!(replica.high_watermark(), Offset(2));
-        assert!(!replica.advance(Offset(9)));
-        assert!(
-            !replica.follower_has(ONE, Offset(9)),
-            "nothing is heard of the other"
-        );
-        assert!(replica.follower_has(TWO, Offset(4)));
-        assert_eq!(replica.high_watermark(), Offset(4));
-        assert!(!replica.is_caught_up());
-        assert!(replica.follower_has(TWO, Offset(20)));
-        assert_eq!(
-            replica.high_watermark(),
-            Offset(9),
-            "the leader's own end counts"
-        );
-        assert!(replica.is_caught_up());
-        assert!(!replica.follower_has(NodeId(7), Offset(3)));
-    }
-
-    #[test]
-    fn what_followers_had_in_an_earlier_epoch_does_not_count() {
-        let replica = Replica::leading(LeaderEpoch(1), Offset(5));
-        let mut replica = replica.followed_by([ONE], Offset(5));
-        replica.follower_has(ONE, Offset(9));
-        replica.lead(LeaderEpoch(2));
-        assert!(!replica.advance(Offset(9)));
-        assert!(replica.follower_has(ONE, Offset(8)));
-        assert_eq!(replica.high_watermark(), Offset(8));
     }
 }

@@ -8,8 +8,8 @@ use chronik_model::{
 use super::{Node, config, create, topic};
 use crate::{
     BrokerRegistered, ConfigSet, ConfigTarget, DecodeError, DirectoryId, Endpoint, IncarnationId,
-    MetadataRecord, PartitionEpoch, PartitionRecord, SnapshotError, decode_batch, decode_snapshot,
-    encode_batch, encode_snapshot,
+    MetadataRecord, PartitionEpoch, PartitionImage, PartitionRecord, SnapshotError, decode_batch,
+    decode_snapshot, encode_batch, encode_snapshot,
 };
 
 fn samples() -> Vec<MetadataRecord> {
@@ -17,11 +17,12 @@ fn samples() -> Vec<MetadataRecord> {
     let partition = PartitionRecord {
         topic_id,
         partition: PartitionIndex(3),
-        replicas: vec![NodeId(1), NodeId(2)],
-        isr: vec![NodeId(2)],
-        leader: None,
-        leader_epoch: LeaderEpoch(4),
-        partition_epoch: PartitionEpoch(5),
+        state: PartitionImage {
+            isr: vec![NodeId(2)],
+            leader: None,
+            partition_epoch: PartitionEpoch(5),
+            ..PartitionImage::new(vec![NodeId(1), NodeId(2)], LeaderEpoch(4))
+        },
     };
     let config = |target, value: Option<&str>| {
         let value = value.map(str::to_owned);
@@ -71,7 +72,10 @@ fn samples() -> Vec<MetadataRecord> {
             next_producer_id: ProducerId(1 << 40),
         },
         MetadataRecord::PartitionChanged(PartitionRecord {
-            leader: Some(NodeId(2)),
+            state: PartitionImage {
+                leader: Some(NodeId(2)),
+                ..partition.state
+            },
             ..partition
         }),
     ]

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod configs;
+mod failover;
 mod formats;
 mod ordering;
 mod peers;
@@ -28,7 +29,7 @@ struct Keys;
 impl ConfigValidator for Keys {
     fn topic(&self, key: &str, value: &str) -> Result<(), String> {
         match key {
-            "cleanup.policy" => Ok(()),
+            "cleanup.policy" | "min.insync.replicas" | "unclean.leader.election.enable" => Ok(()),
             "retention.ms" | "segment.bytes" if value.parse::<i64>().is_ok() => Ok(()),
             "retention.ms" | "segment.bytes" => Err(format!("{key}: {value} is not a number")),
             unknown => Err(format!("{unknown} is not a topic config")),
@@ -111,6 +112,7 @@ struct Node {
     published: Arc<MetadataImage>,
     deltas: Vec<Arc<MetadataDelta>>,
     tickets: u64,
+    now: Now,
 }
 
 impl Node {
@@ -127,6 +129,7 @@ impl Node {
             published: Arc::default(),
             deltas: Vec::new(),
             tickets: 0,
+            now: Now::default(),
         };
         node.take(out);
         Ok(node)
@@ -162,7 +165,7 @@ impl Node {
 
     fn step(&mut self, input: ControllerInput) {
         let mut out = Vec::new();
-        self.controller.step(Now::default(), input, &mut out);
+        self.controller.step(self.now, input, &mut out);
         self.take(out);
     }
 
@@ -281,6 +284,7 @@ fn register(id: i32, incarnation: u8) -> ControllerRequest {
         }],
         rack: None,
         directory: None,
+        stopped_epoch: None,
     })
 }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use chronik_model::NodeId;
 
-use crate::{Consensus, Entry, LostEntries, RaftConsensus, Recovered};
+use crate::{Consensus, Entry, RaftConsensus, Recovered};
 
 /// Voters on a perfect network with disks that are instant.
 struct Group {
@@ -44,7 +44,7 @@ impl Group {
                 for message in ready.messages {
                     let to = usize::try_from(message.to().0).unwrap();
                     if self.unreachable != Some(to) && self.unreachable != Some(from) {
-                        self.voters[to].step(message).unwrap();
+                        self.voters[to].step(message);
                     }
                 }
             }
@@ -138,7 +138,7 @@ fn the_seed_decides_elections() {
 }
 
 #[test]
-fn a_voter_that_has_lost_what_it_had_does_not_go_on() {
+fn a_voter_that_has_lost_what_it_had_gets_it_again() {
     let mut group = Group::new(3, 5);
     let leader = group.tick_until_led();
     let data = Bytes::from_static(b"one");
@@ -146,16 +146,34 @@ fn a_voter_that_has_lost_what_it_had_does_not_go_on() {
     group.run();
     let ids: Vec<NodeId> = (0..3).map(NodeId).collect();
     let wiped = (leader + 1) % 3;
-    let mut empty = RaftConsensus::new(ids[wiped], &ids, Recovered::default(), 9).unwrap();
-    for _ in 0..10 {
-        group.voters[leader].tick();
-        for message in group.voters[leader].ready().messages {
-            if message.to() == ids[wiped] {
-                let lost = LostEntries { had: 2, left: 0 };
-                assert_eq!(empty.step(message), Err(lost));
-                return;
-            }
-        }
+    group.voters[wiped] = RaftConsensus::new(ids[wiped], &ids, Recovered::default(), 9).unwrap();
+    group.committed[wiped].clear();
+    for _ in 0..5 {
+        assert_eq!(group.tick_until_led(), leader);
     }
-    panic!("a leader is heard of");
+    assert_eq!(group.committed[wiped].len(), 2);
+    assert_eq!(group.committed[wiped], group.committed[leader]);
+}
+
+#[test]
+fn a_majority_that_forgets_the_leader_elects_without_a_tick() {
+    let mut group = Group::new(3, 5);
+    let leader = group.tick_until_led();
+    let others: Vec<usize> = (0..3).filter(|voter| *voter != leader).collect();
+    group.unreachable = Some(leader);
+    group.voters[others[0]].forget_leader();
+    assert!(group.voters[others[0]].campaign());
+    group.run();
+    assert_eq!(
+        group.voters[others[0]].term(),
+        1,
+        "one voter deposes nobody"
+    );
+    group.voters[others[1]].forget_leader();
+    for voter in &others {
+        assert!(group.voters[*voter].campaign());
+    }
+    group.run();
+    assert_eq!(group.voters[others[0]].leading_term(), Some(2));
+    assert!(!group.voters[others[1]].campaign());
 }

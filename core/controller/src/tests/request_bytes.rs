@@ -38,6 +38,7 @@ fn requests() -> Vec<ControllerRequest> {
             endpoints: vec![endpoint(1), endpoint(u16::MAX)],
             rack: Some("r".into()),
             directory: Some(DirectoryId([3; 16])),
+            stopped_epoch: Some(BrokerEpoch(5)),
         }),
         ControllerRequest::CreateTopics(CreateTopics {
             topics: vec![topic("a", 3, 2), assigned],

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::group_keys::group_number;
 use super::layers::lookup;
@@ -48,6 +49,23 @@ pub struct BrokerConfig {
     pub groups: GroupSettings,
     /// Sockets and requests.
     pub network: NetworkSettings,
+    /// Sessions, ISRs and elections.
+    pub cluster: ClusterSettings,
+}
+
+/// Sessions, ISRs and elections.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClusterSettings {
+    /// Time between two heartbeats of a broker.
+    pub heartbeat_interval: Duration,
+    /// Time without a heartbeat after which a broker is fenced.
+    pub session_timeout: Duration,
+    /// Time that a follower may lag before it leaves the ISR.
+    pub replica_lag_time_max: Duration,
+    /// Time that an election waits for a second log to compare.
+    pub recovery_timeout: Duration,
+    /// Time between two returns of preferred leaders; `None` for never.
+    pub rebalance_interval: Option<Duration>,
 }
 
 /// Sockets and requests.
@@ -198,7 +216,22 @@ impl BrokerConfig {
             rack: Some(broker.text("broker.rack").into_owned()).filter(|rack| !rack.is_empty()),
             groups: groups(&broker),
             network: network(&broker),
+            cluster: cluster(&broker),
         }
+    }
+}
+
+fn cluster(broker: &Broker<'_>) -> ClusterSettings {
+    let millis = |name| Duration::from_millis(broker.number(name));
+    let rebalance = Duration::from_secs(broker.number("leader.imbalance.check.interval.seconds"));
+    ClusterSettings {
+        heartbeat_interval: millis("broker.heartbeat.interval.ms"),
+        session_timeout: millis("broker.session.timeout.ms"),
+        replica_lag_time_max: millis("replica.lag.time.max.ms"),
+        recovery_timeout: millis("unclean.recovery.timeout.ms"),
+        rebalance_interval: broker
+            .flag("auto.leader.rebalance.enable")
+            .then_some(rebalance),
     }
 }
 

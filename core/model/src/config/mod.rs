@@ -19,7 +19,7 @@ mod validate;
 mod kafka_tests;
 
 pub use broker_config::{
-    BrokerConfig, ConsumerTimes, GroupSettings, MigrationPolicy, NetworkSettings,
+    BrokerConfig, ClusterSettings, ConsumerTimes, GroupSettings, MigrationPolicy, NetworkSettings,
 };
 pub use broker_keys::{begins_like_a_broker_key, broker_key, broker_keys, is_key_of_kafka_3};
 pub use describe::{

@@ -43,6 +43,8 @@ pub struct TopicConfig {
     pub min_compaction_lag_ms: i64,
     /// Replicas in sync that `acks=all` asks for.
     pub min_insync_replicas: usize,
+    /// A replica that is not eligible may lead when no other is there.
+    pub unclean_leader_election: bool,
     /// Bytes that each partition keeps; `None` for no limit.
     pub retention_bytes: Option<u64>,
     /// Time that records are kept; `None` for no limit.
@@ -104,6 +106,9 @@ impl TopicConfig {
             min_cleanable_dirty_ratio: topic.fraction("min.cleanable.dirty.ratio"),
             min_compaction_lag_ms: topic.number("min.compaction.lag.ms"),
             min_insync_replicas: topic.number("min.insync.replicas"),
+            unclean_leader_election: topic
+                .text("unclean.leader.election.enable")
+                .eq_ignore_ascii_case("true"),
             retention_bytes: topic
                 .limit("retention.bytes")
                 .and_then(|limit| u64::try_from(limit).ok()),
@@ -227,6 +232,7 @@ mod tests {
             min_cleanable_dirty_ratio: 0.5,
             min_compaction_lag_ms: 0,
             min_insync_replicas: 1,
+            unclean_leader_election: false,
             retention_bytes: None,
             retention_ms: Some(week),
             segment_bytes: 1 << 30,

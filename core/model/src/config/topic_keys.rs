@@ -119,7 +119,7 @@ config_keys! { TOPIC:
     "segment.ms" Long ["604800000"] at_least(1), PerTopic Honoured
         "Milliseconds after which a segment is closed even if it is not full."
         <- "log.roll.ms" Same, "log.roll.hours" Hours;
-    "unclean.leader.election.enable" Boolean ["false"] ANY, PerTopic AcceptedNoEffect
+    "unclean.leader.election.enable" Boolean ["false"] ANY, PerTopic Honoured
         "Lets a replica that is not in sync lead when no other is left, at the price of lost records."
         <- "unclean.leader.election.enable" Same;
 }

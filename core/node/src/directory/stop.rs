@@ -1,7 +1,8 @@
 //! The order in which a stop goes.
 //!
 //! ```text
-//! read no more requests - write everything back, while replies still leave - end the frontends
+//! hand leadership to other nodes, if there are any
+//! - read no more requests - write everything back, while replies still leave - end the frontends
 //! - end the controller  - write back what came in meanwhile                - end the journal
 //! - last checkpoint, which needs no replay, and the marker of a clean stop
 //! ```
@@ -25,6 +26,8 @@ use crate::wiring::{Message, Order};
 /// How far a stop has come.
 #[derive(Debug)]
 enum Phase {
+    /// Clients are still served, and learn of the new leaders.
+    HandingOver,
     /// Everything is written back, while replies still leave.
     Draining(Answers),
     EndingFrontends,
@@ -64,23 +67,43 @@ impl Stop {
 
     /// Whether nobody is left who could ask for anything.
     pub(super) const fn has_no_frontends(&self) -> bool {
-        !matches!(self.phase, Phase::Draining(_) | Phase::EndingFrontends)
+        !matches!(
+            self.phase,
+            Phase::HandingOver | Phase::Draining(_) | Phase::EndingFrontends
+        )
     }
 }
 
 impl Directory {
     pub(super) fn begin_stop(&mut self, deadline: Mono, out: &mut Vec<Message>) {
-        // Who asks twice is in a hurry, but a stop is as quick as it can be.
+        // A second signal changes nothing.
         if self.stop.is_some() {
             return;
         }
         self.stop = Some(Stop {
-            phase: Phase::Draining(Answers::default()),
+            phase: Phase::HandingOver,
             deadline,
             given_up: false,
         });
+        if self.has_peers && !self.offline {
+            out.push(Message::Quorum(QuorumInput::Leave));
+        } else {
+            self.drain(out);
+        }
+    }
+
+    pub(super) fn drain(&mut self, out: &mut Vec<Message>) {
+        let stop = self
+            .stop
+            .as_mut()
+            .expect("leadership is handed over in a stop");
+        // The stop has given up waiting for that.
+        if !matches!(stop.phase, Phase::HandingOver) {
+            return;
+        }
+        stop.phase = Phase::Draining(Answers::default());
         out.push(Message::Process(Order::Drain));
-        if self.offline {
+        if self.offline || stop.given_up {
             return self.give_up(out);
         }
         self.tell_shards(|| ShardInput::Flush, out);
@@ -89,7 +112,7 @@ impl Directory {
     /// A shard has written everything back.
     pub(super) fn flushed(&mut self, answer: TrimAnswer, out: &mut Vec<Message>) {
         let shard_count = self.shard_count;
-        let Some(stop) = &mut self.stop else { return };
+        let stop = self.stop.as_mut().expect("shards are flushed in a stop");
         match &mut stop.phase {
             Phase::Draining(answers) => {
                 let Some(parts) = answers.take(answer, shard_count) else {
@@ -110,7 +133,8 @@ impl Directory {
                 }
             }
             // An answer to a trim that was asked for earlier.
-            Phase::EndingFrontends
+            Phase::HandingOver
+            | Phase::EndingFrontends
             | Phase::EndingController
             | Phase::EndingJournal(_)
             | Phase::Waiting(_)
@@ -174,7 +198,7 @@ impl Directory {
     }
 
     fn write_last(&mut self, out: &mut Vec<Message>) {
-        let Some(stop) = &mut self.stop else { return };
+        let stop = self.stop.as_mut().expect("the last checkpoint ends a stop");
         if !matches!(stop.phase, Phase::Waiting(_)) {
             return;
         }
@@ -204,9 +228,11 @@ impl Directory {
 
     /// Waits for no shard any more.
     pub(super) fn give_up(&mut self, out: &mut Vec<Message>) {
+        // A directory may fail without a stop.
         let Some(stop) = &mut self.stop else { return };
         stop.given_up = true;
         match stop.phase {
+            Phase::HandingOver => self.drain(out),
             Phase::Draining(_) => {
                 stop.phase = Phase::EndingFrontends;
                 out.push(Message::Process(Order::EndFrontends));
@@ -228,6 +254,7 @@ impl Directory {
 
 impl Stop {
     fn end(&mut self, clean: bool, out: &mut Vec<Message>) {
+        assert!(!matches!(self.phase, Phase::Ended), "a process ends once");
         self.phase = Phase::Ended;
         out.push(Message::Process(Order::End { clean }));
     }

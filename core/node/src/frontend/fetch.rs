@@ -13,7 +13,7 @@ mod session;
 
 use std::collections::BTreeMap;
 
-use chronik_model::{ErrorCode, Mono, NodeId, Now, Offset, TopicPartition};
+use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Now, Offset, TopicPartition};
 use chronik_protocol::fetch::{
     EpochEndOffset, FetchPartitionResponse, FetchPiece, FetchRequest, FetchResponseWriter,
 };
@@ -50,7 +50,7 @@ pub(crate) struct FetchSlot {
     expired: bool,
     max_wait_ms: i32,
     /// The node whose replicas ask.
-    replica: Option<NodeId>,
+    replica: Option<(NodeId, BrokerEpoch)>,
     /// Set once it has begun.
     deadline: Option<Mono>,
     shard_count: u16,
@@ -115,6 +115,7 @@ impl FetchSlot {
     }
 }
 
+// Wherever a ticket finds no slot here, the fetch was answered or its connection closed while a message was on its way.
 impl Frontend {
     /// Takes a fetch, which begins when those before it are answered.
     pub(crate) fn fetch(
@@ -173,13 +174,36 @@ impl Frontend {
             moved: false,
             expired: false,
             max_wait_ms: fetch.max_wait_ms,
-            replica: fetch.is_from_follower().then_some(fetch.replica_id),
+            replica: fetch
+                .is_from_follower()
+                .then_some((fetch.replica_id, fetch.replica_epoch)),
             deadline: None,
             shard_count: self.config().shard_count,
             wanted,
         };
+        if slot.replica.is_some() {
+            self.end_last_fetch(now, id);
+        }
         self.push(id, Slot::Fetch(Box::new(slot)));
         Ok(())
+    }
+
+    /// A follower sends a second Fetch when its partitions have changed. The first one stops waiting, or a new leader would
+    /// hear of its follower half a second late.
+    fn end_last_fetch(&mut self, now: Now, id: ConnectionId) {
+        let next = self.next_ticket(id);
+        let ticket = Ticket {
+            request: next.request.saturating_sub(1),
+            ..next
+        };
+        if let Some(Slot::Fetch(last)) = self.slot(ticket) {
+            last.max_wait_ms = 0;
+            if let Some(deadline) = &mut last.deadline {
+                let armed = std::mem::replace(deadline, now.mono);
+                self.disarm(armed, ticket);
+                self.arm(now.mono, ticket);
+            }
+        }
     }
 
     /// Starts a fetch: its reply would be the next of its connection.
@@ -204,6 +228,7 @@ impl Frontend {
         let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
             return;
         };
+        assert_eq!(slot.outstanding, 0, "one round is under way at a time");
         let mut by_shard: BTreeMap<ShardId, Vec<FetchPart>> = BTreeMap::new();
         for ((number, wanted), found) in (0..).zip(&slot.wanted).zip(&mut slot.found) {
             let Some(partition) = wanted.partition else {
@@ -246,11 +271,14 @@ impl Frontend {
         let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
             return;
         };
-        slot.outstanding = slot.outstanding.saturating_sub(1);
+        assert!(slot.outstanding > 0, "a shard answers each round once");
+        slot.outstanding -= 1;
         for part in parts {
-            if let Some(place) = slot.found.get_mut(part.part as usize) {
-                *place = Some(part);
-            }
+            let place = slot.found.get_mut(part.part as usize);
+            let known = place
+                .expect("a shard answers what it was asked")
+                .replace(part);
+            assert!(known.is_none(), "one shard answers for each partition");
         }
         self.judge(now, ticket, out);
     }
@@ -312,7 +340,7 @@ impl Frontend {
                 ));
             }
             let sent: Vec<Noted> = slot.sent_from(shard).collect();
-            if !sent.is_empty() {
+            if !sent.is_empty() && slot.replica.is_none() {
                 out.push(FrontendOutput::Shard(shard, ShardRequest::Count(sent)));
             }
         }
@@ -327,10 +355,12 @@ impl Frontend {
             .iter()
             .flatten()
             .any(|part| !part.error.is_none());
-        self.observe(Observation::Fetched {
-            bytes: slot.bytes() as u64,
-            failed,
-        });
+        if slot.replica.is_none() {
+            self.observe(Observation::Fetched {
+                bytes: slot.bytes() as u64,
+                failed,
+            });
+        }
         let reply = self.encode_fetch(*slot);
         self.fill(ticket, reply, out);
     }
@@ -392,6 +422,7 @@ fn part(number: u32, partition: TopicPartition, wanted: &Wanted) -> FetchPart {
         current_leader_epoch: wanted.current_leader_epoch,
         last_fetched_epoch: wanted.last_fetched_epoch,
         max_bytes: wanted.max_bytes,
+        log_start: wanted.log_start,
     }
 }
 

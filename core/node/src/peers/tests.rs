@@ -1,6 +1,6 @@
 //! Two nodes on wires that a test carries bytes over.
 
-use chronik_controller::{AllocateProducerIds, ProducerIdBlock};
+use chronik_controller::{AllocateProducerIds, Cause, ProducerIdBlock};
 use chronik_model::ProducerId;
 
 use super::*;
@@ -126,6 +126,7 @@ fn a_node_that_does_not_answer_is_given_up() {
     let fetch = PeersInput::Fetch {
         to: TWO,
         shard: SHARD,
+        number: 5,
         frame: Bytes::from_static(b"\0\0\0\x08fetching"),
     };
     let (link, address) = connected(&step(&mut one, 0, fetch));
@@ -141,6 +142,7 @@ fn a_node_that_does_not_answer_is_given_up() {
             SHARD,
             ShardInput::Fetched {
                 from: TWO,
+                number: 5,
                 frame: None,
             },
         )),
@@ -172,4 +174,63 @@ fn nodes_of_another_cluster_and_strangers_are_refused() {
         let out = step(&mut two, 0, frame);
         assert!(matches!(&out[..], [PeersOutput::Close(..)]), "{out:?}");
     }
+}
+
+/// Node 1, connected with node 2 in both directions, and its own connection. That of node 2 is `LinkId::Accepted(1)`.
+fn watching() -> (Peers, LinkId) {
+    let (mut one, mut two) = (peers(ONE, "c"), peers(TWO, "c"));
+    let ping = |peers: &mut Peers| {
+        let (link, _) = connected(&step(peers, 0, PeersInput::Watch));
+        let ping = sent(&step(peers, 0, PeersInput::Opened(link)));
+        (link, PeersInput::Frame(LinkId::Accepted(1), ping))
+    };
+    let ((link, of_one), (_, of_two)) = (ping(&mut one), ping(&mut two));
+    step(&mut one, 0, of_two);
+    let pong = sent(&step(&mut two, 0, of_one));
+    assert!(step(&mut one, 0, PeersInput::Frame(link, pong)).is_empty());
+    (one, link)
+}
+
+/// Ends the connection, and fails every connect of the next two seconds. Returns the verdicts with their times in ms.
+fn verdicts(
+    one: &mut Peers,
+    link: LinkId,
+    failure: fn(LinkId) -> PeersInput,
+) -> Vec<(i64, Option<Cause>)> {
+    let (mut inputs, mut verdicts) = (vec![PeersInput::Lost(link)], Vec::new());
+    for at_ms in 0..2_000 {
+        while let Some(input) = inputs.pop() {
+            for output in step(one, at_ms, input) {
+                if let PeersOutput::Connect(link, _) = output {
+                    inputs.push(failure(link));
+                } else if let PeersOutput::Message(Message::Quorum(QuorumInput::Presence {
+                    gone,
+                    ..
+                })) = output
+                {
+                    verdicts.push((at_ms, gone));
+                }
+            }
+        }
+        let is_due = one.deadline().unwrap() <= Mono(0).plus_ms(at_ms + 1);
+        inputs.extend(is_due.then_some(PeersInput::Tick));
+    }
+    verdicts
+}
+
+#[test]
+fn a_node_is_gone_after_two_refusals_or_half_a_second() {
+    let check = |failure, at_ms, cause| {
+        let (mut one, link) = watching();
+        step(&mut one, 0, PeersInput::Lost(LinkId::Accepted(1)));
+        assert_eq!(verdicts(&mut one, link, failure), [(at_ms, Some(cause))]);
+    };
+    check(PeersInput::Refused, 10, Cause::Refused);
+    check(PeersInput::Lost, 500, Cause::Ended);
+}
+
+#[test]
+fn a_node_whose_own_connection_stands_is_not_gone() {
+    let (mut one, link) = watching();
+    assert_eq!(verdicts(&mut one, link, PeersInput::Refused), []);
 }

@@ -14,6 +14,7 @@ use crate::wiring::Message;
 
 impl Shard {
     pub(super) fn committed(&mut self, frame: &CommittedFrame, out: &mut ShardOutputs) {
+        self.pulse.committed();
         self.store.committed(frame);
         let mut persisted = None;
         for token in &frame.controls {
@@ -28,15 +29,13 @@ impl Shard {
                     asker,
                     partition,
                     start,
-                }) => {
-                    let answer = if self.slots.contains_key(&partition) {
-                        PartitionAnswer::LogStart(start)
-                    } else {
-                        PartitionAnswer::Failed(ErrorCode::UnknownTopicOrPartition)
-                    };
-                    out.answer(asker, answer);
-                }
-                None => {}
+                }) => self.log_start_is_durable(asker, partition, start, out),
+                Some(Control::FollowLogStart {
+                    partition,
+                    leader_epoch,
+                }) => self.following.start_is_durable(partition, leader_epoch),
+                // It was refused when the directory went offline.
+                None => assert!(self.store.offline().is_some(), "a token comes back once"),
             }
         }
         let persisted = persisted.map(|sequence| Message::Quorum(QuorumInput::Persisted(sequence)));

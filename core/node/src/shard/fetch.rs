@@ -3,13 +3,18 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use chronik_model::{ErrorCode, NodeId, Offset, TopicPartition, mutant};
+use chronik_model::{
+    BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Now, Offset, TopicPartition, mutant,
+};
+use chronik_replication::Position;
+use chronik_storage::LogSlot;
 use chronik_storage::disk::DiskError;
 use chronik_storage::request::FileRange;
 use chronik_storage::select::Selected;
 use chronik_storage::store::{ReadOutcome, ReadRequest};
 use rustc_hash::FxHashMap;
 
+use super::following::epoch_end;
 use super::partition::check_epoch;
 use super::{Shard, ShardOutputs};
 use crate::error_code;
@@ -30,7 +35,8 @@ impl Watches {
                 .or_default()
                 .push(ticket);
         }
-        self.partitions.insert(ticket, partitions);
+        let known = self.partitions.insert(ticket, partitions);
+        assert!(known.is_none(), "a fetch has one watch at a time");
     }
 
     /// Forgets a fetch.
@@ -76,6 +82,8 @@ impl ColdReads {
 struct ColdRead {
     fetch: u64,
     partition: TopicPartition,
+    /// The epoch in which the read began.
+    leader_epoch: LeaderEpoch,
     /// The offset that was asked for.
     from: Offset,
     part: FetchedPart,
@@ -91,7 +99,7 @@ struct ColdFetch {
 }
 
 impl Shard {
-    pub(super) fn fetch(&mut self, fetch: FetchParts, out: &mut ShardOutputs) {
+    pub(super) fn fetch(&mut self, now: Now, fetch: FetchParts, out: &mut ShardOutputs) {
         let fetch_id = self.cold.next;
         self.cold.next += 1;
         let mut parts = Vec::with_capacity(fetch.parts.len());
@@ -100,7 +108,7 @@ impl Shard {
         let mut found_any = false;
         let mut watched = Vec::new();
         for part in &fetch.parts {
-            let (mut fetched, bound) = self.prepare(part, fetch.replica, out);
+            let (mut fetched, bound) = self.prepare(now, part, fetch.replica, out);
             self.count_read(part.partition, &fetched);
             if !fetched.error.is_none() || fetched.diverging.is_some() {
                 found_any = true;
@@ -118,7 +126,7 @@ impl Shard {
             let wanted =
                 request.from < request.bound && (request.max_bytes > 0 || request.at_least_one);
             if !wanted {
-                fetched.more = request.from < request.bound;
+                fetched.more |= request.from < request.bound;
                 parts.push(fetched);
                 continue;
             }
@@ -132,11 +140,12 @@ impl Shard {
                     found_any |= bytes > 0;
                     parts.push(fetched);
                 }
-                Read::Disk(ticket) => {
+                Read::Disk(ticket, leader_epoch) => {
                     let read = ColdRead {
                         fetch: fetch_id,
                         partition: part.partition,
                         from: part.offset,
+                        leader_epoch,
                         part: fetched,
                         bound,
                     };
@@ -178,8 +187,9 @@ impl Shard {
     /// Everything about a partition but its records, and the bound for reading them.
     fn prepare(
         &mut self,
+        now: Now,
         part: &FetchPart,
-        replica: Option<NodeId>,
+        replica: Option<(NodeId, BrokerEpoch)>,
         out: &mut ShardOutputs,
     ) -> (FetchedPart, Offset) {
         let mut fetched = FetchedPart {
@@ -192,74 +202,67 @@ impl Shard {
             records: Vec::new(),
             bytes: 0,
         };
-        match self.bounds(part, replica, &mut fetched) {
-            Ok(bound) => {
-                if let Some(follower) = replica.filter(|_| fetched.diverging.is_none())
-                    && let Some(slot) = self.slots.get(&part.partition).copied()
-                {
-                    self.follower_has(slot, follower, part.offset, out);
-                    fetched.high_watermark = self.high_watermark(slot).unwrap_or_default();
-                }
-                (fetched, bound)
-            }
-            Err(error) => {
-                fetched.error = error;
-                (fetched, Offset::ZERO)
-            }
+        let Some(&slot) = self.slots.get(&part.partition) else {
+            fetched.error = ErrorCode::NotLeaderOrFollower;
+            return (fetched, Offset::ZERO);
+        };
+        let follower = replica.filter(|(node, _)| self.led(slot).replica.is_followed_by(*node));
+        let bound = self.bounds(slot, part, follower.is_some(), &mut fetched);
+        fetched.error = bound.err().unwrap_or(ErrorCode::None);
+        if let Some(follower) = follower.filter(|_| bound.is_ok() && fetched.diverging.is_none()) {
+            let position = Position {
+                log_start: part.log_start,
+                end: part.offset,
+            };
+            self.follower_has(now, slot, follower, position, out);
+            fetched.high_watermark = self.led(slot).replica.high_watermark();
+            // A new log start is news, too.
+            fetched.more = part.log_start < fetched.log_start;
         }
+        (fetched, bound.unwrap_or(Offset::ZERO))
     }
 
-    /// Where reading ends: consumers see what all replicas have, followers what the leader has on its disk.
+    /// Where reading ends: consumers see what is committed, followers what the leader has begun to write.
     fn bounds(
         &self,
+        slot: LogSlot,
         part: &FetchPart,
-        replica: Option<NodeId>,
+        is_follower: bool,
         fetched: &mut FetchedPart,
     ) -> Result<Offset, ErrorCode> {
-        let slot = self
-            .slots
-            .get(&part.partition)
-            .ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let partition = self
-            .partition_of(*slot)
-            .ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let log = self
-            .store
-            .log(*slot)
-            .ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let current = partition.replica.leader_epoch();
-        let is_old = part.current_leader_epoch < current && mutant!(OldPositionCounts);
-        if replica.is_none() || !is_old {
+        let (replica, log) = (&self.led(slot).replica, self.held_log(slot));
+        let current = replica.leader_epoch();
+        let is_old =
+            mutant!(OldPositionCounts) && is_follower && part.current_leader_epoch < current;
+        if !is_old {
             check_epoch(part.current_leader_epoch, current)?;
         }
         if log.failed.is_some() {
             return Err(ErrorCode::KafkaStorageError);
         }
-        let high_watermark = partition.replica.high_watermark();
+        let high_watermark = replica.high_watermark();
         fetched.high_watermark = high_watermark;
         fetched.log_start = log.log_start;
-        if part.last_fetched_epoch.0 >= 0 && !is_old {
-            let end = log.epochs.end_of(part.last_fetched_epoch, log.log_end);
-            let diverges =
-                |(epoch, end): &(_, Offset)| *epoch < part.last_fetched_epoch || *end < part.offset;
-            fetched.diverging = end.filter(diverges);
+        if part.last_fetched_epoch.0 >= 0 && !is_old && !mutant!(LogsNotCompared) {
+            let (epoch, end) = epoch_end(log, part.last_fetched_epoch);
+            let diverges = epoch < part.last_fetched_epoch || end < part.offset;
+            fetched.diverging = diverges.then_some((epoch, end));
         }
-        let is_follower = replica.is_some_and(|node| partition.replica.is_followed_by(node));
         if is_follower && fetched.diverging.is_some() {
             return Ok(part.offset);
         }
         let gone = part.offset < log.log_start && !mutant!(DeletedRecordsServed);
-        // After a start the high watermark may lie before what consumers have read.
-        let readable_end = if partition.replica.has_followers() {
-            log.stable_end()
+        // After an election the high watermark may lie before what consumers have read.
+        let end = if replica.has_followers() {
+            log.log_end
         } else {
             high_watermark
         };
-        if gone || part.offset > readable_end.max(log.log_start) {
+        if gone || part.offset > end.max(log.log_start) {
             return Err(ErrorCode::OffsetOutOfRange);
         }
         if is_follower {
-            return Ok(readable_end);
+            return Ok(log.replicable_end());
         }
         if mutant!(FetchBeyondHighWatermark) {
             return Ok(log.log_end);
@@ -269,10 +272,8 @@ impl Shard {
 
     fn read(&mut self, partition: TopicPartition, request: &ReadRequest) -> Read {
         let ticket = self.cold.next;
-        let Some(slot) = self.slots.get(&partition) else {
-            return Read::Memory(Vec::new(), 0, request.bound);
-        };
-        match self.store.read(*slot, request, ticket) {
+        let slot = *self.slots.get(&partition).expect("only a leader reads");
+        match self.store.read(slot, request, ticket) {
             ReadOutcome::Batches {
                 pieces,
                 bytes,
@@ -280,7 +281,7 @@ impl Shard {
             } => Read::Memory(pieces, bytes, next_offset),
             ReadOutcome::OnDisk => {
                 self.cold.next += 1;
-                Read::Disk(ticket)
+                Read::Disk(ticket, self.led(slot).replica.leader_epoch())
             }
         }
     }
@@ -292,11 +293,12 @@ impl Shard {
         result: Result<Selected, DiskError>,
         out: &mut ShardOutputs,
     ) {
-        let Some(read) = self.cold.reads.remove(&ticket) else {
+        // It was the read of a coordinator that has resigned.
+        let Some(mut read) = self.cold.reads.remove(&ticket) else {
             return;
         };
-        if let Some(log_start) = self.deleted_up_to(&read) {
-            return self.part_deleted(read, log_start, out);
+        if !self.still_holds(&mut read) {
+            return self.part_done(read.fetch, read.part, out);
         }
         let (fetch_id, mut part) = (read.fetch, read.part);
         match result {
@@ -325,11 +327,13 @@ impl Shard {
         next_offset: Offset,
         out: &mut ShardOutputs,
     ) {
-        let Some(read) = self.cold.reads.remove(&ticket) else {
-            return;
-        };
-        if let Some(log_start) = self.deleted_up_to(&read) {
-            return self.part_deleted(read, log_start, out);
+        let mut read = self
+            .cold
+            .reads
+            .remove(&ticket)
+            .expect("only fetches ask for ranges");
+        if !self.still_holds(&mut read) {
+            return self.part_done(read.fetch, read.part, out);
         }
         let mut part = read.part;
         part.bytes = range.length;
@@ -338,25 +342,28 @@ impl Shard {
         self.part_done(read.fetch, part, out);
     }
 
-    /// Where the log begins, if what was asked for has been deleted since.
-    fn deleted_up_to(&self, read: &ColdRead) -> Option<Offset> {
-        let slot = self.slots.get(&read.partition)?;
-        let log_start = self.store.log(*slot)?.log_start;
-        (read.from < log_start && !mutant!(DeletedRecordsServed)).then_some(log_start)
-    }
-
-    /// Records that lie behind the deleted ones must not come in their place: the reader would not know.
-    fn part_deleted(&mut self, read: ColdRead, log_start: Offset, out: &mut ShardOutputs) {
-        let mut part = read.part;
-        part.error = ErrorCode::OffsetOutOfRange;
-        part.log_start = log_start;
-        self.part_done(read.fetch, part, out);
+    /// Whether a read may still be answered with its records. If not, its part gets the error. A log that was cut or
+    /// trimmed meanwhile gives other records than were asked for.
+    fn still_holds(&self, read: &mut ColdRead) -> bool {
+        let slot = self.slots.get(&read.partition).copied();
+        let slot = slot.filter(|slot| self.leader_epoch(*slot) == Some(read.leader_epoch));
+        match slot.map(|slot| self.held_log(slot).log_start) {
+            None => read.part.error = ErrorCode::NotLeaderOrFollower,
+            Some(log_start) if read.from < log_start && !mutant!(DeletedRecordsServed) => {
+                (read.part.error, read.part.log_start) = (ErrorCode::OffsetOutOfRange, log_start);
+            }
+            Some(_) => {}
+        }
+        read.part.error.is_none()
     }
 
     fn part_done(&mut self, fetch_id: u64, part: FetchedPart, out: &mut ShardOutputs) {
-        let Some(mut fetch) = self.cold.fetches.remove(&fetch_id) else {
-            return;
-        };
+        let mut fetch = self
+            .cold
+            .fetches
+            .remove(&fetch_id)
+            .expect("a fetch waits for its reads");
+        assert!(fetch.reads_left > 0, "each read ends once");
         fetch.parts.push(part);
         fetch.reads_left -= 1;
         self.answer_or_wait(fetch_id, fetch, out);
@@ -366,5 +373,5 @@ impl Shard {
 enum Read {
     /// Batches, their size, and the offset behind them.
     Memory(Vec<Bytes>, usize, Offset),
-    Disk(u64),
+    Disk(u64, LeaderEpoch),
 }

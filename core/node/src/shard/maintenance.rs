@@ -50,7 +50,8 @@ impl Deadlines {
     /// A log has nothing left to sync, or is gone.
     pub(super) fn flushed(&mut self, slot: LogSlot) {
         if let Some(due) = self.flush.remove(&slot) {
-            self.flush_order.remove(&(due, slot));
+            let was_ordered = self.flush_order.remove(&(due, slot));
+            assert!(was_ordered, "both tables have the same deadlines");
         }
     }
 }
@@ -88,11 +89,22 @@ impl Shard {
     pub(super) fn compact(&mut self, now: Now, out: &mut ShardOutputs) {
         let due = self.maintenance.compaction;
         if due.is_some_and(|due| due <= now.mono) || self.store.compaction_is_ready() {
-            let partitions = &self.partitions;
-            let visible_end = |slot: LogSlot| {
-                let partition = partitions.get(slot.0 as usize)?.as_ref()?;
-                Some(partition.replica.high_watermark())
-            };
+            // Settings of a view from before the registration may be outdated.
+            let is_current = self.view.as_ref().is_some_and(|view| view.is_current);
+            let compacted = self
+                .logs
+                .values()
+                .map(|open| (open.slot, self.held_log(open.slot)));
+            let compacted = compacted.filter(|(_, log)| is_current && log.config.compact.is_some());
+            let ends = compacted.map(|(slot, log)| {
+                (
+                    slot,
+                    self.high_watermark(slot)
+                        .unwrap_or_else(|| log.high_watermark()),
+                )
+            });
+            let ends: BTreeMap<_, _> = ends.collect();
+            let visible_end = |slot| ends.get(&slot).copied();
             // Tombstones go by the clock that expiry goes by.
             let (wall_ms, leap) = self.maintenance.clock.read(now);
             out.warnings.extend(leap);
@@ -178,10 +190,12 @@ impl Shard {
             .view
             .as_ref()
             .map_or(i64::MAX, |view| view.broker.producer_id_expiration_ms);
-        let slots: Vec<LogSlot> = self.slots.values().copied().collect();
+        let slots: Vec<LogSlot> = self.logs.values().map(|open| open.slot).collect();
         for slot in slots {
-            let visible_end = self.high_watermark(slot).unwrap_or_default();
-            self.store.retain(slot, trusted, visible_end);
+            // Followers take over the log start of their leader.
+            if let Some(visible_end) = self.high_watermark(slot) {
+                self.store.retain(slot, trusted, visible_end);
+            }
             self.store
                 .expire_producers(slot, wall_ms.saturating_sub(expiration));
             self.schedule_retention(now, slot);

@@ -1,23 +1,29 @@
 //! What a shard makes of metadata: it hosts, configures and drops partitions.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_controller::{MetadataDelta, PartitionImage, TopicImage};
+use chronik_controller::{MetadataDelta, PartitionImage, PartitionReport, TopicImage};
 use chronik_coordinator::GroupCoordinator;
 use chronik_model::config::TopicConfig;
-use chronik_model::{ErrorCode, NodeId, Now, TopicPartition};
-use chronik_replication::Replica;
+use chronik_model::{ErrorCode, Now, TopicPartition};
 use chronik_storage::LogSlot;
-use chronik_storage::log::CompactionConfig;
-use chronik_storage::log::LogConfig;
+use chronik_storage::log::{CompactionConfig, LogConfig, Mode};
 
-use super::parked::ParkedReplies;
-use super::partition::Partition;
-use super::{OFFSETS_TOPIC, Shard, ShardOutputs, Traffic};
-use crate::messages::{ShardId, ShardReply};
+use super::following::news;
+use super::{Shard, ShardOutputs};
+use crate::messages::ShardId;
 use crate::quorum::QuorumInput;
 use crate::view::ClusterView;
 use crate::wiring::Message;
+
+/// The log of a replica.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct OpenLog {
+    pub(super) slot: LogSlot,
+    /// Whether it was journaled when the last process ended. The setting may have changed since.
+    was_journaled: bool,
+}
 
 impl Shard {
     pub(super) fn apply_view(
@@ -27,38 +33,42 @@ impl Shard {
         delta: &MetadataDelta,
         out: &mut ShardOutputs,
     ) {
-        self.view = Some(Arc::clone(&view));
-        for topic in delta.topics_deleted.values() {
-            self.drop_topic(topic, out);
-        }
-        let changed = delta
-            .partitions_created
-            .iter()
-            .chain(&delta.partitions_changed);
-        for partition in changed {
-            self.host_or_lead(now, &view, *partition, out);
-        }
+        let before = self.view.replace(Arc::clone(&view));
+        assert!(
+            before.is_none_or(|before| before.image.offset() <= view.image.offset()),
+            "views come in order"
+        );
+        let mut gone: Vec<_> = delta
+            .topics_deleted
+            .values()
+            .flat_map(|topic| topic.identities())
+            .collect();
         if delta.reset {
-            let all: Vec<TopicPartition> =
-                view.partitions().map(|(_, partition)| partition).collect();
-            for partition in all {
-                self.host_or_lead(now, &view, partition, out);
-            }
+            gone.extend(
+                self.logs
+                    .keys()
+                    .filter(|it| view.image.partition(**it).is_none()),
+            );
         }
-        let reconfigured = if delta.broker_configs_changed.is_empty() {
-            delta.topic_configs_changed.iter().copied().collect()
-        } else {
-            view.image
-                .topics()
-                .map(|topic| topic.id)
-                .collect::<Vec<_>>()
-        };
-        for topic_id in reconfigured {
-            self.configure_topic(now, &view, topic_id);
+        for partition in gone {
+            self.drop_replica(partition, out);
+        }
+        let all_configs = delta.reset || !delta.broker_configs_changed.is_empty();
+        for partition in affected(&view, delta) {
+            let is_reconfigured =
+                all_configs || delta.topic_configs_changed.contains(&partition.topic_id);
+            if let Some(&OpenLog { slot, .. }) =
+                self.logs.get(&partition).filter(|_| is_reconfigured)
+            {
+                self.store
+                    .configure(slot, log_config(view.topic_config(partition.topic_id)));
+            }
+            if ShardId::of(partition, self.config.count) == self.config.id {
+                self.take_role(now, &view, partition, out);
+            }
         }
         self.load_coordinators::<GroupCoordinator>(now, out);
         self.groups_see(now, &view, delta, out);
-        self.fetch_from_leaders(out);
         let taken = QuorumInput::ViewTaken(self.config.id);
         out.messages.push(Message::Quorum(taken));
     }
@@ -76,141 +86,134 @@ impl Shard {
         lines.collect()
     }
 
-    fn owns(&self, partition: TopicPartition) -> bool {
-        ShardId::of(partition, self.config.count) == self.config.id
-    }
-
-    fn host_or_lead(
+    /// Leads a partition, follows it, or only keeps its log, as the view says.
+    fn take_role(
         &mut self,
         now: Now,
         view: &ClusterView,
         partition: TopicPartition,
         out: &mut ShardOutputs,
     ) {
-        if !self.owns(partition) {
+        let found = view
+            .image
+            .topic(partition.topic_id)
+            .zip(view.image.partition(partition));
+        let (topic, state) = found.expect("a delta names only partitions of its image");
+        if !state.replicas.contains(&view.node_id) {
             return;
         }
-        let Some(topic) = view.image.topic(partition.topic_id) else {
-            return;
-        };
-        let Some(state) = topic.partition(partition.partition) else {
-            return;
-        };
-        if state.leader == Some(view.node_id) {
-            let slot = self.lead(now, view, topic, partition, state);
-            if topic.name.as_str() == OFFSETS_TOPIC {
-                self.lead_coordinator::<GroupCoordinator>(slot, view, out);
+        if state.replicas.len() > 1 {
+            self.pulse.start(now.mono);
+        }
+        let mut log = self.open_log(view, topic, partition);
+        if view.is_current && self.gives_up(log.slot, view, state, out) {
+            self.drop_replica(partition, out);
+            log = self.open_log(view, topic, partition);
+        }
+        self.note_written(now, log.slot);
+        // Views from before the registration of this process are history: their leader epochs may have ended.
+        let leader = state.leader.filter(|_| view.is_current);
+        if leader == Some(view.node_id) {
+            return self.lead(now, view, (topic, state), log.slot, out);
+        }
+        self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
+        let news = news(self.held_log(log.slot), state, log.was_journaled);
+        match leader.filter(|_| news.is_none()) {
+            Some(leader) => {
+                self.following
+                    .follow(partition, log.slot, (leader, state.leader_epoch))
             }
-            return;
+            None => self.following.unfollow(partition),
         }
-        self.resign(partition, out);
-        if state.replicas.contains(&view.node_id) {
-            self.follow(view, topic, partition, state);
-        }
+        let partition_epoch = state.partition_epoch;
+        let report = news.map(|news| PartitionReport {
+            partition,
+            partition_epoch,
+            news,
+        });
+        self.reports.extend(report.filter(|_| view.is_current));
     }
 
-    /// Another broker leads a partition: who waits for this one asks there.
-    fn resign(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
-        let Some(slot) = self.slots.get(&partition).copied() else {
-            return;
-        };
-        self.resign_coordinator::<GroupCoordinator>(slot, out);
-        self.slots.remove(&partition);
-        let place = self.partitions.get_mut(slot.0 as usize);
-        if let Some(mut hosted) = place.and_then(Option::take) {
-            hosted.refuse_waiting(ErrorCode::NotLeaderOrFollower, out);
-        }
-        for ticket in self.watches.fire(partition) {
-            out.replies.push(ShardReply::FetchReady(ticket));
-        }
-        self.keep_log(partition, slot);
+    /// A damaged log is fetched anew once another replica leads, and the controller counts on this one no more (rule E5).
+    fn gives_up(
+        &self,
+        slot: LogSlot,
+        view: &ClusterView,
+        state: &PartitionImage,
+        out: &mut ShardOutputs,
+    ) -> bool {
+        let leader = state.leader.filter(|_| !state.is_eligible(view.node_id));
+        let log = self.held_log(slot);
+        let damage = log.failed.as_ref().zip(leader);
+        out.warnings.extend(damage.map(|(reason, leader)| {
+            format!(
+                "{} is damaged, and is copied anew from node {}: {reason}",
+                log.directory, leader.0
+            )
+        }));
+        damage.is_some()
     }
 
-    fn lead(
+    /// The log of a replica: the one that is open, the one that recovery found, or a new one.
+    fn open_log(
         &mut self,
-        now: Now,
         view: &ClusterView,
         topic: &TopicImage,
         partition: TopicPartition,
-        state: &PartitionImage,
-    ) -> LogSlot {
-        if let Some(slot) = self.slots.get(&partition).copied() {
-            if let Some(hosted) = self.partition_mut(slot) {
-                hosted.replica.lead(state.leader_epoch);
+    ) -> OpenLog {
+        *self.logs.entry(partition).or_insert_with(|| {
+            let config = log_config(view.topic_config(topic.id));
+            let recovered = self.recovered.remove(&partition);
+            let was_journaled = recovered
+                .as_ref()
+                .is_none_or(|log| log.mode == Mode::Journaled);
+            let slot = match recovered {
+                Some(log) => {
+                    let slot = self.store.adopt(log);
+                    self.store.configure(slot, config);
+                    slot
+                }
+                None => self.store.create(partition, topic.name.as_str(), config),
+            };
+            OpenLog {
+                slot,
+                was_journaled,
             }
-            return slot;
-        }
-        let known = self.unfollow(partition);
-        let slot = known.unwrap_or_else(|| self.open_log(view, topic, partition));
-        let log = self.store.log(slot);
-        let log = log.expect("it was just opened");
-        let (log_start, stable_end) = (log.log_start, log.stable_end());
-        let others = |node: &NodeId| *node != view.node_id;
-        let followers = state.isr.iter().copied().filter(others);
-        let hosted = Partition {
-            partition,
-            topic: topic.name.clone(),
-            replica: Replica::leading(state.leader_epoch, stable_end)
-                .followed_by(followers, log_start),
-            parked: ParkedReplies::default(),
-            parked_for_leader: ParkedReplies::default(),
-            lookups: Vec::new(),
-            traffic: Traffic::default(),
-        };
-        self.host(slot, hosted);
-        self.schedule_retention(now, slot);
-        slot
+        })
     }
 
-    fn configure_topic(&mut self, now: Now, view: &ClusterView, topic_id: chronik_model::TopicId) {
-        let Some(topic) = view.image.topic(topic_id) else {
-            return;
-        };
-        let config = log_config(view.topic_config(topic_id));
-        for index in 0..topic.partitions.len() {
-            let Ok(index) = i32::try_from(index) else {
-                return;
-            };
-            let partition = TopicPartition {
-                topic_id,
-                partition: chronik_model::PartitionIndex(index),
-            };
-            let led = self.slots.get(&partition).copied();
-            if let Some(slot) = led.or_else(|| self.replication.slot(partition)) {
-                self.store.configure(slot, config.clone());
-                self.note_written(now, slot);
-            }
-        }
-    }
-
-    fn drop_topic(&mut self, topic: &TopicImage, out: &mut ShardOutputs) {
-        for index in 0..topic.partitions.len() {
-            let Ok(index) = i32::try_from(index) else {
-                return;
-            };
-            let partition = TopicPartition {
-                topic_id: topic.id,
-                partition: chronik_model::PartitionIndex(index),
-            };
-            if let Some(slot) = self.unfollow(partition) {
-                self.maintenance.flushed(slot);
-                self.store.delete(slot);
-            }
-            let Some(slot) = self.slots.remove(&partition) else {
-                continue;
-            };
-            self.resign_coordinator::<GroupCoordinator>(slot, out);
-            let place = self.partitions.get_mut(slot.0 as usize);
-            if let Some(mut hosted) = place.and_then(Option::take) {
-                hosted.refuse_waiting(ErrorCode::UnknownTopicOrPartition, out);
-            }
-            for ticket in self.watches.fire(partition) {
-                out.replies.push(ShardReply::FetchReady(ticket));
-            }
+    /// Deletes the replica of a partition, if this shard has one.
+    fn drop_replica(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
+        if let Some(OpenLog { slot, .. }) = self.logs.remove(&partition) {
+            assert_ne!(Some(slot), self.metadata, "the metadata log is no replica");
+            self.resign(partition, ErrorCode::UnknownTopicOrPartition, out);
+            self.following.unfollow(partition);
             self.maintenance.flushed(slot);
             self.store.delete(slot);
         }
     }
+}
+
+/// The partitions whose replicas may have to act on a delta.
+fn affected(view: &ClusterView, delta: &MetadataDelta) -> BTreeSet<TopicPartition> {
+    let spares_brokers = delta.brokers_registered.is_empty()
+        && delta.brokers_changed.is_empty()
+        && delta.broker_configs_changed.is_empty();
+    if delta.reset || !spares_brokers {
+        return view.partitions().map(|(_, partition)| partition).collect();
+    }
+    let reconfigured = delta
+        .topic_configs_changed
+        .iter()
+        .filter_map(|id| view.image.topic(*id));
+    let changed = delta
+        .partitions_created
+        .iter()
+        .chain(&delta.partitions_changed);
+    reconfigured
+        .flat_map(|topic| topic.identities())
+        .chain(changed.copied())
+        .collect()
 }
 
 /// What the storage engine needs of a topic's settings.

@@ -19,6 +19,7 @@ use chronik_storage::store::{Append, METADATA_DIRECTORY, METADATA_PARTITION};
 use super::metadata::log_config;
 use super::{Control, Shard, ShardOutputs};
 use crate::directory::DirectoryInput;
+use crate::messages::ShardId;
 use crate::metadata_log::{MetadataWrite, encode_entry, vote_of};
 use crate::metadata_snapshot::{MetadataTrim, SnapshotId, SnapshotInstall};
 use crate::quorum::{QuorumInput, SnapshotWritten};
@@ -27,6 +28,11 @@ use crate::wiring::Message;
 impl Shard {
     /// Writes what consensus wants written, in its order.
     pub(super) fn persist(&mut self, write: MetadataWrite) {
+        assert_eq!(
+            self.config.id,
+            ShardId::METADATA,
+            "one shard hosts the metadata log"
+        );
         if !self.installing.is_empty() {
             self.installing.push_back(write);
         } else if let Some(install) = &write.install {
@@ -93,6 +99,7 @@ impl Shard {
             assert!(placement.is_some(), "the metadata log is open");
         }
         if let Some(state) = write.hard_state {
+            assert!(state.term >= self.vote.term, "terms only rise");
             self.vote = vote_of(&state);
         }
         let token = self.control(Control::Persist {
@@ -117,7 +124,7 @@ impl Shard {
     /// Writes a snapshot behind the entries that it holds. Those go as whole segments, so the one that
     /// has the last of them takes no more.
     pub(super) fn write_snapshot(&mut self, id: SnapshotId, bytes: Bytes) {
-        let Some(slot) = self.metadata else { return };
+        let slot = self.metadata_log();
         self.store.roll(slot);
         self.snapshot = Some(id);
         self.store
@@ -145,6 +152,7 @@ impl Shard {
             }
             return;
         }
+        // A later snapshot has taken this one's place.
         let Some(id) = self.snapshot.take_if(|id| id.index == ticket) else {
             return;
         };
@@ -161,7 +169,7 @@ impl Shard {
 
     /// A snapshot is durable: what lies before the ones that are kept may go.
     pub(super) fn trim_metadata(&mut self, trim: &MetadataTrim) {
-        let Some(slot) = self.metadata else { return };
+        let slot = self.metadata_log();
         for id in &trim.remove {
             self.store.remove_file(slot, &id.file_name());
         }

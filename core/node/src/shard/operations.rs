@@ -9,6 +9,7 @@ use chronik_storage::store::OnDisk;
 use chronik_storage::{LogSlot, LogStore};
 use rustc_hash::FxHashMap;
 
+use super::following::epoch_end;
 use super::partition::{ParkedLookup, check_epoch};
 use super::{Control, Shard, ShardOutputs};
 use crate::error_code;
@@ -43,11 +44,13 @@ impl Shard {
         op: PartitionOp,
         out: &mut ShardOutputs,
     ) {
-        let slot = self
-            .slots
-            .get(&partition)
-            .copied()
-            .ok_or(ErrorCode::NotLeaderOrFollower);
+        // Followers tell their size, too.
+        let slot = if op == PartitionOp::Size {
+            self.logs.get(&partition).map(|open| open.slot)
+        } else {
+            self.slots.get(&partition).copied()
+        };
+        let slot = slot.ok_or(ErrorCode::NotLeaderOrFollower);
         let answer = slot.and_then(|slot| match op {
             PartitionOp::ListOffset {
                 timestamp,
@@ -76,16 +79,14 @@ impl Shard {
         timestamp: i64,
         stated_epoch: LeaderEpoch,
     ) -> Result<Option<PartitionAnswer>, ErrorCode> {
-        let partition = self
-            .partition_of(slot)
-            .ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let partition = self.led(slot);
         let (current, high_watermark) = (
             partition.replica.leader_epoch(),
             partition.replica.high_watermark(),
         );
         let is_caught_up = partition.replica.is_caught_up();
         check_epoch(stated_epoch, current)?;
-        let log = self.store.log(slot).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let log = self.held_log(slot);
         if log.failed.is_some() {
             return Err(ErrorCode::KafkaStorageError);
         }
@@ -97,8 +98,8 @@ impl Shard {
             }))
         };
         match timestamp {
-            // It may lie before what consumers have seen in the epoch before.
-            LATEST if !is_caught_up => Err(ErrorCode::OffsetNotAvailable),
+            // The high watermark may lie before what consumers have seen in the epoch before.
+            LATEST | MAX_TIMESTAMP | 0.. if !is_caught_up => Err(ErrorCode::OffsetNotAvailable),
             LATEST => place(high_watermark, current),
             EARLIEST | EARLIEST_LOCAL => place(
                 log.log_start,
@@ -134,9 +135,7 @@ impl Shard {
     /// Nobody knows when there is space for the records that lookups wait for: they go without.
     pub(super) fn release_lookups(&mut self, out: &mut ShardOutputs) {
         for slot in self.slots.values().copied().collect::<Vec<_>>() {
-            let Some(partition) = self.partition_mut(slot) else {
-                continue;
-            };
+            let partition = self.led_mut(slot);
             let bound = partition.replica.high_watermark();
             for parked in std::mem::take(&mut partition.lookups) {
                 self.look_up(ParkedLookup { bound, ..parked }, slot, out);
@@ -182,9 +181,11 @@ impl Shard {
         result: Result<Option<TimestampHit>, DiskError>,
         out: &mut ShardOutputs,
     ) {
-        let Some(asker) = self.lookups.waiting.remove(&lookup) else {
-            return;
-        };
+        let asker = self
+            .lookups
+            .waiting
+            .remove(&lookup)
+            .expect("a lookup ends once");
         let answer = match result {
             Ok(hit) => answer_of(hit),
             Err(error) => {
@@ -203,23 +204,16 @@ impl Shard {
         epoch: LeaderEpoch,
         stated_epoch: LeaderEpoch,
     ) -> Result<Option<PartitionAnswer>, ErrorCode> {
-        let partition = self
-            .partition_of(slot)
-            .ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let partition = self.led(slot);
         let current = partition.replica.leader_epoch();
         check_epoch(stated_epoch, current)?;
         let log = self.online(slot)?;
-        let before_all = || {
-            let first = log.epochs.pairs().next();
-            (epoch, first.map_or(log.log_end, |(_, start)| start))
-        };
         let found = if epoch.0 < 0 || epoch > current {
             None
         } else if epoch == current {
             Some((epoch, log.log_end))
         } else {
-            let found = log.epochs.end_of(epoch, log.log_end);
-            Some(found.unwrap_or_else(before_all))
+            Some(epoch_end(log, epoch))
         };
         Ok(Some(PartitionAnswer::EpochEnd(found)))
     }
@@ -229,7 +223,7 @@ impl Shard {
         if self.store.offline().is_some() {
             return Err(ErrorCode::KafkaStorageError);
         }
-        let log = self.store.log(slot).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let log = self.held_log(slot);
         let bytes = log.segments.iter().map(|segment| segment.bytes).sum();
         Ok(Some(PartitionAnswer::Size(bytes)))
     }
@@ -247,7 +241,7 @@ impl Shard {
 
     /// A log that can be believed.
     fn online(&self, slot: LogSlot) -> Result<&PartitionLog, ErrorCode> {
-        let log = self.store.log(slot).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let log = self.held_log(slot);
         if log.failed.is_some() || self.store.offline().is_some() {
             return Err(ErrorCode::KafkaStorageError);
         }
@@ -260,9 +254,10 @@ impl Shard {
         slot: LogSlot,
         before: Offset,
     ) -> Result<Option<PartitionAnswer>, ErrorCode> {
-        let partition = self
-            .partition_of(slot)
-            .ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let partition = self.led(slot);
+        if !partition.replica.is_caught_up() || !partition.replica.has_min_isr() {
+            return Err(ErrorCode::LeaderNotAvailable);
+        }
         let high_watermark = partition.replica.high_watermark();
         let before = if before.0 == -1 {
             high_watermark
@@ -287,6 +282,28 @@ impl Shard {
         });
         self.store.delete_records(slot, start, Some(token));
         Ok(None)
+    }
+
+    /// The leader's journal has the log start of a DeleteRecords. The answer waits for the followers.
+    pub(super) fn log_start_is_durable(
+        &mut self,
+        asker: Asker,
+        partition: TopicPartition,
+        start: Offset,
+        out: &mut ShardOutputs,
+    ) {
+        let Some(&slot) = self.slots.get(&partition) else {
+            let error = if self.logs.contains_key(&partition) {
+                ErrorCode::NotLeaderOrFollower
+            } else {
+                ErrorCode::UnknownTopicOrPartition
+            };
+            return out.answer(asker, PartitionAnswer::Failed(error));
+        };
+        let led = self.led_mut(slot);
+        led.deletions.push((asker, start));
+        led.answer_deletions(out);
+        self.wake_followers(partition, out);
     }
 }
 

@@ -1,9 +1,7 @@
 //! What a shard keeps of a partition beside its log.
 
 use chronik_coordinator::GroupCoordinator;
-use chronik_model::{
-    ErrorCode, LeaderEpoch, NodeId, Now, Offset, TopicName, TopicPartition, mutant,
-};
+use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, TopicName, TopicPartition, mutant};
 use chronik_replication::Replica;
 use chronik_storage::LogSlot;
 use chronik_storage::log::Newest;
@@ -12,11 +10,10 @@ use super::parked::ParkedReplies;
 use super::{Shard, ShardOutputs, Traffic};
 use crate::messages::{Asker, PartitionAnswer, ProduceRun, Produced, ShardReply};
 
-/// A partition that this broker hosts.
+/// A partition that this broker leads.
 #[derive(Debug)]
 pub(super) struct Partition {
     pub(super) partition: TopicPartition,
-    pub(super) topic: TopicName,
     pub(super) replica: Replica,
     /// Replies that wait for the high watermark.
     pub(super) parked: ParkedReplies,
@@ -24,6 +21,8 @@ pub(super) struct Partition {
     pub(super) parked_for_leader: ParkedReplies,
     /// Lookups of the newest record that wait for records under way.
     pub(super) lookups: Vec<ParkedLookup>,
+    /// DeleteRecords that wait for the followers, each with its log start.
+    pub(super) deletions: Vec<(Asker, Offset)>,
     pub(super) traffic: Traffic,
 }
 
@@ -37,12 +36,40 @@ pub(super) struct ParkedLookup {
 }
 
 impl Partition {
+    pub(super) fn new(partition: TopicPartition, replica: Replica) -> Self {
+        Self {
+            partition,
+            replica,
+            parked: ParkedReplies::default(),
+            parked_for_leader: ParkedReplies::default(),
+            lookups: Vec::new(),
+            deletions: Vec::new(),
+            traffic: Traffic::default(),
+        }
+    }
+
+    /// Answers the DeleteRecords that no next leader could take back.
+    pub(super) fn answer_deletions(&mut self, out: &mut ShardOutputs) {
+        let is_done = |(_, start): &mut (Asker, Offset)| self.replica.all_start_at(*start);
+        for (asker, start) in self.deletions.extract_if(.., is_done) {
+            out.answer(asker, PartitionAnswer::LogStart(start));
+        }
+        if !self.replica.has_min_isr() {
+            self.refuse_operations(ErrorCode::LeaderNotAvailable, out);
+        }
+    }
+
     /// Answers all that waits for records to become durable: that is not to be expected any more.
     pub(super) fn refuse_waiting(&mut self, error: ErrorCode, out: &mut ShardOutputs) {
         self.parked_for_leader.refuse(error, out);
         self.parked.refuse(error, out);
-        for lookup in self.lookups.drain(..) {
-            out.answer(lookup.asker, PartitionAnswer::Failed(error));
+        self.refuse_operations(error, out);
+    }
+
+    fn refuse_operations(&mut self, error: ErrorCode, out: &mut ShardOutputs) {
+        let lookups = self.lookups.drain(..).map(|lookup| lookup.asker);
+        for asker in lookups.chain(self.deletions.drain(..).map(|(asker, _)| asker)) {
+            out.answer(asker, PartitionAnswer::Failed(error));
         }
     }
 }
@@ -124,19 +151,32 @@ impl Shard {
             .and_then(Option::as_mut)
     }
 
+    /// A partition that its caller knows to be led.
+    pub(super) fn led(&self, slot: LogSlot) -> &Partition {
+        self.partition_of(slot)
+            .expect("this node leads the partition")
+    }
+
+    pub(super) fn led_mut(&mut self, slot: LogSlot) -> &mut Partition {
+        self.partition_mut(slot)
+            .expect("this node leads the partition")
+    }
+
     pub(super) fn host(&mut self, slot: LogSlot, partition: Partition) {
         let index = slot.0 as usize;
         if self.partitions.len() <= index {
             self.partitions.resize_with(index + 1, || None);
         }
-        self.slots.insert(partition.partition, slot);
-        if let Some(place) = self.partitions.get_mut(index) {
-            *place = Some(partition);
-        }
+        let known = self.slots.insert(partition.partition, slot);
+        assert!(known.is_none(), "a partition is led in one epoch at a time");
+        let place = self.partitions.get_mut(index).expect("room was just made");
+        let known = place.replace(partition);
+        assert!(known.is_none(), "{slot:?} has one partition");
     }
 
     /// A log's stable end moved: so may its high watermark, and with it replies and fetches.
     pub(super) fn advance(&mut self, now: Now, slot: LogSlot, out: &mut ShardOutputs) {
+        // The log may have been deleted in this step.
         let Some(log) = self.store.log(slot) else {
             return;
         };
@@ -149,6 +189,7 @@ impl Shard {
         }
         self.note_written(now, slot);
         self.load_further::<GroupCoordinator>(now, slot, out);
+        // Nobody waits at a follower.
         let Some(partition) = self.partition_mut(slot) else {
             return;
         };
@@ -157,35 +198,23 @@ impl Shard {
         if partition.replica.advance(stable) {
             self.show(slot, out);
         }
-        for ticket in self.follower_watches.fire(partition_id) {
-            out.replies.push(ShardReply::FetchReady(ticket));
+        if self.has_followers() {
+            self.wake_followers(partition_id, out);
         }
     }
 
-    /// A follower has fetched everything before `end`, and has it on its disk.
-    pub(super) fn follower_has(
-        &mut self,
-        slot: LogSlot,
-        follower: NodeId,
-        end: Offset,
-        out: &mut ShardOutputs,
-    ) {
-        let partition = self.partition_mut(slot);
-        if partition.is_some_and(|partition| partition.replica.follower_has(follower, end)) {
-            self.show(slot, out);
+    /// The high watermark has moved: answers the requests that waited for it.
+    pub(super) fn show(&mut self, slot: LogSlot, out: &mut ShardOutputs) {
+        let (log_start, replica) = (self.held_log(slot).log_start, &self.led(slot).replica);
+        let high_watermark = replica.high_watermark();
+        assert!(
+            log_start <= high_watermark,
+            "only committed records are deleted"
+        );
+        if replica.has_followers() {
+            self.store.set_high_watermark(slot, high_watermark);
         }
-    }
-
-    /// The high watermark has moved: answers who waited for that.
-    fn show(&mut self, slot: LogSlot, out: &mut ShardOutputs) {
-        let log_start = self
-            .store
-            .log(slot)
-            .map_or(Offset::ZERO, |log| log.log_start);
-        let Some(partition) = self.partition_mut(slot) else {
-            return;
-        };
-        let high_watermark = partition.replica.high_watermark();
+        let partition = self.led_mut(slot);
         partition.parked.release(high_watermark, log_start, out);
         let is_due = |lookup: &mut ParkedLookup| lookup.bound <= high_watermark;
         let due: Vec<ParkedLookup> = partition.lookups.extract_if(.., is_due).collect();
@@ -205,30 +234,38 @@ impl Shard {
         Some(partition.replica.high_watermark())
     }
 
-    /// Other nodes with a replica in sync of the partition whose log is in `slot`; none where another node leads.
-    pub fn followers(&self, slot: LogSlot) -> impl Iterator<Item = NodeId> + '_ {
-        let partition = self.partition_of(slot).into_iter();
-        partition.flat_map(|partition| partition.replica.followers())
+    /// The epoch in which this node leads the partition whose log is in `slot`, if it does.
+    #[must_use]
+    pub fn leader_epoch(&self, slot: LogSlot) -> Option<LeaderEpoch> {
+        self.partition_of(slot)
+            .map(|led| led.replica.leader_epoch())
     }
 
-    /// State of every partition.
+    /// State of every replica, led or followed.
     #[must_use]
     pub fn status(&self) -> Vec<PartitionStatus> {
-        let hosted = self.partitions.iter().flatten();
-        let rows = hosted.filter_map(|partition| {
-            let slot = self.slots.get(&partition.partition)?;
-            let log = self.store.log(*slot)?;
-            Some(PartitionStatus {
-                topic: partition.topic.clone(),
-                partition: partition.partition.partition.0,
+        let rows = self.logs.iter().map(|(partition, open)| {
+            let topic = self
+                .view
+                .as_ref()
+                .and_then(|view| view.image.topic(partition.topic_id));
+            let log = self.held_log(open.slot);
+            PartitionStatus {
+                topic: topic.expect("a replica goes with its topic").name.clone(),
+                partition: partition.partition.0,
                 log_start: log.log_start,
                 log_end: log.log_end,
-                high_watermark: partition.replica.high_watermark(),
+                high_watermark: self
+                    .high_watermark(open.slot)
+                    .unwrap_or_else(|| log.high_watermark()),
                 bytes: log.segments.iter().map(|segment| segment.bytes).sum(),
                 segments: log.segments.len(),
                 failed: log.failed.is_some(),
-                traffic: partition.traffic,
-            })
+                traffic: self
+                    .partition_of(open.slot)
+                    .map(|led| led.traffic)
+                    .unwrap_or_default(),
+            }
         });
         rows.collect()
     }

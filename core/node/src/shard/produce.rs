@@ -62,16 +62,16 @@ impl Shard {
             .slots
             .get(&part.partition)
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let replica = &self
-            .partition_of(slot)
-            .ok_or(ErrorCode::NotLeaderOrFollower)?
-            .replica;
+        let replica = &self.led(slot).replica;
+        if part.acks == Acks::All && !replica.has_min_isr() {
+            return Err(ErrorCode::NotEnoughReplicas);
+        }
         let leader_epoch = replica.leader_epoch();
         self.store
             .check_writable(slot)
             .map_err(|error| error_code::of_store(&error))?;
         if let Some(sequenced) = sequenced(&part.header) {
-            let log = self.store.log(slot).ok_or(ErrorCode::NotLeaderOrFollower)?;
+            let log = self.held_log(slot);
             let check = log
                 .producers
                 .check(&sequenced)
@@ -93,7 +93,7 @@ impl Shard {
             }
         }
         // The time that is stored is the one that is told, also while the wall clock is adjusted.
-        let log = self.store.log(slot).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let log = self.held_log(slot);
         let append_time_ms = part
             .append_time
             .then(|| log.next_append_time_ms(now.wall_ms));
@@ -120,9 +120,9 @@ impl Shard {
 
     /// Keeps a reply until its records are safe, or returns it if they are already.
     fn park(&mut self, slot: LogSlot, acks: Acks, parked: ParkedProduce) -> Option<Produced> {
-        let log = self.store.log(slot)?;
+        let log = self.held_log(slot);
         let (log_start, stable_end) = (log.log_start, log.stable_end());
-        let partition = self.partition_mut(slot)?;
+        let partition = self.led_mut(slot);
         let mut hasty = mutant!(AckBeforeSync);
         if mutant!(DuplicateAnsweredEarly) {
             let is_original = |other: &Parked| match other {

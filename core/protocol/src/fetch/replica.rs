@@ -1,7 +1,5 @@
 //! Fetch as a follower asks its leader: what it has, and what came.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use chronik_model::{
     BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicPartition,
@@ -16,8 +14,8 @@ use crate::{ApiKey, RequestHeader};
 const VERSION: i16 = 15;
 /// How long the leader keeps a Fetch without news: `replica.fetch.wait.max.ms`.
 const MAX_WAIT_MS: i32 = 500;
-/// `replica.fetch.max.bytes`.
-const PARTITION_BYTES: i32 = 1 << 20;
+/// Each answer costs a sync, so one partition may have several large batches in it.
+const PARTITION_BYTES: i32 = 4 << 20;
 /// `replica.fetch.response.max.bytes`.
 const RESPONSE_BYTES: i32 = 10 << 20;
 
@@ -43,6 +41,8 @@ pub struct ReplicaRecords {
     pub partition: TopicPartition,
     /// Kafka's number of what went wrong, or that of [`ErrorCode::None`].
     pub error_code: i16,
+    /// The leader's high watermark.
+    pub high_watermark: Offset,
     /// The leader's first offset.
     pub log_start: Offset,
     /// Where the follower's log went another way: an epoch, and where it ends at the leader.
@@ -54,33 +54,30 @@ pub struct ReplicaRecords {
 /// A whole request frame for the leader of these partitions.
 #[must_use]
 pub fn encode(
-    follower: (NodeId, Option<BrokerEpoch>),
-    positions: impl IntoIterator<Item = ReplicaPosition>,
+    correlation_id: i32,
+    (NodeId(node_id), epoch): (NodeId, BrokerEpoch),
+    positions: &[ReplicaPosition],
 ) -> Bytes {
-    let (NodeId(node_id), epoch) = follower;
-    let mut topics: BTreeMap<TopicId, Vec<FetchPartition>> = BTreeMap::new();
-    for position in positions {
-        let topic_id = position.partition.topic_id;
-        topics.entry(topic_id).or_default().push(asked(&position));
-    }
-    let topic = |(topic_id, partitions)| {
-        let topic = FetchTopic::default().with_topic_id(messages::uuid(topic_id));
-        topic.with_partitions(partitions)
+    let topics = positions.chunk_by(|one, next| one.partition.topic_id == next.partition.topic_id);
+    let topic = |positions: &[ReplicaPosition]| {
+        let topic_id = messages::uuid(positions.first()?.partition.topic_id);
+        let topic = FetchTopic::default().with_topic_id(topic_id);
+        Some(topic.with_partitions(positions.iter().map(asked).collect()))
     };
     let state = ReplicaState::default()
         .with_replica_id(BrokerId(node_id))
-        .with_replica_epoch(epoch.map_or(-1, |epoch| epoch.0));
+        .with_replica_epoch(epoch.0);
     let request = FetchRequest::default()
         .with_replica_state(state)
         .with_max_wait_ms(MAX_WAIT_MS)
         .with_min_bytes(1)
         .with_max_bytes(RESPONSE_BYTES)
         .with_session_epoch(-1)
-        .with_topics(topics.into_iter().map(topic).collect());
+        .with_topics(topics.filter_map(topic).collect());
     let header = RequestHeader {
         api_key: ApiKey::Fetch.code(),
         api_version: VERSION,
-        correlation_id: 0,
+        correlation_id,
         client_id: Some("replica"),
     };
     let frame = messages::encode_request(&header, &request);
@@ -128,6 +125,7 @@ fn given(topic_id: TopicId, data: PartitionData) -> ReplicaRecords {
             partition: PartitionIndex(data.partition_index),
         },
         error_code: data.error_code,
+        high_watermark: Offset(data.high_watermark),
         log_start: Offset(data.log_start_offset),
         diverging: (epoch >= 0).then_some((LeaderEpoch(epoch), Offset(end))),
         records: data.records.unwrap_or_default(),
@@ -153,7 +151,7 @@ mod tests {
             log_start: Offset(2),
         };
         let positions = [position(partition(1, 0), 10), position(partition(2, 7), 20)];
-        let frame = encode((NodeId(5), Some(BrokerEpoch(6))), positions).slice(4..);
+        let frame = encode(9, (NodeId(5), BrokerEpoch(6)), &positions).slice(4..);
         let (header, body) = RequestHeader::decode(&frame).unwrap();
         let read = Read::decode(&body, header.api_version).unwrap();
         assert!(read.is_from_follower());

@@ -5,7 +5,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
 
-use chronik_node::{Directory, DirectoryInput, Order};
+use chronik_node::{Directory, DirectoryInput, Order, Severity};
 use chronik_storage::journal::JournalStart;
 use signal_hook::low_level;
 
@@ -221,6 +221,8 @@ impl Process {
     fn obey(&mut self, order: Order) {
         match order {
             Order::Serve => self.hub.set_registered(),
+            Order::Tell(Severity::Info, line) => tracing::info!("{line}"),
+            Order::Tell(Severity::Warning, line) => tracing::warn!("{line}"),
             Order::Halt(reason) => {
                 // A controller that can not write gives up; that is the disk's fault.
                 let is_offline = self.directory.is_offline();

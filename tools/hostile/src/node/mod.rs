@@ -192,6 +192,7 @@ impl Node {
                 self.queue.push_back(Message::Directory(written));
             }
             Order::TrimJournal(start) => self.journal.trim(start),
+            Order::Tell(..) => {}
             Order::Halt(reason) => self.fail(format!("the broker stops: {reason}")),
             Order::AbandonJournal(reason) => {
                 self.fail(format!("the directory went offline: {reason}"));

@@ -118,6 +118,7 @@ fn requests() -> Vec<ControllerRequest> {
             }],
             rack: Some("left".to_owned()),
             directory: None,
+            stopped_epoch: None,
         }),
         ControllerRequest::CreateTopics(CreateTopics {
             topics: vec![topic],

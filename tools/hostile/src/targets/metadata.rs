@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use chronik_controller::{
     BrokerRegistered, ConfigSet, ConfigTarget, DirectoryId, Endpoint, IncarnationId,
-    MetadataRecord, PartitionEpoch, PartitionRecord, decode_batch, decode_snapshot, encode_batch,
+    MetadataRecord, PartitionImage, PartitionRecord, decode_batch, decode_snapshot, encode_batch,
     encode_snapshot,
 };
 use chronik_model::rng::Rng;
@@ -45,11 +45,7 @@ fn one_of_each() -> Vec<MetadataRecord> {
     let partition = PartitionRecord {
         topic_id,
         partition: PartitionIndex(0),
-        replicas: vec![NodeId(1)],
-        isr: vec![NodeId(1)],
-        leader: Some(NodeId(1)),
-        leader_epoch: LeaderEpoch(0),
-        partition_epoch: PartitionEpoch(0),
+        state: PartitionImage::new(vec![NodeId(1)], LeaderEpoch(0)),
     };
     let config = |target| {
         MetadataRecord::ConfigSet(ConfigSet {

@@ -8,7 +8,7 @@ const ROLES: &[&str] = &["broker", "controller"];
 config_keys! { NETWORK:
     "advertised.listeners" List [] ANY, ReadOnly Honoured
         "Addresses that clients are told to connect to; the listeners themselves when unset.";
-    "broker.heartbeat.interval.ms" Int ["2000"] ANY, ReadOnly AcceptedNoEffect
+    "broker.heartbeat.interval.ms" Int ["2000"] ANY, ReadOnly Honoured
         "Milliseconds between a broker's signs of life to the controller.";
     "broker.id" Int ["-1"] ANY, ReadOnly Honoured
         "Older name of node.id.";
@@ -16,7 +16,7 @@ config_keys! { NETWORK:
         "Let ZooKeeper hand out broker ids.";
     "broker.rack" String [] ANY, ReadOnly Honoured
         "Rack or zone of this broker, for placing replicas and for reading from the nearest one.";
-    "broker.session.timeout.ms" Int ["9000"] ANY, ReadOnly AcceptedNoEffect
+    "broker.session.timeout.ms" Int ["9000"] ANY, ReadOnly Honoured
         "Milliseconds without a sign of life after which the controller takes a broker for dead.";
     "chronik.memory.bytes" Long ["100663296"] at_least(33554432), ReadOnly Honoured
         "Memory budget of the whole process in bytes, shared by caches, buffers and indexes. A request that is larger than its share is served alone, and takes up to twice its size on top.";

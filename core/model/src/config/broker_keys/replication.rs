@@ -7,7 +7,7 @@ config_keys! { REPLICATION:
         "Windows over which moves between data directories are measured.";
     "alter.log.dirs.replication.quota.window.size.seconds" Int ["1"] at_least(1), ReadOnly AcceptedNoEffect
         "Seconds in one window of that quota.";
-    "auto.leader.rebalance.enable" Boolean ["true"] ANY, ReadOnly AcceptedNoEffect
+    "auto.leader.rebalance.enable" Boolean ["true"] ANY, ReadOnly Honoured
         "Moves leadership back to the preferred replicas from time to time.";
     "default.replication.factor" Int ["1"] at_least(1), ReadOnly Honoured
         "Replicas of a new topic that does not say how many.";
@@ -15,7 +15,7 @@ config_keys! { REPLICATION:
         "Largest answer to a fetch in bytes, whatever the client asks for.";
     "follower.replication.throttled.rate" Long ["9223372036854775807"] at_least(0), ClusterWide AcceptedNoEffect
         "Bytes per second that throttled replicas fetch together.";
-    "leader.imbalance.check.interval.seconds" Long ["300"] at_least(1), ReadOnly AcceptedNoEffect
+    "leader.imbalance.check.interval.seconds" Long ["300"] at_least(1), ReadOnly Honoured
         "Seconds between two looks for leaders that are not the preferred replica.";
     "leader.imbalance.per.broker.percentage" Int ["10"] ANY, ReadOnly AcceptedNoEffect
         "Share of displaced leaders that ZooKeeper-era controllers put up with.";
@@ -47,7 +47,7 @@ config_keys! { REPLICATION:
         "Milliseconds that a leader may keep a replica waiting for new records.";
     "replica.high.watermark.checkpoint.interval.ms" Long ["5000"] ANY, ReadOnly AcceptedNoEffect
         "Milliseconds between two writes of the high watermark checkpoint.";
-    "replica.lag.time.max.ms" Long ["30000"] ANY, ReadOnly AcceptedNoEffect
+    "replica.lag.time.max.ms" Long ["30000"] ANY, ReadOnly Honoured
         "Milliseconds that a replica may lag before it leaves the set in sync.";
     "replica.selector.class" String [] ANY, ReadOnly AcceptedNoEffect
         "Where consumers read: the rack-aware selector lets them read from a replica in their rack.";
@@ -59,8 +59,10 @@ config_keys! { REPLICATION:
         "Windows over which replication quotas are measured.";
     "replication.quota.window.size.seconds" Int ["1"] at_least(1), ReadOnly AcceptedNoEffect
         "Seconds in one window of replication quotas.";
-    "unclean.leader.election.enable" Boolean ["false"] ANY, ClusterWide AcceptedNoEffect
+    "unclean.leader.election.enable" Boolean ["false"] ANY, ClusterWide Honoured
         "Lets a replica that is not in sync lead when no other is left, at the price of lost records.";
     "unclean.leader.election.interval.ms" Long ["300000"] at_least(1), ReadOnly AcceptedNoEffect Internal
         "Milliseconds between two looks for partitions that need an unclean leader.";
+    "unclean.recovery.timeout.ms" Long ["300000"] at_least(0), ReadOnly Honoured Internal
+        "Milliseconds that a crashed replica waits for a second one to compare logs with, before it leads alone.";
 }

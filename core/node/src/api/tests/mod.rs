@@ -130,6 +130,7 @@ impl Cluster {
             endpoints: endpoints(id, host),
             rack: None,
             directory: None,
+            stopped_epoch: None,
         }));
     }
 

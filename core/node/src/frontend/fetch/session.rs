@@ -88,6 +88,8 @@ pub(super) struct Wanted {
     pub(super) current_leader_epoch: LeaderEpoch,
     pub(super) last_fetched_epoch: LeaderEpoch,
     pub(super) max_bytes: usize,
+    /// Where a follower's log begins.
+    pub(super) log_start: Offset,
 }
 
 impl Wanted {
@@ -101,6 +103,7 @@ impl Wanted {
             current_leader_epoch: asked.current_leader_epoch,
             last_fetched_epoch: asked.last_fetched_epoch,
             max_bytes: usize::try_from(asked.partition_max_bytes).unwrap_or(0),
+            log_start: asked.log_start_offset,
         }
     }
 

@@ -9,6 +9,7 @@ use chronik_coordinator::{
 use chronik_model::{
     ErrorCode, LeaderEpoch, Mono, Now, Offset, PartitionIndex, TopicId, TopicPartition,
 };
+use chronik_replication::{Membership, Replica};
 use chronik_storage::LogSlot;
 use chronik_storage::checkpoint::Vote;
 use chronik_storage::store::StoreLimits;
@@ -123,7 +124,18 @@ fn a_refused_append_has_the_coordinator_loaded_again() {
     // The partition knows of another epoch before its coordinator does.
     let partition = bench.shard.partition_mut(LogSlot(0)).unwrap();
     let LeaderEpoch(epoch) = partition.replica.leader_epoch();
-    partition.replica.lead(LeaderEpoch(epoch + 1));
+    let alone = Membership {
+        partition_epoch: 0,
+        min_isr: 1,
+        followers: Vec::new(),
+    };
+    partition.replica = Replica::leading(
+        Mono(0),
+        LeaderEpoch(epoch + 1),
+        &alone,
+        Offset::ZERO,
+        Offset::ZERO,
+    );
     let refused = PartitionAnswer::Failed(ErrorCode::CoordinatorNotAvailable);
     assert_eq!(bench.commit("g"), Some(refused));
     let loading = PartitionAnswer::Failed(ErrorCode::CoordinatorLoadInProgress);

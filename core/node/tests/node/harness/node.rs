@@ -206,6 +206,7 @@ impl Node {
     fn obey(&mut self, order: Order, now: Now, disk: &mut SimDisk) {
         match order {
             Order::Serve => self.registered = true,
+            Order::Tell(..) => {}
             Order::Halt(reason) => panic!("{reason}"),
             Order::Write(write) => {
                 write.carry_out(disk).unwrap();
@@ -297,6 +298,7 @@ pub(crate) fn registration(life: u8, rack: &str) -> RegisterBroker {
         endpoints: identity.listeners,
         rack: Some(rack.to_owned()),
         directory: None,
+        stopped_epoch: None,
     }
 }
 

@@ -55,9 +55,11 @@ impl Shard {
     /// Records before the start of the log are gone, so that nobody is behind for their sake.
     #[must_use]
     pub fn ahead_of(&self, partition: TopicPartition, offset: Offset) -> Option<Ahead> {
-        let slot = *self.slots.get(&partition)?;
-        let high_watermark = self.partition_of(slot)?.replica.high_watermark();
-        let log = self.store.log(slot)?;
+        let slot = self.logs.get(&partition)?.slot;
+        let log = self.held_log(slot);
+        let high_watermark = self
+            .high_watermark(slot)
+            .unwrap_or_else(|| log.high_watermark());
         let next = offset.max(log.log_start);
         let records = u64::try_from(high_watermark.since(next)).unwrap_or(0);
         let since_ms = (records > 0).then(|| log.time_bound(next)).flatten();

@@ -1,0 +1,105 @@
+//! What the controller does only among several nodes: it replaces a dead Raft leader, and proposes what failover decides.
+
+use chronik_model::NodeId;
+
+use super::Controller;
+use crate::cause::Cause;
+use crate::controller_io::ControllerOutput;
+use crate::failover::Failover;
+use crate::heartbeat::Heartbeat;
+use crate::image::MetadataImage;
+use crate::record::{MetadataRecord, encode_batch};
+use crate::request::{RegisterBroker, RequestError};
+use crate::succession::Succession;
+
+impl Controller {
+    /// Whether the connections to so many voters have ended that nothing can be decided.
+    #[must_use]
+    pub fn lacks_majority(&self) -> bool {
+        self.gone.len() * 2 >= self.config.voters.len()
+    }
+
+    /// The voters that could take over from this one.
+    pub fn successors(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let live = self.image.live_brokers().map(|broker| broker.node_id);
+        live.filter(|node| *node != self.config.node_id && !self.gone.contains_key(node))
+    }
+
+    pub(super) fn node_gone(&mut self, node_id: NodeId, cause: Cause) {
+        self.gone.insert(node_id, cause);
+        if self.consensus.leader() == Some(node_id) {
+            self.consensus.forget_leader();
+            let is_before =
+                |voter: &&NodeId| **voter < self.config.node_id && !self.gone.contains_key(voter);
+            let rank = self.config.voters.iter().filter(is_before).count();
+            let rank = u32::try_from(rank).expect("there are few voters");
+            self.succession = Some(Succession::begin(self.now, rank));
+        }
+    }
+
+    pub(super) fn campaign_if_due(&mut self) {
+        if let Some(succession) = self.succession.take_if(|it| it.due <= self.now)
+            && self.consensus.campaign()
+        {
+            self.succession = succession.next(self.now);
+        }
+    }
+
+    pub(super) fn heartbeat(&mut self, heartbeat: &Heartbeat, out: &mut Vec<ControllerOutput>) {
+        let now = self.now;
+        if let Some((failover, image)) = self.failover() {
+            let records = failover.heartbeat(now, image, heartbeat);
+            self.propose_all(&records, out);
+        } else if self.consensus.leading_term().is_some()
+            && self.config.voters.contains(&heartbeat.node_id)
+        {
+            // Brokers greet a new leader before its first entry is committed.
+            self.early_heartbeats
+                .insert(heartbeat.node_id, heartbeat.clone());
+        }
+    }
+
+    pub(super) fn supervise(&mut self, out: &mut Vec<ControllerOutput>) {
+        if let Some(active) = &mut self.active
+            && let Some(failover) = &mut active.failover
+        {
+            let records = failover.supervise(self.now, &active.pending, &self.gone);
+            self.propose_all(&records, out);
+        }
+    }
+
+    /// Ends the life of a broker's former process, so that the next one can be registered.
+    pub(super) fn make_room_for(
+        &mut self,
+        request: &RegisterBroker,
+        out: &mut Vec<ControllerOutput>,
+    ) -> Result<(), RequestError> {
+        if let Some((failover, image)) = self.failover() {
+            failover.process_started(image, request);
+        }
+        self.supervise(out);
+        if let Some((failover, image)) = self.failover() {
+            let records = failover.retire_former(image, request)?;
+            self.propose_all(&records, out);
+        }
+        Ok(())
+    }
+
+    /// Failover and the image that it decides on, while this node is the active controller of a cluster.
+    pub(super) fn failover(&mut self) -> Option<(&mut Failover, &MetadataImage)> {
+        let active = self.active.as_mut()?;
+        Some((active.failover.as_mut()?, &active.pending))
+    }
+
+    /// Proposes records as one entry, or as several where they do not fit.
+    fn propose_all(&mut self, records: &[MetadataRecord], out: &mut Vec<ControllerOutput>) {
+        let data = encode_batch(records);
+        if data.len() > self.config.settings.max_entry_bytes && records.len() > 1 {
+            let (first, second) = records.split_at(records.len() / 2);
+            self.propose_all(first, out);
+            self.propose_all(second, out);
+        } else if !records.is_empty() {
+            self.propose(data, records, out);
+        }
+    }
+}

@@ -1,0 +1,315 @@
+//! What the active controller of a cluster decides by itself: it fences brokers, changes ISRs and elects leaders.
+//!
+//! Heartbeats, ended connections and time go in, records come out. Each decision follows from the image and from soft state
+//! that brokers repeat. So a new controller finishes whatever its predecessor began.
+
+mod draft;
+mod elections;
+mod sessions;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Offset, TopicPartition, mutant};
+
+use crate::cause::Cause;
+use crate::heartbeat::{BrokerWish, Heartbeat, LogEnd, PartitionNews, PartitionReport};
+use crate::image::{MetadataImage, PartitionEpoch};
+use crate::record::MetadataRecord;
+use crate::request::{RegisterBroker, RequestError};
+use draft::Draft;
+use elections::Candidates;
+use sessions::Sessions;
+
+/// Preferred leaders return in this many steps, so that clients do not lose all their leaders at once.
+const REBALANCE_STEPS: usize = 20;
+const REBALANCE_PAUSE: Duration = Duration::from_millis(250);
+
+/// Settings of failover, with Kafka's keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FailoverSettings {
+    /// `broker.session.timeout.ms`.
+    pub session_timeout: Duration,
+    /// `unclean.recovery.timeout.ms`.
+    pub recovery_timeout: Duration,
+    /// `leader.imbalance.check.interval.seconds`; `None` without `auto.leader.rebalance.enable`.
+    pub rebalance_interval: Option<Duration>,
+    /// `min.insync.replicas` that a new cluster starts with.
+    pub min_insync_replicas: usize,
+    /// `unclean.leader.election.enable`, where the metadata does not set it.
+    pub unclean_leader_election: bool,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Failover {
+    settings: FailoverSettings,
+    sessions: Sessions,
+    vacancies: BTreeMap<TopicPartition, Vacancy>,
+    /// Every partition has to be compared with the fenced brokers and with its settings.
+    needs_review: bool,
+    /// When preferred leaders return next.
+    rebalance_at: Option<Mono>,
+}
+
+/// What replicas have reported of a partition without a leader.
+#[derive(Debug)]
+struct Vacancy {
+    partition_epoch: PartitionEpoch,
+    /// When the first eligible replica reported.
+    since: Option<Mono>,
+    logs: BTreeMap<NodeId, (BrokerEpoch, LogEnd)>,
+}
+
+impl Failover {
+    pub(crate) fn new(now: Mono, settings: FailoverSettings) -> Self {
+        Self {
+            settings,
+            sessions: Sessions::new(now, settings.session_timeout),
+            vacancies: BTreeMap::new(),
+            needs_review: true,
+            rebalance_at: settings.rebalance_interval.map(|interval| now + interval),
+        }
+    }
+
+    /// Whether every live broker has acted on the metadata log up to `offset`.
+    pub(crate) fn is_known_to_all(&self, image: &MetadataImage, offset: Offset) -> bool {
+        let mut brokers = image.live_brokers();
+        brokers.all(|broker| self.sessions.has_applied(broker.node_id, offset))
+    }
+
+    /// `min.insync.replicas` may have changed.
+    pub(crate) const fn configs_changed(&mut self) {
+        self.needs_review = true;
+    }
+
+    /// Takes a heartbeat. [`Failover::supervise`] has to follow.
+    pub(crate) fn heartbeat(
+        &mut self,
+        now: Mono,
+        image: &MetadataImage,
+        heartbeat: &Heartbeat,
+    ) -> Vec<MetadataRecord> {
+        let node_id = heartbeat.node_id;
+        let broker = image.broker(node_id);
+        // A heartbeat of a former process may still have been on its way.
+        let Some(broker) = broker.filter(|broker| broker.epoch == heartbeat.broker_epoch) else {
+            return Vec::new();
+        };
+        self.sessions.advance(now);
+        self.sessions.heard(node_id, heartbeat.applied);
+        let mut draft = Draft::on(image);
+        match heartbeat.wish {
+            BrokerWish::Fence(cause) => self.sessions.end(node_id, cause),
+            BrokerWish::Unfence if !broker.is_live() => draft.set_fenced(node_id, None),
+            BrokerWish::Unfence | BrokerWish::Stay => {}
+        }
+        for report in &heartbeat.reports {
+            self.take_report(now, &mut draft, (node_id, broker.epoch), report);
+        }
+        draft.into_records()
+    }
+
+    fn take_report(
+        &mut self,
+        now: Mono,
+        draft: &mut Draft,
+        (from, broker_epoch): (NodeId, BrokerEpoch),
+        report: &PartitionReport,
+    ) {
+        let partition = report.partition;
+        let state = draft.image().partition(partition);
+        // The broker has yet to see the latest change, or that the topic is gone.
+        let Some(state) = state.filter(|state| state.partition_epoch == report.partition_epoch)
+        else {
+            return;
+        };
+        match &report.news {
+            PartitionNews::Isr(followers) if state.leader == Some(from) => {
+                alter_isr(draft, partition, from, followers);
+            }
+            PartitionNews::Log(log) if state.leader.is_none() => {
+                let new = || Vacancy {
+                    partition_epoch: report.partition_epoch,
+                    since: None,
+                    logs: BTreeMap::new(),
+                };
+                let vacancy = self.vacancies.entry(partition).or_insert_with(new);
+                if vacancy.partition_epoch != report.partition_epoch {
+                    *vacancy = new();
+                }
+                vacancy.logs.insert(from, (broker_epoch, *log));
+                if state.is_eligible(from) {
+                    vacancy.since.get_or_insert(now);
+                }
+            }
+            // The last eligible replica stays eligible: an operator may repair its files.
+            PartitionNews::Damaged if !state.depends_on(from) => {
+                draft.change(partition, |state, _| state.disqualify(from));
+            }
+            PartitionNews::Isr(_) | PartitionNews::Log(_) | PartitionNews::Damaged => {}
+        }
+    }
+
+    /// Fences the brokers that are dead, and elects leaders. `gone` has the nodes whose connections have ended.
+    pub(crate) fn supervise(
+        &mut self,
+        now: Mono,
+        image: &MetadataImage,
+        gone: &BTreeMap<NodeId, Cause>,
+    ) -> Vec<MetadataRecord> {
+        self.sessions.advance(now);
+        let mut draft = Draft::on(image);
+        for (node_id, cause) in self.sessions.verdicts(image, gone) {
+            draft.set_fenced(node_id, Some(cause));
+            self.needs_review = true;
+        }
+        if std::mem::take(&mut self.needs_review) {
+            let brokers = draft.image().clone();
+            let fenced = |node| brokers.broker(node).and_then(|broker| broker.fenced);
+            for (partition, _) in image.partitions() {
+                draft.change(partition, |state, min_isr| {
+                    state.drop_fenced(min_isr, fenced)
+                });
+            }
+        }
+        self.fill_vacancies(now, &mut draft);
+        if self.rebalance_at.is_some_and(|due| due <= now) {
+            self.rebalance(now, &mut draft);
+        }
+        draft.into_records()
+    }
+
+    fn fill_vacancies(&mut self, now: Mono, draft: &mut Draft) {
+        self.vacancies.retain(|partition, vacancy| {
+            let state = draft.image().partition(*partition);
+            state.is_some_and(|state| state.partition_epoch == vacancy.partition_epoch)
+        });
+        for (partition, vacancy) in &self.vacancies {
+            let image = draft.image();
+            let logs = vacancy.logs.iter();
+            let logs = logs.filter(|(node, (epoch, _))| image.live_epoch(**node) == Some(*epoch));
+            let timeout = self.settings.recovery_timeout;
+            let candidates = Candidates {
+                logs: logs.map(|(node, (_, log))| (*node, *log)).collect(),
+                is_overdue: vacancy.since.is_some_and(|since| since + timeout <= now),
+                allows_unclean: self.allows_unclean(image, *partition),
+            };
+            draft.change(*partition, |state, min_isr| {
+                state.elect(min_isr, &candidates)
+            });
+        }
+    }
+
+    /// Gives some partitions back to their preferred leaders.
+    fn rebalance(&mut self, now: Mono, draft: &mut Draft) {
+        let image = draft.image().clone();
+        let share = image.partitions().count().div_ceil(REBALANCE_STEPS);
+        let mut displaced = image
+            .partitions()
+            .filter(|(_, state)| state.displaced().is_some());
+        for (partition, _) in displaced.by_ref().take(share) {
+            draft.change(partition, |state, _| {
+                state.set_leader(state.displaced(), Cause::Preferred)
+            });
+        }
+        let pause = displaced.next().map(|_| REBALANCE_PAUSE);
+        self.rebalance_at = pause
+            .or(self.settings.rebalance_interval)
+            .map(|pause| now + pause);
+    }
+
+    /// A process asks to be registered. Only one process at a time holds a data directory, so the former one has ended.
+    /// [`Failover::supervise`] has to follow.
+    pub(crate) fn process_started(&mut self, image: &MetadataImage, request: &RegisterBroker) {
+        let is_successor = image.broker(request.node_id).is_some_and(|former| {
+            former.incarnation != request.incarnation && former.directory == request.directory
+        });
+        if is_successor {
+            self.sessions.end(request.node_id, Cause::Restarted);
+        }
+    }
+
+    /// The records that must precede a registration: they say how far the broker's logs can still be trusted.
+    ///
+    /// # Errors
+    /// The former process is not fenced yet, or the broker has lost the only good copy of a partition.
+    pub(crate) fn retire_former(
+        &self,
+        image: &MetadataImage,
+        request: &RegisterBroker,
+    ) -> Result<Vec<MetadataRecord>, RequestError> {
+        let node_id = request.node_id;
+        let former = image.broker(node_id);
+        // The broker is new, or the process asks again.
+        let Some(former) = former.filter(|former| former.incarnation != request.incarnation) else {
+            return Ok(Vec::new());
+        };
+        if former.is_live() {
+            let message = format!(
+                "the former process of node {} still has a session",
+                node_id.0
+            );
+            return Err(RequestError::new(
+                ErrorCode::DuplicateBrokerRegistration,
+                message,
+            ));
+        }
+        let is_wiped = former.directory != request.directory && !mutant!(WipedDiskStaysEligible);
+        let has_crashed = request.stopped_epoch != Some(former.epoch);
+        let mut draft = Draft::on(image);
+        for (partition, state) in image
+            .partitions()
+            .filter(|(_, state)| state.elr.contains(&node_id))
+        {
+            if is_wiped && state.depends_on(node_id) && !self.allows_unclean(image, partition) {
+                return Err(only_copy(image, node_id, partition));
+            } else if is_wiped {
+                draft.change(partition, |state, _| state.disqualify(node_id));
+            } else if has_crashed && !state.crashed.contains(&node_id) {
+                draft.change(partition, |state, _| state.crashed.push(node_id));
+            }
+        }
+        Ok(draft.into_records())
+    }
+
+    fn allows_unclean(&self, image: &MetadataImage, partition: TopicPartition) -> bool {
+        let topic = image.topic(partition.topic_id);
+        let set = topic.and_then(|topic| image.setting(topic, "unclean.leader.election.enable"));
+        set.map_or(self.settings.unclean_leader_election, |value| {
+            value.eq_ignore_ascii_case("true")
+        })
+    }
+}
+
+/// Gives the leader the ISR that it asks for, without followers that were fenced or restarted since they fetched (rule I3).
+fn alter_isr(
+    draft: &mut Draft,
+    partition: TopicPartition,
+    leader: NodeId,
+    followers: &[(NodeId, BrokerEpoch)],
+) {
+    let runs = |(node, epoch): &&(NodeId, BrokerEpoch)| {
+        draft.image().live_epoch(*node) == Some(*epoch) || mutant!(DeadFollowerJoins)
+    };
+    let followers: Vec<NodeId> = followers
+        .iter()
+        .filter(runs)
+        .map(|(node, _)| *node)
+        .collect();
+    draft.change(partition, |state, min_isr| {
+        state.set_isr(min_isr, |node| node == leader || followers.contains(&node));
+        // The epoch rises even if the ISR stays. That answers the leader, and voids copies of the proposal on their way.
+        state.partition_epoch = state.partition_epoch.next();
+    });
+}
+
+fn only_copy(image: &MetadataImage, node_id: NodeId, partition: TopicPartition) -> RequestError {
+    let topic = image.topic(partition.topic_id);
+    let topic = &topic.expect("the partition was found in this image").name;
+    let message = format!(
+        "node {} has a new data directory, and its former one holds the only complete copy of {topic}-{}: start the node with the directory that it had, or give those records up by deleting the topic or by setting unclean.leader.election.enable=true for it",
+        node_id.0, partition.partition.0
+    );
+    RequestError::new(ErrorCode::InvalidRegistration, message)
+}

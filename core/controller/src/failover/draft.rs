@@ -1,0 +1,69 @@
+//! Changes of brokers and partitions that build on each other, before they are proposed.
+
+use chronik_model::{NodeId, TopicPartition};
+
+use crate::cause::Cause;
+use crate::delta::MetadataDelta;
+use crate::image::{MetadataImage, PartitionImage};
+use crate::record::{MetadataRecord, PartitionRecord};
+
+/// Records, and the image that they lead to. Every prefix of the records is safe, so they may be split over several entries.
+#[derive(Debug)]
+pub(super) struct Draft {
+    image: MetadataImage,
+    records: Vec<MetadataRecord>,
+}
+
+impl Draft {
+    pub(super) fn on(image: &MetadataImage) -> Self {
+        Self {
+            image: image.clone(),
+            records: Vec::new(),
+        }
+    }
+
+    pub(super) const fn image(&self) -> &MetadataImage {
+        &self.image
+    }
+
+    pub(super) fn into_records(self) -> Vec<MetadataRecord> {
+        self.records
+    }
+
+    pub(super) fn set_fenced(&mut self, node_id: NodeId, fenced: Option<Cause>) {
+        self.add(MetadataRecord::BrokerChanged { node_id, fenced });
+    }
+
+    /// Lets `change` alter a partition, given its `min.insync.replicas`. Adds a record if the partition differs afterwards.
+    pub(super) fn change(
+        &mut self,
+        partition: TopicPartition,
+        change: impl FnOnce(&mut PartitionImage, usize),
+    ) {
+        let topic = self.image.topic(partition.topic_id);
+        let topic = topic.expect("the topic was looked up in this image");
+        let before = topic.partition(partition.partition);
+        let before = before.expect("the partition was looked up in this image");
+        let mut state = before.clone();
+        change(&mut state, self.image.min_isr(topic, before));
+        if state == *before {
+            return;
+        }
+        assert_eq!(state.leader.is_none(), state.isr.is_empty(), "{state:?}");
+        state.partition_epoch = before.partition_epoch.next();
+        self.add(MetadataRecord::PartitionChanged(PartitionRecord {
+            topic_id: partition.topic_id,
+            partition: partition.partition,
+            state,
+        }));
+    }
+
+    fn add(&mut self, record: MetadataRecord) {
+        let offset = self.image.offset();
+        let replayed = self
+            .image
+            .replay(offset, &record, &mut MetadataDelta::default());
+        replayed.expect("a draft changes only brokers and partitions that exist");
+        self.records.push(record);
+    }
+}

@@ -1,0 +1,88 @@
+//! Which brokers run, as far as the active controller knows. Sessions are soft state: a new controller grants every broker a
+//! full one. A wrong verdict costs an election, never a record.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_model::{Mono, NodeId, Offset};
+
+use crate::cause::Cause;
+use crate::image::MetadataImage;
+
+/// A longer time between two looks at the clock means that the controller stood still.
+const LONGEST_PAUSE: Duration = Duration::from_millis(300);
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Sessions {
+    timeout: Duration,
+    /// When the controller last looked at the clock.
+    now: Mono,
+    /// How long this controller has been listening, without its own pauses.
+    listened: Duration,
+    sessions: BTreeMap<NodeId, Session>,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Session {
+    /// The last heartbeat came when the controller had listened for this long.
+    Heard { at: Duration, applied: Offset },
+    /// The broker asked to be fenced, or its next process has spoken.
+    Over(Cause),
+}
+
+impl Sessions {
+    pub(super) const fn new(now: Mono, timeout: Duration) -> Self {
+        Self {
+            timeout,
+            now,
+            listened: Duration::ZERO,
+            sessions: BTreeMap::new(),
+        }
+    }
+
+    /// Time passes. A pause of the controller does not count against brokers: their heartbeats wait in its sockets.
+    pub(super) fn advance(&mut self, now: Mono) {
+        self.listened += now.since(self.now).min(LONGEST_PAUSE);
+        self.now = now;
+    }
+
+    pub(super) fn heard(&mut self, node_id: NodeId, applied: Offset) {
+        let at = self.listened;
+        self.sessions
+            .insert(node_id, Session::Heard { at, applied });
+    }
+
+    pub(super) fn end(&mut self, node_id: NodeId, cause: Cause) {
+        self.sessions.insert(node_id, Session::Over(cause));
+    }
+
+    /// Whether the broker has acted on the metadata log up to `offset`.
+    pub(super) fn has_applied(&self, node_id: NodeId, offset: Offset) -> bool {
+        let session = self.sessions.get(&node_id);
+        matches!(session, Some(Session::Heard { applied, .. }) if *applied >= offset)
+    }
+
+    /// The live brokers to fence. `gone` has the nodes whose connections have ended.
+    ///
+    /// There is no verdict before the controller knows of every broker whether it runs. After a power cut they must leave
+    /// each ISR together: one that left first would lose its eligibility, although no leader went on without it.
+    pub(super) fn verdicts(
+        &self,
+        image: &MetadataImage,
+        gone: &BTreeMap<NodeId, Cause>,
+    ) -> Vec<(NodeId, Cause)> {
+        let is_expired = |at: Duration| at + self.timeout <= self.listened;
+        let mut verdicts = Vec::new();
+        for node_id in image.live_brokers().map(|broker| broker.node_id) {
+            let cause = match (self.sessions.get(&node_id), gone.get(&node_id)) {
+                (Some(Session::Over(cause)), _) | (_, Some(cause)) => *cause,
+                (Some(Session::Heard { at, .. }), None) if !is_expired(*at) => continue,
+                (None, None) if !is_expired(Duration::ZERO) => return Vec::new(),
+                (Some(Session::Heard { .. }) | None, None) => Cause::Silent,
+            };
+            verdicts.push((node_id, cause));
+        }
+        verdicts
+    }
+}

@@ -1,0 +1,169 @@
+//! What a broker tells the controller, twice a second and whenever there is news.
+//!
+//! A heartbeat has no reply. The broker repeats each wish until the metadata log shows what came of it, so a lost heartbeat
+//! or a change of controller needs no handling of its own.
+//!
+//! The bytes are the format of requests, then the fields in the order of the structs.
+
+use bytes::Bytes;
+use chronik_model::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicPartition};
+
+use crate::cause::Cause;
+use crate::codec::{DecodeError, Reader, Writer};
+use crate::image::PartitionEpoch;
+use crate::request_codec::{REQUEST_FORMAT, check_format};
+
+/// See the module.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Heartbeat {
+    /// The broker.
+    pub node_id: NodeId,
+    /// The epoch of its registration.
+    pub broker_epoch: BrokerEpoch,
+    /// The broker has acted on the metadata log up to this offset.
+    pub applied: Offset,
+    /// What the broker wants for itself.
+    pub wish: BrokerWish,
+    /// What it has to say about partitions.
+    pub reports: Vec<PartitionReport>,
+}
+
+/// What a broker wants for itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BrokerWish {
+    /// No change.
+    Stay,
+    /// The broker has seen that it is fenced, and is ready to serve.
+    Unfence,
+    /// The broker wants others to take over.
+    Fence(Cause),
+}
+
+/// News about one partition. Any change of the partition outdates it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartitionReport {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The state of the partition that the broker has seen.
+    pub partition_epoch: PartitionEpoch,
+    /// The news.
+    pub news: PartitionNews,
+}
+
+/// See [`PartitionReport`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PartitionNews {
+    /// The leader wants these followers in the ISR, each with the epoch in which it fetched (KIP-497, KIP-903).
+    Isr(Vec<(NodeId, BrokerEpoch)>),
+    /// The partition has no leader, and the broker has this log.
+    Log(LogEnd),
+    /// The broker's log is damaged.
+    Damaged,
+}
+
+/// Where a replica's log ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogEnd {
+    /// Epoch of the last record, or [`LeaderEpoch::NONE`].
+    pub last_epoch: LeaderEpoch,
+    /// Offset behind the last record.
+    pub end: Offset,
+    /// Whether the replica synced records before it confirmed them. If not, a crash may have taken some.
+    pub is_journaled: bool,
+}
+
+impl Heartbeat {
+    /// The bytes from which [`Heartbeat::decode`] makes an equal heartbeat.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut out = Writer::default();
+        out.u8(REQUEST_FORMAT);
+        out.i32(self.node_id.0);
+        out.i64(self.broker_epoch.0);
+        out.i64(self.applied.0);
+        match self.wish {
+            BrokerWish::Stay => out.u8(STAY),
+            BrokerWish::Unfence => out.u8(UNFENCE),
+            BrokerWish::Fence(cause) => out.raw(&[FENCE, cause as u8]),
+        }
+        out.list(&self.reports, encode_report);
+        out.into_bytes().into()
+    }
+
+    /// The heartbeat that was encoded.
+    ///
+    /// # Errors
+    /// The bytes are damaged, or of a later version.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let mut reader = Reader::new(bytes);
+        check_format(&mut reader)?;
+        let heartbeat = Self {
+            node_id: NodeId(reader.i32()?),
+            broker_epoch: BrokerEpoch(reader.i64()?),
+            applied: Offset(reader.i64()?),
+            wish: match reader.u8()? {
+                STAY => BrokerWish::Stay,
+                UNFENCE => BrokerWish::Unfence,
+                FENCE => BrokerWish::Fence(Cause::decode(reader.u8()?)?),
+                _ => return Err(DecodeError::Invalid("wish")),
+            },
+            reports: reader.list(decode_report)?,
+        };
+        reader.finish()?;
+        Ok(heartbeat)
+    }
+}
+
+fn encode_report(report: &PartitionReport, out: &mut Writer) {
+    out.raw(&report.partition.topic_id.0);
+    out.i32(report.partition.partition.0);
+    out.i32(report.partition_epoch.0);
+    match &report.news {
+        PartitionNews::Isr(followers) => {
+            out.u8(ISR);
+            out.list(followers, |(node_id, epoch), out| {
+                out.i32(node_id.0);
+                out.i64(epoch.0);
+            });
+        }
+        PartitionNews::Log(log) => {
+            out.u8(LOG);
+            out.i32(log.last_epoch.0);
+            out.i64(log.end.0);
+            out.bool(log.is_journaled);
+        }
+        PartitionNews::Damaged => out.u8(DAMAGED),
+    }
+}
+
+fn decode_report(reader: &mut Reader<'_>) -> Result<PartitionReport, DecodeError> {
+    Ok(PartitionReport {
+        partition: TopicPartition {
+            topic_id: reader.topic_id()?,
+            partition: PartitionIndex(reader.i32()?),
+        },
+        partition_epoch: PartitionEpoch(reader.i32()?),
+        news: match reader.u8()? {
+            ISR => PartitionNews::Isr(reader.list(decode_follower)?),
+            LOG => PartitionNews::Log(LogEnd {
+                last_epoch: LeaderEpoch(reader.i32()?),
+                end: Offset(reader.i64()?),
+                is_journaled: reader.bool("journaled")?,
+            }),
+            DAMAGED => PartitionNews::Damaged,
+            _ => return Err(DecodeError::Invalid("kind of report")),
+        },
+    })
+}
+
+fn decode_follower(reader: &mut Reader<'_>) -> Result<(NodeId, BrokerEpoch), DecodeError> {
+    Ok((NodeId(reader.i32()?), BrokerEpoch(reader.i64()?)))
+}
+
+const STAY: u8 = 0;
+const UNFENCE: u8 = 1;
+const FENCE: u8 = 2;
+
+const ISR: u8 = 0;
+const LOG: u8 = 1;
+const DAMAGED: u8 = 2;

@@ -1,0 +1,110 @@
+//! The frames on the listener of the quorum. They have Kafka's framing and request header, with API keys of our own.
+
+use bytes::Bytes;
+use chronik_controller::{ControllerReply, DirectoryId};
+use chronik_model::{NodeId, Offset};
+use chronik_protocol::frame::{seal_frame, start_frame};
+use chronik_protocol::{Reader, RequestHeader, WireError, Writer};
+
+use super::PeersConfig;
+
+/// What an envelope holds, by its API key. Kafka's numbers end far below.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(i16)]
+pub(super) enum Kind {
+    Ping = 10_000,
+    Raft = 10_001,
+    Request = 10_002,
+    Heartbeat = 10_003,
+}
+
+/// What one node tells another on the listener of the quorum.
+#[derive(Debug)]
+pub(super) struct Envelope {
+    pub(super) kind: Kind,
+    pub(super) correlation_id: i32,
+    pub(super) cluster_id: String,
+    pub(super) from: i32,
+    /// Of the node that says it.
+    pub(super) directory: DirectoryId,
+    pub(super) to: i32,
+    pub(super) content: Bytes,
+}
+
+pub(super) fn envelope(
+    config: &PeersConfig,
+    kind: Kind,
+    (to, correlation_id): (NodeId, i32),
+    content: &[u8],
+) -> Bytes {
+    let mut frame = start_frame(content.len() + 64);
+    let header = RequestHeader {
+        api_key: kind as i16,
+        api_version: 0,
+        correlation_id,
+        client_id: None,
+    };
+    header.write(&mut frame);
+    let mut writer = Writer::new(&mut frame, true);
+    writer.string(&config.cluster_id);
+    writer.i32(config.node_id.0);
+    writer.uuid(config.directory.0);
+    writer.i32(to.0);
+    writer.bytes(content);
+    writer.tag_count(0);
+    seal_frame(&mut frame, 0).expect("metadata is far below 2 GiB");
+    frame.freeze()
+}
+
+pub(super) fn read_envelope(frame: &Bytes) -> Result<Envelope, String> {
+    let (header, body) = RequestHeader::decode(frame).map_err(|error| error.to_string())?;
+    let (api_key, version) = (header.api_key, header.api_version);
+    let mut kinds = [Kind::Ping, Kind::Raft, Kind::Request, Kind::Heartbeat].into_iter();
+    let Some(kind) = kinds.find(|kind| (*kind as i16, 0) == (api_key, version)) else {
+        return Err(format!(
+            "request {api_key} version {version}, and this listener serves other nodes of the cluster only"
+        ));
+    };
+    let read = || -> Result<Envelope, WireError> {
+        let mut reader = Reader::new(&body, true);
+        let envelope = Envelope {
+            kind,
+            correlation_id: header.correlation_id,
+            cluster_id: reader.string()?.to_owned(),
+            from: reader.i32()?,
+            directory: DirectoryId(reader.uuid()?),
+            to: reader.i32()?,
+            content: reader.bytes()?,
+        };
+        reader.skip_tags()?;
+        Ok(envelope)
+    };
+    read().map_err(|error| error.to_string())
+}
+
+pub(super) fn encode_answer(correlation_id: i32, reply: &ControllerReply, offset: Offset) -> Bytes {
+    let reply = reply.encode();
+    let mut frame = start_frame(reply.len() + 16);
+    let mut writer = Writer::new(&mut frame, true);
+    writer.i32(correlation_id);
+    writer.i64(offset.0);
+    writer.bytes(&reply);
+    seal_frame(&mut frame, 0).expect("metadata is far below 2 GiB");
+    frame.freeze()
+}
+
+/// An answer that can not be read is as good as none: the asker does not know what came of its request.
+pub(super) fn read_answer(frame: &Bytes) -> Option<(ControllerReply, Offset)> {
+    let mut reader = Reader::new(frame, true);
+    reader.i32().ok()?;
+    let offset = Offset(reader.i64().ok()?);
+    let reply = ControllerReply::decode(&reader.bytes().ok()?).ok()?;
+    Some((reply, offset))
+}
+
+pub(super) fn encode_pong(correlation_id: i32) -> Bytes {
+    let mut frame = start_frame(size_of::<i32>());
+    Writer::new(&mut frame, true).i32(correlation_id);
+    seal_frame(&mut frame, 0).expect("four bytes are far below 2 GiB");
+    frame.freeze()
+}

@@ -1,0 +1,115 @@
+//! Whether another node is still there, judged by the two standing connections with it: one that each node has opened.
+//!
+//! | Both connections have ended, and | Verdict |
+//! | --- | --- |
+//! | two connects in a row are refused | [`Cause::Refused`], at once |
+//! | neither comes back | [`Cause::Ended`], after 500 ms |
+//!
+//! A proxy may refuse connections for a node that runs, but the node's own connection then stands or is back at once. A
+//! paused process keeps its connections: sessions and Raft's timeout deal with that.
+
+use chronik_controller::Cause;
+use chronik_model::Mono;
+
+use super::LinkId;
+
+/// A ping finds a connection that died without a word, and tells the other node whose connection it is.
+const PING_MS: i64 = 500;
+/// After a first attempt at once, connects are this far apart, then twice as far, up to the last.
+const FIRST_BACKOFF_MS: i64 = 10;
+const LAST_BACKOFF_MS: i64 = 1_000;
+const ENDED_MS: i64 = 500;
+const REFUSALS: u32 = 2;
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Watch {
+    /// When the next ping leaves, on a new connection if need be; `None` while one is unanswered.
+    ping_at: Option<Mono>,
+    backoff_ms: i64,
+    /// Connects in a row that were refused.
+    refusals: u32,
+    /// The node has answered on this node's connection, which stands.
+    answers: bool,
+    /// The connection on which the node last pinged, while it stands.
+    inbound: Option<LinkId>,
+    /// Since when neither connection stands.
+    apart_since: Option<Mono>,
+    verdict: Option<Cause>,
+}
+
+impl Watch {
+    pub(super) const fn new(now: Mono) -> Self {
+        Self {
+            ping_at: Some(now),
+            backoff_ms: 0,
+            refusals: 0,
+            answers: false,
+            inbound: None,
+            apart_since: None,
+            verdict: None,
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        let undecided = self.apart_since.filter(|_| self.verdict.is_none());
+        undecided
+            .map(|since| since.plus_ms(ENDED_MS))
+            .into_iter()
+            .chain(self.ping_at)
+            .min()
+    }
+
+    /// Whether a ping is to leave now.
+    pub(super) fn take_ping(&mut self, now: Mono) -> bool {
+        self.ping_at.take_if(|due| *due <= now).is_some()
+    }
+
+    pub(super) fn answered(&mut self, now: Mono) {
+        assert!(self.ping_at.is_none(), "one ping is on its way at a time");
+        (self.answers, self.refusals, self.backoff_ms) = (true, 0, 0);
+        self.ping_at = Some(now.plus_ms(PING_MS));
+    }
+
+    /// This node's connection has ended, or did not come about.
+    pub(super) fn outbound_lost(&mut self, now: Mono, is_refused: bool) {
+        self.answers = false;
+        self.refusals = if is_refused {
+            self.refusals.saturating_add(1)
+        } else {
+            0
+        };
+        self.ping_at = Some(now.plus_ms(self.backoff_ms));
+        self.backoff_ms = (self.backoff_ms * 2).clamp(FIRST_BACKOFF_MS, LAST_BACKOFF_MS);
+    }
+
+    pub(super) fn pinged(&mut self, now: Mono, link: LinkId) {
+        if self.inbound.replace(link) != Some(link) {
+            // The node has just started, or the network has healed.
+            self.refusals = 0;
+            self.ping_at = self.ping_at.map(|_| now);
+        }
+    }
+
+    pub(super) fn inbound_lost(&mut self, link: LinkId) {
+        self.inbound.take_if(|inbound| *inbound == link);
+    }
+
+    /// Why the node counts as gone, if it does.
+    pub(super) const fn verdict(&self) -> Option<Cause> {
+        self.verdict
+    }
+
+    /// Returns whether the verdict has changed.
+    pub(super) fn judge(&mut self, now: Mono) -> bool {
+        let before = self.verdict;
+        if self.answers || self.inbound.is_some() {
+            (self.apart_since, self.verdict) = (None, None);
+        } else if self.refusals >= REFUSALS {
+            self.verdict.get_or_insert(Cause::Refused);
+        } else if self.apart_since.get_or_insert(now).plus_ms(ENDED_MS) <= now {
+            self.verdict.get_or_insert(Cause::Ended);
+        }
+        before != self.verdict
+    }
+}

@@ -1,0 +1,110 @@
+//! Lines for the operator about brokers that come and go, elections, and ISRs that shrink. A change of many partitions is
+//! one line.
+
+use std::collections::BTreeMap;
+
+use chronik_controller::{Cause, MetadataDelta, MetadataImage, PartitionImage};
+use chronik_model::NodeId;
+
+use crate::wiring::Severity;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Event {
+    Elected(NodeId, Cause),
+    Leaderless,
+    Lagging(NodeId),
+    InSync(NodeId),
+}
+
+/// What happened between two images.
+pub(super) fn lines(
+    before: &MetadataImage,
+    image: &MetadataImage,
+    delta: &MetadataDelta,
+) -> Vec<(Severity, String)> {
+    let brokers = delta
+        .brokers_changed
+        .iter()
+        .filter_map(|node| image.broker(*node));
+    let brokers =
+        brokers.filter(|it| before.live_epoch(it.node_id) != image.live_epoch(it.node_id));
+    let mut lines: Vec<_> = brokers.map(|it| of_broker(it.node_id, it.fenced)).collect();
+    let mut events = BTreeMap::new();
+    for partition in &delta.partitions_changed {
+        let states = before
+            .partition(*partition)
+            .zip(image.partition(*partition));
+        let (old, new) = states.expect("a changed partition is in both images");
+        for event in events_of(image, old, new) {
+            events.entry(event).or_insert((*partition, 0)).1 += 1;
+        }
+    }
+    lines.extend(events.into_iter().map(|(event, (first, count))| {
+        let topic = image
+            .topic(first.topic_id)
+            .expect("its partition was found");
+        let first = format!("{}-{}", topic.name, first.partition.0);
+        match count {
+            1 => of_partitions(event, &first),
+            _ => of_partitions(event, &format!("{first} and {} more", count - 1)),
+        }
+    }));
+    lines
+}
+
+fn events_of(image: &MetadataImage, old: &PartitionImage, new: &PartitionImage) -> Vec<Event> {
+    if old.leader_epoch != new.leader_epoch {
+        return vec![new.leader.map_or(Event::Leaderless, |leader| {
+            Event::Elected(leader, new.cause)
+        })];
+    }
+    let event = |node: &NodeId| match (old.isr.contains(node), new.isr.contains(node)) {
+        (true, false) => image.live_epoch(*node).map(|_| Event::Lagging(*node)),
+        (false, true) => Some(Event::InSync(*node)),
+        (true, true) | (false, false) => None,
+    };
+    new.replicas.iter().filter_map(event).collect()
+}
+
+fn of_broker(NodeId(node): NodeId, fenced: Option<Cause>) -> (Severity, String) {
+    match fenced {
+        None => (Severity::Info, format!("node {node} is unfenced")),
+        Some(cause @ Cause::Shutdown) => (
+            Severity::Info,
+            format!("node {node} is fenced (cause: {cause})"),
+        ),
+        Some(cause) => (
+            Severity::Warning,
+            format!("node {node} is fenced (cause: {cause}): check its process, disk and network"),
+        ),
+    }
+}
+
+fn of_partitions(event: Event, partitions: &str) -> (Severity, String) {
+    match event {
+        Event::Elected(NodeId(node), cause @ Cause::Unclean) => (
+            Severity::Warning,
+            format!(
+                "node {node} is elected for {partitions} (cause: {cause}): acknowledged records may be lost"
+            ),
+        ),
+        Event::Elected(NodeId(node), cause) => (
+            Severity::Info,
+            format!("node {node} is elected for {partitions} (cause: {cause})"),
+        ),
+        Event::Leaderless => (
+            Severity::Warning,
+            format!("no leader for {partitions}: start the nodes that were in sync last"),
+        ),
+        Event::Lagging(NodeId(node)) => (
+            Severity::Warning,
+            format!(
+                "node {node} lags and has left the ISR of {partitions}: check its disk and its network"
+            ),
+        ),
+        Event::InSync(NodeId(node)) => (
+            Severity::Info,
+            format!("node {node} is in sync for {partitions}"),
+        ),
+    }
+}

@@ -1,0 +1,91 @@
+//! This broker's side of its session with the controller: what the next heartbeat says, and when it leaves.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_controller::{BrokerWish, Cause, Heartbeat, PartitionReport};
+use chronik_model::{Mono, NodeId, TopicPartition};
+
+use crate::messages::ShardId;
+use crate::view::ClusterView;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Session {
+    /// What shards have reported, until a change of the partition outdates it.
+    reports: BTreeMap<TopicPartition, PartitionReport>,
+    /// The shards whose journal does not move.
+    stuck: BTreeSet<ShardId>,
+    is_stopping: bool,
+    /// The controller that got the last heartbeat, and its term.
+    greeted: Option<(NodeId, u64)>,
+    /// When the next heartbeat leaves; `None` for at once.
+    due: Option<Mono>,
+}
+
+impl Session {
+    pub(super) fn report(&mut self, reports: Vec<PartitionReport>) {
+        assert!(!reports.is_empty(), "a shard reports only news");
+        for report in reports {
+            // Two threads may step a shard in turn, and deliver its messages in the other order.
+            let known = self.reports.get(&report.partition);
+            if known.is_none_or(|known| known.partition_epoch <= report.partition_epoch) {
+                self.reports.insert(report.partition, report);
+            }
+        }
+        self.hurry();
+    }
+
+    pub(super) fn set_stuck(&mut self, shard: ShardId, is_stuck: bool) {
+        if is_stuck {
+            self.stuck.insert(shard);
+        } else {
+            self.stuck.remove(&shard);
+        }
+        self.hurry();
+    }
+
+    pub(super) fn stop(&mut self) {
+        assert!(!self.is_stopping, "a broker stops once");
+        self.is_stopping = true;
+        self.hurry();
+    }
+
+    /// There is news: the next heartbeat does not wait.
+    pub(super) const fn hurry(&mut self) {
+        self.due = None;
+    }
+
+    /// Why this broker wants others to take over, if it does.
+    pub(super) fn leaving(&self) -> Option<Cause> {
+        let stuck = (!self.stuck.is_empty()).then_some(Cause::Stuck);
+        stuck.or_else(|| self.is_stopping.then_some(Cause::Shutdown))
+    }
+
+    /// The next heartbeat, if one is due. All shards have acted on `view`. `is_outdated` judges by the newest metadata.
+    pub(super) fn heartbeat(
+        &mut self,
+        now: Mono,
+        controller: (NodeId, u64),
+        view: &ClusterView,
+        is_outdated: impl Fn(&PartitionReport) -> bool,
+    ) -> Option<Heartbeat> {
+        let broker_epoch = view.broker_epoch()?;
+        if self.greeted == Some(controller) && self.due > Some(now) {
+            return None;
+        }
+        self.greeted = Some(controller);
+        self.due = Some(now + view.broker.cluster.heartbeat_interval);
+        self.reports.retain(|_, report| !is_outdated(report));
+        Some(Heartbeat {
+            node_id: view.node_id,
+            broker_epoch,
+            applied: view.image.offset(),
+            wish: match self.leaving() {
+                Some(cause) => BrokerWish::Fence(cause),
+                None if view.is_live() => BrokerWish::Stay,
+                None => BrokerWish::Unfence,
+            },
+            reports: self.reports.values().cloned().collect(),
+        })
+    }
+}

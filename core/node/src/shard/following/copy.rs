@@ -1,0 +1,132 @@
+//! What a follower does with the leader's answer for one partition: it truncates, appends and deletes.
+
+use chronik_model::batch::batches;
+use chronik_model::{ErrorCode, LeaderEpoch, Offset};
+use chronik_protocol::fetch::replica::ReplicaRecords;
+use chronik_storage::LogSlot;
+
+use super::epoch_end;
+use super::fetcher::Followed;
+use crate::shard::{Control, Shard, ShardOutputs};
+
+impl Shard {
+    /// Makes the log more like the leader's.
+    ///
+    /// # Errors
+    /// The partition should pause. There is a text if the answer itself is wrong.
+    pub(super) fn take_records(
+        &mut self,
+        followed: &mut Followed,
+        found: &ReplicaRecords,
+        out: &mut ShardOutputs,
+    ) -> Result<(), Option<String>> {
+        let slot = followed.slot;
+        assert!(self.partition_of(slot).is_none(), "a leader copies nothing");
+        let is_out_of_range = found.error_code == ErrorCode::OffsetOutOfRange.code();
+        let has_failed = found.error_code != ErrorCode::None.code() && !is_out_of_range;
+        // The views of the two nodes differ, or one of them has trouble with its disk.
+        if has_failed || self.store.offline().is_some() {
+            return Err(None);
+        }
+        if found.log_start.0 < 0 || found.diverging.is_some_and(|(_, end)| end.0 < 0) {
+            return Err(Some("an offset is negative".to_owned()));
+        }
+        if is_out_of_range {
+            self.start_anew(slot, found.log_start, out);
+            return Ok(());
+        }
+        if let Some((epoch, end)) = found.diverging {
+            self.cut_off(slot, epoch, end, out);
+            return Ok(());
+        }
+        // Deleting comes first: it may be what a full disk needs.
+        self.take_log_start(followed, found);
+        if !found.records.is_empty() {
+            self.store.check_writable(slot).or(Err(None))?;
+            let copied = self.append_copies(followed, &found.records);
+            self.store.end_run();
+            copied?;
+        }
+        let log = self.held_log(slot);
+        let committed = found.high_watermark.min(log.log_end);
+        if committed > log.high_watermark() {
+            self.store.set_high_watermark(slot, committed);
+        }
+        Ok(())
+    }
+
+    /// Deletes what the leader has deleted. The log may begin there already, but only the journal's answer says that it
+    /// will after a crash.
+    fn take_log_start(&mut self, followed: &mut Followed, found: &ReplicaRecords) {
+        let log = self.held_log(followed.slot);
+        let start = found.log_start.min(log.stable_end());
+        if followed.log_start < start {
+            (followed.log_start, followed.is_start_durable) = (start, false);
+            let start = start.max(log.log_start);
+            let token = self.control(Control::FollowLogStart {
+                partition: found.partition,
+                leader_epoch: followed.leader_epoch,
+            });
+            self.store.delete_records(followed.slot, start, Some(token));
+        }
+    }
+
+    /// Appends batches with the leader's offsets, epochs and times.
+    fn append_copies(&mut self, followed: &mut Followed, records: &[u8]) -> Result<(), String> {
+        let (slot, leader_epoch) = (followed.slot, followed.leader_epoch);
+        for batch in batches(records) {
+            let batch = batch.map_err(|error| error.to_string())?;
+            batch.check_crc().map_err(|error| error.to_string())?;
+            let header = batch.header();
+            let log = self.held_log(slot);
+            let base = header.base_offset();
+            if header.leader_epoch() > leader_epoch {
+                return Err(format!(
+                    "the batch at offset {base} is of a later leader epoch"
+                ));
+            }
+            if base < log.log_end {
+                // DeleteRecords may put the log start inside a batch. An empty copy takes that batch whole.
+                let holds_start = log.log_start == log.log_end
+                    && base.0 >= 0
+                    && header.last_offset() >= log.log_end;
+                if !holds_start {
+                    return Err(format!("offset {base} comes in place of {}", log.log_end));
+                }
+                self.store.reset(slot, base, None);
+                followed.log_start = Offset::ZERO;
+            }
+            self.store.append_copy(slot, header, batch.bytes());
+            assert_eq!(
+                self.held_log(slot).log_end,
+                header.last_offset().next(),
+                "a copy has the offsets of its leader"
+            );
+        }
+        Ok(())
+    }
+
+    /// This log went another way than the leader's: the records that the leader does not have go (rule T3).
+    fn cut_off(&mut self, slot: LogSlot, epoch: LeaderEpoch, end: Offset, out: &mut ShardOutputs) {
+        let log = self.held_log(slot);
+        let end = end.min(epoch_end(log, epoch).1);
+        out.notes.push(format!(
+            "{}: cut from offset {} to {end}, where its leader went another way",
+            log.directory, log.log_end
+        ));
+        self.store.truncate(slot, end, None);
+        assert!(
+            self.held_log(slot).log_end <= end,
+            "a truncation takes effect at once"
+        );
+    }
+
+    /// The leader has deleted what comes next here: the copy goes on where the leader's log begins (rule T6).
+    fn start_anew(&mut self, slot: LogSlot, log_start: Offset, out: &mut ShardOutputs) {
+        out.notes.push(format!(
+            "{}: begins anew at offset {log_start}, as its leader has nothing before that",
+            self.held_log(slot).directory
+        ));
+        self.store.reset(slot, log_start, None);
+    }
+}

@@ -1,0 +1,225 @@
+//! Partitions that this node leads: the start and the end of a leader epoch, and the ISR in between.
+
+use std::time::Duration;
+
+use chronik_controller::{
+    PartitionEpoch, PartitionImage, PartitionNews, PartitionReport, TopicImage,
+};
+use chronik_coordinator::GroupCoordinator;
+use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Now, TopicPartition, mutant};
+use chronik_replication::{Member, Membership, Position, Replica};
+use chronik_storage::LogSlot;
+
+use super::partition::Partition;
+use super::{OFFSETS_TOPIC, Shard, ShardOutputs};
+use crate::messages::ShardReply;
+use crate::view::ClusterView;
+
+/// How often a leader looks for followers that lag.
+const LAG_CHECK: Duration = Duration::from_millis(500);
+
+/// What a shard keeps of all the partitions that it leads.
+#[derive(Debug, Default)]
+pub(super) struct Leading {
+    /// How many of them have other replicas.
+    replicated: usize,
+    /// When their ISRs are looked at next.
+    pub(super) check_at: Option<Mono>,
+}
+
+impl Shard {
+    /// Whether other nodes fetch from this shard.
+    #[must_use]
+    pub const fn has_followers(&self) -> bool {
+        self.leading.replicated > 0
+    }
+
+    /// This node leads the partition whose log is in `slot`, from now on or still.
+    pub(super) fn lead(
+        &mut self,
+        now: Now,
+        view: &ClusterView,
+        (topic, state): (&TopicImage, &PartitionImage),
+        slot: LogSlot,
+        out: &mut ShardOutputs,
+    ) {
+        assert!(
+            view.is_current,
+            "a broker leads nothing before its registration"
+        );
+        let membership = membership(view, topic, state);
+        if self.leader_epoch(slot) == Some(state.leader_epoch) {
+            return self.update_isr(now, slot, &membership, out);
+        }
+        assert!(
+            self.leader_epoch(slot) < Some(state.leader_epoch),
+            "leader epochs only rise"
+        );
+        let partition = self.held_log(slot).partition;
+        self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
+        self.following.unfollow(partition);
+        let log = self.held_log(slot);
+        let is_alone = membership.followers.is_empty() || mutant!(NewLeaderCommitsItsLog);
+        let committed = if is_alone {
+            log.stable_end()
+        } else {
+            log.high_watermark()
+        };
+        let mut replica = Replica::leading(
+            now.mono,
+            state.leader_epoch,
+            &membership,
+            committed,
+            log.log_end,
+        );
+        replica.advance(log.stable_end());
+        if replica.has_followers() {
+            self.leading.replicated += 1;
+            self.leading.check_at.get_or_insert(now.mono + LAG_CHECK);
+            self.store
+                .set_high_watermark(slot, replica.high_watermark());
+        }
+        self.host(slot, Partition::new(partition, replica));
+        if topic.name.as_str() == OFFSETS_TOPIC {
+            self.lead_coordinator::<GroupCoordinator>(slot, view, out);
+        }
+    }
+
+    /// Ends this node's leadership of a partition, if it has it. Every request that waits gets `error`.
+    pub(super) fn resign(
+        &mut self,
+        partition: TopicPartition,
+        error: ErrorCode,
+        out: &mut ShardOutputs,
+    ) {
+        if let Some(slot) = self.slots.remove(&partition) {
+            self.resign_coordinator::<GroupCoordinator>(slot, out);
+            let led = self
+                .partitions
+                .get_mut(slot.0 as usize)
+                .and_then(Option::take);
+            let mut led = led.expect("a partition with a slot is led");
+            assert_eq!(led.partition, partition, "a slot stays with its partition");
+            self.leading.replicated -= usize::from(led.replica.has_followers());
+            led.refuse_waiting(error, out);
+            out.replies.extend(
+                self.watches
+                    .fire(partition)
+                    .into_iter()
+                    .map(ShardReply::FetchReady),
+            );
+            self.wake_followers(partition, out);
+        }
+    }
+
+    fn update_isr(
+        &mut self,
+        now: Now,
+        slot: LogSlot,
+        membership: &Membership,
+        out: &mut ShardOutputs,
+    ) {
+        let led = self.led_mut(slot);
+        assert_eq!(
+            led.replica.has_followers(),
+            !membership.followers.is_empty(),
+            "replicas stay for a whole leader epoch"
+        );
+        let (partition, moved) = (led.partition, led.replica.update(now.mono, membership));
+        if !led.replica.has_min_isr() {
+            assert!(!moved, "the high watermark stands still below min ISR");
+            led.parked
+                .refuse(ErrorCode::NotEnoughReplicasAfterAppend, out);
+        }
+        self.review_isr(now, slot, moved, out);
+        // The Fetch of a follower that was fenced counts now.
+        self.wake_followers(partition, out);
+    }
+
+    /// A follower's log agrees with this one, and is on its disk up to `position`.
+    pub(super) fn follower_has(
+        &mut self,
+        now: Now,
+        slot: LogSlot,
+        follower: (NodeId, BrokerEpoch),
+        position: Position,
+        out: &mut ShardOutputs,
+    ) {
+        let log = self.held_log(slot);
+        assert!(
+            position.end <= log.log_end,
+            "a follower that agrees is not ahead"
+        );
+        let leader_end = log.replicable_end();
+        let moved = self
+            .led_mut(slot)
+            .replica
+            .fetched(now.mono, follower, position, leader_end);
+        self.review_isr(now, slot, moved, out);
+    }
+
+    /// Looks for followers that have stopped fetching.
+    pub(super) fn check_lag(&mut self, now: Now, out: &mut ShardOutputs) {
+        if self
+            .leading
+            .check_at
+            .take_if(|due| *due <= now.mono)
+            .is_some()
+            && self.has_followers()
+        {
+            self.leading.check_at = Some(now.mono + LAG_CHECK);
+            for slot in self.store.slots().collect::<Vec<_>>() {
+                if let Some(led) = self.partition_mut(slot) {
+                    let moved = led.replica.forget_slow_joiners(now.mono);
+                    self.review_isr(now, slot, moved, out);
+                }
+            }
+        }
+    }
+
+    /// Acts on news of the followers. `moved`: the high watermark has.
+    fn review_isr(&mut self, now: Now, slot: LogSlot, moved: bool, out: &mut ShardOutputs) {
+        if moved {
+            self.show(slot, out);
+        }
+        let view = self.view.as_ref().expect("a view has named the leader");
+        let max_lag = view.broker.cluster.replica_lag_time_max;
+        let log = self.held_log(slot);
+        let own = Position {
+            log_start: log.log_start,
+            end: log.replicable_end(),
+        };
+        let led = self.led_mut(slot);
+        led.answer_deletions(out);
+        let report = led
+            .replica
+            .propose(now.mono, own, max_lag)
+            .map(|proposal| PartitionReport {
+                partition: led.partition,
+                partition_epoch: PartitionEpoch(proposal.partition_epoch),
+                news: PartitionNews::Isr(proposal.followers.clone()),
+            });
+        self.reports.extend(report);
+    }
+
+    /// Lets the waiting fetches of followers look again.
+    pub(super) fn wake_followers(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
+        let fired = self.follower_watches.fire(partition);
+        out.replies
+            .extend(fired.into_iter().map(ShardReply::FetchReady));
+    }
+}
+
+fn membership(view: &ClusterView, topic: &TopicImage, state: &PartitionImage) -> Membership {
+    let others = state.replicas.iter().filter(|node| **node != view.node_id);
+    let member = |node_id: &NodeId| Member {
+        node_id: *node_id,
+        broker_epoch: view.image.live_epoch(*node_id),
+        is_in_sync: state.isr.contains(node_id),
+    };
+    Membership {
+        partition_epoch: state.partition_epoch.0,
+        min_isr: view.image.min_isr(topic, state),
+        followers: others.map(member).collect(),
+    }
+}

@@ -1,0 +1,69 @@
+//! What a leader knows of one follower in its epoch.
+
+use chronik_model::{BrokerEpoch, Mono, NodeId, Offset};
+
+/// Another replica, as the metadata describes it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Member {
+    /// Its broker.
+    pub node_id: NodeId,
+    /// The broker's epoch; `None` while it is fenced.
+    pub broker_epoch: Option<BrokerEpoch>,
+    /// Whether the controller has it in the ISR.
+    pub is_in_sync: bool,
+}
+
+/// What a follower's Fetch says is on its disk. Its log agrees with the leader's up to there.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Position {
+    /// Its first offset.
+    pub log_start: Offset,
+    /// The offset behind its last record.
+    pub end: Offset,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Follower {
+    pub(crate) member: Member,
+    /// `None` before its first Fetch.
+    pub(crate) position: Option<Position>,
+    /// The follower has everything that the leader had at this time.
+    pub(crate) caught_up_at: Mono,
+    /// The time of its last Fetch, and the leader's end then.
+    last_fetch: Option<(Mono, Offset)>,
+    /// It keeps pace outside the ISR. The high watermark waits for it, or it could never reach that under load.
+    pub(crate) is_joining: bool,
+}
+
+impl Follower {
+    /// Lag counts from `now`, so that a new leader drops no follower before its first Fetch.
+    pub(crate) const fn new(member: Member, now: Mono) -> Self {
+        Self {
+            member,
+            position: None,
+            caught_up_at: now,
+            last_fetch: None,
+            is_joining: false,
+        }
+    }
+
+    /// Notes a Fetch. Returns whether the follower has all that the leader could give it the time before.
+    pub(crate) fn fetched(&mut self, now: Mono, position: Position, leader_end: Offset) -> bool {
+        let this_fetch = (now, leader_end);
+        let fetches = [Some(this_fetch), self.last_fetch.replace(this_fetch)];
+        let reached = fetches
+            .into_iter()
+            .flatten()
+            .find(|(_, end)| *end <= position.end);
+        self.position = Some(position);
+        if let Some((at, _)) = reached {
+            self.caught_up_at = self.caught_up_at.max(at);
+        }
+        reached.is_some()
+    }
+
+    pub(crate) fn has(&self, wanted: Position) -> bool {
+        self.position
+            .is_some_and(|own| own.end >= wanted.end && own.log_start >= wanted.log_start)
+    }
+}

@@ -1,0 +1,196 @@
+//! One test per rule. The leader has the followers 1 and 2, began its epoch at offset 10, and knows 4 to be committed.
+
+use std::time::Duration;
+
+use chronik_model::{BrokerEpoch, LeaderEpoch, Mono, NodeId, Offset};
+
+use crate::{Member, Membership, Position, Replica};
+
+const LIFE: BrokerEpoch = BrokerEpoch(7);
+const MAX_LAG: Duration = Duration::from_secs(30);
+
+struct Leader {
+    replica: Replica,
+    now: Mono,
+    end: i64,
+}
+
+fn membership(partition_epoch: i32, isr: &[i32]) -> Membership {
+    let member = |id| Member {
+        node_id: NodeId(id),
+        broker_epoch: Some(LIFE),
+        is_in_sync: isr.contains(&id),
+    };
+    Membership {
+        partition_epoch,
+        min_isr: 2,
+        followers: vec![member(1), member(2)],
+    }
+}
+
+const fn up_to(end: i64) -> Position {
+    Position {
+        log_start: Offset::ZERO,
+        end: Offset(end),
+    }
+}
+
+impl Leader {
+    fn with_isr(isr: &[i32]) -> Self {
+        let now = Mono(0).plus_ms(100_000);
+        let replica = Replica::leading(
+            now,
+            LeaderEpoch(3),
+            &membership(0, isr),
+            Offset(4),
+            Offset(10),
+        );
+        let mut leader = Self {
+            replica,
+            now,
+            end: 0,
+        };
+        leader.writes(10);
+        leader
+    }
+
+    fn writes(&mut self, end: i64) {
+        self.end = end;
+        self.replica.advance(Offset(end));
+    }
+
+    /// Returns the high watermark.
+    fn hears(&mut self, follower: i32, end: i64) -> i64 {
+        self.replica.fetched(
+            self.now,
+            (NodeId(follower), LIFE),
+            up_to(end),
+            Offset(self.end),
+        );
+        self.replica.high_watermark().0
+    }
+
+    /// Returns the high watermark.
+    fn sees(&mut self, membership: &Membership) -> i64 {
+        self.replica.update(self.now, membership);
+        self.replica.high_watermark().0
+    }
+
+    fn waits(&mut self, ms: i64) {
+        self.now = self.now.plus_ms(ms);
+        self.replica.forget_slow_joiners(self.now);
+    }
+
+    fn proposes(&mut self) -> Option<Vec<i32>> {
+        let proposal = self.replica.propose(self.now, up_to(self.end), MAX_LAG)?;
+        Some(proposal.followers.iter().map(|(node, _)| node.0).collect())
+    }
+}
+
+#[test]
+fn the_high_watermark_is_the_smallest_durable_end_and_never_moves_back() {
+    let mut leader = Leader::with_isr(&[1, 2]);
+    assert_eq!(leader.hears(1, 12), 4, "nothing is heard of the other");
+    assert_eq!(leader.hears(2, 6), 6);
+    assert!(!leader.replica.is_caught_up());
+    assert_eq!(leader.hears(2, 12), 10, "the leader's own disk counts");
+    assert!(leader.replica.is_caught_up());
+    assert_eq!(leader.hears(2, 6), 10);
+}
+
+#[test]
+fn the_high_watermark_stands_still_below_min_isr() {
+    let mut leader = Leader::with_isr(&[]);
+    assert_eq!(leader.hears(1, 10), 4);
+    assert_eq!(leader.proposes(), Some(vec![1]));
+    assert_eq!(leader.hears(1, 10), 4, "a proposal is not enough");
+    assert_eq!(leader.sees(&membership(1, &[1])), 10);
+}
+
+#[test]
+fn a_follower_joins_only_with_all_records_of_earlier_epochs() {
+    let mut leader = Leader::with_isr(&[1]);
+    leader.hears(2, 9);
+    assert_eq!(leader.proposes(), None);
+    leader.hears(2, 10);
+    assert_eq!(leader.proposes(), Some(vec![1, 2]));
+    assert_eq!(leader.proposes(), None, "one proposal at a time");
+}
+
+#[test]
+fn a_proposed_follower_holds_the_high_watermark_until_the_answer() {
+    let mut leader = Leader::with_isr(&[1]);
+    leader.hears(2, 10);
+    assert_eq!(leader.proposes(), Some(vec![1, 2]));
+    leader.writes(20);
+    leader.waits(5_000);
+    assert_eq!(leader.hears(1, 20), 10);
+    assert_eq!(leader.sees(&membership(0, &[1])), 10);
+    assert_eq!(
+        leader.sees(&membership(1, &[1])),
+        20,
+        "the controller said no"
+    );
+}
+
+#[test]
+fn a_slow_follower_counts_until_the_controller_has_removed_it() {
+    let mut leader = Leader::with_isr(&[1, 2]);
+    leader.hears(1, 10);
+    leader.waits(30_000);
+    assert_eq!(leader.proposes(), None, "lag counts from the election");
+    leader.waits(1);
+    assert_eq!(leader.proposes(), Some(vec![1]));
+    assert_eq!(leader.hears(1, 10), 4);
+    assert_eq!(leader.sees(&membership(1, &[1])), 10);
+}
+
+#[test]
+fn a_follower_that_is_always_one_fetch_behind_stays_in_sync() {
+    let mut leader = Leader::with_isr(&[1]);
+    for end in 10..100 {
+        leader.writes(end + 1);
+        leader.hears(1, end);
+        leader.waits(1_000);
+        assert_eq!(leader.proposes(), None);
+    }
+}
+
+#[test]
+fn the_high_watermark_waits_a_moment_for_a_follower_that_keeps_pace() {
+    let mut leader = Leader::with_isr(&[1]);
+    leader.hears(2, 0);
+    leader.writes(20);
+    leader.hears(1, 20);
+    leader.hears(2, 10);
+    leader.writes(30);
+    assert_eq!(leader.hears(1, 30), 20);
+    leader.waits(1_000);
+    assert_eq!(leader.hears(1, 30), 30);
+}
+
+#[test]
+fn the_position_of_a_former_process_does_not_count() {
+    let mut leader = Leader::with_isr(&[1]);
+    leader.hears(2, 10);
+    let mut restarted = membership(0, &[1]);
+    restarted.followers[1].broker_epoch = Some(BrokerEpoch(8));
+    leader.sees(&restarted);
+    leader.hears(2, 10);
+    assert_eq!(leader.proposes(), None);
+}
+
+#[test]
+fn records_are_deleted_once_the_whole_isr_has_deleted_them() {
+    let mut leader = Leader::with_isr(&[1]);
+    leader.hears(1, 10);
+    assert!(!leader.replica.all_start_at(Offset(3)));
+    let position = Position {
+        log_start: Offset(3),
+        ..up_to(10)
+    };
+    leader
+        .replica
+        .fetched(leader.now, (NodeId(1), LIFE), position, Offset(10));
+    assert!(leader.replica.all_start_at(Offset(3)));
+}
