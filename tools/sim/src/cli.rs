@@ -12,7 +12,7 @@ mod scenarios;
 mod tally;
 
 use std::num::NonZeroUsize;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::process::ExitCode;
 use std::thread;
 
@@ -60,12 +60,12 @@ struct DrawArgs {
     /// Kinds of faults, by comma; `all` or `none`
     #[arg(long, default_value = "all", value_parser = Kinds::parse)]
     faults: Kinds,
-    /// Operations that clients do, at least
-    #[arg(long, default_value_t = Options::default().operations)]
-    operations: u64,
-    /// Brokers there are
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=i64::from(MOST_BROKERS)))]
-    brokers: u16,
+    /// Operations that clients do, at least; by default 2000, and 400 in a cluster
+    #[arg(long)]
+    operations: Option<u64>,
+    /// Brokers there are; with 3..5 the seed draws three, four or five
+    #[arg(long, default_value = "1", value_parser = parse_brokers)]
+    brokers: RangeInclusive<u16>,
     /// A deliberate bug to switch on
     #[cfg(mutants)]
     #[arg(long)]
@@ -143,11 +143,11 @@ impl Kinds {
 
 impl DrawArgs {
     fn options(&self) -> Options {
+        let defaults = Options::of_brokers(self.brokers.clone());
         Options {
             kinds: self.faults.kinds.clone(),
-            operations: self.operations,
-            brokers: self.brokers,
-            ..Options::default()
+            operations: self.operations.unwrap_or(defaults.operations),
+            ..defaults
         }
     }
 
@@ -163,17 +163,18 @@ impl DrawArgs {
 
     /// The options that repeat what these say.
     fn words(&self) -> String {
-        let defaults = Options::default();
         let mut words = String::new();
         if self.faults.words != "all" {
             words.push_str(" --faults ");
             words.push_str(&self.faults.words);
         }
-        if self.operations != defaults.operations {
-            words.push_str(&format!(" --operations {}", self.operations));
+        if let Some(operations) = self.operations {
+            words.push_str(&format!(" --operations {operations}"));
         }
-        if self.brokers != defaults.brokers {
-            words.push_str(&format!(" --brokers {}", self.brokers));
+        match self.brokers.clone().into_inner() {
+            (_, 1) => {}
+            (fewest, most) if fewest == most => words.push_str(&format!(" --brokers {most}")),
+            (fewest, most) => words.push_str(&format!(" --brokers {fewest}..{most}")),
         }
         #[cfg(mutants)]
         if let Some(mutant) = self.mutant {
@@ -234,6 +235,16 @@ fn parse_range(text: &str) -> Result<Range<u64>, String> {
         .ok_or_else(|| format!("{text:?} is not of the form 0..200"))
 }
 
+fn parse_brokers(text: &str) -> Result<RangeInclusive<u16>, String> {
+    let (fewest, most) = text.split_once("..").unwrap_or((text, text));
+    match (fewest.parse(), most.parse()) {
+        (Ok(fewest @ 1..), Ok(most @ ..=MOST_BROKERS)) if fewest <= most => Ok(fewest..=most),
+        _ => Err(format!(
+            "{text:?} is not of the form 3 or 3..5, with 1 to {MOST_BROKERS} brokers"
+        )),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use clap::{CommandFactory, Parser};
@@ -252,6 +263,7 @@ mod tests {
             "chronik-sim run --seed 7 --faults crash,torn",
             "chronik-sim run --seed 7 --faults none --operations 50",
             "chronik-sim run --seed 7 --brokers 3",
+            "chronik-sim run --seed 7 --brokers 3..5",
         ] {
             let parsed = Cli::try_parse_from(line.split_whitespace()).unwrap();
             let Command::Run(args) = parsed.command else {
@@ -267,6 +279,8 @@ mod tests {
             "chronik-sim run",
             "chronik-sim run --seed 1 --seeds 1..2",
             "chronik-sim run --seeds 2..2",
+            "chronik-sim run --seed 1 --brokers 5..3",
+            "chronik-sim run --seed 1 --brokers 0",
             "chronik-sim run --seed 1 --faults smash",
             "chronik-sim run --seeds 1..2 --trace",
         ] {

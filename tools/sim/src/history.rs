@@ -1,8 +1,10 @@
 //! What clients did and saw. The checkers believe nothing else.
 
-use chronik_model::{Mono, TopicId};
+use std::fmt;
 
-use crate::actor::ActorId;
+use chronik_model::{Mono, TopicId, TopicPartition};
+
+use crate::actor::{ActorId, BrokerId};
 
 /// A partition of one life of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -11,6 +13,21 @@ pub struct Place {
     pub topic: TopicId,
     /// Index of the partition.
     pub partition: i32,
+}
+
+impl From<TopicPartition> for Place {
+    fn from(partition: TopicPartition) -> Self {
+        Self {
+            topic: partition.topic_id,
+            partition: partition.partition.0,
+        }
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "partition {} of {}", self.partition, self.topic)
+    }
 }
 
 /// The value of one record: no two records of a run have the same.
@@ -272,6 +289,21 @@ pub enum Happening {
     Forgotten,
     /// All that was ever stored is gone with its disk.
     Wiped,
+    /// A broker of a cluster begins to lead a partition.
+    Leads {
+        /// The partition.
+        place: Place,
+        /// The leader.
+        broker: BrokerId,
+        /// The leader epoch.
+        epoch: i32,
+        /// Whether the partition holds groups, so that its leader is their coordinator.
+        coordinates: bool,
+    },
+    /// The leader of a partition in this epoch stops leading, or dies.
+    Resigns(Place, i32),
+    /// The new leader of a partition with `flush.messages` above 1 lacks committed records, as power cuts allow.
+    Shortened(Place),
     /// The faults are over.
     Healed,
 }

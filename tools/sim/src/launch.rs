@@ -40,8 +40,7 @@ impl Launch {
     pub fn of_scenario(scenario: &Scenario) -> Self {
         let mut options = Options {
             operations: scenario.operations,
-            brokers: scenario.brokers,
-            ..Options::default()
+            ..Options::of_brokers(scenario.brokers..=scenario.brokers)
         };
         if let Faults::Drawn(kinds) = &scenario.faults {
             options.kinds.clone_from(kinds);

@@ -49,11 +49,19 @@ pub enum FaultKind {
     Restart,
     /// The disk is replaced by an empty one.
     Wipe,
+    /// Bytes stand still between the broker and one or all others, in one direction or both. Clients still reach it.
+    Cut,
+    /// The broker's frontends and shards stand still, while it goes on voting and sending heartbeats.
+    Stall,
+    /// Several or all brokers die at once, mostly with their power, and come back one by one.
+    Blackout,
+    /// The disk is replaced by an older copy of itself.
+    Rollback,
 }
 
 impl FaultKind {
     /// Every kind with its name.
-    pub const ALL: [(Self, &'static str); 18] = [
+    pub const ALL: [(Self, &'static str); 22] = [
         (Self::Crash, "crash"),
         (Self::Power, "power"),
         (Self::Torn, "torn"),
@@ -72,7 +80,29 @@ impl FaultKind {
         (Self::Clock, "clock"),
         (Self::Restart, "restart"),
         (Self::Wipe, "wipe"),
+        (Self::Cut, "cut"),
+        (Self::Stall, "stall"),
+        (Self::Blackout, "blackout"),
+        (Self::Rollback, "rollback"),
     ];
+
+    /// Whether it happens in clusters only.
+    #[must_use]
+    pub const fn needs_cluster(self) -> bool {
+        matches!(
+            self,
+            Self::Cut | Self::Stall | Self::Blackout | Self::Rollback
+        )
+    }
+
+    /// Whether it may destroy what a disk has synced.
+    #[must_use]
+    pub const fn spoils_disk(self) -> bool {
+        matches!(
+            self,
+            Self::Rot | Self::Checkpoint | Self::Wipe | Self::Rollback
+        )
+    }
 
     /// Its name.
     #[must_use]
@@ -132,6 +162,8 @@ pub struct Odds {
     pub kinds: Vec<FaultKind>,
     /// How many faults there are.
     pub count: u64,
+    /// Faults begin at this time or later.
+    pub from: Mono,
     /// Faults begin before this time.
     pub until: Mono,
     /// Brokers there are.
@@ -143,7 +175,7 @@ const AGAIN_PERCENT: u64 = 25;
 const SOON_NS: u64 = 200_000_000;
 
 impl Plan {
-    /// Draws a plan. At least two crashes are in it where crashes are among the kinds.
+    /// Draws a plan. It has crashes if crashes are among the kinds.
     #[must_use]
     pub fn draw(rng: &mut Rng, odds: &Odds) -> Self {
         let crashes: Vec<_> = odds
@@ -152,9 +184,10 @@ impl Plan {
             .copied()
             .filter(|kind| matches!(kind, FaultKind::Crash | FaultKind::Power))
             .collect();
+        let sure_crashes = if odds.brokers > 1 { 1 } else { 3 };
         let mut faults: Vec<Fault> = Vec::new();
         for index in 0..odds.count {
-            let from = if index < 3 && !crashes.is_empty() {
+            let from = if index < sure_crashes && !crashes.is_empty() {
                 &crashes
             } else {
                 &odds.kinds
@@ -163,20 +196,40 @@ impl Plan {
             let Some(kind) = usize::try_from(drawn).ok().and_then(|it| from.get(it)) else {
                 break;
             };
-            let at = rng.below(odds.until.0);
+            let at = odds.from.0 + rng.below(odds.until.0 - odds.from.0);
             // What has just come back is hit again: not everything is as it was yet.
             let soon = rng.below(SOON_NS);
             let again = faults.last().filter(|_| rng.below(100) < AGAIN_PERCENT);
-            let again = again.map(|before| before.at.0 + before.lasts_ns + soon);
+            let again = again.map(|before| {
+                // In a cluster, so is a failover that has just begun.
+                let is_during = odds.brokers > 1 && rng.below(2) == 0;
+                before.at.0 + soon + if is_during { 0 } else { before.lasts_ns }
+            });
             faults.push(Fault {
                 at: Mono(again.filter(|again| *again < odds.until.0).unwrap_or(at)),
                 broker: BrokerId(u16::try_from(rng.below(u64::from(odds.brokers))).unwrap_or(0)),
                 kind: *kind,
-                lasts_ns: 1 << (20 + rng.below(12)),
+                lasts_ns: duration_ns(rng, *kind, odds.brokers),
                 seed: rng.next_u64(),
             });
         }
         faults.sort_by_key(|fault| (fault.at, fault.seed));
         Self { faults }
     }
+}
+
+/// In a cluster, faults end before and after each timeout: of a refusal, an election, a lagging follower and a session.
+fn duration_ns(rng: &mut Rng, kind: FaultKind, brokers: u16) -> u64 {
+    if brokers == 1 {
+        return 1 << (20 + rng.below(12));
+    }
+    let is_silent = matches!(kind, FaultKind::Cut | FaultKind::Stall | FaultKind::Pause);
+    let most_ms = match rng.below(8) + if is_silent { 3 } else { 0 } {
+        0 => 10,
+        1 | 2 => 100,
+        3 | 4 => 600,
+        5 | 6 => 2_000,
+        _ => 5_000,
+    };
+    (most_ms / 2 + rng.below(most_ms / 2)) * 1_000_000
 }

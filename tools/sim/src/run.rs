@@ -51,6 +51,8 @@ pub struct Report {
     pub simulated_ns: u64,
     /// What was exercised.
     pub counters: BTreeMap<&'static str, u64>,
+    /// For each kill of a leader in a healthy cluster, the time until `acks=all` was answered again, in ms.
+    pub gaps_ms: Vec<u64>,
     /// The promise that was broken, if one was.
     pub violation: Option<Violation>,
     /// The last things that happened, oldest first.
@@ -88,6 +90,7 @@ pub fn play(script: &Script, cast: Cast, tracer: Option<Tracer>) -> Report {
         hash: world.trace().hash(),
         steps: world.steps(),
         simulated_ns: world.now().0,
+        gaps_ms: world.report(),
         counters: world.counters().clone().into_map(),
         violation: world.violation().cloned(),
         last: world.trace().last().collect(),
@@ -101,6 +104,7 @@ fn stillborn(script: &Script, words: String) -> Report {
         hash: 0,
         steps: 0,
         simulated_ns: 0,
+        gaps_ms: Vec::new(),
         counters: BTreeMap::new(),
         violation: Some(Violation::new(Rule::Panicked, Mono(0), words)),
         last: Vec::new(),
@@ -119,7 +123,7 @@ fn perform(
         world.heal();
         world.tell_all(&ActorInput::WindDown);
         within(world, "after the faults", |world| {
-            all_serve(world) && all_done(world)
+            all_serve(world) && all_done(world) && replicas::converge(world)
         })?;
         within(world, "the last look", |world| look(world, scanners))?;
         compare_replicas(world)
@@ -157,7 +161,12 @@ fn work(world: &mut World, script: &Script, actors: Vec<Box<dyn Actor>>) {
         world.enter(actor);
     }
     let (target, duration) = (script.setup.operations, script.setup.duration_ns);
-    let begun = world.now().0;
+    // A cluster takes seconds to form. They count, as plan and clients go by the time of the world.
+    let begun = if script.setup.brokers > 1 {
+        0
+    } else {
+        world.now().0
+    };
     world.run_until(Mono(begun + duration), |_| false);
     let enough = |world: &World| world.actors().map(Actor::operations).sum::<u64>() >= target;
     world.run_until(Mono(begun + duration * PATIENCE), enough);
@@ -171,7 +180,8 @@ fn all_done(world: &mut World) -> bool {
 
 /// One more crash takes what was only believed to be there.
 fn look(world: &mut World, scanners: Vec<Box<dyn Actor>>) -> bool {
-    if !cut_power(world) || !replicas::converge(world) {
+    hit_all(world, FaultKind::Power);
+    if !all_serve(world) || !replicas::converge(world) {
         return false;
     }
     for scanner in scanners {
@@ -187,28 +197,31 @@ fn compare_replicas(world: &mut World) -> Result<(), Stuck> {
     }
     within(world, "replicas become equal", replicas::converge)?;
     let spans = replicas::spans(world);
-    within(world, "the last start", cut_power)?;
+    within(world, "the last start", |world| {
+        hit_all(world, FaultKind::Crash);
+        world.heal();
+        true
+    })?;
     if let Err(violation) = replicas::compare(world, &spans) {
         world.accuse(violation);
     }
     Ok(())
 }
 
-/// The power of all brokers fails at once. Whether they come back.
-fn cut_power(world: &mut World) -> bool {
-    /// The machines are without power for so long.
+/// All brokers die at once.
+fn hit_all(world: &mut World, kind: FaultKind) {
+    /// They are started again after this time.
     const DARK_NS: u64 = 1_000_000;
     let brokers = u16::try_from(world.hosts().len()).unwrap_or(u16::MAX);
     for broker in (0..brokers).map(BrokerId) {
         world.inflict(Fault {
             at: world.now(),
             broker,
-            kind: FaultKind::Power,
+            kind,
             lasts_ns: DARK_NS,
             seed: world.trace().hash(),
         });
     }
-    all_serve(world)
 }
 
 /// Who is waiting for what.

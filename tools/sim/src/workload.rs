@@ -35,16 +35,7 @@ impl Workload {
     pub fn draw(seed: Seed, setup: &Setup) -> Self {
         let mut dice = Dice::new(seed.stream(Purpose::Actor, u16::MAX));
         let topics = Topics::draw(&mut dice, setup.segment_bytes);
-        let is_cluster = setup.brokers > 1;
-        let (topics, parts) = if is_cluster {
-            (
-                topics.uncompacted(),
-                Parts::draw(&mut dice).without_groups(),
-            )
-        } else {
-            (topics, Parts::draw(&mut dice))
-        };
-        let roles = parts.roles(&mut dice);
+        let roles = Parts::draw(&mut dice).roles(&mut dice);
         let total: u64 = roles.iter().map(Part::weight).sum();
         let mut casting = Casting {
             seed,
@@ -121,19 +112,6 @@ impl Parts {
         }
     }
 
-    /// Groups have one coordinator, and clients here know one broker only.
-    const fn without_groups(self) -> Self {
-        Self {
-            groups: 0,
-            consumers: if self.consumers > 0 {
-                self.consumers
-            } else {
-                2
-            },
-            ..self
-        }
-    }
-
     fn roles(self, dice: &mut Dice) -> Vec<Part> {
         let mut roles = vec![Part::Admin];
         roles.extend((0..self.idempotent).map(|_| Part::Producer(Kind::Idempotent)));
@@ -197,10 +175,7 @@ impl Casting<'_> {
         match part {
             Part::Admin => Box::new(Admin::new(terms, dice)),
             Part::Producer(kind) => Box::new(Producer::new(terms, kind, WALL_START_MS, dice)),
-            Part::Consumer(group) => {
-                let group = group.filter(|_| terms.brokers == 1);
-                Box::new(Consumer::new(terms, group, WALL_START_MS, dice))
-            }
+            Part::Consumer(group) => Box::new(Consumer::new(terms, group, WALL_START_MS, dice)),
             Part::Member(group) => {
                 let plans = self.plans_of(group);
                 match protocol_of(group) {

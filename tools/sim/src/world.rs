@@ -3,6 +3,7 @@
 
 mod counters;
 mod event;
+mod faults;
 mod stage;
 mod trace;
 
@@ -17,7 +18,7 @@ use crate::actor::{Actor, ActorId, ActorInput, ActorOutputs, BrokerId, Link, Lin
 use crate::checker::Violation;
 use crate::history::{Entry, Happening};
 use crate::host::Host;
-use crate::network::{Caller, Network, NetworkEvent, Piece, Port};
+use crate::network::{Caller, Network, NetworkEvent, Piece, Port, WireId};
 use crate::plan::{Fault, Plan};
 use crate::random::{Purpose, Seed};
 use crate::run::Setup;
@@ -45,6 +46,17 @@ pub struct ShardStep<'a> {
     pub now: Mono,
 }
 
+/// What a broker has lost. Each includes those before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Loss {
+    /// Its process.
+    Process,
+    /// Writes that were not synced.
+    Cache,
+    /// Writes that were synced.
+    Disk,
+}
+
 /// Who watches a world, and says when a promise was broken.
 pub trait Watch: fmt::Debug {
     /// A shard took a step.
@@ -53,7 +65,7 @@ pub trait Watch: fmt::Debug {
     /// An invariant of it does not hold.
     fn after_shard_step(&mut self, step: &ShardStep<'_>) -> Result<(), Violation>;
 
-    /// A broker has acted on metadata.
+    /// A broker hands metadata to its shards.
     ///
     /// # Errors
     /// Others know something else.
@@ -72,6 +84,22 @@ pub trait Watch: fmt::Debug {
     /// Another one does so, too.
     fn decides(&mut self, _at: Mono, _broker: BrokerId, _term: u64) -> Result<(), Violation> {
         Ok(())
+    }
+
+    /// A broker has lost its process, and maybe more.
+    ///
+    /// # Errors
+    /// As of [`Watch::fact`].
+    fn lost(&mut self, _at: Mono, _broker: BrokerId, _loss: Loss) -> Result<(), Violation> {
+        Ok(())
+    }
+
+    /// Bytes of a broker reach an actor. The facts that follow come from them.
+    fn answers(&mut self, _at: Mono, _broker: BrokerId, _actor: ActorId) {}
+
+    /// Adds what it has counted. Returns the gaps in acknowledgements after kills, in ms.
+    fn report(&self, _counters: &mut Counters) -> Vec<u64> {
+        Vec::new()
     }
 
     /// The history goes on.
@@ -188,6 +216,11 @@ impl World {
         &mut self.stage.counters
     }
 
+    /// See [`Watch::report`].
+    pub fn report(&mut self) -> Vec<u64> {
+        self.stage.watch.report(&mut self.stage.counters)
+    }
+
     /// What happened.
     #[must_use]
     pub const fn trace(&self) -> &Trace {
@@ -284,7 +317,7 @@ impl World {
                 let Some(host) = self.hosts.get_mut(usize::from(broker.0)) else {
                     return;
                 };
-                let until = host.paused_until();
+                let until = host.paused_until(what.is_of_event_loop());
                 if until > self.stage.now && host.life() == life {
                     self.stage.schedule.push(until, event);
                     return;
@@ -322,17 +355,6 @@ impl World {
         }
     }
 
-    fn begin_fault(&mut self, fault: Fault, number: u32) {
-        let Some(host) = self.hosts.get_mut(usize::from(fault.broker.0)) else {
-            return;
-        };
-        self.stage.note(Note::Fault(fault));
-        self.stage.happened(Happening::Fault(fault));
-        if host.afflict(&mut self.stage, fault, number) {
-            self.stage.counters.fault(fault.kind);
-        }
-    }
-
     fn arrive(&mut self, event: NetworkEvent) {
         let network = &self.stage.network;
         match event {
@@ -344,10 +366,10 @@ impl World {
                 }
             }
             NetworkEvent::Down(wire) => match network.caller(wire) {
-                Some(Caller::Actor(actor, link)) => self.hear(event, (actor, link)),
+                Some(Caller::Actor(actor, link)) => self.hear(wire, (actor, link)),
                 Some(Caller::Broker(broker, life, number)) => {
                     self.arrive_at(broker, event, |host, stage, piece| {
-                        host.hear(stage, (life, number), piece);
+                        host.hear(stage, (life, number), wire, piece);
                     });
                 }
                 None => {}
@@ -366,7 +388,9 @@ impl World {
         let Some(host) = self.hosts.get_mut(usize::from(broker.0)) else {
             return;
         };
-        let until = host.paused_until();
+        let (NetworkEvent::Up(wire) | NetworkEvent::Down(wire)) = event;
+        let is_for_frontend = stage.network.called(wire) == Some((broker, Port::Clients));
+        let until = host.paused_until(is_for_frontend);
         if until > stage.now {
             return stage.on_network(|network, times| network.hold(times, event, until));
         }
@@ -377,7 +401,8 @@ impl World {
         }
     }
 
-    fn hear(&mut self, event: NetworkEvent, (actor, link): (ActorId, Link)) {
+    fn hear(&mut self, wire: WireId, (actor, link): (ActorId, Link)) {
+        let event = NetworkEvent::Down(wire);
         let arrived = self
             .stage
             .on_network(|network, times| network.arrive(times, event));
@@ -388,6 +413,9 @@ impl World {
             None => return,
         };
         self.stage.note(Note::Event(Event::Network(event)));
+        if let Some((broker, _)) = self.stage.network.called(wire) {
+            self.stage.watch.answers(self.stage.now, broker, actor);
+        }
         self.tell(actor, input);
     }
 

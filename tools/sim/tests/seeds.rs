@@ -8,6 +8,7 @@ use chronik_sim::run::Options;
 use chronik_sim::scenario::Scenario;
 
 const SEEDS: u64 = 20;
+const CLUSTER_SEEDS: u64 = 8;
 const TWICE: u64 = 3;
 
 /// Few enough operations for a build without optimization.
@@ -28,6 +29,24 @@ fn seeds_keep_every_promise() {
             "chronik-sim run --seed {seed} --operations {}",
             options().operations
         );
+    }
+}
+
+#[test]
+fn clusters_keep_every_promise_with_and_without_faults() {
+    let with = Options::of_brokers(3..=5);
+    let without = Options {
+        kinds: Vec::new(),
+        ..with.clone()
+    };
+    for (options, faults) in [(with, "all"), (without, "none")] {
+        for seed in 0..CLUSTER_SEEDS {
+            let violation = Launch::draw(seed, &options).run().violation;
+            assert_eq!(
+                violation, None,
+                "chronik-sim run --seed {seed} --brokers 3..5 --faults {faults}"
+            );
+        }
     }
 }
 

@@ -1,67 +1,37 @@
-//! What holds between brokers: one controller in each term, the same metadata at the same offset, and the same batches on
-//! all replicas below each high watermark.
+//! What holds between brokers: one controller in each term, and the same metadata at the same offset. Changes of
+//! metadata and of logs are handed on to the checkers of elections and partitions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_model::Mono;
-use chronik_node::ClusterView;
+use chronik_model::{LogId, Mono, NodeId};
+use chronik_node::{ClusterView, PartitionImage};
+use chronik_storage::log::{Mode, PartitionLog};
+use rustc_hash::FxHashMap;
 
+use super::elections::Elections;
+use super::partition::{Batch, Members, Partition, Replica};
 use super::rule::{Rule, Violation};
 use crate::actor::BrokerId;
-use crate::history::Place;
+use crate::history::{Happening, Place};
+use crate::world::{Loss, ShardStep};
 
-/// A batch, as far as replicas have to agree on it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Batch {
-    /// Its first offset.
-    pub base: i64,
-    /// The offset behind its last.
-    pub next: i64,
-    /// The epoch of the leader that appended it.
-    pub epoch: i32,
-    /// Its checksum, which covers the records.
-    pub checksum: u32,
-}
+/// The topic whose leaders coordinate groups.
+const GROUPS_TOPIC: &str = "__consumer_offsets";
 
-/// A replica after a step of its shard.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Replica {
-    /// The broker that has it.
-    pub broker: BrokerId,
-    /// Which life of the broker that is.
-    pub life: u32,
-    /// First offset that there is.
-    pub log_start: i64,
-    /// Behind the last offset that is as safe as its topic asks for.
-    pub stable_end: i64,
-    /// Behind the last offset.
-    pub log_end: i64,
-    /// Counts truncations.
-    pub generation: u32,
-    /// Behind the last offset that consumers may read; `None` for a follower.
-    pub high_watermark: Option<i64>,
-    /// Whether a power cut takes nothing below `stable_end`.
-    pub is_durable: bool,
-}
-
-/// A replica as it was last seen, with its batches.
-#[derive(Debug)]
-struct Known {
-    replica: Replica,
-    batches: BTreeMap<i64, Batch>,
-    /// Up to here no batch is missing: one on its way to the journal comes to memory behind later ones that go past it.
-    whole_until: i64,
-    /// Up to here a start has found batches on the disk, some of which may never have been in memory.
-    found_until: i64,
-}
+/// The logs of a process as they were last seen.
+type Logs = FxHashMap<LogId, (Place, Replica)>;
 
 /// See the module.
 #[derive(Debug, Default)]
-pub struct ClusterChecker {
-    replicas: BTreeMap<Place, BTreeMap<BrokerId, Known>>,
-    /// What was below a high watermark once.
-    committed: BTreeMap<Place, BTreeMap<i64, Batch>>,
+pub(super) struct ClusterChecker {
+    /// For the history, which takes them after each call.
+    pub(super) happenings: Vec<Happening>,
+    pub(super) elections: Elections,
+    /// Those of the newest metadata.
+    partitions: BTreeMap<Place, Partition>,
+    /// Brokers whose process is registered. Of others, the controller may not know that they have died.
+    registered: BTreeMap<BrokerId, Logs>,
     /// By offset of the metadata log.
     views: BTreeMap<i64, Arc<ClusterView>>,
     controllers: BTreeMap<u64, BrokerId>,
@@ -69,11 +39,16 @@ pub struct ClusterChecker {
 
 impl ClusterChecker {
     /// A broker decides for all in this term.
-    ///
-    /// # Errors
-    /// Another one did in the same term.
-    pub fn decides(&mut self, at: Mono, broker: BrokerId, term: u64) -> Result<(), Violation> {
-        let known = *self.controllers.entry(term).or_insert(broker);
+    pub(super) fn decides(
+        &mut self,
+        at: Mono,
+        broker: BrokerId,
+        term: u64,
+    ) -> Result<(), Violation> {
+        let known = *self.controllers.entry(term).or_insert_with(|| {
+            self.elections.count("controller-elections", true);
+            broker
+        });
         if known == broker {
             return Ok(());
         }
@@ -81,175 +56,199 @@ impl ClusterChecker {
         Err(Violation::new(Rule::Controllers, at, what))
     }
 
-    /// A broker has acted on metadata.
-    ///
-    /// # Errors
-    /// Another one knew something else at the same offset.
-    pub fn published(
+    /// A broker hands metadata to its shards.
+    pub(super) fn published(
         &mut self,
         at: Mono,
         broker: BrokerId,
         view: &Arc<ClusterView>,
     ) -> Result<(), Violation> {
-        let offset = view.image.offset().0;
-        let known = self.views.entry(offset).or_insert_with(|| Arc::clone(view));
-        if known.image == view.image {
-            return Ok(());
+        if view.is_current {
+            self.registered.entry(broker).or_default();
         }
-        let what = format!(
-            "broker {} knows other metadata at offset {offset} than node {} does",
-            broker.0, known.node_id.0
-        );
-        Err(Violation::new(Rule::Metadata, at, what))
+        let offset = view.image.offset().0;
+        let newest = self.views.values().next_back().cloned();
+        let known = self.views.entry(offset).or_insert_with(|| Arc::clone(view));
+        if known.image != view.image {
+            let what = format!(
+                "broker {} knows other metadata at offset {offset} than node {} does",
+                broker.0, known.node_id.0
+            );
+            return Err(Violation::new(Rule::Metadata, at, what));
+        }
+        match newest {
+            Some(old) if old.image.offset().0 < offset => self.advance(at, &old, view),
+            Some(_) | None => Ok(()),
+        }
     }
 
-    /// Looks at a replica after a step. `followers` are those in sync where it leads, and `newest` its batches in memory,
-    /// the newest first.
-    ///
-    /// # Errors
-    /// The high watermark went back, or passed what a replica in sync does not have.
-    pub fn look(
-        &mut self,
-        at: Mono,
-        place: Place,
-        replica: Replica,
-        followers: impl Iterator<Item = BrokerId>,
-        newest: impl Iterator<Item = Batch>,
-    ) -> Result<(), Violation> {
-        let brokers = self.replicas.entry(place).or_default();
-        let known = brokers.entry(replica.broker).or_insert_with(|| Known {
-            replica: Replica {
-                log_end: -1,
-                high_watermark: None,
-                ..replica
-            },
-            batches: BTreeMap::new(),
-            whole_until: replica.log_start,
-            found_until: 0,
-        });
-        let before = std::mem::replace(&mut known.replica, replica);
-        if before == replica {
-            return Ok(());
+    /// A broker has lost its process, and maybe more.
+    pub(super) fn lost(&mut self, broker: BrokerId, loss: Loss) {
+        let logs = self.registered.remove(&broker).unwrap_or_default();
+        self.happenings
+            .extend(logs.into_values().filter_map(resignation));
+        for partition in self.partitions.values_mut() {
+            partition.lost(broker, loss);
         }
-        let same_life = before.life == replica.life;
-        if !same_life {
-            known.found_until = replica.log_end;
-        }
-        known.learn(newest);
-        // What a truncation leaves may be something else below the same high watermark.
-        let is_same_log = same_life && before.generation == replica.generation;
-        let before = before.high_watermark.filter(|_| is_same_log);
-        let (Some(end), from) = (replica.high_watermark, before.unwrap_or(0)) else {
+    }
+
+    /// The partitions that a broker leads in the newest metadata.
+    pub(super) fn led_by(&self, broker: BrokerId) -> Vec<Place> {
+        let led = self
+            .partitions
+            .iter()
+            .filter(|(_, it)| it.members.leader == Some(broker));
+        led.map(|(place, _)| *place).collect()
+    }
+
+    /// Looks at the logs that a step has changed.
+    pub(super) fn stepped(&mut self, step: &ShardStep<'_>) -> Result<(), Violation> {
+        let Some(seen) = self.registered.get_mut(&step.broker) else {
             return Ok(());
         };
-        let result = if end < from {
-            Err(format!("its high watermark went back from {from} to {end}"))
-        } else if end > from || before.is_none() {
-            self.compare(place, (replica, followers), (from, end))
-        } else {
-            Ok(())
-        };
-        result.map_err(|what| {
-            let (index, topic) = (place.partition, place.topic);
-            let leader = replica.broker.0;
-            let what = format!("partition {index} of {topic}, led by broker {leader}: {what}");
-            Violation::new(Rule::Replicas, at, what)
+        let (shard, mut changed) = (step.machine, Vec::new());
+        for slot in shard.store().slots() {
+            let Some(log) = shard.store().log(slot) else {
+                continue;
+            };
+            let now = log.failed.is_none().then(|| {
+                let leads = shard.leader_epoch(slot).zip(shard.high_watermark(slot));
+                replica(log, leads.map(|(epoch, end)| (epoch.0, end.0)))
+            });
+            let before = seen.get(&log.log_id).map(|(_, replica)| *replica);
+            if before != now {
+                match now {
+                    Some(now) => seen.insert(log.log_id, (log.partition.into(), now)),
+                    None => seen.remove(&log.log_id),
+                };
+                changed.push((log, before, now));
+            }
+        }
+        changed.into_iter().try_for_each(|(log, before, now)| {
+            let verdict = self.changed(step.broker, log, before, now);
+            verdict.map_err(|what| broken(step.now, log.partition.into(), &what))
         })
     }
 
-    /// The high watermark has passed these offsets: all replicas in sync have what the leader has, for good.
-    fn compare(
+    /// A log has changed; `now` is `None` if it has failed.
+    fn changed(
         &mut self,
-        place: Place,
-        (leader, followers): (Replica, impl Iterator<Item = BrokerId>),
-        (from, end): (i64, i64),
+        broker: BrokerId,
+        log: &PartitionLog,
+        before: Option<Replica>,
+        now: Option<Replica>,
     ) -> Result<(), String> {
-        let Some(brokers) = self.replicas.get(&place) else {
-            return Ok(());
-        };
-        let Some(own) = brokers.get(&leader.broker) else {
-            return Ok(());
-        };
-        let committed = self.committed.entry(place).or_default();
-        let passed = own.batches.range(from.max(leader.log_start)..end);
-        let passed: Vec<Batch> = passed.map(|(_, batch)| *batch).collect();
-        for batch in &passed {
-            // What is flushed now and then may be gone with the power.
-            if !leader.is_durable {
-                committed.remove(&batch.base);
-                continue;
-            }
-            let known = *committed.entry(batch.base).or_insert(*batch);
-            if known != *batch {
-                return Err(format!("{batch:?} stands where {known:?} was committed"));
-            }
-        }
-        for follower in followers {
-            let Some(known) = brokers.get(&follower) else {
-                if passed.is_empty() {
-                    continue;
-                }
-                return Err(format!(
-                    "the high watermark is {end}, and broker {} has no replica",
-                    follower.0
-                ));
+        let place = Place::from(log.partition);
+        let epoch = |replica: Option<Replica>| Some(replica?.leads?.0);
+        if epoch(before) != epoch(now) {
+            let coordinates = log.directory.contains(GROUPS_TOPIC);
+            let leads = |epoch| Happening::Leads {
+                place,
+                broker,
+                epoch,
+                coordinates,
             };
-            known.has(&passed, end)?;
+            self.happenings
+                .extend(before.and_then(|it| resignation((place, it))));
+            self.happenings.extend(epoch(now).map(leads));
+        }
+        let Some(partition) = self.partitions.get_mut(&place) else {
+            return Ok(());
+        };
+        let Some(now) = now else {
+            partition.lost(broker, Loss::Disk);
+            return Ok(());
+        };
+        self.elections.count(
+            "truncations",
+            before.is_some_and(|it| it.log_end > now.log_end),
+        );
+        // A follower may get a batch of which compaction has taken records.
+        if log.config.compact.is_none() {
+            let from = before.map_or(0, |it| it.stable_end);
+            in_memory(log, from).try_for_each(|batch| partition.holds(batch))?;
+        }
+        let epochs = log.epochs.pairs().map(|(epoch, start)| (epoch.0, start.0));
+        partition.look(broker, now, epochs.collect())?;
+        self.tell_if_shortened(place);
+        Ok(())
+    }
+
+    /// The metadata has gone further than any broker knew.
+    fn advance(&mut self, at: Mono, old: &ClusterView, new: &ClusterView) -> Result<(), Violation> {
+        self.partitions
+            .retain(|place, _| new.image.topic(place.topic).is_some());
+        let is_live = |node| new.image.broker(node).is_some_and(|it| it.is_live());
+        for (_, id) in new.partitions() {
+            let (place, before) = (Place::from(id), old.image.partition(id));
+            let Some(state) = new.image.partition(id).filter(|it| before != Some(*it)) else {
+                continue;
+            };
+            if before.is_some_and(|before| !self.elections.changed(before, state, is_live)) {
+                let what = format!("{place} went from {before:?} to {state:?}");
+                return Err(Violation::new(Rule::NeedlessElection, at, what));
+            }
+            let partition = self.partitions.entry(place).or_default();
+            partition.members = members(state);
+            partition
+                .check_members()
+                .map_err(|what| broken(at, place, &what))?;
+            self.tell_if_shortened(place);
         }
         Ok(())
+    }
+
+    fn tell_if_shortened(&mut self, place: Place) {
+        let partition = self.partitions.get_mut(&place);
+        if partition.is_some_and(|it| std::mem::take(&mut it.is_shortened)) {
+            self.elections.count("unsynced-records-lost", true);
+            self.happenings.push(Happening::Shortened(place));
+        }
     }
 }
 
-impl Known {
-    /// Takes over what is new or was cut off.
-    fn learn(&mut self, newest: impl Iterator<Item = Batch>) {
-        let Replica {
-            log_start, log_end, ..
-        } = self.replica;
-        self.batches.split_off(&log_end);
-        self.whole_until = self.whole_until.max(log_start).min(log_end);
-        let is_known = |batch: &Batch| {
-            batch.next <= self.whole_until && self.batches.get(&batch.base) == Some(batch)
-        };
-        let fresh: Vec<Batch> = newest.take_while(|batch| !is_known(batch)).collect();
-        for batch in fresh {
-            let replaced = self.batches.range(batch.base..batch.next);
-            let replaced: Vec<i64> = replaced.map(|(base, _)| *base).collect();
-            for base in replaced {
-                self.batches.remove(&base);
-            }
-            self.batches.insert(batch.base, batch);
-        }
-        while let Some(next) = self.batches.get(&self.whole_until) {
-            self.whole_until = next.next;
-        }
-    }
+fn broken(at: Mono, place: Place, what: &str) -> Violation {
+    Violation::new(Rule::Replicas, at, format!("{place}: {what}"))
+}
 
-    /// Whether the replica has these batches of its leader, which end at `end`.
-    fn has(&self, batches: &[Batch], end: i64) -> Result<(), String> {
-        let Replica {
-            broker,
-            log_start,
-            stable_end,
-            is_durable,
-            ..
-        } = self.replica;
-        if is_durable && stable_end < end && !batches.is_empty() {
-            return Err(format!(
-                "the high watermark is {end}, and broker {} has synced up to {stable_end}",
-                broker.0
-            ));
-        }
-        for batch in batches.iter().filter(|batch| batch.base >= log_start) {
-            let found = self.batches.get(&batch.base);
-            let is_unseen = found.is_none() && batch.next <= self.found_until;
-            if found != Some(batch) && is_durable && !is_unseen {
-                return Err(format!(
-                    "{batch:?} is below the high watermark {end}, and broker {} has {found:?}",
-                    broker.0
-                ));
-            }
-        }
-        Ok(())
+fn resignation((place, replica): (Place, Replica)) -> Option<Happening> {
+    replica
+        .leads
+        .map(|(epoch, _)| Happening::Resigns(place, epoch))
+}
+
+fn members(state: &PartitionImage) -> Members {
+    let broker = |node: &NodeId| BrokerId::of_node(node.0);
+    Members {
+        leader: state.leader.as_ref().and_then(broker),
+        epoch: state.leader_epoch.0,
+        isr: state.isr.iter().filter_map(broker).collect(),
+        elr: state.elr.iter().filter_map(broker).collect(),
     }
+}
+
+fn replica(log: &PartitionLog, leads: Option<(i32, i64)>) -> Replica {
+    Replica {
+        log_start: log.log_start.0,
+        stable_end: log.stable_end().0,
+        log_end: log.log_end.0,
+        generation: log.generation,
+        leads,
+        is_lazy: log.config.mode() == Mode::Unjournaled,
+    }
+}
+
+/// The batches that a log has in memory, from about this offset on.
+fn in_memory(log: &PartitionLog, from: i64) -> impl Iterator<Item = Batch> {
+    let newest = log.tail.iter().chain(&log.held).rev();
+    let runs = newest.take_while(move |run| run.last_offset.0 >= from);
+    runs.flat_map(|run| run.batches()).map(|(_, batch)| {
+        let header = batch.header();
+        Batch {
+            base: header.base_offset().0,
+            next: header.next_offset().0,
+            epoch: header.leader_epoch().0,
+            checksum: header.crc(),
+        }
+    })
 }

@@ -37,6 +37,8 @@ pub(super) struct Given<'a> {
 pub(super) struct Owners {
     owners: BTreeMap<(u16, Place), Owner>,
     epochs: FxHashMap<Member, i32>,
+    /// Until when an actor may rely on the word of a deposed coordinator, and so keep what another member is given.
+    pub(super) misled: FxHashMap<ActorId, Mono>,
 }
 
 impl Owners {
@@ -100,6 +102,14 @@ impl Owners {
             if let Some(owner) = self.owners.get_mut(&key) {
                 owner.since = before.since;
             }
+            return Ok(());
+        }
+        let is_misled = |actor| {
+            self.misled
+                .get(actor)
+                .is_some_and(|until| *until >= given.at)
+        };
+        if is_misled(&before.actor) || is_misled(&given.actor) {
             return Ok(());
         }
         let what = format!(

@@ -4,19 +4,18 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use chronik_model::batch::BatchView;
-use chronik_model::{LogId, Mono};
+use chronik_model::Mono;
 use chronik_node::ClusterView;
 use chronik_storage::LogStore;
-use chronik_storage::log::{Mode, PartitionLog};
+use chronik_storage::log::Mode;
 
-use super::{
-    Batch, Checker, ClusterChecker, Replica, ReplicaChecker, ReplicaState, Rule, Violation,
-};
-use crate::actor::BrokerId;
-use crate::history::{Entry, Event, Happening, Place};
+use super::cluster::ClusterChecker;
+use super::gaps::Gaps;
+use super::{Checker, ReplicaChecker, ReplicaState, Rule, Violation};
+use crate::actor::{ActorId, BrokerId};
+use crate::history::{Entry, Event, Happening};
 use crate::story::Chronicle;
-use crate::world::{ShardStep, Watch};
+use crate::world::{Counters, Loss, ShardStep, Watch};
 
 /// Every so many steps of shards one is looked into.
 const LOOKS_EVERY: u64 = 16;
@@ -30,6 +29,7 @@ pub struct Judge {
     replicas: ReplicaChecker,
     /// Of a cluster; a broker that is alone has nobody to agree with.
     cluster: Option<ClusterChecker>,
+    gaps: Gaps,
     steps: u64,
     chronicle: Option<Rc<RefCell<Chronicle>>>,
 }
@@ -57,6 +57,27 @@ impl Judge {
         }
     }
 
+    /// Lets the checker of a cluster do something, and adds what it saw to the history.
+    fn in_cluster(
+        &mut self,
+        at: Mono,
+        act: impl FnOnce(&mut ClusterChecker) -> Result<(), Violation>,
+    ) -> Result<(), Violation> {
+        let Some(cluster) = &mut self.cluster else {
+            return Ok(());
+        };
+        let verdict = act(cluster);
+        for happening in std::mem::take(&mut cluster.happenings) {
+            let what = Event::World(happening);
+            self.fact(&Entry {
+                at,
+                actor: None,
+                what,
+            })?;
+        }
+        verdict
+    }
+
     fn look(&mut self, step: &ShardStep<'_>) -> Result<(), Violation> {
         let store = step.machine.store();
         for slot in store.slots() {
@@ -64,7 +85,7 @@ impl Judge {
             let Some((log, high_watermark)) = seen.filter(|(log, _)| log.failed.is_none()) else {
                 continue;
             };
-            let place = place(log);
+            let place = log.partition.into();
             let state = ReplicaState {
                 log_start: log.log_start.0,
                 high_watermark: high_watermark.0,
@@ -83,14 +104,15 @@ impl Judge {
 impl Watch for Judge {
     fn after_shard_step(&mut self, step: &ShardStep<'_>) -> Result<(), Violation> {
         self.steps += 1;
-        if let Some(cluster) = &mut self.cluster {
-            look_at_replicas(cluster, step)?;
-        }
+        self.in_cluster(step.now, |cluster| cluster.stepped(step))?;
         if !self.steps.is_multiple_of(LOOKS_EVERY) {
             return Ok(());
         }
         if self.steps.is_multiple_of(LOOKS_EVERY * STORE_EVERY) {
             check_store(step)?;
+        }
+        if self.cluster.is_some() {
+            return Ok(());
         }
         self.look(step)
     }
@@ -101,16 +123,44 @@ impl Watch for Judge {
         broker: BrokerId,
         view: &Arc<ClusterView>,
     ) -> Result<(), Violation> {
-        let cluster = self.cluster.as_mut();
-        cluster.map_or(Ok(()), |cluster| cluster.published(at, broker, view))
+        self.in_cluster(at, |cluster| cluster.published(at, broker, view))
     }
 
     fn decides(&mut self, at: Mono, broker: BrokerId, term: u64) -> Result<(), Violation> {
-        let cluster = self.cluster.as_mut();
-        cluster.map_or(Ok(()), |cluster| cluster.decides(at, broker, term))
+        self.in_cluster(at, |cluster| cluster.decides(at, broker, term))
+    }
+
+    fn lost(&mut self, at: Mono, broker: BrokerId, loss: Loss) -> Result<(), Violation> {
+        self.in_cluster(at, |cluster| {
+            cluster.lost(broker, loss);
+            Ok(())
+        })
+    }
+
+    fn answers(&mut self, at: Mono, broker: BrokerId, actor: ActorId) {
+        if self.cluster.is_some() {
+            self.checker.answers(at, broker, actor);
+            self.gaps.answers(broker, actor);
+        }
+    }
+
+    fn report(&self, counters: &mut Counters) -> Vec<u64> {
+        for (name, count) in self.cluster.iter().flat_map(|it| &it.elections.counts) {
+            counters.add(name, *count);
+        }
+        self.gaps.measured_ms.clone()
     }
 
     fn fact(&mut self, entry: &Entry) -> Result<(), Violation> {
+        match (&mut self.cluster, &entry.what, entry.actor) {
+            (Some(cluster), Event::World(Happening::Fault(fault)), _) => {
+                cluster.elections.has_seen_fault = true;
+                self.gaps
+                    .fault(entry.at, fault, cluster.led_by(fault.broker));
+            }
+            (Some(_), Event::Fact(fact), Some(actor)) => self.gaps.fact(entry.at, actor, fact),
+            _ => {}
+        }
         if let Event::World(Happening::Died { .. } | Happening::Wiped) = entry.what {
             self.replicas.died();
         }
@@ -131,50 +181,4 @@ fn check_store(step: &ShardStep<'_>) -> Result<(), Violation> {
         let what = format!("shard {} of broker {}: {broken}", step.shard, step.broker.0);
         Violation::new(Rule::Replica, step.now, what)
     })
-}
-
-fn look_at_replicas(cluster: &mut ClusterChecker, step: &ShardStep<'_>) -> Result<(), Violation> {
-    let store = step.machine.store();
-    let logs = store
-        .slots()
-        .filter_map(|slot| Some((slot, store.log(slot)?)));
-    let logs = logs.filter(|(_, log)| log.log_id != LogId::METADATA && log.failed.is_none());
-    for (slot, log) in logs {
-        let replica = Replica {
-            broker: step.broker,
-            life: step.life,
-            log_start: log.log_start.0,
-            stable_end: log.stable_end().0,
-            log_end: log.log_end.0,
-            generation: log.generation,
-            high_watermark: step.machine.high_watermark(slot).map(|end| end.0),
-            is_durable: log.config.flush_messages <= 1 && log.mode == Mode::Journaled,
-        };
-        let followers = step.machine.followers(slot);
-        let followers = followers.filter_map(|node| BrokerId::of_node(node.0));
-        let in_memory = log.tail.iter().chain(&log.held);
-        let newest = in_memory.rev().flat_map(|run| {
-            let batches: Vec<_> = run.batches().map(|(_, batch)| told(&batch)).collect();
-            batches.into_iter().rev()
-        });
-        cluster.look(step.now, place(log), replica, followers, newest)?;
-    }
-    Ok(())
-}
-
-fn told(batch: &BatchView<'_>) -> Batch {
-    let header = batch.header();
-    Batch {
-        base: header.base_offset().0,
-        next: header.next_offset().0,
-        epoch: header.leader_epoch().0,
-        checksum: header.crc(),
-    }
-}
-
-fn place(log: &PartitionLog) -> Place {
-    Place {
-        topic: log.partition.topic_id,
-        partition: log.partition.partition.0,
-    }
 }

@@ -9,6 +9,9 @@
 //! | `commits` | which committed offsets may be read |
 //! | `replica` | a replica's own numbers, after each step |
 //! | `cluster` | what holds between brokers, after each step |
+//! | `partition` | what the replicas of one partition have of its committed records |
+//! | `leaders` | who leads a partition in which epoch |
+//! | `elections` | changes of leaders and ISRs, which are also counted |
 //!
 //! Two things decide what is binding. *When it was asked*: an answer has to know of everything that
 //! was known before its question was sent. *What may be gone*: a power cut may take any suffix of a
@@ -17,9 +20,13 @@
 
 mod cluster;
 mod commits;
+mod elections;
+mod gaps;
 mod groups;
 mod judge;
+mod leaders;
 mod log;
+mod partition;
 mod records;
 mod replica;
 mod rule;
@@ -29,10 +36,11 @@ mod stairs;
 #[cfg(test)]
 mod tests;
 
-pub use cluster::{Batch, ClusterChecker, Replica};
 pub use judge::Judge;
 pub use replica::{ReplicaChecker, ReplicaState};
 pub use rule::{Rule, Violation};
+
+use std::collections::BTreeSet;
 
 use chronik_model::Mono;
 use commits::Commits;
@@ -41,8 +49,13 @@ use records::{Fetched, Records, Topic};
 use scan::Scan;
 use sends::Attempt;
 
-use crate::actor::ActorId;
+use crate::actor::{ActorId, BrokerId};
 use crate::history::{Entry, Event, Fact, Happening, Place};
+
+/// The longest session of a member.
+const SESSION_MS: i64 = 6_000;
+/// Members end their sessions at least so much earlier than coordinators do.
+const SESSION_MARGIN_MS: i64 = 50;
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -50,6 +63,8 @@ pub struct Checker {
     records: Records,
     owners: Owners,
     commits: Commits,
+    /// The partitions of a cluster that hold groups.
+    of_groups: BTreeSet<Place>,
 }
 
 impl Checker {
@@ -74,10 +89,7 @@ impl Checker {
         self.records.now = entry.at;
         match &entry.what {
             Event::Fact(fact) => self.fact(entry, fact),
-            Event::World(happening) => {
-                self.happened(entry.at, happening);
-                Ok(())
-            }
+            Event::World(happening) => self.happened(entry.at, happening),
         }
     }
 
@@ -94,8 +106,41 @@ impl Checker {
         self.records.synced(place, end);
     }
 
-    fn happened(&mut self, at: Mono, happening: &Happening) {
+    /// Bytes of a broker of a cluster reach an actor. The facts that follow come from them.
+    pub fn answers(&mut self, at: Mono, broker: BrokerId, actor: ActorId) {
+        self.records.leaders.source = Some(broker);
+        let leaders = &self.records.leaders;
+        let spans = self
+            .of_groups
+            .iter()
+            .flat_map(|place| leaders.deposed(*place));
+        let spans = spans.map(|(from, until)| (from, until.min(at)));
+        for (_, until) in spans.filter(|(from, until)| from.plus_ms(SESSION_MARGIN_MS) < *until) {
+            let misled = self.owners.misled.entry(actor).or_default();
+            *misled = until.plus_ms(SESSION_MS).max(*misled);
+        }
+    }
+
+    fn happened(&mut self, at: Mono, happening: &Happening) -> Result<(), Violation> {
         match happening {
+            Happening::Leads {
+                place,
+                broker,
+                epoch,
+                coordinates,
+            } => {
+                self.of_groups.extend(coordinates.then_some(*place));
+                self.records.leaders.leads(at, *place, *broker, *epoch)?;
+                self.records.elected(*place);
+            }
+            Happening::Resigns(place, epoch) => self.records.leaders.resigns(at, *place, *epoch),
+            Happening::Shortened(_) => self.records.power_cut(),
+            // What one broker of a cluster loses is no excuse: the others have it.
+            Happening::Died { .. }
+            | Happening::Forgotten
+            | Happening::Wiped
+            | Happening::Damaged(_)
+                if self.records.has_followers => {}
             Happening::Died { power } => {
                 self.records.died();
                 if *power {
@@ -113,6 +158,7 @@ impl Checker {
             Happening::Serves { .. } => self.records.started(),
             Happening::Fault(_) | Happening::Healed => {}
         }
+        Ok(())
     }
 
     /// A topic that no client made is one of the broker's own, which hold the groups.
@@ -180,7 +226,7 @@ impl Checker {
                 actor,
                 reader: *reader,
                 place: *place,
-                asked: *asked,
+                asked: self.records.leaders.binding(*place, *asked),
                 position: *position,
                 records,
                 high_watermark: *high_watermark,
@@ -239,6 +285,8 @@ impl Checker {
         group: u16,
         offsets: &[(Place, i64)],
     ) -> Result<(), Violation> {
+        let binding = |place: &Place| self.records.leaders.binding(*place, asked);
+        let asked = self.of_groups.iter().map(binding).fold(asked, Mono::min);
         for (place, offset) in offsets {
             if !self.records.is_going(*place) {
                 self.commits.read(at, asked, (group, *place), *offset)?;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use chronik_model::{Mono, TopicId};
 use rustc_hash::FxHashMap;
 
+use super::leaders::Leaders;
 use super::log::{Era, Log, Seen};
 use super::rule::{Rule, Violation};
 use super::sends::{Attempt, BatchId, Sends, name};
@@ -63,6 +64,10 @@ pub(super) struct Records {
     died_at: Mono,
     /// Whether leaders learn from followers how far consumers may read.
     pub(super) has_followers: bool,
+    pub(super) leaders: Leaders,
+    /// Batches that the newest leader has acknowledged with `acks=1`, and their offsets. They may vanish with that
+    /// leader, until it shows an end behind them.
+    uncommitted: FxHashMap<Place, Vec<(BatchId, i64)>>,
     /// What the world says is synced of partitions flushed now and then.
     synced: FxHashMap<Place, i64>,
 }
@@ -177,6 +182,36 @@ impl Records {
         if !batch.promised || self.is_going(place) {
             return Ok(());
         }
+        if self.has_followers && !batch.is_on_all() {
+            if self.leaders.has_led_since(place, batch.sent) {
+                self.uncommitted.entry(place).or_default().push((id, base));
+            }
+            return Ok(());
+        }
+        self.committed(id, base)
+    }
+
+    /// A partition has a new leader. It may lack records with `acks=1`, and a log start that was not acknowledged.
+    pub(super) fn elected(&mut self, place: Place) {
+        self.uncommitted.remove(&place);
+        self.died_at = self.now;
+        if let Some(log) = self.logs.get_mut(&place) {
+            log.starts.restart(self.now, log.deleted);
+        }
+    }
+
+    /// The newest leader has shown this end: what it acknowledged before it stays.
+    fn commit_until(&mut self, place: Place, end: i64) -> Result<(), Violation> {
+        let waiting = self.uncommitted.entry(place).or_default();
+        let passed: Vec<_> = waiting.extract_if(.., |(_, base)| *base < end).collect();
+        passed
+            .into_iter()
+            .try_for_each(|(id, base)| self.committed(id, base))
+    }
+
+    fn committed(&mut self, id: BatchId, base: i64) -> Result<(), Violation> {
+        let batch = self.sends.get(id);
+        let place = batch.place;
         if base < 0 {
             self.unplaced.push(id);
             return Ok(());
@@ -187,9 +222,7 @@ impl Records {
         for (offset, value) in (base..).zip(values) {
             self.see(place, offset, value, era)?;
         }
-        // With acks=1 followers may lack it, and so consumers too.
-        let is_shown = !self.has_followers || self.sends.get(id).is_on_all();
-        if is_shown && (era == self.power_cuts.len() || !self.log(place).lazy) {
+        if era == self.power_cuts.len() || !self.log(place).lazy {
             let now = self.now;
             self.log(place).ends.raise(now, end);
         }
@@ -229,7 +262,7 @@ impl Records {
         if self.is_going(place) {
             return Ok(());
         }
-        self.check_start(place, asked, start)?;
+        self.check_start(place, self.leaders.binding(place, asked), start)?;
         let log = self.log(place);
         log.deleted = log.deleted.max(start);
         Ok(())
@@ -261,7 +294,7 @@ impl Records {
         if self.is_going(place) {
             return Ok(());
         }
-        self.check_end(place, asked, end)
+        self.check_end(place, self.leaders.binding(place, asked), end)
     }
 
     /// A fetch was answered.
@@ -311,6 +344,9 @@ impl Records {
         if current || !log.lazy {
             log.ends.raise(now, end);
         }
+        if self.leaders.has_led_since(place, asked) {
+            self.commit_until(place, end)?;
+        }
         Ok(())
     }
 
@@ -336,7 +372,7 @@ impl Records {
         }
         self.check_asked(place, start)?;
         // An answer of a process that died since may tell of a start that did not reach the disk.
-        if asked >= self.died_at {
+        if asked > self.died_at {
             self.log(place).starts.raise(now, start);
         }
         Ok(())
@@ -482,8 +518,11 @@ impl Records {
         if batch.copies.contains(&base) {
             return Ok(());
         }
-        let sent = self.era(batch.sent);
-        self.log(place).survived(offset, sent, era);
+        // In a cluster the batch may have waited on its way, and reached a later leader.
+        if !self.has_followers {
+            let sent = self.era(batch.sent);
+            self.log(place).survived(offset, sent, era);
+        }
         self.forget_what_may_be_gone(place, id, era);
         self.sends.get_mut(id).copies.push(base);
         let batch = self.sends.get(id);

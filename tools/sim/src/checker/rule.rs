@@ -53,6 +53,10 @@ pub enum Rule {
     Replica,
     /// One controller decides in a term.
     Controllers,
+    /// A partition has one leader in an epoch.
+    Leaders,
+    /// Without a fault nobody is elected or leaves an ISR.
+    NeedlessElection,
     /// One offset of the metadata log, one state of the cluster.
     Metadata,
     /// What is below the high watermark is the same on all replicas in sync.
@@ -69,7 +73,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule.
-    pub const ALL: [Self; 29] = [
+    pub const ALL: [Self; 31] = [
         Self::Lost,
         Self::Withdrawn,
         Self::Unseen,
@@ -93,6 +97,8 @@ impl Rule {
         Self::Protocol,
         Self::Replica,
         Self::Controllers,
+        Self::Leaders,
+        Self::NeedlessElection,
         Self::Metadata,
         Self::Replicas,
         Self::Coordinator,
@@ -224,14 +230,23 @@ impl Rule {
                 "two controllers",
                 "A term of the quorum has one leader. Two would decide different things.",
             ),
+            Self::Leaders => (
+                "two leaders",
+                "One process leads a partition in a leader epoch. Followers could not tell the records of \
+                 two apart.",
+            ),
+            Self::NeedlessElection => (
+                "needless election",
+                "Before the first fault no leader changes and no replica leaves an ISR.",
+            ),
             Self::Metadata => (
                 "metadata differ",
                 "Brokers that have applied the metadata log up to the same entry know the same.",
             ),
             Self::Replicas => (
                 "replicas differ",
-                "Every replica in sync has on its disk what is below the high watermark, batch by batch as \
-                 the leader has it, and nothing ever takes its place.",
+                "Every new leader and every running member of ISR and ELR has what a high watermark has \
+                 passed, and nothing ever takes its place.",
             ),
             Self::Coordinator => (
                 "coordinator invariant",

@@ -22,12 +22,8 @@ pub(super) struct HuntArgs {
     list: bool,
 }
 
-/// What only several brokers have.
-const OF_CLUSTERS: [Mutant; 3] = [
-    Mutant::PositionBeforeSync,
-    Mutant::OldPositionCounts,
-    Mutant::HighWatermarkOfLeaderAlone,
-];
+/// This mutant and all behind it in the list need a cluster.
+const FIRST_OF_CLUSTERS: Mutant = Mutant::PositionBeforeSync;
 
 /// The last line says what became of it; `xtask mutants` reads that.
 pub(super) fn run(args: &HuntArgs) -> Outcome {
@@ -42,20 +38,18 @@ pub(super) fn run(args: &HuntArgs) -> Outcome {
         "none" => None,
         name => Some(name.parse::<Mutant>()?),
     };
-    let options = Options {
-        brokers: if chosen.is_some_and(|it| OF_CLUSTERS.contains(&it)) {
-            3
-        } else {
-            1
-        },
-        ..Options::default()
+    let (single, cluster) = (Options::default(), Options::of_brokers(3..=5));
+    let worlds = match chosen {
+        None => vec![single, cluster],
+        Some(mutant) if mutant < FIRST_OF_CLUSTERS => vec![single],
+        Some(_) => vec![cluster],
     };
     let seeds = args.seeds.clone().unwrap_or(0..1);
     let count = seeds.end - seeds.start;
     let mut reached = 0;
-    for seed in seeds {
+    for (seed, options) in seeds.flat_map(|seed| worlds.iter().map(move |it| (seed, it))) {
         mutant::set(chosen);
-        let report = Launch::draw(seed, &options).run();
+        let report = Launch::draw(seed, options).run();
         reached += mutant::reached();
         if let Some(violation) = report.violation {
             println!("{violation}");

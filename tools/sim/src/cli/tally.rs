@@ -23,6 +23,7 @@ pub(super) struct Tally {
     pub(super) counters: BTreeMap<&'static str, u64>,
     /// Fewest operations of a seed, and the seed.
     pub(super) fewest: Option<(u64, u64)>,
+    gaps_ms: Vec<u64>,
     steps: u64,
     simulated: Duration,
     busy: Duration,
@@ -33,6 +34,7 @@ impl Tally {
     /// Takes in a run that took a thread so long.
     pub(super) fn take(&mut self, report: &Report, took: Duration) {
         self.seeds += 1;
+        self.gaps_ms.extend(&report.gaps_ms);
         self.steps += report.steps;
         self.simulated += Duration::from_nanos(report.simulated_ns);
         self.busy += took;
@@ -65,6 +67,14 @@ impl Tally {
         self.simulated.as_secs_f64() / self.busy.as_secs_f64().max(1e-9)
     }
 
+    /// Median, 99th percentile and maximum of the gaps in acknowledgements, in ms.
+    fn gaps(&self) -> Option<[u64; 3]> {
+        let mut sorted = self.gaps_ms.clone();
+        sorted.sort_unstable();
+        let last = sorted.len().checked_sub(1)?;
+        Some([50, 99, 100].map(|percent| sorted[last * percent / 100]))
+    }
+
     /// In words.
     pub(super) fn print(&self, wall: Duration) {
         let width = self.counters.keys().map(|name| name.len()).max();
@@ -72,6 +82,12 @@ impl Tally {
         println!("Exercised:");
         for (name, count) in &self.counters {
             println!("  {name:width$}  {count:>14}");
+        }
+        if let Some([p50, p99, most]) = self.gaps() {
+            let kills = self.gaps_ms.len();
+            println!(
+                "\nacks=all after {kills} kills of a leader: p50 {p50} ms, p99 {p99} ms, at most {most} ms"
+            );
         }
         let per_core = self.busy.as_secs_f64() / as_f64(self.seeds.max(1));
         println!(
@@ -106,6 +122,7 @@ impl Tally {
             "fewest_operations": self.fewest.map(|(operations, _)| operations),
             "fewest_operations_seed": self.fewest.map(|(_, seed)| seed),
             "steps": self.steps,
+            "gap_ms": self.gaps().map(|[p50, p99, max]| json!({"p50": p50, "p99": p99, "max": max})),
             "simulated_seconds": self.simulated.as_secs_f64(),
             "core_seconds": self.busy.as_secs_f64(),
             "wall_seconds": wall.as_secs_f64(),
@@ -125,6 +142,7 @@ pub(super) fn json_of_one(report: &Report) -> Value {
         "seed": report.seed,
         "hash": format!("{:016x}", report.hash),
         "steps": report.steps,
+        "gaps_ms": report.gaps_ms,
         "simulated_ns": report.simulated_ns,
         "counters": report.counters,
         "violation": violation,

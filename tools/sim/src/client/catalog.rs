@@ -1,9 +1,10 @@
 //! What one actor knows of the run's topics: which exist, under which id, with how many partitions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::TopicId;
 use chronik_protocol::messages::metadata_request::MetadataRequestTopic;
+use chronik_protocol::messages::metadata_response::MetadataResponseTopic;
 use chronik_protocol::messages::{
     MetadataRequest, MetadataResponse, StrBytes, TopicName, topic_id,
 };
@@ -37,8 +38,8 @@ pub struct Catalog {
     known: Vec<Option<Known>>,
     /// The broker that is asked; `None` where it leads everything.
     home: Option<BrokerId>,
-    /// By topic, the partitions that `home` leads.
-    led: Vec<Vec<i32>>,
+    /// The newest leader epoch of each partition that a broker has named, and its leader.
+    leaders: BTreeMap<Place, (i32, Option<BrokerId>)>,
     told: BTreeSet<TopicId>,
     /// The topics that last are gone, or others have their names.
     wiped: bool,
@@ -49,13 +50,12 @@ impl Catalog {
     #[must_use]
     pub fn new(topics: Topics, home: Option<BrokerId>) -> Self {
         let known = topics.all().iter().map(|_| None).collect();
-        let led = topics.all().iter().map(|_| Vec::new()).collect();
         let told = BTreeSet::new();
         Self {
             topics,
             known,
             home,
-            led,
+            leaders: BTreeMap::new(),
             told,
             wiped: false,
         }
@@ -81,12 +81,14 @@ impl Catalog {
     }
 
     /// The partitions of one topic that can be written and read where this actor is connected.
+    pub fn led_spots(&self, plan: usize) -> impl Iterator<Item = Spot> {
+        self.spots(plan).filter(|spot| self.is_led(spot))
+    }
+
+    /// The partitions of one topic.
     pub fn spots(&self, plan: usize) -> impl Iterator<Item = Spot> + use<> {
         let known = self.known(plan);
-        let led = self.led.get(plan).filter(|_| self.home.is_some()).cloned();
         let partitions = 0..known.map_or(0, |it| it.partitions);
-        let partitions =
-            partitions.filter(move |it| led.as_ref().is_none_or(|led| led.contains(it)));
         let topic = known.map_or(TopicId::ZERO, |it| it.id);
         partitions.map(move |partition| Spot {
             plan,
@@ -107,17 +109,27 @@ impl Catalog {
         lasting.iter().any(|plan| self.known(*plan).is_some())
     }
 
-    /// Another broker is asked from now on. Until it has answered, it leads nothing.
-    pub fn turn_to(&mut self, broker: BrokerId) {
+    /// Another broker is asked from now on.
+    pub const fn turn_to(&mut self, broker: BrokerId) {
         self.home = Some(broker);
-        self.led.iter_mut().for_each(Vec::clear);
+    }
+
+    /// The broker that is asked; `None` outside of a cluster.
+    #[must_use]
+    pub const fn home(&self) -> Option<BrokerId> {
+        self.home
+    }
+
+    /// The leader of a partition; `None` if it has none, and outside of a cluster.
+    #[must_use]
+    pub fn leader(&self, spot: &Spot) -> Option<BrokerId> {
+        self.leaders.get(&spot.place)?.1
     }
 
     /// Whether that partition can be written and read where this actor is connected.
     #[must_use]
     pub fn is_led(&self, spot: &Spot) -> bool {
-        let led = self.led.get(spot.plan);
-        self.home.is_none() || led.is_some_and(|led| led.contains(&spot.place.partition))
+        self.leader(spot) == self.home
     }
 
     /// Whether that partition is still one of the topic of that name.
@@ -151,18 +163,46 @@ impl Catalog {
             let Some(plan) = self.topics.index_of(name) else {
                 continue;
             };
-            if let Some((home, led)) = self.home.zip(self.led.get_mut(plan)) {
-                let partitions = topic.partitions.iter();
-                let of_home = partitions.filter(|it| it.leader_id.0 == home.node_id());
-                *led = of_home.map(|it| it.partition_index).collect();
+            if self.home.is_some() {
+                self.learn_leaders(topic);
             }
             let partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+            if self.is_stale(plan, partitions) {
+                continue;
+            }
             match topic.error_code {
                 0 => self.note(plan, topic_id(topic.topic_id), partitions, out),
                 UNKNOWN_TOPIC_OR_PARTITION => self.forget(plan),
                 _ => {}
             }
         }
+    }
+
+    /// Kafka's clients, too, ignore a leader of an epoch before the one that they know.
+    fn learn_leaders(&mut self, topic: &MetadataResponseTopic) {
+        for partition in &topic.partitions {
+            let place = Place {
+                topic: topic_id(topic.topic_id),
+                partition: partition.partition_index,
+            };
+            let told = (
+                partition.leader_epoch,
+                BrokerId::of_node(partition.leader_id.0),
+            );
+            let known = self.leaders.entry(place).or_insert(told);
+            if known.0 <= told.0 {
+                *known = told;
+            }
+        }
+    }
+
+    /// A broker of a cluster may not have heard of a lasting topic yet, or of its newest partitions.
+    fn is_stale(&self, plan: usize, partitions: i32) -> bool {
+        let lasts = self.topics.get(plan).map(|it| it.role) == Some(Role::Lasting);
+        let has_fewer = self
+            .known(plan)
+            .is_some_and(|it| partitions < it.partitions);
+        self.home.is_some() && lasts && has_fewer
     }
 
     /// A topic exists.

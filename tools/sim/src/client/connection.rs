@@ -119,6 +119,8 @@ pub struct Connection<A> {
     link: Link,
     links_used: u32,
     failures: u32,
+    /// How long a link may take to open, in ns.
+    open_timeout: u64,
     correlation_id: i32,
     expected: VecDeque<Expected<A>>,
     buffer: BytesMut,
@@ -135,6 +137,7 @@ impl<A> Connection<A> {
             link: Link(u32::MAX),
             links_used: 0,
             failures: 0,
+            open_timeout: OPEN_TIMEOUT,
             correlation_id: 0,
             expected: VecDeque::new(),
             buffer: BytesMut::new(),
@@ -167,9 +170,16 @@ impl<A> Connection<A> {
         }
     }
 
+    /// The broker that it leads to.
+    #[must_use]
+    pub const fn broker(&self) -> BrokerId {
+        self.habits.broker
+    }
+
     /// From the next link on it leads to this broker.
     pub const fn turn_to(&mut self, broker: BrokerId) {
         self.habits.broker = broker;
+        self.open_timeout = CLUSTER_OPEN_TIMEOUT;
     }
 
     /// Closes it until [`Connection::open_at`]; what is in flight stays open for ever.
@@ -305,7 +315,7 @@ impl<A> Connection<A> {
             State::Waiting(_) => {
                 self.link = Link(self.links_used * self.habits.of + self.habits.index);
                 self.links_used += 1;
-                self.state = State::Opening(Mono(now.0 + OPEN_TIMEOUT));
+                self.state = State::Opening(Mono(now.0 + self.open_timeout));
                 out.links.push(LinkOp::Open(self.link, self.habits.broker));
                 Vec::new()
             }
@@ -393,6 +403,8 @@ fn next_frame(bytes: &mut Bytes) -> Option<Bytes> {
 const PREFIX_BYTES: usize = 4;
 /// How long a link may take to open, in ns.
 const OPEN_TIMEOUT: u64 = 2_000 * MS;
+/// The same for a client that has other brokers to try.
+const CLUSTER_OPEN_TIMEOUT: u64 = 400 * MS;
 /// Wait before the first new attempt, in ns; it doubles up to [`MOST_DOUBLINGS`] times.
 const FIRST_BACKOFF: u64 = 20 * MS;
 const MOST_DOUBLINGS: u32 = 5;

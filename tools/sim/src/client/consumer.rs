@@ -13,7 +13,7 @@ use chronik_protocol::messages::{
 
 use super::catalog::Spot;
 use super::connection::Reply;
-use super::desk::{Desk, News, Terms};
+use super::desk::{Desk, News, Route, Terms};
 use super::dice::{Dice, MS};
 use super::fetcher::{Asked, FetchManner, Fetcher, Lane, Trouble};
 use super::offsets::{
@@ -59,6 +59,7 @@ impl Consumer {
     #[must_use]
     pub fn new(terms: Terms, group: Option<u16>, wall_start_ms: i64, dice: Dice) -> Self {
         let mut desk: Desk<About> = Desk::new(terms, dice);
+        desk.follow(group.map_or(Route::Any, Route::Coordinator));
         let manner = FetchManner::draw(&mut desk.dice, &desk.versions);
         let mut plans = desk.catalog.usable(manner.by_id() && group.is_none());
         let keep = desk.dice.pick(&[100, 60]);

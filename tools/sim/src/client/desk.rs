@@ -1,11 +1,17 @@
 //! What every client has: one connection, knowledge of topics that is fresh after each reconnect,
 //! chance, a budget of operations, and numbers for what it does.
+//!
+//! In a cluster the connection leads to one broker at a time; see `routing`.
+
+mod routing;
 
 use chronik_model::Mono;
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, Encodable, MetadataResponse, StrBytes,
 };
+
+pub use routing::Route;
 
 use super::catalog::Catalog;
 use super::connection::{Connection, Event, Habits, Reply};
@@ -20,6 +26,7 @@ use crate::history::{Fact, OpId, Value};
 enum Errand<A> {
     Metadata,
     Served,
+    Coordinator,
     Own(A),
 }
 
@@ -64,6 +71,11 @@ pub struct Desk<A> {
     pub(crate) catalog: Catalog,
     connection: Connection<Errand<A>>,
     brokers: u16,
+    route: Route,
+    /// The broker that FindCoordinator has named, until the desk has gone there.
+    coordinator: Option<BrokerId>,
+    /// Requests of the desk itself in a cluster. They are many during a failover, and do not use up the budget.
+    errands: u64,
     budget: u64,
     until: Mono,
     /// Whether Metadata was answered on this link.
@@ -79,11 +91,16 @@ impl<A> Desk<A> {
     #[must_use]
     pub fn new(terms: Terms, mut dice: Dice) -> Self {
         let versions = Versions::draw(&mut dice);
+        let timeouts_ms = if terms.brokers > 1 {
+            [700, 700, 1_500, 4_000]
+        } else {
+            [700, 2_000, 4_000, 8_000]
+        };
         let mut connection = Connection::new(Habits {
             index: 0,
             of: 2,
             broker: terms.broker,
-            timeout: dice.pick(&[700, 2_000, 4_000, 8_000]) * MS,
+            timeout: dice.pick(&timeouts_ms) * MS,
         });
         connection.open_at(Mono(dice.between(0, 20 * MS)));
         Self {
@@ -92,6 +109,9 @@ impl<A> Desk<A> {
             versions,
             catalog: Catalog::new(terms.topics, (terms.brokers > 1).then_some(terms.broker)),
             brokers: terms.brokers,
+            route: Route::Any,
+            errands: 0,
+            coordinator: None,
             connection,
             budget: terms.budget,
             until: terms.until,
@@ -124,7 +144,7 @@ impl<A> Desk<A> {
     /// Requests sent.
     #[must_use]
     pub const fn operations(&self) -> u64 {
-        self.connection.operations()
+        self.connection.operations() - self.errands
     }
 
     /// Requests without reply.
@@ -168,7 +188,7 @@ impl<A> Desk<A> {
 
     /// Asks for the topics again, soon.
     pub fn refresh(&mut self, now: Mono) {
-        if self.refresh_at.is_none() {
+        if self.refresh_at.is_none_or(|at| at.0 > now.0 + 200 * MS) {
             self.refresh_at = Some(self.dice.later(now, 20, 200));
         }
     }
@@ -213,20 +233,6 @@ impl<A> Desk<A> {
         own(lost)
     }
 
-    /// Goes to another broker now and then, which leads other partitions. Whether it does; only for who has nothing under
-    /// way here.
-    pub fn moves_on(&mut self, now: Mono, out: &mut ActorOutputs) -> bool {
-        if self.brokers == 1 || self.in_flight() > 0 || !self.dice.chance(RESTLESS_PERCENT) {
-            return false;
-        }
-        let broker = self.dice.index(usize::from(self.brokers));
-        let broker = BrokerId(u16::try_from(broker).unwrap_or(0));
-        self.connection.turn_to(broker);
-        self.catalog.turn_to(broker);
-        self.reconnect(now, out);
-        true
-    }
-
     /// Hangs up for good.
     pub fn close(&mut self, out: &mut ActorOutputs) -> Vec<A> {
         self.ready = false;
@@ -246,10 +252,15 @@ impl<A> Desk<A> {
                 Event::Broken(what) => out.facts.push(Fact::Protocol(what)),
                 Event::Lost(abouts) => {
                     self.ready = false;
+                    self.try_another();
                     news.push(News::Lost(own(abouts)));
                 }
                 Event::Reply(reply) => news.extend(self.sort(now, reply, out)),
             }
+        }
+        // The actor may answer a reply with a request, for which the connection has to stand.
+        if news.iter().all(|it| !matches!(it, News::Reply(_))) {
+            news.extend(self.reach_coordinator(now, out));
         }
         if self.connection.is_open() && self.refresh_at.is_some_and(|at| at <= now) {
             self.ask_metadata(now, out);
@@ -279,6 +290,7 @@ impl<A> Desk<A> {
                     .with_client_software_version(StrBytes::from_static_str("1"));
             }
             let errand = Errand::Served;
+            self.errands += u64::from(self.is_cluster());
             self.connection
                 .send(now, (key, version), &request, errand, out);
         }
@@ -287,6 +299,8 @@ impl<A> Desk<A> {
 
     fn ask_metadata(&mut self, now: Mono, out: &mut ActorOutputs) {
         self.refresh_at = None;
+        self.errands += u64::from(self.is_cluster());
+        self.ask_coordinator(now, out);
         let api = self.versions.from(ApiKey::Metadata, WITH_TOPIC_IDS);
         let request = self.catalog.question();
         self.connection
@@ -303,17 +317,25 @@ impl<A> Desk<A> {
             Errand::Own(_) => {
                 let reply = reply.map(|errand| match errand {
                     Errand::Own(about) => Some(about),
-                    Errand::Metadata | Errand::Served => None,
+                    Errand::Metadata | Errand::Served | Errand::Coordinator => None,
                 });
                 return reply.flatten().map(News::Reply);
             }
             Errand::Metadata => reply.decode::<MetadataResponse>().map(|response| {
                 self.catalog.learn(&response, out);
-                if !self.catalog.is_complete() {
+                if self.is_cluster() && self.catalog.knows_lasting() {
+                    // As with `metadata.max.age.ms`.
+                    let at = self.dice.later(now, 1_000, 3_000);
+                    self.refresh_at.get_or_insert(at);
+                } else if !self.catalog.is_complete() {
                     self.refresh(now);
                 }
                 self.ready = true;
                 Some(News::Learnt)
+            }),
+            Errand::Coordinator => reply.decode().map(|response| {
+                self.take_coordinator(&response);
+                None
             }),
             Errand::Served => reply.decode::<ApiVersionsResponse>().and_then(|response| {
                 let keys = response.api_keys.iter();
@@ -337,12 +359,10 @@ impl<A> Desk<A> {
 fn own<A>(errands: Vec<Errand<A>>) -> Vec<A> {
     let own = errands.into_iter().filter_map(|errand| match errand {
         Errand::Own(about) => Some(about),
-        Errand::Metadata | Errand::Served => None,
+        Errand::Metadata | Errand::Served | Errand::Coordinator => None,
     });
     own.collect()
 }
 
-/// Of a hundred times that a client could go to another broker, those that it does.
-const RESTLESS_PERCENT: u64 = 3;
 /// First version of Metadata that tells topic ids, and can ask for them.
 const WITH_TOPIC_IDS: i16 = 10;

@@ -12,7 +12,7 @@ use super::catalog::{Catalog, Spot};
 use super::dice::Dice;
 use super::values::read_records;
 use super::versions::Versions;
-use crate::actor::ActorOutputs;
+use crate::actor::{ActorOutputs, BrokerId};
 use crate::history::{Fact, Reader};
 
 /// A partition that is read.
@@ -145,9 +145,19 @@ impl Fetcher {
 
     /// A Fetch for all partitions of this broker whose position is known; none where there is no such partition.
     pub fn request(&mut self, now: Mono, catalog: &Catalog) -> Option<(FetchRequest, Asked)> {
+        self.request_from(now, catalog, catalog.home())
+    }
+
+    /// The same for the partitions of another leader; `None` stands for a single broker.
+    pub fn request_from(
+        &mut self,
+        now: Mono,
+        catalog: &Catalog,
+        leader: Option<BrokerId>,
+    ) -> Option<(FetchRequest, Asked)> {
         self.lanes.sort_unstable_by_key(|lane| lane.spot);
         let ready = self.lanes.iter().filter(|lane| lane.position.is_some());
-        let ready = ready.filter(|lane| catalog.is_led(&lane.spot));
+        let ready = ready.filter(|lane| catalog.leader(&lane.spot) == leader);
         let ready: Vec<Lane> = ready.copied().collect();
         if ready.is_empty() {
             return None;

@@ -50,7 +50,7 @@ impl Observer {
             return;
         }
         self.next_at = self.desk.think(now);
-        if self.groups.is_empty() {
+        if self.groups.is_empty() || self.desk.moves_on(now, out) {
             return;
         }
         let index = self.desk.dice.index(self.groups.len());

@@ -8,7 +8,7 @@ use chronik_protocol::messages::{FetchResponse, ListOffsetsResponse};
 
 use super::catalog::Spot;
 use super::connection::Reply;
-use super::desk::{Desk, News, Terms};
+use super::desk::{Desk, News, Route, Terms};
 use super::dice::Dice;
 use super::fetcher::{Asked, FetchManner, Fetcher, Lane, Trouble};
 use super::offsets::{list_request, listed};
@@ -52,7 +52,8 @@ impl Scanner {
     /// Whoever begins after the last writer has ended sees everything that is left.
     #[must_use]
     pub fn new(terms: Terms, dice: Dice) -> Self {
-        let desk: Desk<About> = Desk::new(terms, dice);
+        let mut desk: Desk<About> = Desk::new(terms, dice);
+        desk.follow(Route::Fixed);
         let manner = FetchManner::greedy(&desk.versions);
         Self {
             desk,
@@ -93,7 +94,7 @@ impl Scanner {
     fn begin(&mut self, now: Mono, out: &mut ActorOutputs) {
         let catalog = &self.desk.catalog;
         let plans = 0..catalog.topics().all().len();
-        let spots = plans.flat_map(|plan| catalog.spots(plan));
+        let spots = plans.flat_map(|plan| catalog.led_spots(plan));
         let spots: Vec<Spot> = spots.filter(|spot| !self.scanned.contains(spot)).collect();
         if spots.is_empty() {
             self.finished = true;

@@ -69,19 +69,6 @@ impl Topics {
         Self(plans.into())
     }
 
-    /// The same without compaction, of which no follower can take copies yet.
-    #[must_use]
-    pub fn uncompacted(&self) -> Self {
-        let plans = self.0.iter().cloned().map(|mut plan| {
-            if plan.compacted {
-                plan.configs.retain(|(key, _)| *key != "cleanup.policy");
-                (plan.compacted, plan.keeps_all) = (false, true);
-            }
-            plan
-        });
-        Self(plans.collect())
-    }
-
     /// All of them.
     #[must_use]
     pub fn all(&self) -> &[TopicPlan] {

@@ -53,6 +53,18 @@ pub enum HostEvent {
 }
 
 impl HostEvent {
+    /// Whether it is work of an event loop that serves clients.
+    pub(crate) const fn is_of_event_loop(self) -> bool {
+        matches!(
+            self,
+            Self::Shard(_)
+                | Self::Frontend(_)
+                | Self::EndTurn(_)
+                | Self::Read(..)
+                | Self::Tick(Machine::Shard(_) | Machine::Frontend(_))
+        )
+    }
+
     /// For the hash.
     pub(crate) const fn code(self) -> u64 {
         match self {

@@ -4,7 +4,7 @@ use chronik_model::ids::base_url_decode_16;
 use chronik_model::rng::Rng;
 use chronik_model::{Mono, TopicId};
 use chronik_node::ShardInput;
-use chronik_sim_disk::{Action, Failure, Fault as DiskFault, SimDisk};
+use chronik_sim_disk::{Action, Crash, Failure, Fault as DiskFault, Faults, SimDisk};
 use chronik_storage::checkpoint::CHECKPOINT_PATHS;
 use chronik_storage::disk::DiskErrorKind;
 
@@ -13,7 +13,7 @@ use super::process::Ending;
 use super::{Ambush, Damaged, Host, State, Wanted};
 use crate::history::{Happening, Place};
 use crate::plan::{Fault, FaultKind};
-use crate::world::{Event, Stage};
+use crate::world::{Event, Loss, Stage};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -25,7 +25,9 @@ impl Host {
         match fault.kind {
             FaultKind::Crash if self.is_up() => self.die(stage, false, fault.lasts_ns, &mut rng),
             FaultKind::Crash => return false,
-            FaultKind::Power => self.die(stage, true, fault.lasts_ns, &mut rng),
+            FaultKind::Power | FaultKind::Blackout => {
+                self.die(stage, true, fault.lasts_ns, &mut rng)
+            }
             FaultKind::Torn => self.lie_in_wait(fault, &mut rng),
             FaultKind::Fsync => self.fail_once(Action::Sync, &mut rng),
             FaultKind::Journal => self.fail_journal(&mut rng),
@@ -53,7 +55,9 @@ impl Host {
             }
             FaultKind::Clog => stage.network.clog(self.id, until, &mut rng),
             FaultKind::Pause if self.is_up() => self.paused_until = until,
-            FaultKind::Pause => return false,
+            FaultKind::Stall if self.is_up() => self.stalled_until = until,
+            FaultKind::Pause | FaultKind::Stall => return false,
+            FaultKind::Cut => stage.network.cut(self.id, until, &mut rng),
             FaultKind::Clock => {
                 let most = u64::try_from(2 * HOUR_MS).unwrap_or(0);
                 let leap = i64::try_from(rng.below(most)).unwrap_or(0) - HOUR_MS;
@@ -64,10 +68,38 @@ impl Host {
                 self.die(stage, true, fault.lasts_ns, &mut rng);
                 self.disk = SimDisk::default();
                 self.damaged = None;
+                self.backup = None;
+                self.rotten.clear();
+                stage.lost(self.id, Loss::Disk);
                 stage.happened(Happening::Wiped);
+            }
+            FaultKind::Rollback => {
+                let Some(backup) = self.backup.take() else {
+                    return false;
+                };
+                self.die(stage, true, rng.below(fault.lasts_ns.max(1)), &mut rng);
+                self.disk = backup;
+                stage.lost(self.id, Loss::Disk);
             }
         }
         true
+    }
+
+    /// Keeps what a power cut would leave of the disk now. False if there is such a copy already.
+    pub(crate) fn back_up(&mut self, rng: &mut Rng) -> bool {
+        if self.backup.is_some() {
+            return false;
+        }
+        let mut backup = self.disk.after(Crash::Power, rng);
+        *backup.faults() = Faults::default();
+        self.backup = Some(backup);
+        true
+    }
+
+    /// Partitions of which a byte has turned over on this disk. The broker may never notice.
+    #[must_use]
+    pub fn rotten(&self) -> &[Place] {
+        &self.rotten
     }
 
     /// What a fault did for a while is over.
@@ -93,6 +125,10 @@ impl Host {
             | FaultKind::Pause
             | FaultKind::Clock
             | FaultKind::Restart
+            | FaultKind::Cut
+            | FaultKind::Stall
+            | FaultKind::Blackout
+            | FaultKind::Rollback
             | FaultKind::Wipe => {}
         }
     }
@@ -104,6 +140,7 @@ impl Host {
         self.disk.faults().once.clear();
         self.ambush = None;
         self.paused_until = Mono(0);
+        self.stalled_until = Mono(0);
         stage.network.unclog(self.id);
         if self.is_offline() {
             self.replace(stage);
@@ -250,6 +287,7 @@ impl Host {
         let place = rotten.and_then(|(path, _)| place_of(&path));
         if let Some(place) = place {
             self.damaged = Some(Damaged::Segments);
+            self.rotten.push(place);
             stage.happened(Happening::Damaged(place));
         }
         place.is_some()

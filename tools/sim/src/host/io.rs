@@ -73,7 +73,7 @@ impl Node {
                 }
             }
             let machine = self.frontends.get_mut(usize::from(frontend));
-            if self.ending != Ending::No || !machine.is_some_and(|it| it.accepts(id)) {
+            if self.ending >= Ending::Draining || !machine.is_some_and(|it| it.accepts(id)) {
                 return;
             }
             match door.read() {

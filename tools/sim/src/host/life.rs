@@ -12,7 +12,7 @@ use super::start;
 use super::{Ambush, Damaged, Host, HostEvent, Machine, State, Wanted};
 use crate::checker::{Rule, Violation};
 use crate::history::Happening;
-use crate::world::{Event, Note, Stage};
+use crate::world::{Event, Loss, Note, Stage};
 
 /// A broker that can not be started for what its disk does is tried again after this time.
 const RESTART_NS: u64 = 500_000_000;
@@ -45,6 +45,7 @@ impl Host {
         // The kernel may have needed the memory for something else meanwhile.
         if self.disk_rng.below(2) == 0 && self.disk.evict() {
             stage.happened(Happening::Forgotten);
+            stage.lost(self.id, Loss::Cache);
         }
         let (disk, chance) = (&mut self.disk, &mut self.product_rng);
         let started = start::start(disk, &self.setup, self.id, now, chance);
@@ -143,6 +144,7 @@ impl Host {
             Ending::Over { clean: false } => self.replace(stage),
             Ending::No
             | Ending::Asked
+            | Ending::Draining
             | Ending::FrontendsGone
             | Ending::Alone
             | Ending::JournalEnds
@@ -164,13 +166,14 @@ impl Host {
         self.serves = false;
         // Whoever watches its machines will see others.
         stage.happened(Happening::Died { power: false });
+        stage.lost(self.id, Loss::Process);
         let pause = self.disk_rng.below(RESTART_NS);
         self.start_after(stage, pause);
     }
 
     /// The process dies, or the machine, in the middle of whatever it does; after a time it is
     /// started again.
-    pub(super) fn die(&mut self, stage: &mut Stage, power: bool, lasts_ns: u64, rng: &mut Rng) {
+    pub(crate) fn die(&mut self, stage: &mut Stage, power: bool, lasts_ns: u64, rng: &mut Rng) {
         let was_dark = matches!(self.state, State::Dark);
         if let State::Up(node) = &self.state {
             if let Some(write) = &node.writing {
@@ -192,6 +195,7 @@ impl Host {
         });
         stage.note(Note::Died(self.id, power));
         stage.happened(Happening::Died { power });
+        stage.lost(self.id, if power { Loss::Cache } else { Loss::Process });
         let id = self.id;
         stage.on_network(|network, times| {
             if power {
@@ -204,6 +208,7 @@ impl Host {
         self.state = if dark { State::Dark } else { State::Idle };
         self.serves = false;
         self.paused_until = Mono(0);
+        self.stalled_until = Mono(0);
         self.ambush = self
             .ambush
             .filter(|ambush| ambush.wanted == Wanted::Recovery);

@@ -68,6 +68,13 @@ impl Node {
         }
     }
 
+    /// Nothing listens where this broker wanted to connect.
+    pub(super) fn refused(&mut self, stage: &mut Stage, moment: &Moment, id: LinkId) {
+        stage.count("connects-refused");
+        self.hang_up_link(stage, moment, id);
+        self.step_peers(stage, moment, PeersInput::Refused(id));
+    }
+
     fn read_link(&mut self, stage: &mut Stage, moment: &Moment, id: LinkId, mut bytes: BytesMut) {
         // It may be closed for what it brings.
         while let Some(link) = self.links.links.get_mut(&id) {
@@ -83,7 +90,7 @@ impl Node {
         if !self.hears_voters() {
             return;
         }
-        follow(stage, "peers", &input);
+        follow(stage, moment, "peers", &input);
         let mut out = Vec::new();
         self.peers.step(moment.now, input, &mut out);
         for output in out {

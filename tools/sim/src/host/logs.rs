@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use chronik_model::batch::batches;
 use chronik_model::{LogId, Offset};
-use chronik_storage::log::{Mode, PartitionLog};
+use chronik_node::ClusterView;
+use chronik_storage::log::PartitionLog;
 
 use super::faults::place_of;
+use super::process::Ending;
 use super::{Host, State};
 use crate::actor::BrokerId;
 use crate::history::Place;
@@ -18,8 +20,8 @@ pub struct Span {
     pub log_start: i64,
     /// Behind the last.
     pub log_end: i64,
-    /// Whether no power cut takes anything of it.
-    pub is_durable: bool,
+    /// Whether it is compacted, which each replica does on its own.
+    pub is_compacted: bool,
 }
 
 impl Host {
@@ -39,27 +41,19 @@ impl Host {
             let slots = shard.store().slots();
             slots.filter_map(|slot| Some((shard.store().log(slot)?, shard.high_watermark(slot))))
         });
-        let logs = logs.filter(|(log, _)| log.log_id != LogId::METADATA);
-        logs.map(|(log, high_watermark)| (place(log), state(log, high_watermark)))
+        let logs = logs.filter(|(log, _)| log.log_id != LogId::METADATA && log.failed.is_none());
+        logs.map(|(log, high_watermark)| (log.partition.into(), state(log, high_watermark)))
             .collect()
     }
 
-    /// Every log; `None` while something is on its way.
+    /// The metadata that its frontends have; `None` unless it serves and means to go on.
     #[must_use]
-    pub fn spans(&self) -> Option<BTreeMap<Place, Span>> {
-        if !self.is_up() {
+    pub fn view(&self) -> Option<&ClusterView> {
+        let State::Up(node) = &self.state else {
             return None;
-        }
-        let logs = self.logs().into_iter();
-        logs.map(|(place, (span, settled))| settled.then_some((place, span)))
-            .collect()
-    }
-
-    /// The first offset of a partition, if this broker has a replica open.
-    #[must_use]
-    pub fn log_start(&self, place: Place) -> Option<i64> {
-        let logs = self.logs();
-        logs.get(&place).map(|(span, _)| span.log_start)
+        };
+        let is_well = self.serves && node.ending == Ending::No && !self.is_offline();
+        node.view.as_deref().filter(|_| is_well)
     }
 
     /// The batches of a partition that are on the disk, from an offset on.
@@ -80,20 +74,11 @@ impl Host {
     }
 }
 
-fn place(log: &PartitionLog) -> Place {
-    Place {
-        topic: log.partition.topic_id,
-        partition: log.partition.partition.0,
-    }
-}
-
 fn state(log: &PartitionLog, high_watermark: Option<Offset>) -> (Span, bool) {
     let span = Span {
         log_start: log.log_start.0,
         log_end: log.log_end.0,
-        is_durable: log.config.flush_messages <= 1
-            && log.mode == Mode::Journaled
-            && log.switch.is_none(),
+        is_compacted: log.config.compact.is_some(),
     };
     let shown = high_watermark.unwrap_or(log.log_end);
     (

@@ -29,6 +29,7 @@ use chronik_sim_disk::SimDisk;
 
 use crate::actor::BrokerId;
 use crate::clock::Clocks;
+use crate::history::Place;
 use crate::network::{Piece, Port, Socket, Times, WireId};
 use crate::plan::Fault;
 use crate::random::{Purpose, Seed};
@@ -62,6 +63,12 @@ pub struct Host {
     serves: bool,
     /// Nothing happens in it before this time.
     paused_until: Mono,
+    /// Its frontends and shards do nothing before this time.
+    stalled_until: Mono,
+    /// An older copy of the disk, for a rollback.
+    backup: Option<SimDisk>,
+    /// Partitions of which a byte has turned over on this disk.
+    rotten: Vec<Place>,
     /// Everything on the disk takes this many times as long.
     disk_factor: u64,
     /// Times of the disk, and what of its work is lost.
@@ -115,6 +122,9 @@ impl Host {
             life: 0,
             serves: false,
             paused_until: Mono(0),
+            stalled_until: Mono(0),
+            backup: None,
+            rotten: Vec::new(),
             disk_factor: 1,
             disk_rng: seed.stream(Purpose::Disk, id.0),
             schedule_rng: seed.stream(Purpose::Schedule, id.0),
@@ -146,9 +156,13 @@ impl Host {
         matches!(self.state, State::Up(_))
     }
 
-    /// Until when nothing happens in it.
-    pub(crate) const fn paused_until(&self) -> Mono {
-        self.paused_until
+    /// Until when it stands still: an event loop that serves clients, or the rest of the process.
+    pub(crate) fn paused_until(&self, is_event_loop: bool) -> Mono {
+        if is_event_loop {
+            self.paused_until.max(self.stalled_until)
+        } else {
+            self.paused_until
+        }
     }
 
     pub(crate) const fn life(&self) -> u32 {
@@ -183,7 +197,7 @@ impl Host {
                     (Piece::Open, _)
                         if port == Some(Port::Clients)
                             && self.serves
-                            && node.ending == Ending::No =>
+                            && node.ending < Ending::Draining =>
                     {
                         node.accept(stage, &moment, wire);
                     }
@@ -200,12 +214,23 @@ impl Host {
     }
 
     /// Something from the network on a connection that a life of this broker has opened.
-    pub(crate) fn hear(&mut self, stage: &mut Stage, (life, number): (u32, u64), piece: Piece) {
+    pub(crate) fn hear(
+        &mut self,
+        stage: &mut Stage,
+        (life, number): (u32, u64),
+        wire: WireId,
+        piece: Piece,
+    ) {
         let moment = self.moment(stage);
         if let State::Up(node) = &mut self.state
             && life == self.life
         {
-            node.hear_link(stage, &moment, LinkId::Opened(number), piece);
+            let id = LinkId::Opened(number);
+            if stage.network.is_refused(wire) {
+                node.refused(stage, &moment, id);
+            } else {
+                node.hear_link(stage, &moment, id, piece);
+            }
         }
     }
 

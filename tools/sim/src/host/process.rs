@@ -18,8 +18,10 @@ const STOP_MS: i64 = 10_000;
 pub(super) enum Ending {
     /// It serves, or is about to.
     No,
-    /// It was told to stop.
+    /// It was told to stop, and serves while it hands leadership away.
     Asked,
+    /// No more requests are read.
+    Draining,
     /// Connections are closed. What frontends had asked for is being done.
     FrontendsGone,
     /// Nobody is left to ask for anything.
@@ -42,6 +44,7 @@ impl Node {
 
     pub(super) fn obey(&mut self, stage: &mut Stage, moment: &Moment, order: Order) {
         match order {
+            Order::Tell(_, line) => stage.note(Note::Says(moment.broker, line.into())),
             Order::Serve => self.registered = true,
             // Only a directory that is offline gives it a reason.
             Order::Halt(_) if self.directory.is_offline() => self.halted = true,
@@ -56,8 +59,7 @@ impl Node {
                 self.go_on(stage, moment);
             }
             Order::AbandonJournal(_) => stage.count("offline"),
-            // No request is read from `begin_stop` on.
-            Order::Drain => {}
+            Order::Drain => self.ending = self.ending.max(Ending::Draining),
             Order::EndFrontends => {
                 for wire in self.doors.all() {
                     stage.on_network(|network, times| network.close_down(times, wire));
@@ -87,6 +89,7 @@ impl Node {
             }
             Ending::No
             | Ending::Asked
+            | Ending::Draining
             | Ending::FrontendsGone
             | Ending::Alone
             | Ending::JournalEnds

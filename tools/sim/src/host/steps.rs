@@ -16,7 +16,7 @@ use crate::world::{Note, ShardStep, Stage};
 
 impl Node {
     pub(super) fn step_quorum(&mut self, stage: &mut Stage, moment: &Moment, input: QuorumInput) {
-        follow(stage, "controller", &input);
+        follow(stage, moment, "controller", &input);
         let mut out = Vec::new();
         self.quorum.step(moment.now, input, &mut out);
         self.deliver(stage, moment, From::Quorum, out);
@@ -34,7 +34,7 @@ impl Node {
         moment: &Moment,
         input: DirectoryInput,
     ) {
-        follow(stage, "directory", &input);
+        follow(stage, moment, "directory", &input);
         let mut out = Vec::new();
         self.directory.step(moment.now, input, &mut out);
         self.deliver(stage, moment, From::Directory, out);
@@ -53,14 +53,16 @@ impl Node {
         for message in messages {
             match message {
                 Message::Shard(shard, input) => {
+                    if let (0, ShardInput::View(view, _)) = (shard.0, &input) {
+                        let verdict = stage.watch.published(stage.now, moment.broker, view);
+                        stage.judge(verdict);
+                    }
                     self.tell_shard(stage, moment, from, shard.0, input);
                 }
                 Message::Frontend(frontend, input) => {
                     self.tell_frontend(stage, moment, (from, frontend.0), input);
                 }
                 Message::Published(view) => {
-                    let verdict = stage.watch.published(stage.now, moment.broker, &view);
-                    stage.judge(verdict);
                     for frontend in 0..self.frontend_count {
                         let input = FrontendInput::View(Arc::clone(&view));
                         self.tell_frontend(stage, moment, (from, frontend), input);
@@ -93,7 +95,7 @@ impl Node {
         shard: u16,
         input: ShardInput,
     ) {
-        follow(stage, "shard", &input);
+        follow(stage, moment, "shard", &input);
         // The end of the turn wakes the journal: then the commit holds all of the turn's requests.
         let more_follows = matches!(input, ShardInput::Requests(_));
         let mut out = ShardOutputs::default();
@@ -165,7 +167,7 @@ impl Node {
             let Some(machine) = self.frontends.get_mut(usize::from(frontend)) else {
                 return;
             };
-            follow(stage, "frontend", &input);
+            follow(stage, moment, "frontend", &input);
             let mut out = Vec::new();
             machine.step(moment.now, input, &mut out);
             for output in out {
@@ -231,9 +233,14 @@ impl Node {
     }
 }
 
-pub(super) fn follow(stage: &mut Stage, machine: &str, input: &dyn std::fmt::Debug) {
+pub(super) fn follow(
+    stage: &mut Stage,
+    moment: &Moment,
+    machine: &str,
+    input: &dyn std::fmt::Debug,
+) {
     if stage.trace.is_followed() {
-        let detail = format!("{machine} is told {input:?}");
+        let detail = format!("broker {}: {machine} is told {input:?}", moment.broker.0);
         stage.trace.detail(stage.now, &detail);
     }
 }

@@ -45,8 +45,27 @@ impl Network {
         }
     }
 
+    /// Bytes stand still until a time between a broker and one or all others, in one direction or both.
+    pub(crate) fn cut(&mut self, broker: BrokerId, until: Mono, rng: &mut Rng) {
+        let one = rng.below(u64::from(self.brokers().max(2)) - 1);
+        let is_alone = rng.below(2) == 0;
+        let ways = rng.below(4);
+        let others = (0..self.brokers()).map(BrokerId).filter(|it| *it != broker);
+        for (_, other) in (0..)
+            .zip(others)
+            .filter(|(index, _)| is_alone || *index == one)
+        {
+            let pairs = [(0, (broker, other)), (1, (other, broker))];
+            for (_, pair) in pairs.into_iter().filter(|(spared, _)| *spared != ways) {
+                let cut = self.cuts.entry(pair).or_default();
+                *cut = until.max(*cut);
+            }
+        }
+    }
+
     /// Bytes move again.
     pub(crate) fn unclog(&mut self, broker: BrokerId) {
+        self.cuts.retain(|(from, _), _| *from != broker);
         if let Some(ways) = self.clogged.get_mut(usize::from(broker.0)) {
             *ways = [Mono(0); 2];
         }

@@ -103,6 +103,8 @@ struct Wire {
     port: Port,
     /// The broker's side, once it has accepted.
     socket: Option<Socket>,
+    /// Whether the broker has ever accepted it.
+    was_accepted: bool,
     /// The caller wants to hear of it.
     heard: bool,
     up: Pipe,
@@ -118,6 +120,8 @@ pub struct Network {
     by_caller: BTreeMap<Caller, WireId>,
     /// By broker: until when bytes stand still on their way to it, and from it.
     clogged: Vec<[Mono; 2]>,
+    /// Until when bytes stand still on their way from one broker to another.
+    cuts: BTreeMap<(BrokerId, BrokerId), Mono>,
 }
 
 /// The time, and what is to happen at others.
@@ -133,8 +137,19 @@ impl Network {
             rng,
             wires: Vec::new(),
             by_caller: BTreeMap::new(),
+            cuts: BTreeMap::new(),
             clogged: vec![[Mono(0); 2]; usize::from(brokers)],
         }
+    }
+
+    /// Brokers there are.
+    pub(crate) fn brokers(&self) -> u16 {
+        u16::try_from(self.clogged.len()).unwrap_or(u16::MAX)
+    }
+
+    /// Whether the end of this connection is a refusal.
+    pub(crate) fn is_refused(&self, id: WireId) -> bool {
+        self.wire(id).is_some_and(|wire| !wire.was_accepted)
     }
 
     fn wire(&self, id: WireId) -> Option<&Wire> {
@@ -154,6 +169,7 @@ impl Network {
             broker,
             port,
             socket: None,
+            was_accepted: false,
             heard: true,
             up: Pipe::default(),
             down: Pipe::default(),
@@ -181,6 +197,7 @@ impl Network {
     pub(crate) fn accepted(&mut self, times: &mut Times<'_>, id: WireId, socket: Socket) {
         if let Some(wire) = self.wires.get_mut(index(id)) {
             wire.socket = Some(socket);
+            wire.was_accepted = true;
             self.put(times, id, Way::Down, Piece::Open);
         }
     }
@@ -262,7 +279,14 @@ impl Network {
         let Some(wire) = self.wire(id) else {
             return Mono(0);
         };
-        let far = wire.caller.broker().map(|caller| at(caller, way.back()));
+        let far = wire.caller.broker().map(|caller| {
+            let pair = match way {
+                Way::Up => (caller, wire.broker),
+                Way::Down => (wire.broker, caller),
+            };
+            let cut = self.cuts.get(&pair).copied();
+            at(caller, way.back()).max(cut.unwrap_or(Mono(0)))
+        });
         at(wire.broker, way).max(far.unwrap_or(Mono(0)))
     }
 

@@ -1,87 +1,111 @@
-//! When all is over, every log is the same on all of its replicas, byte by byte.
+//! When all is over, every partition has its preferred leader and a full ISR, and its replicas are equal.
 
 use std::collections::BTreeMap;
 
-use chronik_model::Mono;
+use chronik_model::batch::{batches, records};
+use chronik_model::compression::{DecompressLimits, Decompressor};
+use chronik_model::{Mono, NodeId};
 
+use crate::actor::BrokerId;
 use crate::checker::{Rule, Violation};
 use crate::history::Place;
 use crate::host::{Host, Span};
 use crate::world::World;
 
-/// Without faults, followers have what their leaders have within this time.
+/// Without faults, a cluster heals within this time.
 const CATCH_UP_NS: u64 = 60_000_000_000;
 
-/// Every log.
-pub(super) type Spans = BTreeMap<Place, Span>;
+/// Every log, with the brokers that have it.
+pub(super) type Spans = BTreeMap<Place, (Span, Vec<BrokerId>)>;
 
-/// Waits until all brokers have the same logs. False if that never happens.
+/// Waits until the cluster has healed. False if it never does.
 pub(super) fn converge(world: &mut World) -> bool {
     if world.hosts().len() == 1 {
         return true;
     }
+    let has_healed = |world: &World| world.is_whole() && first_difference(world).is_none();
     let end = Mono(world.now().0 + CATCH_UP_NS);
-    world.run_until(end, have_converged) && have_converged(world)
+    world.run_until(end, has_healed) && has_healed(world)
 }
 
-fn have_converged(world: &World) -> bool {
-    let mut spans = world.hosts().iter().map(Host::spans);
-    let first = spans.next().flatten();
-    first.is_some() && spans.all(|other| other == first)
-}
-
-/// What logs span, on all brokers alike.
+/// The logs of a cluster that has healed.
 pub(super) fn spans(world: &World) -> Spans {
-    let first = world.hosts().first();
-    first.and_then(Host::spans).unwrap_or_default()
+    let mut spans = Spans::new();
+    for host in world.hosts() {
+        for (place, (span, _)) in host.logs() {
+            spans
+                .entry(place)
+                .or_insert((span, Vec::new()))
+                .1
+                .push(host.id());
+        }
+    }
+    spans
 }
 
-/// Compares what is on the disks with each other. `spans` are from before the power failed.
+/// Compares the disks: byte by byte, and compacted logs by the newest record of each key.
 pub(super) fn compare(world: &World, spans: &Spans) -> Result<(), Violation> {
-    for (place, span) in spans {
-        // Retention goes on.
-        let starts = world
-            .hosts()
-            .iter()
-            .filter_map(|host| host.log_start(*place));
-        let start = starts.fold(span.log_start, i64::max);
-        let stored = world.hosts().iter().map(|host| host.stored(*place, start));
-        let stored: Vec<Vec<u8>> = stored.collect();
-        let longest = stored.iter().max_by_key(|log| log.len());
-        let Some(longest) = longest else { continue };
-        // Of one that is flushed now and then the power cut has taken some.
-        let is_same = |log: &Vec<u8>| {
-            log == longest || (!span.is_durable && longest.starts_with(log.as_slice()))
+    for (place, (span, brokers)) in spans {
+        let hosts = world.hosts().iter();
+        let hosts =
+            hosts.filter(|host| brokers.contains(&host.id()) && !host.rotten().contains(place));
+        let stored: Vec<_> = hosts
+            .map(|host| host.stored(*place, span.log_start))
+            .collect();
+        let are_equal = |pair: &[Vec<u8>]| {
+            pair[0] == pair[1] || (span.is_compacted && newest(&pair[0]) == newest(&pair[1]))
         };
-        if !stored.iter().all(is_same) {
+        if !stored.windows(2).all(are_equal) {
             let sizes: Vec<usize> = stored.iter().map(Vec::len).collect();
-            let what = format!(
-                "partition {} of {}, {span:?}: the disks have {sizes:?} bytes from offset {start} on",
-                place.partition, place.topic,
-            );
+            let what =
+                format!("{place}, {span:?}: the disks of {brokers:?} differ, with {sizes:?} bytes");
             return Err(Violation::new(Rule::Replicas, world.now(), what));
         }
     }
     Ok(())
 }
 
-/// How brokers differ, in words.
+/// What keeps the cluster from being healed, in words.
 pub(super) fn differences(world: &World) -> String {
-    let logs = world.hosts().iter().map(|host| (host.id().0, host.logs()));
-    let logs: Vec<_> = logs.collect();
-    let mut places: Vec<Place> = logs
-        .iter()
-        .flat_map(|(_, logs)| logs.keys().copied())
+    let views = world.hosts().iter().map(Host::view);
+    let offsets: Vec<_> = views
+        .map(|view| view.map(|it| it.image.offset().0))
         .collect();
-    places.sort_unstable();
-    places.dedup();
-    let mut lines = Vec::new();
-    for place in places {
-        let found: Vec<_> = logs.iter().map(|(_, logs)| logs.get(&place)).collect();
-        let is_same = |log: &Option<&(Span, bool)>| log.is_some_and(|(_, settled)| *settled);
-        if found.iter().any(|it| *it != found[0] || !is_same(it)) {
-            lines.push(format!("{}-{}: {found:?}", place.topic, place.partition));
+    let difference = first_difference(world).unwrap_or_default();
+    format!("metadata at {offsets:?}; {difference}")
+}
+
+fn first_difference(world: &World) -> Option<String> {
+    let view = world.hosts().iter().find_map(Host::view)?;
+    let logs: Vec<_> = world.hosts().iter().map(Host::logs).collect();
+    view.partitions().find_map(|(topic, partition)| {
+        let (place, state) = (Place::from(partition), view.image.partition(partition)?);
+        let log = |node: &NodeId| {
+            logs.get(usize::from(BrokerId::of_node(node.0)?.0))?
+                .get(&place)
+        };
+        let found: Vec<_> = state.replicas.iter().map(log).collect();
+        let is_healed = state.leader == state.replicas.first().copied()
+            && state.isr.len() == state.replicas.len()
+            && found
+                .iter()
+                .all(|log| *log == found[0] && log.is_some_and(|(_, settled)| *settled));
+        (!is_healed).then(|| format!("{}-{}: {state:?}, {found:?}", topic.name, place.partition))
+    })
+}
+
+/// Offset and value of the newest record of each key. A replica may have dropped a tombstone, so none counts.
+fn newest(log: &[u8]) -> BTreeMap<Vec<u8>, (i64, Vec<u8>)> {
+    let (mut newest, mut scratch) = (BTreeMap::new(), Decompressor::new());
+    for batch in batches(log).map_while(Result::ok) {
+        let read = records(&batch, &mut scratch, DecompressLimits::default());
+        for record in read.into_iter().flatten().map_while(Result::ok) {
+            let key = record.key.unwrap_or_default().to_vec();
+            match record.value {
+                Some(value) => newest.insert(key, (record.offset.0, value.to_vec())),
+                None => newest.remove(&key),
+            };
         }
     }
-    lines.join("; ")
+    newest
 }

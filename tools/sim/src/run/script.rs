@@ -1,5 +1,7 @@
 //! What decides a run: its seed, its setup and its plan.
 
+use std::ops::RangeInclusive;
+
 use crate::plan::{FaultKind, Odds, Plan};
 use crate::random::{Purpose, Seed};
 use chronik_model::Mono;
@@ -16,8 +18,24 @@ pub struct Options {
     pub operations: u64,
     /// Most faults of a run.
     pub most_faults: u64,
-    /// Brokers there are.
-    pub brokers: u16,
+    /// Brokers there are. The seed draws a number of this range.
+    pub brokers: RangeInclusive<u16>,
+}
+
+impl Options {
+    /// The defaults for so many brokers. Runs of clusters are short, and their faults dense.
+    #[must_use]
+    pub fn of_brokers(brokers: RangeInclusive<u16>) -> Self {
+        if *brokers.end() == 1 {
+            return Self::default();
+        }
+        Self {
+            operations: 400,
+            most_faults: 12,
+            brokers,
+            ..Self::default()
+        }
+    }
 }
 
 impl Default for Options {
@@ -26,7 +44,7 @@ impl Default for Options {
             kinds: FaultKind::ALL.iter().map(|(kind, _)| *kind).collect(),
             operations: 2_000,
             most_faults: 24,
-            brokers: 1,
+            brokers: 1..=1,
         }
     }
 }
@@ -47,13 +65,20 @@ impl Script {
     #[must_use]
     pub fn draw(seed: Seed, options: &Options) -> Self {
         let mut setup = Setup::draw(seed, options.operations);
-        if options.brokers > 1 {
-            setup.join(options.brokers);
+        let brokers = draw_brokers(seed, &options.brokers);
+        if brokers > 1 {
+            setup.join(seed, brokers);
         }
         let mut rng = seed.stream(Purpose::Faults, 0);
         let kinds = options.kinds.iter().copied();
-        let kinds = kinds.filter(|kind| options.brokers == 1 || !UNSUITED.contains(kind));
-        let kinds: Vec<_> = kinds.filter(|kind| is_in(&mut rng, *kind)).collect();
+        let kinds = kinds.filter(|kind| setup.survives(*kind));
+        let mut kinds: Vec<_> = kinds
+            .filter(|kind| is_in(&mut rng, *kind, brokers))
+            .collect();
+        // Cuts make logs diverge, so they are drawn three times as often as other faults.
+        if kinds.contains(&FaultKind::Cut) {
+            kinds.extend([FaultKind::Cut; 2]);
+        }
         let odds = Odds {
             count: if kinds.is_empty() {
                 0
@@ -61,6 +86,7 @@ impl Script {
                 4 + rng.below(options.most_faults.saturating_sub(3))
             },
             kinds,
+            from: Mono(if brokers > 1 { FORMATION_NS } else { 0 }),
             until: Mono(setup.duration_ns),
             brokers: setup.brokers,
         };
@@ -69,14 +95,24 @@ impl Script {
     }
 }
 
-/// What clusters do not survive yet: they elect no other leader, and replace no disk.
-const UNSUITED: [FaultKind; 3] = [FaultKind::Rot, FaultKind::Misdirect, FaultKind::Wipe];
+/// By this time most clusters have a controller and topics.
+const FORMATION_NS: u64 = 2_000_000_000;
+
+/// The smaller of two draws: small clusters are cheaper, and every fault there hits every partition.
+fn draw_brokers(seed: Seed, range: &RangeInclusive<u16>) -> u16 {
+    let mut rng = seed.stream(Purpose::Setup, 2);
+    let choices = range.len() as u64;
+    let drawn = rng.below(choices).min(rng.below(choices));
+    range.start() + u16::try_from(drawn).unwrap_or(0)
+}
 
 /// Whether a seed that may take a kind of fault does. Kinds that hide others, as they are excuses for
 /// almost everything, are rare.
-fn is_in(rng: &mut Rng, kind: FaultKind) -> bool {
+fn is_in(rng: &mut Rng, kind: FaultKind, brokers: u16) -> bool {
     let percent = match kind {
         FaultKind::Crash | FaultKind::Power => 100,
+        FaultKind::Cut => 80,
+        FaultKind::Wipe if brokers > 1 => 40,
         FaultKind::Wipe => 3,
         FaultKind::Rot => 15,
         FaultKind::Checkpoint | FaultKind::Misdirect => 25,
@@ -91,6 +127,9 @@ fn is_in(rng: &mut Rng, kind: FaultKind) -> bool {
         | FaultKind::HalfOpen
         | FaultKind::Pause
         | FaultKind::Clock
+        | FaultKind::Stall
+        | FaultKind::Blackout
+        | FaultKind::Rollback
         | FaultKind::Restart => 50,
     };
     rng.below(100) < percent

@@ -2,6 +2,7 @@
 
 use chronik_model::rng::Rng;
 
+use crate::plan::FaultKind;
 use crate::random::{Purpose, Seed};
 
 /// The world of one seed. Times are in nanoseconds of true time.
@@ -41,6 +42,8 @@ pub struct Setup {
     pub operations: u64,
     /// The time in which they do them, and in which faults happen.
     pub duration_ns: u64,
+    /// Whether `unclean.recovery.timeout.ms` is so short that a crashed replica may lead without a second one.
+    pub recovers_alone: bool,
 }
 
 /// How long things take, in ns.
@@ -84,6 +87,7 @@ impl Setup {
             settings: settings(&mut rng),
             pace: Pace::draw(&mut rng),
             operations,
+            recovers_alone: false,
             duration_ns: pick(&mut rng, &[30, 40, 50]) * 1_000_000_000,
             bulk_bytes: pick(&mut rng, &[1, 2 << 10, 16 << 10, 1 << 20]),
             journaled_batch_bytes: pick(&mut rng, &[200, 2 << 10, 32 << 10]),
@@ -94,18 +98,37 @@ impl Setup {
 
 impl Setup {
     /// Makes a cluster of it, in which every partition has up to three replicas.
-    pub(super) fn join(&mut self, brokers: u16) {
+    pub(super) fn join(&mut self, seed: Seed, brokers: u16) {
+        let mut rng = seed.stream(Purpose::Setup, 1);
         self.brokers = brokers;
-        let replicas = brokers.min(MOST_REPLICAS).to_string();
-        for name in [
-            "default.replication.factor",
-            "offsets.topic.replication.factor",
-        ] {
-            self.settings.push((name.to_owned(), replicas.clone()));
+        self.duration_ns = pick(&mut rng, &[8, 10, 14]) * 1_000_000_000;
+        self.recovers_alone = rng.below(3) == 0;
+        let replicas = u32::from(brokers.min(MOST_REPLICAS));
+        let recovery_ms = if self.recovers_alone { 500 } else { 300_000 };
+        let settings = [
+            ("default.replication.factor", replicas),
+            ("offsets.topic.replication.factor", replicas),
+            ("min.insync.replicas", 2),
+            (
+                "replica.lag.time.max.ms",
+                pick(&mut rng, &[1_000, 1_000, 2_000, 30_000]),
+            ),
+            ("unclean.recovery.timeout.ms", recovery_ms),
+            (
+                "leader.imbalance.check.interval.seconds",
+                pick(&mut rng, &[1, 1, 3]),
+            ),
+        ];
+        let settings = settings.map(|(name, value)| (name.to_owned(), value.to_string()));
+        self.settings.extend(settings);
+    }
+
+    /// Whether the promises hold under this fault. A replica that leads without a second one trusts its own disk.
+    pub(super) const fn survives(&self, kind: FaultKind) -> bool {
+        if self.brokers == 1 {
+            return !kind.needs_cluster();
         }
-        // Followers can not copy a log with gaps yet.
-        let setting = ("log.cleaner.enable".to_owned(), "false".to_owned());
-        self.settings.push(setting);
+        !(self.recovers_alone && matches!(kind, FaultKind::Rollback | FaultKind::Rot))
     }
 }
 
@@ -175,7 +198,7 @@ mod tests {
         use chronik_model::config::{broker_key, validate};
         for seed in 0..50 {
             let mut cluster = Setup::draw(Seed(seed), 1);
-            cluster.join(3);
+            cluster.join(Seed(seed), 3);
             let settings = Setup::draw(Seed(seed), 1).settings;
             for (name, value) in settings.into_iter().chain(cluster.settings) {
                 let key = broker_key(&name).unwrap_or_else(|| panic!("{name}"));

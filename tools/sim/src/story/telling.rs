@@ -20,6 +20,24 @@ pub(super) fn happening(names: &Names, happening: &Happening) -> String {
         }
         Happening::Forgotten => "what was not synced may be forgotten".to_owned(),
         Happening::Wiped => "the disk is replaced by an empty one".to_owned(),
+        Happening::Leads {
+            place,
+            broker,
+            epoch,
+            ..
+        } => format!(
+            "broker {} leads {} in epoch {epoch}",
+            broker.0,
+            names.place(*place)
+        ),
+        Happening::Resigns(place, epoch) => format!(
+            "the leader of {} in epoch {epoch} resigns",
+            names.place(*place)
+        ),
+        Happening::Shortened(place) => format!(
+            "{} has lost records that were not synced",
+            names.place(*place)
+        ),
         Happening::Healed => "all is healed; what is left has to come to its end".to_owned(),
     }
 }
@@ -46,6 +64,10 @@ fn fault(fault: &Fault) -> String {
         FaultKind::Clock => "its wall clock leaps",
         FaultKind::Restart => "it is stopped in good order",
         FaultKind::Wipe => "its disk is to be replaced",
+        FaultKind::Cut => "it is cut off from other brokers",
+        FaultKind::Stall => "its frontends and shards stand still",
+        FaultKind::Blackout => "it is to die together with others",
+        FaultKind::Rollback => "its disk is to be replaced by an older copy",
     };
     format!(
         "fault {}: broker {broker}, {what} (for {millis} ms)",

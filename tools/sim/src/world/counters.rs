@@ -47,17 +47,18 @@ pub struct Counters {
     counts: BTreeMap<&'static str, u64>,
 }
 
-impl Default for Counters {
-    fn default() -> Self {
-        let names = NAMES.into_iter();
-        let faults = FaultKind::ALL.into_iter().map(|(kind, _)| fault_name(kind));
+impl Counters {
+    /// Zero for everything that can happen to so many brokers.
+    #[must_use]
+    pub fn new(brokers: u16) -> Self {
+        let kinds = FaultKind::ALL.into_iter().map(|(kind, _)| kind);
+        let kinds = kinds.filter(|kind| brokers > 1 || !kind.needs_cluster());
+        let names = NAMES.into_iter().chain(kinds.map(fault_name));
         Self {
-            counts: names.chain(faults).map(|name| (name, 0)).collect(),
+            counts: names.map(|name| (name, 0)).collect(),
         }
     }
-}
 
-impl Counters {
     /// Adds to a counter.
     pub fn add(&mut self, name: &'static str, count: u64) {
         *self.counts.entry(name).or_default() += count;
@@ -96,5 +97,9 @@ const fn fault_name(kind: FaultKind) -> &'static str {
         FaultKind::Clock => "fault-clock",
         FaultKind::Restart => "fault-restart",
         FaultKind::Wipe => "fault-wipe",
+        FaultKind::Cut => "fault-cut",
+        FaultKind::Stall => "fault-stall",
+        FaultKind::Blackout => "fault-blackout",
+        FaultKind::Rollback => "fault-rollback",
     }
 }

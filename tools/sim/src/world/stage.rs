@@ -2,13 +2,13 @@
 
 use chronik_model::Mono;
 
-use crate::actor::ActorId;
+use crate::actor::{ActorId, BrokerId};
 use crate::history::{Entry, Event as HistoryEvent, Fact, Happening};
 use crate::network::{Network, Times};
 use crate::random::{Purpose, Seed};
 use crate::schedule::Schedule;
 
-use super::{Counters, Event, Note, ShardStep, Trace, Watch};
+use super::{Counters, Event, Loss, Note, ShardStep, Trace, Watch};
 use crate::checker::Violation;
 
 /// See the module.
@@ -28,9 +28,9 @@ impl Stage {
         Self {
             now: Mono(0),
             schedule: Schedule::new(seed.stream(Purpose::Schedule, u16::MAX)),
+            counters: Counters::new(network.brokers()),
             network,
             trace,
-            counters: Counters::default(),
             watch,
             violation: None,
         }
@@ -60,6 +60,12 @@ impl Stage {
     /// The world itself did something to a broker.
     pub(crate) fn happened(&mut self, what: Happening) {
         self.witness(None, HistoryEvent::World(what));
+    }
+
+    /// A broker has lost its process, and maybe more.
+    pub(crate) fn lost(&mut self, broker: BrokerId, loss: Loss) {
+        let verdict = self.watch.lost(self.now, broker, loss);
+        self.judge(verdict);
     }
 
     /// An actor saw something.

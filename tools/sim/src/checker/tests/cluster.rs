@@ -1,106 +1,125 @@
-//! Two replicas of one partition, of which broker 0 leads one.
+//! Three replicas of one partition. Broker 0 leads it first, in epoch 1.
 
-use chronik_model::{Mono, TopicId};
+use chronik_model::Mono;
 
 use crate::actor::BrokerId;
-use crate::checker::{Batch, ClusterChecker, Replica, Rule, Violation};
-use crate::history::Place;
+use crate::checker::Rule;
+use crate::checker::cluster::ClusterChecker;
+use crate::checker::partition::{Batch, Members, Partition, Replica};
+use crate::world::Loss;
 
-const LEADER: BrokerId = BrokerId(0);
-const FOLLOWER: BrokerId = BrokerId(1);
-const PLACE: Place = Place {
-    topic: TopicId::ZERO,
-    partition: 0,
-};
+const A: BrokerId = BrokerId(0);
+const B: BrokerId = BrokerId(1);
+const C: BrokerId = BrokerId(2);
 
-const fn batch(base: i64, epoch: i32, checksum: u32) -> Batch {
-    Batch {
-        base,
-        next: base + 10,
+const fn log(stable_end: i64, leads: Option<(i32, i64)>) -> Replica {
+    Replica {
+        log_start: 0,
+        stable_end,
+        log_end: 20,
+        generation: 0,
+        leads,
+        is_lazy: false,
+    }
+}
+
+fn members(epoch: i32, isr: &[BrokerId], elr: &[BrokerId]) -> Members {
+    Members {
+        leader: isr.first().copied(),
         epoch,
-        checksum,
+        isr: isr.to_vec(),
+        elr: elr.to_vec(),
     }
 }
 
-/// A checker for which both brokers are in sync.
-#[derive(Default)]
-struct Bench(ClusterChecker);
-
-impl Bench {
-    fn look(
-        &mut self,
-        broker: BrokerId,
-        life: u32,
-        (stable_end, high_watermark): (i64, Option<i64>),
-        batches: &[Batch],
-    ) -> Result<(), Violation> {
-        let replica = Replica {
-            broker,
-            life,
-            log_start: 0,
-            stable_end,
-            log_end: batches.last().map_or(0, |last| last.next),
-            // What a later epoch wrote stands where something was cut off.
-            generation: batches.last().map_or(0, |last| last.epoch.unsigned_abs()),
-            high_watermark,
-            is_durable: true,
-        };
-        let newest = batches.iter().rev().copied();
-        let followers = [FOLLOWER].into_iter();
-        self.0.look(Mono(1), PLACE, replica, followers, newest)
-    }
-}
-
-#[test]
-fn a_high_watermark_covers_what_all_have_synced() {
-    let both = [batch(0, 1, 7), batch(10, 1, 8)];
-    let cases: [(&str, i64, &[Batch], i64, bool); 6] = [
-        ("both have it", 20, &both, 20, true),
-        (
-            "the follower has half, and so is the mark",
-            10,
-            &both,
-            10,
-            true,
-        ),
-        ("the follower has not synced the rest", 10, &both, 20, false),
-        ("the follower lacks the rest", 10, &both[..1], 20, false),
-        ("another batch", 20, &[both[0], batch(10, 1, 9)], 20, false),
-        ("another epoch", 20, &[both[0], batch(10, 2, 8)], 20, false),
-    ];
-    for (name, synced, copied, high_watermark, holds) in cases {
-        let mut bench = Bench::default();
-        bench.look(LEADER, 1, (20, Some(0)), &both).unwrap();
-        bench.look(FOLLOWER, 1, (synced, None), copied).unwrap();
-        let verdict = bench.look(LEADER, 1, (20, Some(high_watermark)), &both);
-        assert_eq!(verdict.is_ok(), holds, "{name}: {verdict:?}");
-    }
-}
-
-#[test]
-fn what_was_committed_stays_and_what_was_not_may_be_cut_off() {
-    let old = [batch(0, 1, 7), batch(10, 1, 8)];
-    let new = [batch(0, 1, 7), batch(10, 2, 9)];
-    for (high_watermark, holds) in [(10, true), (20, false)] {
-        let mut bench = Bench::default();
-        bench.look(FOLLOWER, 1, (20, None), &old).unwrap();
-        bench
-            .look(LEADER, 1, (20, Some(high_watermark)), &old)
+/// A and B have 20 committed records. C has 10 of them, and is not in sync.
+fn committed(is_lazy: bool) -> Partition {
+    let mut partition = Partition::default();
+    partition.members = members(1, &[A, B], &[]);
+    for (broker, replica) in [
+        (C, log(10, None)),
+        (B, log(20, None)),
+        (A, log(20, Some((1, 20)))),
+    ] {
+        partition
+            .look(broker, Replica { is_lazy, ..replica }, vec![(1, 0)])
             .unwrap();
-        bench.look(FOLLOWER, 1, (20, None), &new).unwrap();
-        let verdict = bench.look(LEADER, 2, (20, Some(20)), &new);
-        assert_eq!(verdict.is_ok(), holds, "{high_watermark}: {verdict:?}");
+    }
+    partition
+}
+
+#[test]
+fn a_high_watermark_covers_what_the_isr_has_synced() {
+    for (synced, epoch, end, holds) in [
+        (20, 1, 20, true),
+        (10, 1, 10, true),
+        (10, 1, 20, false),
+        (20, 0, 20, false),
+    ] {
+        let mut partition = Partition::default();
+        partition.members = members(1, &[A, B], &[]);
+        partition
+            .look(B, log(synced, None), vec![(epoch, 0)])
+            .unwrap();
+        let verdict = partition.look(A, log(20, Some((1, end))), vec![(1, 0)]);
+        assert_eq!(
+            verdict.is_ok(),
+            holds,
+            "{synced} {epoch} {end}: {verdict:?}"
+        );
     }
 }
 
 #[test]
-fn a_high_watermark_goes_back_with_a_new_life_only() {
-    for (life, holds) in [(1, false), (2, true)] {
-        let mut bench = Bench::default();
-        let batches = [batch(0, 1, 7)];
-        bench.look(FOLLOWER, 1, (10, None), &batches).unwrap();
-        bench.look(LEADER, 1, (10, Some(10)), &batches).unwrap();
-        let verdict = bench.look(LEADER, life, (10, Some(0)), &batches);
+fn a_replica_that_lacks_committed_records_is_not_eligible() {
+    for (next, holds) in [
+        (members(2, &[B], &[A]), true),
+        (members(2, &[C], &[]), false),
+        (members(1, &[A, B, C], &[]), false),
+        (members(1, &[A], &[C]), false),
+    ] {
+        let mut partition = committed(false);
+        partition.members = next.clone();
+        assert_eq!(partition.check_members().is_ok(), holds, "{next:?}");
+    }
+}
+
+#[test]
+fn only_unsynced_records_go_and_only_with_two_replicas() {
+    for (is_lazy, of_a, of_b, holds) in [
+        (true, Some(Loss::Process), Loss::Cache, true),
+        (true, Some(Loss::Process), Loss::Process, false),
+        (true, None, Loss::Cache, false),
+        (false, Some(Loss::Cache), Loss::Disk, false),
+    ] {
+        let mut partition = committed(is_lazy);
+        of_a.into_iter().for_each(|loss| partition.lost(A, loss));
+        partition.lost(B, of_b);
+        partition.members = members(2, &[B], &[]);
+        let verdict = partition.look(B, log(10, Some((2, 0))), vec![(1, 0)]);
+        assert_eq!(verdict.is_ok(), holds, "{is_lazy} {of_a:?} {of_b:?}");
+        assert_eq!(partition.is_shortened, holds);
+    }
+}
+
+#[test]
+fn a_high_watermark_goes_back_with_a_new_epoch_only() {
+    for (epoch, holds) in [(1, false), (2, true)] {
+        let verdict = committed(false).look(A, log(20, Some((epoch, 10))), vec![(1, 0)]);
+        assert_eq!(verdict.is_ok(), holds, "{verdict:?}");
+    }
+}
+
+#[test]
+fn an_epoch_and_an_offset_name_one_batch() {
+    let mut partition = Partition::default();
+    for (epoch, checksum, holds) in [(1, 7, true), (1, 7, true), (2, 8, true), (1, 8, false)] {
+        let verdict = partition.holds(Batch {
+            base: 0,
+            next: 10,
+            epoch,
+            checksum,
+        });
         assert_eq!(verdict.is_ok(), holds, "{verdict:?}");
     }
 }
@@ -108,9 +127,9 @@ fn a_high_watermark_goes_back_with_a_new_life_only() {
 #[test]
 fn a_term_has_one_controller() {
     let mut checker = ClusterChecker::default();
-    checker.decides(Mono(1), LEADER, 3).unwrap();
-    checker.decides(Mono(2), LEADER, 3).unwrap();
-    checker.decides(Mono(3), FOLLOWER, 4).unwrap();
-    let verdict = checker.decides(Mono(4), FOLLOWER, 3);
+    checker.decides(Mono(1), A, 3).unwrap();
+    checker.decides(Mono(2), A, 3).unwrap();
+    checker.decides(Mono(3), B, 4).unwrap();
+    let verdict = checker.decides(Mono(4), B, 3);
     assert_eq!(verdict.unwrap_err().rule, Rule::Controllers);
 }

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod commits;
+mod failover;
 mod groups;
 mod records;
 mod replica;

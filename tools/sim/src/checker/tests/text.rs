@@ -7,13 +7,14 @@
 //! p1 sends #1 a-0: x y             acks=1, seq=7/0/0
 //! p1 acked #1 0                    refused #1, unknown #1
 //! c1 reads a-0 0: 0=x 1=y          hw=2, start=0, asked=3, seek=1; group=1
+//! leads a-0 broker=1 epoch=2       groups; resigns a-0 epoch=2, shortened a-0
 //! . end a-0 2
 //! . scan a-0 0..2: 0=x 1=y
 //! ```
 
 use chronik_model::{Mono, TopicId};
 
-use crate::actor::ActorId;
+use crate::actor::{ActorId, BrokerId};
 use crate::history::{End, Entry, Event, Fact, Happening, OpId, Place, Reader, Safety, Value};
 
 /// Time of a line.
@@ -61,6 +62,14 @@ impl Line<'_> {
             "wiped" => Happening::Wiped,
             "rebuilt" => Happening::Rebuilt,
             "damaged" => Happening::Damaged(place(self.words[1])),
+            "leads" => Happening::Leads {
+                place: place(self.words[1]),
+                broker: BrokerId(self.number("broker", 0)),
+                epoch: self.number("epoch", 0),
+                coordinates: self.has("groups"),
+            },
+            "resigns" => Happening::Resigns(place(self.words[1]), self.number("epoch", 0)),
+            "shortened" => Happening::Shortened(place(self.words[1])),
             "topic" => return Event::Fact(self.topic()),
             _ => return Event::Fact(self.fact()),
         };

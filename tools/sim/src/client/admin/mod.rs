@@ -147,7 +147,8 @@ impl Admin {
             return;
         };
         let (key, version) = self.desk.versions.of(ApiKey::DeleteTopics);
-        let by_name = version < FIRST_BY_ID && self.desk.dice.chance(20);
+        // A broker of a cluster may have named an earlier topic of that name.
+        let by_name = version < FIRST_BY_ID && !self.desk.is_cluster() && self.desk.dice.chance(20);
         let name = self.desk.catalog.name(plan);
         let request = DeleteTopicsRequest::default().with_timeout_ms(30_000);
         let (version, request) = if by_name {
@@ -321,7 +322,7 @@ impl Admin {
                 }
                 let response = self.desk.read::<CreateTopicsResponse>(reply, out);
                 let topics = response.iter().flat_map(|it| &it.topics);
-                check("CreateTopics", topics.map(|it| it.error_code), out);
+                self.check_placed("CreateTopics", topics.map(|it| it.error_code), out);
                 self.desk.refresh(now);
             }
             About::Delete(plan, id, by_name) => {
@@ -332,7 +333,7 @@ impl Admin {
             About::Grow => {
                 let response = self.desk.read::<CreatePartitionsResponse>(reply, out);
                 let results = response.iter().flat_map(|it| &it.results);
-                check("CreatePartitions", results.map(|it| it.error_code), out);
+                self.check_placed("CreatePartitions", results.map(|it| it.error_code), out);
                 self.desk.refresh(now);
             }
             About::Alter => {
@@ -365,6 +366,12 @@ impl Admin {
             About::DeleteRecords(spot) => self.take_cut(*spot, reply, out),
             About::Look(look) => look.take(reply, &self.desk, out),
         }
+    }
+
+    /// A cluster may have too few live brokers for new partitions.
+    fn check_placed(&self, what: &str, codes: impl Iterator<Item = i16>, out: &mut ActorOutputs) {
+        let is_excused = |code: &i16| self.desk.is_cluster() && *code == INVALID_REPLICATION_FACTOR;
+        check(what, codes.filter(|code| !is_excused(code)), out);
     }
 
     fn take_cut(&mut self, spot: Spot, reply: &Reply<About>, out: &mut ActorOutputs) {
@@ -482,6 +489,7 @@ const TOPIC: i8 = 2;
 const SET: i8 = 0;
 const OFFSET_OUT_OF_RANGE: i16 = 1;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
+const INVALID_REPLICATION_FACTOR: i16 = 38;
 const UNKNOWN_TOPIC_ID: i16 = 100;
 /// Nobody knows whether it has happened: UNKNOWN_SERVER_ERROR, REQUEST_TIMED_OUT, NOT_CONTROLLER,
 /// KAFKA_STORAGE_ERROR.

@@ -404,6 +404,7 @@ impl ClassicMember {
                 self.work.commit_stale(now, &mut self.desk, out);
             }
         } else if fate(response.error_code) == Some(Fate::Again) {
+            self.desk.reroute(now);
             self.heartbeat_at = self.desk.dice.later(now, 20, 100);
         } else if matches!(self.state, State::Stable | State::Confirming(_)) {
             self.fail(now, response.error_code, out);
@@ -448,6 +449,7 @@ impl ClassicMember {
             Fate::Rebalance if self.state == State::Stable => self.rejoin(now, out),
             Fate::Rebalance => self.rejoin_later(now),
             Fate::Again => {
+                self.desk.reroute(now);
                 self.state = State::Away(self.desk.dice.later(now, 20, 200));
             }
             Fate::Fenced | Fate::Occupied => {

@@ -315,6 +315,7 @@ impl ConsumerMember {
         self.full = true;
         match fate(code) {
             Some(Fate::Again) => {
+                self.desk.reroute(now);
                 self.state = State::Away(self.desk.dice.later(now, 20, 100));
             }
             Some(Fate::Fenced) => {

@@ -8,11 +8,11 @@ use chronik_protocol::messages::{
 };
 
 use super::About;
-use crate::actor::{ActorInput, ActorOutputs};
+use crate::actor::{ActorInput, ActorOutputs, BrokerId};
 use crate::client::catalog::Spot;
 use crate::client::connection::{Connection, Event, Habits, Reply};
 use crate::client::consumer::{EARLIEST, note_commit};
-use crate::client::desk::{Desk, Terms};
+use crate::client::desk::{Desk, Route, Terms};
 use crate::client::dice::MS;
 use crate::client::fetcher::{Asked, FetchManner, Fetcher, Lane, Trouble};
 use crate::client::offsets::{
@@ -32,6 +32,17 @@ pub(super) enum Task {
     Stale(OpId),
 }
 
+/// A request on the connection for fetches.
+#[derive(Debug)]
+enum Reading {
+    Fetch(Asked),
+    /// Where a log begins. In a cluster the coordinator does not know that.
+    Start(Spot),
+}
+
+/// Of a hundred fetches in a cluster, those before which a member draws the leader to read from.
+const TURN_PERCENT: u64 = 20;
+
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Work {
@@ -44,7 +55,7 @@ pub(super) struct Work {
     former: Option<Credentials>,
     fetcher: Fetcher,
     /// Fetches go over a connection of their own, so that no heartbeat waits behind them.
-    data: Connection<Asked>,
+    data: Connection<Reading>,
     fetch_at: Mono,
     fetching: bool,
     /// Time between two commits, in ns.
@@ -64,6 +75,7 @@ impl Work {
         terms: &Terms,
         desk: &mut Desk<About>,
     ) -> Self {
+        desk.follow(Route::Coordinator(group));
         let manner = FetchManner::draw(&mut desk.dice, &desk.versions);
         let mut data = Connection::new(Habits {
             index: 1,
@@ -202,13 +214,44 @@ impl Work {
         }
     }
 
-    fn fetch(&mut self, now: Mono, desk: &Desk<About>, out: &mut ActorOutputs) {
-        let Some((request, asked)) = self.fetcher.request(now, &desk.catalog) else {
+    /// Takes the connection for fetches to the leader of one of its partitions. Returns the broker, if it stays there.
+    fn choose_leader(
+        &mut self,
+        now: Mono,
+        desk: &mut Desk<About>,
+        out: &mut ActorOutputs,
+    ) -> Option<BrokerId> {
+        let lanes = self.fetcher.lanes.iter();
+        let leaders: Vec<_> = lanes
+            .filter_map(|lane| desk.catalog.leader(&lane.spot))
+            .collect();
+        let here = self.data.broker();
+        if leaders.is_empty() || (leaders.contains(&here) && !desk.dice.chance(TURN_PERCENT)) {
+            return Some(here);
+        }
+        self.data.close(out);
+        self.fetcher.forget_session();
+        self.data.turn_to(desk.dice.pick(&leaders));
+        self.data.open_at(now);
+        self.fetch_at = now;
+        None
+    }
+
+    fn fetch(&mut self, now: Mono, desk: &mut Desk<About>, out: &mut ActorOutputs) {
+        let mut leader = None;
+        if desk.is_cluster() {
+            leader = self.choose_leader(now, desk, out);
+            if leader.is_none() {
+                return;
+            }
+        }
+        let Some((request, asked)) = self.fetcher.request_from(now, &desk.catalog, leader) else {
             return;
         };
         self.fetching = true;
         let version = self.fetcher.manner.version;
-        self.data.send(now, version, &request, asked, out);
+        self.data
+            .send(now, version, &request, Reading::Fetch(asked), out);
     }
 
     fn ask_positions(&mut self, now: Mono, desk: &mut Desk<About>, out: &mut ActorOutputs) {
@@ -361,6 +404,7 @@ impl Work {
             let offset = offsets.iter().find(|(place, _)| *place == spot.place);
             match offset {
                 Some((_, offset)) if *offset >= 0 => lane.position = Some(*offset),
+                Some(_) | None if desk.is_cluster() => lane.position = Some(0),
                 Some(_) | None => fresh.push(*spot),
             }
         }
@@ -399,28 +443,44 @@ impl Work {
                 Event::Lost(_) => {
                     self.fetching = false;
                     self.fetcher.forget_session();
+                    if desk.is_cluster() {
+                        self.data.turn_to(desk.any_broker());
+                        self.fetch_at = desk.think(now);
+                        desk.refresh(now);
+                    }
                 }
                 Event::Broken(what) => out.facts.push(Fact::Protocol(what)),
                 Event::Reply(reply) => {
                     self.fetching = false;
-                    match reply.decode::<FetchResponse>() {
-                        Ok(response) => self.take_records(now, &reply, &response, desk, out),
-                        Err(what) => out.facts.push(Fact::Protocol(what)),
-                    }
+                    let taken = match &reply.about {
+                        Reading::Fetch(asked) => reply
+                            .decode()
+                            .map(|response| self.take_records(now, asked, &response, desk, out)),
+                        Reading::Start(spot) => reply
+                            .decode()
+                            .map(|response| self.take_start(*spot, &response)),
+                    };
+                    out.facts.extend(taken.err().map(Fact::Protocol));
                 }
             }
+        }
+    }
+
+    fn take_start(&mut self, spot: Spot, response: &ListOffsetsResponse) {
+        if let (Some(lane), [(0, start)]) = (self.fetcher.lane_mut(spot), &listed(response)[..]) {
+            lane.position = Some(*start);
         }
     }
 
     fn take_records(
         &mut self,
         now: Mono,
-        reply: &Reply<Asked>,
+        asked: &Asked,
         response: &FetchResponse,
         desk: &mut Desk<About>,
         out: &mut ActorOutputs,
     ) {
-        let (asked, catalog) = (&reply.about, &desk.catalog);
+        let catalog = &desk.catalog;
         let before: Vec<Option<i64>> = self.fetcher.lanes.iter().map(|it| it.position).collect();
         let troubles = self.fetcher.take(asked, response, catalog, out);
         let after = self.fetcher.lanes.iter().map(|it| it.position);
@@ -429,7 +489,14 @@ impl Work {
             match trouble {
                 Trouble::Later(_) => {}
                 Trouble::Missing => desk.refresh(now),
-                Trouble::OutOfRange if desk.is_ready() => {
+                Trouble::OutOfRange if desk.is_cluster() && !self.fetching => {
+                    self.fetching = true;
+                    let request = list_request(EARLIEST, &[spot], &desk.catalog);
+                    let api = desk.versions.of(ApiKey::ListOffsets);
+                    self.data
+                        .send(now, api, &request, Reading::Start(spot), out);
+                }
+                Trouble::OutOfRange if desk.is_ready() && !desk.is_cluster() => {
                     if let Some(lane) = self.fetcher.lane_mut(spot) {
                         lane.position = None;
                     }

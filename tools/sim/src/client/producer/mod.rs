@@ -3,6 +3,7 @@
 //! never knows.
 
 mod doomed;
+mod failover;
 mod lane;
 mod verdict;
 
@@ -134,6 +135,9 @@ impl Producer {
         if !self.desk.is_ready() || !self.has_id(now, out) {
             return;
         }
+        if self.follows_leader(now, out) {
+            return;
+        }
         if self.retry_at.is_some_and(|at| at <= now) {
             self.retry_at = None;
             while self.has_room() && self.send_request(now, true, out) {}
@@ -224,10 +228,14 @@ impl Producer {
                 let late = expiry(batch, patience, ends).is_some_and(|at| at <= now);
                 batch.in_flight || !(gone || late)
             });
-            abandoned |= lane.pending.len() != before && !gone;
+            // In a cluster the topic may only seem to be gone, to a broker that lags.
+            abandoned |= lane.pending.len() != before && (!gone || desk.is_cluster());
         }
         self.lanes.retain(|lane| {
-            !lane.pending.is_empty() || !desk.is_ready() || desk.catalog.is_current(&lane.spot)
+            desk.is_cluster()
+                || !lane.pending.is_empty()
+                || !desk.is_ready()
+                || desk.catalog.is_current(&lane.spot)
         });
         if abandoned && self.kind == Kind::Idempotent {
             // The sequence has a gap now.
@@ -242,6 +250,9 @@ impl Producer {
         if again {
             for lane in &mut self.lanes {
                 let spot = lane.spot;
+                if !self.desk.catalog.is_led(&spot) {
+                    continue;
+                }
                 let waiting = lane.waiting().map(|batch| (spot, batch.op));
                 chosen.extend(waiting.filter(|_| chosen.len() < self.manner.most_parts));
             }
@@ -269,11 +280,18 @@ impl Producer {
 
     /// Partitions for new batches, each once.
     fn draw_spots(&mut self, now: Mono, count: usize) -> Vec<Spot> {
-        let usable = self.desk.catalog.usable(self.by_id());
+        let catalog = &self.desk.catalog;
+        let mut usable = catalog.usable(self.by_id());
+        if self.desk.is_cluster() {
+            usable.retain(|plan| catalog.led_spots(*plan).next().is_some());
+        }
+        if usable.is_empty() {
+            return Vec::new();
+        }
         let mut spots = Vec::with_capacity(count);
         for _ in 0..count {
             let plan = self.desk.dice.pick(&usable);
-            let of_topic: Vec<Spot> = self.desk.catalog.spots(plan).collect();
+            let of_topic: Vec<Spot> = self.desk.catalog.led_spots(plan).collect();
             if of_topic.is_empty() {
                 self.desk.refresh(now);
                 continue;
@@ -489,6 +507,9 @@ impl Producer {
             out.facts.push(Fact::Protocol(what));
             return false;
         };
+        // A leader that is deposed after the append says so, too. Its successor may have the batch.
+        let is_open = self.desk.is_cluster() && code == NOT_LEADER_OR_FOLLOWER;
+        let end = if is_open { End::Unknown } else { end };
         out.facts.push(Fact::SendEnded { op, end });
         let lane = self.lanes.iter_mut().find(|lane| lane.spot == spot);
         let Some(lane) = lane else { return false };
@@ -540,6 +561,9 @@ impl Producer {
 
 impl Actor for Producer {
     fn step(&mut self, now: Mono, input: ActorInput, out: &mut ActorOutputs) {
+        if matches!(input, ActorInput::Lost(_)) {
+            self.write_into_the_gap(now);
+        }
         for news in self.desk.step(now, &input, out) {
             self.hear(now, news, out);
         }
@@ -598,6 +622,7 @@ fn expiry(batch: &Pending, patience: u64, all_is_well: bool) -> Option<Mono> {
     (batch.failed || !all_is_well).then_some(at)
 }
 
+const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 const REQUEST_TIMED_OUT: i16 = 7;
 /// First version with record batches of the one format that there is.
 const FIRST_WITH_BATCHES: i16 = 3;

@@ -1,0 +1,84 @@
+//! Who led which partition when.
+//!
+//! A leader that is cut off does not know that it has been deposed. As in Kafka it goes on answering reads, with what
+//! was true when its successor began. The checkers hold such an answer to that time.
+
+use std::collections::BTreeMap;
+
+use chronik_model::Mono;
+
+use super::rule::{Rule, Violation};
+use crate::actor::BrokerId;
+use crate::history::Place;
+
+/// The time in which a broker took itself for the leader in one epoch.
+#[derive(Debug, Clone, Copy)]
+struct Term {
+    broker: BrokerId,
+    from: Mono,
+    until: Mono,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Leaders {
+    /// By partition and leader epoch.
+    terms: BTreeMap<Place, BTreeMap<i32, Term>>,
+    /// The broker whose answer is being judged.
+    pub(super) source: Option<BrokerId>,
+}
+
+impl Leaders {
+    /// A broker begins to lead. No epoch is led twice, not even by two processes of one broker.
+    pub(super) fn leads(
+        &mut self,
+        at: Mono,
+        place: Place,
+        broker: BrokerId,
+        epoch: i32,
+    ) -> Result<(), Violation> {
+        let term = Term {
+            broker,
+            from: at,
+            until: Mono::MAX,
+        };
+        let Some(other) = self.terms.entry(place).or_default().insert(epoch, term) else {
+            return Ok(());
+        };
+        let what = format!(
+            "broker {} leads {place} in epoch {epoch}, as broker {} did before",
+            broker.0, other.broker.0
+        );
+        Err(Violation::new(Rule::Leaders, at, what))
+    }
+
+    /// The leader of this epoch has stopped leading.
+    pub(super) fn resigns(&mut self, at: Mono, place: Place, epoch: i32) {
+        if let Some(term) = self.terms.get_mut(&place).and_then(|it| it.get_mut(&epoch)) {
+            term.until = at;
+        }
+    }
+
+    /// The time that binds the source's answer: when it was asked, or when it was deposed if that is earlier.
+    pub(super) fn binding(&self, place: Place, asked: Mono) -> Mono {
+        let spans = self.deposed(place).filter(|(_, until)| *until >= asked);
+        spans.map(|(from, _)| from).fold(asked, Mono::min)
+    }
+
+    /// From when to when the source went on leading beside a successor.
+    pub(super) fn deposed(&self, place: Place) -> impl Iterator<Item = (Mono, Mono)> {
+        let mut succeeded = Mono::MAX;
+        let terms = self.terms.get(&place).into_iter().flatten();
+        terms.rev().filter_map(move |(_, term)| {
+            let span = (succeeded, term.until);
+            succeeded = succeeded.min(term.from);
+            (Some(term.broker) == self.source && span.0 < span.1).then_some(span)
+        })
+    }
+
+    /// Whether the source has been the newest leader from this time until now.
+    pub(super) fn has_led_since(&self, place: Place, since: Mono) -> bool {
+        let newest = self.terms.get(&place).and_then(BTreeMap::last_key_value);
+        newest.is_some_and(|(_, term)| Some(term.broker) == self.source && term.from <= since)
+    }
+}

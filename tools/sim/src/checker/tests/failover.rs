@@ -1,0 +1,79 @@
+//! Histories of a cluster. Broker 0 leads first. It gives every answer, unless the line says `via=1`.
+
+use super::text;
+use crate::actor::BrokerId;
+use crate::checker::{Checker, Rule};
+
+const BEGINNING: &str = "topic a 1; topic z 1 lazy; leads a-0; leads z-0; leads g-0 groups";
+const ELECTION: &str = "leads a-0 broker=1 epoch=1";
+
+#[track_caller]
+fn check(lines: &[&str], breaks: Option<Rule>) {
+    let history = format!("{BEGINNING};{}", lines.join(";")).replace(';', "\n");
+    let mut checker = Checker::new().of_replicated();
+    let verdict = text::parse(&history)
+        .iter()
+        .zip(history.lines())
+        .try_for_each(|(entry, line)| {
+            let broker = BrokerId(line.contains("via=1").into());
+            checker.answers(entry.at, broker, entry.actor.unwrap());
+            checker.take(entry)
+        });
+    assert_eq!(verdict.err().map(|it| it.rule), breaks);
+}
+
+#[test]
+fn an_epoch_has_one_leader() {
+    check(&[ELECTION], None);
+    check(&["leads a-0 broker=1"], Some(Rule::Leaders));
+    check(&["resigns a-0; leads a-0"], Some(Rule::Leaders));
+}
+
+#[test]
+fn a_record_with_acks_1_may_vanish_with_its_leader_until_it_is_shown() {
+    let acked = "p1 sends #1 a-0 acks=1: x; p1 acked #1 0; p2 sends #1 a-0: y";
+    let replaced = "c1 reads a-0 0 via=1: 0=y";
+    check(&[acked, ELECTION, replaced], None);
+    check(&[acked, "c1 reads a-0 0: 0=y"], Some(Rule::Inconsistent));
+    check(
+        &[acked, ". end a-0 1", ELECTION, replaced],
+        Some(Rule::Inconsistent),
+    );
+    check(
+        &[&acked.replace("acks=1", ""), ELECTION, replaced],
+        Some(Rule::Inconsistent),
+    );
+}
+
+#[test]
+fn the_loss_of_one_broker_excuses_nothing() {
+    let acked = "p1 sends #1 z-0: x; p1 acked #1 0";
+    check(
+        &[acked, "power; wiped; . end z-0 0"],
+        Some(Rule::EndWentBack),
+    );
+    check(&[acked, "shortened z-0; . end z-0 0"], None);
+}
+
+#[test]
+fn a_deposed_leader_answers_for_the_time_of_its_deposal() {
+    let grown = [". end a-0 1", ELECTION, ". end a-0 2 via=1"].join(";");
+    check(&[&grown, ". end a-0 1"], None);
+    check(&[&grown, ". end a-0 0"], Some(Rule::EndWentBack));
+    check(&[&grown, ". end a-0 1 via=1"], Some(Rule::EndWentBack));
+    check(
+        &[&grown, "resigns a-0; . end a-0 1"],
+        Some(Rule::EndWentBack),
+    );
+}
+
+#[test]
+fn only_a_deposed_coordinator_may_miss_a_commit() {
+    let committed =
+        "leads g-0 broker=1 epoch=1 groups; m1 commits #1: a-0=5; m1 committed #1 via=1";
+    check(&[committed, "m2 offsets: a-0=-1"], None);
+    check(
+        &[committed, "m2 offsets via=1: a-0=-1"],
+        Some(Rule::CommitLost),
+    );
+}
