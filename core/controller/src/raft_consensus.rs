@@ -315,8 +315,7 @@ fn finish_interrupted_write(node_id: NodeId, recovered: &mut Recovered) {
         recovered.entries.clear();
     }
     let term = recovered.entries.back().map_or(term, |last| last.term);
-    let stored = recovered.hard_state.get_or_insert_default();
-    if stored.term < term {
+    if let Some(stored) = recovered.hard_state.as_mut().filter(|it| it.term < term) {
         // That term has had its leader, so this voter's vote is spent.
         (stored.term, stored.vote) = (term, Some(node_id));
     }
@@ -332,11 +331,16 @@ fn recover(
         finish_interrupted_write(node_id, &mut recovered);
     }
     let snapshot = recovered.snapshot.unwrap_or(empty_snapshot());
-    // The entries of a lone voter show all that it ever promised.
-    let stored = recovered.hard_state.unwrap_or_else(|| HardState {
-        term: (recovered.entries.back()).map_or(snapshot.term, |last| last.term),
-        ..HardState::default()
-    });
+    let stored = match recovered.hard_state {
+        Some(stored) => stored,
+        // The entries of a lone voter show all that it ever promised. One of several voters does not guess: it may have
+        // voted in a later term.
+        None if voters.len() == 1 => HardState {
+            term: (recovered.entries.back()).map_or(snapshot.term, |last| last.term),
+            ..HardState::default()
+        },
+        None => HardState::default(),
+    };
     let mut last = (snapshot.index, snapshot.term);
     let mut entries = VecDeque::new();
     for entry in recovered
