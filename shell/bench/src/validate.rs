@@ -223,9 +223,13 @@ impl PartitionReader<'_> {
                 return Err(Failure::Interrupted);
             }
             let leader = self.client.leader(self.topic, self.index)?;
-            let answer = self.client.call(Target::Broker(leader), &self.request())?;
+            let answer = self.client.call(Target::Broker(leader), &self.request());
             let before = self.next;
-            self.take(&answer, ledger)?;
+            match answer {
+                Ok(answer) => self.take(&answer, ledger)?,
+                Err(error) if error.is_nobody() => self.wait_for_another_leader(),
+                Err(error) => return Err(error.into()),
+            }
             if self.next > before {
                 progress = Instant::now();
             } else if progress.elapsed() > self.client.timeout() {
@@ -237,6 +241,11 @@ impl PartitionReader<'_> {
             }
         }
         Ok(())
+    }
+
+    fn wait_for_another_leader(&mut self) {
+        self.client.forget_topic(self.topic);
+        std::thread::sleep(PAUSE);
     }
 
     fn request(&self) -> FetchRequest {
@@ -264,8 +273,7 @@ impl PartitionReader<'_> {
             Some(ErrorCode::None) => {}
             Some(ErrorCode::OffsetOutOfRange) => return self.skip_deleted(),
             Some(code) if chronik_cli::is_transient(code.code()) => {
-                self.client.forget_topic(self.topic);
-                std::thread::sleep(PAUSE);
+                self.wait_for_another_leader();
                 return Ok(());
             }
             Some(_) | None => {

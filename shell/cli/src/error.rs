@@ -144,7 +144,8 @@ impl CliError {
     }
 
     /// Whether no broker could be asked.
-    pub(crate) const fn is_nobody(&self) -> bool {
+    #[must_use]
+    pub const fn is_nobody(&self) -> bool {
         matches!(
             self,
             Self::Unreachable { .. } | Self::Connect { .. } | Self::Lost { .. }

@@ -50,7 +50,8 @@ pub fn list_offset(
                     None => ErrorCode::UnknownServerError.code(),
                 }
             }
-            Err(error) if !error.nothing_was_sent() => return Err(error),
+            // Asking twice does no harm.
+            Err(error) if !error.nothing_was_sent() && !error.is_nobody() => return Err(error),
             Err(error) => {
                 if !retry.again() {
                     return Err(error);
