@@ -11,6 +11,7 @@ use clap::error::ErrorKind;
 use clap::{Args, CommandFactory, Parser, Subcommand};
 
 use crate::config::{Advertise, NotBuilt};
+use crate::dev::DevFlags;
 
 /// A Kafka-compatible event log that acknowledges only what is on disk.
 #[derive(Debug, Parser)]
@@ -39,6 +40,11 @@ enum Command {
     Standalone(ServerFlags),
     /// Run a server from a cluster file or a server.properties.
     Start(ServerFlags),
+    /// Run a cluster on this machine, for trying out and for tests.
+    Dev(DevFlags),
+    /// What `dev` runs for each node.
+    #[command(hide = true)]
+    DevNode(ServerFlags),
     /// Print the version.
     Version,
     #[command(flatten)]
@@ -110,6 +116,10 @@ impl ServerFlags {
 pub(crate) enum Invocation {
     /// Run a server.
     Serve(ServerFlags),
+    /// Run a cluster on this machine.
+    Dev(DevFlags),
+    /// Run a server that ends with the `dev` that started it.
+    DevNode(ServerFlags),
     /// Run a client command.
     Client(ClientCommand, GlobalArgs),
     /// Print [`VERSION_LINE`] behind the name of the program.
@@ -127,6 +137,12 @@ fn invocation(cli: Cli) -> Result<Invocation, clap::Error> {
         Command::Standalone(flags) | Command::Start(flags) => {
             Ok(Invocation::Serve(flags.over(cli.server)))
         }
+        Command::Dev(_) if cli.server != ServerFlags::default() => Err(Cli::command().error(
+            ErrorKind::ArgumentConflict,
+            "`dev` takes its flags behind the command: see `dev --help`",
+        )),
+        Command::Dev(flags) => Ok(Invocation::Dev(flags)),
+        Command::DevNode(flags) => Ok(Invocation::DevNode(flags)),
         Command::Version => Ok(Invocation::Version),
         Command::Client(_) if cli.server != ServerFlags::default() => Err(Cli::command().error(
             ErrorKind::ArgumentConflict,
@@ -145,6 +161,7 @@ Examples:
   chronik-server standalone
   chronik-server --kafka-port 9192 --data-dir /var/lib/chronik standalone
   chronik-server start --config server.properties
+  chronik-server dev --nodes 3
   echo hi | chronik-server produce hello
   chronik-server consume hello --from-beginning";
 
@@ -214,6 +231,8 @@ mod tests {
             assert!(error.to_string().contains(hint), "{line}: {error}");
         };
         check("standalone --kafka-prot 9092", "--kafka-port");
+        check("dev --nodes 0", "1..=9");
+        check("--kafka-port 1 dev", "dev --help");
         check("standalon", "standalone");
         check("standalone --kafka-port 70000", "70000");
         check("standalone --node-id -1", "-1");

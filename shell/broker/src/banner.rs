@@ -10,6 +10,9 @@ use chronik_model::NodeId;
 
 use crate::config::{HostPort, Listener};
 
+/// The end of the last line that a server logs when it starts.
+pub(crate) const STARTED: &str = "Kafka Server started";
+
 /// Facts about a server that has just started.
 #[derive(Debug)]
 pub(crate) struct Banner<'a> {
@@ -49,10 +52,7 @@ impl Banner<'_> {
             );
         }
         tracing::info!("{}", Reach(self.listeners));
-        tracing::info!(
-            "[KafkaRaftServer nodeId={}] Kafka Server started",
-            self.node_id.0
-        );
+        tracing::info!("[KafkaRaftServer nodeId={}] {STARTED}", self.node_id.0);
     }
 }
 

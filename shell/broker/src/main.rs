@@ -5,6 +5,7 @@ mod banner;
 mod clock;
 mod config;
 mod connection_limits;
+mod dev;
 mod disk;
 mod event_loop;
 mod http;
@@ -31,6 +32,12 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     match args::parse() {
         Invocation::Serve(flags) => {
+            abort_on_panic();
+            server::run(&flags)
+        }
+        Invocation::Dev(flags) => dev::run(&flags),
+        Invocation::DevNode(flags) => {
+            dev::end_with_parent();
             abort_on_panic();
             server::run(&flags)
         }

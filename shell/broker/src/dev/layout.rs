@@ -1,0 +1,95 @@
+//! Ports and cluster files of the nodes that `dev` runs.
+
+use std::io;
+use std::net::{Ipv4Addr, TcpListener};
+
+/// The ports of one node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Ports {
+    pub(super) kafka: u16,
+    wal: u16,
+    raft: u16,
+    pub(super) metrics: u16,
+}
+
+/// The ports that the documentation uses, node by node.
+pub(super) fn usual_ports(nodes: u16) -> Vec<Ports> {
+    let ports = |place| Ports {
+        kafka: 9092 + place,
+        wal: 9291 + place,
+        raft: 5001 + place,
+        metrics: 9990 + place,
+    };
+    (0..nodes).map(ports).collect()
+}
+
+/// Ports that are free now.
+pub(super) fn free_ports(nodes: u16) -> io::Result<Vec<Ports>> {
+    // All stay bound until the last is picked, so that they differ.
+    let mut held = Vec::new();
+    let mut pick = || -> io::Result<u16> {
+        let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        let port = socket.local_addr()?.port();
+        held.push(socket);
+        Ok(port)
+    };
+    let ports = |_| {
+        Ok(Ports {
+            kafka: pick()?,
+            wal: pick()?,
+            raft: pick()?,
+            metrics: pick()?,
+        })
+    };
+    (0..nodes).map(ports).collect()
+}
+
+/// The cluster file of the node with the ports `own`. The cluster id names the number of nodes, so data directories are
+/// refused with another number, and accepted with other ports.
+pub(super) fn cluster_file(node_id: u16, own: Ports, all: &[Ports]) -> String {
+    let (nodes, metrics) = (all.len(), own.metrics);
+    let replicas = nodes.min(3);
+    let in_sync = replicas / 2 + 1;
+    let peer = |(id, ports)| format!("\n[[peers]]\nid = {id}\n{}", addresses(ports));
+    let peers: Vec<String> = (1..).zip(all.iter().copied()).map(peer).collect();
+    let (bind, peers) = (addresses(own), peers.concat());
+    format!(
+        r#"# Written by `chronik-server dev` at every start.
+node_id = {node_id}
+cluster_id = "dev-with-{nodes}-nodes"
+replication_factor = {replicas}
+min_insync_replicas = {in_sync}
+
+[bind]
+{bind}metrics = "localhost:{metrics}"
+
+[config]
+"log.format" = "text"
+{peers}"#
+    )
+}
+
+fn addresses(ports: Ports) -> String {
+    let named = [
+        ("kafka", ports.kafka),
+        ("wal", ports.wal),
+        ("raft", ports.raft),
+    ];
+    named
+        .map(|(name, port)| format!("{name} = \"localhost:{port}\"\n"))
+        .concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn three_nodes_have_the_documented_ports() {
+        let ports = usual_ports(3);
+        let file = cluster_file(3, ports[2], &ports);
+        let bind = "[bind]\nkafka = \"localhost:9094\"\nwal = \"localhost:9293\"\nraft = \"localhost:5003\"\nmetrics = \"localhost:9992\"\n";
+        assert!(file.contains(bind), "{file}");
+        assert_eq!(file.matches("[[peers]]").count(), 3);
+    }
+}
