@@ -15,7 +15,9 @@ pub(crate) struct OpenConnections {
 
 #[derive(Debug, Default)]
 struct Counts {
+    /// Of clients.
     all: usize,
+    brokers: usize,
     by_host: HashMap<Box<str>, usize>,
 }
 
@@ -23,7 +25,8 @@ struct Counts {
 #[derive(Debug)]
 pub(crate) struct Pass {
     open: Arc<OpenConnections>,
-    host: Box<str>,
+    /// `None` for another broker.
+    host: Option<Box<str>>,
 }
 
 impl OpenConnections {
@@ -55,7 +58,25 @@ impl OpenConnections {
         counts.by_host.insert(host.into(), of_host + 1);
         Ok(Pass {
             open: Arc::clone(self),
-            host: host.into(),
+            host: Some(host.into()),
+        })
+    }
+
+    /// Lets another broker in. Clients that use up their limits must not stop replication.
+    ///
+    /// # Errors
+    /// Brokers alone have the `most` connections that files allow.
+    pub(crate) fn enter_broker(self: &Arc<Self>, most: usize) -> Result<Pass, String> {
+        let mut counts = lock(&self.counts);
+        if counts.brokers >= most {
+            return Err(format!(
+                "other brokers have {most} already, which the limit of open files (ulimit -n) allows"
+            ));
+        }
+        counts.brokers += 1;
+        Ok(Pass {
+            open: Arc::clone(self),
+            host: None,
         })
     }
 }
@@ -63,11 +84,15 @@ impl OpenConnections {
 impl Drop for Pass {
     fn drop(&mut self) {
         let mut counts = lock(&self.open.counts);
+        let Some(host) = &self.host else {
+            counts.brokers -= 1;
+            return;
+        };
         counts.all -= 1;
-        if let Some(of_host) = counts.by_host.get_mut(&self.host) {
+        if let Some(of_host) = counts.by_host.get_mut(host) {
             *of_host -= 1;
             if *of_host == 0 {
-                counts.by_host.remove(&self.host);
+                counts.by_host.remove(host);
             }
         }
     }

@@ -52,6 +52,8 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) struct LoopConfig {
     pub(crate) index: usize,
     pub(crate) loop_count: usize,
+    /// The listener that followers fetch from.
+    pub(crate) broker_listener: Option<usize>,
     pub(crate) max_frame_bytes: u32,
     /// Connections that there are files for, on all loops.
     pub(crate) max_connections: usize,
@@ -603,6 +605,9 @@ impl EventLoop {
         let closing = connection.closing;
         if sent > 0 {
             connection.last_active = now.mono;
+        }
+        if Some(connection.listener) == self.config.broker_listener {
+            self.counters.replicated(sent as u64);
         }
         self.counters.sent(sent as u64);
         match flushed {

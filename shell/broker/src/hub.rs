@@ -3,7 +3,8 @@
 //!
 //! A shard's lock is held for one step, or for the requests of one read, and is hardly ever contended;
 //! `docs/decisions.md` says why requests are not handed to an owning thread.
-//! Locks nest in one order only: the journal's, the controller's, then one shard's.
+//! Locks nest in one order only: the journal's, the controller's, then one shard's. Only a single server has its
+//! controller here; in a cluster the control thread owns it.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -24,8 +25,9 @@ use crate::connection_limits::{OpenConnections, Pass};
 use crate::disk::pool::DiskPool;
 use crate::inbox::Inbox;
 use crate::journal::JournalHandle;
-use crate::links::{LinksHandle, LinksMessage};
+use crate::links::{LinkThreads, LinksHandle, LinksMessage};
 use crate::memory::{ColdReads, Doors, Lease, Memory, ShardBytes};
+use crate::metrics::ClusterCounters;
 
 /// What other threads hand to an event loop.
 #[derive(Debug)]
@@ -71,6 +73,7 @@ pub(crate) struct Hub {
     wishes: Vec<Wishes>,
     pub(crate) memory: Arc<Memory>,
     pub(crate) connections: Arc<OpenConnections>,
+    pub(crate) cluster: ClusterCounters,
     cold_reads: ColdReads,
     quorum: Mutex<Option<Quorum>>,
     /// For the controller. Whoever steps it takes what others bring meanwhile.
@@ -79,7 +82,7 @@ pub(crate) struct Hub {
     quorum_deadline: AtomicU64,
     loops: OnceLock<Vec<Arc<LoopHandle>>>,
     /// Connections to other nodes; a single server has none, and its first loop ticks the controller.
-    links: OnceLock<Arc<LinksHandle>>,
+    links: OnceLock<LinkThreads>,
     pool: OnceLock<DiskPool>,
     view: Mutex<Option<Arc<ClusterView>>>,
     /// How many views there were.
@@ -100,7 +103,7 @@ pub(crate) enum HubEvent {
     Stop,
     /// An event loop has ended.
     LoopEnded,
-    /// The thread that talks to other nodes has ended.
+    /// A thread has closed its links in a stop.
     LinksEnded,
     /// The journal has ended: where the next life begins to write, unless a write has failed.
     JournalEnded(Option<JournalStart>),
@@ -156,6 +159,7 @@ impl Hub {
                 .collect(),
             memory,
             connections: Arc::default(),
+            cluster: ClusterCounters::default(),
             cold_reads: ColdReads::default(),
             quorum: Mutex::new(None),
             for_quorum: Mutex::default(),
@@ -175,21 +179,29 @@ impl Hub {
     }
 
     pub(crate) fn set_loops(&self, loops: Vec<Arc<LoopHandle>>) {
-        self.memory.set_doors(Box::new(LoopDoors(loops.clone())));
+        let fetchers = self.links().map(|links| links.fetchers.clone());
+        self.memory.set_doors(Box::new(LoopDoors {
+            loops: loops.clone(),
+            fetchers: fetchers.unwrap_or_default(),
+        }));
         drop(self.loops.set(loops));
+        // A fetcher may have waited for memory before there were doors.
+        for fetcher in self.links().iter().flat_map(|links| &links.fetchers) {
+            fetcher.inbox.wake();
+        }
     }
 
     pub(crate) fn loops(&self) -> &[Arc<LoopHandle>] {
         self.loops.get().map_or(&[], Vec::as_slice)
     }
 
-    pub(crate) fn set_links(&self, links: Arc<LinksHandle>) {
+    pub(crate) fn set_links(&self, links: LinkThreads) {
         drop(self.links.set(links));
     }
 
-    /// The thread that talks to other nodes, if there are any.
-    pub(crate) fn links(&self) -> Option<&LinksHandle> {
-        self.links.get().map(Arc::as_ref)
+    /// The threads that talk to other nodes, if there are any.
+    pub(crate) fn links(&self) -> Option<&LinkThreads> {
+        self.links.get()
     }
 
     pub(crate) const fn shard_count(&self) -> usize {
@@ -232,17 +244,17 @@ impl Hub {
         let homes = self.wishes.iter().skip(home).step_by(loop_count.max(1));
         let homes = homes.filter_map(|wishes| known_deadline(&wishes.deadline));
         let quorum = self.quorum_deadline();
-        let quorum = quorum.filter(|_| home == 0 && self.links().is_none());
+        let quorum = quorum.filter(|_| home == 0);
         homes.chain(quorum).min()
     }
 
     /// When the controller wants a tick.
-    pub(crate) fn quorum_deadline(&self) -> Option<Mono> {
+    fn quorum_deadline(&self) -> Option<Mono> {
         known_deadline(&self.quorum_deadline)
     }
 
     /// Steps the controller if its deadline has passed.
-    pub(crate) fn tick_quorum(&self, now: Now) {
+    fn tick_quorum(&self, now: Now) {
         if self.quorum_deadline().is_some_and(|due| due <= now.mono) {
             self.step_quorum(QuorumInput::Tick);
         }
@@ -250,7 +262,7 @@ impl Hub {
 
     /// Steps the shards of a home loop whose deadline has passed.
     pub(crate) fn tick(&self, now: Now, home: usize, loop_count: usize) {
-        if home == 0 && self.links().is_none() {
+        if home == 0 {
             self.tick_quorum(now);
         }
         for index in (home..self.shards.len()).step_by(loop_count.max(1)) {
@@ -258,21 +270,19 @@ impl Hub {
                 .wishes
                 .get(index)
                 .is_some_and(|wishes| wishes.deadline.load(Ordering::Relaxed) <= now.mono.0);
-            if due {
-                self.step_shard(index, ShardInput::Tick);
-                self.end_turn(index);
+            if due && self.take_turn(index, ShardInput::Tick) {
+                self.journal.mark();
             }
         }
     }
 
-    /// Ends the turn of a shard that no request of a frontend has begun: what was appended may go past the journal.
-    pub(crate) fn end_turn(&self, index: usize) {
+    /// A whole turn of a shard that no frontend has begun. Returns whether the caller has to see to a commit.
+    pub(crate) fn take_turn(&self, index: usize, input: ShardInput) -> bool {
+        self.step_shard(index, input);
         if self.wants_end_turn(index) {
             self.step_shard(index, ShardInput::EndTurn);
         }
-        if self.wants_commit(index) {
-            self.journal.mark();
-        }
+        self.wants_commit(index)
     }
 
     /// Steps a shard and hands every reply to the loop it belongs to.
@@ -359,7 +369,10 @@ impl Hub {
             return Vec::new();
         };
         // Whoever asks or ends a turn looks at `wants_commit` when the turn ends.
-        let is_of_a_turn = matches!(input, ShardInput::Requests(_) | ShardInput::EndTurn);
+        let is_of_a_turn = matches!(
+            input,
+            ShardInput::Requests(_) | ShardInput::Fetched { .. } | ShardInput::EndTurn
+        );
         let mut outputs = ShardOutputs {
             replies: std::mem::take(replies),
             ..ShardOutputs::default()
@@ -395,7 +408,7 @@ impl Hub {
     }
 
     /// Carries messages to where they belong. Shards act on them before this returns.
-    pub(crate) fn carry(&self, messages: Vec<Message>) {
+    pub(crate) fn carry(&self, messages: impl IntoIterator<Item = Message>) {
         for message in messages {
             match message {
                 Message::Shard(shard, input) => self.step_shard(usize::from(shard.0), input),
@@ -405,7 +418,7 @@ impl Hub {
                 Message::Directory(input) => self.tell_directory(input),
                 Message::Peers(input) => {
                     if let Some(links) = self.links() {
-                        links.send([LinksMessage::Peers(input)]);
+                        links.send(input);
                     }
                 }
                 Message::Process(order) => self.event(HubEvent::Order(order)),
@@ -477,11 +490,7 @@ impl Hub {
 
     fn note_deadline_of(&self, quorum: &Quorum) {
         let deadline = quorum.deadline().map_or(u64::MAX, |deadline| deadline.0);
-        match self.links() {
-            Some(links) if is_sooner(&self.quorum_deadline, deadline) => links.wake(),
-            Some(_) => {}
-            None => self.set_deadline(&self.quorum_deadline, 0, deadline),
-        }
+        self.set_deadline(&self.quorum_deadline, 0, deadline);
     }
 
     fn set_deadline(&self, known: &AtomicU64, index: usize, deadline: u64) {
@@ -509,7 +518,7 @@ impl Hub {
         self.step_shard(shard, ShardInput::Disk(done));
     }
 
-    /// Puts the controller in place and does what it wants first.
+    /// Puts the controller of a single server in place and does what it wants first.
     pub(crate) fn start_quorum(&self, quorum: Quorum, messages: Vec<Message>) {
         let mut place = lock(&self.quorum);
         self.note_deadline_of(&quorum);
@@ -519,9 +528,12 @@ impl Hub {
         self.serve_quorum();
     }
 
-    /// Tells the controller. It has acted on that when this returns, unless it is being stepped already: by another
-    /// thread, or by this one further up.
+    /// Tells the controller. That of a single server has acted when this returns, unless it is being stepped already: by
+    /// another thread, or by this one further up.
     pub(crate) fn step_quorum(&self, input: QuorumInput) {
+        if let Some(links) = self.links() {
+            return links.control.inbox.send([LinksMessage::Quorum(input)]);
+        }
         lock(&self.for_quorum).push_back(input);
         self.serve_quorum();
     }
@@ -588,19 +600,25 @@ enum Immediate {
     Done(DiskDone),
 }
 
-/// The loops, as the memory budget sees them.
+/// Loops and fetchers, as the memory budget sees them.
 #[derive(Debug)]
-struct LoopDoors(Vec<Arc<LoopHandle>>);
+struct LoopDoors {
+    loops: Vec<Arc<LoopHandle>>,
+    fetchers: Vec<Arc<LinksHandle>>,
+}
 
 impl Doors for LoopDoors {
     fn granted(&self, event_loop: usize, id: ConnectionId, lease: Lease) {
-        if let Some(handle) = self.0.get(event_loop) {
+        if let Some(handle) = self.loops.get(event_loop) {
             handle.send([LoopMessage::Granted(id, lease)]);
         }
     }
 
     fn room(&self) {
-        for handle in &self.0 {
+        for fetcher in &self.fetchers {
+            fetcher.inbox.wake();
+        }
+        for handle in &self.loops {
             handle.wake();
         }
     }

@@ -1,11 +1,14 @@
-//! Connections to other nodes, on a thread of their own: the listener of the quorum, whatever the machine [`Peers`]
-//! opens, and Raft's clock.
+//! Connections to other nodes: the sockets of a [`Peers`] machine.
 //!
-//! The thread serves no client, writes no segment and never commits, so that a broker that is merely busy is not taken
-//! for a dead one.
+//! The [`control`] thread has the links of the quorum, and each [`fetcher`] has those of its shards. So a heartbeat never
+//! waits behind records.
 
 mod connection;
+pub(crate) mod control;
+pub(crate) mod fetcher;
+mod handle;
 mod names;
+mod troubles;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -14,31 +17,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use chronik_model::{Mono, NodeId};
-use chronik_node::{LinkId, Message, Peer, PeerAddress, Peers, PeersInput, PeersOutput};
+use chronik_model::Mono;
+use chronik_node::{LinkId, Message, PeerAddress, Peers, PeersInput, PeersOutput};
 use mio::event::Event;
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token};
 
-use crate::hub::Hub;
+use crate::hub::{Hub, HubEvent};
 use crate::inbox::Inbox;
 use crate::logging::RepeatLimit;
-use connection::{Attempt, Connection, Progress};
+use crate::metrics::LinkCounters;
+use connection::{Attempt, Connection, Progress, Read};
+pub(crate) use handle::{LinkThreads, LinksHandle, LinksMessage};
 use names::Names;
-
-/// What other threads hand to this one.
-#[derive(Debug)]
-pub(crate) enum LinksMessage {
-    /// For the machine.
-    Peers(PeersInput),
-    /// The addresses of a host are known.
-    Found(String, io::Result<Vec<IpAddr>>),
-    /// Close everything and end.
-    Stop,
-}
-
-/// The side of the thread that others see.
-pub(crate) type LinksHandle = Inbox<LinksMessage>;
+use troubles::Troubles;
 
 /// See the module.
 pub(crate) struct Links {
@@ -47,7 +39,6 @@ pub(crate) struct Links {
     poll: Poll,
     listeners: Vec<TcpListener>,
     machine: Peers,
-    nodes: Vec<Peer>,
     /// Largest answer of another node.
     max_answer_bytes: u32,
     attempts: BTreeMap<LinkId, Attempt>,
@@ -55,6 +46,10 @@ pub(crate) struct Links {
     accepted: u64,
     /// What the machine is to be told, in order.
     news: VecDeque<PeersInput>,
+    /// Fetches that wait until this node has stored enough of what earlier ones brought.
+    held_back: Vec<PeersInput>,
+    /// For other machines, in order. The thread carries them after each turn.
+    outbox: VecDeque<Message>,
     /// Connections with output of this turn.
     dirty: BTreeSet<LinkId>,
     /// Connections that have more to read than this turn took.
@@ -63,24 +58,25 @@ pub(crate) struct Links {
     scratch: BytesMut,
     /// When to accept once more, after a failure.
     accept_again: Option<Mono>,
-    /// Why nodes could not be reached the last time.
-    troubles: BTreeMap<NodeId, String>,
-    /// When to say for whom this node waits, until it is registered.
-    next_report: Option<Mono>,
+    troubles: Troubles,
     repeats: RepeatLimit<String>,
-    stopped: bool,
+    /// Nothing is accepted, opened or sent any more.
+    closed: bool,
 }
 
 impl Links {
-    /// Connections of the broker behind `hub`. `nodes` are all the others.
+    /// Connections of the broker behind `hub`.
     pub(crate) fn new(
         hub: Arc<Hub>,
-        (machine, nodes): (Peers, Vec<Peer>),
+        machine: Peers,
         listeners: Vec<StdListener>,
         max_request_bytes: u32,
     ) -> io::Result<Self> {
         let poll = Poll::new()?;
-        let handle = Arc::new(Inbox::new(mio::Waker::new(poll.registry(), WAKER)?));
+        let handle = Arc::new(LinksHandle {
+            inbox: Inbox::new(mio::Waker::new(poll.registry(), WAKER)?),
+            counters: LinkCounters::default(),
+        });
         let listeners = listeners.into_iter().map(TcpListener::from_std);
         let mut listeners: Vec<TcpListener> = listeners.collect();
         for (place, listener) in listeners.iter_mut().enumerate() {
@@ -89,26 +85,26 @@ impl Links {
                 .register(listener, token, Interest::READABLE)?;
         }
         Ok(Self {
-            next_report: Some(hub.clock.mono() + FIRST_REPORT),
+            troubles: Troubles::new(machine.config().peers.clone()),
             hub,
             names: Names::new(Arc::clone(&handle)),
             handle,
             poll,
             listeners,
             machine,
-            nodes,
             max_answer_bytes: MAX_FRAME_BYTES.saturating_add(max_request_bytes),
             attempts: BTreeMap::new(),
             connections: BTreeMap::new(),
             accepted: 0,
             news: VecDeque::new(),
+            held_back: Vec::new(),
+            outbox: VecDeque::new(),
             dirty: BTreeSet::new(),
             unread: BTreeSet::new(),
             scratch: BytesMut::new(),
             accept_again: None,
-            troubles: BTreeMap::new(),
             repeats: RepeatLimit::new(REPEAT_INTERVAL),
-            stopped: false,
+            closed: false,
         })
     }
 
@@ -117,52 +113,70 @@ impl Links {
         Arc::clone(&self.handle)
     }
 
-    /// Runs until it is told to stop.
-    ///
-    /// # Panics
-    /// The system does not say any more which sockets are ready. The process ends then, and the cluster goes on without it.
-    pub(crate) fn run(mut self) {
-        let mut events = Events::with_capacity(256);
-        while !self.stopped {
-            let timeout = self.timeout();
-            match self.poll.poll(&mut events, timeout) {
-                Err(error) if error.kind() != io::ErrorKind::Interrupted => {
-                    panic!("connections to other nodes can not be watched: {error}")
-                }
-                Ok(()) | Err(_) => self.turn(&events),
-            }
-        }
-    }
-
-    /// How long there is nothing to do.
-    fn timeout(&self) -> Option<Duration> {
-        if !self.unread.is_empty() || !self.handle.may_sleep() {
+    /// How long there is nothing to do. `until` is the thread's own deadline.
+    fn timeout(&self, until: Option<Mono>) -> Option<Duration> {
+        let has_work = !self.unread.is_empty() || !self.outbox.is_empty();
+        // Memory is looked at once others know that they have to wake this thread.
+        if has_work || !self.handle.inbox.may_sleep() || self.may_fetch() {
             return Some(Duration::ZERO);
         }
         let attempts = self.attempts.values();
         let attempts = attempts.filter_map(|attempt| Some(attempt.trying.as_ref()?.1));
-        let deadlines = [
-            self.machine.deadline(),
-            self.hub.quorum_deadline(),
-            self.accept_again,
-            self.next_report,
-        ];
+        let machine = self.machine.deadline().filter(|_| !self.closed);
+        let deadlines = [machine, self.accept_again, until];
         let soonest = deadlines.into_iter().flatten().chain(attempts).min()?;
         Some(soonest.since(self.hub.clock.mono()))
     }
 
-    fn turn(&mut self, events: &Events) {
+    /// Whether Fetches wait and there is memory for their answers. The thread is woken when memory comes back.
+    fn may_fetch(&self) -> bool {
+        !self.held_back.is_empty() && self.hub.memory.has_room_for_appends()
+    }
+
+    fn take_messages(&mut self) {
         let mut messages = Vec::new();
-        self.handle.take(&mut messages);
+        self.handle.inbox.take(&mut messages);
         for message in messages {
             match message {
+                LinksMessage::Peers(fetch @ PeersInput::Fetch { .. }) => self.held_back.push(fetch),
                 LinksMessage::Peers(input) => self.news.push_back(input),
+                LinksMessage::Quorum(input) => self.outbox.push_back(Message::Quorum(input)),
                 LinksMessage::Found(host, found) => self.found(&host, &found),
-                LinksMessage::Stop => self.stopped = true,
+                LinksMessage::Close => self.close(),
+                LinksMessage::Stop => {
+                    self.close();
+                    self.hub.event(HubEvent::LinksEnded);
+                }
             }
         }
+        if self.may_fetch() {
+            self.news.extend(self.held_back.drain(..));
+        }
         self.tell();
-        for event in events {
+    }
+
+    fn close(&mut self) {
+        self.closed = true;
+        // Listeners first: a node that sees its connection end must find the next one refused.
+        self.listeners.clear();
+        self.attempts.clear();
+        self.connections.clear();
+    }
+
+    /// Sleeps until there is work, at most `until`, then reads what has come and steps the machine with it.
+    ///
+    /// # Panics
+    /// The system does not say any more which sockets are ready. The process ends then, and the cluster goes on without it.
+    fn turn(&mut self, events: &mut Events, until: Option<Mono>) {
+        // SIGCONT interrupts the wait. What arrived during the pause is read before any timer fires.
+        while let Err(error) = self.poll.poll(events, self.timeout(until)) {
+            assert!(
+                error.kind() == io::ErrorKind::Interrupted,
+                "connections to other nodes can not be watched: {error}"
+            );
+        }
+        self.take_messages();
+        for event in &*events {
             match event.token() {
                 WAKER => {}
                 Token(token) if token >= FIRST_LISTENER => self.accept(token - FIRST_LISTENER),
@@ -174,56 +188,43 @@ impl Links {
         }
         self.timers();
         self.tell();
-        self.flush();
     }
 
     fn timers(&mut self) {
         let now = self.hub.clock.now();
-        self.hub.tick_quorum(now);
         if self.machine.deadline().is_some_and(|due| due <= now.mono) {
             self.news.push_back(PeersInput::Tick);
         }
         let late = self.attempts.iter();
         let late = late.filter(|(_, attempt)| attempt.is_late(now.mono));
         for id in late.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.try_next(id, &io::ErrorKind::TimedOut.into());
+            self.failed(id, &io::ErrorKind::TimedOut.into());
         }
         if self.accept_again.take_if(|at| *at <= now.mono).is_some() {
             for place in 0..self.listeners.len() {
                 self.accept(place);
             }
         }
-        if self.next_report.take_if(|at| *at <= now.mono).is_some() && !self.hub.is_registered() {
-            self.next_report = Some(now.mono + REPEAT_INTERVAL);
-            tracing::info!("{}", self.report());
-        }
     }
 
-    /// For whom this node waits.
+    /// Says which nodes this one waits for.
     fn report(&self) -> String {
-        let is_there = |address: &PeerAddress| {
+        self.troubles.report(|address| {
             let mut connections = self.connections.values();
             connections.any(|connection| connection.address.as_ref() == Some(address))
-        };
-        let missing = self.nodes.iter().filter(|node| !is_there(&node.quorum));
-        let missing: Vec<String> = missing
-            .map(|node| {
-                let trouble = self.troubles.get(&node.node_id);
-                let trouble = trouble.map_or("not connected yet", String::as_str);
-                format!("node {} at {} ({trouble})", node.node_id.0, node.quorum)
-            })
-            .collect();
-        if missing.is_empty() {
-            return "all nodes are connected, and have yet to agree on a controller".to_owned();
-        }
-        format!(
-            "waiting until more than half of the nodes are there: {}",
-            missing.join(", ")
-        )
+        })
+    }
+
+    fn step(&mut self, input: PeersInput) {
+        self.news.push_back(input);
+        self.tell();
     }
 
     /// Tells the machine what is new, and does what it wants, until there is nothing left.
     fn tell(&mut self) {
+        if self.closed {
+            self.news.clear();
+        }
         while let Some(input) = self.news.pop_front() {
             let mut outputs = Vec::new();
             self.machine.step(self.hub.clock.now(), input, &mut outputs);
@@ -234,25 +235,13 @@ impl Links {
                     PeersOutput::Close(id, reason) => {
                         match id {
                             LinkId::Opened(_) => self.log(id, &reason),
-                            LinkId::Accepted(_) => self.warn(reason),
+                            LinkId::Accepted(_) => self.warn_of_caller(id, &reason),
                         }
                         self.forget(id);
                     }
-                    PeersOutput::Message(message) => self.carry(message),
+                    PeersOutput::Message(message) => self.outbox.push_back(message),
                 }
             }
-        }
-    }
-
-    fn carry(&self, message: Message) {
-        let shard = if let Message::Shard(shard, _) = &message {
-            Some(usize::from(shard.0))
-        } else {
-            None
-        };
-        self.hub.carry(vec![message]);
-        if let Some(shard) = shard {
-            self.hub.end_turn(shard);
         }
     }
 
@@ -262,7 +251,7 @@ impl Links {
         attempt.left.extend(found);
         self.attempts.insert(id, attempt);
         if found.is_some() {
-            self.try_next(id, &io::ErrorKind::NotConnected.into());
+            self.try_next(id);
         }
     }
 
@@ -276,30 +265,42 @@ impl Links {
                 Ok(addresses) => {
                     let addresses = addresses.iter().rev();
                     attempt.left = addresses.map(|ip| (*ip, port).into()).collect();
-                    self.try_next(id, &io::ErrorKind::NotConnected.into());
+                    self.try_next(id);
                 }
-                Err(error) => self.try_next(id, error),
+                Err(error) => self.failed(id, error),
             }
         }
     }
 
-    /// Tries the next address of a node. `before` is what came of the last one.
-    fn try_next(&mut self, id: LinkId, before: &io::Error) {
-        let mut reason = before.to_string();
-        let now = self.hub.clock.mono();
-        while let Some(attempt) = self.attempts.get_mut(&id) {
-            let Some(tried) = attempt.next(now) else {
-                break;
-            };
+    /// One address of a node, or the lookup of its name, has failed.
+    fn failed(&mut self, id: LinkId, error: &io::Error) {
+        if let Some(attempt) = self.attempts.get_mut(&id) {
+            attempt.failures.add(error);
+            self.try_next(id);
+        }
+    }
+
+    /// Tries the next address of a node, or tells the machine that none is left.
+    fn try_next(&mut self, id: LinkId) {
+        let Some(attempt) = self.attempts.get_mut(&id) else {
+            return;
+        };
+        while let Some(tried) = attempt.next(self.hub.clock.mono()) {
             let interest = Interest::READABLE.add(Interest::WRITABLE);
             let registry = self.poll.registry();
-            let tried = tried.and_then(|stream| registry.register(stream, token_of(id), interest));
-            match tried {
+            match tried.and_then(|stream| registry.register(stream, token_of(id), interest)) {
                 Ok(()) => return,
-                Err(error) => reason = error.to_string(),
+                Err(error) => attempt.failures.add(&error),
             }
         }
-        self.lost(id, &reason);
+        let failures = std::mem::take(&mut attempt.failures);
+        self.log(id, &failures.reason);
+        self.forget(id);
+        self.news.push_back(if failures.is_refusal() {
+            PeersInput::Refused(id)
+        } else {
+            PeersInput::Lost(id)
+        });
     }
 
     /// A socket has something to say.
@@ -307,9 +308,12 @@ impl Links {
         if let Some(attempt) = self.attempts.get_mut(&id) {
             match attempt.progress() {
                 Progress::Waiting => return,
-                Progress::Failed(error) => return self.try_next(id, &error),
+                Progress::Failed(error) => return self.failed(id, &error),
                 Progress::Connected(stream) => self.opened(id, stream),
             }
+        }
+        if let Some(connection) = self.connections.get_mut(&id) {
+            connection.hung_up |= event.is_read_closed() || event.is_error();
         }
         if event.is_writable() {
             self.dirty.insert(id);
@@ -319,9 +323,6 @@ impl Links {
 
     fn opened(&mut self, id: LinkId, stream: TcpStream) {
         let address = self.attempts.remove(&id).map(|attempt| attempt.address);
-        if let Some(node) = address.as_ref().and_then(|address| self.node_at(address)) {
-            self.troubles.remove(&node);
-        }
         let now = self.hub.clock.mono();
         let connection = Connection::new(stream, address, self.max_answer_bytes, now);
         self.connections.insert(id, connection);
@@ -387,17 +388,26 @@ impl Links {
             self.scratch.reserve(READ_BYTES);
             let mut frames = Vec::new();
             let read = connection.read(&mut self.scratch, &mut frames);
-            if matches!(read, Ok(true)) {
+            if !frames.is_empty() {
                 connection.last_read = self.hub.clock.mono();
+            }
+            for frame in &frames {
+                self.handle.counters.received(frame.len());
             }
             let frames = frames.into_iter();
             self.news
                 .extend(frames.map(|frame| PeersInput::Frame(id, frame)));
             self.tell();
             match read {
-                Ok(true) => {}
-                Ok(false) => return,
-                Err(reason) => return self.lost(id, &reason),
+                Read::More => {}
+                Read::Drained => return,
+                Read::Ended(reason) => return self.lost(id, &reason),
+                Read::Garbage(reason) => {
+                    if matches!(id, LinkId::Accepted(_)) {
+                        self.warn_of_caller(id, &reason);
+                    }
+                    return self.lost(id, &reason);
+                }
             }
         }
         self.unread.insert(id);
@@ -408,6 +418,7 @@ impl Links {
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
         };
+        self.handle.counters.sent(frame.len());
         match connection.send(frame) {
             Ok(()) => {
                 self.dirty.insert(id);
@@ -449,27 +460,29 @@ impl Links {
             tracing::debug!(%reason, "the connection of another node is closed");
             return;
         };
-        let node = self.node_at(address);
-        let name = node.map_or_else(|| "another node".to_owned(), |id| format!("node {}", id.0));
-        let trouble = format!("no connection to {name} at {address}: {reason}");
-        if let Some(node) = node {
-            self.troubles.insert(node, reason.to_owned());
+        let now = self.hub.clock.mono();
+        let stood = connection.map_or(Duration::ZERO, |connection| now.since(connection.since));
+        let is_waiting = !self.hub.is_registered();
+        if let Some(line) = self.troubles.note(address, reason, stood, is_waiting) {
+            tracing::warn!("{line}");
         }
-        if self.hub.is_registered() {
-            self.warn(trouble);
-        }
+    }
+
+    /// Says why a connection to the quorum's listener is closed, and where it came from.
+    fn warn_of_caller(&mut self, id: LinkId, reason: &str) {
+        let connection = self.connections.get(&id);
+        let address = connection.and_then(|connection| connection.stream.peer_addr().ok());
+        let from = address.map(|address| format!(" from {}", address.ip().to_canonical()));
+        let from = from.unwrap_or_default();
+        self.warn(format!(
+            "closed a connection{from} to the raft listener: {reason}"
+        ));
     }
 
     fn warn(&mut self, trouble: String) {
         if let Some(suppressed) = self.repeats.admit(trouble.clone(), Instant::now()) {
             tracing::warn!(suppressed, "{trouble}");
         }
-    }
-
-    fn node_at(&self, address: &PeerAddress) -> Option<NodeId> {
-        let mut nodes = self.nodes.iter();
-        let node = nodes.find(|node| node.quorum == *address || node.brokers == *address);
-        node.map(|node| node.node_id)
     }
 }
 
@@ -507,8 +520,8 @@ const MAX_ACCEPTED: usize = 64;
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 /// The same trouble is told once in this time.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
-/// Nodes that are started together find each other before this.
-const FIRST_REPORT: Duration = Duration::from_secs(3);
+/// Sockets that one turn hears of.
+const EVENTS_PER_TURN: usize = 256;
 
 #[cfg(test)]
 mod tests {

@@ -188,6 +188,14 @@ impl Memory {
         self.producing().saturating_sub(large) >= self.produce_share()
     }
 
+    /// Whether more records may be taken in, from producers or from leaders. If not, [`Doors::room`] follows.
+    pub(crate) fn has_room_for_appends(&self) -> bool {
+        if self.is_short() {
+            self.starve();
+        }
+        !self.is_short()
+    }
+
     /// Most bytes of a fetch that is read now; `None` when it has to wait. The more is taken, the
     /// less one reply may add, so that many slow consumers get a little each.
     pub(crate) fn reply_room(&self) -> Option<u64> {

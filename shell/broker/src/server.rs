@@ -1,5 +1,6 @@
 //! Puts a broker together, runs it, and takes it down.
 
+mod cluster;
 mod directory;
 mod groups;
 mod health;

@@ -11,7 +11,7 @@ use super::failure::ConfigFailure;
 use super::{HostPort, Listener};
 
 /// The listener for other brokers, which clients are not told of.
-const BROKER_LISTENER: &str = "BROKER";
+pub(super) const BROKER_LISTENER: &str = "BROKER";
 
 /// A cluster as one of its nodes sees it.
 #[derive(Debug, Clone)]
@@ -26,6 +26,16 @@ pub(super) struct Cluster {
     pub(super) brokers: Listener,
     /// What the list says of its address for clients.
     pub(super) kafka: Option<String>,
+    /// Set if other nodes have the same host.
+    pub(super) shared_host: Option<SharedHost>,
+}
+
+/// A node among several on one host. Each needs a default data directory and metrics port of its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct SharedHost {
+    pub(super) node_id: i32,
+    /// How many of them have a lower id.
+    pub(super) place: u16,
 }
 
 /// An entry of the list that has all it needs.
@@ -69,6 +79,7 @@ pub(super) fn resolve(
     let written = |address: &Option<String>| address.as_ref()?.parse::<HostPort>().ok();
     Some(Cluster {
         id: cluster_id(&nodes),
+        shared_host: shared_host(&own_node, &others),
         peers: others.into_iter().map(Peer::from).collect(),
         quorum: written(&parsed.bind.raft).unwrap_or(own_node.quorum),
         brokers: Listener {
@@ -78,6 +89,20 @@ pub(super) fn resolve(
             local_only: false,
         },
         kafka: own.addresses.kafka.clone(),
+    })
+}
+
+fn shared_host(own: &Node, others: &[Node]) -> Option<SharedHost> {
+    let is_near = |other: &&Node| {
+        let (own, other) = (&own.quorum, &other.quorum);
+        own.host.eq_ignore_ascii_case(&other.host) || (own.is_loopback() && other.is_loopback())
+    };
+    let near = || others.iter().filter(is_near);
+    near().next()?;
+    let place = near().filter(|other| other.id < own.id).count();
+    Some(SharedHost {
+        node_id: own.id,
+        place: u16::try_from(place).ok()?,
     })
 }
 

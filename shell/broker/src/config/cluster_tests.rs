@@ -43,6 +43,17 @@ fn the_command_line_says_which_node_of_a_shared_file_this_is() {
 }
 
 #[test]
+fn nodes_on_one_host_are_counted_by_id() {
+    let list = [1, 5, 3].map(listed).concat().replace("n5:5001", "n3:5002");
+    let place = |id| {
+        cluster(&format!("node_id = {id}\n{list}"))
+            .shared_host
+            .map(|it| it.place)
+    };
+    assert_eq!([1, 3, 5].map(place), [None, Some(0), Some(1)]);
+}
+
+#[test]
 fn all_nodes_arrive_at_one_cluster_id() {
     let [one, two, three] = [1, 2, 3].map(listed);
     let id = cluster(&format!("node_id = 1\n{one}{two}{three}")).id;

@@ -29,7 +29,7 @@ pub(crate) use listeners::Listener;
 use crate::args::ServerFlags;
 use crate::logging::LogFormat;
 use address::LOCALHOST;
-use cluster::Cluster;
+use cluster::{BROKER_LISTENER, Cluster, SharedHost};
 use cluster_file::ClusterFile;
 use environment::Environment;
 use listeners::{Overrides, items};
@@ -88,6 +88,14 @@ pub(crate) struct MetricsView {
 pub(crate) const DEFAULT_NODE_ID: NodeId = NodeId(1);
 
 impl ServerConfig {
+    /// Which of `listeners` is for other brokers; a single server has none.
+    pub(crate) fn broker_listener(&self) -> Option<usize> {
+        self.quorum.as_ref()?;
+        self.listeners
+            .iter()
+            .position(|one| one.name == BROKER_LISTENER)
+    }
+
     /// Puts the ports that were really bound in place of zeros, in the order of `listeners`, and
     /// shows the outcome in the static configuration.
     pub(crate) fn bound(&mut self, ports: &[u16]) {
@@ -168,7 +176,8 @@ fn load_from(
     let mut failure = ConfigFailure::default();
     settings.check(&mut failure);
     check_built(&settings, &mut failure);
-    let mut config = resolve(&settings, flags, environment, notes, failure)?;
+    let shared_host = cluster.as_ref().and_then(|cluster| cluster.shared_host);
+    let mut config = resolve(&settings, flags, environment, shared_host, notes, failure)?;
     if let Some(cluster) = cluster {
         join(&mut config, cluster)?;
     }
@@ -278,6 +287,7 @@ fn resolve(
     settings: &Settings,
     flags: &ServerFlags,
     environment: Environment,
+    shared_host: Option<SharedHost>,
     mut notes: Vec<String>,
     mut failure: ConfigFailure,
 ) -> Result<ServerConfig, ConfigFailure> {
@@ -296,7 +306,11 @@ fn resolve(
         .map_err(|problems| failure.absorb(problems))
         .unwrap_or_default();
     let node_id = node_id(settings, &mut failure);
-    let data_dir = data_dir(settings, &mut failure);
+    let data_dir = data_dir(settings, &mut failure).unwrap_or_else(|| match shared_host {
+        Some(shared) => format!("{DEFAULT_DATA_DIR}-{}", shared.node_id).into(),
+        None => DEFAULT_DATA_DIR.into(),
+    });
+    let place = shared_host.map_or(0, |shared| shared.place);
     failure.unless_any(())?;
 
     let mut static_broker = settings.static_broker();
@@ -316,7 +330,7 @@ fn resolve(
         metrics: metrics(
             settings,
             flags.metrics_port.or(environment.metrics_port),
-            host,
+            HostPort::new(host, DEFAULT_METRICS_PORT.saturating_add(place)),
         ),
         memory_bytes: broker.memory_bytes,
         max_request_bytes,
@@ -359,13 +373,10 @@ fn node_id(settings: &Settings, failure: &mut ConfigFailure) -> Option<NodeId> {
     }
 }
 
-fn data_dir(settings: &Settings, failure: &mut ConfigFailure) -> PathBuf {
-    let chosen = settings
+fn data_dir(settings: &Settings, failure: &mut ConfigFailure) -> Option<PathBuf> {
+    let setting = settings
         .stronger("log.dirs", "log.dir")
-        .filter(|dir| !dir.value.is_empty());
-    let Some(setting) = chosen else {
-        return PathBuf::from(DEFAULT_DATA_DIR);
-    };
+        .filter(|dir| !dir.value.is_empty())?;
     let is_flag = matches!(setting.origin, Origin::Flag(_));
     // A flag names one directory, whatever characters are in it.
     if !is_flag && items(&setting.value).count() > 1 {
@@ -379,12 +390,11 @@ fn data_dir(settings: &Settings, failure: &mut ConfigFailure) -> PathBuf {
     {
         failure.add(metadata.problem("metadata is kept in the one data directory: remove this"));
     }
-    PathBuf::from(&setting.value)
+    Some(PathBuf::from(&setting.value))
 }
 
-fn metrics(settings: &Settings, port: Option<u16>, host: &str) -> HostPort {
-    let mut address = parsed(settings, "metrics.listener")
-        .unwrap_or_else(|| HostPort::new(host, DEFAULT_METRICS_PORT));
+fn metrics(settings: &Settings, port: Option<u16>, default: HostPort) -> HostPort {
+    let mut address = parsed(settings, "metrics.listener").unwrap_or(default);
     if let Some(port) = port {
         address.port = port;
     }

@@ -39,7 +39,11 @@ impl EventLoop {
             };
             let most = self.config.max_connections;
             let Some(view) = self.hub.view() else { return };
-            let entered = (self.hub.connections).enter(&client.host, most, &view.broker.network);
+            let entered = if Some(client.listener) == self.config.broker_listener {
+                self.hub.connections.enter_broker(most)
+            } else {
+                (self.hub.connections).enter(&client.host, most, &view.broker.network)
+            };
             let pass = match entered {
                 Ok(pass) => pass,
                 Err(reason) => {

@@ -64,11 +64,7 @@ impl EventLoop {
 
     /// Whether a request that has not begun may be read; if not, the loop is woken when it may.
     pub(super) fn has_room_for_requests(&self) -> bool {
-        let memory = &self.hub.memory;
-        if memory.is_short() {
-            memory.starve();
-        }
-        !memory.is_short()
+        self.hub.memory.has_room_for_appends()
     }
 
     /// A request that stood in line may be read.

@@ -28,6 +28,52 @@ pub(super) struct Attempt {
     pub(super) left: Vec<SocketAddr>,
     /// The one that is being tried, and until when.
     pub(super) trying: Option<(TcpStream, Mono)>,
+    pub(super) failures: Failures,
+}
+
+/// How the addresses of a node have failed.
+#[derive(Debug, Default)]
+pub(super) struct Failures {
+    /// For the operator.
+    pub(super) reason: String,
+    refused: bool,
+    /// An address failed in a way that says nothing about the process behind it.
+    doubtful: bool,
+}
+
+impl Failures {
+    pub(super) fn add(&mut self, error: &io::Error) {
+        // `localhost` has an IPv6 address also on machines without IPv6. No link can ever have used it.
+        let is_unusable = matches!(
+            error.raw_os_error(),
+            Some(libc::EAFNOSUPPORT | libc::EADDRNOTAVAIL | libc::ENETUNREACH)
+        );
+        if error.kind() == io::ErrorKind::ConnectionRefused {
+            self.refused = true;
+        } else if !is_unusable {
+            self.doubtful = true;
+        }
+        if !is_unusable || self.reason.is_empty() {
+            self.reason = error.to_string();
+        }
+    }
+
+    /// Whether every address that this machine can dial has refused: no process listens there.
+    pub(super) const fn is_refusal(&self) -> bool {
+        self.refused && !self.doubtful
+    }
+}
+
+/// What a read came to.
+#[derive(Debug)]
+pub(super) enum Read {
+    /// The socket may have more.
+    More,
+    /// Readiness will tell of more.
+    Drained,
+    Ended(String),
+    /// The bytes are no frames.
+    Garbage(String),
 }
 
 /// What became of an attempt.
@@ -40,11 +86,12 @@ pub(super) enum Progress {
 }
 
 impl Attempt {
-    pub(super) const fn new(address: PeerAddress) -> Self {
+    pub(super) fn new(address: PeerAddress) -> Self {
         Self {
             address,
             left: Vec::new(),
             trying: None,
+            failures: Failures::default(),
         }
     }
 
@@ -92,7 +139,11 @@ pub(super) struct Connection {
     pub(super) stream: TcpStream,
     /// Where it leads, if this node has opened it.
     pub(super) address: Option<PeerAddress>,
+    pub(super) since: Mono,
+    /// When the last whole frame came.
     pub(super) last_read: Mono,
+    /// The other end has closed: no further event comes, so reads go on to the end.
+    pub(super) hung_up: bool,
     reader: FrameReader,
     output: Output,
 }
@@ -111,31 +162,36 @@ impl Connection {
         Self {
             stream,
             address,
+            since: now,
             last_read: now,
+            hung_up: false,
             reader: FrameReader::new(FrameLimits { max_frame_bytes }),
             output: Output::default(),
         }
     }
 
-    /// Reads once, and adds the frames that are whole; `false` when there was nothing to read.
-    pub(super) fn read(
-        &mut self,
-        scratch: &mut BytesMut,
-        frames: &mut Vec<Bytes>,
-    ) -> Result<bool, String> {
-        let room = scratch.spare_capacity_mut().len();
-        match receive(&self.stream, scratch, room) {
-            Ok(0) => return Err("the other end has closed the connection".to_owned()),
-            Ok(_) => {}
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(true),
-            Err(error) => return Err(error.to_string()),
-        }
+    /// Reads once, and adds the frames that are whole. The rest of a large answer goes straight into the frame's own
+    /// buffer. Callers get no memory on the word of a length prefix.
+    pub(super) fn read(&mut self, scratch: &mut BytesMut, frames: &mut Vec<Bytes>) -> Read {
+        let (wanted, spare) = (self.reader.wanted(), scratch.spare_capacity_mut().len());
+        let own = self
+            .address
+            .as_ref()
+            .and_then(|_| self.reader.partial_buffer());
+        let (buffer, room) = own.map_or((&mut *scratch, spare), |own| (own, wanted));
+        let read = match receive(&self.stream, buffer, room) {
+            Ok(0) => return Read::Ended("the other end has closed the connection".to_owned()),
+            Ok(bytes) if bytes < room && !self.hung_up => Read::Drained,
+            Ok(_) => Read::More,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Read::Drained,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => return Read::More,
+            Err(error) => return Read::Ended(error.to_string()),
+        };
         loop {
             match self.reader.next(scratch) {
                 Ok(Some(frame)) => frames.push(frame),
-                Ok(None) => return Ok(true),
-                Err(error) => return Err(error.to_string()),
+                Ok(None) => return read,
+                Err(error) => return Read::Garbage(error.to_string()),
             }
         }
     }
@@ -163,5 +219,28 @@ impl Connection {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use libc::{EADDRNOTAVAIL, ECONNREFUSED, EMFILE, ETIMEDOUT};
+
+    use super::*;
+
+    #[test]
+    fn a_node_refuses_only_if_all_its_usable_addresses_do() {
+        let check = |codes: &[i32], expected| {
+            let mut failures = Failures::default();
+            for code in codes {
+                failures.add(&io::Error::from_raw_os_error(*code));
+            }
+            assert_eq!(failures.is_refusal(), expected, "{codes:?}");
+        };
+        check(&[ECONNREFUSED, ECONNREFUSED], true);
+        check(&[ECONNREFUSED, EADDRNOTAVAIL], true);
+        check(&[ETIMEDOUT, ECONNREFUSED], false);
+        check(&[ECONNREFUSED, EMFILE], false);
+        check(&[EADDRNOTAVAIL], false);
     }
 }

@@ -45,13 +45,15 @@ impl Names {
         let name = host.clone();
         let look_up = move || {
             let found = addresses(&host);
-            answers.send([LinksMessage::Found(host, found)]);
+            answers.inbox.send([LinksMessage::Found(host, found)]);
         };
         if let Err(error) = thread::Builder::new()
             .name("name".to_owned())
             .spawn(look_up)
         {
-            self.answers.send([LinksMessage::Found(name, Err(error))]);
+            self.answers
+                .inbox
+                .send([LinksMessage::Found(name, Err(error))]);
         }
     }
 
@@ -62,7 +64,11 @@ impl Names {
 }
 
 fn addresses(host: &str) -> io::Result<Vec<IpAddr>> {
-    let found = (host, 0).to_socket_addrs()?;
+    let found = (host, 0).to_socket_addrs().map_err(|error| {
+        io::Error::other(format!(
+            "{error}: correct the name in [[peers]], or make it resolve"
+        ))
+    })?;
     let mut found: Vec<IpAddr> = found.map(|address| address.ip()).collect();
     found.sort_by_key(IpAddr::is_ipv6);
     if found.is_empty() {

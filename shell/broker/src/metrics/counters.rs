@@ -16,6 +16,7 @@ pub(crate) struct LoopCounters {
     pub(super) errors: Counter,
     pub(super) bytes_in: Counter,
     pub(super) bytes_out: Counter,
+    pub(super) replicated_bytes: Counter,
     pub(super) connections_opened: Counter,
     pub(super) connections_closed: Counter,
     /// Open connections of each listener.
@@ -64,6 +65,7 @@ impl LoopCounters {
             errors: Counter::default(),
             bytes_in: Counter::default(),
             bytes_out: Counter::default(),
+            replicated_bytes: Counter::default(),
             connections_opened: Counter::default(),
             connections_closed: Counter::default(),
             produced_records: Counter::default(),
@@ -95,6 +97,11 @@ impl LoopCounters {
     /// Bytes written to sockets.
     pub(crate) fn sent(&self, bytes: u64) {
         self.bytes_out.add(bytes);
+    }
+
+    /// Bytes written to the sockets of followers.
+    pub(crate) fn replicated(&self, bytes: u64) {
+        self.replicated_bytes.add(bytes);
     }
 
     /// A connection was accepted by this listener.

@@ -3,7 +3,7 @@
 use super::histogram::HistogramSnapshot;
 use super::scrape::Scrape;
 use super::text::{Kind, Label, Page, Series};
-use super::{MetricsView, PartitionSample};
+use super::{MetricsView, PartitionSample, Replicas};
 
 /// Metrics that answer one question of an operator.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ enum Read {
     One(fn(&Scrape) -> u64),
     Many(fn(&Scrape, &mut Series<'_>)),
     Partitions(fn(&PartitionSample) -> i64),
-    Replicas(fn(&PartitionSample) -> u64),
+    Replicas(fn(&PartitionSample, Replicas) -> u64),
 }
 
 const TOPIC_PARTITION: &[&str] = &["topic", "partition"];
@@ -87,12 +87,17 @@ impl Read {
             }
             Self::Replicas(read) if view.partitions && scrape.partitions.len() <= MOST_APART => {
                 for one in &scrape.partitions {
-                    series.put(&labels(one), read(one));
+                    if let Some(led) = one.led {
+                        series.put(&labels(one), read(one, led));
+                    }
                 }
             }
             Self::Replicas(read) => {
                 for (topic, partitions) in scrape.topics() {
-                    let sum: u64 = partitions.iter().map(read).sum();
+                    let sum: u64 = partitions
+                        .iter()
+                        .filter_map(|one| Some(read(one, one.led?)))
+                        .sum();
                     series.put(&[topic.into()], sum);
                 }
             }
@@ -162,12 +167,12 @@ pub(super) const fn partitions(
     Family::new((name, help), TOPIC_PARTITION, Kind::Gauge, read)
 }
 
-/// A gauge for each partition that is nearly always the same for all. Where there are more than [`MOST_APART`], those of
+/// A gauge for each partition that this node leads. Where there are more than [`MOST_APART`], those of
 /// a topic are added up: dashboards do so too, and scrapes stay small.
 pub(super) const fn replicas(
     name: &'static str,
     help: &'static str,
-    read: fn(&PartitionSample) -> u64,
+    read: fn(&PartitionSample, Replicas) -> u64,
 ) -> Family {
     let read = Read::Replicas(read);
     Family::new((name, help), TOPIC_PARTITION, Kind::Gauge, read)

@@ -1,6 +1,7 @@
 //! Metrics: plain counters that each have one writer, gathered when somebody scrapes.
 
 mod averages;
+mod cluster;
 mod counters;
 mod family;
 mod groups;
@@ -23,6 +24,10 @@ use chronik_storage::compaction::CompactionStats;
 use crate::config::MetricsView;
 use crate::hub::lock;
 use averages::Averages;
+pub(crate) use cluster::{
+    ClusterCounters, ClusterSample, LinkCounters, LinkSample, PartitionChanges, QuorumSample,
+    Replicas,
+};
 pub(crate) use counters::{AcksLabel, JournalCounters, LoopCounters};
 pub(crate) use groups::{GroupOffset, GroupSample, GroupStats};
 use scrape::Scrape;
@@ -51,6 +56,8 @@ pub(crate) struct PartitionSample {
     pub(crate) failed: bool,
     /// What went in and out.
     pub(crate) traffic: Traffic,
+    /// Set if this node leads it.
+    pub(crate) led: Option<Replicas>,
 }
 
 /// The store at the moment of a scrape.
@@ -80,14 +87,19 @@ pub(crate) struct StoreSample {
     pub(crate) address: String,
     /// Offset behind the last record of the metadata log.
     pub(crate) metadata_end: i64,
-    /// Epoch of the controller.
-    pub(crate) metadata_epoch: u64,
+    pub(crate) quorum: QuorumSample,
+    pub(crate) cluster: ClusterSample,
+    pub(crate) changes: PartitionChanges,
+    /// Traffic of the control thread.
+    pub(crate) control: LinkSample,
+    /// Bytes of the answers of leaders.
+    pub(crate) replica_bytes_in: u64,
 }
 
 /// Where partitions are counted. Asked by the HTTP thread, once per scrape; it may take locks that
 /// the event loops hold only briefly, and must not make them wait.
 pub(crate) trait PartitionStats: Send + Sync + 'static {
-    /// All partitions that this node leads, grouped by topic and in order.
+    /// All partitions that this node has a replica of, grouped by topic and in order.
     fn partitions(&self) -> Vec<PartitionSample>;
 }
 

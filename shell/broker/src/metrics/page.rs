@@ -39,6 +39,9 @@ const HEAD: &str = "\
 `kafka_` are those of the JMX exporter and of `kafka_exporter`, so that dashboards and alerts made for Kafka find their
 series; where two names share a row, so do their numbers.
 
+In a cluster, scrape every node. The leader of a partition reports its replicas and its ISR, so those series add up over
+all nodes. Every node reports the counts of brokers, topics, partitions and offline partitions for the whole cluster.
+
 What to watch first is in [operating](operating.md#watch).
 
 `metrics.kafka.names.enable=false` leaves Kafka's names out, `metrics.partition.level=false` the series of single

@@ -12,7 +12,7 @@ use super::groups::Groups;
 use super::histogram::{Counter, Histogram, HistogramSnapshot};
 use super::process::ProcessSample;
 use super::requests::{OTHER, api_name};
-use super::{PartitionSample, Sources, StoreSample};
+use super::{PartitionSample, Replicas, Sources, StoreSample};
 
 /// See the module.
 #[derive(Debug)]
@@ -127,14 +127,32 @@ impl Scrape {
         sums.filter(|(_, traffic)| *traffic != Traffic::default())
     }
 
-    /// Partitions that can not be read or written.
-    pub(super) fn offline_partitions(&self) -> u64 {
-        let offline = |one: &&PartitionSample| one.failed || self.store.offline;
-        self.partitions.iter().filter(offline).count() as u64
+    /// Replicas on this node that can not be read or written.
+    pub(super) fn offline_replicas(&self) -> impl Iterator<Item = &PartitionSample> {
+        self.partitions
+            .iter()
+            .filter(|one| one.failed || self.store.offline)
     }
 
-    /// Partitions that can.
-    pub(super) fn online_partitions(&self) -> u64 {
-        self.partitions.len() as u64 - self.offline_partitions()
+    /// Partitions without a leader, and those whose only replica has failed here.
+    pub(super) fn offline_partitions(&self) -> u64 {
+        let led = self.offline_replicas().filter_map(|one| one.led);
+        self.store.cluster.leaderless + led.filter(|replicas| replicas.all == 1).count() as u64
+    }
+
+    /// How many of the partitions that this node leads and serves meet a condition.
+    pub(super) fn led(&self, condition: fn(Replicas) -> bool) -> u64 {
+        let online = self
+            .partitions
+            .iter()
+            .filter(|one| !one.failed && !self.store.offline);
+        online.filter(|one| one.led.is_some_and(condition)).count() as u64
+    }
+
+    pub(super) fn leads_quorum(&self) -> bool {
+        self.store
+            .quorum
+            .leader
+            .is_some_and(|leader| leader.0 == self.store.node_id)
     }
 }

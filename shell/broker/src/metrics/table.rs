@@ -1,6 +1,7 @@
 //! Every metric, by the question that it answers. To add one, count it where it happens, and add its row here:
 //! `docs/metrics.md` is made of this table.
 
+use super::Replicas;
 use super::family::{
     Family, Section, counter, counters, gauge, gauges, histogram, partitions, put_seconds, replicas,
 };
@@ -53,10 +54,12 @@ const TROUBLE: &[Family] = &[
         "Partitions that can not be read or written",
         |s| s.offline_partitions(),
     )
-    .also(&[
-        "kafka_controller_kafkacontroller_offlinepartitionscount",
+    .also(&["kafka_controller_kafkacontroller_offlinepartitionscount"]),
+    gauge(
         "kafka_server_replicamanager_offlinereplicacount",
-    ]),
+        "Replicas on this node that can not be read or written",
+        |s| s.offline_replicas().count() as u64,
+    ),
     gauge(
         "chronik_offline_directories",
         "Data directories whose disk failed",
@@ -76,58 +79,58 @@ const TROUBLE: &[Family] = &[
     gauge(
         "kafka_controller_kafkacontroller_activecontrollercount",
         "Whether this node is the controller",
-        |s| (!s.store.offline).into(),
+        |s| (s.leads_quorum() && !s.store.offline).into(),
     ),
     gauge(
         "kafka_server_replicamanager_underreplicatedpartitions",
-        "Partitions with replicas out of sync: none on a single server",
-        |_| 0,
+        "Partitions with replicas out of sync",
+        |s| s.led(Replicas::is_under_replicated),
     ),
     gauge(
         "kafka_server_replicamanager_underminisrpartitioncount",
-        "Partitions with too few replicas in sync to be written: none on a single server",
-        |_| 0,
+        "Partitions with too few replicas in sync to be written",
+        |s| s.led(Replicas::is_under_min_isr),
     ),
     gauge(
         "kafka_server_replicamanager_atminisrpartitioncount",
-        "Partitions that can not lose a replica: all on a single server",
-        |s| s.online_partitions(),
+        "Partitions that can not lose a replica",
+        |s| s.led(Replicas::is_at_min_isr),
     ),
     counter(
         "kafka_server_replicamanager_isrshrinks_total",
         "Replicas fallen out of sync",
-        |_| 0,
+        |s| s.store.changes.isr_shrinks,
     ),
     counter(
         "kafka_server_replicamanager_isrexpands_total",
         "Replicas back in sync",
-        |_| 0,
+        |s| s.store.changes.isr_expands,
     ),
     counter(
         "kafka_controller_controllerstats_uncleanleaderelections_total",
-        "Leaders chosen that lacked records",
-        |_| 0,
+        "Times that this node became a leader although it may lack records",
+        |s| s.store.changes.unclean_elections,
     ),
     gauge(
         "kafka_controller_kafkacontroller_preferredreplicaimbalancecount",
         "Partitions that another node should lead",
-        |_| 0,
+        |s| s.store.cluster.displaced,
     ),
     replicas(
         "kafka_cluster_partition_underreplicated",
         "Whether replicas are out of sync",
-        |_| 0,
+        |_, led| led.is_under_replicated().into(),
     )
     .also(&["kafka_topic_partition_under_replicated_partition"]),
     replicas(
         "kafka_cluster_partition_underminisr",
         "Whether too few replicas are in sync to write",
-        |_| 0,
+        |_, led| led.is_under_min_isr().into(),
     ),
     replicas(
         "kafka_cluster_partition_atminisr",
         "Whether no replica may be lost",
-        |one| (!one.failed).into(),
+        |one, led| (!one.failed && led.is_at_min_isr()).into(),
     ),
 ];
 
@@ -230,13 +233,13 @@ const TRAFFIC: &[Family] = &[
     ),
     counter(
         "kafka_server_brokertopicmetrics_replicationbytesin_total",
-        "Bytes fetched from leaders: none on a single server",
-        |_| 0,
+        "Bytes fetched from leaders",
+        |s| s.store.replica_bytes_in,
     ),
     counter(
         "kafka_server_brokertopicmetrics_replicationbytesout_total",
-        "Bytes sent to followers: none on a single server",
-        |_| 0,
+        "Bytes sent to followers",
+        |s| s.sum(|one| &one.replicated_bytes),
     ),
 ];
 
@@ -386,8 +389,18 @@ const SPACE: &[Family] = &[
         "chronik_partition_high_watermark",
         "Where consumers stop",
         |one| one.high_watermark.0,
-    )
-    .also(&["kafka_topic_partition_current_offset"]),
+    ),
+    gauges(
+        "kafka_topic_partition_current_offset",
+        "Where consumers stop, as the leader says",
+        &["topic", "partition"],
+        |s, out| {
+            for one in s.partitions.iter().filter(|one| one.led.is_some()) {
+                let labels = [one.topic.as_str().into(), one.partition.0.into()];
+                out.put(&labels, one.high_watermark.0);
+            }
+        },
+    ),
     partitions(
         "chronik_partition_log_end_offset",
         "Behind the last record",
@@ -477,52 +490,57 @@ const CLUSTER: &[Family] = &[
     gauge("chronik_partitions", "Partitions on this node", |s| {
         s.partitions.len() as u64
     })
-    .also(&[
-        "kafka_server_replicamanager_partitioncount",
+    .also(&["kafka_server_replicamanager_partitioncount"]),
+    gauge(
         "kafka_controller_kafkacontroller_globalpartitioncount",
-    ]),
+        "Partitions in the cluster",
+        |s| s.store.cluster.topics.iter().map(|(_, count)| count).sum(),
+    ),
     gauge(
         "kafka_server_replicamanager_leadercount",
         "Partitions that this node leads",
-        |s| s.online_partitions(),
+        |s| s.led(|_| true),
     ),
     gauge(
         "kafka_controller_kafkacontroller_globaltopiccount",
         "Topics in the cluster",
-        |s| s.topics().count() as u64,
+        |s| s.store.cluster.topics.len() as u64,
     ),
     gauges(
         "kafka_topic_partitions",
         "Partitions of a topic",
         TOPIC,
         |s, out| {
-            s.topics()
-                .for_each(|(topic, of)| out.put(&[topic.into()], of.len() as u64));
+            for (topic, count) in &s.store.cluster.topics {
+                out.put(&[topic.as_str().into()], *count);
+            }
         },
     ),
     replicas(
         "kafka_cluster_partition_replicascount",
         "Replicas of a partition",
-        |_| 1,
+        |_, led| led.all,
     )
     .also(&["kafka_topic_partition_replicas"]),
     replicas(
         "kafka_cluster_partition_insyncreplicascount",
         "Replicas in sync",
-        |one| (!one.failed).into(),
+        |one, led| led.in_sync.saturating_sub(one.failed.into()),
     )
     .also(&["kafka_topic_partition_in_sync_replica"]),
     replicas(
         "kafka_topic_partition_leader_is_preferred",
         "Whether the node leads that should",
-        |_| 1,
+        |_, led| led.is_preferred.into(),
     ),
-    gauge("kafka_brokers", "Brokers in the cluster", |_| 1)
-        .also(&["kafka_controller_kafkacontroller_activebrokercount"]),
+    gauge("kafka_brokers", "Brokers that are not fenced", |s| {
+        s.store.cluster.live_brokers
+    })
+    .also(&["kafka_controller_kafkacontroller_activebrokercount"]),
     gauge(
         "kafka_controller_kafkacontroller_fencedbrokercount",
         "Brokers that may not serve",
-        |_| 0,
+        |s| s.store.cluster.fenced_brokers,
     ),
     gauges(
         "kafka_broker_info",
@@ -537,19 +555,26 @@ const CLUSTER: &[Family] = &[
         "kafka_server_raftmetrics_current_state",
         "What this node is in the quorum of controllers",
         &["current_state"],
-        |s, out| out.put(&["leader".into()], u64::from(!s.store.offline)),
+        |s, out| {
+            let state = match s.store.quorum.leader {
+                Some(_) if s.leads_quorum() => "leader",
+                Some(_) => "follower",
+                None => "unattached",
+            };
+            out.put(&[state.into()], u64::from(!s.store.offline));
+        },
     ),
     gauges(
         "kafka_server_raftmetrics_current_leader",
-        "Node that leads the quorum",
+        "Node that leads the quorum; -1 if none is known",
         &[],
-        |s, out| out.put(&[], i64::from(s.store.node_id)),
+        |s, out| out.put(&[], s.store.quorum.leader.map_or(-1, |id| i64::from(id.0))),
     )
     .also(&["kafka_server_raftmetrics_current_vote"]),
     gauge(
         "kafka_server_raftmetrics_current_epoch",
-        "Epoch of that leader",
-        |s| s.store.metadata_epoch,
+        "Raft's term",
+        |s| s.store.quorum.term,
     ),
     gauges(
         "kafka_server_raftmetrics_high_watermark",
@@ -564,23 +589,35 @@ const CLUSTER: &[Family] = &[
         &[],
         |s, out| out.put(&[], s.average.metadata_per_second),
     ),
-    gauge(
+    gauges(
         "kafka_server_raftmetrics_fetch_records_rate",
-        "Records of metadata fetched from another controller: none on a single server",
-        |_| 0,
+        "Records of metadata received from the controller in a second, on average",
+        &[],
+        |s, out| {
+            let rate = s.average.metadata_per_second;
+            out.put(&[], if s.leads_quorum() { 0.0 } else { rate });
+        },
     ),
     counter(
         "kafka_server_raftchannelmetrics_incoming_byte_total",
-        "Bytes from other controllers: none on a single server",
-        |_| 0,
-    )
-    .also(&["kafka_server_raftchannelmetrics_outgoing_byte_total"]),
+        "Bytes from other nodes of the quorum",
+        |s| s.store.control.bytes_in,
+    ),
+    counter(
+        "kafka_server_raftchannelmetrics_outgoing_byte_total",
+        "Bytes to other nodes of the quorum",
+        |s| s.store.control.bytes_out,
+    ),
     counter(
         "kafka_server_raftchannelmetrics_request_total",
-        "Requests between controllers: none on a single server",
-        |_| 0,
-    )
-    .also(&["kafka_server_raftchannelmetrics_response_total"]),
+        "Messages to other nodes of the quorum",
+        |s| s.store.control.frames_out,
+    ),
+    counter(
+        "kafka_server_raftchannelmetrics_response_total",
+        "Messages from other nodes of the quorum",
+        |s| s.store.control.frames_in,
+    ),
     gauges(
         "kafka_server_raftmetrics_commit_latency_avg",
         "Milliseconds that the journal, which metadata shares, took for a commit on average",

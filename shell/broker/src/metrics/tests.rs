@@ -18,6 +18,12 @@ impl PartitionStats for TwoPartitions {
                 bytes: 4096,
                 segments: 2,
                 failed: false,
+                led: Some(Replicas {
+                    all: 1,
+                    in_sync: 1,
+                    needed: 1,
+                    is_preferred: true,
+                }),
                 traffic: Traffic {
                     records_in: 5,
                     bytes_in: 50,
@@ -79,6 +85,14 @@ fn metrics_of(
     let store = StoreSample {
         memory_limit_bytes: 1000,
         memory_by_kind: vec![("replies", 7)],
+        cluster: ClusterSample {
+            topics: vec![(TopicName::new("orders").unwrap(), 2)],
+            ..ClusterSample::default()
+        },
+        quorum: QuorumSample {
+            leader: Some(chronik_model::NodeId(0)),
+            term: 1,
+        },
         ..store
     };
     let sources = Sources {

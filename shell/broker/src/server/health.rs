@@ -10,9 +10,11 @@ use serde_json::json;
 use crate::config::ServerConfig;
 use crate::disk::filesystem::free_bytes;
 use crate::http::{Health, HealthCheck};
-use crate::hub::Hub;
+use crate::hub::{Hub, lock};
 use crate::memory::Kind;
-use crate::metrics::{PartitionSample, PartitionStats, StoreSample};
+use crate::metrics::{
+    ClusterSample, PartitionSample, PartitionStats, QuorumSample, Replicas, StoreSample,
+};
 
 /// Partitions of all shards.
 #[derive(Debug)]
@@ -20,6 +22,7 @@ pub(super) struct Partitions(pub(super) Arc<Hub>);
 
 impl PartitionStats for Partitions {
     fn partitions(&self) -> Vec<PartitionSample> {
+        let view = self.0.view();
         let mut samples = Vec::new();
         for index in 0..self.0.shard_count() {
             let status = self
@@ -28,6 +31,9 @@ impl PartitionStats for Partitions {
                 .map(|shard| shard.status())
                 .unwrap_or_default();
             samples.extend(status.into_iter().map(|status| PartitionSample {
+                led: view.as_ref().and_then(|view| {
+                    Replicas::of(view, &status.topic, PartitionIndex(status.partition))
+                }),
                 topic: status.topic,
                 partition: PartitionIndex(status.partition),
                 log_start: status.log_start,
@@ -70,6 +76,7 @@ pub(super) fn store_sampler(
         let compactions = shards().map(|shard| shard.store().compaction_stats());
         let dirt = shards().map(|shard| shard.store().max_dirty_percent());
         let view = hub.view();
+        let fetchers = hub.links().into_iter().flat_map(|links| &links.fetchers);
         StoreSample {
             memory_used_bytes: memory.used(),
             memory_limit_bytes: memory.limit(),
@@ -84,9 +91,27 @@ pub(super) fn store_sampler(
             address: address.clone(),
             // Entries count from 1: the end is one behind the last one.
             metadata_end: view.as_ref().map_or(0, |view| view.image.offset().0 + 1),
-            metadata_epoch: view.as_ref().map_or(0, |view| view.image.term()),
+            quorum: quorum(&hub),
+            cluster: view.as_deref().map(ClusterSample::of).unwrap_or_default(),
+            changes: *lock(&hub.cluster.changes),
+            control: hub
+                .links()
+                .map(|links| links.control.counters.sample())
+                .unwrap_or_default(),
+            replica_bytes_in: fetchers.map(|one| one.counters.sample().bytes_in).sum(),
         }
     })
+}
+
+/// A single server leads its quorum of one.
+fn quorum(hub: &Hub) -> QuorumSample {
+    match hub.view().filter(|_| hub.links().is_none()) {
+        Some(view) => QuorumSample {
+            leader: Some(view.node_id),
+            term: view.image.term(),
+        },
+        None => *lock(&hub.cluster.quorum),
+    }
 }
 
 /// The state of now: the directory is online and the broker registered.
@@ -106,6 +131,7 @@ pub(super) fn check(hub: &Arc<Hub>) -> HealthCheck {
             not_ready.push("clients are about to be let in".to_owned());
         }
         let view = hub.view();
+        let quorum = quorum(&hub);
         Health {
             not_live: Vec::new(),
             not_ready,
@@ -114,6 +140,8 @@ pub(super) fn check(hub: &Arc<Hub>) -> HealthCheck {
                 "metadata_offset": view.as_ref().map_or(0, |view| view.image.offset().0),
                 "unwritten_bytes": hub.memory.unwritten(),
                 "offline": offline,
+                "controller": quorum.leader.map(|leader| leader.0),
+                "term": quorum.term,
             }),
         }
     })

@@ -29,6 +29,8 @@ pub(super) fn bind(config: &mut ServerConfig) -> Result<Sockets, Failure> {
         let in_use = |error: std::io::Error| {
             let remedy = if index == 0 {
                 "with --kafka-port".to_owned()
+            } else if Some(index) == config.broker_listener() {
+                "with bind.wal".to_owned()
             } else {
                 format!("for {name} in listeners")
             };
@@ -58,7 +60,8 @@ fn bind_quorum(config: &ServerConfig) -> Result<Vec<StdListener>, Failure> {
     let Some(bind) = &config.quorum else {
         return Ok(Vec::new());
     };
-    listen(bind, Some(MIN_BACKLOG), false).map_err(|error| {
+    // Refused during recovery: the others must not wait a whole session for a node that was restarted at once.
+    listen(bind, None, false).map_err(|error| {
         let message = format!(
             "E0107 cannot listen on {bind}: {error}. Stop what listens there, or choose another address with bind.raft."
         );
@@ -66,15 +69,18 @@ fn bind_quorum(config: &ServerConfig) -> Result<Vec<StdListener>, Failure> {
     })
 }
 
-/// Lets clients in, if [`bind`] did not.
-pub(super) fn open(config: &ServerConfig, sockets: &[(usize, StdListener)]) -> Result<(), Failure> {
+/// Lets connections in, if [`bind`] did not.
+pub(super) fn open<'a>(
+    config: &ServerConfig,
+    sockets: impl IntoIterator<Item = &'a StdListener>,
+) -> Result<(), Failure> {
     if config.quorum.is_none() {
         return Ok(());
     }
     let backlog = backlog(config);
     let opened = sockets
-        .iter()
-        .try_for_each(|(_, socket)| begin(socket, backlog));
+        .into_iter()
+        .try_for_each(|socket| begin(socket, backlog));
     opened.map_err(|error| {
         let message =
             format!("E0107 cannot listen: {error}. Stop what has taken a port of this node.");

@@ -13,7 +13,7 @@ use super::{Failure, disk_failure};
 use crate::disk::os_disk::OsDisk;
 use crate::hub::{Hub, HubEvent, LoopMessage};
 use crate::journal::Journal;
-use crate::links::{Links, LinksMessage};
+use crate::links::LinksMessage;
 
 /// See the module.
 pub(super) struct Process {
@@ -26,6 +26,8 @@ pub(super) struct Process {
     threads: Vec<JoinHandle<()>>,
     /// Event loops that run.
     loops_left: usize,
+    /// Threads that have yet to close their links in a stop.
+    links_left: usize,
     journal: JournalState,
     /// Why the process stops, where nobody asked for it.
     halted: Option<Failure>,
@@ -67,21 +69,12 @@ impl Process {
             shutdown_timeout,
             threads: Vec::new(),
             loops_left: 0,
+            links_left: 0,
             journal: JournalState::Runs,
             halted: None,
             stop_wanted: false,
             ended: None,
         })
-    }
-
-    /// Starts the thread that talks to other nodes.
-    pub(super) fn start_links(&mut self, links: Links) -> Result<(), Failure> {
-        let hub = Arc::clone(&self.hub);
-        self.threads.push(spawn("links", move || {
-            links.run();
-            hub.event(HubEvent::LinksEnded);
-        })?);
-        Ok(())
     }
 
     /// Waits until this broker is registered with the controller.
@@ -195,7 +188,12 @@ impl Process {
                     self.end_links();
                 }
             }
-            HubEvent::LinksEnded => self.step(DirectoryInput::FrontendsEnded),
+            HubEvent::LinksEnded => {
+                self.links_left -= 1;
+                if self.links_left == 0 {
+                    self.step(DirectoryInput::FrontendsEnded);
+                }
+            }
             HubEvent::JournalEnded(successor) => {
                 let before = std::mem::replace(&mut self.journal, JournalState::Ended(successor));
                 if matches!(before, JournalState::Ending) {
@@ -246,7 +244,13 @@ impl Process {
                 self.step(DirectoryInput::Written(written));
             }
             Order::TrimJournal(start) => self.hub.journal.trim(start),
-            Order::AbandonJournal(_reason) => self.hub.journal.directory_failed(),
+            Order::AbandonJournal(_reason) => {
+                self.hub.journal.directory_failed();
+                // The other nodes then react to a failed disk as fast as to a killed process.
+                if let Some(links) = self.hub.links() {
+                    links.tell_all(|| LinksMessage::Close);
+                }
+            }
             Order::Drain => self.tell_loops(|| LoopMessage::Drain),
             // A node that waits for its cluster has none.
             Order::EndFrontends if self.loops_left == 0 => self.end_links(),
@@ -265,7 +269,7 @@ impl Process {
     /// Nobody is left who asks for anything but other nodes, which do so until their connections end.
     fn end_links(&mut self) {
         match self.hub.links() {
-            Some(links) => links.send([LinksMessage::Stop]),
+            Some(links) => self.links_left = links.tell_all(|| LinksMessage::Stop),
             None => self.step(DirectoryInput::FrontendsEnded),
         }
     }

@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use chronik_model::config::{BrokerConfig, Layers};
-use chronik_node::{Endpoint, Frontend, FrontendConfig, FrontendId, Identity, Peers, Start, seed};
+use chronik_node::{Endpoint, Frontend, FrontendConfig, FrontendId, Identity, Start, seed};
 use chronik_storage::meta_properties::MetaProperties;
 use chronik_storage::store::StoreLimits;
 
@@ -16,7 +16,7 @@ use super::directory::DataDirectory;
 use super::listeners::{self, Sockets};
 use super::open_files::OpenFiles;
 use super::process::{Process, spawn};
-use super::{Failure, Running, disk_failure, groups, health};
+use super::{Failure, Running, cluster, disk_failure, groups, health};
 use crate::clock::Clock;
 use crate::config::{Listener, ServerConfig};
 use crate::disk::filesystem::FilesystemKind;
@@ -25,7 +25,6 @@ use crate::disk::pool::{self, DEFAULT_WORKERS, DiskPool};
 use crate::event_loop::{EventLoop, LoopConfig};
 use crate::hub::{Hub, HubEvent, LoopHandle};
 use crate::journal::{Journal, JournalHandle};
-use crate::links::Links;
 use crate::memory::Memory;
 use crate::metrics::{JournalCounters, LoopCounters, Metrics, Sources};
 use crate::{http, logging};
@@ -82,22 +81,26 @@ impl Startup<'_> {
         // Whoever finds the broker finds its metrics too, and a node that waits for its cluster says so.
         let loops = counters.clone();
         let metrics = serve_metrics(&hub, config, &meta, loops, journal_counters)?;
-        let links = links(&hub, config, started.peers, self.sockets.quorum)?;
-        hub.start_quorum(started.quorum, started.messages);
-        if let Some(links) = links {
-            process.start_links(links)?;
+        if config.quorum.is_some() {
+            let quorum = (started.quorum, started.messages);
+            cluster::start(&hub, config, quorum, started.peers, self.sockets.quorum)?;
             if !process.join_cluster() {
                 process.run()?;
                 drop(lock);
                 return Ok(None);
             }
         } else {
+            hub.start_quorum(started.quorum, started.messages);
             process.register(REGISTRATION_TIMEOUT)?;
         }
-        listeners::open(config, &self.sockets.listeners)?;
+        listeners::open(
+            config,
+            self.sockets.listeners.iter().map(|(_, socket)| socket),
+        )?;
         let identity = Arc::new(identity);
         let doors = Doors {
             listeners: self.sockets.listeners,
+            broker_listener: config.broker_listener(),
             connections: open_files.connections,
             seed: seed(incarnation),
             data_dir: self.config.data_dir.clone(),
@@ -130,24 +133,6 @@ fn start(config: &ServerConfig, data: &DataDirectory, identity: Identity, cores:
         snapshots: None,
         peers: config.peers.clone(),
     }
-}
-
-/// What talks to other nodes, if there are any.
-fn links(
-    hub: &Arc<Hub>,
-    config: &ServerConfig,
-    machine: Peers,
-    listeners: Vec<StdListener>,
-) -> Result<Option<Links>, Failure> {
-    if config.peers.is_empty() {
-        return Ok(None);
-    }
-    let peers = (machine, config.peers.clone());
-    let most = u32::try_from(config.max_request_bytes).unwrap_or(u32::MAX);
-    let links = Links::new(Arc::clone(hub), peers, listeners, most);
-    let links = links.map_err(|error| Failure::new(Failure::RUNTIME, format!("links: {error}")))?;
-    hub.set_links(links.handle());
-    Ok(Some(links))
 }
 
 fn open_journal(
@@ -226,6 +211,7 @@ fn identity(config: &ServerConfig, directory: &DataDirectory) -> Identity {
 /// What event loops need beside the hub.
 struct Doors {
     listeners: Vec<(usize, StdListener)>,
+    broker_listener: Option<usize>,
     /// Most connections of one loop that there are files for.
     connections: usize,
     /// Another number with every start.
@@ -262,6 +248,7 @@ fn start_loops(
         let config = LoopConfig {
             index,
             loop_count: counters.len(),
+            broker_listener: doors.broker_listener,
             max_frame_bytes: doors.max_frame_bytes,
             max_connections: doors.connections.saturating_mul(counters.len()),
             data_dir: doors.data_dir.clone(),

@@ -1,0 +1,115 @@
+//! The control thread of a cluster node: it owns the [`Quorum`], its listener and its connections.
+//!
+//! The thread takes no shard's lock and touches no file, so a busy broker still answers heartbeats. What the quorum has
+//! for shards goes to the thread of [`apply`]. No other thread steps the quorum or these links, so their deadlines can not
+//! change while this one sleeps.
+
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender};
+use std::time::Duration;
+
+use chronik_model::Mono;
+use chronik_node::{ClusterView, Message, Quorum, QuorumInput, ShardId, ShardInput};
+use mio::Events;
+
+use super::{EVENTS_PER_TURN, Links, REPEAT_INTERVAL};
+use crate::hub::{Hub, lock};
+use crate::metrics::QuorumSample;
+
+/// Nodes that are started together find each other before this.
+const FIRST_REPORT: Duration = Duration::from_secs(3);
+
+/// See the module.
+pub(crate) struct Control {
+    hub: Arc<Hub>,
+    links: Links,
+    quorum: Quorum,
+    /// Limited by what the quorum can have under way: Raft waits for its entries to be written.
+    to_apply: Sender<Message>,
+    /// When to say which nodes this one waits for, until it is registered.
+    next_report: Option<Mono>,
+}
+
+impl Control {
+    /// `first` is what the quorum wanted when it was opened.
+    pub(crate) fn new(
+        links: Links,
+        quorum: Quorum,
+        first: Vec<Message>,
+        to_apply: Sender<Message>,
+    ) -> Self {
+        let hub = Arc::clone(&links.hub);
+        let mut control = Self {
+            next_report: Some(hub.clock.mono() + FIRST_REPORT),
+            hub,
+            links,
+            quorum,
+            to_apply,
+        };
+        control.links.outbox.extend(first);
+        control
+    }
+
+    /// Runs until the process ends: the quorum has a part in a stop after the links are closed.
+    pub(crate) fn run(mut self) -> ! {
+        let mut events = Events::with_capacity(EVENTS_PER_TURN);
+        loop {
+            let deadline = self.quorum.deadline().into_iter().chain(self.next_report);
+            self.links.turn(&mut events, deadline.min());
+            // Before the tick: a heartbeat that has arrived is not overdue.
+            self.carry();
+            self.timers();
+            self.carry();
+            self.links.flush();
+            *lock(&self.hub.cluster.quorum) = QuorumSample {
+                leader: self.quorum.leader().filter(|_| !self.links.closed),
+                term: self.quorum.term(),
+            };
+        }
+    }
+
+    fn timers(&mut self) {
+        let now = self.hub.clock.mono();
+        if self.quorum.deadline().is_some_and(|due| due <= now) {
+            self.step(QuorumInput::Tick);
+        }
+        if self.next_report.take_if(|at| *at <= now).is_some() && !self.hub.is_registered() {
+            self.next_report = Some(now + REPEAT_INTERVAL);
+            tracing::info!("{}", self.links.report());
+        }
+    }
+
+    fn step(&mut self, input: QuorumInput) {
+        let mut messages = Vec::new();
+        self.quorum.step(self.hub.clock.now(), input, &mut messages);
+        self.links.outbox.extend(messages);
+    }
+
+    /// Carries messages until both machines have nothing more to say.
+    fn carry(&mut self) {
+        while let Some(message) = self.links.outbox.pop_front() {
+            match message {
+                Message::Quorum(input) => self.step(input),
+                Message::Peers(input) => self.links.step(input),
+                // The directory must not hear that the controller has ended before shards have its last writes.
+                Message::Shard(..) | Message::Directory(_) => drop(self.to_apply.send(message)),
+                Message::Frontend(..) | Message::Published(_) | Message::Process(_) => {
+                    self.hub.carry([message]);
+                }
+            }
+        }
+    }
+}
+
+/// Steps shards with the quorum's entries and views, in order. A view of thousands of partitions takes long.
+pub(crate) fn apply(hub: &Hub, messages: Receiver<Message>) {
+    let mut last: Option<Arc<ClusterView>> = None;
+    for message in messages {
+        if let Message::Shard(ShardId::METADATA, ShardInput::View(view, delta)) = &message
+            && let Some(before) = last.replace(Arc::clone(view))
+        {
+            hub.cluster.count(&before, view, delta);
+        }
+        hub.carry([message]);
+    }
+}

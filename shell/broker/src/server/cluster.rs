@@ -1,0 +1,47 @@
+//! Starts the threads that only a node of a cluster has.
+
+use std::net::TcpListener as StdListener;
+use std::sync::Arc;
+use std::sync::mpsc::channel;
+
+use chronik_node::{Message, Peers, Quorum};
+
+use super::process::spawn;
+use super::{Failure, listeners};
+use crate::config::ServerConfig;
+use crate::hub::Hub;
+use crate::links::control::{self, Control};
+use crate::links::fetcher::{self, SHARDS_PER_FETCHER};
+use crate::links::{LinkThreads, Links};
+
+/// Lets other nodes in, and starts to talk to them. `first` is what the quorum wanted when it was opened.
+pub(super) fn start(
+    hub: &Arc<Hub>,
+    config: &ServerConfig,
+    (quorum, first): (Quorum, Vec<Message>),
+    peers: Peers,
+    sockets: Vec<StdListener>,
+) -> Result<(), Failure> {
+    listeners::open(config, &sockets)?;
+    let most = u32::try_from(config.max_request_bytes).unwrap_or(u32::MAX);
+    let links = |machine, sockets| {
+        let links = Links::new(Arc::clone(hub), machine, sockets, most);
+        links.map_err(|error| Failure::new(Failure::RUNTIME, format!("links: {error}")))
+    };
+    let fetchers = (0..hub.shard_count().div_ceil(SHARDS_PER_FETCHER))
+        .map(|_| links(Peers::new(peers.config().clone()), Vec::new()))
+        .collect::<Result<Vec<_>, _>>()?;
+    let control = links(peers, sockets)?;
+    hub.set_links(LinkThreads {
+        control: control.handle(),
+        fetchers: fetchers.iter().map(Links::handle).collect(),
+    });
+    for links in fetchers {
+        spawn("fetcher", move || fetcher::run(links))?;
+    }
+    let (to_apply, messages) = channel();
+    let hub = Arc::clone(hub);
+    spawn("apply", move || control::apply(&hub, messages))?;
+    let control = Control::new(control, quorum, first, to_apply);
+    spawn("control", move || control.run()).map(drop)
+}
