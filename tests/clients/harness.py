@@ -130,6 +130,10 @@ class Broker:
         """SIGTERM, and a graceful exit within the deadline."""
         assert self.process is not None, "the broker is not running"
         self.process.send_signal(signal.SIGTERM)
+        self.wait_stopped()
+
+    def wait_stopped(self) -> None:
+        """A graceful exit within the deadline, after SIGTERM was sent."""
         try:
             code = self.process.wait(STOP_DEADLINE_S)
         except subprocess.TimeoutExpired:

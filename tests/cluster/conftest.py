@@ -1,28 +1,48 @@
 """Clusters of real processes."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 
 import pytest
-
-from clients.serving import RUNNING, scratch
+from clusters import Cluster
+from disks import HARSH, LoopDisk, make_disk
 from nodes import Node, make_nodes
 
-NODES = 3
+from clients.serving import RUNNING, scratch
+
+# A small journal is quick to prepare, and has checkpoints within a test.
+PROPERTIES = {"chronik.journal.bytes": str(32 << 20)}
+DISK_BYTES = 512 << 20
 
 
 @pytest.fixture
-def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
-    """Three nodes of one cluster that are not started. Those that still run at the end must stop gracefully."""
+def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """Three nodes that are not started. Those that still run at the end of a passed test must stop gracefully."""
     running = request.config.stash[RUNNING]
+    failed_before = request.session.testsfailed
     with scratch(request.session, tmp_path_factory, "cluster") as root:
-        made = make_nodes(root, NODES)
-        running.extend(made)
+        made = Cluster(make_nodes(root, PROPERTIES))
+        running.extend(made.nodes)
         try:
             yield made
-            for node in made:
-                node.close()
+            if request.session.testsfailed == failed_before:
+                made.stop()
         finally:
-            for node in made:
+            made.kill9()
+            for node in made.nodes:
                 running.remove(node)
-                if node.process is not None:
-                    node.kill9()
+
+
+@pytest.fixture
+def own_disk(cluster: Cluster) -> Iterator[Callable[[Node], LoopDisk]]:
+    """Gives a node that has not started yet a filesystem of its own."""
+    with ExitStack() as disks:
+
+        def give(node: Node) -> LoopDisk:
+            disk = make_disk(node.root, DISK_BYTES, HARSH)
+            disks.callback(disk.remove)
+            node.data_dir = disk.path / "data"
+            return disk
+
+        yield give
+        cluster.kill9()

@@ -1,41 +1,92 @@
 """Nodes of one cluster on this machine, each started from a cluster file of its own."""
 
+import struct
+import subprocess
 from pathlib import Path
 
+from clients.deadline import wait_until
 from clients.harness import ChronikBroker, free_port, server_binary
+from clients.metrics import scrape
 
 HOST = "127.0.0.1"
 KINDS = ("kafka", "wal", "raft")
+# For whatever has to happen at all: far above what it takes on a busy machine.
+PATIENCE_S = 90.0
+# A preferred leader that is in sync again leads within a second, not within five minutes.
+QUICK_RETURN = {"leader.imbalance.check.interval.seconds": "1"}
+# Base offset and length, in front of each batch.
+BATCH_PREFIX = struct.Struct(">qi")
 
 
 class Node(ChronikBroker):
     """`chronik-server start --config node.toml`. It serves once more than half of its cluster is there."""
 
-    def __init__(self, root: Path, node_id: int):
-        super().__init__(root)
+    ready_deadline_s = PATIENCE_S
+
+    def __init__(self, root: Path, node_id: int, properties: dict[str, str] | None = None):
+        super().__init__(root, QUICK_RETURN | (properties or {}))
         self.node_id = node_id
         self.addresses = {kind: f"{HOST}:{free_port()}" for kind in KINDS} | {"kafka": self.bootstrap}
-        self.config_path = root / "node.toml"
+        # What [[peers]] lists, by node id.
+        self.peers: dict[int, dict[str, str]] = {}
 
     def command(self) -> list[str]:
-        return [str(server_binary()), "start", "--config", str(self.config_path)]
+        lines = [f"node_id = {self.node_id}", "replication_factor = 3", "min_insync_replicas = 2"]
+        lines += [f'data_dir = "{self.data_dir}"', "[config]", *toml_lines(self.properties)]
+        lines += ["[bind]", *toml_lines(self.addresses), f'metrics = "{HOST}:{self.metrics_port}"']
+        lines += ["[advertise]", *toml_lines(self.addresses)]
+        for node_id, addresses in self.peers.items():
+            lines += ["[[peers]]", f"id = {node_id}", *toml_lines(addresses)]
+        path = self.root / "node.toml"
+        path.write_text("\n".join(lines) + "\n")
+        return [str(server_binary()), "start", "--config", str(path)]
 
-    def configure(self, nodes: list["Node"]) -> None:
-        """Writes the cluster file, as docs/operating.md has it."""
-        lines = [f"node_id = {self.node_id}", f"replication_factor = {len(nodes)}", "min_insync_replicas = 2"]
-        lines += [f'data_dir = "{self.data_dir}"', "[bind]", *self._listed(), f'metrics = "{HOST}:{self.metrics_port}"']
-        lines += ["[advertise]", *self._listed()]
-        for node in nodes:
-            lines += ["[[peers]]", f"id = {node.node_id}", *node._listed()]
-        self.config_path.write_text("\n".join(lines) + "\n")
+    def port_of(self, kind: str) -> int:
+        return int(self.addresses[kind].rpartition(":")[2])
 
-    def _listed(self) -> list[str]:
-        return [f'{kind} = "{address}"' for kind, address in self.addresses.items()]
+    def is_controller(self) -> bool:
+        return scrape(self)["kafka_controller_kafkacontroller_activecontrollercount"] == 1
+
+    def run(self, *arguments: str, records: list[str] | None = None) -> list[str]:
+        """Lines that a client command prints, with this node as the only one that it knows."""
+        command = [str(server_binary()), *arguments, "--brokers", self.bootstrap]
+        given = None if records is None else "".join(f"{record}\n" for record in records)
+        done = subprocess.run(command, input=given, capture_output=True, text=True, timeout=PATIENCE_S)
+        assert done.returncode == 0, f"{command}: {done.stderr}"
+        return done.stdout.splitlines()
+
+    def wait_for_line(self, *parts: str) -> None:
+        """Returns once one line of the log has all these parts."""
+        is_logged = lambda: any(all(part in line for part in parts) for line in self.stderr().splitlines())
+        wait_until(f"node {self.node_id} to log {parts}", PATIENCE_S, is_logged)
+
+    def refused_start(self) -> int:
+        """Starts a process that has to end by itself, and returns its exit status."""
+        self.spawn()
+        status = self.process.wait(PATIENCE_S)
+        self.process = None
+        return status
+
+    def stored_batches(self, topic: str, partition: int) -> list[bytes]:
+        """What the segments of a replica hold. That is everything after a graceful stop."""
+        (folder,) = (self.data_dir / "topics").glob(f"{topic}-{partition}.*")
+        stored = b"".join(path.read_bytes() for path in sorted(folder.glob("*.log")))
+        batches, position = [], 0
+        while position < len(stored):
+            _offset, length = BATCH_PREFIX.unpack_from(stored, position)
+            assert length > 0, f"{folder}: no batch at byte {position}"
+            batches.append(stored[position : position + BATCH_PREFIX.size + length])
+            position += len(batches[-1])
+        return batches
 
 
-def make_nodes(root: Path, count: int) -> list[Node]:
-    """Nodes that know each other, with empty data directories, not started."""
-    nodes = [Node(root / str(node_id), node_id) for node_id in range(1, count + 1)]
+def toml_lines(values: dict[str, str]) -> list[str]:
+    return [f'"{key}" = "{value}"' if "." in key else f'{key} = "{value}"' for key, value in values.items()]
+
+
+def make_nodes(root: Path, properties: dict[str, str] | None = None) -> list[Node]:
+    """Three nodes that know each other, with empty data directories, not started."""
+    nodes = [Node(root / str(node_id), node_id, properties) for node_id in (1, 2, 3)]
     for node in nodes:
-        node.configure(nodes)
+        node.peers = {other.node_id: dict(other.addresses) for other in nodes}
     return nodes

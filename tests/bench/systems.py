@@ -1,0 +1,93 @@
+"""Three nodes of Chronik or of Apache Kafka on this machine, for the benchmarks of a cluster."""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+
+from clusters import Cluster
+from nodes import HOST, PATIENCE_S, make_nodes
+
+from clients.harness import KAFKA_LIB, KafkaBroker
+
+KAFKA_CLUSTER_ID = "Y2hyb25pay1iZW5jaG1hcg"
+# A topic with this setting makes Kafka sync before it acknowledges, as Chronik does by default.
+SYNCED = {"flush.messages": "1"}
+
+
+class KafkaNode(KafkaBroker):
+    """Broker and controller, with Kafka's default timeouts."""
+
+    def __init__(self, root: Path, node_id: int):
+        super().__init__(root)
+        self.node_id = node_id
+        self.voters = ""
+
+    def is_controller(self) -> bool:
+        state = self.data_dir / "__cluster_metadata-0/quorum-state"
+        return json.loads(state.read_text())["leaderId"] == self.node_id
+
+    def _properties(self) -> dict[str, str]:
+        return {
+            "process.roles": "broker,controller",
+            "node.id": str(self.node_id),
+            "listeners": f"PLAINTEXT://{self.bootstrap},CONTROLLER://{HOST}:{self.controller_port}",
+            "controller.listener.names": "CONTROLLER",
+            "controller.quorum.voters": self.voters,
+            "log.dirs": str(self.data_dir),
+            "default.replication.factor": "3",
+            "min.insync.replicas": "2",
+            # These two only shorten the time between measurements.
+            "leader.imbalance.check.interval.seconds": "1",
+            "log.segment.delete.delay.ms": "0",
+        }
+
+    def _format(self, config: Path) -> None:
+        tool = [*self._java(), "-cp", f"{KAFKA_LIB}/*", "kafka.tools.StorageTool"]
+        command = [*tool, "format", "-t", KAFKA_CLUSTER_ID, "-c", str(config)]
+        subprocess.run(command, check=True, capture_output=True, timeout=PATIENCE_S)
+
+
+def make_kafka_nodes(root: Path) -> list[KafkaNode]:
+    nodes = [KafkaNode(root / str(node_id), node_id) for node_id in (1, 2, 3)]
+    for node in nodes:
+        node.voters = ",".join(f"{one.node_id}@{HOST}:{one.controller_port}" for one in nodes)
+    # The first command line formats the directory.
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(KafkaNode.command, nodes))
+    return nodes
+
+
+@contextmanager
+def running(system: str) -> Iterator[Cluster]:
+    """A new cluster of "Chronik" or "Kafka" below TMPDIR. Its files stay only after a failure."""
+    root = Path(tempfile.mkdtemp(prefix=f"{system.lower()}-"))
+    progress(f"starting {system} in {root}")
+    cluster = Cluster({"Chronik": make_nodes, "Kafka": make_kafka_nodes}[system](root))
+    try:
+        cluster.start()
+        yield cluster
+    finally:
+        cluster.kill9()
+    shutil.rmtree(root)
+
+
+def progress(line: str) -> None:
+    print(line, file=sys.stderr, flush=True)
+
+
+def print_machine() -> None:
+    cores, load = len(os.sched_getaffinity(0)), os.getloadavg()[0]
+    print(f"Three nodes and the client share {cores} cores; load average before the run: {load:.1f}.\n", flush=True)
+
+
+def print_table(head: list[str], rows: Iterable[list[str]]) -> None:
+    """Markdown, with all columns but the first aligned right."""
+    for cells in [head, ["---", *["---:"] * (len(head) - 1)], *rows]:
+        print(f"| {' | '.join(cells)} |")

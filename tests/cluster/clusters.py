@@ -1,0 +1,137 @@
+"""Several nodes as one cluster: who leads, who is in sync, and whether the replicas are equal."""
+
+import signal
+from collections.abc import Callable
+from typing import NamedTuple
+
+from confluent_kafka.admin import NewTopic
+from nodes import PATIENCE_S, Node
+
+from clients import wire
+from clients.deadline import Deadline, wait_until
+from clients.reading import Entry, admin, assert_same, read_partitions
+
+# Version 1: brokers, controller, topics with their partitions.
+METADATA = [["i", "s", "i", "s"], "i", ["h", "s", "b", ["h", "i", "i", ["i"], ["i"]]]]
+
+
+class Partition(NamedTuple):
+    leader: int
+    replicas: list[int]
+    isr: set[int]
+
+
+def partitions_of(node: Node, topic: str) -> list[Partition]:
+    """What this node says now; nothing if it does not know the topic. A library would answer from any node."""
+    with wire.Connection(node.port, PATIENCE_S) as connection:
+        # All topics: to name one would create it.
+        connection.send(wire.METADATA, 1, 1, wire.nullable_bytes(None))
+        _brokers, _controller, topics = wire.decode(METADATA, connection.receive()[1])
+    rows = next((rows for _error, name, _internal, rows in topics if name == topic), [])
+    return [
+        Partition(leader, [one for (one,) in replicas], {one for (one,) in isr})
+        for _error, _index, leader, replicas, isr in sorted(rows, key=lambda row: row[1])
+    ]
+
+
+class Cluster:
+    """Nodes of Chronik, or of Kafka in the benchmarks."""
+
+    def __init__(self, nodes: list[Node]):
+        self.nodes = nodes
+        self.bootstrap = ",".join(node.bootstrap for node in nodes)
+
+    def start(self, properties: dict[str, str] | None = None) -> None:
+        """Starts the nodes that do not run. None of them serves before others are there."""
+        for node in self.nodes:
+            node.properties |= properties or {}
+            if node.process is None:
+                node.spawn()
+        for node in self.nodes:
+            node.wait_ready()
+
+    def stop(self) -> None:
+        """Stops all running nodes at once; each must end gracefully."""
+        for node in self.running():
+            assert node.process.poll() is None, f"node {node.node_id} ended by itself:\n{node.tail()}"
+        for node in self.running():
+            node.process.send_signal(signal.SIGTERM)
+        for node in self.running():
+            node.wait_stopped()
+
+    def kill9(self) -> None:
+        for node in self.running():
+            node.kill9()
+
+    def running(self) -> list[Node]:
+        return [node for node in self.nodes if node.process is not None]
+
+    def others(self, node: Node) -> list[Node]:
+        return [other for other in self.nodes if other is not node]
+
+    def node(self, node_id: int) -> Node:
+        return next(node for node in self.nodes if node.node_id == node_id)
+
+    def controller(self) -> Node:
+        found = lambda: next((node for node in self.running() if node.is_controller()), None)
+        return wait_until("a controller", PATIENCE_S, found)
+
+    def leader(self, topic: str, partition: int = 0) -> Node:
+        alive = {node.node_id for node in self.running()}
+        return self.node(self.wait_for(topic, "leaders", lambda one: one.leader in alive)[partition].leader)
+
+    def create_topic(self, topic: str, partitions: int = 3, config: dict[str, str] | None = None) -> None:
+        """A topic with a replica on every node, all in sync."""
+        client = admin(self.bootstrap)
+        new = NewTopic(topic, partitions, len(self.nodes), config=config or {})
+        client.create_topics([new])[topic].result(PATIENCE_S)
+        self.wait_in_sync(topic)
+
+    def wait_for(
+        self, topic: str, what: str, holds: Callable[[Partition], bool], asked: list[Node] | None = None
+    ) -> list[Partition]:
+        """Waits until the asked nodes, or all running ones, agree that something holds for every partition."""
+        views = []
+
+        def is_agreed() -> bool:
+            views[:] = [partitions_of(node, topic) for node in asked or self.running()]
+            return all(view and view == views[0] for view in views) and all(map(holds, views[0]))
+
+        try:
+            wait_until(f"{what} of {topic}", PATIENCE_S, is_agreed)
+        except TimeoutError as error:
+            error.add_note(f"the nodes say: {views}")
+            raise
+        return views[0]
+
+    def wait_in_sync(self, topic: str, members: list[Node] | None = None) -> list[Partition]:
+        """Waits until exactly these nodes, or all, are the ISR of every partition, and one of them leads."""
+        ids = {node.node_id for node in members or self.nodes}
+        return self.wait_for(topic, f"the ISR {ids}", lambda one: one.isr == ids and one.leader in ids, members)
+
+    def wait_healed(self, topic: str) -> list[Partition]:
+        """Waits until all replicas are in sync and the preferred leaders are back."""
+        is_healed = lambda one: one.isr == set(one.replicas) and one.leader == one.replicas[0]
+        return self.wait_for(topic, "the full ISR and preferred leaders", is_healed)
+
+    def read(self, topic: str, written: int) -> list[list[Entry]]:
+        """All records, once the end offsets add up to `written`: a new leader's high watermark lags for a moment."""
+        count = len(partitions_of(self.running()[0], topic))
+        deadline = Deadline(PATIENCE_S)
+        while True:
+            partitions = read_partitions(self.bootstrap, topic, count)
+            visible = sum(entries[-1].offset + 1 for entries in partitions if entries)
+            if visible >= written:
+                return partitions
+            deadline.check(f"{written} records in {topic}, which has {visible}")
+
+    def stop_and_compare(self, topic: str) -> None:
+        """Stops the cluster once it is in sync. The segments of all replicas must be equal, byte for byte."""
+        partitions = self.wait_in_sync(topic)
+        self.stop()
+        first, *others = self.nodes
+        for index in range(len(partitions)):
+            expected = first.stored_batches(topic, index)
+            assert expected, f"partition {index} is empty"
+            for node in others:
+                assert_same(node.stored_batches(topic, index), expected, f"partition {index} on node {node.node_id}")

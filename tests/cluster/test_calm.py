@@ -1,0 +1,73 @@
+"""Without a fault nothing happens: no election on a busy machine, no work and no log line on an idle one."""
+
+import os
+import subprocess
+import sys
+import time
+from contextlib import ExitStack
+
+import pytest
+from benching import bench_binary
+from clusters import Cluster
+from nodes import PATIENCE_S
+from writer import Writer
+
+from clients.deadline import wait_until
+from clients.harness import die_with_parent
+from clients.metrics import scrape
+
+pytestmark = pytest.mark.chronik_only
+
+LOAD_S = int(os.environ.get("CHRONIK_LOAD_SECONDS", "8"))
+SPINNERS_PER_CORE = 5
+# Longer than a session, and than the longest pause between two attempts to connect.
+QUIET_S = 4.0
+TERM = "kafka_server_raftmetrics_current_epoch"
+# Every election, fencing and change of an ISR is an entry of the metadata log.
+METADATA_END = "kafka_server_raftmetrics_high_watermark"
+COMMITS = "chronik_journal_commit_bytes_count"
+
+
+@pytest.mark.alone
+def test_a_busy_machine_causes_no_election(cluster: Cluster, record_property):
+    cluster.start({"log.retention.check.interval.ms": "5000"})
+    cluster.create_topic("t", 6, {"retention.bytes": str(64 << 20), "segment.bytes": str(16 << 20)})
+    cluster.wait_healed("t")
+    state = lambda: [max(scrape(node)[name] for node in cluster.nodes) for name in (TERM, METADATA_END)]
+    before = state()
+    spinners = SPINNERS_PER_CORE * len(os.sched_getaffinity(0))
+
+    with ExitStack() as processes:
+        for _ in range(spinners):
+            spinner = subprocess.Popen([sys.executable, "-c", "while True: pass"], preexec_fn=die_with_parent)
+            processes.callback(processes.enter_context(spinner).kill)
+        load = ["-b", cluster.bootstrap, "--topic", "t", "--acks", "all", "-c", "128", "-d", f"{LOAD_S}s"]
+        subprocess.run([bench_binary(), *load], check=True, timeout=LOAD_S + PATIENCE_S)
+
+    assert state() == before
+    records = sum(scrape(node)["chronik_produced_records_total"] for node in cluster.nodes)
+    record_property(f"{LOAD_S} s beside {spinners} spinning processes", f"{records:.0f} records, no election")
+
+
+def test_an_idle_cluster_is_silent_also_while_a_node_is_absent(cluster: Cluster, record_property):
+    def is_silent() -> bool:
+        state = lambda: [(node.stderr(), scrape(node)[COMMITS]) for node in cluster.running()]
+        before = state()
+        time.sleep(QUIET_S / 8)
+        if state() == before:
+            time.sleep(QUIET_S)
+        return state() == before
+
+    cpu_seconds = lambda: sum(scrape(node)["process_cpu_seconds_total"] for node in cluster.running())
+    cluster.start()
+    cluster.create_topic("t")
+    with Writer(cluster, "t"):
+        pass
+
+    for nodes in (3, 2):
+        began, used = time.monotonic(), cpu_seconds()
+        wait_until("logs and journals to stand still", PATIENCE_S, is_silent)
+        share = (cpu_seconds() - used) / (time.monotonic() - began) / nodes
+        assert share < 0.15, "a thread spins"
+        record_property(f"idle with {nodes} of 3 nodes", f"{share:.1%} of a core per node")
+        cluster.controller().kill9()

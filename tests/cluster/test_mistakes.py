@@ -1,0 +1,99 @@
+"""Wrong directories, files, names and bytes: each gets a line in the log, and the cluster goes on."""
+
+import contextlib
+import itertools
+import random
+import struct
+
+import pytest
+from clusters import Cluster
+from nodes import HOST, PATIENCE_S, Node
+from writer import Writer
+
+from clients import raw, wire
+from clients.harness import free_port
+
+pytestmark = pytest.mark.chronik_only
+
+WRONG_DIRECTORY = 73
+RAFT_MESSAGE, CONTROLLER_REQUEST = 10_001, 10_002
+
+
+def assert_serves(nodes: list[Node]) -> None:
+    nodes[0].run("topic", "create", "t", "--replicas", "2")
+    nodes[1].run("produce", "t", "--acks", "all", records=["record"])
+
+
+def test_the_directory_of_another_cluster_or_node_is_refused(cluster: Cluster, new_broker):
+    foreign = new_broker()
+    foreign.start()
+    foreign.stop()
+
+    for node, reason in zip(cluster.nodes, ["belongs to cluster", "belongs to node 1, not 2"]):
+        node.data_dir = foreign.data_dir
+        assert node.refused_start() == WRONG_DIRECTORY
+        assert reason in node.tail(1) and "--data-dir" in node.tail(1)
+
+
+def test_a_second_process_with_the_id_of_a_live_node_is_told_so_and_does_no_harm(cluster: Cluster, tmp_path):
+    cluster.start()
+    cluster.create_topic("t")
+    original = cluster.others(cluster.controller())[0]
+    twin = Node(tmp_path, original.node_id, original.properties)
+    twin.peers = original.peers
+    with Writer(cluster, "t") as writer:
+        twin.spawn()
+        try:
+            twin.wait_for_line(f"node {twin.node_id}", "node_id")
+            writer.wait_for_progress()
+            cluster.wait_healed("t")
+        finally:
+            twin.kill9()
+    writer.check()
+
+
+def test_a_node_whose_file_disagrees_is_named_and_left_out(cluster: Cluster):
+    *agreeing, odd = cluster.nodes
+    odd.peers[4] = {kind: f"{HOST}:{free_port()}" for kind in odd.addresses}
+    odd.spawn()
+    Cluster(agreeing).start()
+
+    odd.wait_for_line("belongs to cluster", "compare the [[peers]]")
+    agreeing[0].wait_for_line("node 3 belongs to cluster", "compare the [[peers]]")
+    assert_serves(agreeing)
+
+
+def test_a_peer_whose_name_does_not_resolve_is_named_and_keeps_nobody_from_starting(cluster: Cluster):
+    *present, absent = cluster.nodes
+    # A label above 63 bytes fails in the resolver library: no name server is asked.
+    name = "x" * 64 + ".invalid"
+    for node in present:
+        node.peers[3] = {kind: address.replace(HOST, name) for kind, address in absent.addresses.items()}
+    Cluster(present).start()
+
+    cluster.controller().wait_for_line(f"node 3 at {name}", "correct the name in [[peers]]")
+    assert_serves(present)
+
+
+def garbage(chance: random.Random) -> list[bytes]:
+    sizes = [struct.pack(">i", size) for size in (-1, 0, 1 << 20, 2**31 - 1)]
+    keys = (wire.PRODUCE, raw.FETCH, wire.METADATA, RAFT_MESSAGE, CONTROLLER_REQUEST)
+    framed = [wire.request(key, 0, 1, chance.randbytes(size)) for key in keys for size in (0, 3, 40, 5_000)]
+    return [b"GET / HTTP/1.1\r\n\r\n", chance.randbytes(100_000), *sizes, *framed]
+
+
+def test_garbage_on_the_ports_for_peers_closes_that_connection_only(cluster: Cluster):
+    cluster.start()
+    cluster.create_topic("t")
+    ports = [node.port_of(kind) for node in cluster.nodes for kind in ("wal", "raft")]
+    with Writer(cluster, "t") as writer:
+        for port, content in itertools.product(ports, garbage(random.Random(1))):
+            with wire.Connection(port, PATIENCE_S) as connection, contextlib.suppress(ConnectionError):
+                connection.sock.sendall(content)
+        with wire.Connection(ports[-1], PATIENCE_S) as connection:
+            connection.send(wire.API_VERSIONS, 0, 1)
+            assert connection.closed_by_peer()
+        writer.wait_for_progress()
+    for node in cluster.nodes:
+        node.wait_for_line(f"from {HOST} to the raft listener", "HTTP")
+    writer.check()
