@@ -44,7 +44,8 @@ def test_a_second_process_with_the_id_of_a_live_node_is_told_so_and_does_no_harm
     with Writer(cluster, "t") as writer:
         twin.spawn()
         try:
-            twin.wait_for_line(f"node {twin.node_id}", "node_id")
+            cluster.controller().wait_for_line(f"node {twin.node_id}", "the same node_id")
+            twin.wait_for_line("the same node_id")
             writer.wait_for_progress()
             cluster.wait_healed("t")
         finally:

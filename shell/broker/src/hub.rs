@@ -384,6 +384,11 @@ impl Hub {
         then(&mut shard);
         // Before anybody else steps the shard: older wishes must not take the place of newer ones.
         let wants_commit = self.note_wishes(index, &shard);
+        if !outputs.messages.is_empty() && self.links().is_some() {
+            // Nor must older reports. The control thread only gets them queued, so no lock nests here.
+            let is_for_quorum = |message: &mut Message| matches!(message, Message::Quorum(_));
+            self.carry(outputs.messages.extract_if(.., is_for_quorum));
+        }
         drop(shard);
         *replies = std::mem::take(&mut outputs.replies);
         if outputs.are_more_than_replies() {

@@ -70,7 +70,7 @@ impl Troubles {
             })
             .collect();
         if missing.is_empty() {
-            return "all nodes are connected, and no controller has registered this one yet"
+            return "all nodes are connected, and no controller has registered this one yet. If that lasts, check that the others reach this node at its raft address in [[peers]], and that no other node has the same node_id"
                 .to_owned();
         }
         format!(
