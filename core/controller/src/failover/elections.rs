@@ -103,7 +103,15 @@ impl PartitionImage {
             || eligible.len() == self.elr.len()
             || (journaled == 1 && (candidates.is_overdue || mutant!(CrashedReplicaLeadsAlone)));
         if is_enough && let Some(best) = best(&eligible) {
-            return Some((best, Cause::BestLog));
+            // Logs that do not journal may all have lost the same records.
+            return Some((
+                best,
+                if journaled > 0 {
+                    Cause::BestLog
+                } else {
+                    Cause::Unclean
+                },
+            ));
         }
         let rest = if candidates.allows_unclean || mutant!(AnyReplicaLeads) {
             best(&with_logs(&self.replicas))

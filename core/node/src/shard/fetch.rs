@@ -121,7 +121,8 @@ impl Shard {
                 bound,
                 max_bytes: part.max_bytes.min(budget),
                 at_least_one: !found_any,
-                as_range: true,
+                // A range is read when it is sent, and uncommitted records may be truncated by then.
+                as_range: bound <= fetched.high_watermark,
             };
             let wanted =
                 request.from < request.bound && (request.max_bytes > 0 || request.at_least_one);
@@ -206,6 +207,7 @@ impl Shard {
             fetched.error = ErrorCode::NotLeaderOrFollower;
             return (fetched, Offset::ZERO);
         };
+        let replica = replica.filter(|_| part.current_leader_epoch != LeaderEpoch::NONE);
         let follower = replica.filter(|(node, _)| self.led(slot).replica.is_followed_by(*node));
         let bound = self.bounds(slot, part, follower.is_some(), &mut fetched);
         fetched.error = bound.err().unwrap_or(ErrorCode::None);

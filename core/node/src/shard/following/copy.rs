@@ -1,13 +1,18 @@
 //! What a follower does with the leader's answer for one partition: it truncates, appends and deletes.
 
+use std::ops::Range;
+
 use chronik_model::batch::batches;
 use chronik_model::{ErrorCode, LeaderEpoch, Offset};
 use chronik_protocol::fetch::replica::ReplicaRecords;
 use chronik_storage::LogSlot;
 
-use super::epoch_end;
 use super::fetcher::Followed;
+use super::{epoch_end, last_epoch};
 use crate::shard::{Control, Shard, ShardOutputs};
+
+/// No log comes near the end of this range, and no sum within it overflows.
+const OFFSETS: Range<i64> = 0..i64::MAX / 2;
 
 impl Shard {
     /// Makes the log more like the leader's.
@@ -28,8 +33,10 @@ impl Shard {
         if has_failed || self.store.offline().is_some() {
             return Err(None);
         }
-        if found.log_start.0 < 0 || found.diverging.is_some_and(|(_, end)| end.0 < 0) {
-            return Err(Some("an offset is negative".to_owned()));
+        if !OFFSETS.contains(&found.log_start.0)
+            || found.diverging.is_some_and(|(_, end)| end.0 < 0)
+        {
+            return Err(Some("an offset is impossible".to_owned()));
         }
         if is_out_of_range {
             self.start_anew(slot, found.log_start, out);
@@ -80,16 +87,19 @@ impl Shard {
             let header = batch.header();
             let log = self.held_log(slot);
             let base = header.base_offset();
-            if header.leader_epoch() > leader_epoch {
+            // The checksum covers neither the epoch nor the offset.
+            if !(last_epoch(log)..=leader_epoch).contains(&header.leader_epoch()) {
                 return Err(format!(
-                    "the batch at offset {base} is of a later leader epoch"
+                    "the batch at offset {base} has an impossible leader epoch"
                 ));
+            }
+            if !OFFSETS.contains(&base.0) || header.last_offset() < base {
+                return Err(format!("a batch has the impossible offset {base}"));
             }
             if base < log.log_end {
                 // DeleteRecords may put the log start inside a batch. An empty copy takes that batch whole.
-                let holds_start = log.log_start == log.log_end
-                    && base.0 >= 0
-                    && header.last_offset() >= log.log_end;
+                let holds_start =
+                    log.log_start == log.log_end && header.last_offset() >= log.log_end;
                 if !holds_start {
                     return Err(format!("offset {base} comes in place of {}", log.log_end));
                 }
