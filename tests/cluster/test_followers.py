@@ -94,7 +94,7 @@ def test_a_replica_that_was_away_copies_a_compacted_topic_and_serves_it(cluster:
     cluster.create_topic("t", 1, config)
     # The preferred leader: in the end, its copy is the one that is read.
     away = cluster.node(cluster.wait_healed("t")[0].leader)
-    producer = RecordingProducer(cluster.bootstrap, "t", Deadline(3 * PATIENCE_S), log_level=2)
+    producer = RecordingProducer(cluster.bootstrap, "t", Deadline(3 * PATIENCE_S))
     for number in range(updates):
         if number == 500:
             producer.flush()

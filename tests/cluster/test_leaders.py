@@ -29,7 +29,7 @@ def test_the_package_index_goes_in_while_leaders_are_killed(cluster: Cluster, re
     index = read_index()
     cluster.start()
     cluster.create_topic("t")
-    producer = RecordingProducer(cluster.bootstrap, "t", Deadline(PATIENCE_S * (ROUNDS + 1)), log_level=2)
+    producer = RecordingProducer(cluster.bootstrap, "t", Deadline(PATIENCE_S * (ROUNDS + 1)))
     share = len(index) // ROUNDS + 1
 
     for number in range(ROUNDS):
@@ -105,7 +105,7 @@ def test_committed_offsets_outlive_their_coordinator(cluster: Cluster):
     cluster.start({"offsets.topic.num.partitions": "1"})
     cluster.create_topic("t", 1)
     cluster.nodes[0].run("produce", "t", records=["record"] * ROUNDS)
-    client = consumer(cluster.bootstrap, group_id="g", log_level=2, reconnect_backoff_max_ms=200)
+    client = consumer(cluster.bootstrap, group_id="g", reconnect_backoff_max_ms=200)
     with closing(client):
         for offset in range(1, ROUNDS + 1):
             offsets_call(partial(client.commit, offsets=[TopicPartition("t", 0, offset)], asynchronous=False))

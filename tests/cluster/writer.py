@@ -1,5 +1,6 @@
 """An idempotent producer that writes in the background while a test does something to the cluster."""
 
+import logging
 import math
 import threading
 import time
@@ -16,14 +17,15 @@ from clients.producing import RecordingProducer
 RECORD_BYTES = 256
 KEYS = 101
 PAUSE_S = 0.002
+# Lost connections are what these tests are about: the library need not print them.
+UNHEARD = logging.Logger("librdkafka", logging.CRITICAL)
 
 
 class Writer(RecordingProducer):
     """While entered, sends `rate` records a second over all partitions. Leaving waits for every acknowledgement."""
 
     def __init__(self, cluster: Cluster, topic: str, rate: int = 1_000, **config: str | int):
-        # Lost connections are what these tests are about: the library need not log them.
-        config = {"log_level": 2, "queue_buffering_max_messages": 0} | config
+        config = {"logger": UNHEARD, "queue_buffering_max_messages": 0} | config
         super().__init__(cluster.bootstrap, topic, Deadline(math.inf), **config)
         partitions = len(partitions_of(cluster.running()[0], topic))
         self._cluster = cluster
