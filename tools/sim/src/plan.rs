@@ -53,6 +53,8 @@ pub enum FaultKind {
     Cut,
     /// The broker's frontends and shards stand still, while it goes on voting and sending heartbeats.
     Stall,
+    /// A write of the journal does not return for 12 s.
+    Hang,
     /// Several or all brokers die at once, mostly with their power, and come back one by one.
     Blackout,
     /// The disk is replaced by an older copy of itself.
@@ -61,7 +63,7 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// Every kind with its name.
-    pub const ALL: [(Self, &'static str); 22] = [
+    pub const ALL: [(Self, &'static str); 23] = [
         (Self::Crash, "crash"),
         (Self::Power, "power"),
         (Self::Torn, "torn"),
@@ -82,6 +84,7 @@ impl FaultKind {
         (Self::Wipe, "wipe"),
         (Self::Cut, "cut"),
         (Self::Stall, "stall"),
+        (Self::Hang, "hang"),
         (Self::Blackout, "blackout"),
         (Self::Rollback, "rollback"),
     ];
@@ -91,7 +94,7 @@ impl FaultKind {
     pub const fn needs_cluster(self) -> bool {
         matches!(
             self,
-            Self::Cut | Self::Stall | Self::Blackout | Self::Rollback
+            Self::Cut | Self::Stall | Self::Hang | Self::Blackout | Self::Rollback
         )
     }
 
@@ -173,6 +176,8 @@ pub struct Odds {
 /// Of a hundred faults, those that come soon after another one.
 const AGAIN_PERCENT: u64 = 25;
 const SOON_NS: u64 = 200_000_000;
+/// Longer than a broker waits for its journal before it asks to be fenced.
+const HANG_NS: u64 = 12_000_000_000;
 
 impl Plan {
     /// Draws a plan. It has crashes if crashes are among the kinds.
@@ -222,6 +227,9 @@ impl Plan {
 fn duration_ns(rng: &mut Rng, kind: FaultKind, brokers: u16) -> u64 {
     if brokers == 1 {
         return 1 << (20 + rng.below(12));
+    }
+    if kind == FaultKind::Hang {
+        return HANG_NS;
     }
     let is_silent = matches!(kind, FaultKind::Cut | FaultKind::Stall | FaultKind::Pause);
     let most_ms = match rng.below(8) + if is_silent { 3 } else { 0 } {

@@ -35,6 +35,11 @@ impl Workload {
     pub fn draw(seed: Seed, setup: &Setup) -> Self {
         let mut dice = Dice::new(seed.stream(Purpose::Actor, u16::MAX));
         let topics = Topics::draw(&mut dice, setup.segment_bytes);
+        let topics = if setup.brokers > 1 {
+            topics.narrowed()
+        } else {
+            topics
+        };
         let roles = Parts::draw(&mut dice).roles(&mut dice);
         let total: u64 = roles.iter().map(Part::weight).sum();
         let mut casting = Casting {

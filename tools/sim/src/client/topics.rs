@@ -69,6 +69,16 @@ impl Topics {
         Self(plans.into())
     }
 
+    /// The same topics with fewer partitions, so that each is busy when its leader changes in a short run.
+    #[must_use]
+    pub fn narrowed(&self) -> Self {
+        let plans = self.0.iter().cloned().map(|plan| TopicPlan {
+            partitions: 1 + plan.partitions / 4,
+            ..plan
+        });
+        Self(plans.collect())
+    }
+
     /// All of them.
     #[must_use]
     pub fn all(&self) -> &[TopicPlan] {

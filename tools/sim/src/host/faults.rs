@@ -56,7 +56,8 @@ impl Host {
             FaultKind::Clog => stage.network.clog(self.id, until, &mut rng),
             FaultKind::Pause if self.is_up() => self.paused_until = until,
             FaultKind::Stall if self.is_up() => self.stalled_until = until,
-            FaultKind::Pause | FaultKind::Stall => return false,
+            FaultKind::Hang if self.is_up() => self.hangs_until = until,
+            FaultKind::Hang | FaultKind::Pause | FaultKind::Stall => return false,
             FaultKind::Cut => stage.network.cut(self.id, until, &mut rng),
             FaultKind::Clock => {
                 let most = u64::try_from(2 * HOUR_MS).unwrap_or(0);
@@ -127,6 +128,7 @@ impl Host {
             | FaultKind::Restart
             | FaultKind::Cut
             | FaultKind::Stall
+            | FaultKind::Hang
             | FaultKind::Blackout
             | FaultKind::Rollback
             | FaultKind::Wipe => {}
@@ -141,6 +143,7 @@ impl Host {
         self.ambush = None;
         self.paused_until = Mono(0);
         self.stalled_until = Mono(0);
+        self.hangs_until = Mono(0);
         stage.network.unclog(self.id);
         if self.is_offline() {
             self.replace(stage);

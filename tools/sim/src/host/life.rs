@@ -209,6 +209,7 @@ impl Host {
         self.serves = false;
         self.paused_until = Mono(0);
         self.stalled_until = Mono(0);
+        self.hangs_until = Mono(0);
         self.ambush = self
             .ambush
             .filter(|ambush| ambush.wanted == Wanted::Recovery);

@@ -53,7 +53,9 @@ impl Host {
             return None;
         };
         let is_well = self.serves && node.ending == Ending::No && !self.is_offline();
-        node.view.as_deref().filter(|_| is_well)
+        node.view
+            .as_deref()
+            .filter(|_| is_well && node.is_view_taken())
     }
 
     /// The batches of a partition that are on the disk, from an offset on.

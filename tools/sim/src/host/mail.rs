@@ -61,6 +61,14 @@ impl<T> Mail<T> {
         self.lines.iter().all(|line| line.waiting.is_empty())
     }
 
+    /// Whether such a message is on its way.
+    pub(super) fn holds(&self, is_such: impl Fn(&T) -> bool) -> bool {
+        self.lines
+            .iter()
+            .flat_map(|line| &line.waiting)
+            .any(is_such)
+    }
+
     /// Takes the first message of a line, and says whose it is.
     pub(super) fn take(&mut self, number: u16) -> Option<(u16, T)> {
         let line = self.lines.get_mut(usize::from(number))?;

@@ -65,6 +65,8 @@ pub struct Host {
     paused_until: Mono,
     /// Its frontends and shards do nothing before this time.
     stalled_until: Mono,
+    /// No write of its journal returns before this time.
+    hangs_until: Mono,
     /// An older copy of the disk, for a rollback.
     backup: Option<SimDisk>,
     /// Partitions of which a byte has turned over on this disk.
@@ -123,6 +125,7 @@ impl Host {
             serves: false,
             paused_until: Mono(0),
             stalled_until: Mono(0),
+            hangs_until: Mono(0),
             backup: None,
             rotten: Vec::new(),
             disk_factor: 1,
@@ -279,6 +282,9 @@ impl Host {
                 node.disk_operation(stage, &moment, &mut self.disk, (shard, log));
             }
             HostEvent::CommitBegin => node.commit_begin(stage, &moment),
+            HostEvent::CommitEnd if self.hangs_until > stage.now => {
+                moment.at(stage, self.hangs_until, event)
+            }
             HostEvent::CommitEnd => node.commit_end(stage, &moment, &mut self.disk),
             HostEvent::Tick(machine) => node.tick(stage, &moment, machine),
             HostEvent::Directory(line) => {

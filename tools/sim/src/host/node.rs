@@ -278,6 +278,13 @@ impl Node {
         self.to_shard.is_empty() && self.to_quorum.is_empty()
     }
 
+    /// Whether every frontend has taken the newest view.
+    pub(super) fn is_view_taken(&self) -> bool {
+        !self
+            .to_frontend
+            .holds(|input| matches!(input, FrontendInput::View(_)))
+    }
+
     pub(super) fn take_for_shard(&mut self, line: u16) -> Option<(u16, ShardInput)> {
         self.to_shard.take(line)
     }

@@ -33,11 +33,9 @@ pub(super) fn spans(world: &World) -> Spans {
     let mut spans = Spans::new();
     for host in world.hosts() {
         for (place, (span, _)) in host.logs() {
-            spans
-                .entry(place)
-                .or_insert((span, Vec::new()))
-                .1
-                .push(host.id());
+            let (common, brokers) = spans.entry(place).or_insert((span, Vec::new()));
+            common.log_start = common.log_start.max(span.log_start);
+            brokers.push(host.id());
         }
     }
     spans
@@ -89,9 +87,14 @@ fn first_difference(world: &World) -> Option<String> {
             && state.isr.len() == state.replicas.len()
             && found
                 .iter()
-                .all(|log| *log == found[0] && log.is_some_and(|(_, settled)| *settled));
+                .all(|log| log.zip(found[0]).is_some_and(has_caught_up));
         (!is_healed).then(|| format!("{}-{}: {state:?}, {found:?}", topic.name, place.partition))
     })
+}
+
+/// A follower may start later than its leader: a former leader may have deleted records without an acknowledgement.
+const fn has_caught_up(((own, is_settled), (leader, _)): (&(Span, bool), &(Span, bool))) -> bool {
+    *is_settled && own.log_end == leader.log_end && own.log_start >= leader.log_start
 }
 
 /// Offset and value of the newest record of each key. A replica may have dropped a tombstone, so none counts.

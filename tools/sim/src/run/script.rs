@@ -114,7 +114,7 @@ fn is_in(rng: &mut Rng, kind: FaultKind, brokers: u16) -> bool {
         FaultKind::Cut => 80,
         FaultKind::Wipe if brokers > 1 => 40,
         FaultKind::Wipe => 3,
-        FaultKind::Rot => 15,
+        FaultKind::Rot | FaultKind::Hang => 15,
         FaultKind::Checkpoint | FaultKind::Misdirect => 25,
         FaultKind::Torn
         | FaultKind::Fsync

@@ -101,7 +101,9 @@ impl Setup {
     pub(super) fn join(&mut self, seed: Seed, brokers: u16) {
         let mut rng = seed.stream(Purpose::Setup, 1);
         self.brokers = brokers;
-        self.duration_ns = pick(&mut rng, &[8, 10, 14]) * 1_000_000_000;
+        self.duration_ns = pick(&mut rng, &[7, 9, 12]) * 1_000_000_000;
+        // Brokers send each other many small messages, and every piece is an event.
+        self.pace.cut_percent /= 6;
         self.recovers_alone = rng.below(3) == 0;
         let replicas = u32::from(brokers.min(MOST_REPLICAS));
         let recovery_ms = if self.recovers_alone { 500 } else { 300_000 };

@@ -66,6 +66,7 @@ fn fault(fault: &Fault) -> String {
         FaultKind::Wipe => "its disk is to be replaced",
         FaultKind::Cut => "it is cut off from other brokers",
         FaultKind::Stall => "its frontends and shards stand still",
+        FaultKind::Hang => "its journal hangs",
         FaultKind::Blackout => "it is to die together with others",
         FaultKind::Rollback => "its disk is to be replaced by an older copy",
     };

@@ -99,6 +99,7 @@ const fn fault_name(kind: FaultKind) -> &'static str {
         FaultKind::Wipe => "fault-wipe",
         FaultKind::Cut => "fault-cut",
         FaultKind::Stall => "fault-stall",
+        FaultKind::Hang => "fault-hang",
         FaultKind::Blackout => "fault-blackout",
         FaultKind::Rollback => "fault-rollback",
     }
