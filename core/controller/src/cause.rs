@@ -30,11 +30,13 @@ pub enum Cause {
     BestLog = 9,
     /// The new leader may lack acknowledged records.
     Unclean = 10,
+    /// The former leader's log is damaged.
+    Damaged = 11,
 }
 
 impl Cause {
     /// Every cause.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Created,
         Self::Refused,
         Self::Ended,
@@ -46,6 +48,7 @@ impl Cause {
         Self::Eligible,
         Self::BestLog,
         Self::Unclean,
+        Self::Damaged,
     ];
 
     /// One word, for logs and labels.
@@ -63,6 +66,7 @@ impl Cause {
             Self::Eligible => "eligible",
             Self::BestLog => "best-log",
             Self::Unclean => "unclean",
+            Self::Damaged => "damaged",
         }
     }
 

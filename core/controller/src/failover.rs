@@ -145,7 +145,7 @@ impl Failover {
             }
             // The last eligible replica stays eligible: an operator may repair its files.
             PartitionNews::Damaged if !state.depends_on(from) => {
-                draft.change(partition, |state, _| state.disqualify(from));
+                draft.change(partition, |state, min_isr| state.disqualify(min_isr, from));
             }
             PartitionNews::Isr(_) | PartitionNews::Log(_) | PartitionNews::Damaged => {}
         }
@@ -265,7 +265,9 @@ impl Failover {
             if is_wiped && state.depends_on(node_id) && !self.allows_unclean(image, partition) {
                 return Err(only_copy(image, node_id, partition));
             } else if is_wiped {
-                draft.change(partition, |state, _| state.disqualify(node_id));
+                draft.change(partition, |state, min_isr| {
+                    state.disqualify(min_isr, node_id)
+                });
             } else if has_crashed && !state.crashed.contains(&node_id) {
                 draft.change(partition, |state, _| state.crashed.push(node_id));
             }

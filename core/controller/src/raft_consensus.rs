@@ -140,6 +140,8 @@ impl RaftConsensus {
                 bytes: taken.snapshot().data.clone(),
             };
             self.node.mut_store().install(snapshot.clone());
+            // A campaign reads the log from here. `advance_apply_to` would refuse an index that is not durable yet.
+            self.node.raft.raft_log.applied = snapshot.index;
             out.snapshot = Some(snapshot);
         }
         self.node.mut_store().append(taken.entries());

@@ -1,6 +1,7 @@
 //! A shard owns partitions: it appends, reads, and keeps the replies that wait.
 
 mod coordinators;
+mod damage;
 mod disk;
 mod fetch;
 mod following;
@@ -42,6 +43,7 @@ use crate::wiring::Message;
 use coordinators::Coordinators;
 pub(crate) use coordinators::OFFSETS_TOPIC;
 pub use coordinators::{Ahead, GroupCursor};
+use damage::Damage;
 use fetch::{ColdReads, Watches};
 use following::Following;
 use leading::Leading;
@@ -183,6 +185,7 @@ pub struct Shard {
     following: Following,
     /// News for the controller from this step.
     reports: Vec<PartitionReport>,
+    damage: Damage,
     pulse: Pulse,
     /// Control tokens and what they were for.
     controls: FxHashMap<u64, Control>,
@@ -264,6 +267,7 @@ impl Shard {
             leading: Leading::default(),
             following: Following::default(),
             reports: Vec::new(),
+            damage: Damage::default(),
             pulse: Pulse::default(),
             controls: FxHashMap::default(),
             next_control: 0,
@@ -425,6 +429,7 @@ impl Shard {
         for slot in &advanced {
             self.advance(now, *slot, out);
         }
+        self.report_damage(now, out);
         if !self.reports.is_empty() {
             let reports = QuorumInput::Reports(std::mem::take(&mut self.reports));
             out.messages.push(Message::Quorum(reports));

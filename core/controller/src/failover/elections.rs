@@ -47,7 +47,8 @@ impl PartitionImage {
     }
 
     /// The replica has lost its log.
-    pub(super) fn disqualify(&mut self, node_id: NodeId) {
+    pub(super) fn disqualify(&mut self, min_isr: usize, node_id: NodeId) {
+        self.drop_fenced(min_isr, |node| (node == node_id).then_some(Cause::Damaged));
         self.elr.retain(|node| *node != node_id);
         self.crashed.retain(|node| *node != node_id);
     }

@@ -167,3 +167,22 @@ fn a_voter_that_was_away_for_long_gets_a_snapshot() {
     assert_eq!(cluster.controllers[away].image().topic_count(), 19);
     assert_eq!(cluster.resets, 1);
 }
+
+#[test]
+fn a_voter_with_nothing_but_a_snapshot_campaigns() {
+    let mut cluster = Cluster::new(SnapshotPolicy {
+        entries: 1,
+        ..SnapshotPolicy::default()
+    });
+    let leader = cluster.active();
+    let away = (leader + 1) % 3;
+    cluster.unreachable = Some(away);
+    cluster.ask(leader, 0, register(0, 1));
+    cluster.ask(leader, 1, create(vec![topic("t", 1, 1)]));
+    cluster.unreachable = None;
+    cluster.assert_same_images();
+    assert_eq!(cluster.resets, 1);
+    cluster.unreachable = Some(away);
+    cluster.ticks(30);
+    assert_eq!(cluster.controllers[away].leader(), None);
+}

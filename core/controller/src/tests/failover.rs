@@ -361,3 +361,12 @@ fn the_directory_of_a_member_does_not_start_alone() {
     let opened = Node::open(config(1), Bench::new().node.disk);
     assert_eq!(opened.err(), Some(OpenError::NotAlone));
 }
+
+#[test]
+fn a_damaged_leader_makes_way_while_another_replica_is_eligible() {
+    let mut bench = Bench::new();
+    for id in ALL {
+        bench.reports(id, PartitionNews::Damaged);
+    }
+    assert_eq!(bench.state(), "[3] damaged, isr [3], elr []");
+}

@@ -98,9 +98,7 @@ fn of_partitions(event: Event, partitions: &str) -> (Severity, String) {
         ),
         Event::Lagging(NodeId(node)) => (
             Severity::Warning,
-            format!(
-                "node {node} lags and has left the ISR of {partitions}: check its disk and its network"
-            ),
+            format!("node {node} has left the ISR of {partitions}: check its disk and its network"),
         ),
         Event::InSync(NodeId(node)) => (
             Severity::Info,

@@ -315,7 +315,12 @@ impl Shard {
             }
             Err(error) => {
                 out.warnings.push(format!("fetch: {error}"));
-                part.error = error_code::of_disk(&error);
+                // With this code clients look for the next leader.
+                part.error = if self.read_failed(read.partition, &error) {
+                    ErrorCode::NotLeaderOrFollower
+                } else {
+                    error_code::of_disk(&error)
+                };
             }
         }
         self.part_done(fetch_id, part, out);

@@ -13,7 +13,7 @@ mod fetcher;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use chronik_controller::{LogEnd, PartitionImage, PartitionNews};
+use chronik_controller::LogEnd;
 use chronik_model::{LeaderEpoch, Mono, NodeId, Now, Offset, TopicPartition, mutant};
 use chronik_protocol::fetch::replica::{self, ReplicaPosition};
 use chronik_storage::log::{Mode, PartitionLog};
@@ -192,22 +192,13 @@ fn positions(store: &LogStore, fetcher: &Fetcher) -> Option<Vec<ReplicaPosition>
     Some(positions.collect::<Vec<_>>()).filter(|all| !all.is_empty())
 }
 
-/// What the controller must know of a replica that does not lead. `was_journaled`: the log was journaled at the last crash.
-pub(super) fn news(
-    log: &PartitionLog,
-    state: &PartitionImage,
-    was_journaled: bool,
-) -> Option<PartitionNews> {
-    if log.failed.is_some() {
-        return Some(PartitionNews::Damaged);
+/// What an election must know of a log. `was_journaled`: the log was journaled at the last crash.
+pub(super) fn log_end(log: &PartitionLog, was_journaled: bool) -> LogEnd {
+    LogEnd {
+        last_epoch: last_epoch(log),
+        end: log.log_end,
+        is_journaled: was_journaled && log.mode == Mode::Journaled,
     }
-    state.leader.is_none().then(|| {
-        PartitionNews::Log(LogEnd {
-            last_epoch: last_epoch(log),
-            end: log.log_end,
-            is_journaled: was_journaled && log.mode == Mode::Journaled,
-        })
-    })
 }
 
 fn last_epoch(log: &PartitionLog) -> LeaderEpoch {

@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_controller::{MetadataDelta, PartitionImage, PartitionReport, TopicImage};
+use chronik_controller::{
+    MetadataDelta, PartitionImage, PartitionNews, PartitionReport, TopicImage,
+};
 use chronik_coordinator::GroupCoordinator;
 use chronik_model::config::TopicConfig;
 use chronik_model::{ErrorCode, Now, TopicPartition};
 use chronik_storage::LogSlot;
 use chronik_storage::log::{CompactionConfig, LogConfig, Mode};
 
-use super::following::news;
+use super::following::log_end;
 use super::{Shard, ShardOutputs};
 use crate::messages::ShardId;
 use crate::quorum::QuorumInput;
@@ -87,7 +89,7 @@ impl Shard {
     }
 
     /// Leads a partition, follows it, or only keeps its log, as the view says.
-    fn take_role(
+    pub(super) fn take_role(
         &mut self,
         now: Now,
         view: &ClusterView,
@@ -113,18 +115,25 @@ impl Shard {
         self.note_written(now, log.slot);
         // Views from before the registration of this process are history: their leader epochs may have ended.
         let leader = state.leader.filter(|_| view.is_current);
+        let is_damaged = self.damage_of(log.slot, state).is_some();
         if leader == Some(view.node_id) {
-            return self.lead(now, view, (topic, state), log.slot, out);
-        }
-        self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
-        let news = news(self.held_log(log.slot), state, log.was_journaled);
-        match leader.filter(|_| news.is_none()) {
-            Some(leader) => {
-                self.following
-                    .follow(partition, log.slot, (leader, state.leader_epoch))
+            self.lead(now, view, (topic, state), log.slot, out);
+        } else {
+            self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
+            match leader.filter(|_| !is_damaged) {
+                Some(leader) => {
+                    self.following
+                        .follow(partition, log.slot, (leader, state.leader_epoch))
+                }
+                None => self.following.unfollow(partition),
             }
-            None => self.following.unfollow(partition),
         }
+        let news = if is_damaged {
+            (state.replicas.len() > 1).then_some(PartitionNews::Damaged)
+        } else {
+            let end = || PartitionNews::Log(log_end(self.held_log(log.slot), log.was_journaled));
+            state.leader.is_none().then(end)
+        };
         let partition_epoch = state.partition_epoch;
         let report = news.map(|news| PartitionReport {
             partition,
@@ -144,7 +153,7 @@ impl Shard {
     ) -> bool {
         let leader = state.leader.filter(|_| !state.is_eligible(view.node_id));
         let log = self.held_log(slot);
-        let damage = log.failed.as_ref().zip(leader);
+        let damage = self.damage_of(slot, state).zip(leader);
         out.warnings.extend(damage.map(|(reason, leader)| {
             format!(
                 "{} is damaged, and is copied anew from node {}: {reason}",
@@ -188,6 +197,7 @@ impl Shard {
             assert_ne!(Some(slot), self.metadata, "the metadata log is no replica");
             self.resign(partition, ErrorCode::UnknownTopicOrPartition, out);
             self.following.unfollow(partition);
+            self.damage.forget(partition);
             self.maintenance.flushed(slot);
             self.store.delete(slot);
         }

@@ -187,6 +187,13 @@ impl Shard {
         if self.metadata == Some(slot) {
             return;
         }
+        if let Some(reason) = log
+            .failed
+            .as_ref()
+            .filter(|_| self.logs.contains_key(&log.partition))
+        {
+            self.damage.note(log.partition, reason);
+        }
         self.note_written(now, slot);
         self.load_further::<GroupCoordinator>(now, slot, out);
         // Nobody waits at a follower.

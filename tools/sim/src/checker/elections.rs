@@ -87,5 +87,6 @@ const fn counter(cause: Cause) -> Option<&'static str> {
         Cause::Eligible => "elections-eligible",
         Cause::BestLog => "elections-best-log",
         Cause::Unclean => "elections-unclean",
+        Cause::Damaged => "elections-damaged",
     })
 }

@@ -79,7 +79,10 @@ impl Shard {
                 self.replay_bytes::<C>(slot, &selected.bytes, next, out);
                 self.load_on::<C>(now, slot, out);
             }
-            Err(error) => self.fail_load::<C>(slot, &error.to_string(), out),
+            Err(error) => {
+                self.read_failed(self.held_log(slot).partition, &error);
+                self.fail_load::<C>(slot, &error.to_string(), out);
+            }
         }
     }
 
