@@ -117,7 +117,9 @@ impl PartitionImage {
         let rest = if candidates.allows_unclean || mutant!(AnyReplicaLeads) {
             best(&with_logs(&self.replicas))
         } else {
-            best(&eligible).filter(|_| candidates.is_overdue)
+            // These logs do not journal. They wait for every replica that may not have crashed (KIP-966).
+            best(&eligible)
+                .filter(|_| candidates.is_overdue && self.crashed.len() == self.elr.len())
         };
         rest.map(|node| (node, Cause::Unclean))
     }

@@ -254,10 +254,10 @@ fn two_crashed_replicas_elect_the_log_with_the_highest_epoch() {
 }
 
 #[test]
-fn one_crashed_replica_leads_after_the_timeout() {
+fn one_crashed_replica_leads_after_the_timeout_if_it_journals() {
     for (is_journaled, expected) in [
         (true, "[2] best-log, isr [2], elr [1, 3]"),
-        (false, "[2] unclean, isr [2], elr []"),
+        (false, "[] silent, isr [], elr [1, 2, 3]"),
     ] {
         let mut bench = Bench::after_power_cut();
         bench.starts(2, Past::Crashed).unwrap();
