@@ -269,8 +269,8 @@ impl Client {
     }
 
     /// Asks whoever answers. The kept connection may lead to a broker that died since: another one
-    /// is asked then.
-    fn ask_any(&mut self, request: &MetadataRequest) -> Result<MetadataResponse, CliError> {
+    /// is asked then, so the request must be harmless to repeat.
+    pub(crate) fn ask_any<A: Api>(&mut self, request: &A) -> Result<A::Response, CliError> {
         let kept = self.seed.is_some();
         match self.call(Target::Any, request) {
             Err(CliError::Lost { .. } | CliError::TimedOut { .. }) if kept => {

@@ -103,7 +103,7 @@ pub(crate) fn find_coordinator(client: &mut Client, group: &str) -> Result<NodeI
     request.key = StrBytes::from_string(group.to_owned());
     let mut retry = Retry::within(client.timeout());
     loop {
-        let answer = client.call(Target::Any, &request)?;
+        let answer = client.ask_any(&request)?;
         if answer.error_code == ErrorCode::None.code() {
             return Ok(NodeId(answer.node_id.0));
         }

@@ -258,6 +258,7 @@ fn sizes_at(topic: &Topic, node: NodeId, client: &mut Client) -> Result<Sizes, C
     let answer = match client.call(Target::Broker(node), &request) {
         Ok(answer) => answer,
         Err(CliError::Unsupported { .. }) => return Ok(Sizes::new()),
+        Err(error) if error.is_nobody() => return Ok(Sizes::new()),
         Err(error) => return Err(error),
     };
     let topics = answer
