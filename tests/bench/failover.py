@@ -64,7 +64,8 @@ def kill_a_leader(cluster: Cluster, topic: str, writer: Writer, of_controller: b
     writer.wait_for_progress()
     controller = cluster.controller()
     victim = controller if of_controller else random.choice(cluster.others(controller))
-    time.sleep(random.uniform(0, 2 * pause_s))
+    # The library looks for new leaders once a second: kills must not be in step with that.
+    time.sleep(random.uniform(0, pause_s))
     writer.take_gaps()
     began = time.monotonic()
     victim.kill9()
@@ -98,7 +99,7 @@ def main() -> int:
     parser.add_argument("--kafka-kills", type=int, default=3, help="of Kafka as it comes")
     parser.add_argument("--synced-kafka-kills", type=int, default=3, help="of Kafka with flush.messages=1")
     parser.add_argument("--rate", type=int, default=2_000, help="records of 256 bytes per second")
-    parser.add_argument("--pause", type=float, default=0.1, help="mean seconds of calm before each kill")
+    parser.add_argument("--pause", type=float, default=1, help="most seconds of calm before each kill")
     parser.add_argument("-X", action="append", default=[], metavar="KEY=VALUE", help="a setting of the producer")
     options = parser.parse_args()
     # A collection over all remembered records would look like a gap.

@@ -9,6 +9,7 @@ mod connection;
 mod fetch;
 mod produce;
 mod slots;
+mod suspects;
 mod timers;
 
 use std::collections::VecDeque;
@@ -18,8 +19,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_controller::{AllocateProducerIds, ControllerReply, ControllerRequest};
 use chronik_model::compression::Decompressor;
-use chronik_model::{ErrorCode, Mono, Now, Offset};
-use chronik_protocol::ApiVersionRange;
+use chronik_model::{ErrorCode, Mono, NodeId, Now, Offset};
+use chronik_protocol::{ApiKey, ApiVersionRange};
 
 use crate::api::{Context, HandlerError, Outcome, Request, Way};
 use crate::loggers::{LoggerChange, Loggers};
@@ -32,6 +33,7 @@ use connection::Connection;
 use fetch::FetchSessions;
 use produce::{Familiar, Responses};
 pub(crate) use slots::Slot;
+use suspects::Suspects;
 use timers::Timers;
 
 /// Producer ids that a frontend takes at once, so that few producers have to wait for the controller.
@@ -71,6 +73,8 @@ pub enum FrontendInput {
     ProducerIds(std::ops::Range<i64>),
     /// New metadata, which the shards have acted on.
     View(Arc<ClusterView>),
+    /// The link to another node has just ended.
+    Suspect(NodeId),
     /// New levels of the log.
     Loggers(Arc<Loggers>),
     /// A deadline passed.
@@ -162,6 +166,7 @@ pub struct Frontend {
     served: Vec<ApiVersionRange>,
     connections: Vec<Option<Connection>>,
     timers: Timers,
+    suspects: Option<Suspects>,
     sessions: FetchSessions,
     scratch: Decompressor,
     /// Controller answers that hold in a later view than this frontend's.
@@ -193,6 +198,7 @@ impl Frontend {
             served: crate::api::served_versions(),
             connections: Vec::new(),
             timers: Timers::default(),
+            suspects: None,
             sessions,
             scratch: Decompressor::default(),
             early: VecDeque::new(),
@@ -228,6 +234,7 @@ impl Frontend {
             }
             FrontendInput::ProducerIds(ids) => self.take_producer_ids(ids, out),
             FrontendInput::View(view) => self.apply_view(now, view, out),
+            FrontendInput::Suspect(node_id) => self.suspect(now, node_id),
             FrontendInput::Loggers(loggers) => self.config.loggers = loggers,
             FrontendInput::Tick => self.tick(now, out),
         }
@@ -251,7 +258,8 @@ impl Frontend {
     /// When [`FrontendInput::Tick`] is wanted.
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {
-        self.timers.next()
+        let held = self.suspects.as_ref().map(|suspects| suspects.until);
+        self.timers.next().into_iter().chain(held).min()
     }
 
     /// Whether the connection may hand in another request now. A `false` is followed by a
@@ -406,6 +414,9 @@ impl Frontend {
             self.push(id, Slot::Ready(Pieces::One(refusal)));
             return Ok(());
         };
+        if row.key == ApiKey::Metadata && self.hold_metadata(id, frame) {
+            return Ok(());
+        }
         let request = Request {
             api_key: row.key,
             version: header.api_version,
@@ -668,6 +679,7 @@ impl Frontend {
     fn apply_view(&mut self, now: Now, view: Arc<ClusterView>, out: &mut Vec<FrontendOutput>) {
         self.view = view;
         self.familiar = None;
+        self.review_suspects(now, out);
         let offset = self.view.image.offset();
         for (ticket, reply, at) in std::mem::take(&mut self.early) {
             if at <= offset {
@@ -679,6 +691,7 @@ impl Frontend {
     }
 
     fn tick(&mut self, now: Now, out: &mut Vec<FrontendOutput>) {
+        self.review_suspects(now, out);
         while let Some(ticket) = self.timers.pop_due(now.mono) {
             if matches!(self.slot(ticket), Some(Slot::Fetch(_))) {
                 self.fetch_expired(now, ticket, out);

@@ -369,7 +369,11 @@ impl Peers {
     }
 
     fn lost(&mut self, now: Now, id: LinkId, is_refused: bool, out: &mut Vec<PeersOutput>) {
-        for watch in self.watches.values_mut() {
+        for (node_id, watch) in &mut self.watches {
+            let outbound = self.links.get(&(*node_id, Lane::Votes));
+            if watch.relies_on(id, outbound.map(|link| link.id)) {
+                out.push(PeersOutput::Message(Message::Suspect(*node_id)));
+            }
             watch.inbound_lost(id);
         }
         // Another node has opened it, or it was given up already.

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use chronik_model::NodeId;
 use chronik_storage::checkpoint::Checkpoint;
 use chronik_storage::disk::{Disk, DiskError, replace_file};
 use chronik_storage::journal::JournalStart;
@@ -28,6 +29,8 @@ pub enum Message {
     /// Metadata that every shard has acted on. Each frontend is handed it as [`FrontendInput::View`], and the host keeps it
     /// for frontends that open later.
     Published(Arc<ClusterView>),
+    /// The link to another node has just ended. Each frontend is handed [`FrontendInput::Suspect`].
+    Suspect(NodeId),
     /// For the controller.
     Quorum(QuorumInput),
     /// For the machine of the data directory.

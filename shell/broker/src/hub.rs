@@ -418,6 +418,11 @@ impl Hub {
             match message {
                 Message::Shard(shard, input) => self.step_shard(usize::from(shard.0), input),
                 Message::Frontend(frontend, input) => self.to_frontend(frontend, input),
+                Message::Suspect(node_id) => {
+                    for handle in self.loops() {
+                        handle.send([LoopMessage::Frontend(FrontendInput::Suspect(node_id))]);
+                    }
+                }
                 Message::Published(view) => self.publish(&view),
                 Message::Quorum(input) => self.step_quorum(input),
                 Message::Directory(input) => self.tell_directory(input),

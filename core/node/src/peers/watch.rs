@@ -91,6 +91,11 @@ impl Watch {
         }
     }
 
+    /// Whether the end of this link would be a first sign that the node has died. `outbound` is this node's connection.
+    pub(super) fn relies_on(&self, link: LinkId, outbound: Option<LinkId>) -> bool {
+        self.answers && [self.inbound, outbound].contains(&Some(link))
+    }
+
     pub(super) fn inbound_lost(&mut self, link: LinkId) {
         self.inbound.take_if(|inbound| *inbound == link);
     }

@@ -93,7 +93,10 @@ impl Control {
                 Message::Peers(input) => self.links.step(input),
                 // The directory must not hear that the controller has ended before shards have its last writes.
                 Message::Shard(..) | Message::Directory(_) => drop(self.to_apply.send(message)),
-                Message::Frontend(..) | Message::Published(_) | Message::Process(_) => {
+                Message::Frontend(..)
+                | Message::Published(_)
+                | Message::Suspect(_)
+                | Message::Process(_) => {
                     self.hub.carry([message]);
                 }
             }

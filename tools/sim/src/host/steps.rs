@@ -62,6 +62,12 @@ impl Node {
                 Message::Frontend(frontend, input) => {
                     self.tell_frontend(stage, moment, (from, frontend.0), input);
                 }
+                Message::Suspect(node_id) => {
+                    for frontend in 0..self.frontend_count {
+                        let input = FrontendInput::Suspect(node_id);
+                        self.tell_frontend(stage, moment, (from, frontend), input);
+                    }
+                }
                 Message::Published(view) => {
                     for frontend in 0..self.frontend_count {
                         let input = FrontendInput::View(Arc::clone(&view));

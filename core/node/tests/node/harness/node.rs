@@ -175,6 +175,11 @@ impl Node {
                 Message::Frontend(frontend, input) => {
                     self.push_to_frontend(from, frontend.0, input);
                 }
+                Message::Suspect(node_id) => {
+                    for frontend in 0..u16::try_from(self.frontends.len()).unwrap() {
+                        self.push_to_frontend(from, frontend, FrontendInput::Suspect(node_id));
+                    }
+                }
                 Message::Published(view) => {
                     for frontend in 0..u16::try_from(self.frontends.len()).unwrap() {
                         let input = FrontendInput::View(Arc::clone(&view));
