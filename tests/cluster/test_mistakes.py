@@ -1,9 +1,12 @@
-"""Wrong directories, files, names and bytes: each gets a line in the log, and the cluster goes on."""
+"""Wrong directories, files, names, bytes and clocks: each is refused with a line in the log, or survived."""
 
 import contextlib
 import itertools
+import json
 import random
 import struct
+import subprocess
+from pathlib import Path
 
 import pytest
 from clusters import Cluster
@@ -12,6 +15,7 @@ from writer import Writer
 
 from clients import raw, wire
 from clients.harness import free_port
+from clients.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 
@@ -98,3 +102,25 @@ def test_garbage_on_the_ports_for_peers_closes_that_connection_only(cluster: Clu
     for node in cluster.nodes:
         node.wait_for_line(f"from {HOST} to the raft listener", "HTTP")
     writer.check()
+
+
+def test_leaders_fail_over_between_nodes_whose_clocks_leap(cluster: Cluster, tmp_path, monkeypatch):
+    library, source = tmp_path / "leap.so", Path(__file__).with_name("leap.c")
+    subprocess.run([require_tool("cc"), "-shared", "-fPIC", "-o", library, source], check=True)
+    monkeypatch.setenv("LD_PRELOAD", str(library))
+    cluster.start()
+    # As in Kafka, a leader refuses records that are more than an hour ahead of its clock.
+    cluster.create_topic("t", 3, {"message.timestamp.after.max.ms": str(2**62)})
+    controller = cluster.controller()
+    behind, ahead = cluster.others(controller)
+    with Writer(cluster, "t") as writer:
+        for node, years in [(controller, 1), (behind, -10), (ahead, 10)]:
+            (node.root / "leap").symlink_to(str(years * 365 * 86_400))
+        writer.wait_for_progress()
+        controller.kill9()
+        writer.wait_for_progress()
+        (controller.root / "leap").unlink()
+        controller.start()
+    writer.check()
+    year = lambda node: int(json.loads(node.tail(1))["timestamp"][:4])
+    assert year(behind) < year(controller) < year(ahead), "the clocks did not leap"

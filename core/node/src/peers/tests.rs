@@ -234,3 +234,17 @@ fn a_node_whose_own_connection_stands_is_not_gone() {
     let (mut one, link) = watching();
     assert_eq!(verdicts(&mut one, link, PeersInput::Refused), []);
 }
+
+#[test]
+fn the_end_of_either_standing_connection_makes_a_suspect() {
+    let check = |accepted: Option<u64>, expected| {
+        let (mut one, opened) = watching();
+        let lost = PeersInput::Lost(accepted.map_or(opened, LinkId::Accepted));
+        let is_suspect =
+            |output: &PeersOutput| matches!(output, PeersOutput::Message(Message::Suspect(TWO)));
+        assert_eq!(step(&mut one, 0, lost).iter().any(is_suspect), expected);
+    };
+    check(None, true);
+    check(Some(1), true);
+    check(Some(2), false);
+}

@@ -412,3 +412,16 @@ fn bound_ports_replace_zeros() {
     config.settle_node_id(NodeId(7));
     assert_eq!(config.static_broker["node.id"], "7");
 }
+
+#[test]
+fn nodes_on_one_machine_have_defaults_of_their_own() {
+    let peer = |id| {
+        format!(
+            "[[peers]]\nid = {id}\nkafka = \"localhost:909{id}\"\nwal = \"localhost:929{id}\"\nraft = \"localhost:500{id}\"\n"
+        )
+    };
+    let text = format!("node_id = 3\n{}", [1, 2, 3].map(peer).concat());
+    let config = loaded(Some(("node.toml", &text)), &[], ServerFlags::default()).unwrap();
+    assert_eq!(config.data_dir, Path::new("./chronik-data-3"));
+    assert_eq!(config.metrics.port, 9992);
+}

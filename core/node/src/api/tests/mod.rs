@@ -9,6 +9,7 @@ mod offsets;
 mod partitions;
 mod refusals;
 mod rights;
+mod suspects;
 mod topics;
 mod versions;
 

@@ -1,0 +1,87 @@
+//! Metadata requests that come while another broker may just have died.
+
+use chronik_model::Mono;
+
+use super::*;
+use crate::{ConnectionId, Frontend, FrontendConfig, FrontendId, FrontendInput, FrontendOutput};
+
+const CONNECTION: ConnectionId = ConnectionId {
+    index: 0,
+    generation: 1,
+};
+
+/// How many replies leave.
+fn replies(frontend: &mut Frontend, at_ms: i64, input: FrontendInput) -> usize {
+    let now = Now {
+        mono: Mono(0).plus_ms(at_ms),
+        wall_ms: 0,
+    };
+    let mut out = Vec::new();
+    frontend.step(now, input, &mut out);
+    out.iter()
+        .filter(|output| matches!(output, FrontendOutput::Send(..)))
+        .count()
+}
+
+/// Metadata v1 without topics.
+fn metadata() -> FrontendInput {
+    FrontendInput::Frame(
+        CONNECTION,
+        Bytes::from_static(&[0, 3, 0, 1, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0]),
+    )
+}
+
+/// A frontend that suspects broker 2, and holds two requests.
+fn holding(cluster: &Cluster) -> Frontend {
+    let config = FrontendConfig {
+        id: FrontendId(0),
+        shard_count: 1,
+        identity: Arc::new(cluster.identity.clone()),
+        max_pipelined: 8,
+        seed: 1,
+        loggers: Arc::default(),
+    };
+    let mut frontend = Frontend::new(config, Arc::clone(&cluster.view));
+    let connected = FrontendInput::Connected(CONNECTION, Client::anonymous(CLIENTS, "client"));
+    for input in [
+        connected,
+        FrontendInput::Suspect(NodeId(2)),
+        metadata(),
+        metadata(),
+    ] {
+        assert_eq!(replies(&mut frontend, 0, input), 0);
+    }
+    frontend
+}
+
+#[test]
+fn metadata_waits_until_the_suspects_process_is_gone_from_the_view() {
+    let mut cluster = Cluster::new(&[]);
+    let mut frontend = holding(&cluster);
+    let view = |cluster: &Cluster| FrontendInput::View(Arc::clone(&cluster.view));
+    cluster.create("t", &[1], &[]);
+    assert_eq!(replies(&mut frontend, 10, view(&cluster)), 0);
+    cluster.ask(ControllerRequest::RegisterBroker(RegisterBroker {
+        node_id: NodeId(2),
+        cluster_id: "test-cluster".to_owned(),
+        incarnation: IncarnationId([10; 16]),
+        endpoints: endpoints(2, "two.test"),
+        rack: None,
+        directory: None,
+        stopped_epoch: None,
+    }));
+    assert_eq!(replies(&mut frontend, 20, view(&cluster)), 2);
+    assert_eq!(frontend.deadline(), None);
+}
+
+#[test]
+fn metadata_waits_for_half_a_second_at_most() {
+    let mut frontend = holding(&Cluster::new(&[]));
+    assert_eq!(
+        replies(&mut frontend, 400, FrontendInput::Suspect(NodeId(2))),
+        0
+    );
+    assert_eq!(frontend.deadline(), Some(Mono(0).plus_ms(500)));
+    assert_eq!(replies(&mut frontend, 500, FrontendInput::Tick), 2);
+    assert_eq!(replies(&mut frontend, 501, metadata()), 1);
+}
