@@ -110,7 +110,7 @@ def test_leaders_fail_over_between_nodes_whose_clocks_leap(cluster: Cluster, tmp
     monkeypatch.setenv("LD_PRELOAD", str(library))
     cluster.start()
     # As in Kafka, a leader refuses records that are more than an hour ahead of its clock.
-    cluster.create_topic("t", 3, {"message.timestamp.after.max.ms": str(2**62)})
+    cluster.create_topic("t", 3, {"message.timestamp.after.max.ms": str(2**62), "retention.ms": "-1"})
     controller = cluster.controller()
     behind, ahead = cluster.others(controller)
     with Writer(cluster, "t") as writer:

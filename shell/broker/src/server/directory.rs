@@ -78,12 +78,17 @@ impl DataDirectory {
     /// Recovers the directory and puts the machines of a broker together.
     pub(super) fn start(&mut self, start: Start, now: Now) -> Result<Started, Failure> {
         self.check_ring()?;
+        let remedy = if start.peers.is_empty() {
+            ""
+        } else {
+            ". If the data is damaged and the other nodes run, move this directory away and start with an empty one: the node copies everything"
+        };
         let started = start.run(&mut self.disk, now).map_err(|error| {
             let code = match error {
                 StartError::Recovery(_) => "E0120 ",
                 StartError::MetadataLog(_) | StartError::Metadata(_) => "",
             };
-            Failure::new(Failure::DISK, format!("{code}{error}"))
+            Failure::new(Failure::DISK, format!("{code}{error}{remedy}"))
         })?;
         let report = &started.report;
         for warning in &report.warnings {
