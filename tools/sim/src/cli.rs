@@ -60,7 +60,7 @@ struct DrawArgs {
     /// Kinds of faults, by comma; `all` or `none`
     #[arg(long, default_value = "all", value_parser = Kinds::parse)]
     faults: Kinds,
-    /// Operations that clients do, at least; by default 2000, and 400 in a cluster
+    /// Operations that clients do, at least; by default 2000, and 250 in a cluster
     #[arg(long)]
     operations: Option<u64>,
     /// Brokers there are; with 3..5 the seed draws three, four or five

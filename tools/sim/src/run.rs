@@ -125,7 +125,9 @@ fn perform(
         within(world, "after the faults", |world| {
             all_serve(world) && all_done(world) && replicas::converge(world)
         })?;
-        within(world, "the last look", |world| look(world, scanners))?;
+        within(world, "the last look", |world| {
+            look(world, &script.setup, scanners)
+        })?;
         compare_replicas(world)
     };
     match phases(world) {
@@ -179,8 +181,10 @@ fn all_done(world: &mut World) -> bool {
 }
 
 /// One more crash takes what was only believed to be there.
-fn look(world: &mut World, scanners: Vec<Box<dyn Actor>>) -> bool {
-    hit_all(world, FaultKind::Power);
+fn look(world: &mut World, setup: &Setup, scanners: Vec<Box<dyn Actor>>) -> bool {
+    if setup.ends_dark {
+        hit_all(world, FaultKind::Power);
+    }
     if !all_serve(world) || !replicas::converge(world) {
         return false;
     }

@@ -65,6 +65,8 @@ pub struct Checker {
     commits: Commits,
     /// The partitions of a cluster that hold groups.
     of_groups: BTreeSet<Place>,
+    /// Partitions whose next leader lacks committed records. Until it leads, a deposed leader may still show them.
+    shortened: BTreeSet<Place>,
 }
 
 impl Checker {
@@ -132,9 +134,15 @@ impl Checker {
                 self.of_groups.extend(coordinates.then_some(*place));
                 self.records.leaders.leads(at, *place, *broker, *epoch)?;
                 self.records.elected(*place);
+                if self.shortened.remove(place) {
+                    self.records.power_cut();
+                }
             }
             Happening::Resigns(place, epoch) => self.records.leaders.resigns(at, *place, *epoch),
-            Happening::Shortened(_) => self.records.power_cut(),
+            Happening::Shortened(place) => {
+                self.shortened.insert(*place);
+                self.records.power_cut();
+            }
             // What one broker of a cluster loses is no excuse: the others have it.
             Happening::Died { .. }
             | Happening::Forgotten

@@ -67,12 +67,7 @@ impl Host {
             FaultKind::Restart => return self.stop(stage),
             FaultKind::Wipe => {
                 self.die(stage, true, fault.lasts_ns, &mut rng);
-                self.disk = SimDisk::default();
-                self.damaged = None;
-                self.backup = None;
-                self.rotten.clear();
-                stage.lost(self.id, Loss::Disk);
-                stage.happened(Happening::Wiped);
+                self.replace_disk(stage);
             }
             FaultKind::Rollback => {
                 let Some(backup) = self.backup.take() else {
@@ -84,6 +79,16 @@ impl Host {
             }
         }
         true
+    }
+
+    /// The broker gets an empty disk.
+    pub(super) fn replace_disk(&mut self, stage: &mut Stage) {
+        self.disk = SimDisk::default();
+        self.damaged = None;
+        self.backup = None;
+        self.rotten.clear();
+        stage.lost(self.id, Loss::Disk);
+        stage.happened(Happening::Wiped);
     }
 
     /// Keeps what a power cut would leave of the disk now. False if there is such a copy already.

@@ -69,9 +69,17 @@ impl Host {
     }
 
     /// What a server does that finds its disk in no state to be served from: it ends, and says why.
-    fn could_not_start(&self, stage: &mut Stage, reason: String, excused: bool) {
+    fn could_not_start(&mut self, stage: &mut Stage, reason: String, excused: bool) {
         stage.count("recoveries-failed");
-        if excused {
+        // A voter that has lost its vote with its checkpoints does not guess it. The operator empties its directory.
+        let has_lost_vote = self.setup.brokers > 1
+            && self.damaged == Some(Damaged::Checkpoints)
+            && reason.starts_with("metadata")
+            && !excused;
+        if has_lost_vote {
+            self.replace_disk(stage);
+        }
+        if excused || has_lost_vote {
             stage.note(Note::Says(self.id, reason.into()));
             self.start_after(stage, RESTART_NS);
             return;

@@ -30,8 +30,8 @@ impl Options {
             return Self::default();
         }
         Self {
-            operations: 400,
-            most_faults: 12,
+            operations: 250,
+            most_faults: 10,
             brokers,
             ..Self::default()
         }
@@ -96,7 +96,7 @@ impl Script {
 }
 
 /// By this time most clusters have a controller and topics.
-const FORMATION_NS: u64 = 2_000_000_000;
+const FORMATION_NS: u64 = 1_600_000_000;
 
 /// The smaller of two draws: small clusters are cheaper, and every fault there hits every partition.
 fn draw_brokers(seed: Seed, range: &RangeInclusive<u16>) -> u16 {

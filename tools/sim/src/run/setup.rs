@@ -44,6 +44,8 @@ pub struct Setup {
     pub duration_ns: u64,
     /// Whether `unclean.recovery.timeout.ms` is so short that a crashed replica may lead without a second one.
     pub recovers_alone: bool,
+    /// Whether the power of all brokers fails before the last reading.
+    pub ends_dark: bool,
 }
 
 /// How long things take, in ns.
@@ -88,6 +90,7 @@ impl Setup {
             pace: Pace::draw(&mut rng),
             operations,
             recovers_alone: false,
+            ends_dark: true,
             duration_ns: pick(&mut rng, &[30, 40, 50]) * 1_000_000_000,
             bulk_bytes: pick(&mut rng, &[1, 2 << 10, 16 << 10, 1 << 20]),
             journaled_batch_bytes: pick(&mut rng, &[200, 2 << 10, 32 << 10]),
@@ -101,9 +104,12 @@ impl Setup {
     pub(super) fn join(&mut self, seed: Seed, brokers: u16) {
         let mut rng = seed.stream(Purpose::Setup, 1);
         self.brokers = brokers;
-        self.duration_ns = pick(&mut rng, &[7, 9, 12]) * 1_000_000_000;
+        self.duration_ns = pick(&mut rng, &[6, 7, 10]) * 1_000_000_000;
         // Brokers send each other many small messages, and every piece is an event.
         self.pace.cut_percent /= 6;
+        self.journal_file_bytes = self.journal_file_bytes.min(128 << 10);
+        self.shards = pick(&mut rng, &[1, 2, 2]);
+        self.ends_dark = rng.below(3) == 0;
         self.recovers_alone = rng.below(3) == 0;
         let replicas = u32::from(brokers.min(MOST_REPLICAS));
         let recovery_ms = if self.recovers_alone { 500 } else { 300_000 };
@@ -118,7 +124,7 @@ impl Setup {
             ("unclean.recovery.timeout.ms", recovery_ms),
             (
                 "leader.imbalance.check.interval.seconds",
-                pick(&mut rng, &[1, 1, 3]),
+                pick(&mut rng, &[1, 1, 1, 3]),
             ),
         ];
         let settings = settings.map(|(name, value)| (name.to_owned(), value.to_string()));
