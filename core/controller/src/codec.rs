@@ -1,7 +1,8 @@
 //! Little-endian reading and writing of our own formats. Reading never panics and never reserves
 //! more than the bytes present could fill.
 
-use chronik_model::{NodeId, TopicId};
+use chronik_model::NodeId;
+use chronik_model::codec::little_endian::{self, Dialect, Malformed};
 
 /// Why bytes are no metadata.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -35,6 +36,17 @@ pub enum DecodeError {
         /// The record's version.
         version: u8,
     },
+}
+
+impl From<Malformed> for DecodeError {
+    fn from(error: Malformed) -> Self {
+        match error {
+            Malformed::Truncated => Self::Truncated,
+            Malformed::TrailingBytes(count) => Self::TrailingBytes(count),
+            Malformed::NotUtf8 => Self::NotUtf8,
+            Malformed::Invalid(field) => Self::Invalid(field),
+        }
+    }
 }
 
 /// Appends fields to a buffer.
@@ -124,137 +136,17 @@ impl Writer {
     }
 }
 
-/// Takes fields from the front of a slice.
+/// The formats of metadata records, snapshots and controller requests.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Reader<'a> {
-    rest: &'a [u8],
+pub(crate) struct Metadata;
+
+impl Dialect for Metadata {
+    type Error = DecodeError;
+    const SHORT_STRINGS: bool = false;
 }
 
-impl<'a> Reader<'a> {
-    pub(crate) const fn new(bytes: &'a [u8]) -> Self {
-        Self { rest: bytes }
-    }
-
-    pub(crate) const fn is_empty(&self) -> bool {
-        self.rest.is_empty()
-    }
-
-    pub(crate) const fn rest(&self) -> &'a [u8] {
-        self.rest
-    }
-
-    pub(crate) const fn finish(self) -> Result<(), DecodeError> {
-        match self.rest.len() {
-            0 => Ok(()),
-            count => Err(DecodeError::TrailingBytes(count)),
-        }
-    }
-
-    pub(crate) fn take(&mut self, count: usize) -> Result<&'a [u8], DecodeError> {
-        let (taken, rest) = self
-            .rest
-            .split_at_checked(count)
-            .ok_or(DecodeError::Truncated)?;
-        self.rest = rest;
-        Ok(taken)
-    }
-
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
-        let (taken, rest) = self
-            .rest
-            .split_first_chunk()
-            .ok_or(DecodeError::Truncated)?;
-        self.rest = rest;
-        Ok(*taken)
-    }
-
-    pub(crate) fn u8(&mut self) -> Result<u8, DecodeError> {
-        self.array().map(u8::from_le_bytes)
-    }
-
-    pub(crate) fn u16(&mut self) -> Result<u16, DecodeError> {
-        self.array().map(u16::from_le_bytes)
-    }
-
-    pub(crate) fn u32(&mut self) -> Result<u32, DecodeError> {
-        self.array().map(u32::from_le_bytes)
-    }
-
-    pub(crate) fn u64(&mut self) -> Result<u64, DecodeError> {
-        self.array().map(u64::from_le_bytes)
-    }
-
-    pub(crate) fn i16(&mut self) -> Result<i16, DecodeError> {
-        self.array().map(i16::from_le_bytes)
-    }
-
-    pub(crate) fn i32(&mut self) -> Result<i32, DecodeError> {
-        self.array().map(i32::from_le_bytes)
-    }
-
-    pub(crate) fn i64(&mut self) -> Result<i64, DecodeError> {
-        self.array().map(i64::from_le_bytes)
-    }
-
-    pub(crate) fn bytes16(&mut self) -> Result<[u8; 16], DecodeError> {
-        self.array()
-    }
-
-    pub(crate) fn topic_id(&mut self) -> Result<TopicId, DecodeError> {
-        self.array().map(TopicId)
-    }
-
-    pub(crate) fn bool(&mut self, field: &'static str) -> Result<bool, DecodeError> {
-        match self.u8()? {
-            0 => Ok(false),
-            1 => Ok(true),
-            _ => Err(DecodeError::Invalid(field)),
-        }
-    }
-
-    /// A number of elements of at least `element_bytes` each that the rest can hold.
-    pub(crate) fn count(&mut self, element_bytes: usize) -> Result<usize, DecodeError> {
-        let count = usize::try_from(self.u32()?).unwrap_or(usize::MAX);
-        if count > self.rest.len() / element_bytes.max(1) {
-            return Err(DecodeError::Truncated);
-        }
-        Ok(count)
-    }
-
-    pub(crate) fn framed(&mut self) -> Result<&'a [u8], DecodeError> {
-        let count = self.count(1)?;
-        self.take(count)
-    }
-
-    pub(crate) fn string(&mut self) -> Result<&'a str, DecodeError> {
-        std::str::from_utf8(self.framed()?).or(Err(DecodeError::NotUtf8))
-    }
-
-    pub(crate) fn optional_string(
-        &mut self,
-        field: &'static str,
-    ) -> Result<Option<&'a str>, DecodeError> {
-        if self.bool(field)? {
-            self.string().map(Some)
-        } else {
-            Ok(None)
-        }
-    }
-
-    /// Grows with the elements that are there, whatever their number claims.
-    pub(crate) fn list<T>(
-        &mut self,
-        read: impl Fn(&mut Self) -> Result<T, DecodeError>,
-    ) -> Result<Vec<T>, DecodeError> {
-        let count = self.count(1)?;
-        (0..count).map(|_| read(self)).collect()
-    }
-
-    pub(crate) fn node_ids(&mut self) -> Result<Vec<NodeId>, DecodeError> {
-        let count = self.count(size_of::<i32>())?;
-        (0..count).map(|_| self.i32().map(NodeId)).collect()
-    }
-}
+/// Takes fields from the front of a slice.
+pub(crate) type Reader<'a> = little_endian::Reader<'a, Metadata>;
 
 fn length_u32(length: usize) -> u32 {
     u32::try_from(length).expect("metadata is bounded by the request frame, far below 4 GiB")

@@ -383,7 +383,7 @@ fn decode_config(
 
 fn decode_broker(version: u8, body: &mut Reader<'_>) -> Result<BrokerRegistered, DecodeError> {
     let node_id = NodeId(body.i32()?);
-    let incarnation = IncarnationId(body.bytes16()?);
+    let incarnation = IncarnationId(body.id()?);
     let broker_epoch = Some(body.i64()?)
         .filter(|epoch| *epoch != NO_EPOCH)
         .map(BrokerEpoch);
@@ -397,7 +397,7 @@ fn decode_broker(version: u8, body: &mut Reader<'_>) -> Result<BrokerRegistered,
         broker_epoch,
         directory: match version {
             VERSION => None,
-            _ => Some(DirectoryId(body.bytes16()?)),
+            _ => Some(DirectoryId(body.id()?)),
         },
     })
 }

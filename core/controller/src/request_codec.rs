@@ -125,11 +125,11 @@ fn decode_register_broker(reader: &mut Reader<'_>) -> Result<RegisterBroker, Dec
     Ok(RegisterBroker {
         node_id: NodeId(reader.i32()?),
         cluster_id: reader.string()?.into(),
-        incarnation: IncarnationId(reader.bytes16()?),
+        incarnation: IncarnationId(reader.id()?),
         endpoints: reader.list(decode_endpoint)?,
         rack: reader.optional_string("rack")?.map(Into::into),
         directory: match reader.bool("directory")? {
-            true => Some(DirectoryId(reader.bytes16()?)),
+            true => Some(DirectoryId(reader.id()?)),
             false => None,
         },
         stopped_epoch: Some(BrokerEpoch(reader.i64()?)).filter(|epoch| epoch.0 >= 0),

@@ -64,7 +64,7 @@ pub(crate) fn decode_with_delta(
     delta: &mut MetadataDelta,
 ) -> Result<MetadataImage, SnapshotError> {
     let mut reader = Reader::new(bytes);
-    if reader.take(MAGIC.len())? != MAGIC || reader.u8()? != METADATA_SNAPSHOT_FORMAT_VERSION {
+    if reader.bytes(MAGIC.len())? != MAGIC || reader.u8()? != METADATA_SNAPSHOT_FORMAT_VERSION {
         return Err(SnapshotError::UnknownFormat);
     }
     let crc = reader.u32()?;

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use chronik_model::codec::wire::{Reader, WireError};
 
 use super::ClassicGroup;
-use crate::record::{Format, Reader, WireError};
 
 impl ClassicGroup {
     /// Topics that members of this generation read; none where that is not known, because the
@@ -29,19 +29,13 @@ impl ClassicGroup {
 }
 
 fn read_topics(metadata: &Bytes, topics: &mut BTreeSet<Box<str>>) -> Result<(), WireError> {
-    let mut reader = Reader::new(metadata.clone());
+    let mut reader = Reader::new(metadata, false);
     reader.i16()?;
-    for _ in 0..reader.count(Format::Classic, 2)? {
-        topics.insert(reader.string(Format::Classic)?.into_boxed_str());
+    for _ in 0..reader.array_len(2)? {
+        topics.insert(reader.string()?.into());
     }
     // The user data is of no interest, but has to be there.
-    match reader.i32()? {
-        -1 => Ok(()),
-        size => {
-            let size = usize::try_from(size).map_err(|_negative| WireError::BadLength)?;
-            reader.take(size).map(drop)
-        }
-    }
+    reader.nullable_slice().map(drop)
 }
 
 #[cfg(test)]

@@ -8,8 +8,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use chronik_model::codec::wire::{Reader, WireError};
 
-use crate::record::{Format, Reader, WireError, Writer};
+use crate::record::versioned;
 
 /// Protocol type of consumers.
 pub(crate) const PROTOCOL_TYPE: &str = "consumer";
@@ -42,13 +43,13 @@ pub(crate) struct Assignment {
 
 /// The version that `metadata` opens with, no later than what is known here.
 pub(crate) fn version(metadata: &Bytes) -> Result<i16, WireError> {
-    version_of(&mut Reader::new(metadata.clone()))
+    version_of(&mut Reader::new(metadata, false))
 }
 
-fn version_of(reader: &mut Reader) -> Result<i16, WireError> {
+fn version_of(reader: &mut Reader<'_>) -> Result<i16, WireError> {
     let version = reader.i16()?;
     if version < 0 {
-        return Err(WireError::BadLength);
+        return Err(WireError::UnsupportedVersion(version));
     }
     Ok(version.min(LATEST))
 }
@@ -58,11 +59,11 @@ fn version_of(reader: &mut Reader) -> Result<i16, WireError> {
 /// # Errors
 /// The bytes are not one.
 pub(crate) fn read_subscription(metadata: &Bytes) -> Result<Subscription, WireError> {
-    let mut reader = Reader::new(metadata.clone());
+    let mut reader = Reader::new(metadata, false);
     let version = version_of(&mut reader)?;
     let mut subscription = Subscription::default();
-    for _ in 0..reader.count(Format::Classic, 2)? {
-        subscription.topics.push(reader.string(Format::Classic)?);
+    for _ in 0..reader.array_len(2)? {
+        subscription.topics.push(reader.string()?.to_owned());
     }
     skip_bytes(&mut reader)?;
     if version >= 1 {
@@ -72,7 +73,7 @@ pub(crate) fn read_subscription(metadata: &Bytes) -> Result<Subscription, WireEr
         let _generation = reader.i32()?;
     }
     if version >= 3 {
-        subscription.rack_id = reader.nullable_string(Format::Classic)?;
+        subscription.rack_id = reader.nullable_string()?.map(str::to_owned);
     }
     Ok(subscription)
 }
@@ -85,7 +86,7 @@ pub(crate) fn read_assignment(bytes: &Bytes) -> Result<Assignment, WireError> {
     if bytes.is_empty() {
         return Ok(Assignment::default());
     }
-    let mut reader = Reader::new(bytes.clone());
+    let mut reader = Reader::new(bytes, false);
     version_of(&mut reader)?;
     Ok(Assignment {
         partitions: read_partitions(&mut reader)?,
@@ -95,25 +96,25 @@ pub(crate) fn read_assignment(bytes: &Bytes) -> Result<Assignment, WireError> {
 
 /// Writes an assignment without user data, as `version` has it.
 pub(crate) fn write_assignment(version: i16, partitions: &Named) -> Bytes {
-    let mut out = Writer::versioned(version);
-    out.count(Format::Classic, partitions.len());
-    for (topic, partitions) in partitions {
-        out.string(Format::Classic, topic);
-        out.count(Format::Classic, partitions.len());
-        for partition in partitions {
-            out.i32(*partition);
+    versioned(version, false, |out| {
+        out.long_length(partitions.len());
+        for (topic, partitions) in partitions {
+            out.string(topic);
+            out.long_length(partitions.len());
+            for partition in partitions {
+                out.i32(*partition);
+            }
         }
-    }
-    // No user data: the null length of bytes.
-    out.i32(-1);
-    out.finish()
+        // No user data.
+        out.nullable_bytes(None);
+    })
 }
 
-fn read_partitions(reader: &mut Reader) -> Result<Named, WireError> {
+fn read_partitions(reader: &mut Reader<'_>) -> Result<Named, WireError> {
     let mut partitions = Named::new();
-    for _ in 0..reader.count(Format::Classic, 6)? {
-        let topic = reader.string(Format::Classic)?;
-        let count = reader.count(Format::Classic, 4)?;
+    for _ in 0..reader.array_len(6)? {
+        let topic = reader.string()?.to_owned();
+        let count = reader.array_len(4)?;
         let list = partitions.entry(topic).or_default();
         for _ in 0..count {
             list.push(reader.i32()?);
@@ -123,10 +124,8 @@ fn read_partitions(reader: &mut Reader) -> Result<Named, WireError> {
 }
 
 /// How many bytes of user data there are, -1 counting as none.
-fn skip_bytes(reader: &mut Reader) -> Result<usize, WireError> {
-    let size = reader.nullable_count(Format::Classic, 1)?.unwrap_or(0);
-    reader.take(size)?;
-    Ok(size)
+fn skip_bytes(reader: &mut Reader<'_>) -> Result<usize, WireError> {
+    Ok(reader.nullable_slice()?.map_or(0, <[u8]>::len))
 }
 
 #[cfg(test)]

@@ -13,10 +13,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use chronik_model::TopicId;
+use chronik_model::codec::wire::{Reader, WireError, Writer};
 
-use super::{Format, Reader, RecordError, WireError, Writer, decode_value};
+use super::{RecordError, copied_bytes, decode_value, versioned};
 use crate::consumer::{
     ClassicMetadata, CurrentAssignment, MemberMetadata, MemberState, Owned, Target,
 };
@@ -31,7 +32,7 @@ const CURRENT_MEMBER: i16 = 8;
 const REGEX: i16 = 16;
 
 /// All values are flexible.
-const FLEXIBLE: Format = Format::Flexible;
+const FLEXIBLE: bool = true;
 
 /// The only version that values have had so far.
 const VALUE_VERSION: i16 = 0;
@@ -97,13 +98,14 @@ impl ConsumerRecord {
     /// As bytes.
     pub(crate) fn encode(&self) -> Record {
         let (key_type, second) = self.change.key();
-        let mut key = Writer::versioned(key_type);
-        key.string(Format::Classic, &self.group_id);
-        if let Some(second) = second {
-            key.string(Format::Classic, second);
-        }
+        let key = versioned(key_type, false, |key| {
+            key.string(&self.group_id);
+            if let Some(second) = second {
+                key.string(second);
+            }
+        });
         Record {
-            key: key.finish(),
+            key,
             value: self.change.encode_value(),
         }
     }
@@ -111,11 +113,11 @@ impl ConsumerRecord {
     /// From bytes: a key, of which the type `key_type` was read, and the value that `record` has.
     pub(crate) fn decode(
         key_type: i16,
-        mut key: Reader,
+        mut key: Reader<'_>,
         record: &Record,
     ) -> Result<Self, RecordError> {
         let mut part = || -> Result<Arc<str>, RecordError> {
-            let part = key.string(Format::Classic).map_err(RecordError::Key)?;
+            let part = key.string().map_err(RecordError::Key)?;
             Ok(part.into())
         };
         let group_id = match key_type {
@@ -174,13 +176,15 @@ impl ConsumerChange {
     }
 
     fn encode_value(&self) -> Option<Bytes> {
-        let mut out = Writer::versioned(VALUE_VERSION);
+        let mut bytes = BytesMut::new();
+        let mut out = Writer::new(&mut bytes, FLEXIBLE);
+        out.i16(VALUE_VERSION);
         match self {
             Self::Epoch(epoch) => write_epoch(&mut out, epoch.as_ref()?),
             Self::PartitionMetadata(present) => {
                 let () = (*present)?;
-                out.count(FLEXIBLE, 0);
-                out.no_tagged(FLEXIBLE);
+                out.long_length(0);
+                out.tag_count(0);
             }
             Self::Member(_, metadata) => write_member(&mut out, metadata.as_deref()?),
             Self::TargetEpoch(epoch) => write_target_epoch(&mut out, epoch.as_ref()?),
@@ -188,28 +192,28 @@ impl ConsumerChange {
             Self::CurrentMember(_, current) => write_current(&mut out, current.as_ref()?),
             Self::Regex(_, resolved) => write_regex(&mut out, resolved.as_ref()?),
         }
-        Some(out.finish())
+        Some(bytes.freeze())
     }
 }
 
 fn value<T>(
     key_type: i16,
     record: &Record,
-    body: impl FnOnce(&mut Reader) -> Result<T, WireError>,
+    body: impl FnOnce(&mut Reader<'_>) -> Result<T, WireError>,
 ) -> Result<Option<T>, RecordError> {
     decode_value(key_type, record, |version, reader| match version {
-        VALUE_VERSION => body(reader).map(Some),
+        VALUE_VERSION => body(&mut reader.with_flexible(FLEXIBLE)).map(Some),
         _ => Ok(None),
     })
 }
 
 /// Elements of an array, each at least `least` bytes long.
-fn list<T>(
-    reader: &mut Reader,
+fn list<'a, T>(
+    reader: &mut Reader<'a>,
     least: usize,
-    mut element: impl FnMut(&mut Reader) -> Result<T, WireError>,
+    mut element: impl FnMut(&mut Reader<'a>) -> Result<T, WireError>,
 ) -> Result<Vec<T>, WireError> {
-    let count = reader.count(FLEXIBLE, least)?;
+    let count = reader.array_len(least)?;
     let mut list = Vec::new();
     for _ in 0..count {
         list.push(element(reader)?);
@@ -217,47 +221,42 @@ fn list<T>(
     Ok(list)
 }
 
-fn text(reader: &mut Reader) -> Result<String, WireError> {
-    reader.string(FLEXIBLE)
+fn text(reader: &mut Reader<'_>) -> Result<String, WireError> {
+    reader.string().map(str::to_owned)
 }
 
-fn write_texts(out: &mut Writer, texts: &BTreeSet<String>) {
-    out.count(FLEXIBLE, texts.len());
+fn write_texts(out: &mut Writer<'_>, texts: &BTreeSet<String>) {
+    out.long_length(texts.len());
     for text in texts {
-        out.string(FLEXIBLE, text);
+        out.string(text);
     }
 }
 
-fn write_numbers<'a>(out: &mut Writer, numbers: impl ExactSizeIterator<Item = &'a i32>) {
-    out.count(FLEXIBLE, numbers.len());
+fn write_numbers<'a>(out: &mut Writer<'_>, numbers: impl ExactSizeIterator<Item = &'a i32>) {
+    out.long_length(numbers.len());
     for number in numbers {
         out.i32(*number);
     }
 }
 
 /// The one tagged field with number 0.
-fn tag_zero(out: &mut Writer, write: impl FnOnce(&mut Writer)) {
-    let mut field = Writer::default();
-    write(&mut field);
-    let field = field.finish();
-    out.uvarint(1);
-    out.uvarint(0);
-    out.uvarint(u32::try_from(field.len()).unwrap_or(u32::MAX));
-    out.raw(&field);
+fn tag_zero(out: &mut Writer<'_>, write: impl FnOnce(&mut Writer<'_>)) {
+    out.tag_count(1);
+    out.tag(0, write);
 }
 
-fn write_epoch(out: &mut Writer, value: &GroupEpoch) {
+fn write_epoch(out: &mut Writer<'_>, value: &GroupEpoch) {
     out.i32(value.epoch);
     match value.metadata_hash {
-        0 => out.no_tagged(FLEXIBLE),
+        0 => out.tag_count(0),
         hash => tag_zero(out, |out| out.i64(hash)),
     }
 }
 
-fn read_epoch(reader: &mut Reader) -> Result<GroupEpoch, WireError> {
+fn read_epoch(reader: &mut Reader<'_>) -> Result<GroupEpoch, WireError> {
     let epoch = reader.i32()?;
     let mut metadata_hash = 0;
-    reader.tagged(FLEXIBLE, |tag, field| {
+    reader.visit_tags(|tag, mut field| {
         if tag == 0 {
             metadata_hash = field.i64()?;
         }
@@ -269,83 +268,83 @@ fn read_epoch(reader: &mut Reader) -> Result<GroupEpoch, WireError> {
     })
 }
 
-fn write_member(out: &mut Writer, value: &MemberMetadata) {
-    out.nullable_string(FLEXIBLE, value.instance_id.as_deref());
-    out.nullable_string(FLEXIBLE, value.rack_id.as_deref());
-    out.string(FLEXIBLE, &value.client_id);
-    out.string(FLEXIBLE, &value.client_host);
+fn write_member(out: &mut Writer<'_>, value: &MemberMetadata) {
+    out.nullable_string(value.instance_id.as_deref());
+    out.nullable_string(value.rack_id.as_deref());
+    out.string(&value.client_id);
+    out.string(&value.client_host);
     write_texts(out, &value.topic_names);
-    out.nullable_string(FLEXIBLE, value.topic_regex.as_deref());
+    out.nullable_string(value.topic_regex.as_deref());
     out.i32(value.rebalance_timeout_ms);
-    out.nullable_string(FLEXIBLE, value.assignor.as_deref());
+    out.nullable_string(value.assignor.as_deref());
     match &value.classic {
-        None => out.no_tagged(FLEXIBLE),
+        None => out.tag_count(0),
         Some(classic) => tag_zero(out, |out| write_classic(out, classic)),
     }
 }
 
-fn write_classic(out: &mut Writer, classic: &ClassicMetadata) {
+fn write_classic(out: &mut Writer<'_>, classic: &ClassicMetadata) {
     out.i8(PRESENT);
     out.i32(classic.session_timeout_ms);
-    out.count(FLEXIBLE, classic.protocols.len());
+    out.long_length(classic.protocols.len());
     for (name, metadata) in &classic.protocols {
-        out.string(FLEXIBLE, name);
-        out.bytes(FLEXIBLE, metadata);
-        out.no_tagged(FLEXIBLE);
+        out.string(name);
+        out.bytes(metadata);
+        out.tag_count(0);
     }
-    out.no_tagged(FLEXIBLE);
+    out.tag_count(0);
 }
 
-fn read_member(reader: &mut Reader) -> Result<MemberMetadata, WireError> {
+fn read_member(reader: &mut Reader<'_>) -> Result<MemberMetadata, WireError> {
     let mut member = MemberMetadata {
-        instance_id: reader.nullable_string(FLEXIBLE)?,
-        rack_id: reader.nullable_string(FLEXIBLE)?,
-        client_id: reader.string(FLEXIBLE)?,
-        client_host: reader.string(FLEXIBLE)?,
+        instance_id: reader.nullable_string()?.map(str::to_owned),
+        rack_id: reader.nullable_string()?.map(str::to_owned),
+        client_id: text(reader)?,
+        client_host: text(reader)?,
         topic_names: list(reader, 1, text)?.into_iter().collect(),
-        topic_regex: reader.nullable_string(FLEXIBLE)?,
+        topic_regex: reader.nullable_string()?.map(str::to_owned),
         rebalance_timeout_ms: reader.i32()?,
-        assignor: reader.nullable_string(FLEXIBLE)?,
+        assignor: reader.nullable_string()?.map(str::to_owned),
         classic: None,
     };
-    reader.tagged(FLEXIBLE, |tag, field| {
+    reader.visit_tags(|tag, mut field| {
         if tag == 0 {
-            member.classic = read_classic(field)?;
+            member.classic = read_classic(&mut field)?;
         }
         Ok(())
     })?;
     Ok(member)
 }
 
-fn read_classic(reader: &mut Reader) -> Result<Option<ClassicMetadata>, WireError> {
+fn read_classic(reader: &mut Reader<'_>) -> Result<Option<ClassicMetadata>, WireError> {
     if reader.i8()? != PRESENT {
         return Ok(None);
     }
     let session_timeout_ms = reader.i32()?;
     let protocols = list(reader, 3, |reader| {
-        let protocol = (reader.string(FLEXIBLE)?, reader.bytes(FLEXIBLE)?);
-        reader.skip_tagged(FLEXIBLE)?;
+        let protocol = (text(reader)?, copied_bytes(reader)?);
+        reader.skip_tags()?;
         Ok(protocol)
     })?;
-    reader.skip_tagged(FLEXIBLE)?;
+    reader.skip_tags()?;
     Ok(Some(ClassicMetadata {
         session_timeout_ms,
         protocols,
     }))
 }
 
-fn write_target_epoch(out: &mut Writer, value: &TargetEpoch) {
+fn write_target_epoch(out: &mut Writer<'_>, value: &TargetEpoch) {
     out.i32(value.epoch);
     match value.timestamp_ms {
-        0 => out.no_tagged(FLEXIBLE),
+        0 => out.tag_count(0),
         timestamp_ms => tag_zero(out, |out| out.i64(timestamp_ms)),
     }
 }
 
-fn read_target_epoch(reader: &mut Reader) -> Result<TargetEpoch, WireError> {
+fn read_target_epoch(reader: &mut Reader<'_>) -> Result<TargetEpoch, WireError> {
     let epoch = reader.i32()?;
     let mut timestamp_ms = 0;
-    reader.tagged(FLEXIBLE, |tag, field| {
+    reader.visit_tags(|tag, mut field| {
         if tag == 0 {
             timestamp_ms = field.i64()?;
         }
@@ -357,23 +356,23 @@ fn read_target_epoch(reader: &mut Reader) -> Result<TargetEpoch, WireError> {
     })
 }
 
-fn write_target(out: &mut Writer, value: &Target) {
-    out.count(FLEXIBLE, value.len());
+fn write_target(out: &mut Writer<'_>, value: &Target) {
+    out.long_length(value.len());
     for (topic, partitions) in value {
-        out.raw(&topic.0);
+        out.uuid(topic.0);
         write_numbers(out, partitions.iter());
-        out.no_tagged(FLEXIBLE);
+        out.tag_count(0);
     }
-    out.no_tagged(FLEXIBLE);
+    out.tag_count(0);
 }
 
-fn read_target(reader: &mut Reader) -> Result<Target, WireError> {
+fn read_target(reader: &mut Reader<'_>) -> Result<Target, WireError> {
     let topics = list(reader, TOPIC_BYTES, |reader| {
         let topic = (TopicId(reader.uuid()?), list(reader, 4, Reader::i32)?);
-        reader.skip_tagged(FLEXIBLE)?;
+        reader.skip_tags()?;
         Ok(topic)
     })?;
-    reader.skip_tagged(FLEXIBLE)?;
+    reader.skip_tags()?;
     let mut target = Target::new();
     for (topic, partitions) in topics {
         if !partitions.is_empty() {
@@ -383,31 +382,31 @@ fn read_target(reader: &mut Reader) -> Result<Target, WireError> {
     Ok(target)
 }
 
-fn write_current(out: &mut Writer, value: &CurrentAssignment) {
+fn write_current(out: &mut Writer<'_>, value: &CurrentAssignment) {
     out.i32(value.epoch);
     out.i32(value.previous_epoch);
     out.i8(value.state.code());
     write_owned(out, &value.assigned);
     write_owned(out, &value.pending_revocation);
-    out.no_tagged(FLEXIBLE);
+    out.tag_count(0);
 }
 
-fn write_owned(out: &mut Writer, owned: &Owned) {
-    out.count(FLEXIBLE, owned.len());
+fn write_owned(out: &mut Writer<'_>, owned: &Owned) {
+    out.long_length(owned.len());
     for (topic, partitions) in owned {
-        out.raw(&topic.0);
+        out.uuid(topic.0);
         write_numbers(out, partitions.keys());
         tag_zero(out, |out| write_numbers(out, partitions.values()));
     }
 }
 
-fn read_current(reader: &mut Reader) -> Result<CurrentAssignment, WireError> {
+fn read_current(reader: &mut Reader<'_>) -> Result<CurrentAssignment, WireError> {
     let epoch = reader.i32()?;
     let previous_epoch = reader.i32()?;
     let state = MemberState::from_code(reader.i8()?);
     let assigned = read_owned(reader, epoch)?;
     let pending_revocation = read_owned(reader, epoch)?;
-    reader.skip_tagged(FLEXIBLE)?;
+    reader.skip_tags()?;
     Ok(CurrentAssignment {
         epoch,
         previous_epoch,
@@ -419,14 +418,14 @@ fn read_current(reader: &mut Reader) -> Result<CurrentAssignment, WireError> {
 
 /// Without assignment epochs, or with fewer or more than partitions, the member's epoch counts;
 /// that of a static member that is away counts as zero.
-fn read_owned(reader: &mut Reader, member_epoch: i32) -> Result<Owned, WireError> {
+fn read_owned(reader: &mut Reader<'_>, member_epoch: i32) -> Result<Owned, WireError> {
     let topics = list(reader, TOPIC_BYTES, |reader| {
         let topic = TopicId(reader.uuid()?);
         let partitions = list(reader, 4, Reader::i32)?;
         let mut epochs = None;
-        reader.tagged(FLEXIBLE, |tag, field| {
+        reader.visit_tags(|tag, mut field| {
             if tag == 0 {
-                epochs = read_epochs(field)?;
+                epochs = read_epochs(&mut field)?;
             }
             Ok(())
         })?;
@@ -448,8 +447,8 @@ fn read_owned(reader: &mut Reader, member_epoch: i32) -> Result<Owned, WireError
     Ok(owned)
 }
 
-fn read_epochs(field: &mut Reader) -> Result<Option<Vec<i32>>, WireError> {
-    let Some(count) = field.nullable_count(FLEXIBLE, 4)? else {
+fn read_epochs(field: &mut Reader<'_>) -> Result<Option<Vec<i32>>, WireError> {
+    let Some(count) = field.nullable_array_len(4)? else {
         return Ok(None);
     };
     (0..count)
@@ -458,20 +457,20 @@ fn read_epochs(field: &mut Reader) -> Result<Option<Vec<i32>>, WireError> {
         .map(Some)
 }
 
-fn write_regex(out: &mut Writer, value: &ResolvedRegex) {
+fn write_regex(out: &mut Writer<'_>, value: &ResolvedRegex) {
     write_texts(out, &value.topics);
     out.i64(value.version);
     out.i64(value.timestamp_ms);
-    out.no_tagged(FLEXIBLE);
+    out.tag_count(0);
 }
 
-fn read_regex(reader: &mut Reader) -> Result<ResolvedRegex, WireError> {
+fn read_regex(reader: &mut Reader<'_>) -> Result<ResolvedRegex, WireError> {
     let resolved = ResolvedRegex {
         topics: list(reader, 1, text)?.into_iter().collect(),
         version: reader.i64()?,
         timestamp_ms: reader.i64()?,
     };
-    reader.skip_tagged(FLEXIBLE)?;
+    reader.skip_tags()?;
     Ok(resolved)
 }
 

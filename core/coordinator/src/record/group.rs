@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_model::codec::wire::{Reader, WireError};
 
-use super::wire::{Format, Reader, WireError, Writer};
+use super::{copied_bytes, versioned};
 
 /// Version that is written: the latest that Kafka itself writes.
 const WRITTEN_VERSION: i16 = 3;
@@ -48,54 +49,49 @@ pub(crate) struct MemberMetadata {
 }
 
 pub(super) fn encode_key(version: i16, group_id: &str) -> Bytes {
-    let mut writer = Writer::versioned(version);
-    writer.string(Format::Classic, group_id);
-    writer.finish()
+    versioned(version, false, |writer| {
+        writer.string(group_id);
+    })
 }
 
 impl GroupMetadataValue {
     pub(super) fn encode(&self) -> Bytes {
-        let format = Format::Classic;
-        let mut writer = Writer::versioned(WRITTEN_VERSION);
-        writer.string(format, &self.protocol_type);
-        writer.i32(self.generation);
-        writer.nullable_string(format, self.protocol.as_deref());
-        writer.nullable_string(format, self.leader.as_deref());
-        writer.i64(self.state_ms);
-        writer.count(format, self.members.len());
-        for member in &self.members {
-            writer.string(format, &member.member_id);
-            writer.nullable_string(format, member.instance_id.as_deref());
-            writer.string(format, &member.client_id);
-            writer.string(format, &member.client_host);
-            writer.i32(member.rebalance_timeout_ms);
-            writer.i32(member.session_timeout_ms);
-            writer.bytes(format, &member.subscription);
-            writer.bytes(format, &member.assignment);
-        }
-        writer.finish()
+        versioned(WRITTEN_VERSION, false, |writer| {
+            writer.string(&self.protocol_type);
+            writer.i32(self.generation);
+            writer.nullable_string(self.protocol.as_deref());
+            writer.nullable_string(self.leader.as_deref());
+            writer.i64(self.state_ms);
+            writer.long_length(self.members.len());
+            for member in &self.members {
+                writer.string(&member.member_id);
+                writer.nullable_string(member.instance_id.as_deref());
+                writer.string(&member.client_id);
+                writer.string(&member.client_host);
+                writer.i32(member.rebalance_timeout_ms);
+                writer.i32(member.session_timeout_ms);
+                writer.bytes(&member.subscription);
+                writer.bytes(&member.assignment);
+            }
+        })
     }
 
-    pub(super) fn decode(version: i16, reader: &mut Reader) -> Result<Option<Self>, WireError> {
+    pub(super) fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Option<Self>, WireError> {
         if !(0..=4).contains(&version) {
             return Ok(None);
         }
-        let format = if version >= 4 {
-            Format::Flexible
-        } else {
-            Format::Classic
-        };
-        let protocol_type = reader.string(format)?;
+        let reader = &mut reader.with_flexible(version >= 4);
+        let protocol_type = reader.string()?.to_owned();
         let generation = reader.i32()?;
-        let protocol = reader.nullable_string(format)?;
-        let leader = reader.nullable_string(format)?.map(Arc::from);
+        let protocol = reader.nullable_string()?.map(str::to_owned);
+        let leader = reader.nullable_string()?.map(Arc::from);
         let state_ms = if version >= 2 { reader.i64()? } else { -1 };
-        let count = reader.count(format, MemberMetadata::LEAST_BYTES)?;
+        let count = reader.array_len(MemberMetadata::LEAST_BYTES)?;
         let mut members = Vec::new();
         for _ in 0..count {
-            members.push(MemberMetadata::decode(version, format, reader)?);
+            members.push(MemberMetadata::decode(version, reader)?);
         }
-        reader.skip_tagged(format)?;
+        reader.skip_tags()?;
         Ok(Some(Self {
             protocol_type,
             generation,
@@ -111,20 +107,20 @@ impl MemberMetadata {
     /// A member of any version takes at least this: five lengths of a byte each and a timeout.
     const LEAST_BYTES: usize = 9;
 
-    fn decode(version: i16, format: Format, reader: &mut Reader) -> Result<Self, WireError> {
-        let member_id = reader.string(format)?.into();
+    fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, WireError> {
+        let member_id = reader.string()?.into();
         let instance_id = if version >= 3 {
-            reader.nullable_string(format)?.map(Arc::from)
+            reader.nullable_string()?.map(Arc::from)
         } else {
             None
         };
-        let client_id = reader.string(format)?.into();
-        let client_host = reader.string(format)?.into();
+        let client_id = reader.string()?.into();
+        let client_host = reader.string()?.into();
         let rebalance_timeout_ms = if version >= 1 { reader.i32()? } else { -1 };
         let session_timeout_ms = reader.i32()?;
-        let subscription = reader.bytes(format)?;
-        let assignment = reader.bytes(format)?;
-        reader.skip_tagged(format)?;
+        let subscription = copied_bytes(reader)?;
+        let assignment = copied_bytes(reader)?;
+        reader.skip_tags()?;
         Ok(Self {
             member_id,
             instance_id,

@@ -7,14 +7,15 @@
 mod consumer;
 mod group;
 mod offset;
-mod wire;
 
 use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use chronik_model::codec::wire::{Reader, WireError, Writer};
 
 pub(crate) use consumer::{ConsumerChange, ConsumerRecord, GroupEpoch, ResolvedRegex, TargetEpoch};
 pub(crate) use group::{GroupMetadataValue, MemberMetadata};
 pub(crate) use offset::OffsetValue;
-pub(crate) use wire::{Format, Reader, WireError, Writer};
 
 use crate::outcome::Record;
 
@@ -109,7 +110,7 @@ impl CoordinatorRecord {
 
     /// From bytes.
     pub(crate) fn decode(record: &Record) -> Result<Self, RecordError> {
-        let mut key = Reader::new(record.key.clone());
+        let mut key = Reader::new(&record.key, false);
         let version = key.i16().map_err(RecordError::Key)?;
         if OFFSET_KEYS.contains(&version) {
             let (group_id, topic, partition) =
@@ -122,7 +123,7 @@ impl CoordinatorRecord {
             });
         }
         if version == GROUP_KEY {
-            let group_id = key.string(Format::Classic).map_err(RecordError::Key)?;
+            let group_id = key.string().map_err(RecordError::Key)?;
             return Ok(Self::GroupMetadata {
                 group_id: group_id.into(),
                 value: decode_value(version, record, GroupMetadataValue::decode)?,
@@ -132,17 +133,36 @@ impl CoordinatorRecord {
     }
 }
 
+/// Writes a key or a value: its version, and then the fields that `write` adds.
+pub(crate) fn versioned(
+    version: i16,
+    flexible: bool,
+    write: impl FnOnce(&mut Writer<'_>),
+) -> Bytes {
+    let mut bytes = BytesMut::new();
+    let mut writer = Writer::new(&mut bytes, flexible);
+    writer.i16(version);
+    write(&mut writer);
+    bytes.freeze()
+}
+
+/// Reads bytes as a copy, so that a group does not keep the whole record in memory.
+fn copied_bytes(reader: &mut Reader<'_>) -> Result<Bytes, WireError> {
+    let bytes = reader.nullable_slice()?.ok_or(WireError::UnexpectedNull)?;
+    Ok(Bytes::copy_from_slice(bytes))
+}
+
 /// Reads the value of `record`, if it has one. `decode` gets the value's version, and says none to
 /// versions that it does not know.
 pub(crate) fn decode_value<T>(
     key: i16,
     record: &Record,
-    decode: impl FnOnce(i16, &mut Reader) -> Result<Option<T>, WireError>,
+    decode: impl FnOnce(i16, &mut Reader<'_>) -> Result<Option<T>, WireError>,
 ) -> Result<Option<T>, RecordError> {
     let Some(value) = &record.value else {
         return Ok(None);
     };
-    let mut reader = Reader::new(value.clone());
+    let mut reader = Reader::new(value, false);
     let bad = |error| RecordError::Value { key, error };
     let version = reader.i16().map_err(bad)?;
     let value = decode(version, &mut reader).map_err(bad)?;

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_model::codec::wire::{Reader, WireError};
 use chronik_model::{Offset, TopicId};
 
-use super::wire::{Format, Reader, WireError, Writer};
+use super::versioned;
 
 /// Tag of the topic id in version 4.
 const TOPIC_ID_TAG: u32 = 0;
@@ -28,16 +29,16 @@ pub(crate) struct OffsetValue {
 }
 
 pub(super) fn encode_key(version: i16, group_id: &str, topic: &str, partition: i32) -> Bytes {
-    let mut writer = Writer::versioned(version);
-    writer.string(Format::Classic, group_id);
-    writer.string(Format::Classic, topic);
-    writer.i32(partition);
-    writer.finish()
+    versioned(version, false, |writer| {
+        writer.string(group_id);
+        writer.string(topic);
+        writer.i32(partition);
+    })
 }
 
-pub(super) fn decode_key(key: &mut Reader) -> Result<(Arc<str>, Arc<str>, i32), WireError> {
-    let group_id = key.string(Format::Classic)?;
-    let topic = key.string(Format::Classic)?;
+pub(super) fn decode_key(key: &mut Reader<'_>) -> Result<(Arc<str>, Arc<str>, i32), WireError> {
+    let group_id = key.string()?;
+    let topic = key.string()?;
     Ok((group_id.into(), topic.into(), key.i32()?))
 }
 
@@ -47,47 +48,43 @@ impl OffsetValue {
         let Some(expire_ms) = self.expire_ms else {
             return self.encode_v4();
         };
-        let mut writer = Writer::versioned(1);
-        writer.i64(self.offset.0);
-        writer.string(Format::Classic, &self.metadata);
-        writer.i64(self.commit_ms);
-        writer.i64(expire_ms);
-        writer.finish()
+        versioned(1, false, |writer| {
+            writer.i64(self.offset.0);
+            writer.string(&self.metadata);
+            writer.i64(self.commit_ms);
+            writer.i64(expire_ms);
+        })
     }
 
     fn encode_v4(&self) -> Bytes {
-        let mut writer = Writer::versioned(4);
-        writer.i64(self.offset.0);
-        writer.i32(self.leader_epoch);
-        writer.string(Format::Flexible, &self.metadata);
-        writer.i64(self.commit_ms);
-        if self.topic_id == TopicId::ZERO {
-            writer.uvarint(0);
-        } else {
-            writer.uvarint(1);
-            writer.uvarint(TOPIC_ID_TAG);
-            writer.uvarint(16);
-            writer.raw(&self.topic_id.0);
-        }
-        writer.finish()
+        versioned(4, true, |writer| {
+            writer.i64(self.offset.0);
+            writer.i32(self.leader_epoch);
+            writer.string(&self.metadata);
+            writer.i64(self.commit_ms);
+            if self.topic_id == TopicId::ZERO {
+                writer.tag_count(0);
+            } else {
+                writer.tag_count(1);
+                writer.unsigned_varint(TOPIC_ID_TAG);
+                writer.unsigned_varint(16);
+                writer.uuid(self.topic_id.0);
+            }
+        })
     }
 
-    pub(super) fn decode(version: i16, reader: &mut Reader) -> Result<Option<Self>, WireError> {
+    pub(super) fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Option<Self>, WireError> {
         if !(0..=4).contains(&version) {
             return Ok(None);
         }
-        let format = if version >= 4 {
-            Format::Flexible
-        } else {
-            Format::Classic
-        };
+        let reader = &mut reader.with_flexible(version >= 4);
         let offset = Offset(reader.i64()?);
         let leader_epoch = if version >= 3 { reader.i32()? } else { -1 };
-        let metadata = reader.string(format)?.into_boxed_str();
+        let metadata = reader.string()?.into();
         let commit_ms = reader.i64()?;
         let expire_ms = if version == 1 { reader.i64()? } else { -1 };
         let mut topic_id = TopicId::ZERO;
-        reader.tagged(format, |tag, field| {
+        reader.visit_tags(|tag, mut field| {
             if tag == TOPIC_ID_TAG {
                 topic_id = TopicId(field.uuid()?);
             }

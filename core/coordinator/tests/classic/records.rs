@@ -212,17 +212,17 @@ fn records_that_can_not_be_read_say_why_and_change_nothing() {
     check(
         GROUP_KEY,
         "0003 0000 00000000 ffff ffff 0000000000000000 7fffffff",
-        "length",
+        "an array claims",
     );
     check(
         GROUP_KEY,
         "0004 01 00000000 00 00 0000000000000000 ffffffff0f",
-        "length",
+        "an array claims",
     );
     check(
         OFFSET_KEY,
         "0004 0000000000000005 00000009 ffffffffff",
-        "length",
+        "varint",
     );
 }
 

@@ -20,7 +20,9 @@ impl<'a> Writer<'a> {
     }
 
     /// Bytes that are in the buffer so far.
-    pub(crate) fn position(&self) -> usize {
+    #[must_use]
+    #[inline]
+    pub fn position(&self) -> usize {
         self.out.len()
     }
 
