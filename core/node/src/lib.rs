@@ -28,6 +28,7 @@ pub use chronik_controller::{
     Recovered as RecoveredMetadata, RegisterBroker, SnapshotPolicy,
 };
 pub use chronik_coordinator::{CommittedOffset, GroupStatus};
+pub use chronik_protocol::ApiKey;
 pub use chronik_protocol::frame::{FrameError, FrameLimits, FrameReader};
 pub use config_validator::{RegistryValidator, controller_settings, snapshot_policy};
 pub use directory::{Directory, DirectoryInput};

@@ -46,7 +46,7 @@ pub(super) fn handle(
 fn reassign_topic(context: &Context<'_>, asked: ReassignableTopic) -> ReassignableTopicResponse {
     let topic = find_topic(context.view, TopicRef::Name(asked.name.as_str())).ok();
     let partitions = asked.partitions.into_iter().map(|partition| {
-        let (code, message) = verdict(&reassign(topic, &partition));
+        let (code, message) = verdict(&reassign(topic.map(AsRef::as_ref), &partition));
         ReassignablePartitionResponse::default()
             .with_partition_index(partition.partition_index)
             .with_error_code(code)

@@ -16,9 +16,9 @@ use chronik_protocol::messages::{
     BrokerId, FindCoordinatorRequest, FindCoordinatorResponse, StrBytes,
 };
 
-use super::groups::OFFSETS_TOPIC;
 use super::support::{NO_TRANSACTIONS, ReplyTo, broker, decode, no_transactions, results, text};
 use super::{Context, HandlerError, Outcome, Request, groups};
+use crate::shard::OFFSETS_TOPIC;
 use crate::view::ClusterView;
 
 const GROUP: i8 = 0;

@@ -17,10 +17,8 @@ use chronik_protocol::messages::{GroupId, StrBytes};
 use super::{Context, HandlerError, Outcome, support};
 use crate::error_code;
 use crate::messages::PartitionAnswer;
+use crate::shard::OFFSETS_TOPIC;
 use crate::view::ClusterView;
-
-/// The topic whose partitions hold the groups.
-pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// The partition of `__consumer_offsets` that owns a group, if this broker leads it.
 ///

@@ -12,10 +12,11 @@ use chronik_protocol::messages::{
     GroupId, ListGroupsRequest, ListGroupsResponse, StrBytes, list_groups_response,
 };
 
-use super::groups::{OFFSETS_TOPIC, read};
+use super::groups::read;
 use super::support::{ReplyTo, decode, find_topic, led_partition, text};
 use super::{Context, HandlerError, Outcome, Request};
 use crate::messages::PartitionAnswer;
+use crate::shard::OFFSETS_TOPIC;
 
 pub(super) fn handle(
     context: &Context<'_>,

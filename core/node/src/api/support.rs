@@ -1,6 +1,8 @@
 //! What several handlers need: bodies in and out, topics and brokers of the view, and requests that
 //! go to the controller.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use chronik_controller::{ControllerReply, RequestError, TopicImage};
 use chronik_model::rights::Operation::{
@@ -155,7 +157,7 @@ pub(super) fn results<K, V>(
 pub(crate) fn find_topic<'a>(
     view: &'a ClusterView,
     topic: TopicRef<'_>,
-) -> Result<&'a TopicImage, ErrorCode> {
+) -> Result<&'a Arc<TopicImage>, ErrorCode> {
     let (found, otherwise) = match topic {
         TopicRef::Name(name) => (
             view.image.topic_by_name(name),
@@ -163,7 +165,7 @@ pub(crate) fn find_topic<'a>(
         ),
         TopicRef::Id(topic_id) => (view.image.topic(topic_id), ErrorCode::UnknownTopicId),
     };
-    found.map(|topic| &**topic).ok_or(otherwise)
+    found.ok_or(otherwise)
 }
 
 /// The partition of a topic, if it exists and this broker leads it.

@@ -17,20 +17,17 @@ mod responses;
 mod slot;
 
 use std::iter::repeat_n;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_controller::TopicImage;
 use chronik_model::{ErrorCode, Now, TopicPartition, mutant};
-use chronik_protocol::TopicRef;
 use chronik_protocol::produce::ProduceRequest;
 
 use super::{CloseReason, Frontend, FrontendOutput, Observation, Slot};
+use crate::api::support::find_topic;
 use crate::api::{HandlerError, Request};
 use crate::messages::{
     ConnectionId, Noted, NotedTraffic, Pieces, ProduceRun, Produced, ShardId, ShardRequest, Ticket,
 };
-use crate::view::ClusterView;
 use check::TopicChecks;
 pub(crate) use familiar::Familiar;
 pub(crate) use responses::Responses;
@@ -117,20 +114,23 @@ impl Frontend {
         for (topic_number, topic) in (0..).zip(produce.topics.clone()) {
             let known = find_topic(view, topic.topic);
             let checks = known.map(|known| TopicChecks::new(view, known, now, version));
-            let labels = repeat_n(TopicLabel::of(known, topic.topic), topic.partitions.len());
+            let labels = repeat_n(
+                TopicLabel::of(known.ok(), topic.topic),
+                topic.partitions.len(),
+            );
             for (partition, label) in topic.partitions.zip(labels) {
                 let index = partition.index;
                 unpacked_bytes += scratch.take_unpacked_bytes();
                 let checked = match (refused, &checks) {
                     (Some(error), _) => Err(PartResult::Failed(error)),
-                    (None, Some(_)) if unpacked_bytes > MOST_UNPACKED_BYTES => {
+                    (None, Ok(_)) if unpacked_bytes > MOST_UNPACKED_BYTES => {
                         Err(PartResult::Failed(ErrorCode::MessageTooLarge))
                     }
-                    (None, Some(checks)) => {
+                    (None, Ok(checks)) => {
                         let ticket = ticket.of_part(number);
                         checks.check((ticket, arrival.waits_for()), partition, scratch)
                     }
-                    (None, None) => Err(PartResult::Failed(unknown(topic.topic))),
+                    (None, Err(unknown)) => Err(PartResult::Failed(*unknown)),
                 };
                 parts.push(Part {
                     topic: label,
@@ -253,20 +253,6 @@ impl Frontend {
             out.push(FrontendOutput::Send(id, Pieces::One(bytes)));
             self.look_at(id);
         }
-    }
-}
-
-fn find_topic<'a>(view: &'a ClusterView, topic: TopicRef<'_>) -> Option<&'a Arc<TopicImage>> {
-    match topic {
-        TopicRef::Name(name) => view.image.topic_by_name(name),
-        TopicRef::Id(id) => view.image.topic(id),
-    }
-}
-
-const fn unknown(topic: TopicRef<'_>) -> ErrorCode {
-    match topic {
-        TopicRef::Name(_) => ErrorCode::UnknownTopicOrPartition,
-        TopicRef::Id(_) => ErrorCode::UnknownTopicId,
     }
 }
 

@@ -1,5 +1,7 @@
 //! Requests by API key and version.
 
+use chronik_node::ApiKey;
+
 use super::histogram::Counter;
 
 /// How often each version of each API was asked for, with one writer. What lies outside the table
@@ -57,7 +59,9 @@ fn index(api_key: i16, version: i16) -> Option<usize> {
 
 /// Kafka's name of an API, as its metrics have it.
 pub(super) fn api_name(api_key: usize) -> &'static str {
-    API_NAMES.get(api_key).copied().unwrap_or(OTHER)
+    let known = i16::try_from(api_key).ok().and_then(ApiKey::from_i16);
+    let removed = || REMOVED.get(api_key.checked_sub(4)?).copied();
+    known.map(ApiKey::name).or_else(removed).unwrap_or(OTHER)
 }
 
 /// Rows of the table; Kafka 4.3 ends at key 92.
@@ -71,100 +75,12 @@ pub(super) const OTHER: &str = "Other";
 pub(super) const PRODUCE: usize = 0;
 pub(super) const FETCH: usize = 1;
 
-const API_NAMES: &[&str] = &[
-    "Produce",
-    "Fetch",
-    "ListOffsets",
-    "Metadata",
+/// APIs 4 to 7, which Kafka 4 removed.
+const REMOVED: [&str; 4] = [
     "LeaderAndIsr",
     "StopReplica",
     "UpdateMetadata",
     "ControlledShutdown",
-    "OffsetCommit",
-    "OffsetFetch",
-    "FindCoordinator",
-    "JoinGroup",
-    "Heartbeat",
-    "LeaveGroup",
-    "SyncGroup",
-    "DescribeGroups",
-    "ListGroups",
-    "SaslHandshake",
-    "ApiVersions",
-    "CreateTopics",
-    "DeleteTopics",
-    "DeleteRecords",
-    "InitProducerId",
-    "OffsetForLeaderEpoch",
-    "AddPartitionsToTxn",
-    "AddOffsetsToTxn",
-    "EndTxn",
-    "WriteTxnMarkers",
-    "TxnOffsetCommit",
-    "DescribeAcls",
-    "CreateAcls",
-    "DeleteAcls",
-    "DescribeConfigs",
-    "AlterConfigs",
-    "AlterReplicaLogDirs",
-    "DescribeLogDirs",
-    "SaslAuthenticate",
-    "CreatePartitions",
-    "CreateDelegationToken",
-    "RenewDelegationToken",
-    "ExpireDelegationToken",
-    "DescribeDelegationToken",
-    "DeleteGroups",
-    "ElectLeaders",
-    "IncrementalAlterConfigs",
-    "AlterPartitionReassignments",
-    "ListPartitionReassignments",
-    "OffsetDelete",
-    "DescribeClientQuotas",
-    "AlterClientQuotas",
-    "DescribeUserScramCredentials",
-    "AlterUserScramCredentials",
-    "Vote",
-    "BeginQuorumEpoch",
-    "EndQuorumEpoch",
-    "DescribeQuorum",
-    "AlterPartition",
-    "UpdateFeatures",
-    "Envelope",
-    "FetchSnapshot",
-    "DescribeCluster",
-    "DescribeProducers",
-    "BrokerRegistration",
-    "BrokerHeartbeat",
-    "UnregisterBroker",
-    "DescribeTransactions",
-    "ListTransactions",
-    "AllocateProducerIds",
-    "ConsumerGroupHeartbeat",
-    "ConsumerGroupDescribe",
-    "ControllerRegistration",
-    "GetTelemetrySubscriptions",
-    "PushTelemetry",
-    "AssignReplicasToDirs",
-    "ListConfigResources",
-    "DescribeTopicPartitions",
-    "ShareGroupHeartbeat",
-    "ShareGroupDescribe",
-    "ShareFetch",
-    "ShareAcknowledge",
-    "AddRaftVoter",
-    "RemoveRaftVoter",
-    "UpdateRaftVoter",
-    "InitializeShareGroupState",
-    "ReadShareGroupState",
-    "WriteShareGroupState",
-    "DeleteShareGroupState",
-    "ReadShareGroupStateSummary",
-    "StreamsGroupHeartbeat",
-    "StreamsGroupDescribe",
-    "DescribeShareGroupOffsets",
-    "AlterShareGroupOffsets",
-    "DeleteShareGroupOffsets",
 ];
 
 #[cfg(test)]
@@ -175,6 +91,7 @@ mod tests {
     fn names_stand_at_their_keys() {
         for (key, name) in [
             (0, "Produce"),
+            (7, "ControlledShutdown"),
             (18, "ApiVersions"),
             (22, "InitProducerId"),
             (44, "IncrementalAlterConfigs"),
