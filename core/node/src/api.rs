@@ -20,6 +20,7 @@ use crate::messages::{Client, PartitionAnswer, PartitionOp};
 use crate::view::{ClusterView, Identity};
 use Purpose::Clients;
 
+pub(crate) mod addresses;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;

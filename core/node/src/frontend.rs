@@ -39,6 +39,9 @@ use timers::Timers;
 /// Producer ids that a frontend takes at once, so that few producers have to wait for the controller.
 const PRODUCER_ID_BLOCK: i32 = 1000;
 
+/// The name of the listener through which followers fetch.
+pub const BROKER_LISTENER: &str = "BROKER";
+
 /// How a frontend is set up.
 #[derive(Debug, Clone)]
 pub struct FrontendConfig {
@@ -319,15 +322,14 @@ impl Frontend {
         self.connection(ticket.connection)?.slot(ticket.request)
     }
 
-    /// A connection, and where the responses of its produces are written.
-    pub(crate) fn connection_and_responses(
-        &mut self,
-        id: ConnectionId,
-    ) -> (Option<&mut Connection>, &mut Responses) {
-        let place = self.connections.get_mut(id.index as usize);
-        let connection = place.and_then(Option::as_mut);
-        let connection = connection.filter(|connection| connection.id == id);
-        (connection, &mut self.produce_responses)
+    /// Whether a connection may be that of a follower: it came in on the listener for brokers. A cluster without a
+    /// listener of that name replicates through any. Elsewhere a Fetch is a consumer's, whatever replica id it names.
+    pub(crate) fn is_from_broker(&mut self, id: ConnectionId) -> bool {
+        let used = self.client(id).listener;
+        let identity = &self.config.identity;
+        let mut listeners = identity.listeners.iter();
+        let for_brokers = listeners.position(|each| each.listener == BROKER_LISTENER);
+        identity.nodes > 1 && for_brokers.is_none_or(|index| index == used)
     }
 
     fn connected(&mut self, id: ConnectionId, client: Client) {
@@ -368,8 +370,7 @@ impl Frontend {
     }
 
     fn connection(&mut self, id: ConnectionId) -> Option<&mut Connection> {
-        let place = self.connections.get_mut(id.index as usize)?;
-        place.as_mut().filter(|connection| connection.id == id)
+        Connection::find(&mut self.connections, id)
     }
 
     fn frame(&mut self, now: Now, id: ConnectionId, frame: Bytes, out: &mut Vec<FrontendOutput>) {
@@ -701,34 +702,38 @@ impl Frontend {
         }
     }
 
-    /// Makes sure that a timer runs for the oldest produce of a connection: one, however many are in
-    /// flight, as they give up in the order in which they came, or nearly so.
-    pub(crate) fn watch_produce(&mut self, ticket: Ticket) {
-        let Some(connection) = self.connection(ticket.connection) else {
-            return;
-        };
-        if connection.produce_timer.is_some() {
+    /// Makes sure that the connection's timer runs out by `deadline`. One timer serves all its Produce requests.
+    pub(crate) fn watch_produce(&mut self, ticket: Ticket, deadline: Mono) {
+        let connection = self.connection(ticket.connection);
+        let timer = &mut connection
+            .expect("a request in flight has a connection")
+            .produce_timer;
+        if timer.is_some_and(|(at, _)| at <= deadline) {
             return;
         }
-        if let Some((request, deadline)) = connection.oldest_produce() {
-            connection.produce_timer = Some((deadline, request));
-            self.timers.arm(deadline, Ticket { request, ..ticket });
+        if let Some((at, request)) = timer.replace((deadline, ticket.request)) {
+            self.timers.disarm(at, Ticket { request, ..ticket });
         }
+        self.timers.arm(deadline, ticket);
     }
 
-    /// Answers produces whose clients give up now, and times the next one.
+    /// Answers the Produce requests that have timed out, and times the next one.
     fn time_produces(&mut self, now: Now, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
-        while let Some(connection) = self.connection(id) {
-            connection.produce_timer = None;
-            let Some((request, deadline)) = connection.oldest_produce() else {
-                return;
-            };
+        let connection = self.connection(id);
+        let connection = connection.expect("timers end with their connection");
+        let timer = connection.produce_timer.take();
+        assert!(
+            timer.is_some_and(|(at, _)| at <= now.mono),
+            "a timer outlived its request"
+        );
+        let produces: Vec<_> = connection.produces().collect();
+        for (request, deadline) in produces {
             let ticket = self.ticket(id, request);
-            if deadline > now.mono {
-                self.watch_produce(ticket);
-                return;
+            if deadline <= now.mono {
+                self.produce_expired(now, ticket, out);
+            } else {
+                self.watch_produce(ticket, deadline);
             }
-            self.produce_expired(now, ticket, out);
         }
     }
 }

@@ -33,7 +33,8 @@ pub use chronik_protocol::frame::{FrameError, FrameLimits, FrameReader};
 pub use config_validator::{RegistryValidator, controller_settings, snapshot_policy};
 pub use directory::{Directory, DirectoryInput};
 pub use frontend::{
-    CloseReason, Frontend, FrontendConfig, FrontendInput, FrontendOutput, Notice, Observation,
+    BROKER_LISTENER, CloseReason, Frontend, FrontendConfig, FrontendInput, FrontendOutput, Notice,
+    Observation,
 };
 pub use loggers::{LogLevel, LoggerChange, Loggers, ROOT_LOGGER};
 pub use messages::{

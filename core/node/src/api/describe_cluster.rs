@@ -2,16 +2,15 @@
 //!
 //! - v1 asks for endpoints of brokers or of controllers (KIP-919); controllers have none that
 //!   clients could use, so those who ask a broker for them are sent away as Kafka does.
-//! - v2 also lists fenced brokers when asked (KIP-1073). No broker here is fenced.
+//! - v2 also lists fenced brokers when asked (KIP-1073).
 //! - The controller is this broker: it hands requests on to the active one.
 
 use chronik_model::ErrorCode;
 use chronik_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use chronik_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 
-use super::support::{
-    ALL_CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED, ReplyTo, brokers, decode, text,
-};
+use super::addresses::is_unfenced;
+use super::support::{ALL_CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED, ReplyTo, decode, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 const BROKERS: i8 = 1;
@@ -23,7 +22,7 @@ pub(super) fn handle(
 ) -> Result<Outcome, HandlerError> {
     let body: DescribeClusterRequest = decode(request)?;
     let response = match body.endpoint_type {
-        BROKERS => describe(context, body.include_cluster_authorized_operations),
+        BROKERS => describe(context, &body),
         CONTROLLERS => refuse(
             ErrorCode::MismatchedEndpointType,
             "this is an endpoint of a broker, not of a controller".to_owned(),
@@ -36,15 +35,22 @@ pub(super) fn handle(
     Ok(Outcome::Reply(ReplyTo::new(request).encode(&response)?))
 }
 
-fn describe(context: &Context<'_>, with_operations: bool) -> DescribeClusterResponse {
-    let brokers = brokers(context).into_iter().map(|broker| {
+fn describe(context: &Context<'_>, body: &DescribeClusterRequest) -> DescribeClusterResponse {
+    let brokers: Vec<_> = if body.include_fenced_brokers {
+        context.addresses().registered().collect()
+    } else {
+        context.addresses().live().collect()
+    };
+    let brokers = brokers.into_iter().map(|broker| {
+        let is_fenced = body.include_fenced_brokers && !is_unfenced(context.view, broker.node_id);
         DescribeClusterBroker::default()
             .with_broker_id(BrokerId(broker.node_id.0))
             .with_host(text(broker.host))
-            .with_port(i32::from(broker.port))
+            .with_port(broker.port)
             .with_rack(broker.rack.map(text))
+            .with_is_fenced(is_fenced)
     });
-    let operations = if with_operations {
+    let operations = if body.include_cluster_authorized_operations {
         ALL_CLUSTER_OPERATIONS
     } else {
         OPERATIONS_NOT_ASKED

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use chronik_controller::{PartitionImage, TopicImage};
-use chronik_model::{ErrorCode, NodeId, TopicName};
+use chronik_model::{ErrorCode, TopicName};
 use chronik_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
@@ -18,7 +18,8 @@ use chronik_protocol::messages::{
     StrBytes, uuid,
 };
 
-use super::support::{ALL_TOPIC_OPERATIONS, ReplyTo, decode, text};
+use super::addresses::Addresses;
+use super::support::{ALL_TOPIC_OPERATIONS, ReplyTo, broker_ids, decode, text};
 use super::{Context, HandlerError, Outcome, Request};
 use crate::view::ClusterView;
 
@@ -30,7 +31,7 @@ pub(super) fn handle(
 ) -> Result<Outcome, HandlerError> {
     let body: DescribeTopicPartitionsRequest = decode(request)?;
     let response = match Page::of(context.view, &body) {
-        Some(page) => page.fill(context.view),
+        Some(page) => page.fill(context.addresses()),
         None => refuse(body),
     };
     Ok(Outcome::Reply(ReplyTo::new(request).encode(&response)?))
@@ -83,7 +84,7 @@ impl Page {
         })
     }
 
-    fn fill(self, view: &ClusterView) -> DescribeTopicPartitionsResponse {
+    fn fill(self, addresses: Addresses<'_>) -> DescribeTopicPartitionsResponse {
         let mut left = self.limit;
         let mut topics = Vec::new();
         let mut next = None;
@@ -92,7 +93,7 @@ impl Page {
                 next = Some(cursor(name, 0));
                 break;
             }
-            let Some(topic) = view.image.topic_by_name(&name) else {
+            let Some(topic) = addresses.view.image.topic_by_name(&name) else {
                 if !self.all {
                     topics.push(absent(name));
                 }
@@ -103,7 +104,7 @@ impl Page {
             } else {
                 0
             };
-            let described = describe(view, topic, first, left);
+            let described = describe(addresses, topic, first, left);
             let end = first.saturating_add(described.partitions.len());
             left = left.saturating_sub(described.partitions.len());
             topics.push(described);
@@ -125,13 +126,14 @@ fn cursor(name: StrBytes, partition: usize) -> Cursor {
 }
 
 fn describe(
-    view: &ClusterView,
+    addresses: Addresses<'_>,
     topic: &TopicImage,
     first: usize,
     most: usize,
 ) -> DescribeTopicPartitionsResponseTopic {
     let indexed = (0..).zip(&topic.partitions).skip(first).take(most);
-    let partitions = indexed.map(|(index, partition)| describe_partition(view, index, partition));
+    let partitions =
+        indexed.map(|(index, partition)| describe_partition(addresses, index, partition));
     DescribeTopicPartitionsResponseTopic::default()
         .with_name(Some(wire::TopicName(text(topic.name.as_str()))))
         .with_topic_id(uuid(topic.id))
@@ -141,26 +143,20 @@ fn describe(
 }
 
 fn describe_partition(
-    view: &ClusterView,
+    addresses: Addresses<'_>,
     index: i32,
     partition: &PartitionImage,
 ) -> DescribeTopicPartitionsResponsePartition {
-    let ids = |nodes: &[NodeId]| nodes.iter().map(|node| BrokerId(node.0)).collect();
-    let is_offline = |node: &&NodeId| view.image.broker(**node).is_none();
-    let offline = partition.replicas.iter().filter(is_offline);
+    let leader = addresses.leader(partition);
     DescribeTopicPartitionsResponsePartition::default()
         .with_partition_index(index)
-        .with_leader_id(
-            partition
-                .leader
-                .map_or(NO_LEADER, |leader| BrokerId(leader.0)),
-        )
+        .with_leader_id(leader.map_or(NO_LEADER, |leader| BrokerId(leader.node_id.0)))
         .with_leader_epoch(partition.leader_epoch.0)
-        .with_replica_nodes(ids(&partition.replicas))
-        .with_isr_nodes(ids(&partition.isr))
+        .with_replica_nodes(broker_ids(&partition.replicas))
+        .with_isr_nodes(broker_ids(&partition.isr))
         .with_eligible_leader_replicas(Some(Vec::new()))
         .with_last_known_elr(Some(Vec::new()))
-        .with_offline_replicas(offline.map(|node| BrokerId(node.0)).collect())
+        .with_offline_replicas(broker_ids(&addresses.offline_replicas(partition)))
 }
 
 fn absent(name: StrBytes) -> DescribeTopicPartitionsResponseTopic {

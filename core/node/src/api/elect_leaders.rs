@@ -2,17 +2,18 @@
 //! to any replica where nobody leads.
 //!
 //! - v0 knows preferred replicas only and has no error of its own, v1 adds the election type.
-//! - Every partition has one replica: where it leads, which is where it runs, ELECTION_NOT_NEEDED.
-//!   Where it does not, nobody else can be elected.
+//! - The controller elects by itself, never on request. A partition that needs no election, or has no candidate, gets
+//!   Kafka's code for that. An election that would be possible is INVALID_REQUEST, with the reason.
 //! - Null partitions mean all of them, of which those that need no election are left out.
 
 use chronik_controller::{PartitionImage, RequestError};
-use chronik_model::{ErrorCode, PartitionIndex};
+use chronik_model::{ErrorCode, NodeId, PartitionIndex};
 use chronik_protocol::TopicRef;
 use chronik_protocol::messages::elect_leaders_request::TopicPartitions;
 use chronik_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use chronik_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
 
+use super::addresses::is_unfenced;
 use super::support::{ReplyTo, decode, find_topic, text, verdict};
 use super::{Context, HandlerError, Outcome, Request};
 use crate::error_code::refusal;
@@ -60,7 +61,7 @@ fn elect_named(
             .ok()
             .and_then(|topic| topic.partition(PartitionIndex(index)));
         let elected = match found {
-            Some(partition) => elect(partition, election_type),
+            Some(partition) => elect(context, partition, election_type),
             None => Err(refusal(
                 ErrorCode::UnknownTopicOrPartition,
                 // A name can be long, and stand before very many partitions.
@@ -79,7 +80,7 @@ fn elect_all(context: &Context<'_>, election_type: i8) -> Vec<ReplicaElectionRes
     let topics = context.view.image.topics().filter_map(|topic| {
         let partitions = (0..).zip(&topic.partitions);
         let results = partitions.filter_map(|(index, partition)| {
-            let elected = elect(partition, election_type);
+            let elected = elect(context, partition, election_type);
             let is_needed = elected
                 .as_ref()
                 .is_err_and(|error| error.code != ErrorCode::ElectionNotNeeded);
@@ -95,12 +96,22 @@ fn elect_all(context: &Context<'_>, election_type: i8) -> Vec<ReplicaElectionRes
     topics.collect()
 }
 
-fn elect(partition: &PartitionImage, election_type: i8) -> Result<(), RequestError> {
+fn elect(
+    context: &Context<'_>,
+    partition: &PartitionImage,
+    election_type: i8,
+) -> Result<(), RequestError> {
     let preferred = partition.replicas.first().copied();
+    let is_live = |node: &NodeId| is_unfenced(context.view, *node);
+    let can_lead = |node: NodeId| is_live(&node) && partition.isr.contains(&node);
     let refused = match election_type {
         PREFERRED if partition.leader.is_some() && partition.leader == preferred => refusal(
             ErrorCode::ElectionNotNeeded,
             "the preferred replica leads already",
+        ),
+        PREFERRED if preferred.is_some_and(can_lead) => refusal(
+            ErrorCode::InvalidRequest,
+            "elections on request are not supported: the controller returns leadership by itself",
         ),
         PREFERRED => refusal(
             ErrorCode::PreferredLeaderNotAvailable,
@@ -109,6 +120,10 @@ fn elect(partition: &PartitionImage, election_type: i8) -> Result<(), RequestErr
         UNCLEAN if partition.leader.is_some() => {
             refusal(ErrorCode::ElectionNotNeeded, "there is a leader already")
         }
+        UNCLEAN if partition.replicas.iter().any(is_live) => refusal(
+            ErrorCode::InvalidRequest,
+            "elections on request are not supported: the partition waits for an eligible replica",
+        ),
         UNCLEAN => refusal(
             ErrorCode::EligibleLeadersNotAvailable,
             "no replica is available",

@@ -10,16 +10,16 @@
 //! - Share groups and unknown key types are INVALID_REQUEST.
 
 use chronik_controller::{ControllerReply, ControllerRequest, CreateTopics, NewTopic};
-use chronik_model::{ErrorCode, NodeId};
+use chronik_model::ErrorCode;
+use chronik_protocol::NodeEndpoint;
 use chronik_protocol::messages::find_coordinator_response::Coordinator;
 use chronik_protocol::messages::{
     BrokerId, FindCoordinatorRequest, FindCoordinatorResponse, StrBytes,
 };
 
-use super::support::{NO_TRANSACTIONS, ReplyTo, broker, decode, no_transactions, results, text};
+use super::support::{NO_TRANSACTIONS, ReplyTo, decode, no_transactions, results, text};
 use super::{Context, HandlerError, Outcome, Request, groups};
 use crate::shard::OFFSETS_TOPIC;
-use crate::view::ClusterView;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -130,8 +130,8 @@ impl Question {
 }
 
 fn find(context: &Context<'_>, (key_type, many): (i8, bool), key: StrBytes) -> Coordinator {
-    let node = match key_type {
-        GROUP => leader_of_group(context.view, &key),
+    let address = match key_type {
+        GROUP => leader_of_group(context, &key),
         TRANSACTION if many => Err((ErrorCode::InvalidRequest, NO_TRANSACTIONS.to_owned())),
         TRANSACTION => Err((
             ErrorCode::TransactionalIdAuthorizationFailed,
@@ -146,16 +146,13 @@ fn find(context: &Context<'_>, (key_type, many): (i8, bool), key: StrBytes) -> C
             format!("unknown key type {unknown}"),
         )),
     };
-    let address = node.and_then(|node| {
-        broker(context, node)
-            .ok_or_else(|| unavailable("the coordinator's broker is not registered"))
-    });
+
     let answer = Coordinator::default().with_key(key);
     match address {
         Ok(broker) => answer
             .with_node_id(BrokerId(broker.node_id.0))
             .with_host(text(broker.host))
-            .with_port(i32::from(broker.port))
+            .with_port(broker.port)
             .with_error_message(None),
         Err((error, message)) => answer
             .with_node_id(BrokerId(-1))
@@ -166,15 +163,19 @@ fn find(context: &Context<'_>, (key_type, many): (i8, bool), key: StrBytes) -> C
     }
 }
 
-fn leader_of_group(view: &ClusterView, group_id: &str) -> Result<NodeId, (ErrorCode, String)> {
-    let topic = view
+fn leader_of_group<'a>(
+    context: &Context<'a>,
+    group_id: &str,
+) -> Result<NodeEndpoint<'a>, (ErrorCode, String)> {
+    let topic = context
+        .view
         .image
         .topic_by_name(OFFSETS_TOPIC)
         .ok_or_else(|| unavailable("the topic of groups can not be created at the moment"))?;
     let index = groups::partition_of(group_id, topic.partitions.len());
     let partition = topic.partition(index);
     partition
-        .and_then(|partition| partition.leader)
+        .and_then(|partition| context.addresses().leader(partition).ok())
         .ok_or_else(|| unavailable("the group's partition has no leader at the moment"))
 }
 

@@ -1,6 +1,6 @@
 //! ListConfigResources (API 74), v0 to v1 (KIP-1142): names of what may have configs.
 //!
-//! - v0 lists client metrics only, of which there are none; v1 also topics, brokers, their loggers
+//! - v0 lists client metrics only, of which there are none; v1 also topics, their loggers
 //!   and groups with configs.
 //! - No types mean all of them; a type that is not known is UNSUPPORTED_VERSION.
 
@@ -10,7 +10,7 @@ use chronik_protocol::messages::{
     ListConfigResourcesRequest, ListConfigResourcesResponse, StrBytes,
 };
 
-use super::support::{ReplyTo, brokers, decode, text};
+use super::support::{ReplyTo, decode, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 const TOPIC: i8 = 2;
@@ -55,7 +55,7 @@ fn names_of(context: &Context<'_>, resource_type: i8) -> Vec<StrBytes> {
             topics.map(|topic| text(topic.name.as_str())).collect()
         }
         BROKER | BROKER_LOGGER => {
-            let brokers = brokers(context).into_iter();
+            let brokers = context.addresses().live();
             brokers
                 .map(|broker| text(broker.node_id.0.to_string()))
                 .collect()

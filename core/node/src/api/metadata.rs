@@ -5,7 +5,11 @@
 //! - A topic that does not exist is created with the cluster's defaults, where the broker allows it
 //!   and from v4 the client does too. The reply then has the new topic as it is. Internal topics are
 //!   never created that way: they have a layout of their own, which their owners choose.
-//! - v5 lists offline replicas, of which there are none; v7 has leader epochs (KIP-320); v8 has
+//! - A topic that can not be created for lack of a controller or of live brokers is LEADER_NOT_AVAILABLE, so that
+//!   the client asks again.
+//! - Fenced brokers are left out. A partition without a live leader is LEADER_NOT_AVAILABLE. One whose leader lacks
+//!   the client's listener is LISTENER_NOT_FOUND from v6.
+//! - v5 lists offline replicas; v7 has leader epochs (KIP-320); v8 has
 //!   authorized operations on request (KIP-430), those of the cluster up to v10 only.
 //! - The controller is this broker: it hands requests on to the active one.
 
@@ -15,7 +19,7 @@ use bytes::Bytes;
 use chronik_controller::{
     ControllerReply, ControllerRequest, CreateTopics, NewTopic, PartitionImage, TopicImage,
 };
-use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
+use chronik_model::{ErrorCode, TopicId, TopicName};
 use chronik_protocol::TopicRef;
 use chronik_protocol::messages::metadata_request::MetadataRequestTopic;
 use chronik_protocol::messages::metadata_response::{
@@ -26,11 +30,13 @@ use chronik_protocol::messages::{
 };
 
 use super::support::{
-    ALL_CLUSTER_OPERATIONS, ALL_TOPIC_OPERATIONS, OPERATIONS_NOT_ASKED, ReplyTo, brokers, decode,
-    find_topic, results, text,
+    ALL_CLUSTER_OPERATIONS, ALL_TOPIC_OPERATIONS, OPERATIONS_NOT_ASKED, ReplyTo, broker_ids,
+    decode, find_topic, results, text,
 };
 use super::{Context, HandlerError, Outcome, Request};
 
+const FIRST_VERSION_WITH_OFFLINE_REPLICAS: i16 = 5;
+const FIRST_VERSION_WITH_LISTENER_NOT_FOUND: i16 = 6;
 const FIRST_VERSION_BY_ID: i16 = 12;
 const LAST_VERSION_WITH_CLUSTER_OPERATIONS: i16 = 10;
 const NO_LEADER: BrokerId = BrokerId(-1);
@@ -166,7 +172,7 @@ impl Question {
                 .view
                 .image
                 .topics()
-                .map(|topic| self.describe(topic))
+                .map(|topic| self.describe(context, topic))
                 .collect(),
             Topics::These(wanted) => wanted
                 .iter()
@@ -190,19 +196,21 @@ impl Question {
     ) -> MetadataResponseTopic {
         let found = match wanted {
             Wanted::Name(name) => find_topic(context.view, TopicRef::Name(name))
-                .map_err(|unknown| missing_topic(name, refused).unwrap_or(unknown)),
+                .map_err(|unknown| missing_topic(context, name, refused).unwrap_or(unknown)),
             Wanted::Id(id) => find_topic(context.view, TopicRef::Id(*id)),
             Wanted::Unreadable(_) => Err(ErrorCode::InvalidRequest),
         };
         match found {
-            Ok(topic) => self.describe(topic),
+            Ok(topic) => self.describe(context, topic),
             Err(error) => self.unknown(wanted, error),
         }
     }
 
-    fn describe(&self, topic: &TopicImage) -> MetadataResponseTopic {
+    fn describe(&self, context: &Context<'_>, topic: &TopicImage) -> MetadataResponseTopic {
         let partitions = (0..).zip(&topic.partitions);
-        let partitions = partitions.map(|(index, partition)| describe_partition(index, partition));
+        let partitions = partitions.map(|(index, partition)| {
+            describe_partition(context, self.reply.version, index, partition)
+        });
         MetadataResponseTopic::default()
             .with_name(Some(wire::TopicName(text(topic.name.as_str()))))
             .with_topic_id(uuid(topic.id))
@@ -260,7 +268,11 @@ impl Wanted {
 }
 
 /// Why a topic that is named is not there; `None` if nothing more is known.
-fn missing_topic(name: &str, refused: &BTreeMap<String, ErrorCode>) -> Option<ErrorCode> {
+fn missing_topic(
+    context: &Context<'_>,
+    name: &str,
+    refused: &BTreeMap<String, ErrorCode>,
+) -> Option<ErrorCode> {
     if TopicName::new(name).is_err() {
         return Some(ErrorCode::InvalidTopicException);
     }
@@ -271,17 +283,32 @@ fn missing_topic(name: &str, refused: &BTreeMap<String, ErrorCode>) -> Option<Er
         ErrorCode::RequestTimedOut,
         ErrorCode::TopicAlreadyExists,
     ];
-    Some(if undecided.contains(&code) {
+    let replicas = usize::try_from(context.view.broker.default_replication_factor);
+    let brokers_are_away = code == ErrorCode::InvalidReplicationFactor
+        && replicas.is_ok_and(|replicas| replicas <= context.identity.nodes);
+    Some(if brokers_are_away || undecided.contains(&code) {
         ErrorCode::LeaderNotAvailable
     } else {
         code
     })
 }
 
-fn describe_partition(index: i32, partition: &PartitionImage) -> MetadataResponsePartition {
-    let (error, leader) = match partition.leader {
-        Some(leader) => (ErrorCode::None, BrokerId(leader.0)),
-        None => (ErrorCode::LeaderNotAvailable, NO_LEADER),
+fn describe_partition(
+    context: &Context<'_>,
+    version: i16,
+    index: i32,
+    partition: &PartitionImage,
+) -> MetadataResponsePartition {
+    let addresses = context.addresses();
+    let (error, leader) = match addresses.leader(partition) {
+        Ok(leader) => (ErrorCode::None, BrokerId(leader.node_id.0)),
+        Err(error) if version >= FIRST_VERSION_WITH_LISTENER_NOT_FOUND => (error, NO_LEADER),
+        Err(_) => (ErrorCode::LeaderNotAvailable, NO_LEADER),
+    };
+    let offline = if version >= FIRST_VERSION_WITH_OFFLINE_REPLICAS {
+        addresses.offline_replicas(partition)
+    } else {
+        Vec::new()
     };
     MetadataResponsePartition::default()
         .with_error_code(error.code())
@@ -290,18 +317,15 @@ fn describe_partition(index: i32, partition: &PartitionImage) -> MetadataRespons
         .with_leader_epoch(partition.leader_epoch.0)
         .with_replica_nodes(broker_ids(&partition.replicas))
         .with_isr_nodes(broker_ids(&partition.isr))
-}
-
-fn broker_ids(nodes: &[NodeId]) -> Vec<BrokerId> {
-    nodes.iter().map(|node| BrokerId(node.0)).collect()
+        .with_offline_replicas(broker_ids(&offline))
 }
 
 fn broker_list(context: &Context<'_>) -> Vec<MetadataResponseBroker> {
-    let brokers = brokers(context).into_iter().map(|broker| {
+    let brokers = context.addresses().live().map(|broker| {
         MetadataResponseBroker::default()
             .with_node_id(BrokerId(broker.node_id.0))
             .with_host(text(broker.host))
-            .with_port(i32::from(broker.port))
+            .with_port(broker.port)
             .with_rack(broker.rack.map(text))
     });
     brokers.collect()

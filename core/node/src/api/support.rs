@@ -1,4 +1,4 @@
-//! What several handlers need: bodies in and out, topics and brokers of the view, and requests that
+//! What several handlers need: bodies in and out, topics of the view, and requests that
 //! go to the controller.
 
 use std::sync::Arc;
@@ -12,12 +12,12 @@ use chronik_model::rights::Operation::{
 use chronik_model::{ErrorCode, NodeId, PartitionIndex, TopicPartition};
 use chronik_protocol::header::response_header_version;
 use chronik_protocol::messages::{
-    Decodable, Encodable, StrBytes, decode_request, encode_response, frame_response,
+    BrokerId, Decodable, Encodable, StrBytes, decode_request, encode_response, frame_response,
     generated_version,
 };
 use chronik_protocol::{ApiKey, TopicRef};
 
-use super::{Context, HandlerError, Request};
+use super::{HandlerError, Request};
 use crate::error_code;
 use crate::frontend::Notice;
 use crate::view::ClusterView;
@@ -186,48 +186,7 @@ pub(crate) fn led_partition(
     })
 }
 
-/// Where clients reach a broker.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct BrokerAddress<'a> {
-    /// The broker.
-    pub(crate) node_id: NodeId,
-    /// Host name or address.
-    pub(crate) host: &'a str,
-    /// TCP port.
-    pub(crate) port: u16,
-    /// `broker.rack`.
-    pub(crate) rack: Option<&'a str>,
-}
-
-/// All brokers by id, this one included even before its registration is committed, as the client
-/// that asks reaches them: by the listener that it used here. A broker without a listener of that
-/// name is left out, as Kafka leaves it out.
-pub(crate) fn brokers<'a>(context: &Context<'a>) -> Vec<BrokerAddress<'a>> {
-    let (view, own) = (context.view, context.identity.node_id);
-    let registered = view.image.brokers().map(|broker| broker.node_id);
-    let mut ids: Vec<NodeId> = registered.filter(|id| *id != own).chain([own]).collect();
-    ids.sort_unstable();
-    ids.into_iter()
-        .filter_map(|node_id| broker(context, node_id))
-        .collect()
-}
-
-/// One broker as the client that asks reaches it; see [`brokers`].
-pub(crate) fn broker<'a>(context: &Context<'a>, node_id: NodeId) -> Option<BrokerAddress<'a>> {
-    let identity = context.identity;
-    let used = identity.listener(context.client.listener)?;
-    let (endpoint, rack) = if node_id == identity.node_id {
-        (used, identity.rack.as_deref())
-    } else {
-        let other = context.view.image.broker(node_id)?;
-        let mut endpoints = other.endpoints.iter();
-        let endpoint = endpoints.find(|each| each.listener == used.listener)?;
-        (endpoint, other.rack.as_deref())
-    };
-    Some(BrokerAddress {
-        node_id,
-        host: &endpoint.host,
-        port: endpoint.port,
-        rack,
-    })
+/// Node ids as the generated structs hold them.
+pub(super) fn broker_ids(nodes: &[NodeId]) -> Vec<BrokerId> {
+    nodes.iter().map(|node| BrokerId(node.0)).collect()
 }

@@ -22,7 +22,7 @@ pub(crate) struct Connection {
     pub(super) barrier: bool,
     /// Frames that arrived behind a barrier.
     pub(super) backlog: VecDeque<Bytes>,
-    /// The timer that runs for the oldest produce in flight: its deadline and number.
+    /// The timer for Produce requests: its deadline, and the number of the request that set it.
     pub(super) produce_timer: Option<(Mono, u64)>,
     slots: VecDeque<Slot>,
     /// Bytes of replies that wait for those before them.
@@ -45,6 +45,12 @@ impl Connection {
             first: 0,
             paused: false,
         }
+    }
+
+    /// The connection in a frontend's table, unless it is closed.
+    pub(super) fn find(table: &mut [Option<Self>], id: ConnectionId) -> Option<&mut Self> {
+        let place = table.get_mut(id.index as usize)?;
+        place.as_mut().filter(|connection| connection.id == id)
     }
 
     /// Takes the next slot and returns its number.
@@ -127,10 +133,10 @@ impl Connection {
         self.slots.len() + self.backlog.len() < limit && self.ready_bytes < MAX_READY_BYTES
     }
 
-    /// The oldest produce in flight, and when its client gives up.
-    pub(super) fn oldest_produce(&self) -> Option<(u64, Mono)> {
-        let mut numbered = (self.first..).zip(&self.slots);
-        numbered.find_map(|(request, slot)| match slot {
+    /// The Produce requests in flight, and when each times out.
+    pub(super) fn produces(&self) -> impl Iterator<Item = (u64, Mono)> {
+        let numbered = (self.first..).zip(&self.slots);
+        numbered.filter_map(|(request, slot)| match slot {
             Slot::Produce(produce) => Some((request, produce.deadline())),
             Slot::Ready(_)
             | Slot::Busy

@@ -174,8 +174,7 @@ impl Frontend {
             moved: false,
             expired: false,
             max_wait_ms: fetch.max_wait_ms,
-            replica: fetch
-                .is_from_follower()
+            replica: (fetch.is_from_follower() && self.is_from_broker(id))
                 .then_some((fetch.replica_id, fetch.replica_epoch)),
             deadline: None,
             shard_count: self.config().shard_count,

@@ -8,8 +8,10 @@
 //! Batches are stored as the producer made them, but for a largest timestamp that is wrong, unless
 //! `compression.type` names another codec. Transactions are refused.
 //!
+//! `timeout_ms` bounds the wait for followers: partitions that are undecided by then get REQUEST_TIMED_OUT.
+//!
 //! KIP-98 (idempotence), KIP-110 (zstd from v7), KIP-467 (record errors, v8), KIP-516 (topic ids,
-//! v13), KIP-951 (leader hints, v10; a lone broker has none to give).
+//! v13), KIP-951 (leader hints, v10).
 
 mod check;
 mod familiar;
@@ -19,10 +21,12 @@ mod slot;
 use std::iter::repeat_n;
 
 use bytes::Bytes;
+use chronik_controller::TopicImage;
 use chronik_model::{ErrorCode, Now, TopicPartition, mutant};
 use chronik_protocol::produce::ProduceRequest;
 
-use super::{CloseReason, Frontend, FrontendOutput, Observation, Slot};
+use super::{CloseReason, Connection, Frontend, FrontendOutput, Observation, Slot};
+use crate::api::addresses::Addresses;
 use crate::api::support::find_topic;
 use crate::api::{HandlerError, Request};
 use crate::messages::{
@@ -40,6 +44,9 @@ const FIRST_BATCH_VERSION: i16 = 3;
 /// Who sends more than this in one request, unpacked, keeps others waiting for too long. Clients divide what is refused.
 const MOST_UNPACKED_BYTES: u64 = 1 << 30;
 
+/// In Kafka `timeout_ms` never applies to the leader's own disk. After a timeout a client sends again what may be stored.
+const LEAST_WAIT_FOR_DISK_MS: i64 = 30_000;
+
 impl Frontend {
     /// Checks every partition's batch and hands them to the shards.
     pub(crate) fn produce(
@@ -54,8 +61,9 @@ impl Frontend {
             Err(error) => return Ok(Err(error.into())),
         };
         let ticket = self.next_ticket(id);
-        let (parts, arrival) = self.hand_on(now, ticket, request.version, &produce, out);
-        self.remember(frame, request.version, &produce, &parts);
+        let wait_ms = self.wait_ms(&produce);
+        let (parts, arrival) = self.hand_on(now, ticket, (request.version, wait_ms), &produce, out);
+        self.remember(frame, (request.version, wait_ms), &produce, &parts);
         let slot = ProduceSlot {
             version: request.version,
             correlation_id: request.correlation_id,
@@ -64,6 +72,31 @@ impl Frontend {
             arrival,
         };
         self.await_produce(now, ticket, slot, out).map(Ok)
+    }
+
+    /// How long a request may wait for its batches.
+    fn wait_ms(&self, produce: &ProduceRequest<'_>) -> i64 {
+        let is_replicated = |topic: &TopicImage, index| {
+            topic
+                .partition(index)
+                .is_some_and(|state| state.replicas.len() > 1)
+        };
+        let waits_for_followers = self.config.identity.nodes > 1
+            && produce.acks == -1
+            && produce.topics.clone().any(|mut asked| {
+                let topic = find_topic(&self.view, asked.topic);
+                topic.is_ok_and(|topic| {
+                    asked
+                        .partitions
+                        .any(|each| is_replicated(topic, each.index))
+                })
+            });
+        let least_ms = if waits_for_followers {
+            0
+        } else {
+            LEAST_WAIT_FOR_DISK_MS
+        };
+        i64::from(produce.timeout_ms).max(least_ms)
     }
 
     /// Keeps a request until all of its batches are decided, or says why its connection has to be closed.
@@ -85,12 +118,14 @@ impl Frontend {
             });
         }
         let (id, is_decided) = (ticket.connection, slot.waiting == 0);
+        let deadline = slot.deadline();
         self.push(id, Slot::Produce(slot));
         if is_decided {
             self.finish_produce(now, ticket, out);
             self.send_responses(id, out);
+        } else {
+            self.watch_produce(ticket, deadline);
         }
-        self.watch_produce(ticket);
         Ok(())
     }
 
@@ -99,13 +134,13 @@ impl Frontend {
         &mut self,
         now: Now,
         ticket: Ticket,
-        version: i16,
+        (version, wait_ms): (i16, i64),
         produce: &ProduceRequest<'_>,
         out: &mut Vec<FrontendOutput>,
     ) -> (Parts, Arrival) {
         let shard_count = self.config().shard_count;
         let (view, scratch, _) = self.produce_tools();
-        let mut arrival = Arrival::new(now, (produce.acks, produce.timeout_ms));
+        let mut arrival = Arrival::new(now, produce.acks, wait_ms);
         let mut parts = Parts::NONE;
         let refused = refuse_whole(version, produce);
         let mut number = 0;
@@ -213,17 +248,22 @@ impl Frontend {
 
     /// Writes the response of a request once all of it is decided. [`Frontend::send_responses`] has to follow.
     fn finish_produce(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
-        let (Some(connection), responses) = self.connection_and_responses(ticket.connection) else {
-            return;
+        let connection = Connection::find(&mut self.connections, ticket.connection);
+        let connection = connection.expect("a request in flight has a connection");
+        let addresses = Addresses {
+            view: &self.view,
+            identity: &self.config.identity,
+            listener: connection.client.listener,
         };
+        let responses = &mut self.produce_responses;
         let Some(Slot::Produce(slot)) = connection.slot(ticket.request) else {
-            return;
+            panic!("{ticket:?} is no Produce request in flight");
         };
         if slot.waiting > 0 {
             return;
         }
         let (observed, refused) = (slot.observation(now), slot.refused());
-        let untold = match responses.add(slot) {
+        let untold = match responses.add(slot, addresses) {
             Ok(_) if connection.pass(ticket.request) => None,
             // Others of its connection come before it.
             Ok(start) => Some(Ok(Pieces::One(responses.take_newest(start)))),
@@ -248,8 +288,7 @@ impl Frontend {
 
     /// Sends responses whose turn it was when they were written.
     fn send_responses(&mut self, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
-        let (_, responses) = self.connection_and_responses(id);
-        if let Some(bytes) = responses.take() {
+        if let Some(bytes) = self.produce_responses.take() {
             out.push(FrontendOutput::Send(id, Pieces::One(bytes)));
             self.look_at(id);
         }

@@ -1,4 +1,4 @@
-//! Deadlines of parked fetches, and of the oldest produce of each connection.
+//! Deadlines of parked fetches, and the earliest one of the Produce requests of each connection.
 
 use std::collections::BTreeSet;
 

@@ -4,14 +4,12 @@ use std::collections::BTreeMap;
 
 use chronik_model::NodeId;
 use chronik_model::ids::base64_url;
+pub(super) use chronik_node::BROKER_LISTENER;
 use chronik_node::{Peer, PeerAddress};
 
 use super::cluster_file::{Addresses, ListedNode, Parsed};
 use super::failure::ConfigFailure;
 use super::{HostPort, Listener};
-
-/// The listener for other brokers, which clients are not told of.
-pub(super) const BROKER_LISTENER: &str = "BROKER";
 
 /// A cluster as one of its nodes sees it.
 #[derive(Debug, Clone)]

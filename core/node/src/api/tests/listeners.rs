@@ -2,14 +2,12 @@
 
 use super::{CLIENTS, Cluster, NOBODY};
 use crate::api::Context;
-use crate::api::support::{broker, brokers};
 use crate::messages::Client;
-use chronik_model::NodeId;
 
 #[test]
 fn every_listener_has_its_own_addresses() {
     let cluster = Cluster::new(&[]);
-    let check = |listener: usize, expected: &[(i32, &str, u16)]| {
+    let check = |listener: usize, expected: &[(i32, &str, i32)]| {
         let client = Client {
             listener,
             ..NOBODY.clone()
@@ -18,16 +16,11 @@ fn every_listener_has_its_own_addresses() {
             client: &client,
             ..super::context(&cluster.view, &cluster.identity)
         };
-        let all = brokers(&context);
+        let all = context.addresses().live();
         let shown: Vec<_> = all
-            .iter()
             .map(|each| (each.node_id.0, each.host, each.port))
             .collect();
         assert_eq!(shown, expected, "listener {listener}");
-        for each in &all {
-            assert_eq!(broker(&context, each.node_id), Some(*each));
-        }
-        assert_eq!(broker(&context, NodeId(3)), None);
     };
     check(0, &[(1, "one.test", 8001), (2, "two.test", 8002)]);
     check(CLIENTS, &[(1, "one.test", 9001), (2, "two.test", 9002)]);

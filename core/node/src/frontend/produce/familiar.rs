@@ -19,7 +19,7 @@ pub(crate) struct Familiar {
     envelope: ProduceEnvelope,
     version: i16,
     acks: i16,
-    timeout_ms: i32,
+    wait_ms: i64,
     topic: Arc<TopicImage>,
     index: PartitionIndex,
 }
@@ -37,7 +37,7 @@ impl Frontend {
         let (view, scratch, familiar) = self.produce_tools();
         let familiar = familiar.as_ref()?;
         let (correlation_id, records) = familiar.envelope.open(frame)?;
-        let mut arrival = Arrival::new(now, (familiar.acks, familiar.timeout_ms));
+        let mut arrival = Arrival::new(now, familiar.acks, familiar.wait_ms);
         let partition = ProducePartition {
             index: familiar.index,
             records: Some(records),
@@ -64,7 +64,7 @@ impl Frontend {
     pub(super) fn remember(
         &mut self,
         frame: &Bytes,
-        version: i16,
+        (version, wait_ms): (i16, i64),
         produce: &ProduceRequest<'_>,
         parts: &Parts,
     ) {
@@ -88,7 +88,7 @@ impl Frontend {
             envelope,
             version,
             acks: produce.acks,
-            timeout_ms: produce.timeout_ms,
+            wait_ms,
             topic: Arc::clone(topic),
             index: *index,
         });

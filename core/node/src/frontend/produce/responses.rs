@@ -3,13 +3,14 @@
 use bytes::{Bytes, BytesMut};
 use chronik_model::batch::BatchError;
 use chronik_model::{ErrorCode, PartitionIndex, TopicId};
-use chronik_protocol::TopicRef;
 use chronik_protocol::produce::{
     ProducePartitionResponse, ProduceResponseFrame, ProduceResponseWriter, RecordError,
 };
+use chronik_protocol::{CurrentLeader, TopicRef};
 
 use super::slot::{Part, PartResult, ProduceSlot, TopicLabel};
 use crate::api::HandlerError;
+use crate::api::addresses::Addresses;
 use crate::messages::Produced;
 
 /// Responses of one connection that leave together, one behind the other.
@@ -42,7 +43,11 @@ struct Written {
 
 impl Responses {
     /// Writes the response of a request behind the others, and says where it begins.
-    pub(super) fn add(&mut self, slot: &ProduceSlot) -> Result<usize, HandlerError> {
+    pub(super) fn add(
+        &mut self,
+        slot: &ProduceSlot,
+        addresses: Addresses<'_>,
+    ) -> Result<usize, HandlerError> {
         let start = self.bytes.len();
         let alone = slot.parts.alone();
         let like = self
@@ -60,7 +65,8 @@ impl Responses {
                 let base_offset = produced.base_offset;
                 (newest.frame).again(&mut self.bytes, slot.correlation_id, base_offset)
             }
-            None => encode(slot, &mut self.bytes).inspect_err(|_| self.bytes.truncate(start))?,
+            None => encode(slot, addresses, &mut self.bytes)
+                .inspect_err(|_| self.bytes.truncate(start))?,
         };
         self.newest = alone.map(|(topic, index, produced)| Written {
             frame,
@@ -85,20 +91,26 @@ impl Responses {
     }
 }
 
-fn encode(slot: &ProduceSlot, buffer: &mut BytesMut) -> Result<ProduceResponseFrame, HandlerError> {
+fn encode(
+    slot: &ProduceSlot,
+    addresses: Addresses<'_>,
+    buffer: &mut BytesMut,
+) -> Result<ProduceResponseFrame, HandlerError> {
     let parts = slot.parts.as_slice();
     let groups = parts.chunk_by(|one, other| one.topic_number == other.topic_number);
     let topic_count = groups.clone().count();
     let (version, correlation_id) = (slot.version, slot.correlation_id);
     let mut writer = ProduceResponseWriter::new(buffer, version, correlation_id, topic_count);
+    let mut endpoints = Vec::new();
     for group in groups {
         let Some(first) = group.first() else { continue };
         writer.topic(reference(&first.topic, slot.version), group.len());
         for part in group {
-            write_part(&mut writer, part);
+            let hint = |error| addresses.leader_hint(part.partition()?, error, &mut endpoints);
+            write_part(&mut writer, part, hint);
         }
     }
-    Ok(writer.finish(0, &[])?)
+    Ok(writer.finish(0, &endpoints)?)
 }
 
 fn reference(label: &TopicLabel, version: i16) -> TopicRef<'_> {
@@ -111,16 +123,21 @@ fn reference(label: &TopicLabel, version: i16) -> TopicRef<'_> {
     }
 }
 
-fn write_part(writer: &mut ProduceResponseWriter<'_>, part: &Part) {
+fn write_part(
+    writer: &mut ProduceResponseWriter<'_>,
+    part: &Part,
+    hint: impl FnOnce(ErrorCode) -> Option<CurrentLeader>,
+) {
     let index = part.index;
     match &part.result {
         PartResult::Waiting => {
             let error = ErrorCode::UnknownServerError;
             writer.partition(&ProducePartitionResponse::failed(index, error));
         }
-        PartResult::Failed(error) => {
-            writer.partition(&ProducePartitionResponse::failed(index, *error))
-        }
+        PartResult::Failed(error) => writer.partition(&ProducePartitionResponse {
+            current_leader: hint(*error),
+            ..ProducePartitionResponse::failed(index, *error)
+        }),
         PartResult::Done(produced) => writer.partition(&ProducePartitionResponse {
             index,
             error: ErrorCode::None,

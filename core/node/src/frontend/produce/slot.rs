@@ -41,14 +41,7 @@ impl ProduceSlot {
     pub(super) fn refused(&self) -> Vec<TopicPartition> {
         let parts = self.parts.as_slice().iter();
         let failed = parts.filter(|part| part.result.error().is_some());
-        let refused = failed.filter_map(|part| match &part.topic {
-            TopicLabel::Known(topic) => Some(TopicPartition {
-                topic_id: topic.id,
-                partition: part.index,
-            }),
-            TopicLabel::Name(_) | TopicLabel::Id(_) => None,
-        });
-        refused.collect()
+        failed.filter_map(Part::partition).collect()
     }
 }
 
@@ -66,8 +59,7 @@ pub(super) struct Arrival {
 }
 
 impl Arrival {
-    pub(super) fn new(now: Now, (acks, timeout_ms): (i16, i32)) -> Self {
-        let wait_ms = i64::from(timeout_ms).max(LEAST_WAIT_MS);
+    pub(super) fn new(now: Now, acks: i16, wait_ms: i64) -> Self {
         Self {
             at: now.mono,
             deadline: now.mono.plus_ms(wait_ms),
@@ -79,7 +71,6 @@ impl Arrival {
         }
     }
 
-    /// Whether the client gets a reply.
     /// What the answer waits for.
     pub(super) const fn waits_for(&self) -> Acks {
         match self.acks {
@@ -89,6 +80,7 @@ impl Arrival {
         }
     }
 
+    /// Whether the client gets a reply.
     pub(super) const fn is_answered(&self) -> bool {
         self.acks != 0
     }
@@ -140,10 +132,6 @@ impl Arrival {
     }
 }
 
-/// With Kafka `timeout_ms` is for other replicas, never for the leader's own disk: who is told of a timeout sends again
-/// what may have been stored.
-const LEAST_WAIT_MS: i64 = 30_000;
-
 /// One partition is what most requests have, and needs no allocation.
 #[derive(Debug)]
 pub(super) enum Parts {
@@ -158,6 +146,19 @@ pub(super) struct Part {
     pub(super) topic_number: u32,
     pub(super) index: PartitionIndex,
     pub(super) result: PartResult,
+}
+
+impl Part {
+    /// The partition, if its topic exists.
+    pub(super) fn partition(&self) -> Option<TopicPartition> {
+        match &self.topic {
+            TopicLabel::Known(topic) => Some(TopicPartition {
+                topic_id: topic.id,
+                partition: self.index,
+            }),
+            TopicLabel::Name(_) | TopicLabel::Id(_) => None,
+        }
+    }
 }
 
 /// A topic as the reply must name it.

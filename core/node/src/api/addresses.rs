@@ -1,0 +1,122 @@
+//! Where a client reaches the brokers: on the listener of the name that it used here.
+
+use chronik_controller::PartitionImage;
+use chronik_model::{ErrorCode, NodeId, TopicPartition};
+use chronik_protocol::{CurrentLeader, NodeEndpoint};
+
+use super::Context;
+use crate::view::{ClusterView, Identity};
+
+/// The cluster as the clients of one listener see it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Addresses<'a> {
+    pub(crate) view: &'a ClusterView,
+    pub(crate) identity: &'a Identity,
+    /// Index into [`Identity::listeners`].
+    pub(crate) listener: usize,
+}
+
+impl<'a> Context<'a> {
+    /// The cluster as the client of this request sees it.
+    pub(crate) const fn addresses(&self) -> Addresses<'a> {
+        Addresses {
+            view: self.view,
+            identity: self.identity,
+            listener: self.client.listener,
+        }
+    }
+}
+
+impl<'a> Addresses<'a> {
+    /// All brokers by id, fenced ones included. Like Kafka, this leaves out a broker that lacks the listener.
+    pub(crate) fn registered(self) -> impl Iterator<Item = NodeEndpoint<'a>> {
+        let own = self.identity.node_id;
+        let registered = self.view.image.brokers().map(|broker| broker.node_id);
+        let mut ids: Vec<NodeId> = registered.filter(|id| *id != own).chain([own]).collect();
+        ids.sort_unstable();
+        ids.into_iter().filter_map(move |id| self.endpoint(id))
+    }
+
+    /// The brokers that a client may be sent to, by id.
+    pub(crate) fn live(self) -> impl Iterator<Item = NodeEndpoint<'a>> {
+        self.registered()
+            .filter(move |broker| self.is_live(broker.node_id))
+    }
+
+    /// The leader of a partition.
+    ///
+    /// # Errors
+    /// LEADER_NOT_AVAILABLE without a live leader, LISTENER_NOT_FOUND if the leader lacks the listener.
+    pub(crate) fn leader(self, partition: &PartitionImage) -> Result<NodeEndpoint<'a>, ErrorCode> {
+        let leader = partition.leader.filter(|leader| self.is_live(*leader));
+        let leader = leader.ok_or(ErrorCode::LeaderNotAvailable)?;
+        self.endpoint(leader).ok_or(ErrorCode::ListenerNotFound)
+    }
+
+    /// The replicas of a partition whose brokers are fenced or lack the listener.
+    pub(crate) fn offline_replicas(self, partition: &PartitionImage) -> Vec<NodeId> {
+        let is_offline = |id: &NodeId| !self.is_live(*id) || self.endpoint(*id).is_none();
+        partition
+            .replicas
+            .iter()
+            .copied()
+            .filter(is_offline)
+            .collect()
+    }
+
+    /// The leader to name with `error` (KIP-951). Its address is added to `endpoints`, once.
+    ///
+    /// Shards get a view before frontends do. A broker that refuses as a former leader may therefore still find itself
+    /// here. It names nobody then, and the client asks for metadata.
+    pub(crate) fn leader_hint(
+        self,
+        partition: TopicPartition,
+        error: ErrorCode,
+        endpoints: &mut Vec<NodeEndpoint<'a>>,
+    ) -> Option<CurrentLeader> {
+        let is_elsewhere = error == ErrorCode::NotLeaderOrFollower;
+        if !is_elsewhere && error != ErrorCode::FencedLeaderEpoch {
+            return None;
+        }
+        let state = self.view.image.partition(partition)?;
+        let leader = self.leader(state).ok()?;
+        if is_elsewhere && leader.node_id == self.identity.node_id {
+            return None;
+        }
+        if !endpoints.contains(&leader) {
+            endpoints.push(leader);
+        }
+        Some(CurrentLeader {
+            leader_id: leader.node_id,
+            leader_epoch: state.leader_epoch,
+        })
+    }
+
+    /// This broker always counts as live: it answers, and it is the controller that clients are told of.
+    fn is_live(self, node_id: NodeId) -> bool {
+        node_id == self.identity.node_id || is_unfenced(self.view, node_id)
+    }
+
+    fn endpoint(self, node_id: NodeId) -> Option<NodeEndpoint<'a>> {
+        let used = self.identity.listener(self.listener)?;
+        let (endpoint, rack) = if node_id == self.identity.node_id {
+            (used, self.identity.rack.as_deref())
+        } else {
+            let other = self.view.image.broker(node_id)?;
+            let mut endpoints = other.endpoints.iter();
+            let endpoint = endpoints.find(|each| each.listener == used.listener)?;
+            (endpoint, other.rack.as_deref())
+        };
+        Some(NodeEndpoint {
+            node_id,
+            host: &endpoint.host,
+            port: i32::from(endpoint.port),
+            rack,
+        })
+    }
+}
+
+/// Whether a broker is registered and not fenced.
+pub(super) fn is_unfenced(view: &ClusterView, node_id: NodeId) -> bool {
+    view.image.broker(node_id).is_some()
+}
