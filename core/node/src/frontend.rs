@@ -193,6 +193,15 @@ impl Frontend {
     /// A frontend without connections.
     #[must_use]
     pub fn new(config: FrontendConfig, view: Arc<ClusterView>) -> Self {
+        assert!(config.shard_count > 0, "a broker has a shard");
+        assert!(
+            config.max_pipelined > 0,
+            "no connection could ever send a request"
+        );
+        assert_eq!(
+            view.node_id, config.identity.node_id,
+            "the view of another broker"
+        );
         let seed = config.seed ^ u64::from(config.id.0);
         let sessions = FetchSessions::new(seed, session_slots(&view));
         Self {
@@ -229,6 +238,10 @@ impl Frontend {
                 }
             }
             FrontendInput::Controller(ticket, reply, offset) => {
+                assert_eq!(
+                    ticket.frontend, self.config.id,
+                    "a reply for another frontend"
+                );
                 if self.view.image.offset() >= offset {
                     self.controller_reply(now, ticket, reply, out);
                 } else {
@@ -333,6 +346,11 @@ impl Frontend {
     }
 
     fn connected(&mut self, id: ConnectionId, client: Client) {
+        assert!(self.connection(id).is_none(), "{id:?} was accepted twice");
+        assert!(
+            client.listener < self.config.identity.listeners.len(),
+            "{id:?} came in on an unknown listener"
+        );
         let index = id.index as usize;
         if self.connections.len() <= index {
             self.connections.resize_with(index + 1, || None);
@@ -343,10 +361,9 @@ impl Frontend {
     }
 
     fn closed(&mut self, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
-        let Some(place) = self.connections.get_mut(id.index as usize) else {
-            return;
-        };
-        let Some(connection) = place.take_if(|connection| connection.id == id) else {
+        let place = self.connections.get_mut(id.index as usize);
+        let Some(connection) = place.and_then(|place| place.take_if(|it| it.id == id)) else {
+            // Both ends may close a connection.
             return;
         };
         if let Some((at, request)) = connection.produce_timer {
@@ -375,6 +392,7 @@ impl Frontend {
 
     fn frame(&mut self, now: Now, id: ConnectionId, frame: Bytes, out: &mut Vec<FrontendOutput>) {
         let Some(connection) = self.connection(id) else {
+            // The frame was read before the connection was closed.
             return;
         };
         if connection.barrier {
@@ -473,6 +491,7 @@ impl Frontend {
             Outcome::Controller(request, finish) => {
                 if let Some(ticket) = self.push(id, Slot::Controller(finish)) {
                     if let Some(connection) = self.connection(id) {
+                        assert!(!connection.barrier, "a request has passed a barrier");
                         connection.barrier = true;
                     }
                     let asker = Asker::Request(ticket);
@@ -564,6 +583,7 @@ impl Frontend {
     fn send_ready(&mut self, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
         let limit = self.config.max_pipelined;
         let Some(connection) = self.connection(id) else {
+            // The client has closed its connection.
             return;
         };
         while let Some(pieces) = connection.take_ready() {
@@ -578,6 +598,11 @@ impl Frontend {
     }
 
     fn shard_reply(&mut self, now: Now, reply: ShardReply, out: &mut Vec<FrontendOutput>) {
+        assert_eq!(
+            reply.ticket().frontend,
+            self.config.id,
+            "a reply for another frontend"
+        );
         match reply {
             ShardReply::Produced { run, result } => self.produced(now, run, result, out),
             ShardReply::Unanswered { ticket, error } => self.unanswered(ticket, error, out),
@@ -598,6 +623,10 @@ impl Frontend {
     ) {
         let id = ticket.connection;
         let Some(finish) = self.slot(ticket).and_then(Slot::take_controller) else {
+            assert!(
+                self.connection(id).is_none(),
+                "{ticket:?} does not wait for the controller"
+            );
             return;
         };
         let (view, client) = (Arc::clone(&self.view), self.client(id));
@@ -616,20 +645,26 @@ impl Frontend {
     /// Works off what waited behind a barrier, up to the next one.
     fn lower_barrier(&mut self, now: Now, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
         if let Some(connection) = self.connection(id) {
+            assert!(
+                connection.barrier,
+                "a request for the controller is a barrier"
+            );
             connection.barrier = false;
         }
-        while let Some(connection) = self.connection(id) {
-            if connection.barrier {
-                return;
-            }
-            let Some(frame) = connection.backlog.pop_front() else {
-                return;
-            };
+        while let Some(connection) = self.connection(id)
+            && !connection.barrier
+            && let Some(frame) = connection.backlog.pop_front()
+        {
             self.frame(now, id, frame, out);
         }
     }
 
     fn take_producer_ids(&mut self, ids: std::ops::Range<i64>, out: &mut Vec<FrontendOutput>) {
+        assert!(self.producer_ids_asked, "nobody asked for producer ids");
+        assert!(
+            self.producer_ids.is_empty(),
+            "the last block of producer ids is not used up"
+        );
         self.producer_ids_asked = false;
         if ids.is_empty() {
             for ticket in std::mem::take(&mut self.wants_producer_id) {
@@ -674,10 +709,19 @@ impl Frontend {
         if let Some(finish) = self.slot(ticket).and_then(Slot::take_producer_id) {
             let frame = finish(id).map(Pieces::One);
             self.fill(ticket, frame, out);
+        } else {
+            assert!(
+                self.connection(ticket.connection).is_none(),
+                "{ticket:?} does not wait for a producer id"
+            );
         }
     }
 
     fn apply_view(&mut self, now: Now, view: Arc<ClusterView>, out: &mut Vec<FrontendOutput>) {
+        assert!(
+            view.image.offset() >= self.view.image.offset(),
+            "views come in the order of the metadata log"
+        );
         self.view = view;
         self.familiar = None;
         self.review_suspects(now, out);

@@ -106,7 +106,11 @@ impl Page {
             };
             let described = describe(addresses, topic, first, left);
             let end = first.saturating_add(described.partitions.len());
-            left = left.saturating_sub(described.partitions.len());
+            assert!(
+                described.partitions.len() <= left,
+                "a page is larger than its limit"
+            );
+            left -= described.partitions.len();
             topics.push(described);
             if end < topic.partitions.len() {
                 next = Some(cursor(name, end));

@@ -101,6 +101,7 @@ pub(super) fn ask_each<T: 'static>(
             };
             answered.push((group_id, answer));
         }
+        assert!(answers.next().is_none(), "more answers than questions");
         finish(answered)
     };
     if requests.is_empty() {
@@ -119,6 +120,7 @@ pub(super) fn read<T>(
 ) -> Result<Result<T, ErrorCode>, HandlerError> {
     let answer = answer.ok_or(HandlerError::UnexpectedAnswer)?;
     if let PartitionAnswer::Failed(error) = answer {
+        assert!(!error.is_none(), "a refusal would read as a success");
         return Ok(Err(error_code::of_coordinator(error)));
     }
     let PartitionAnswer::Group(response) = answer else {

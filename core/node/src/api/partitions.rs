@@ -81,7 +81,9 @@ pub(super) fn ask<Q, A: 'static>(
         let partitions = of_topic.collect();
         slots.push(ByTopic { name, partitions });
     }
+    let asked = ops.len();
     let after = move |answers: Vec<PartitionAnswer>| {
+        assert!(answers.len() <= asked, "more answers than questions");
         let answers = answers.into_iter().map(|answer| read(answer, pick));
         finish(merge(slots, answers)?)
     };
@@ -97,6 +99,7 @@ pub(super) fn ask<Q, A: 'static>(
 /// What an answer says. An answer to another question is this broker's own mistake.
 pub(super) fn read<A>(answer: PartitionAnswer, pick: Pick<A>) -> Answered<A> {
     if let PartitionAnswer::Failed(error) = answer {
+        assert!(!error.is_none(), "a refusal would read as a success");
         return Err(error);
     }
     pick(answer).ok_or(ErrorCode::UnknownServerError)

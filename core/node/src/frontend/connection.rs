@@ -83,11 +83,13 @@ impl Connection {
 
     /// Puts a reply into the slot of its request.
     pub(super) fn answer(&mut self, request: u64, pieces: Pieces) {
-        let bytes = pieces.len();
-        if let Some(slot) = self.slot(request) {
-            *slot = Slot::Ready(pieces);
-            self.ready_bytes += bytes;
-        }
+        assert!(!pieces.is_empty(), "a reply has at least a header");
+        self.ready_bytes += pieces.len();
+        let slot = self
+            .slot(request)
+            .expect("a slot stays until its reply is sent");
+        assert!(!slot.is_ready(), "request {request} is answered twice");
+        *slot = Slot::Ready(pieces);
     }
 
     /// The next reply in request order, once it is there.
@@ -101,7 +103,12 @@ impl Connection {
         }
         let pieces = self.slots.pop_front()?.into_ready()?;
         self.first += 1;
+        assert!(pieces.len() <= self.ready_bytes, "a reply was not counted");
         self.ready_bytes -= pieces.len();
+        assert!(
+            !self.slots.is_empty() || self.ready_bytes == 0,
+            "bytes are counted of replies that have left"
+        );
         Some(pieces)
     }
 

@@ -187,6 +187,10 @@ impl Frontend {
         first: Result<Produced, ErrorCode>,
         out: &mut Vec<FrontendOutput>,
     ) {
+        assert!(
+            first != Err(ErrorCode::None),
+            "a refusal would read as an acknowledgement"
+        );
         let id = run.ticket.connection;
         let records = if mutant!(RunToldOneOffset) {
             0
@@ -196,18 +200,23 @@ impl Frontend {
         for number in 0..run.requests {
             let ticket = run.ticket.behind(number);
             let Some(Slot::Produce(slot)) = self.slot(ticket) else {
+                // The request has timed out, or its connection is closed.
                 continue;
             };
-            if let Some(part) = slot.parts.as_mut_slice().get_mut(run.ticket.part as usize) {
-                part.result = match first {
-                    Ok(first) => PartResult::Done(Produced {
-                        base_offset: first.base_offset + records * i64::from(number),
-                        ..first
-                    }),
-                    Err(error) => PartResult::Failed(error),
-                };
-                slot.waiting = slot.waiting.saturating_sub(1);
-            }
+            let part = slot.parts.as_mut_slice().get_mut(run.ticket.part as usize);
+            let part = part.expect("only batches that were handed on are decided");
+            assert!(
+                matches!(part.result, PartResult::Waiting),
+                "a batch is decided twice"
+            );
+            part.result = match first {
+                Ok(first) => PartResult::Done(Produced {
+                    base_offset: first.base_offset + records * i64::from(number),
+                    ..first
+                }),
+                Err(error) => PartResult::Failed(error),
+            };
+            slot.waiting -= 1;
             self.finish_produce(now, ticket, out);
         }
         self.send_responses(id, out);
@@ -234,14 +243,18 @@ impl Frontend {
         out: &mut Vec<FrontendOutput>,
     ) {
         let Some(Slot::Produce(slot)) = self.slot(ticket) else {
-            return;
+            panic!("{ticket:?} is no Produce request in flight");
         };
         for part in slot.parts.as_mut_slice() {
             if matches!(part.result, PartResult::Waiting) {
                 part.result = PartResult::Failed(ErrorCode::RequestTimedOut);
+                slot.waiting -= 1;
             }
         }
-        slot.waiting = 0;
+        assert_eq!(
+            slot.waiting, 0,
+            "the request waits for batches that it does not have"
+        );
         self.finish_produce(now, ticket, out);
         self.send_responses(ticket.connection, out);
     }

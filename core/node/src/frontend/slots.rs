@@ -86,9 +86,7 @@ impl Frontend {
         finish: AfterPartitions,
         out: &mut Vec<FrontendOutput>,
     ) {
-        let Some(ticket) = self.await_answers(id, asks.len(), finish) else {
-            return;
-        };
+        let ticket = self.await_answers(id, asks.len(), finish);
         if asks.is_empty() {
             self.finish_partitions(now, ticket, out);
         }
@@ -103,26 +101,20 @@ impl Frontend {
         finish: AfterPartitions,
         out: &mut Vec<FrontendOutput>,
     ) {
-        let Some(ticket) = self.await_answers(id, operations.len() + 1, finish) else {
-            return;
-        };
+        let ticket = self.await_answers(id, operations.len() + 1, finish);
         let part = u32::try_from(operations.len()).unwrap_or(u32::MAX);
         out.push(FrontendOutput::Volume(ticket.of_part(part)));
         self.ask_partitions(ticket, operations, out);
     }
 
-    fn await_answers(
-        &mut self,
-        id: ConnectionId,
-        count: usize,
-        finish: AfterPartitions,
-    ) -> Option<Ticket> {
+    fn await_answers(&mut self, id: ConnectionId, count: usize, finish: AfterPartitions) -> Ticket {
         let slot = PartitionsSlot {
             answers: vec![None; count],
             missing: count,
             finish,
         };
-        self.push(id, Slot::Partitions(Box::new(slot)))
+        let ticket = self.push(id, Slot::Partitions(Box::new(slot)));
+        ticket.expect("the request came on this connection in this step")
     }
 
     fn ask_partitions(
@@ -145,25 +137,31 @@ impl Frontend {
         answer: PartitionAnswer,
         out: &mut Vec<FrontendOutput>,
     ) {
-        let slot = self
-            .connection(ticket.connection)
-            .and_then(|it| it.slot(ticket.request));
-        let Some(Slot::Partitions(slot)) = slot else {
+        let Some(Slot::Partitions(slot)) = self.slot(ticket) else {
+            assert!(
+                self.connection(ticket.connection).is_none(),
+                "{ticket:?} does not wait for a partition"
+            );
             return;
         };
-        if let Some(place) = slot.answers.get_mut(ticket.part as usize) {
-            slot.missing -= usize::from(place.is_none());
-            *place = Some(answer);
-        }
+        let place = slot.answers.get_mut(ticket.part as usize);
+        let earlier = place
+            .expect("only parts that were asked are answered")
+            .replace(answer);
+        assert!(earlier.is_none(), "{ticket:?} is answered twice");
+        slot.missing -= 1;
         if slot.missing == 0 {
             self.finish_partitions(now, ticket, out);
         }
     }
 
     fn finish_partitions(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
-        let Some(gathered) = self.slot(ticket).and_then(Slot::take_partitions) else {
-            return;
-        };
+        let gathered = self.slot(ticket).and_then(Slot::take_partitions);
+        let gathered = gathered.expect("the request waits for partitions");
+        assert!(
+            gathered.answers.iter().all(Option::is_some),
+            "a missing answer would shift those behind it"
+        );
         let view = std::sync::Arc::clone(&self.view);
         let client = self.client(ticket.connection);
         let context = Context {

@@ -14,7 +14,8 @@ pub(super) struct Timers {
 
 impl Timers {
     pub(super) fn arm(&mut self, at: Mono, ticket: Ticket) {
-        self.armed.insert((at, ticket));
+        let is_new = self.armed.insert((at, ticket));
+        assert!(is_new, "{ticket:?} has two timers");
     }
 
     pub(super) fn disarm(&mut self, at: Mono, ticket: Ticket) {

@@ -120,6 +120,10 @@ impl<C: Coordinator> Coordinators<C> {
     }
 
     fn wait(&mut self, asked: Asked) -> Waiter {
+        assert!(
+            self.hosted.contains_key(&asked.slot),
+            "nobody would answer this request"
+        );
         let waiter = Waiter(self.next_waiter);
         self.next_waiter += 1;
         self.waiters.insert(waiter, asked);

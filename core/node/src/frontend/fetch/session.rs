@@ -241,7 +241,12 @@ impl FetchSessions {
         for wanted in wanted {
             session.put(wanted.clone());
         }
-        self.sessions.insert(id, session);
+        let replaced = self.sessions.insert(id, session);
+        assert!(replaced.is_none(), "two clients have fetch session {id}");
+        assert!(
+            self.sessions.len() <= self.most,
+            "more fetch sessions than slots"
+        );
         id
     }
 
@@ -281,6 +286,11 @@ impl FetchSessions {
         session.next_epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
         session.last_used = now;
         let may_be_kept = session.change(fetch);
+        assert_eq!(
+            session.places.len(),
+            session.parts.len(),
+            "each partition of a session has one place"
+        );
         if fetch.topics.len() > 0 {
             while self.kept() > MAX_KEPT_PARTITIONS && self.drop_idle(now) {}
             if !may_be_kept || self.kept() > MAX_KEPT_PARTITIONS {
@@ -317,6 +327,7 @@ impl FetchSessions {
             .sessions
             .get_mut(&session_id)
             .and_then(|session| session.known(wanted));
+        // The fetch has no session, or the session has changed meanwhile.
         let Some(known) = known else { return true };
         let moved =
             known.high_watermark != found.high_watermark || known.log_start != found.log_start;

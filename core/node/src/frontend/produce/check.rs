@@ -123,8 +123,17 @@ fn check_batch(
     if is_wrong {
         BatchMut::new(&mut changed)?.correct_max_timestamp(found.max_timestamp);
     }
-    let header = BatchHeader::parse(&changed)?;
-    Ok((changed.into(), header))
+    let stored = BatchHeader::parse(&changed)?;
+    assert_eq!(
+        stored.record_count(),
+        header.record_count(),
+        "a repacked batch keeps its records"
+    );
+    assert!(
+        !is_timed || stored.max_timestamp() == found.max_timestamp,
+        "a stored batch has the time of its newest record"
+    );
+    Ok((changed.into(), stored))
 }
 
 /// The codec and the level that a topic asks for, if its batches are to be packed anew.

@@ -75,12 +75,12 @@ impl Frontend {
             ..
         }) = parts
         else {
+            // The request has several batches, or its batch was refused.
             return;
         };
         let mut partitions = produce.topics.clone().flat_map(|topic| topic.partitions);
-        let Some(records) = partitions.next().and_then(|partition| partition.records) else {
-            return;
-        };
+        let records = partitions.next().and_then(|partition| partition.records);
+        let records = records.expect("a batch that was taken has bytes");
         let (_, _, familiar) = self.produce_tools();
         let mut envelope = familiar.take().map(|it| it.envelope).unwrap_or_default();
         envelope.take(frame, version, &records);

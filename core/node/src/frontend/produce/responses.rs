@@ -80,6 +80,7 @@ impl Responses {
 
     /// Takes the newest one, which begins here.
     pub(super) fn take_newest(&mut self, start: usize) -> Bytes {
+        assert!(start < self.bytes.len(), "no response begins here");
         self.newest = None;
         self.bytes.split_off(start).freeze()
     }
@@ -103,7 +104,7 @@ fn encode(
     let mut writer = ProduceResponseWriter::new(buffer, version, correlation_id, topic_count);
     let mut endpoints = Vec::new();
     for group in groups {
-        let Some(first) = group.first() else { continue };
+        let first = group.first().expect("a chunk is not empty");
         writer.topic(reference(&first.topic, slot.version), group.len());
         for part in group {
             let hint = |error| addresses.leader_hint(part.partition()?, error, &mut endpoints);
@@ -130,10 +131,7 @@ fn write_part(
 ) {
     let index = part.index;
     match &part.result {
-        PartResult::Waiting => {
-            let error = ErrorCode::UnknownServerError;
-            writer.partition(&ProducePartitionResponse::failed(index, error));
-        }
+        PartResult::Waiting => panic!("a response is written when all batches are decided"),
         PartResult::Failed(error) => writer.partition(&ProducePartitionResponse {
             current_leader: hint(*error),
             ..ProducePartitionResponse::failed(index, *error)

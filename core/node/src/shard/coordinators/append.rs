@@ -46,6 +46,7 @@ impl Shard {
         let batch = batch.finish().map_err(|error| error.to_string())?;
         let header = BatchHeader::parse(&batch).map_err(|error| error.to_string())?;
         let partition = self.partition_of(slot).ok_or("its partition is not here")?;
+        let high_watermark = partition.replica.high_watermark();
         let current = partition.replica.leader_epoch();
         if leader_epoch != current {
             let (LeaderEpoch(old), LeaderEpoch(new)) = (leader_epoch, current);
@@ -58,7 +59,11 @@ impl Shard {
             append_time_ms: None,
         };
         let placement = self.store.append(slot, &append);
-        placement.ok_or("its log is not here")?;
+        let placement = placement.ok_or("its log is not here")?;
+        assert!(
+            placement.base_offset >= high_watermark,
+            "new records would count as replicated"
+        );
         if let Some(partition) = self.partition_mut(slot) {
             partition.traffic.appended(&header, batch.len());
         }

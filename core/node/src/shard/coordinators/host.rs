@@ -28,6 +28,11 @@ impl Shard {
         let partition = self.partition_of(slot);
         let partition = partition.expect("a partition that is led is hosted");
         let leader_epoch = partition.replica.leader_epoch();
+        let topic = view.image.topic(partition.partition.topic_id);
+        assert!(
+            topic.is_some_and(|topic| topic.name.as_str() == C::TOPIC),
+            "a coordinator on another topic"
+        );
         let hosted = C::home(self).hosted.get(&slot);
         if hosted.is_some_and(|hosted| hosted.leader_epoch == leader_epoch) {
             return;
@@ -67,6 +72,10 @@ impl Shard {
         let (log, partition) = (self.store.log(slot).zip(self.partition_of(slot)))
             .expect("a partition that is led is hosted");
         let (start, end) = (log.log_start, log.log_end);
+        assert!(
+            partition.replica.high_watermark() <= end,
+            "a load would miss records that were acknowledged"
+        );
         let leader_epoch = partition.replica.leader_epoch();
         let index = u64::from(partition.partition.partition.0.unsigned_abs());
         let seed = self.config.seed.wrapping_add(index);
@@ -194,8 +203,17 @@ impl Shard {
         out.warnings.extend(leap);
         let mut outcome = Outcome::default();
         let hosted = C::home(self).get_mut(slot);
+        assert!(
+            hosted.state == State::Ready || mutant!(AnswersBeforeLoaded),
+            "only a loaded coordinator decides"
+        );
         hosted.machine.expire_by(expiry_ms);
         step(&mut hosted.machine, &ViewTopics(&view), &mut outcome);
+        assert_eq!(
+            outcome.records.is_empty(),
+            outcome.subjects.is_empty(),
+            "replies wait for records by their subjects"
+        );
         let place = (slot, hosted.leader_epoch);
         let most = C::max_batch_bytes(&view);
         match self.append_records((now, most), place, &outcome.records) {
@@ -231,9 +249,15 @@ impl Shard {
         let mut parked = Vec::new();
         for (waiter, response) in outcome.replies {
             let asked = waiters.remove(&waiter);
-            let Asked { asker, subject, .. } = asked.expect("who asked is answered once");
+            let asked = asked.expect("a request is answered once");
+            assert_eq!(asked.slot, slot, "the request went to another coordinator");
+            let Asked { asker, subject, .. } = asked;
             let subject = subject.as_deref();
             let mut until = subject.map_or(log_end, |subject| hosted.written.end_of(subject));
+            assert!(
+                until <= log_end,
+                "a reply would wait for records that nobody wrote"
+            );
             if mutant!(CommitAnsweredEarly) {
                 until = Offset::ZERO;
             }

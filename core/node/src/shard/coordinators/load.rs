@@ -118,7 +118,9 @@ impl Shard {
             let ticket = self.cold.ticket();
             match self.store.read(slot, &request, ticket) {
                 ReadOutcome::OnDisk => {
-                    C::home(self).get_mut(slot).reading = Some(Reading { ticket, bound });
+                    let reading = &mut C::home(self).get_mut(slot).reading;
+                    assert!(reading.is_none(), "two reads would replay records twice");
+                    *reading = Some(Reading { ticket, bound });
                     return;
                 }
                 ReadOutcome::Batches {
@@ -140,6 +142,14 @@ impl Shard {
     fn end_load<C: Kind>(&mut self, now: Now, slot: LogSlot, out: &mut ShardOutputs) {
         let view = self.view.clone().expect("coordinators come with a view");
         let hosted = C::home(self).get_mut(slot);
+        assert!(
+            view.is_current,
+            "an old view would have offsets of new topics removed"
+        );
+        assert!(
+            hosted.reading.is_none(),
+            "a load ends with a read under way"
+        );
         hosted.state = State::Ready;
         hosted.machine.loaded(now, &ViewTopics(&view));
         self.run_timers::<C>(now, slot, out);
@@ -156,6 +166,12 @@ impl Shard {
         let mut problem = None;
         let hosted = C::home(self).get_mut(slot);
         let State::Loading { end, .. } = hosted.state else {
+            // The directory went offline during the read.
+            assert_eq!(
+                hosted.state,
+                State::Failed,
+                "records for a loaded coordinator"
+            );
             return;
         };
         for batch in batches(bytes) {
@@ -202,6 +218,7 @@ fn replay_batch<C: Kind>(
     let found = records(batch, scratch, DecompressLimits::default());
     for record in found.map_err(|error| error.to_string())? {
         let record = record.map_err(|error| error.to_string())?;
+        // A record without a key is about nothing.
         let Some(key) = record.key else { continue };
         let written_ms = record.timestamp;
         let record = Record {

@@ -28,6 +28,14 @@ impl Written {
 
     /// Records of `subjects` were appended, the last of which ends at `end`.
     pub(super) fn add(&mut self, subjects: Vec<Arc<str>>, end: Offset) {
+        assert!(
+            end >= self.loaded,
+            "the log has lost records that the coordinator loaded"
+        );
+        assert!(
+            self.order.back().is_none_or(|(newest, _)| *newest <= end),
+            "the log has lost records that the coordinator wrote"
+        );
         for subject in subjects {
             self.ends.insert(Arc::clone(&subject), end);
             self.order.push_back((end, subject));
@@ -42,6 +50,10 @@ impl Written {
                 self.ends.remove(&subject);
             }
         }
+        assert!(
+            self.ends.len() <= self.order.len(),
+            "a subject would never be forgotten"
+        );
     }
 
     /// The high watermark that a reply about `subject` waits for.
