@@ -176,6 +176,8 @@ pub struct GroupSettings {
     pub offset_metadata_max_length: usize,
     /// Time between two looks for expired offsets.
     pub offsets_retention_check_interval_ms: i64,
+    /// Time that a reply of a coordinator may wait for followers.
+    pub offsets_commit_timeout_ms: i64,
     /// Time that offsets outlive their group.
     pub offsets_retention_ms: i64,
     /// Partitions of the offsets topic.
@@ -272,6 +274,7 @@ fn groups(broker: &Broker<'_>) -> GroupSettings {
         min_session_timeout_ms: broker.number("group.min.session.timeout.ms"),
         offset_metadata_max_length: broker.number("offset.metadata.max.bytes"),
         offsets_retention_check_interval_ms: broker.number("offsets.retention.check.interval.ms"),
+        offsets_commit_timeout_ms: broker.number("offsets.commit.timeout.ms"),
         offsets_retention_ms: retention_minutes.saturating_mul(MILLIS_PER_MINUTE),
         offsets_topic_num_partitions: broker.number("offsets.topic.num.partitions"),
         offsets_topic_replication_factor: broker.number("offsets.topic.replication.factor"),
@@ -397,6 +400,7 @@ mod tests {
             min_session_timeout_ms: 6000,
             offset_metadata_max_length: 4096,
             offsets_retention_check_interval_ms: 600_000,
+            offsets_commit_timeout_ms: 5000,
             offsets_retention_ms: 604_800_000,
             offsets_topic_num_partitions: 50,
             offsets_topic_replication_factor: 3,

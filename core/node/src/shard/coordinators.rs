@@ -1,7 +1,7 @@
 //! The host of coordinators. Each lives on a partition of an internal topic that this broker leads:
 //! it is loaded from there, asked, and its records are appended there. Its replies leave when the
 //! records of whom they speak of are below the high watermark, so that none tells of what a crash
-//! could take back.
+//! could take back. A reply that times out is refused; its records and the state stay.
 //!
 //! ```text
 //!  new leader epoch                 all is replayed
@@ -44,6 +44,9 @@ pub(super) trait Kind: Coordinator<Response: Into<PartitionAnswer>> + Sized {
     /// Largest batch that its partition takes.
     fn max_batch_bytes(view: &ClusterView) -> usize;
 
+    /// How long a reply may wait for followers.
+    fn timeout_ms(view: &ClusterView) -> i64;
+
     /// Those of a shard.
     fn home(shard: &mut Shard) -> &mut Coordinators<Self>;
 }
@@ -70,6 +73,8 @@ struct Hosted<C> {
     reading: Option<Reading>,
     /// Its partition took no appends: nothing is tried before.
     resume_at: Option<Mono>,
+    /// No parked reply times out before this.
+    expire_at: Option<Mono>,
     written: Written,
 }
 
@@ -106,7 +111,8 @@ impl<C> Default for Coordinators<C> {
 impl<C: Coordinator> Coordinators<C> {
     /// When one of them wants a tick.
     pub(super) fn deadline(&self) -> Option<Mono> {
-        self.hosted.values().filter_map(Hosted::deadline).min()
+        let deadlines = |hosted: &Hosted<C>| hosted.deadline().into_iter().chain(hosted.expire_at);
+        self.hosted.values().flat_map(deadlines).min()
     }
 
     fn get_mut(&mut self, slot: LogSlot) -> &mut Hosted<C> {

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use chronik_model::{ErrorCode, Offset};
+use chronik_model::{ErrorCode, Mono, Offset};
 
 use super::ShardOutputs;
 use super::partition::ParkedProduce;
@@ -43,6 +43,22 @@ impl ParkedReplies {
         }
     }
 
+    /// Refuses the answers of coordinators that have timed out. Returns the next deadline.
+    pub(super) fn expire(&mut self, now: Mono, out: &mut ShardOutputs) -> Option<Mono> {
+        let deadline = |parked: &Parked| match parked {
+            Parked::Answer(answer) => answer.deadline,
+            Parked::Produced(_) => None,
+        };
+        for parked in std::mem::take(&mut self.0) {
+            if deadline(&parked).is_some_and(|at| at <= now) {
+                parked.refuse(ErrorCode::RequestTimedOut, out);
+            } else {
+                self.0.push_back(parked);
+            }
+        }
+        self.0.iter().filter_map(deadline).min()
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = &Parked> {
         self.0.iter()
     }
@@ -61,6 +77,8 @@ pub(super) struct ParkedAnswer {
     pub(super) asker: Asker,
     pub(super) answer: PartitionAnswer,
     pub(super) until: Offset,
+    /// When it gives up on followers; `None` without any.
+    pub(super) deadline: Option<Mono>,
 }
 
 impl Parked {

@@ -65,7 +65,7 @@ config_keys! { GROUPS:
         "Smallest session timeout that a classic member may ask for, in milliseconds.";
     "offset.metadata.max.bytes" Int ["4096"] ANY, ReadOnly Honoured
         "Characters of metadata that may come with a committed offset.";
-    "offsets.commit.timeout.ms" Int ["5000"] at_least(1), ReadOnly AcceptedNoEffect
+    "offsets.commit.timeout.ms" Int ["5000"] at_least(1), ReadOnly Honoured
         "Milliseconds that a commit may wait for its replicas.";
     "offsets.load.buffer.size" Int ["5242880"] at_least(1), ReadOnly AcceptedNoEffect
         "Bytes read at once when the coordinator loads a partition.";

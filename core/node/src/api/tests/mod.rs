@@ -3,11 +3,13 @@
 mod configs;
 mod coordinator;
 mod describing;
+mod failover;
 mod groups;
 mod listeners;
 mod offsets;
 mod partitions;
 mod refusals;
+mod replicated;
 mod rights;
 mod suspects;
 mod topics;
@@ -142,8 +144,20 @@ impl Cluster {
         leaders: &[i32],
         configs: &[(&str, &str)],
     ) -> TopicId {
-        let assignments = (0..).map(chronik_model::PartitionIndex).zip(leaders);
-        let assignments = assignments.map(|(index, leader)| (index, vec![NodeId(*leader)]));
+        let replicas: Vec<_> = leaders.iter().map(std::slice::from_ref).collect();
+        self.create_on(name, &replicas, configs)
+    }
+
+    /// A topic with one partition on each list of `replicas`, led by the first.
+    pub(crate) fn create_on(
+        &mut self,
+        name: &str,
+        replicas: &[&[i32]],
+        configs: &[(&str, &str)],
+    ) -> TopicId {
+        let assignments = (0..).map(chronik_model::PartitionIndex).zip(replicas);
+        let assignments =
+            assignments.map(|(index, ids)| (index, ids.iter().copied().map(NodeId).collect()));
         let config = |(key, value): &(&str, &str)| ((*key).to_owned(), Some((*value).to_owned()));
         let topic = NewTopic {
             name: name.to_owned(),

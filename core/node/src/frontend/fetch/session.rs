@@ -384,6 +384,7 @@ impl Session {
 
     fn forget(&mut self, topic: &TopicKey, index: PartitionIndex) {
         let Some(place) = self.places.remove(&(topic.clone(), index.0)) else {
+            // A client may forget a partition that it never named.
             return;
         };
         self.parts.swap_remove(place);

@@ -33,6 +33,10 @@ impl Kind for GroupCoordinator {
         view.topic_config(topic_id).max_message_bytes.max(LEAST)
     }
 
+    fn timeout_ms(view: &ClusterView) -> i64 {
+        view.broker.groups.offsets_commit_timeout_ms
+    }
+
     fn home(shard: &mut Shard) -> &mut Coordinators<Self> {
         &mut shard.groups
     }

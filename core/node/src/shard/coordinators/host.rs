@@ -2,7 +2,7 @@
 
 use chronik_coordinator::{Appends, Outcome, Topics};
 use chronik_model::rng::Rng;
-use chronik_model::{ErrorCode, Now, Offset, TopicPartition, mutant};
+use chronik_model::{ErrorCode, Mono, Now, Offset, TopicPartition, mutant};
 use chronik_storage::LogSlot;
 use chronik_storage::store::StoreError;
 
@@ -93,6 +93,8 @@ impl Shard {
             leader_epoch,
             reading: None,
             resume_at: None,
+            // Parked replies outlive a reload.
+            expire_at: home.hosted.get(&slot).and_then(|old| old.expire_at),
             written: Written::new(end),
         };
         home.hosted.insert(slot, hosted);
@@ -165,6 +167,13 @@ impl Shard {
         now: Now,
         out: &mut ShardOutputs,
     ) {
+        let has_expired = |hosted: &Hosted<C>| hosted.expire_at.is_some_and(|at| at <= now.mono);
+        for slot in C::home(self).slots_where(has_expired) {
+            let partition = self.partition_mut(slot);
+            let partition = partition.expect("a coordinator lives on a partition");
+            let next = partition.parked.expire(now.mono, out);
+            C::home(self).get_mut(slot).expire_at = next;
+        }
         let is_due = |hosted: &Hosted<C>| hosted.deadline().is_some_and(|at| at <= now.mono);
         for slot in C::home(self).slots_where(is_due) {
             let hosted = C::home(self).get_mut(slot);
@@ -217,7 +226,9 @@ impl Shard {
         let place = (slot, hosted.leader_epoch);
         let most = C::max_batch_bytes(&view);
         match self.append_records((now, most), place, &outcome.records) {
-            Ok(()) => self.park_replies::<C>(slot, outcome, out),
+            Ok(()) => {
+                self.park_replies::<C>(now.mono.plus_ms(C::timeout_ms(&view)), slot, outcome, out)
+            }
             Err(reason) => {
                 // It goes on from what is not written.
                 out.warnings.push(format!(
@@ -233,6 +244,7 @@ impl Shard {
     /// Sends replies, or keeps them until what they tell of is safe.
     fn park_replies<C: Kind>(
         &mut self,
+        deadline: Mono,
         slot: LogSlot,
         outcome: Outcome<C::Response>,
         out: &mut ShardOutputs,
@@ -240,6 +252,8 @@ impl Shard {
         let (log, partition) = (self.store.log(slot).zip(self.partition_of(slot)))
             .expect("a coordinator lives on a partition");
         let (log_end, high_watermark) = (log.log_end, partition.replica.high_watermark());
+        // As with Produce, the wait for the own disk has no timeout.
+        let deadline = partition.replica.has_followers().then_some(deadline);
         let Coordinators {
             hosted, waiters, ..
         } = C::home(self);
@@ -265,17 +279,19 @@ impl Shard {
             if until <= high_watermark && !mutant!(GroupReplyForgotten) {
                 out.answer(asker, response);
             } else {
+                hosted.expire_at = hosted.expire_at.or(deadline);
                 parked.push(Parked::Answer(ParkedAnswer {
                     asker,
                     answer: response,
                     until,
+                    deadline,
                 }));
             }
         }
+        let partition = self.partition_mut(slot);
+        let partition = partition.expect("a coordinator lives on a partition");
         for reply in parked {
-            if let Some(partition) = self.partition_mut(slot) {
-                partition.parked.park(reply);
-            }
+            partition.parked.park(reply);
         }
     }
 }

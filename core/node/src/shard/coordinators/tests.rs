@@ -1,4 +1,4 @@
-//! What follows when a partition refuses records of its coordinator.
+//! What follows when the records of a coordinator are refused, or not replicated.
 
 use std::sync::Arc;
 
@@ -29,9 +29,9 @@ struct Bench {
 }
 
 impl Bench {
-    fn new() -> Self {
+    fn new(replicas: &[i32]) -> Self {
         let mut cluster = Cluster::new(&[]);
-        let topic_id = cluster.create(OFFSETS_TOPIC, &[1], &[]);
+        let topic_id = cluster.create_on(OFFSETS_TOPIC, &[replicas], &[]);
         let config = ShardConfig {
             id: ShardId(0),
             count: 1,
@@ -76,7 +76,11 @@ impl Bench {
             partition: self.partition,
             request: Box::new(request),
         };
-        let replies = self.step(ShardInput::Requests(vec![request])).replies;
+        self.answer_to(ShardInput::Requests(vec![request]))
+    }
+
+    fn answer_to(&mut self, input: ShardInput) -> Option<PartitionAnswer> {
+        let replies = self.step(input).replies;
         let answers = replies.into_iter().map(|reply| {
             let ShardReply::Partition { answer, .. } = reply else {
                 panic!("{reply:?}");
@@ -118,7 +122,7 @@ impl Bench {
 
 #[test]
 fn a_refused_append_has_the_coordinator_loaded_again() {
-    let mut bench = Bench::new();
+    let mut bench = Bench::new(&[1]);
     let nothing = PartitionAnswer::from(GroupResponse::List(Vec::new()));
     assert_eq!(bench.list(), Some(nothing.clone()));
     // The partition knows of another epoch before its coordinator does.
@@ -146,4 +150,24 @@ fn a_refused_append_has_the_coordinator_loaded_again() {
     bench.step(ShardInput::Tick);
     assert_eq!(bench.list(), Some(nothing), "what was refused is forgotten");
     assert_eq!(bench.commit("g"), None, "it waits for the disk");
+}
+
+#[test]
+fn a_commit_gives_up_on_followers_but_not_on_the_own_disk() {
+    let timed_out = PartitionAnswer::Failed(ErrorCode::RequestTimedOut);
+    for (replicas, expected) in [(&[1, 2][..], Some(timed_out)), (&[1], None)] {
+        let mut bench = Bench::new(replicas);
+        for at_ms in [0, 1000] {
+            bench.now.mono = Mono(0).plus_ms(at_ms);
+            assert_eq!(bench.commit("g"), None);
+        }
+        for at_ms in [5000, 6000] {
+            bench.now.mono = Mono(0).plus_ms(at_ms);
+            assert_eq!(
+                bench.shard.groups.deadline() == Some(bench.now.mono),
+                expected.is_some()
+            );
+            assert_eq!(bench.answer_to(ShardInput::Tick), expected);
+        }
+    }
 }

@@ -1,0 +1,168 @@
+//! Produce and Fetch at a frontend of a cluster. No shard ever answers.
+
+use std::sync::Arc;
+
+use chronik_model::batch::{BatchBuilder, BatchSpec};
+use chronik_model::{ErrorCode, Mono, Now};
+use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use chronik_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use chronik_protocol::messages::{
+    BrokerId, Encodable, FetchRequest, ProduceRequest, ProduceResponse, encode_request,
+};
+use chronik_protocol::{ApiKey, RequestHeader};
+
+use super::{CLIENTS, CORRELATION_ID, Cluster, name, read_reply};
+use crate::frontend::{BROKER_LISTENER, Frontend, FrontendConfig, FrontendInput, FrontendOutput};
+use crate::messages::{Client, ConnectionId, FrontendId, ShardRequest};
+
+const CONNECTION: ConnectionId = ConnectionId {
+    index: 0,
+    generation: 0,
+};
+const VERSION: i16 = 12;
+
+/// This broker leads partition 0 of "t" and follows the other two. "alone" has no follower.
+fn frontend(listener: usize) -> Frontend {
+    let mut cluster = Cluster::new(&[]);
+    cluster.create_on("t", &[&[1, 2], &[2, 1], &[2, 1]], &[]);
+    cluster.create("alone", &[1], &[]);
+    BROKER_LISTENER.clone_into(&mut cluster.identity.listeners[0].listener);
+    let config = FrontendConfig {
+        id: FrontendId(0),
+        shard_count: 1,
+        identity: Arc::new(cluster.identity),
+        max_pipelined: 8,
+        seed: 1,
+        loggers: Arc::default(),
+    };
+    let mut frontend = Frontend::new(config, cluster.view);
+    let client = Client::anonymous(listener, "127.0.0.1");
+    step(
+        &mut frontend,
+        0,
+        FrontendInput::Connected(CONNECTION, client),
+    );
+    frontend
+}
+
+fn step(frontend: &mut Frontend, at_ms: i64, input: FrontendInput) -> Vec<FrontendOutput> {
+    let now = Now {
+        mono: Mono(0).plus_ms(at_ms),
+        wall_ms: at_ms,
+    };
+    let mut out = Vec::new();
+    frontend.step(now, input, &mut out);
+    out
+}
+
+fn frame(key: ApiKey, request: &impl Encodable) -> FrontendInput {
+    let header = RequestHeader {
+        api_key: key.code(),
+        api_version: VERSION,
+        correlation_id: CORRELATION_ID,
+        client_id: None,
+    };
+    FrontendInput::Frame(
+        CONNECTION,
+        encode_request(&header, request).unwrap().slice(4..),
+    )
+}
+
+/// With a timeout of 200 ms.
+fn produce(topic: &'static str, partitions: &[i32], acks: i16) -> FrontendInput {
+    let part = |index: &i32| {
+        let mut batch = BatchBuilder::new(BatchSpec::default());
+        batch.append(0, None, Some(b"v"), &[]).unwrap();
+        PartitionProduceData::default()
+            .with_index(*index)
+            .with_records(Some(batch.finish().unwrap().into()))
+    };
+    let topic = TopicProduceData::default()
+        .with_name(name(topic))
+        .with_partition_data(partitions.iter().map(part).collect());
+    let request = ProduceRequest::default()
+        .with_acks(acks)
+        .with_timeout_ms(200)
+        .with_topic_data(vec![topic]);
+    frame(ApiKey::Produce, &request)
+}
+
+fn response(outputs: Vec<FrontendOutput>) -> ProduceResponse {
+    let Some(FrontendOutput::Send(_, pieces)) = outputs.into_iter().next_back() else {
+        panic!("there is no response")
+    };
+    read_reply(&pieces.joined().unwrap(), ApiKey::Produce, VERSION)
+}
+
+#[test]
+fn the_timeout_of_a_produce_is_for_followers_only() {
+    let check = |requests: &[(&'static str, i16)], expected_ms| {
+        let mut frontend = frontend(CLIENTS);
+        for (topic, acks) in requests {
+            step(&mut frontend, 0, produce(topic, &[0], *acks));
+        }
+        assert_eq!(
+            frontend.deadline(),
+            Some(Mono(0).plus_ms(expected_ms)),
+            "{requests:?}"
+        );
+    };
+    check(&[("t", -1)], 200);
+    check(&[("t", 1)], 30_000);
+    check(&[("alone", -1)], 30_000);
+    check(&[("alone", -1), ("t", -1)], 200);
+}
+
+#[test]
+fn each_produce_times_out_at_its_own_deadline() {
+    let mut frontend = frontend(CLIENTS);
+    for at_ms in [0, 50] {
+        step(&mut frontend, at_ms, produce("t", &[0], -1));
+    }
+    for at_ms in [200, 250] {
+        assert!(step(&mut frontend, at_ms - 1, FrontendInput::Tick).is_empty());
+        let response = response(step(&mut frontend, at_ms, FrontendInput::Tick));
+        let error = response.responses[0].partition_responses[0].error_code;
+        assert_eq!(error, ErrorCode::RequestTimedOut.code());
+    }
+    assert_eq!(frontend.deadline(), None);
+}
+
+#[test]
+fn a_follower_sends_producers_to_the_leader() {
+    let response = response(step(
+        &mut frontend(CLIENTS),
+        0,
+        produce("t", &[1, 2, 9], -1),
+    ));
+    let parts = response.responses[0].partition_responses.iter();
+    let leaders: Vec<_> = parts
+        .map(|part| (part.error_code, part.current_leader.leader_id.0))
+        .collect();
+    let elsewhere = (ErrorCode::NotLeaderOrFollower.code(), 2);
+    assert_eq!(leaders, [elsewhere, elsewhere, (super::UNKNOWN_TOPIC, -1)]);
+    let endpoints = response.node_endpoints.iter();
+    let endpoints: Vec<_> = endpoints
+        .map(|node| (node.node_id.0, node.host.as_str(), node.port))
+        .collect();
+    assert_eq!(endpoints, [(2, "two.test", 9002)]);
+}
+
+#[test]
+fn a_replica_id_counts_on_the_listener_for_brokers_only() {
+    let check = |listener, expected| {
+        let topic = FetchTopic::default()
+            .with_topic(name("t"))
+            .with_partitions(vec![FetchPartition::default()]);
+        let request = FetchRequest::default()
+            .with_replica_id(BrokerId(2))
+            .with_topics(vec![topic]);
+        let outputs = step(&mut frontend(listener), 0, frame(ApiKey::Fetch, &request));
+        let [FrontendOutput::Shard(_, ShardRequest::Fetch(fetch))] = &outputs[..] else {
+            panic!("{outputs:?}")
+        };
+        assert_eq!(fetch.replica.is_some(), expected);
+    };
+    check(0, true);
+    check(CLIENTS, false);
+}
