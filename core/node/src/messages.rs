@@ -495,3 +495,19 @@ pub struct FetchedPart {
     /// Their size.
     pub bytes: usize,
 }
+
+impl FetchedPart {
+    /// A part without records and offsets.
+    pub(crate) const fn empty(part: u32, error: ErrorCode) -> Self {
+        Self {
+            part,
+            error,
+            high_watermark: Offset(-1),
+            log_start: Offset(-1),
+            diverging: None,
+            more: false,
+            records: Vec::new(),
+            bytes: 0,
+        }
+    }
+}

@@ -125,11 +125,12 @@ impl Quorum {
         config: ControllerConfig,
         loaded: Loaded,
         registration: RegisterBroker,
-        (views, shard_count): (ViewBuilder, u16),
+        (mut views, shard_count): (ViewBuilder, u16),
         now: Now,
         out: &mut Vec<Message>,
     ) -> Result<Self, OpenError> {
         let node_id = config.node_id;
+        views.voters = config.voters.as_slice().into();
         let mut outputs = Vec::new();
         let controller = Controller::open(config, loaded.recovered, &mut outputs)?;
         let mut quorum = Self {
@@ -353,6 +354,7 @@ impl Quorum {
             let lines = events::lines(&before.image, &image, delta).into_iter();
             out.extend(lines.map(|(severity, line)| Message::Process(Order::Tell(severity, line))));
         }
+        self.views.controller = self.leader().filter(|_| self.term() == image.term());
         let view = self.views.build(image, delta);
         self.publications.begin(&view, delta, out);
     }

@@ -51,6 +51,10 @@ pub struct ClusterView {
     /// Whether this life of the broker is registered. Until then the view may be older than what the
     /// broker did in its last life, so that nothing follows from what is missing in it.
     pub is_current: bool,
+    /// The nodes that vote on the metadata.
+    pub voters: Arc<[NodeId]>,
+    /// Raft's leader in the term of the image, if this node knew it.
+    pub controller: Option<NodeId>,
 }
 
 /// What [`Layers`] borrow where nothing was set.
@@ -115,6 +119,10 @@ pub struct ViewBuilder {
     static_broker: Arc<BTreeMap<String, String>>,
     topics: OrdMap<TopicId, Arc<TopicConfig>>,
     topics_version: i64,
+    /// For [`ClusterView::voters`].
+    pub(crate) voters: Arc<[NodeId]>,
+    /// For [`ClusterView::controller`].
+    pub(crate) controller: Option<NodeId>,
 }
 
 impl ViewBuilder {
@@ -131,6 +139,8 @@ impl ViewBuilder {
             static_broker,
             topics: OrdMap::new(),
             topics_version: 0,
+            voters: Arc::new([node_id]),
+            controller: Some(node_id),
         }
     }
 
@@ -144,6 +154,8 @@ impl ViewBuilder {
         let mut view = ClusterView {
             image,
             is_current,
+            voters: Arc::clone(&self.voters),
+            controller: self.controller,
             topics_version: self.topics_version,
             broker: BrokerConfig::resolve(&Layers::of_static(&self.static_broker)),
             static_broker: Arc::clone(&self.static_broker),

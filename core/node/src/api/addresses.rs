@@ -94,7 +94,7 @@ impl<'a> Addresses<'a> {
 
     /// This broker always counts as live: it answers, and it is the controller that clients are told of.
     fn is_live(self, node_id: NodeId) -> bool {
-        node_id == self.identity.node_id || is_unfenced(self.view, node_id)
+        node_id == self.identity.node_id || self.view.image.live_epoch(node_id).is_some()
     }
 
     fn endpoint(self, node_id: NodeId) -> Option<NodeEndpoint<'a>> {
@@ -114,9 +114,4 @@ impl<'a> Addresses<'a> {
             rack,
         })
     }
-}
-
-/// Whether a broker is registered and not fenced.
-pub(super) fn is_unfenced(view: &ClusterView, node_id: NodeId) -> bool {
-    view.image.broker(node_id).is_some()
 }

@@ -9,7 +9,6 @@ use chronik_model::ErrorCode;
 use chronik_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use chronik_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 
-use super::addresses::is_unfenced;
 use super::support::{ALL_CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED, ReplyTo, decode, text};
 use super::{Context, HandlerError, Outcome, Request};
 
@@ -42,7 +41,8 @@ fn describe(context: &Context<'_>, body: &DescribeClusterRequest) -> DescribeClu
         context.addresses().live().collect()
     };
     let brokers = brokers.into_iter().map(|broker| {
-        let is_fenced = body.include_fenced_brokers && !is_unfenced(context.view, broker.node_id);
+        let is_fenced =
+            body.include_fenced_brokers && context.view.image.live_epoch(broker.node_id).is_none();
         DescribeClusterBroker::default()
             .with_broker_id(BrokerId(broker.node_id.0))
             .with_host(text(broker.host))

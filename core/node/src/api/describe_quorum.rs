@@ -1,12 +1,11 @@
 //! DescribeQuorum (API 55), v0 to v2 (KIP-595): who votes on the cluster's metadata.
 //!
-//! - There is one voter, this node, and it leads. Offsets are those of its metadata log, as far as
-//!   this broker has applied it.
-//! - v1 adds times (KIP-836), v2 messages, and the nodes that vote (KIP-853); the only one has no
-//!   listener for others.
+//! - Every node answers by the last entry that it has applied. The log ends of other voters are -1, which is unknown.
+//!   So is the leader, if another term had begun by then.
+//! - v1 adds times (KIP-836), v2 messages, and the nodes that vote (KIP-853). They have no listeners for clients.
 //! - Anything but partition 0 of `__cluster_metadata` is UNKNOWN_TOPIC_OR_PARTITION.
 
-use chronik_model::ErrorCode;
+use chronik_model::{ErrorCode, NodeId};
 use chronik_protocol::messages::describe_quorum_response::{
     Node, PartitionData, ReplicaState, TopicData,
 };
@@ -19,8 +18,8 @@ use super::{Context, HandlerError, Outcome, Request};
 
 const METADATA_TOPIC: &str = chronik_model::TopicName::CLUSTER_METADATA;
 const METADATA_PARTITION: i32 = 0;
-/// The leader does not fetch.
-const NO_TIME: i64 = -1;
+/// An offset or a time that this node does not know.
+const UNKNOWN: i64 = -1;
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -51,8 +50,8 @@ pub(super) fn handle(
         .with_error_message(None)
         .with_topics(topics);
     let response = if reply.version >= 2 && names_voters {
-        let node = Node::default().with_node_id(BrokerId(context.view.node_id.0));
-        response.with_nodes(vec![node])
+        let node = |id: &NodeId| Node::default().with_node_id(BrokerId(id.0));
+        response.with_nodes(context.view.voters.iter().map(node).collect())
     } else {
         response
     };
@@ -69,18 +68,21 @@ fn describe(
         return Err(ErrorCode::UnknownTopicOrPartition);
     }
     let image = &context.view.image;
-    let leader = BrokerId(context.view.node_id.0);
+    let leader = BrokerId(context.view.controller.map_or(-1, |id| id.0));
     // Entries count from 1: the end is one behind the last one.
     let end = image.offset().0.saturating_add(1);
-    let voter = ReplicaState::default()
-        .with_replica_id(leader)
-        .with_log_end_offset(end);
-    let voter = if version >= 1 {
-        voter
-            .with_last_fetch_timestamp(NO_TIME)
-            .with_last_caught_up_timestamp(context.now.wall_ms)
-    } else {
-        voter
+    let voter = |id: &NodeId| {
+        let is_own = *id == context.view.node_id;
+        let is_timed = version >= 1 && is_own && context.view.controller == Some(*id);
+        ReplicaState::default()
+            .with_replica_id(BrokerId(id.0))
+            .with_log_end_offset(if is_own { end } else { UNKNOWN })
+            .with_last_fetch_timestamp(UNKNOWN)
+            .with_last_caught_up_timestamp(if is_timed {
+                context.now.wall_ms
+            } else {
+                UNKNOWN
+            })
     };
     Ok(PartitionData::default()
         .with_partition_index(index)
@@ -88,5 +90,5 @@ fn describe(
         .with_leader_id(leader)
         .with_leader_epoch(i32::try_from(image.term()).unwrap_or(i32::MAX))
         .with_high_watermark(end)
-        .with_current_voters(vec![voter]))
+        .with_current_voters(context.view.voters.iter().map(voter).collect()))
 }

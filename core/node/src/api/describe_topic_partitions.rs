@@ -4,7 +4,7 @@
 //!   partitions as the client wants, but no more than `max.request.partition.size.limit`, and ends
 //!   with a cursor where there is more. A page begins at the cursor that it is given.
 //! - A cursor that names none of the topics asked for, or no partition, is INVALID_REQUEST.
-//! - Eligible leader replicas are not kept track of, so there are none.
+//! - A replica that crashed stays among the eligible leader replicas, so the last known ELR is empty.
 
 use std::collections::BTreeSet;
 
@@ -158,7 +158,7 @@ fn describe_partition(
         .with_leader_epoch(partition.leader_epoch.0)
         .with_replica_nodes(broker_ids(&partition.replicas))
         .with_isr_nodes(broker_ids(&partition.isr))
-        .with_eligible_leader_replicas(Some(Vec::new()))
+        .with_eligible_leader_replicas(Some(broker_ids(&partition.elr)))
         .with_last_known_elr(Some(Vec::new()))
         .with_offline_replicas(broker_ids(&addresses.offline_replicas(partition)))
 }

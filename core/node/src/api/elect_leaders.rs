@@ -13,7 +13,6 @@ use chronik_protocol::messages::elect_leaders_request::TopicPartitions;
 use chronik_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use chronik_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
 
-use super::addresses::is_unfenced;
 use super::support::{ReplyTo, decode, find_topic, text, verdict};
 use super::{Context, HandlerError, Outcome, Request};
 use crate::error_code::refusal;
@@ -102,7 +101,7 @@ fn elect(
     election_type: i8,
 ) -> Result<(), RequestError> {
     let preferred = partition.replicas.first().copied();
-    let is_live = |node: &NodeId| is_unfenced(context.view, *node);
+    let is_live = |node: &NodeId| context.view.image.live_epoch(*node).is_some();
     let can_lead = |node: NodeId| is_live(&node) && partition.isr.contains(&node);
     let refused = match election_type {
         PREFERRED if partition.leader.is_some() && partition.leader == preferred => refusal(

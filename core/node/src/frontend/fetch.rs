@@ -6,19 +6,20 @@
 //! partitions with news. Records end at the high watermark; without transactions the last stable
 //! offset is the same, so both isolation levels read alike.
 //!
-//! KIP-320 (leader epochs, v9), KIP-392 (v11; a lone broker has no other replica to prefer), KIP-516
+//! KIP-320 (leader epochs, v9), KIP-392 (v11; consumers read from the leader), KIP-516
 //! (topic ids, v13), KIP-595 (diverging epochs, v12), KIP-951 (v16).
 
 mod session;
 
 use std::collections::BTreeMap;
 
-use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Now, Offset, TopicPartition};
+use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Now, TopicPartition};
 use chronik_protocol::fetch::{
     EpochEndOffset, FetchPartitionResponse, FetchPiece, FetchRequest, FetchResponseWriter,
 };
 
 use super::{Frontend, FrontendOutput, Observation, Slot};
+use crate::api::addresses::Addresses;
 use crate::api::{HandlerError, Request};
 use crate::messages::{
     ConnectionId, FetchPart, FetchParts, FetchedPart, Noted, NotedTraffic, Piece, Pieces, ShardId,
@@ -29,6 +30,8 @@ use session::{Opened, Wanted};
 
 /// The first version that names topics by id.
 const TOPIC_ID_VERSION: i16 = 13;
+/// The first version that names the leader and its address with an error.
+const LEADER_HINT_VERSION: i16 = 16;
 
 /// A Fetch request in flight.
 #[derive(Debug)]
@@ -231,7 +234,7 @@ impl Frontend {
         let mut by_shard: BTreeMap<ShardId, Vec<FetchPart>> = BTreeMap::new();
         for ((number, wanted), found) in (0..).zip(&slot.wanted).zip(&mut slot.found) {
             let Some(partition) = wanted.partition else {
-                *found = Some(failed(number, wanted.error));
+                *found = Some(FetchedPart::empty(number, wanted.error));
                 continue;
             };
             *found = None;
@@ -360,15 +363,19 @@ impl Frontend {
                 failed,
             });
         }
-        let reply = self.encode_fetch(*slot);
+        let reply = self.encode_fetch(ticket.connection, *slot);
         self.fill(ticket, reply, out);
     }
 
-    fn encode_fetch(&mut self, mut slot: FetchSlot) -> Result<Pieces, HandlerError> {
+    fn encode_fetch(
+        &mut self,
+        id: ConnectionId,
+        mut slot: FetchSlot,
+    ) -> Result<Pieces, HandlerError> {
         let mut kept: Vec<(Wanted, FetchedPart)> = Vec::new();
         let found = slot.found.drain(..);
-        for ((number, wanted), found) in (0..).zip(slot.wanted.drain(..)).zip(found) {
-            let found = found.unwrap_or_else(|| failed(number, ErrorCode::UnknownServerError));
+        for (wanted, found) in slot.wanted.drain(..).zip(found) {
+            let found = found.expect("a round ends when every partition is read");
             let news = self.sessions().note(slot.session_id, &wanted, &found);
             if news || !slot.incremental {
                 kept.push((wanted, found));
@@ -386,16 +393,28 @@ impl Frontend {
             slot.session_id,
             topic_count,
         );
+        let addresses = Addresses {
+            listener: self.client(id).listener,
+            view: &self.view,
+            identity: &self.config.identity,
+        };
+        let mut endpoints = Vec::new();
         for group in kept.chunk_by(same_topic) {
-            let Some((first, _)) = group.first() else {
-                continue;
-            };
+            let (first, _) = group.first().expect("a chunk is not empty");
             writer.topic(first.topic.reference(), group.len());
             for (wanted, found) in group {
-                writer.partition(&response(wanted, found));
+                let hinted = wanted
+                    .partition
+                    .filter(|_| slot.version >= LEADER_HINT_VERSION);
+                let current_leader =
+                    hinted.and_then(|it| addresses.leader_hint(it, found.error, &mut endpoints));
+                writer.partition(&FetchPartitionResponse {
+                    current_leader,
+                    ..response(wanted, found)
+                });
             }
         }
-        let frame = writer.finish(&[])?;
+        let frame = writer.finish(&endpoints)?;
         let mut records = kept
             .into_iter()
             .map(|(_, found)| found)
@@ -422,19 +441,6 @@ fn part(number: u32, partition: TopicPartition, wanted: &Wanted) -> FetchPart {
         last_fetched_epoch: wanted.last_fetched_epoch,
         max_bytes: wanted.max_bytes,
         log_start: wanted.log_start,
-    }
-}
-
-fn failed(number: u32, error: ErrorCode) -> FetchedPart {
-    FetchedPart {
-        part: number,
-        error,
-        high_watermark: Offset(-1),
-        log_start: Offset(-1),
-        diverging: None,
-        more: false,
-        records: Vec::new(),
-        bytes: 0,
     }
 }
 

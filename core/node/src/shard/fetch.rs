@@ -193,16 +193,7 @@ impl Shard {
         replica: Option<(NodeId, BrokerEpoch)>,
         out: &mut ShardOutputs,
     ) -> (FetchedPart, Offset) {
-        let mut fetched = FetchedPart {
-            part: part.part,
-            error: ErrorCode::None,
-            high_watermark: Offset(-1),
-            log_start: Offset(-1),
-            diverging: None,
-            more: false,
-            records: Vec::new(),
-            bytes: 0,
-        };
+        let mut fetched = FetchedPart::empty(part.part, ErrorCode::None);
         let Some(&slot) = self.slots.get(&part.partition) else {
             fetched.error = ErrorCode::NotLeaderOrFollower;
             return (fetched, Offset::ZERO);

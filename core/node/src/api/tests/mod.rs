@@ -21,8 +21,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_controller::{
     Controller, ControllerConfig, ControllerInput, ControllerOutput, ControllerReply,
-    ControllerRequest, ControllerSettings, CreateTopics, Endpoint, IncarnationId, MetadataDelta,
-    NewTopic, Recovered, RegisterBroker, SnapshotPolicy,
+    ControllerRequest, ControllerSettings, CreateTopics, Endpoint, FailoverSettings, IncarnationId,
+    MetadataDelta, NewTopic, Recovered, RegisterBroker, SnapshotPolicy,
 };
 use chronik_model::{
     ErrorCode, LeaderEpoch, NodeId, Now, Offset, ProducerEpoch, ProducerId, TopicId,
@@ -83,6 +83,10 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) fn new(settings: &[(&str, &str)]) -> Self {
+        Self::with(settings, None)
+    }
+
+    fn with(settings: &[(&str, &str)], failover: Option<FailoverSettings>) -> Self {
         let node_id = NodeId(1);
         let config = ControllerConfig {
             node_id,
@@ -91,6 +95,7 @@ impl Cluster {
             seed: 7,
             settings: ControllerSettings {
                 num_partitions: 2,
+                failover,
                 ..ControllerSettings::default()
             },
             validator: Box::new(RegistryValidator::default()),
@@ -126,7 +131,7 @@ impl Cluster {
     }
 
     fn register(&mut self, id: u16, host: &str) {
-        self.ask(ControllerRequest::RegisterBroker(RegisterBroker {
+        self.send(ControllerRequest::RegisterBroker(RegisterBroker {
             node_id: NodeId(i32::from(id)),
             cluster_id: "test-cluster".to_owned(),
             incarnation: INCARNATION,
@@ -167,7 +172,7 @@ impl Cluster {
             configs: configs.iter().map(config).collect(),
         };
         let topics = vec![topic];
-        self.ask(ControllerRequest::CreateTopics(CreateTopics {
+        self.send(ControllerRequest::CreateTopics(CreateTopics {
             topics,
             validate_only: false,
         }));
@@ -175,15 +180,19 @@ impl Cluster {
     }
 
     fn ask(&mut self, request: ControllerRequest) -> ControllerReply {
-        let ticket = 1;
+        self.replies.clear();
+        self.send(request);
+        self.replies.remove(&1).unwrap()
+    }
+
+    fn send(&mut self, request: ControllerRequest) {
+        self.tell(ControllerInput::Request { ticket: 1, request });
+    }
+
+    fn tell(&mut self, input: ControllerInput) {
         let mut out = Vec::new();
-        self.controller.step(
-            Now::default(),
-            ControllerInput::Request { ticket, request },
-            &mut out,
-        );
+        self.controller.step(Now::default(), input, &mut out);
         self.carry_out(out);
-        self.replies.remove(&ticket).unwrap()
     }
 
     fn carry_out(&mut self, mut todo: Vec<ControllerOutput>) {

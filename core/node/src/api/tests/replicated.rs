@@ -1,4 +1,4 @@
-//! Produce and Fetch at a frontend of a cluster. No shard ever answers.
+//! Produce and Fetch at a frontend of a cluster.
 
 use std::sync::Arc;
 
@@ -7,13 +7,14 @@ use chronik_model::{ErrorCode, Mono, Now};
 use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use chronik_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use chronik_protocol::messages::{
-    BrokerId, Encodable, FetchRequest, ProduceRequest, ProduceResponse, encode_request,
+    BrokerId, Encodable, FetchRequest, FetchResponse, ProduceRequest, ProduceResponse,
+    encode_request, uuid,
 };
 use chronik_protocol::{ApiKey, RequestHeader};
 
 use super::{CLIENTS, CORRELATION_ID, Cluster, name, read_reply};
 use crate::frontend::{BROKER_LISTENER, Frontend, FrontendConfig, FrontendInput, FrontendOutput};
-use crate::messages::{Client, ConnectionId, FrontendId, ShardRequest};
+use crate::messages::{Client, ConnectionId, FetchedPart, FrontendId, ShardReply, ShardRequest};
 
 const CONNECTION: ConnectionId = ConnectionId {
     index: 0,
@@ -55,10 +56,10 @@ fn step(frontend: &mut Frontend, at_ms: i64, input: FrontendInput) -> Vec<Fronte
     out
 }
 
-fn frame(key: ApiKey, request: &impl Encodable) -> FrontendInput {
+fn frame(key: ApiKey, api_version: i16, request: &impl Encodable) -> FrontendInput {
     let header = RequestHeader {
         api_key: key.code(),
-        api_version: VERSION,
+        api_version,
         correlation_id: CORRELATION_ID,
         client_id: None,
     };
@@ -84,7 +85,7 @@ fn produce(topic: &'static str, partitions: &[i32], acks: i16) -> FrontendInput 
         .with_acks(acks)
         .with_timeout_ms(200)
         .with_topic_data(vec![topic]);
-    frame(ApiKey::Produce, &request)
+    frame(ApiKey::Produce, VERSION, &request)
 }
 
 fn response(outputs: Vec<FrontendOutput>) -> ProduceResponse {
@@ -157,7 +158,11 @@ fn a_replica_id_counts_on_the_listener_for_brokers_only() {
         let request = FetchRequest::default()
             .with_replica_id(BrokerId(2))
             .with_topics(vec![topic]);
-        let outputs = step(&mut frontend(listener), 0, frame(ApiKey::Fetch, &request));
+        let outputs = step(
+            &mut frontend(listener),
+            0,
+            frame(ApiKey::Fetch, VERSION, &request),
+        );
         let [FrontendOutput::Shard(_, ShardRequest::Fetch(fetch))] = &outputs[..] else {
             panic!("{outputs:?}")
         };
@@ -165,4 +170,32 @@ fn a_replica_id_counts_on_the_listener_for_brokers_only() {
     };
     check(0, true);
     check(CLIENTS, false);
+}
+
+#[test]
+fn a_former_leader_sends_consumers_to_another_broker_and_never_to_itself() {
+    let mut frontend = frontend(CLIENTS);
+    let topic_id = frontend.view().image.topic_by_name("t").unwrap().id;
+    let partitions = [0, 1].map(|index| FetchPartition::default().with_partition(index));
+    let topic = FetchTopic::default()
+        .with_topic_id(uuid(topic_id))
+        .with_partitions(partitions.into());
+    let request = FetchRequest::default().with_topics(vec![topic]);
+    let ticket = frontend.next_ticket(CONNECTION);
+    step(&mut frontend, 0, frame(ApiKey::Fetch, 16, &request));
+    let parts = [0, 1]
+        .map(|part| FetchedPart::empty(part, ErrorCode::NotLeaderOrFollower))
+        .into();
+    let refused = FrontendInput::Shard(vec![ShardReply::Fetched { ticket, parts }]);
+    let Some(FrontendOutput::Send(_, pieces)) = step(&mut frontend, 0, refused).pop() else {
+        panic!("there is no response")
+    };
+    let response: FetchResponse = read_reply(&pieces.joined().unwrap(), ApiKey::Fetch, 16);
+    let leaders: Vec<_> = response.responses[0]
+        .partitions
+        .iter()
+        .map(|it| it.current_leader.leader_id.0)
+        .collect();
+    assert_eq!(leaders, [-1, 2]);
+    assert_eq!(response.node_endpoints[0].port, 9002);
 }

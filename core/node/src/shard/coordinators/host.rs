@@ -17,26 +17,24 @@ use crate::view::{ClusterView, ViewTopics};
 const RETRY_MS: i64 = 100;
 
 impl Shard {
-    /// This broker leads a partition. With each new leader epoch its coordinator is dropped, and
-    /// another one loaded: somebody else may have written there meanwhile.
+    /// This broker begins a leader epoch. The coordinator is loaded anew: another leader may have written meanwhile.
     pub(in crate::shard) fn lead_coordinator<C: Kind>(
         &mut self,
         slot: LogSlot,
         view: &ClusterView,
         out: &mut ShardOutputs,
     ) {
-        let partition = self.partition_of(slot);
-        let partition = partition.expect("a partition that is led is hosted");
-        let leader_epoch = partition.replica.leader_epoch();
+        let partition = self.led(slot);
         let topic = view.image.topic(partition.partition.topic_id);
         assert!(
             topic.is_some_and(|topic| topic.name.as_str() == C::TOPIC),
             "a coordinator on another topic"
         );
         let hosted = C::home(self).hosted.get(&slot);
-        if hosted.is_some_and(|hosted| hosted.leader_epoch == leader_epoch) {
-            return;
-        }
+        assert!(
+            hosted.is_none(),
+            "the coordinator of the last epoch has not resigned"
+        );
         self.start_coordinator::<C>(slot, view, out);
     }
 
@@ -69,8 +67,7 @@ impl Shard {
         view: &ClusterView,
         out: &mut ShardOutputs,
     ) {
-        let (log, partition) = (self.store.log(slot).zip(self.partition_of(slot)))
-            .expect("a partition that is led is hosted");
+        let (log, partition) = (self.held_log(slot), self.led(slot));
         let (start, end) = (log.log_start, log.log_end);
         assert!(
             partition.replica.high_watermark() <= end,
@@ -155,7 +152,8 @@ impl Shard {
     /// Whether a partition would take what a coordinator appends.
     fn takes(&self, slot: LogSlot, appends: Appends) -> bool {
         match self.store.check_writable(slot) {
-            Ok(()) => true,
+            // Heartbeats go on below min ISR. Otherwise every session would have expired when the followers are back.
+            Ok(()) => appends != Appends::Records || self.led(slot).replica.has_min_isr(),
             Err(StoreError::Full) => appends != Appends::Records,
             Err(StoreError::Offline(_) | StoreError::LogFailed(_)) => appends == Appends::Nothing,
         }
@@ -169,8 +167,7 @@ impl Shard {
     ) {
         let has_expired = |hosted: &Hosted<C>| hosted.expire_at.is_some_and(|at| at <= now.mono);
         for slot in C::home(self).slots_where(has_expired) {
-            let partition = self.partition_mut(slot);
-            let partition = partition.expect("a coordinator lives on a partition");
+            let partition = self.led_mut(slot);
             let next = partition.parked.expire(now.mono, out);
             C::home(self).get_mut(slot).expire_at = next;
         }
@@ -249,11 +246,11 @@ impl Shard {
         outcome: Outcome<C::Response>,
         out: &mut ShardOutputs,
     ) {
-        let (log, partition) = (self.store.log(slot).zip(self.partition_of(slot)))
-            .expect("a coordinator lives on a partition");
+        let (log, partition) = (self.held_log(slot), self.led(slot));
         let (log_end, high_watermark) = (log.log_end, partition.replica.high_watermark());
         // As with Produce, the wait for the own disk has no timeout.
         let deadline = partition.replica.has_followers().then_some(deadline);
+        let has_min_isr = partition.replica.has_min_isr();
         let Coordinators {
             hosted, waiters, ..
         } = C::home(self);
@@ -278,6 +275,12 @@ impl Shard {
             let response: PartitionAnswer = response.into();
             if until <= high_watermark && !mutant!(GroupReplyForgotten) {
                 out.answer(asker, response);
+            } else if !has_min_isr {
+                // The high watermark stands still.
+                out.answer(
+                    asker,
+                    PartitionAnswer::Failed(ErrorCode::NotEnoughReplicasAfterAppend),
+                );
             } else {
                 hosted.expire_at = hosted.expire_at.or(deadline);
                 parked.push(Parked::Answer(ParkedAnswer {
@@ -288,8 +291,7 @@ impl Shard {
                 }));
             }
         }
-        let partition = self.partition_mut(slot);
-        let partition = partition.expect("a coordinator lives on a partition");
+        let partition = self.led_mut(slot);
         for reply in parked {
             partition.parked.park(reply);
         }

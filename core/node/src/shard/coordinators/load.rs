@@ -188,8 +188,7 @@ impl Shard {
 
     fn fail_load<C: Kind>(&mut self, slot: LogSlot, problem: &str, out: &mut ShardOutputs) {
         C::home(self).get_mut(slot).state = State::Failed;
-        let partition = self.partition_of(slot);
-        let partition = partition.expect("a coordinator lives on a partition");
+        let partition = self.led(slot);
         let (topic, index) = (C::TOPIC, partition.partition.partition.0);
         out.warnings.push(format!(
             "{topic}-{index} can not be read, so nobody gets answers from it: {problem}"

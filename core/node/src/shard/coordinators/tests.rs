@@ -16,6 +16,7 @@ use chronik_storage::store::StoreLimits;
 
 use super::OFFSETS_TOPIC;
 use crate::api::tests::Cluster;
+use crate::error_code::of_coordinator;
 use crate::messages::{
     Asker, ConnectionId, FrontendId, PartitionAnswer, ShardId, ShardReply, ShardRequest, Ticket,
 };
@@ -23,6 +24,7 @@ use crate::shard::{Shard, ShardConfig, ShardInput, ShardOutputs};
 
 /// A shard with the one partition of `__consumer_offsets`.
 struct Bench {
+    cluster: Cluster,
     shard: Shard,
     partition: TopicPartition,
     now: Now,
@@ -30,7 +32,7 @@ struct Bench {
 
 impl Bench {
     fn new(replicas: &[i32]) -> Self {
-        let mut cluster = Cluster::new(&[]);
+        let mut cluster = Cluster::with_failover();
         let topic_id = cluster.create_on(OFFSETS_TOPIC, &[replicas], &[]);
         let config = ShardConfig {
             id: ShardId(0),
@@ -40,6 +42,7 @@ impl Bench {
             seed: 7,
         };
         let mut bench = Self {
+            cluster,
             shard: Shard::new(config, Vec::new(), Vote::default()),
             partition: TopicPartition {
                 topic_id,
@@ -47,12 +50,19 @@ impl Bench {
             },
             now: Now::default(),
         };
+        bench.show_view();
+        bench
+    }
+
+    fn show_view(&mut self) -> Option<PartitionAnswer> {
         let everything = MetadataDelta {
             reset: true,
             ..MetadataDelta::default()
         };
-        bench.step(ShardInput::View(cluster.view, Arc::new(everything)));
-        bench
+        self.answer_to(ShardInput::View(
+            Arc::clone(&self.cluster.view),
+            Arc::new(everything),
+        ))
     }
 
     fn step(&mut self, input: ShardInput) -> ShardOutputs {
@@ -170,4 +180,21 @@ fn a_commit_gives_up_on_followers_but_not_on_the_own_disk() {
             assert_eq!(bench.answer_to(ShardInput::Tick), expected);
         }
     }
+}
+
+#[test]
+fn below_min_isr_nothing_is_committed_and_nobody_waits() {
+    let check = |answer| {
+        let Some(PartitionAnswer::Failed(error)) = answer else {
+            panic!("{answer:?}")
+        };
+        assert_eq!(of_coordinator(error), ErrorCode::CoordinatorNotAvailable);
+    };
+    let mut bench = Bench::new(&[1, 2]);
+    assert_eq!(bench.commit("g"), None);
+    bench.cluster.stop_broker_2();
+    check(bench.show_view());
+    check(bench.commit("g"));
+    check(bench.list());
+    assert_eq!(bench.shard.held_log(LogSlot(0)).log_end, Offset(1));
 }

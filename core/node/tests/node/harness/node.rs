@@ -225,7 +225,7 @@ impl Node {
         }
     }
 
-    /// The last view as another broker has it.
+    /// The last view, as if another process had registered in the place of this one.
     pub(crate) fn view_of_another(&self) -> ClusterView {
         let view = self.view.as_ref().expect("registration publishes a view");
         ClusterView {
@@ -233,9 +233,11 @@ impl Node {
             broker: view.broker.clone(),
             static_broker: Arc::clone(&view.static_broker),
             topics: view.topics.clone(),
-            node_id: NodeId(NODE_ID.0 + 1),
+            node_id: NODE_ID,
             topics_version: view.topics_version,
-            is_current: true,
+            voters: Arc::clone(&view.voters),
+            controller: view.controller,
+            is_current: false,
         }
     }
 
