@@ -4,13 +4,17 @@ use std::fmt;
 
 use bytes::Bytes;
 use chronik_controller::{
-    AllocateProducerIds, AlterConfigs, ConfigChange, ConfigOp, ConfigResource, ControllerReply,
-    ControllerRequest, CreatePartitions, CreateTopics, CreatedTopic, DecodeError, DeleteTopics,
-    DeletedTopic, Endpoint, IncarnationId, NewPartitions, NewTopic, ProducerIdBlock,
+    AllocateProducerIds, AlterConfigs, BrokerWish, Cause, ConfigChange, ConfigOp, ConfigResource,
+    ControllerReply, ControllerRequest, CreatePartitions, CreateTopics, CreatedTopic, DecodeError,
+    DeleteTopics, DeletedTopic, DirectoryId, Endpoint, Heartbeat, IncarnationId, LogEnd,
+    NewPartitions, NewTopic, PartitionEpoch, PartitionNews, PartitionReport, ProducerIdBlock,
     RegisterBroker, RequestError, ResourceChanges, TopicRef,
 };
 use chronik_model::rng::Rng;
-use chronik_model::{BrokerEpoch, ErrorCode, NodeId, PartitionIndex, ProducerId, TopicId};
+use chronik_model::{
+    BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, TopicId,
+    TopicPartition,
+};
 
 use crate::chance::{one_in, pick};
 use crate::mutate::mutate;
@@ -47,6 +51,18 @@ impl Forwarded<ControllerReply> {
             encode: ControllerReply::encode,
             decode: ControllerReply::decode,
             bytes_per_input_byte: 96,
+        }
+    }
+}
+
+impl Forwarded<Heartbeat> {
+    pub(super) fn heartbeats() -> Self {
+        Self {
+            name: "heartbeats",
+            samples: heartbeats().iter().map(Heartbeat::encode).collect(),
+            encode: Heartbeat::encode,
+            decode: Heartbeat::decode,
+            bytes_per_input_byte: 16,
         }
     }
 }
@@ -117,8 +133,8 @@ fn requests() -> Vec<ControllerRequest> {
                 port: 9092,
             }],
             rack: Some("left".to_owned()),
-            directory: None,
-            stopped_epoch: None,
+            directory: Some(DirectoryId([3; 16])),
+            stopped_epoch: Some(BrokerEpoch(4)),
         }),
         ControllerRequest::CreateTopics(CreateTopics {
             topics: vec![topic],
@@ -177,6 +193,39 @@ fn replies() -> Vec<ControllerReply> {
         ControllerReply::Overloaded,
         ControllerReply::TooLarge,
     ]
+}
+
+fn heartbeats() -> [Heartbeat; 3] {
+    let log = LogEnd {
+        last_epoch: LeaderEpoch(2),
+        end: Offset(70),
+        is_journaled: true,
+    };
+    let news = [
+        PartitionNews::Isr(vec![(NodeId(2), BrokerEpoch(5))]),
+        PartitionNews::Log(log),
+        PartitionNews::Damaged,
+    ];
+    let reports = news.map(|news| PartitionReport {
+        partition: TopicPartition {
+            topic_id: TopicId([3; 16]),
+            partition: PartitionIndex(0),
+        },
+        partition_epoch: PartitionEpoch(1),
+        news,
+    });
+    let wishes = [
+        BrokerWish::Stay,
+        BrokerWish::Unfence,
+        BrokerWish::Fence(Cause::Shutdown),
+    ];
+    wishes.map(|wish| Heartbeat {
+        node_id: NodeId(1),
+        broker_epoch: BrokerEpoch(4),
+        applied: Offset(9),
+        wish,
+        reports: reports.to_vec(),
+    })
 }
 
 fn topic_refs() -> [TopicRef; 2] {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use chronik_controller::{
-    BrokerRegistered, ConfigSet, ConfigTarget, DirectoryId, Endpoint, IncarnationId,
+    BrokerRegistered, Cause, ConfigSet, ConfigTarget, DirectoryId, Endpoint, IncarnationId,
     MetadataRecord, PartitionImage, PartitionRecord, decode_batch, decode_snapshot, encode_batch,
     encode_snapshot,
 };
@@ -77,13 +77,26 @@ fn one_of_each() -> Vec<MetadataRecord> {
             node_id: NodeId(1),
             next_producer_id: ProducerId(1_000),
         },
-        MetadataRecord::PartitionChanged(partition),
+        MetadataRecord::BrokerChanged {
+            node_id: NodeId(1),
+            fenced: Some(Cause::Silent),
+        },
+        MetadataRecord::PartitionChanged(without_leader(partition)),
+        MetadataRecord::EpochRetired(LeaderEpoch(3)),
         MetadataRecord::TopicDeleted { topic_id },
     ];
     if let Ok(name) = TopicName::new("orders") {
         records.insert(2, MetadataRecord::TopicCreated { topic_id, name });
     }
     records
+}
+
+fn without_leader(mut record: PartitionRecord) -> PartitionRecord {
+    let state = &mut record.state;
+    state.elr = std::mem::take(&mut state.isr);
+    state.crashed.clone_from(&state.elr);
+    (state.leader, state.cause) = (None, Cause::Silent);
+    record
 }
 
 impl Target for Records {
