@@ -101,13 +101,14 @@ MEANT: tuple[Difference, ...] = (
         ),
     ),
     Difference(
-        "Nothing is said of controllers that join and leave, and brokers are not unregistered.",
+        "Nothing is said of controllers that join and leave, and brokers are not unregistered. A Fetch that names "
+        "a replica id on a listener for clients is served as that of a consumer.",
         "The nodes of a cluster are those of its cluster files.",
         (
             apis(57, 64, 80, 81),
             r"eatures\[(kraft|eligible\.leader\.replicas)\.version\]",
             r"DescribeQuorum .*(replicaDirectoryId|lastFetchTimestamp|listeners)",
-            r"^records: followers: ",
+            r", as a follower that is none: ",
         ),
     ),
     Difference(
@@ -144,7 +145,8 @@ MEANT: tuple[Difference, ...] = (
         "A value is held to the rule of its setting alone, not to other settings or to what the broker does just now; "
         "but a batch can not be allowed to be larger than a request. Settings of earlier versions are known. "
         "`listeners` are read once, and so is what config providers have: a value that is set later is taken as it is "
-        "written. They are the three that come with Kafka, and a start is refused when one has no value for a variable.",
+        "written. They are the three that come with Kafka, and a start is refused when one has no value for a "
+        "variable.",
         "A file made for Kafka 3 keeps working, and what could never work is refused when it is set.",
         (
             r", (message\.max|max\.message)\.bytes: takes",
@@ -161,7 +163,8 @@ HEAD = """# Differences from Apache Kafka
 
 Every request that Chronik serves is put to Apache Kafka 4.3.1 as well: good and bad ones, in the newest, the oldest and
 a middle version, and every key of a setting with values at the edges of its rule (`tests/run --stage differential`).
-The answers are the same but for ids, times and the words of refusals, and but for these:
+The answers are the same but for ids, times, the number at which epochs of leaders and groups begin, the words of
+refusals, and these:
 """
 
 
