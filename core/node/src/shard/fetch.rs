@@ -236,12 +236,15 @@ impl Shard {
         let high_watermark = replica.high_watermark();
         fetched.high_watermark = high_watermark;
         fetched.log_start = log.log_start;
+        if !is_follower && part.last_fetched_epoch > current {
+            return Err(ErrorCode::OffsetOutOfRange);
+        }
         if part.last_fetched_epoch.0 >= 0 && !is_old && !mutant!(LogsNotCompared) {
             let (epoch, end) = epoch_end(log, part.last_fetched_epoch);
             let diverges = epoch < part.last_fetched_epoch || end < part.offset;
             fetched.diverging = diverges.then_some((epoch, end));
         }
-        if is_follower && fetched.diverging.is_some() {
+        if fetched.diverging.is_some() && (is_follower || part.offset >= log.log_start) {
             return Ok(part.offset);
         }
         let gone = part.offset < log.log_start && !mutant!(DeletedRecordsServed);
