@@ -402,7 +402,10 @@ impl Model {
         log.end = end;
         log.acked = log.acked.min(end);
         log.safe = log.safe.min(end);
-        log.retaken |= reset || log.high_watermark.is_none_or(|known| end < known);
+        log.retaken |= reset
+            || log
+                .high_watermark
+                .is_none_or(|known| end < known.max(log.start.1));
         log.count_sequences();
     }
 
