@@ -12,8 +12,8 @@ use rustc_hash::FxHashMap;
 use crate::checkpoint::LogCheckpoint;
 use crate::journal::frame::{CHUNK_BYTES, CommittedFrame};
 use crate::journal::{OpenFrame, Operation, SealedFrame};
-use crate::log::partition_log::{ModeSwitch, NewBatch, Placement};
-use crate::log::{FileKey, LogConfig, Mode, PartitionLog, SegmentId};
+use crate::log::placement::{NewBatch, Placement};
+use crate::log::{FileKey, LogConfig, Mode, ModeSwitch, PartitionLog, SegmentId};
 use crate::request::{DiskOp, DiskRequest, DiskToken};
 
 mod bulk;

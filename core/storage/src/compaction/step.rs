@@ -9,7 +9,7 @@ use chronik_model::compression::Decompressor;
 
 use super::OffsetMap;
 use super::filter::{Remainder, Rules, learn};
-use crate::log::partition_log::stored_timestamp_ms;
+use crate::log::placement::stored_timestamp_ms;
 use crate::log::segment::AppendedBatch;
 use crate::select::{Boundary, ReadAt, ReadFailure, Selection, read_batches};
 

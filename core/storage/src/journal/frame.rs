@@ -8,7 +8,7 @@ use chronik_model::LogId;
 use super::format::{FRAME_ALIGNMENT, FRAME_HEADER_BYTES};
 use super::operation::{Operation, extend_append};
 use crate::log::LogSlot;
-use crate::log::partition_log::Placement;
+use crate::log::placement::Placement;
 
 /// Bytes allocated at once for frames; a larger batch gets a chunk of its own.
 pub const CHUNK_BYTES: usize = 1 << 20;

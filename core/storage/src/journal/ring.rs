@@ -333,7 +333,7 @@ mod tests {
     use super::*;
     use crate::journal::OpenFrame;
     use crate::log::LogSlot;
-    use crate::log::partition_log::Placement;
+    use crate::log::placement::Placement;
 
     const FRAME_BYTES: u64 = FRAME_ALIGNMENT as u64;
 

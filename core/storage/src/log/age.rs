@@ -71,7 +71,7 @@ const NO_TIME: i64 = -1;
 mod tests {
     use super::*;
     use crate::log::LogConfig;
-    use crate::log::partition_log::NewBatch;
+    use crate::log::placement::NewBatch;
     use chronik_model::batch::{BatchBuilder, BatchHeader, BatchMut, BatchSpec};
     use chronik_model::{LeaderEpoch, LogId, PartitionIndex, TopicId, TopicPartition};
 

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use chronik_model::Offset;
 
-use super::partition_log::Placement;
+use super::placement::Placement;
 use super::segment::TailRun;
 use super::{PartitionLog, Segment, SegmentId};
 use crate::log::epochs::EpochHistory;

@@ -3,12 +3,15 @@
 mod age;
 pub mod bulk;
 mod compacted;
+mod config;
 pub mod cut;
 pub mod epochs;
 pub mod index;
 mod invariants;
+mod mode;
 pub mod partition_log;
 mod place;
+pub mod placement;
 pub mod producers;
 mod replica;
 pub mod segment;
@@ -16,8 +19,10 @@ mod segment_checkpoint;
 
 pub use age::Newest;
 pub use compacted::{CompactionConfig, CompactionState};
+pub use config::LogConfig;
 pub use epochs::EpochHistory;
-pub use partition_log::{LogConfig, Mode, PartitionLog, RecoveryPoint};
+pub use mode::{Mode, ModeSwitch, RecoveryPoint};
+pub use partition_log::PartitionLog;
 pub use place::{FileKey, LogSlot};
 pub use segment::{Segment, SegmentId};
 pub use segment_checkpoint::SegmentCheckpoint;

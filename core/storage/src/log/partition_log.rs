@@ -12,16 +12,16 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use chronik_model::batch::{BatchHeader, TimestampType};
-use chronik_model::{LeaderEpoch, LogId, Offset, TopicPartition};
+use chronik_model::{LogId, Offset, TopicPartition};
 
 use super::bulk::Bulk;
 use super::cut::Cut;
 use super::epochs::EpochHistory;
+use super::placement::{NewBatch, Placement};
 use super::producers::{ProducerTable, Sequenced};
 use super::segment::{AppendedBatch, Segment, SegmentId, TailRun};
-use crate::log::{CompactionConfig, CompactionState, FileKey};
+use crate::log::{CompactionState, FileKey, LogConfig, Mode, ModeSwitch, RecoveryPoint};
 use crate::select::Offsets;
 
 /// Smallest distance of index entries, whatever the topic asks for.
@@ -32,203 +32,6 @@ const MAX_INDEX_ENTRIES: u64 = 16_384;
 /// A wall clock that is behind the newest append time by no more than this is being adjusted. One that is further behind
 /// was set right.
 const CLOCK_ADJUSTMENT_MS: i64 = 1_000;
-
-/// The settings of a topic that its logs obey.
-#[derive(Debug, Clone, PartialEq)]
-pub struct LogConfig {
-    /// `segment.bytes`.
-    pub segment_bytes: u64,
-    /// `segment.ms`.
-    pub segment_ms: i64,
-    /// `retention.ms`; `None` keeps for ever.
-    pub retention_ms: Option<i64>,
-    /// `retention.bytes`; `None` keeps all.
-    pub retention_bytes: Option<u64>,
-    /// `flush.messages`: 1 journals before the acknowledgement.
-    pub flush_messages: u64,
-    /// `flush.ms` of logs that do not journal.
-    pub flush_ms: Option<i64>,
-    /// `index.interval.bytes`.
-    pub index_interval_bytes: u64,
-    /// Whether `cleanup.policy` deletes old segments.
-    pub cleanup_delete: bool,
-    /// How `cleanup.policy` compacts, if it does.
-    pub compact: Option<CompactionConfig>,
-}
-
-/// How appends become safe.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Mode {
-    /// Through the journal, synced before the acknowledgement.
-    Journaled,
-    /// Written to the segment before the acknowledgement, synced later.
-    Unjournaled,
-}
-
-impl LogConfig {
-    /// What a log has before its topic is known: during recovery, where the settings only decide in which
-    /// places replayed batches roll to a new segment.
-    pub(crate) const UNKNOWN: Self = Self {
-        segment_bytes: 1 << 30,
-        segment_ms: i64::MAX,
-        retention_ms: None,
-        retention_bytes: None,
-        flush_messages: 1,
-        flush_ms: None,
-        index_interval_bytes: 4096,
-        cleanup_delete: true,
-        compact: None,
-    };
-
-    /// The mode that `flush.messages` asks for.
-    #[must_use]
-    pub const fn mode(&self) -> Mode {
-        if self.flush_messages <= 1 {
-            Mode::Journaled
-        } else {
-            Mode::Unjournaled
-        }
-    }
-
-    /// Age in ms at which a segment closes. Segments of compacted logs close early enough for
-    /// `max.compaction.lag.ms`, as the one that takes appends is never compacted.
-    #[must_use]
-    pub fn roll_ms(&self) -> i64 {
-        let lag = self.compact.map_or(i64::MAX, |compact| compact.max_lag_ms);
-        self.segment_ms.min(lag)
-    }
-}
-
-/// Everything below is durable in the segments.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RecoveryPoint {
-    /// First offset that is not covered.
-    pub offset: Offset,
-    /// Segment that holds it.
-    pub segment: Offset,
-    /// Byte in that segment.
-    pub position: u64,
-    /// Whether appends behind it are written to the segments only.
-    pub unjournaled: bool,
-}
-
-impl RecoveryPoint {
-    /// The recovery point of a log without records.
-    pub const START: Self = Self {
-        offset: Offset::ZERO,
-        segment: Offset::ZERO,
-        position: 0,
-        unjournaled: false,
-    };
-}
-
-/// A change of mode that is on its way (rule J8): nothing at or behind `at` is acknowledged before
-/// everything below is synced and the journal says so.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ModeSwitch {
-    /// Nothing at or behind this offset is acknowledged before the journal has the change.
-    pub at: Offset,
-    /// First offset appended in the new mode.
-    pub since: Offset,
-    /// The mode before.
-    pub from: Mode,
-    /// Whether the journal has been told and only its commit is missing.
-    pub journaling: bool,
-    /// Generation that the log enters with it, once the journal has been told.
-    pub generation: u32,
-}
-
-/// A batch that is about to stand in the log.
-#[derive(Debug, Clone, Copy)]
-pub struct NewBatch<'a> {
-    /// Its header, as the producer or the leader sent it.
-    pub header: &'a BatchHeader,
-    /// First offset it gets.
-    pub base_offset: Offset,
-    /// Epoch of the leader that appends it.
-    pub leader_epoch: LeaderEpoch,
-    /// Its largest timestamp once stored, in ms.
-    pub max_timestamp_ms: i64,
-    /// Whose clock that is of, once stored.
-    pub timestamp_type: TimestampType,
-}
-
-impl<'a> NewBatch<'a> {
-    /// A batch that is taken as it is: a leader's, a follower's copy, or replay's.
-    #[must_use]
-    pub const fn stored(header: &'a BatchHeader) -> Self {
-        Self {
-            header,
-            base_offset: header.base_offset(),
-            leader_epoch: header.leader_epoch(),
-            max_timestamp_ms: stored_timestamp_ms(header),
-            timestamp_type: header.timestamp_type(),
-        }
-    }
-
-    /// What a segment needs to know of it.
-    fn appended(&self) -> AppendedBatch {
-        AppendedBatch {
-            base_offset: self.base_offset,
-            last_offset: self.base_offset + i64::from(self.header.last_offset_delta()),
-            bytes: self.header.size_bytes() as u64,
-            max_timestamp_ms: self.max_timestamp_ms,
-        }
-    }
-}
-
-/// Where an appended batch stands, or several that follow each other.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Placement {
-    /// End of the log before it: its first offset, unless it is a copy behind a gap.
-    pub base_offset: Offset,
-    /// Its last offset.
-    pub last_offset: Offset,
-    /// Segment that takes it.
-    pub segment: Offset,
-    /// Byte in that segment.
-    pub position: u64,
-    /// Generation of the log that it was appended to.
-    pub generation: u32,
-}
-
-impl Placement {
-    /// Whether `next` stands right behind so many bytes that begin here, in the log and in the segment.
-    #[must_use]
-    pub fn is_followed_by(&self, bytes: usize, next: &Self) -> bool {
-        let end = self.position + bytes as u64;
-        (self.generation, self.segment, end) == (next.generation, next.segment, next.position)
-            && self.last_offset.next() == next.base_offset
-    }
-
-    /// What stands there, in memory.
-    #[must_use]
-    pub const fn holding(self, bytes: Bytes) -> TailRun {
-        let Self {
-            base_offset,
-            last_offset,
-            segment,
-            position,
-            generation: _,
-        } = self;
-        TailRun {
-            base_offset,
-            last_offset,
-            segment,
-            position,
-            bytes,
-        }
-    }
-}
-
-/// Largest timestamp of a stored batch's records; `i64::MIN` where compaction has left none.
-pub(crate) const fn stored_timestamp_ms(header: &BatchHeader) -> i64 {
-    if header.record_count() == 0 {
-        i64::MIN
-    } else {
-        header.max_timestamp()
-    }
-}
 
 /// See the module.
 #[derive(Debug)]

@@ -17,7 +17,7 @@ use super::scan::{Scan, position_of, segment_files, walk_headers};
 use crate::checkpoint::LogCheckpoint;
 use crate::disk::{Disk, DiskError, Steady};
 use crate::journal::Replacement;
-use crate::log::partition_log::NewBatch;
+use crate::log::placement::NewBatch;
 use crate::log::segment::{Checked, IndexState};
 use crate::log::{
     LogConfig, Mode, PartitionLog, RecoveryPoint, Segment, SegmentCheckpoint, SegmentId,

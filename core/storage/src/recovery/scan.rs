@@ -7,7 +7,7 @@ use chronik_model::batch::{self, BatchHeader};
 use chronik_model::{Offset, mutant};
 
 use crate::disk::{Disk, DiskError, DiskErrorKind, Steady};
-use crate::log::partition_log::NewBatch;
+use crate::log::placement::NewBatch;
 use crate::log::{PartitionLog, Segment, SegmentId};
 use crate::select::{HeaderWalk, ReadFailure};
 

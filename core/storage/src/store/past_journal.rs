@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use chronik_model::LogId;
 
 use super::LogStore;
-use crate::log::partition_log::Placement;
+use crate::log::placement::Placement;
 
 /// Bytes that are allocated at once, for many batches; a larger one gets as much as it takes.
 const CHUNK_BYTES: usize = 256 << 10;

@@ -6,7 +6,7 @@ use chronik_model::batch::BatchHeader;
 use super::{LogStore, goes_past_journal};
 use crate::journal::frame::WritingFrame;
 use crate::log::LogSlot;
-use crate::log::partition_log::NewBatch;
+use crate::log::placement::NewBatch;
 
 impl LogStore {
     /// Appends a batch of the leader as it is, with its offsets and epoch. The caller has checked its CRC. It may begin behind
