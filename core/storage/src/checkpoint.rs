@@ -10,7 +10,7 @@ use chronik_model::{LeaderEpoch, LogId, Offset, PartitionIndex, TopicId, TopicPa
 use crate::codec::{Reader, Truncated, put_count, put_string};
 use crate::journal::format::{ChainLink, MAX_COUNTER};
 use crate::journal::ring::JournalStart;
-use crate::log::cut::CutState;
+use crate::log::cuts::CutState;
 use crate::log::producers::ProducerTable;
 use crate::log::{EpochHistory, PartitionLog, RecoveryPoint, SegmentCheckpoint};
 
@@ -93,7 +93,7 @@ impl LogCheckpoint {
             log_id: log.log_id,
             partition: log.partition,
             directory: Arc::clone(&log.directory),
-            generation: log.journaled_generation,
+            generation: log.journaled_generation(),
             cuts: pending_cuts(log),
             failed: log.failed.clone(),
             log_start: log.log_start,

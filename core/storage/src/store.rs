@@ -1,41 +1,50 @@
 //! The logs of one shard: appends into the open frame, keeps the hot tail under its budget, writes
 //! back to segments, and reads from either.
 
-use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use chronik_model::batch::{BatchHeader, BatchMut, TimestampType};
 use chronik_model::{LeaderEpoch, LogId, Offset, PartitionIndex, TopicId, TopicPartition, mutant};
-use rustc_hash::FxHashMap;
 
-use crate::checkpoint::LogCheckpoint;
 use crate::journal::frame::{CHUNK_BYTES, CommittedFrame};
 use crate::journal::{OpenFrame, Operation, SealedFrame};
 use crate::log::placement::{NewBatch, Placement};
-use crate::log::{FileKey, LogConfig, Mode, ModeSwitch, PartitionLog, SegmentId};
-use crate::request::{DiskOp, DiskRequest, DiskToken};
+use crate::log::{LogConfig, Mode, ModeSwitch, PartitionLog};
+use crate::request::{DiskOp, DiskRequest};
 
 mod bulk;
 mod compact;
 mod complete;
 mod cut;
+mod indexes;
 mod invariants;
 mod maintain;
+mod outbox;
 mod past_journal;
 mod pending;
 mod read;
+mod removals;
 mod replica;
+mod resident;
 mod side_files;
+mod slots;
+mod space;
 mod write_back;
 
 use crate::log::LogSlot;
 use compact::Compactor;
 pub use complete::Completion;
+use indexes::Indexes;
 pub use maintain::{DELETION_UNDERWAY, TrimProgress};
+use outbox::Outbox;
+pub use past_journal::Keep;
 use past_journal::PastJournal;
 use pending::{Extent, Pending, Token};
 pub use read::{OnDisk, ReadOutcome, ReadRequest};
+use removals::Removals;
+use resident::Resident;
+use slots::Slots;
+use space::Space;
 
 /// Directory of all partition logs.
 pub const TOPICS_DIRECTORY: &str = "topics";
@@ -95,44 +104,6 @@ impl Default for StoreLimits {
     }
 }
 
-/// Accounts for the memory of batches that do not come from the journal.
-pub trait Keep: std::fmt::Debug + Send + Sync {
-    /// The same bytes, accounted for until the last slice of them is gone.
-    fn keep(&self, bytes: Bytes) -> Bytes;
-}
-
-/// Memory shared by the tails of several logs, let go in order.
-#[derive(Debug)]
-struct Resident {
-    bytes: usize,
-    entries: Vec<(LogSlot, LogId, Offset)>,
-}
-
-/// The index of a closed segment, in memory.
-#[derive(Debug)]
-struct LoadedIndex {
-    slot: LogSlot,
-    log_id: LogId,
-    segment: SegmentId,
-    bytes: usize,
-}
-
-/// A log that is being removed.
-#[derive(Debug)]
-struct Deletion {
-    directory: Arc<str>,
-    /// What a checkpoint says of it until the journal knows that it goes.
-    checkpoint: Option<LogCheckpoint>,
-}
-
-/// Segments whose files go once the journal says so.
-#[derive(Debug)]
-struct Doomed {
-    files: Vec<FileKey>,
-    /// Generation that their log entered when compaction replaced them; a log start has none.
-    replaced_by: Option<u32>,
-}
-
 /// Why the store refuses.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
@@ -164,40 +135,21 @@ pub struct Append<'a> {
 #[derive(Debug)]
 pub struct LogStore {
     limits: StoreLimits,
-    logs: Vec<Option<PartitionLog>>,
-    free: Vec<LogSlot>,
+    logs: Slots,
     open: OpenFrame,
     past_journal: PastJournal,
-    keeper: Option<Arc<dyn Keep>>,
-    resident: VecDeque<Resident>,
-    resident_bytes: usize,
-    unwritten_bytes: u64,
-    /// Indexes that were read back, oldest first.
-    indexes: VecDeque<LoadedIndex>,
-    pending: FxHashMap<u64, Pending>,
-    writing: FxHashMap<LogId, ()>,
-    next_token: u64,
-    requests: Vec<DiskRequest>,
-    advanced: Vec<LogSlot>,
-    next_log_id: u64,
-    log_id_step: u64,
-    disk_full: bool,
-    /// A write found no space, and none has succeeded since.
-    out_of_space: bool,
-    /// The same, not said to the store's owner yet.
-    ran_out: bool,
-    /// A write has failed for lack of space since the last retry.
-    retry_wanted: bool,
-    trim: Option<u64>,
-    /// Everything is to be durable in the segments, for a clean stop.
-    flushing: bool,
-    /// Logs whose removal is not durable yet.
-    deleted: BTreeMap<LogId, Deletion>,
-    /// Segments that the journal does not know to be gone yet, in the order in which they went.
-    doomed: FxHashMap<LogId, VecDeque<Doomed>>,
-    /// Files that are being removed because compaction has replaced them.
-    replaced: FxHashMap<LogId, usize>,
+    resident: Resident,
+    indexes: Indexes,
+    outbox: Outbox,
+    space: Space,
+    removals: Removals,
     compactor: Compactor,
+    /// See [`LogStore::take_advanced`].
+    advanced: Vec<LogSlot>,
+    /// The journal waits until the frames below this sequence are durable in the segments.
+    trim: Option<u64>,
+    /// A clean stop waits until everything is durable in the segments.
+    flushing: bool,
     offline: Option<String>,
 }
 
@@ -208,31 +160,17 @@ impl LogStore {
     pub fn new(limits: StoreLimits, first_log_id: u64, log_id_step: u64) -> Self {
         Self {
             limits,
-            logs: Vec::new(),
-            free: Vec::new(),
+            logs: Slots::new(first_log_id, log_id_step),
             open: OpenFrame::new(limits.frame_bytes),
             past_journal: PastJournal::default(),
-            keeper: None,
-            resident: VecDeque::new(),
-            resident_bytes: 0,
-            unwritten_bytes: 0,
-            indexes: VecDeque::new(),
-            pending: FxHashMap::default(),
-            writing: FxHashMap::default(),
-            next_token: 0,
-            requests: Vec::new(),
+            resident: Resident::default(),
+            indexes: Indexes::default(),
+            outbox: Outbox::default(),
+            space: Space::default(),
+            removals: Removals::default(),
             advanced: Vec::new(),
-            next_log_id: first_log_id,
-            log_id_step: log_id_step.max(1),
-            disk_full: false,
-            out_of_space: false,
-            ran_out: false,
-            retry_wanted: false,
             trim: None,
             flushing: false,
-            deleted: BTreeMap::new(),
-            doomed: FxHashMap::default(),
-            replaced: FxHashMap::default(),
             compactor: Compactor::default(),
             offline: None,
         }
@@ -240,23 +178,20 @@ impl LogStore {
 
     /// Takes in a log that recovery found.
     pub fn adopt(&mut self, mut log: PartitionLog) -> LogSlot {
-        // The journal of the life before is not the one of this life.
-        log.unnamed = log.unwritten_file().is_some();
-        let slot = self.free.pop().unwrap_or_else(|| {
-            self.logs.push(None);
-            LogSlot(u32::try_from(self.logs.len() - 1).unwrap_or(u32::MAX))
-        });
-        if let Some(place) = self.logs.get_mut(slot.index()) {
-            *place = Some(log);
-        }
-        slot
+        assert_eq!(
+            log.unwritten_bytes(),
+            0,
+            "recovery has written the whole log"
+        );
+        // Each start begins an empty journal.
+        log.note_open_trimmed();
+        self.logs.insert(log)
     }
 
     /// Starts a log for a partition that has none. Nothing is written before its first record, or
     /// before the change to a mode that does not journal.
     pub fn create(&mut self, partition: TopicPartition, topic: &str, config: LogConfig) -> LogSlot {
-        let log_id = LogId(self.next_log_id);
-        self.next_log_id += self.log_id_step;
+        let log_id = self.logs.new_log_id();
         let directory = directory_name(topic, log_id, partition);
         let slot = self.adopt(PartitionLog::new(
             log_id,
@@ -271,7 +206,7 @@ impl LogStore {
     /// The log in `slot`.
     #[must_use]
     pub fn log(&self, slot: LogSlot) -> Option<&PartitionLog> {
-        self.logs.get(slot.index()).and_then(Option::as_ref)
+        self.logs.get(slot)
     }
 
     /// The log of a slot that its caller still holds.
@@ -286,7 +221,7 @@ impl LogStore {
     }
 
     fn log_mut(&mut self, slot: LogSlot) -> Option<&mut PartitionLog> {
-        self.logs.get_mut(slot.index()).and_then(Option::as_mut)
+        self.logs.get_mut(slot)
     }
 
     /// The log in `slot`, if it still is `log_id`.
@@ -296,12 +231,7 @@ impl LogStore {
 
     /// Slots in use, in order.
     pub fn slots(&self) -> impl Iterator<Item = LogSlot> + '_ {
-        let used = self
-            .logs
-            .iter()
-            .enumerate()
-            .filter(|(_, log)| log.is_some());
-        used.filter_map(|(index, _)| u32::try_from(index).ok().map(LogSlot))
+        self.logs.slots()
     }
 
     /// Whether appends would be taken now.
@@ -315,23 +245,21 @@ impl LogStore {
         if let Some(reason) = self.log(slot).and_then(|log| log.failed.as_ref()) {
             return Err(StoreError::LogFailed(reason.clone()));
         }
-        if self.lacks_space() {
+        if self.space.is_short() {
             Err(StoreError::Full)
         } else {
             Ok(())
         }
     }
 
-    /// Free space is short, or a write found none.
-    const fn lacks_space(&self) -> bool {
-        self.disk_full || self.out_of_space
-    }
-
     /// Appends one checked batch at the end of the log: copies it once, and writes offset, epoch and
     /// append time into the copy.
+    ///
+    /// # Panics
+    /// The slot has no log, or the bytes are no batch.
     pub fn append(&mut self, slot: LogSlot, append: &Append<'_>) -> Option<Placement> {
         self.ensure_open(slot);
-        let log = self.logs.get_mut(slot.index())?.as_mut()?;
+        let log = self.logs.get_mut(slot)?;
         let past_journal = goes_past_journal(log, &self.limits, append.batch);
         let base_offset = log.log_end;
         let header = append.header;
@@ -349,11 +277,10 @@ impl LogStore {
         log.invariants();
         let log_id = log.log_id;
         let copy = self.copy_in((slot, log_id), placement, append.batch, past_journal);
-        if let Ok(mut batch) = BatchMut::new(copy) {
-            batch.assign(base_offset, append.leader_epoch);
-            if let Some(time) = append_time_ms {
-                batch.stamp_append_time(time);
-            }
+        let mut batch = BatchMut::new(copy).expect("the caller has checked the batch");
+        batch.assign(base_offset, append.leader_epoch);
+        if let Some(time) = append_time_ms {
+            batch.stamp_append_time(time);
         }
         Some(placement)
     }
@@ -367,7 +294,7 @@ impl LogStore {
         batch: &[u8],
         past_journal: bool,
     ) -> &mut [u8] {
-        self.unwritten_bytes += batch.len() as u64;
+        self.space.promise(batch.len() as u64);
         if past_journal {
             self.append_past_journal(log, placement, batch)
         } else {
@@ -375,21 +302,10 @@ impl LogStore {
         }
     }
 
-    fn keep_resident(&mut self, bytes: usize, entries: Vec<(LogSlot, LogId, Offset)>) {
-        self.resident_bytes += bytes;
-        self.resident.push_back(Resident { bytes, entries });
-    }
-
     /// Makes sure that the journal knows what the log id means before anything names it.
     fn ensure_open(&mut self, slot: LogSlot) {
-        let Some(log) = self.logs.get_mut(slot.index()).and_then(Option::as_mut) else {
-            return;
-        };
-        if log.opened && !log.unnamed {
-            return;
-        }
-        (log.opened, log.unnamed) = (true, false);
-        if mutant!(LogNotOpened) {
+        let log = self.held_mut(slot);
+        if !log.take_open_due() || mutant!(LogNotOpened) {
             return;
         }
         let (log_id, partition) = (log.log_id, log.partition);
@@ -406,9 +322,7 @@ impl LogStore {
 
     /// A leader epoch begins at the end of the log; `token` comes back when that is durable.
     pub fn begin_epoch(&mut self, slot: LogSlot, epoch: LeaderEpoch, token: Option<u64>) {
-        let Some(log) = self.log_mut(slot) else {
-            return;
-        };
+        let log = self.held_mut(slot);
         let start_offset = log.log_end;
         log.epochs.assign(epoch, start_offset);
         let operation = Operation::EpochStart {
@@ -426,9 +340,7 @@ impl LogStore {
         token: Option<u64>,
     ) {
         self.ensure_open(slot);
-        if let Some(log_id) = self.log(slot).map(|log| log.log_id) {
-            self.open.control(log_id, operation, token);
-        }
+        self.open.control(self.held(slot).log_id, operation, token);
     }
 
     /// Adds an operation on the directory rather than on a log, such as Raft's vote.
@@ -449,7 +361,7 @@ impl LogStore {
 
     /// Operations for the disk since the last call, in order.
     pub fn take_requests(&mut self) -> Vec<DiskRequest> {
-        std::mem::take(&mut self.requests)
+        self.outbox.take_requests()
     }
 
     /// Logs whose stable end, replicable end, written or synced data moved since the last call.
@@ -467,10 +379,7 @@ impl LogStore {
         if self.offline.is_some() && !reads {
             return;
         }
-        let token = DiskToken(self.next_token);
-        self.next_token += 1;
-        self.pending.insert(token.0, pending);
-        self.requests.push(DiskRequest { token, op });
+        self.outbox.request(op, pending);
     }
 
     /// A frame with appends of this store is durable: its batches become readable, acknowledgeable,
@@ -487,12 +396,7 @@ impl LogStore {
                 continue;
             };
             let last_offset = run.last_offset;
-            let end = last_offset.next();
-            log.attach(run);
-            log.committed_end = log.committed_end.max(end);
-            log.note_frame(frame.sequence, end);
-            log.release_held();
-            log.invariants();
+            log.commit(frame.sequence, run);
             match kept.last_mut() {
                 Some((slot, _, last)) if *slot == entry.slot => *last = last_offset,
                 Some(_) | None => kept.push((entry.slot, entry.log_id, last_offset)),
@@ -502,7 +406,7 @@ impl LogStore {
         kept.dedup_by_key(|(slot, ..)| *slot);
         let touched: Vec<LogSlot> = kept.iter().map(|(slot, ..)| *slot).collect();
         self.advanced.extend(&touched);
-        self.keep_resident(frame.bytes.len(), kept);
+        self.resident.push(frame.bytes.len(), kept);
         self.write_back_if_due(&touched);
         for slot in touched {
             self.go_on(slot);
@@ -523,43 +427,37 @@ impl LogStore {
 
     /// Refuses or takes appends, as free space on the device allows (rule J9).
     pub const fn set_disk_full(&mut self, full: bool) {
-        self.disk_full = full;
+        self.space.set_low(full);
     }
 
     /// Whether a segment write found no space, and none has succeeded since.
     #[must_use]
     pub const fn is_out_of_space(&self) -> bool {
-        self.out_of_space
+        self.space.is_exhausted()
     }
 
     /// Whether a segment write found no space since the last call: [`LogStore::retry_writes`] is wanted
     /// later.
     pub const fn take_ran_out(&mut self) -> bool {
-        std::mem::replace(&mut self.ran_out, false)
+        self.space.take_unreported()
     }
 
     /// Bytes that are promised to the segments but not written.
     #[must_use]
     pub const fn unwritten_bytes(&self) -> u64 {
-        self.unwritten_bytes
+        self.space.promised_bytes()
     }
 
     /// No log of this store has this id or a larger one.
     #[must_use]
     pub const fn next_log_id(&self) -> u64 {
-        self.next_log_id
+        self.logs.next_log_id()
     }
 
     /// Bytes that were appended and wait for the journal to take them.
     #[must_use]
     pub fn open_bytes(&self) -> usize {
         self.open.bytes()
-    }
-
-    /// Has batches that do not come from the journal accounted for. Those that do are the journal's
-    /// to account for.
-    pub fn account_with(&mut self, keeper: Arc<dyn Keep>) {
-        self.keeper = Some(keeper);
     }
 
     /// Changes how much the hot tail may keep; what is above that goes with the next step.
@@ -570,26 +468,26 @@ impl LogStore {
     /// Bytes that the hot tail keeps in memory.
     #[must_use]
     pub const fn resident_bytes(&self) -> usize {
-        self.resident_bytes
+        self.resident.bytes()
     }
 
     /// Applies new settings to a log.
     pub fn configure(&mut self, slot: LogSlot, config: LogConfig) {
-        if let Some(log) = self.log_mut(slot) {
-            log.config = config;
-            log.compaction.reconsider();
-        }
+        let log = self.held_mut(slot);
+        log.config = config;
+        log.compaction.reconsider();
         self.reconsider_mode(slot);
     }
 
     /// Starts a change of mode where the settings ask for one (rule J8).
     fn reconsider_mode(&mut self, slot: LogSlot) {
-        let Some(log) = self.log_mut(slot) else {
-            return;
-        };
+        let log = self.held_mut(slot);
         let wanted = log.config.mode();
         // Without the journal, what follows a truncation is only safe behind a recovery point.
-        let uncovered = log.uncovered_cut.filter(|_| log.mode == Mode::Unjournaled);
+        let uncovered = log
+            .cuts
+            .uncovered()
+            .filter(|_| log.mode == Mode::Unjournaled);
         if (wanted == log.mode && uncovered.is_none()) || log.switch.is_some() {
             return;
         }
@@ -606,7 +504,7 @@ impl LogStore {
         self.push_switch(slot);
     }
 
-    /// Takes the next step of whatever a log has under way, now that some of it is done.
+    /// Continues the change of mode, the commit in bulk and the trim of a log, after a write, sync or commit.
     fn go_on(&mut self, slot: LogSlot) {
         self.push_switch(slot);
         self.push_bulk(slot);

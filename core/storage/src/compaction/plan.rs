@@ -120,7 +120,7 @@ impl PartitionLog {
             wait_ms: None,
             blocked: false,
         };
-        let durable_end = visible_end.min(self.stable_end()).min(self.synced_end);
+        let durable_end = visible_end.min(self.stable_end()).min(self.synced_end());
         let mut oldest = None;
         for (segment, next) in self.segments.iter().zip(self.segments.iter().skip(1)) {
             let end = next.base_offset;

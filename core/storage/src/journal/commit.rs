@@ -120,6 +120,11 @@ impl Commit {
 
     /// All writes are durable. Returns the frames in order, each with the shard that is to be told.
     pub fn complete(self, ring: &mut Ring) -> impl Iterator<Item = (u16, CommittedFrame)> {
+        assert_eq!(
+            self.plan.first_sequence + self.frames.len() as u64,
+            ring.last_sequence() + 1,
+            "the journal writes one commit at a time"
+        );
         ring.completed();
         let buffers = self.plan.writes.into_iter().flat_map(|write| write.buffers);
         let numbered = (self.plan.first_sequence..).zip(self.frames);

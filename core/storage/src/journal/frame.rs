@@ -168,7 +168,9 @@ impl OpenFrame {
             }
         }
         let start = self.chunk.len() - batch.len();
-        self.chunk.get_mut(start..).unwrap_or_default()
+        self.chunk
+            .get_mut(start..)
+            .expect("the batch was just copied")
     }
 
     /// Adds an operation without a batch; `token` comes back when it is durable.
@@ -180,6 +182,10 @@ impl OpenFrame {
 
     /// Has `token` told when what was added last is durable.
     pub fn tell(&mut self, token: u64) {
+        assert!(
+            self.chunk.len() > FRAME_HEADER_BYTES,
+            "a token follows its operation"
+        );
         self.controls.push(token);
     }
 

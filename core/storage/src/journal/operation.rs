@@ -249,18 +249,20 @@ pub(super) fn extend_append(
 ) {
     out.put_slice(batch);
     let last_offset_at = batches_at - size_of::<Offset>();
-    if let Some(space) = out.get_mut(last_offset_at..batches_at) {
-        space.copy_from_slice(&last_offset.0.to_le_bytes());
-    }
+    let space = out
+        .get_mut(last_offset_at..batches_at)
+        .expect("the frame ends with an APPEND");
+    space.copy_from_slice(&last_offset.0.to_le_bytes());
     put_length(out, batches_at - APPEND_HEADER_BYTES);
 }
 
 /// Writes the length of the operation that goes from `start` to the end of `out`.
 fn put_length(out: &mut BytesMut, start: usize) {
     let length = u32::try_from(out.len() - start).unwrap_or(u32::MAX);
-    if let Some(space) = out.get_mut(start..start + size_of::<u32>()) {
-        space.copy_from_slice(&length.to_le_bytes());
-    }
+    let space = out
+        .get_mut(start..start + size_of::<u32>())
+        .expect("the operation has its header");
+    space.copy_from_slice(&length.to_le_bytes());
 }
 
 /// Why a frame with a good checksum can not be replayed: written by a later version.

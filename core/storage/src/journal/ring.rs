@@ -175,7 +175,10 @@ impl Ring {
         let (mut moves, mut position, mut has_data) = (0, self.position, false);
         for (index, frame) in frames.iter().enumerate() {
             let length = frame.bytes.len() as u64;
-            debug_assert!(frame.bytes.len().is_multiple_of(FRAME_ALIGNMENT));
+            assert!(
+                frame.bytes.len().is_multiple_of(FRAME_ALIGNMENT),
+                "frames share no block"
+            );
             if length > self.file_bytes {
                 return Err(RingError::TooLarge(frame.bytes.len()));
             }

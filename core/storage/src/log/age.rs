@@ -1,4 +1,4 @@
-//! How old what a consumer reads next is.
+//! The age of records, as far as it is known without reading them.
 
 use chronik_model::Offset;
 
@@ -41,8 +41,7 @@ impl PartitionLog {
             return None;
         }
         let time = if offset >= self.tail_start() {
-            let ends_before = |run: &TailRun| run.last_offset < offset;
-            let run = self.tail.get(self.tail.partition_point(ends_before));
+            let run = self.tail.readable(offset).next();
             let mut batches = run.into_iter().flat_map(TailRun::batches);
             let batch = batches.find(|(_, batch)| batch.header().last_offset() >= offset);
             // What is not in the tail either is in flight.
@@ -99,7 +98,7 @@ mod tests {
             let header = BatchHeader::parse(&bytes).unwrap();
             let placement = log.place(&NewBatch::stored(&header));
             if index >= in_memory_from {
-                log.attach(placement.holding(bytes.into()));
+                log.tail.push_committed(placement.holding(bytes.into()));
             }
         }
         log

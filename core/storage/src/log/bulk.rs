@@ -52,10 +52,8 @@ impl PartitionLog {
 
     /// Bytes of the active segment that are on their way to the journal.
     fn uncommitted_bytes(&self) -> u64 {
-        let Some(active) = self.segments.back() else {
-            return 0;
-        };
-        let committed = match self.tail.back() {
+        let active = self.segments.back().expect("a log has a segment");
+        let committed = match self.tail.newest() {
             Some(batch) if batch.segment == active.base_offset => {
                 batch.position + batch.bytes.len() as u64
             }
@@ -68,11 +66,12 @@ impl PartitionLog {
     /// The recovery point on its way to the journal is durable there. The log stays in bulk while it has more to
     /// commit, or is likely to have.
     pub(crate) fn bulk_committed(&mut self, bulk_bytes: u64) {
+        // A change of mode has ended the bulk meanwhile, and commits these batches itself.
         let Some(point) = self.bulk.as_mut().and_then(|bulk| bulk.point.take()) else {
             return;
         };
-        self.committed_end = self.committed_end.max(point.end);
-        if self.committed_end == self.log_end && point.bytes < bulk_bytes {
+        self.progress.commit(point.end);
+        if self.committed_end() == self.log_end && point.bytes < bulk_bytes {
             self.bulk = None;
         }
     }

@@ -1,4 +1,4 @@
-//! Taking the end of a log back: in memory at once, in the files when the journal says so.
+//! Truncation and reset of a log in memory. The files follow once the journal has the operation.
 //!
 //! ```text
 //!  truncate(60)      journal has TRUNCATE       files are cut
@@ -11,42 +11,17 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use chronik_model::Offset;
 
+use super::cuts::{Cut, CutState};
 use super::placement::Placement;
+use super::progress::Progress;
 use super::segment::TailRun;
+use super::tail::Tail;
 use super::{PartitionLog, Segment, SegmentId};
 use crate::log::epochs::EpochHistory;
 use crate::log::producers::ProducerTable;
 
-/// An end of a log that was taken back and may still be in its files.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Cut {
-    /// Generation that the log entered with it.
-    pub generation: u32,
-    /// What an earlier generation appended at and behind this offset is gone.
-    pub end: Offset,
-    /// Where the log goes on, if it was emptied.
-    pub restart: Option<Offset>,
-    /// Segments whose files go.
-    pub removed: Vec<SegmentId>,
-    /// A segment that loses its end, and the byte where that starts if it is known.
-    pub shortened: Option<(SegmentId, Option<u64>)>,
-    /// How far it is.
-    pub state: CutState,
-}
-
-/// Steps of a cut.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CutState {
-    /// The journal does not have it yet.
-    Journaling,
-    /// The journal has it; earlier cuts are still being carried out.
-    Durable,
-    /// So many disk operations are underway.
-    Cutting(usize),
-}
-
 impl PartitionLog {
-    /// What of the data that `generation` put before `end` has not been taken back since.
+    /// An end that the log had in `generation`, lowered by the cuts since then.
     #[must_use]
     pub fn surviving_end(&self, generation: u32, end: Offset) -> Offset {
         let later = self.cuts.iter().filter(|cut| cut.generation > generation);
@@ -77,7 +52,7 @@ impl PartitionLog {
             return end;
         }
         let segment = self.segment_of(end).expect("a log has a segment");
-        let mut runs = self.tail.iter().chain(&self.writing).chain(&self.held);
+        let mut runs = self.tail.all();
         if let Some(run) = runs.find(|run| (run.base_offset..=run.last_offset).contains(&end)) {
             let mut kept = run.clone();
             kept.truncate(end);
@@ -110,15 +85,17 @@ impl PartitionLog {
     }
 
     /// Forgets everything at and behind `end`, which is a batch boundary above the log start.
-    pub fn truncate_to(&mut self, end: Offset) {
+    pub(crate) fn truncate_to(&mut self, end: Offset) {
         self.generation += 1;
-        let runs = [&mut self.tail, &mut self.writing, &mut self.held]
-            .into_iter()
-            .flatten();
-        for run in runs.filter(|run| run.base_offset < end) {
-            run.truncate(end);
-        }
-        let shortened = self.shortened_by(end);
+        assert!(
+            self.log_start < end && end < self.log_end,
+            "a truncation lies inside the log"
+        );
+        let is_in_flight =
+            end > self.tail_end() || (end == self.written_end() && self.tail.newest().is_none());
+        self.tail.truncate(end);
+        // A file has no batches behind the tail.
+        let shortened = self.shortened_by(end).filter(|_| !is_in_flight);
         let removed = self.files_from(end);
         self.compaction.taken_back(end);
         self.segments.retain(|segment| segment.base_offset < end);
@@ -127,36 +104,21 @@ impl PartitionLog {
             segment.truncate(position.unwrap_or(segment.written_bytes));
         }
         self.segments.push_back(Segment::new(end));
-        self.tail.retain(|batch| batch.last_offset < end);
-        self.held.retain(|batch| batch.last_offset < end);
-        self.writing.retain(|batch| batch.last_offset < end);
         self.lower_high_watermark(end);
         self.epochs.truncate_end(end);
         self.producers.truncate_end(end);
         self.log_end = end;
-        for bound in [
-            &mut self.written_end,
-            &mut self.synced_end,
-            &mut self.committed_end,
-        ] {
-            *bound = (*bound).min(end);
-        }
-        for (_, unsynced) in &mut self.unsynced {
-            *unsynced = (*unsynced).min(end);
-        }
-        self.note_synced(self.synced_end);
+        self.progress.truncate(end);
         self.note_cut(end, None, removed, shortened);
         if let Some(switch) = &mut self.switch {
             switch.at = switch.at.min(end);
             switch.since = switch.since.min(end);
         }
         self.shorten_bulk(end);
-        let uncovered = self.uncovered_cut.map_or(end, |known| known.min(end));
-        self.uncovered_cut = Some(uncovered);
     }
 
     /// Empties the log; it goes on at `start`.
-    pub fn reset_to(&mut self, start: Offset) {
+    pub(crate) fn reset_to(&mut self, start: Offset) {
         self.generation += 1;
         let removed = self.files_from(Offset(i64::MIN));
         self.lower_high_watermark(start);
@@ -169,25 +131,14 @@ impl PartitionLog {
             (switch.at, switch.since) = (start, start);
         }
         self.shorten_bulk(start);
-        self.uncovered_cut = Some(start);
     }
 
     /// Makes the log an empty one that begins at `start`, with the same producers and epochs.
     pub(crate) fn restart_at(&mut self, start: Offset) {
         self.segments = VecDeque::from([Segment::new(start)]);
-        self.tail.clear();
-        self.held.clear();
-        self.writing.clear();
-        self.unsynced.clear();
-        for bound in [
-            &mut self.log_start,
-            &mut self.log_end,
-            &mut self.written_end,
-            &mut self.synced_end,
-            &mut self.committed_end,
-        ] {
-            *bound = start;
-        }
+        self.tail = Tail::default();
+        self.progress = Progress::at(start);
+        (self.log_start, self.log_end) = (start, start);
     }
 
     /// A cut at `end` is done, and all that an earlier generation still had in flight has arrived:
@@ -198,6 +149,7 @@ impl PartitionLog {
             return;
         }
         let starts_here = |segment: &Segment| segment.base_offset == end;
+        // A reset leaves no such segment, and retention may have removed it.
         let Some(next) = self.segments.iter().position(starts_here) else {
             return;
         };
@@ -220,7 +172,7 @@ impl PartitionLog {
         removed: Vec<SegmentId>,
         shortened: Option<(SegmentId, Option<u64>)>,
     ) {
-        self.cuts.push_back(Cut {
+        self.cuts.push(Cut {
             generation: self.generation,
             end,
             restart,
@@ -234,15 +186,9 @@ impl PartitionLog {
     fn shortened_by(&self, end: Offset) -> Option<(SegmentId, Option<u64>)> {
         let segment = self.segment_of(end - 1)?;
         let (id, base) = (segment.id(), segment.base_offset);
-        let kept = self.tail.partition_point(|batch| batch.last_offset < end);
-        if let Some(batch) = kept.checked_sub(1).and_then(|last| self.tail.get(last)) {
-            // Batches in flight follow the tail; those that stay find their place by themselves.
-            let stays = kept == self.tail.len() && end > self.tail_end();
-            let position = batch.position + batch.bytes.len() as u64;
-            return (!stays && batch.segment == base).then_some((id, Some(position)));
-        }
-        if self.tail.is_empty() && end >= self.written_end {
-            return None;
+        if let Some(run) = self.tail.newest() {
+            let position = run.position + run.bytes.len() as u64;
+            return (run.segment == base).then_some((id, Some(position)));
         }
         let next = self
             .segments

@@ -26,12 +26,15 @@ impl PartitionLog {
             ),
             (
                 "synced is below written",
-                self.synced_end <= self.written_end,
+                self.synced_end() <= self.written_end(),
             ),
-            ("written is below the end", self.written_end <= self.log_end),
+            (
+                "written is below the end",
+                self.written_end() <= self.log_end,
+            ),
             (
                 "committed is below the end",
-                self.committed_end <= self.log_end,
+                self.committed_end() <= self.log_end,
             ),
         ]
     }
@@ -41,12 +44,11 @@ impl PartitionLog {
         let Self {
             directory,
             log_start,
-            synced_end,
-            written_end,
-            committed_end,
             log_end,
             ..
         } = self;
+        let (synced_end, written_end, committed_end) =
+            (self.synced_end(), self.written_end(), self.committed_end());
         panic!(
             "{directory}: not true that {rule}: start {log_start}, synced {synced_end}, written {written_end}, \
              committed {committed_end}, end {log_end}"
@@ -70,7 +72,8 @@ mod tests {
         };
         let mut log = PartitionLog::new(LogId(1), partition, "t".into(), LogConfig::UNKNOWN);
         log.invariants();
-        (log.log_end, log.synced_end) = (Offset(2), Offset(1));
+        log.log_end = Offset(2);
+        log.progress.sync(Offset(1));
         log.invariants();
     }
 }

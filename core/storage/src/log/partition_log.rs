@@ -16,11 +16,14 @@ use chronik_model::batch::{BatchHeader, TimestampType};
 use chronik_model::{LogId, Offset, TopicPartition};
 
 use super::bulk::Bulk;
-use super::cut::Cut;
+use super::cuts::Cuts;
 use super::epochs::EpochHistory;
+use super::naming::Naming;
 use super::placement::{NewBatch, Placement};
 use super::producers::{ProducerTable, Sequenced};
+use super::progress::Progress;
 use super::segment::{AppendedBatch, Segment, SegmentId, TailRun};
+use super::tail::Tail;
 use crate::log::{CompactionState, FileKey, LogConfig, Mode, ModeSwitch, RecoveryPoint};
 use crate::select::Offsets;
 
@@ -35,6 +38,10 @@ const CLOCK_ADJUSTMENT_MS: i64 = 1_000;
 
 /// See the module.
 #[derive(Debug)]
+#[expect(
+    clippy::partial_pub_fields,
+    reason = "a store lends its logs for reading only"
+)]
 pub struct PartitionLog {
     /// Identity in the data directory.
     pub log_id: LogId,
@@ -44,20 +51,14 @@ pub struct PartitionLog {
     pub directory: Arc<str>,
     /// Settings.
     pub config: LogConfig,
-    /// Whether the journal or a checkpoint knows what the log id means.
-    pub opened: bool,
-    /// Whether only a checkpoint does, as there is no file and the journal has forgotten.
-    pub unnamed: bool,
+    /// Whether a start would know the log id.
+    pub(super) naming: Naming,
     /// First offset that can be read.
     pub log_start: Offset,
     /// Offset of the next record.
     pub log_end: Offset,
-    /// End of what the journal has made durable.
-    pub committed_end: Offset,
-    /// End of what is in the segment files.
-    pub written_end: Offset,
-    /// End of what is durable in the segment files.
-    pub synced_end: Offset,
+    /// How far the records are committed, written and synced.
+    pub(crate) progress: Progress,
     /// How new appends are made safe.
     pub mode: Mode,
     /// A change of mode that is on its way.
@@ -66,32 +67,22 @@ pub struct PartitionLog {
     pub bulk: Option<Bulk>,
     /// Segments, oldest first; the last one takes appends.
     pub segments: VecDeque<Segment>,
-    /// Batches in memory, oldest first.
-    pub tail: VecDeque<TailRun>,
-    /// Batches past the journal that wait for those before them, which are on their way to it.
-    pub held: VecDeque<TailRun>,
-    /// Batches behind the tail that the journal is writing. Only followers read them.
-    pub(crate) writing: VecDeque<TailRun>,
+    /// The batches in memory.
+    pub(crate) tail: Tail,
     /// The last high watermark that was set; `None` for a log without other replicas.
     pub(crate) high_watermark: Option<Offset>,
     /// Counts truncations, resets and changes of mode, so that recovery can order them.
     pub generation: u32,
     /// The newest generation that the journal has made durable.
-    pub journaled_generation: u32,
-    /// Ends that were taken back and may still be in the files, oldest first.
-    pub cuts: VecDeque<Cut>,
-    /// Lowest end of a cut that no journaled recovery point covers: without the journal, nothing
-    /// behind it may be acknowledged.
-    pub uncovered_cut: Option<Offset>,
-    /// Journal frames with data that is not synced in the segments: (sequence, end of its data).
-    pub unsynced: VecDeque<(u64, Offset)>,
+    journaled_generation: u32,
+    /// Truncations and resets that the files do not reflect yet.
+    pub cuts: Cuts,
     /// Leader epochs.
     pub epochs: EpochHistory,
     /// Idempotent producers.
     pub producers: ProducerTable,
-    /// The time in ms that a broker's clock gave to the newest record that has one of those, as far as is known: a start
-    /// sees only what the journal had.
-    pub append_time_ms: Option<i64>,
+    /// The newest LogAppendTime in ms. A start knows it only if it replays such a batch.
+    append_time_ms: Option<i64>,
     /// How far the log is compacted.
     pub compaction: CompactionState,
     /// Why the log can not be used, if so.
@@ -114,25 +105,18 @@ impl PartitionLog {
             directory,
             mode: Mode::Journaled,
             config,
-            opened: false,
-            unnamed: false,
+            naming: Naming::Unopened,
             log_start: start,
             log_end: start,
-            committed_end: start,
-            written_end: start,
-            synced_end: start,
+            progress: Progress::at(start),
             switch: None,
             bulk: None,
             segments: VecDeque::from([Segment::new(start)]),
-            tail: VecDeque::new(),
-            held: VecDeque::new(),
-            writing: VecDeque::new(),
+            tail: Tail::default(),
             high_watermark: None,
             generation: 0,
             journaled_generation: 0,
-            cuts: VecDeque::new(),
-            uncovered_cut: None,
-            unsynced: VecDeque::new(),
+            cuts: Cuts::default(),
             epochs: EpochHistory::default(),
             producers: ProducerTable::default(),
             append_time_ms: None,
@@ -145,8 +129,8 @@ impl PartitionLog {
     #[must_use]
     pub fn stable_end(&self) -> Offset {
         let end = |mode| match mode {
-            Mode::Journaled => self.committed_end,
-            Mode::Unjournaled => self.written_end,
+            Mode::Journaled => self.committed_end(),
+            Mode::Unjournaled => self.written_end(),
         };
         match self.switch {
             Some(switch) => end(switch.from).min(switch.at),
@@ -157,8 +141,8 @@ impl PartitionLog {
     /// End of what survives a power cut for certain.
     pub(crate) fn durable_end(&self) -> Offset {
         match self.switch {
-            Some(_) => self.synced_end,
-            None => self.synced_end.max(self.committed_end),
+            Some(_) => self.synced_end(),
+            None => self.synced_end().max(self.committed_end()),
         }
     }
 
@@ -176,7 +160,7 @@ impl PartitionLog {
     }
 
     /// Takes a batch in: offsets, place, producer state and epoch, but not its bytes.
-    pub fn place(&mut self, new: &NewBatch<'_>) -> Placement {
+    pub(crate) fn place(&mut self, new: &NewBatch<'_>) -> Placement {
         if self.must_roll(&new.appended()) {
             self.segments.push_back(Segment::new(self.log_end));
         }
@@ -215,26 +199,31 @@ impl PartitionLog {
         }
     }
 
-    /// Keeps placed batches in memory once they are durable in the journal.
-    pub fn attach(&mut self, run: TailRun) {
-        self.writing
-            .pop_front_if(|shown| shown.base_offset == run.base_offset);
-        self.tail.push_back(run);
-    }
-
-    /// Keeps placed batches in memory that the journal does not get. They stay apart while
-    /// journaled batches before them are in flight, so that the tail is in order.
-    pub fn attach_unjournaled(&mut self, run: TailRun) {
-        self.held.push_back(run);
+    /// Takes in batches that are durable in the journal's frame `sequence`.
+    pub(crate) fn commit(&mut self, sequence: u64, run: TailRun) {
+        self.progress.commit_frame(sequence, run.last_offset.next());
+        self.tail.push_committed(run);
         self.release_held();
+        self.invariants();
     }
 
-    /// Moves held batches to the tail if all before them are there.
-    pub fn release_held(&mut self) {
-        let first = self.held.front();
-        if first.is_some_and(|first| first.base_offset <= self.tail_end()) {
-            self.tail.append(&mut self.held);
-        }
+    /// See [`Tail::release_held`].
+    pub(crate) fn release_held(&mut self) {
+        self.tail.release_held(self.written_end());
+    }
+
+    /// The newest generation that is durable in the journal.
+    pub(crate) const fn journaled_generation(&self) -> u32 {
+        self.journaled_generation
+    }
+
+    /// The operation that began `generation` is durable in the journal.
+    pub(crate) fn note_journaled(&mut self, generation: u32) {
+        assert!(
+            generation <= self.generation,
+            "a generation begins before it is journaled"
+        );
+        self.journaled_generation = self.journaled_generation.max(generation);
     }
 
     /// Smallest distance of two index entries in bytes.
@@ -302,7 +291,7 @@ impl PartitionLog {
     }
 
     /// The segment that takes appends.
-    pub fn active(&mut self) -> &mut Segment {
+    pub(crate) fn active(&mut self) -> &mut Segment {
         if self.segments.is_empty() {
             self.segments.push_back(Segment::new(self.log_end));
         }
@@ -312,7 +301,7 @@ impl PartitionLog {
     }
 
     /// The segment that starts at `base_offset`.
-    pub fn segment_mut(&mut self, base_offset: Offset) -> Option<&mut Segment> {
+    pub(crate) fn segment_mut(&mut self, base_offset: Offset) -> Option<&mut Segment> {
         let index = self
             .segments
             .binary_search_by_key(&base_offset, |segment| segment.base_offset);
@@ -376,7 +365,7 @@ impl PartitionLog {
 
     /// Puts one segment in the place of all that begin in `[segment.base_offset, end)`, and returns
     /// those. All of them are durable.
-    pub fn replace_segments(&mut self, segment: Segment, end: Offset) -> Vec<SegmentId> {
+    pub(crate) fn replace_segments(&mut self, segment: Segment, end: Offset) -> Vec<SegmentId> {
         let first = self
             .segments
             .partition_point(|known| known.base_offset < segment.base_offset);
@@ -390,43 +379,18 @@ impl PartitionLog {
         removed
     }
 
-    /// Number of the oldest journal frame whose data is not synced in the segments.
-    #[must_use]
-    pub fn oldest_unsynced(&self) -> Option<u64> {
-        self.unsynced.front().map(|(sequence, _)| *sequence)
-    }
-
-    /// The data behind `end` of a journal frame became durable in the journal.
-    pub fn note_frame(&mut self, sequence: u64, end: Offset) {
-        match self.unsynced.back_mut() {
-            Some((last, last_end)) if *last == sequence => *last_end = end,
-            Some(_) | None => self.unsynced.push_back((sequence, end)),
-        }
-    }
-
-    /// Segments are durable up to here.
-    pub fn note_synced(&mut self, end: Offset) {
-        self.synced_end = self.synced_end.max(end);
-        while self
-            .unsynced
-            .front()
-            .is_some_and(|(_, end)| *end <= self.synced_end)
-        {
-            self.unsynced.pop_front();
-        }
-    }
-
     /// Where recovery may start.
     #[must_use]
     pub fn recovery_point(&self) -> RecoveryPoint {
-        let segment = self.segment_of(self.synced_end);
+        let segment = self.segment_of(self.synced_end());
         let unjournaled = match self.switch {
             Some(switch) => switch.from == Mode::Unjournaled,
             None => self.mode == Mode::Unjournaled,
         };
+        let offset = self.synced_end();
         RecoveryPoint {
-            offset: self.synced_end,
-            segment: segment.map_or(self.synced_end, |segment| segment.base_offset),
+            offset,
+            segment: segment.map_or(offset, |segment| segment.base_offset),
             position: segment.map_or(0, |segment| segment.synced_bytes),
             unjournaled,
         }
@@ -435,23 +399,23 @@ impl PartitionLog {
     /// First offset that is read from memory.
     #[must_use]
     pub fn tail_start(&self) -> Offset {
-        self.tail
-            .front()
-            .or_else(|| self.writing.front())
-            .map_or(self.log_end, |batch| batch.base_offset)
+        self.tail.start().unwrap_or(self.log_end)
     }
 
     /// End of what is in memory.
     #[must_use]
     pub fn tail_end(&self) -> Offset {
-        self.tail
-            .back()
-            .map_or(self.written_end, |batch| batch.last_offset.next())
+        self.tail.end(self.written_end())
+    }
+
+    /// All batches in memory, in order, whether they are durable or not.
+    pub fn in_memory(&self) -> impl DoubleEndedIterator<Item = &TailRun> {
+        self.tail.all()
     }
 
     /// Moves the log start up and lets go of what lies wholly before it. Returns the segments whose
     /// files can go; the active segment stays.
-    pub fn advance_start(&mut self, start: Offset) -> Vec<SegmentId> {
+    pub(crate) fn advance_start(&mut self, start: Offset) -> Vec<SegmentId> {
         self.log_start = self.log_start.max(start.min(self.log_end));
         self.epochs.truncate_start(self.log_start);
         let mut gone = Vec::new();
@@ -473,9 +437,7 @@ impl PartitionLog {
             .segments
             .front()
             .map_or(self.log_start, |segment| segment.base_offset);
-        while self.tail.front().is_some_and(|batch| batch.segment < kept) {
-            self.tail.pop_front();
-        }
+        self.tail.evict_below(kept);
         gone
     }
 }

@@ -2,7 +2,6 @@
 
 use chronik_model::Offset;
 
-use super::segment::TailRun;
 use super::{PartitionLog, SegmentId};
 
 impl PartitionLog {
@@ -17,12 +16,9 @@ impl PartitionLog {
     /// End of the batches that a follower may read; at least the stable end. A crash may lose those behind the stable end.
     #[must_use]
     pub fn replicable_end(&self) -> Offset {
-        self.readable_end().max(self.stable_end())
-    }
-
-    fn readable_end(&self) -> Offset {
-        let newest = self.writing.back();
-        newest.map_or_else(|| self.tail_end(), |run| run.last_offset.next())
+        self.tail
+            .readable_end(self.written_end())
+            .max(self.stable_end())
     }
 
     /// End of the records that neither a crash nor a cleanly elected leader takes back.
@@ -35,15 +31,6 @@ impl PartitionLog {
     /// Keeps the high watermark at or below `end`.
     pub(crate) fn lower_high_watermark(&mut self, end: Offset) {
         self.high_watermark = self.high_watermark.map(|known| known.min(end));
-    }
-
-    /// Lets followers read batches that the journal is writing. Returns false if the frame before them was not shown.
-    pub(crate) fn show(&mut self, run: TailRun) -> bool {
-        let follows = run.base_offset == self.readable_end();
-        if follows {
-            self.writing.push_back(run);
-        }
-        follows
     }
 
     /// Makes the active segment one that may have gaps, for a batch at `base_offset`. A new segment begins at the log end,

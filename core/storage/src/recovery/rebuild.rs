@@ -144,7 +144,7 @@ fn scan(
     for segment in &mut log.segments {
         segment.synced_bytes = segment.bytes;
     }
-    log.note_synced(log.log_end.max(Offset::ZERO));
+    log.progress.sync(log.log_end.max(Offset::ZERO));
     Ok(LogCheckpoint::of(&log))
 }
 

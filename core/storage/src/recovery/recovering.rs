@@ -20,7 +20,7 @@ use crate::journal::Replacement;
 use crate::log::placement::NewBatch;
 use crate::log::segment::{Checked, IndexState};
 use crate::log::{
-    LogConfig, Mode, PartitionLog, RecoveryPoint, Segment, SegmentCheckpoint, SegmentId,
+    LogConfig, Mode, PartitionLog, Progress, RecoveryPoint, Segment, SegmentCheckpoint, SegmentId,
 };
 
 /// Bytes gathered per log before they are written.
@@ -61,7 +61,7 @@ impl Recovering {
         }
         let (partition, directory) = (from.partition, from.directory.clone());
         let mut log = PartitionLog::new(from.log_id, partition, directory, LogConfig::UNKNOWN);
-        log.opened = true;
+        log.note_recovered();
         log.failed.clone_from(&from.failed);
         log.log_start = from.log_start;
         log.epochs = from.epochs.clone();
@@ -74,7 +74,7 @@ impl Recovering {
             log.compaction.note_generation(segment.id);
         }
         log.generation = plan.generation.max(from.generation);
-        log.journaled_generation = log.generation;
+        log.note_journaled(log.generation);
         let mut this = Self {
             log,
             plan,
@@ -242,15 +242,8 @@ impl Recovering {
     }
 
     fn set_end(&mut self, end: Offset) {
-        let log = &mut self.log;
-        for bound in [
-            &mut log.log_end,
-            &mut log.written_end,
-            &mut log.synced_end,
-            &mut log.committed_end,
-        ] {
-            *bound = end;
-        }
+        self.log.log_end = end;
+        self.log.progress = Progress::at(end);
     }
 
     /// Lets go of segments that lie wholly before the log start: their files may be gone. Where the
@@ -270,6 +263,7 @@ impl Recovering {
             let alone = next.is_none();
             let next = next.or_else(in_files).filter(below);
             let end = Some(log.log_end).filter(|end| gone && alone && below(end));
+            // The first segment still has records at or behind the log start.
             let Some(next) = next.or(end) else { return };
             log.segments.pop_front();
             if log.segments.is_empty() {
@@ -465,6 +459,8 @@ impl Recovering {
         if self.log.failed.is_some() {
             // The start may be one that only the journal reaches.
             self.set_end(self.log.log_end.max(self.log.log_start));
+            // A checkpoint may name no segment, but every log has one.
+            self.log.active();
             // Nothing more is written of this log.
             for segment in &mut self.log.segments {
                 segment.bytes = segment.written_bytes;
@@ -519,8 +515,7 @@ impl Recovering {
         } else {
             self.log.high_watermark = None;
         }
-        self.log.cuts.clear();
-        self.log.uncovered_cut = None;
+        self.log.invariants();
         self.cut_files(disk)
     }
 

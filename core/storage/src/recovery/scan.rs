@@ -98,8 +98,8 @@ impl Scan<'_> {
                 break;
             }
         }
-        log.written_end = log.log_end;
-        log.committed_end = log.log_end;
+        log.progress.write(log.log_end);
+        log.progress.commit(log.log_end);
         for segment in &mut log.segments {
             segment.written_bytes = segment.bytes;
         }

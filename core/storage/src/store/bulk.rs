@@ -21,15 +21,15 @@ impl LogStore {
             return;
         }
         let synced_end = if mutant!(BulkWithoutSync) {
-            log.written_end
+            log.written_end()
         } else {
-            log.synced_end
+            log.synced_end()
         };
-        if bulk.point.is_some() || self.is_syncing(log.log_id) {
+        if bulk.point.is_some() || self.outbox.is_syncing(log.log_id) {
             self.write_back_if_due(&[slot]);
-        } else if synced_end > log.committed_end {
+        } else if synced_end > log.committed_end() {
             self.commit_until(slot, synced_end);
-        } else if log.written_end > log.committed_end {
+        } else if log.written_end() > log.committed_end() {
             self.sync_segments(slot);
         } else {
             self.write_back(slot, false);
@@ -41,11 +41,14 @@ impl LogStore {
         let log = self.held_mut(slot);
         let operation = Operation::recovery_point(log.recovery_point(), log.generation);
         let token = Token::Bulk(log.log_id).encode();
-        if let Some(bulk) = &mut log.bulk {
-            let bytes = std::mem::take(&mut bulk.appended_bytes);
-            bulk.point = Some(BulkPoint { end, bytes });
-            self.open.vouch(bytes);
-        }
+        let bulk = log.bulk.as_mut().expect("the log is in bulk");
+        assert!(
+            bulk.point.is_none(),
+            "a log has one commit in bulk at a time"
+        );
+        let bytes = std::mem::take(&mut bulk.appended_bytes);
+        bulk.point = Some(BulkPoint { end, bytes });
+        self.open.vouch(bytes);
         self.journal_control(slot, &operation, Some(token));
     }
 

@@ -14,7 +14,8 @@ use std::sync::Arc;
 
 use chronik_model::{Mono, Now, Offset};
 
-use super::{Doomed, LogStore, Pending, Token};
+use super::removals::Doomed;
+use super::{LogStore, Pending, Token};
 use crate::compaction::{
     CompactionReport, CompactionSettings, CompactionStats, Dirt, Kept, Source, Step, Work,
 };
@@ -56,7 +57,7 @@ impl LogStore {
             self.abort_compaction();
             return None;
         }
-        if self.lacks_space() {
+        if self.space.is_short() {
             self.starve_compaction();
         }
         if self.compactor.run.is_none() {
@@ -78,7 +79,7 @@ impl LogStore {
     /// What compactions have done so far.
     #[must_use]
     pub fn compaction_stats(&self) -> CompactionStats {
-        let logs = self.logs.iter().flatten();
+        let logs = self.logs.iter();
         let uncleanable = logs.filter(|log| log.compaction.uncleanable.is_some());
         CompactionStats {
             uncleanable: uncleanable.count() as u64,
@@ -89,7 +90,7 @@ impl LogStore {
     /// The largest share of a log that could be compacted and was not yet, in percent.
     #[must_use]
     pub fn max_dirty_percent(&self) -> u64 {
-        let logs = self.logs.iter().flatten();
+        let logs = self.logs.iter();
         let dirt = logs.filter_map(|log| log.dirt(i64::MAX, log.stable_end()));
         dirt.map(|dirt| dirt.percent()).max().unwrap_or(0)
     }
@@ -115,7 +116,7 @@ impl LogStore {
             .slots()
             .filter(|slot| self.log(*slot).is_some_and(PartitionLog::may_compact))
             .collect();
-        let full = self.lacks_space();
+        let full = self.space.is_short();
         let mut dirtiest: Option<(LogSlot, Dirt)> = None;
         let mut wait_ms: Option<i64> = None;
         for slot in candidates {
@@ -210,7 +211,7 @@ impl LogStore {
             let segment = log.segment(source.id);
             segment.is_some_and(|segment| segment.bytes == source.bytes)
         };
-        let mut needed = run.groups.iter().flatten().chain(&run.sources);
+        let mut needed = run.groups.iter().flatten().chain(&run.all);
         log.generation == run.generation && log.config.compact.is_some() && needed.all(there)
     }
 
@@ -253,12 +254,11 @@ impl LogStore {
     }
 
     fn read_step(&mut self, run: &mut Run, source: Source, work: Work) {
-        let log = self.log(run.slot);
-        let segment = log.and_then(|log| log.segment(source.id));
-        let (Some(log), Some(segment), Some(map)) = (log, segment, run.map.take()) else {
-            run.phase = Phase::Done;
-            return;
-        };
+        let log = self.held(run.slot);
+        let segment = log
+            .segment(source.id)
+            .expect("a valid run has its segments");
+        let map = run.map.take().expect("the last step has returned the map");
         let step = Step {
             selection: Selection {
                 from: run.at.offset,
@@ -277,6 +277,7 @@ impl LogStore {
     }
 
     fn ask(&mut self, run: &mut Run, what: Asked, op: DiskOp) {
+        assert_eq!(run.asked, None, "a compaction has one operation at a time");
         run.asked = Some(what);
         let run = run.number;
         self.request(op, Pending::Compact { run });
@@ -302,6 +303,7 @@ impl LogStore {
     /// An operation of a compaction is done.
     pub(super) fn compaction_done(&mut self, number: u64, result: Result<DiskData, DiskError>) {
         let run = self.compactor.run.take_if(|run| run.number == number);
+        // The compaction may have been abandoned meanwhile.
         let Some(mut run) = run else { return };
         let asked = run.asked.take();
         if !self.is_valid(&run) {
@@ -341,9 +343,8 @@ impl LogStore {
     }
 
     fn write_kept(&mut self, run: &mut Run, kept: Kept) {
-        let Some((log, output)) = self.log(run.slot).zip(run.output.as_mut()) else {
-            return;
-        };
+        let log = self.held(run.slot);
+        let output = run.output.as_mut().expect("a copy has its output");
         if kept.batches.is_empty() {
             return;
         }
@@ -364,15 +365,11 @@ impl LogStore {
 
     /// What the first group became is durable: it takes the group's place.
     fn put_in_place(&mut self, run: &mut Run) {
-        let output = run.output.take();
-        let Some((group, mut output)) = run.next_group().zip(output) else {
-            return;
-        };
+        let mut output = run.output.take().expect("the output was synced");
+        let group = run.next_group().expect("an output has its group");
         let last = run.groups.is_empty();
         let end = group.last().map_or(output.base_offset, |last| last.end);
-        let Some(log) = self.log_mut(run.slot) else {
-            return;
-        };
+        let log = self.held_mut(run.slot);
         output.written_bytes = output.bytes;
         output.synced_bytes = output.bytes;
         output.sealed = true;
@@ -388,14 +385,13 @@ impl LogStore {
         run.report.bytes_after += output.bytes;
         let (file, segment) = (log.file_of(output.id()), SegmentCheckpoint::of(&output));
         let replaced = log.replace_segments(output, end);
-        // Their places in memory are those of the files that go.
-        while log
-            .tail
-            .front()
-            .is_some_and(|batch| batch.last_offset < end)
-        {
-            log.tail.pop_front();
-        }
+        assert_eq!(
+            replaced.len(),
+            group.len(),
+            "only copied segments are replaced"
+        );
+        // These runs have positions in the replaced files.
+        log.tail.evict_below(end);
         let replacement = Replacement {
             generation: log.generation,
             segment,
@@ -414,20 +410,20 @@ impl LogStore {
 
     /// The files that were replaced go once the journal says so.
     fn journal_replacement(&mut self, slot: LogSlot, replacement: Replacement) {
-        let Some(log) = self.log(slot) else { return };
+        let log = self.held(slot);
         let log_id = log.log_id;
         let replaced = replacement.replaced.iter();
         let doomed = Doomed {
             files: replaced.map(|id| log.file_of(*id)).collect(),
             replaced_by: Some(replacement.generation),
         };
-        self.doomed.entry(log_id).or_default().push_back(doomed);
+        self.removals.doom(log_id, doomed);
         let token = Token::Start(log_id).encode();
         let operation = Operation::SegmentsReplaced(replacement);
         self.journal_control(slot, &operation, Some(token));
     }
 
-    /// Gives up the compaction that is underway, if one is: what it writes is what there is no space for.
+    /// Abandons the running compaction, because the disk has no space for its output.
     fn starve_compaction(&mut self) {
         if let Some(run) = self.compactor.run.take() {
             self.starved(run);

@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use chronik_model::{LogId, Offset, mutant};
 
+use super::indexes::LoadedIndex;
 use super::read::WantedRange;
-use super::{Extent, LoadedIndex, LogSlot, LogStore, Pending, ReadRequest};
+use super::{Extent, LogSlot, LogStore, Pending, ReadRequest};
 use crate::disk::{DiskError, DiskErrorKind};
 use crate::journal::Operation;
 use crate::log::index::SegmentIndex;
@@ -52,7 +53,7 @@ impl LogStore {
     /// Takes in a finished operation.
     pub fn disk_done(&mut self, done: DiskDone) -> Option<Completion> {
         let result = done.result;
-        match self.pending.remove(&done.token.0)? {
+        match self.outbox.complete(done.token) {
             Pending::Read {
                 slot,
                 log_id,
@@ -107,7 +108,7 @@ impl LogStore {
             | Pending::Cut { .. }
             | Pending::Removal { .. }
             | Pending::Compact { .. }
-            | Pending::Superseded { .. }
+            | Pending::Superseded
             | Pending::SyncName
             | Pending::Chore) => {
                 self.chore_done(chore, result);
@@ -174,10 +175,10 @@ impl LogStore {
             }
             Pending::Removal { log_id } => {
                 // What is left of it after a failure is found again at the next start.
-                self.deleted.remove(&log_id);
+                self.removals.deletion_done(log_id);
             }
             Pending::Compact { run } => self.compaction_done(run, result),
-            Pending::Superseded { log_id } => self.replaced_gone(log_id),
+            Pending::Superseded => self.removals.end_replaced(),
             // Records may have come to the file meanwhile, and those that a failed sync was to write are lost. A file
             // that is not there had no space.
             Pending::SyncName => {
@@ -186,14 +187,13 @@ impl LogStore {
                     self.go_offline(&error.to_string());
                 }
             }
-            Pending::Locate { .. }
-            | Pending::Cut { .. }
-            | Pending::Chore
-            | Pending::Read { .. }
+            // The log of this cut was deleted meanwhile.
+            Pending::Locate { .. } | Pending::Cut { .. } | Pending::Chore => {}
+            Pending::Read { .. }
             | Pending::Timestamp { .. }
             | Pending::Index { .. }
             | Pending::Outdated { .. }
-            | Pending::Replace { .. } => {}
+            | Pending::Replace { .. } => unreachable!("a caller waits for {pending:?}"),
         }
     }
 
@@ -204,23 +204,21 @@ impl LogStore {
         extent: Extent,
         result: Result<DiskData, DiskError>,
     ) {
-        self.writing.remove(&log_id);
         let is_full = |error: &DiskError| error.kind == DiskErrorKind::Full;
         if let Err(error) = result
             && !(is_full(&error) && mutant!(FullDiskIgnored))
         {
             // Without space the data stays in memory until `retry_writes` tries again.
             match error.kind {
-                DiskErrorKind::Full => {
-                    (self.out_of_space, self.ran_out, self.retry_wanted) = (true, true, true);
-                }
+                DiskErrorKind::Full => self.space.write_failed(),
                 DiskErrorKind::NotFound | DiskErrorKind::Corrupt | DiskErrorKind::Failed => {
                     self.go_offline(&error.to_string());
                 }
             }
             return;
         }
-        self.out_of_space = false;
+        self.space.end_exhaustion();
+        // The log may have been deleted meanwhile.
         let Some(log) = self.same_log(slot, log_id) else {
             return;
         };
@@ -233,10 +231,10 @@ impl LogStore {
             let bytes = extent.bytes.min(segment.bytes);
             segment.written_bytes = segment.written_bytes.max(bytes);
         }
-        log.written_end = log.written_end.max(end);
+        log.progress.write(end);
         log.invariants();
-        let written = before.saturating_sub(log.unwritten_bytes());
-        self.unwritten_bytes = self.unwritten_bytes.saturating_sub(written);
+        let written = before - log.unwritten_bytes();
+        self.space.release(written);
         self.advanced.push(slot);
         self.seal_rolled(slot);
         self.write_back_if_due(&[slot]);
@@ -257,9 +255,7 @@ impl LogStore {
 
     /// Segments that take no more appends get their index files and are made durable.
     fn seal_rolled(&mut self, slot: LogSlot) {
-        let Some(log) = self.log_mut(slot) else {
-            return;
-        };
+        let log = self.held_mut(slot);
         let rolled = log.segments.iter().rev().skip(1);
         let due: Vec<Offset> = rolled
             .take_while(|segment| !segment.sealed)
@@ -278,13 +274,10 @@ impl LogStore {
     }
 
     fn seal_segment(&mut self, slot: LogSlot, base: Offset) {
-        let Some(log) = self.log_mut(slot) else {
-            return;
-        };
+        let log = self.held_mut(slot);
         let file = log.file(base);
-        let Some(segment) = log.segment_mut(base) else {
-            return;
-        };
+        let segment = log.segment_mut(base).expect("the caller found the segment");
+        assert!(!segment.sealed, "an index file is written once");
         segment.sealed = true;
         if segment.index_state == IndexState::Complete && segment.bytes > 0 {
             let segment_bytes = segment.bytes;
@@ -303,7 +296,7 @@ impl LogStore {
     /// Writes what found no space once more. Appends are taken again when one of these writes
     /// succeeds, or none is left.
     pub fn retry_writes(&mut self) {
-        if !std::mem::take(&mut self.retry_wanted) {
+        if !self.space.take_retry() {
             return;
         }
         let slots: Vec<LogSlot> = self.slots().collect();
@@ -316,7 +309,9 @@ impl LogStore {
             self.continue_trim(slot);
         }
         self.evict();
-        self.out_of_space &= !self.writing.is_empty();
+        if !self.outbox.has_writes() {
+            self.space.end_exhaustion();
+        }
     }
 
     fn sync_done(
@@ -330,13 +325,14 @@ impl LogStore {
             if mutant!(FailedSyncRetried) {
                 return self.sync_segments(slot);
             }
-            // What a failed sync leaves behind reads as clean: it is never tried again.
+            // After a failed sync the kernel counts the pages as clean, so a second sync would prove nothing.
             self.go_offline(&error.to_string());
         }
-        // Nor is one that was under way behind it believed: the pages it did not have to write may be those.
+        // For the same reason no later sync is believed.
         if self.offline.is_some() {
             return;
         }
+        // The log may have been deleted meanwhile.
         let Some(log) = self.same_log(slot, log_id) else {
             return;
         };
@@ -350,7 +346,7 @@ impl LogStore {
             gained = bytes.saturating_sub(segment.synced_bytes);
             segment.synced_bytes += gained;
         }
-        log.note_synced(end);
+        log.progress.sync(end);
         log.invariants();
         self.vouch_for_closed(slot, extent.segment, gained);
         self.advanced.push(slot);
@@ -363,7 +359,7 @@ impl LogStore {
     /// Tells the journal what of a log that does not journal has become durable, once a segment is closed. Nothing else
     /// of such a log would ever ask for a checkpoint, and a start looks through all that is behind the last one.
     fn vouch_for_closed(&mut self, slot: LogSlot, segment: Offset, bytes: u64) {
-        let Some(log) = self.log(slot) else { return };
+        let log = self.held(slot);
         let is_steady = log.switch.is_none() && log.cuts.is_empty();
         if log.mode != Mode::Unjournaled || !is_steady || self.flushing {
             return;
@@ -379,6 +375,7 @@ impl LogStore {
     /// Remembers what a read has checked, and where it ended, so that the next one starts there.
     fn learn(&mut self, slot: LogSlot, log_id: LogId, id: SegmentId, selected: &Selected) {
         let interval = self.log(slot).map_or(0, PartitionLog::index_interval);
+        // Retention or compaction may have removed the segment meanwhile.
         let Some(segment) = self.same_segment(slot, log_id, id) else {
             return;
         };
@@ -417,6 +414,7 @@ impl LogStore {
             | Err(_) => Bytes::new(),
         };
         let segment = self.same_segment(slot, log_id, id);
+        // The segment may be gone, or another read has loaded the index.
         let Some(segment) = segment.filter(|it| it.index_state == IndexState::OnDisk) else {
             return;
         };
@@ -427,7 +425,7 @@ impl LogStore {
         let bytes = index.size_bytes();
         segment.index = index;
         segment.index_state = IndexState::Complete;
-        self.indexes.push_back(LoadedIndex {
+        self.indexes.push(LoadedIndex {
             slot,
             log_id,
             segment: id,
@@ -437,14 +435,9 @@ impl LogStore {
     }
 
     fn let_go_of_indexes(&mut self) {
-        let mut bytes: usize = self.indexes.iter().map(|loaded| loaded.bytes).sum();
-        while bytes > self.limits.index_bytes && self.indexes.len() > 1 {
-            let Some(oldest) = self.indexes.pop_front() else {
-                return;
-            };
-            bytes -= oldest.bytes;
+        while let Some(oldest) = self.indexes.pop_above(self.limits.index_bytes) {
             let segment = self.same_segment(oldest.slot, oldest.log_id, oldest.segment);
-            // One that takes appends again, as what followed was taken back, has lost its file.
+            // A segment that takes appends again after a truncation has no index file.
             if let Some(segment) = segment.filter(|segment| segment.sealed) {
                 segment.index = SegmentIndex::default();
                 segment.index_state = IndexState::OnDisk;

@@ -1,11 +1,11 @@
-//! Taking the end of a log back: the journal first, then the files.
+//! Truncation and reset of a log: in memory at once, then in the journal, then in the files.
 
 use chronik_model::{LogId, Offset};
 
 use super::{LogStore, Pending, Token};
 use crate::disk::{DiskError, DiskErrorKind};
 use crate::journal::Operation;
-use crate::log::cut::{Cut, CutState};
+use crate::log::cuts::Cut;
 use crate::log::{LogSlot, Mode, PartitionLog, SegmentId};
 use crate::request::{DiskData, DiskOp};
 use crate::select::{Selected, Selection};
@@ -36,7 +36,7 @@ impl LogStore {
         };
         self.journal_control(slot, &operation, token);
         if removes_records {
-            self.tell_cut(slot, generation);
+            self.tell_cut(slot);
         }
     }
 
@@ -61,7 +61,7 @@ impl LogStore {
             generation,
         };
         self.journal_control(slot, &operation, token);
-        self.tell_cut(slot, generation);
+        self.tell_cut(slot);
     }
 
     fn cut(&mut self, slot: LogSlot, end: Offset, cut: impl FnOnce(&mut PartitionLog)) {
@@ -72,37 +72,22 @@ impl LogStore {
         log.release_held();
         log.invariants();
         let after = log.unwritten_bytes();
-        self.unwritten_bytes = (self.unwritten_bytes + after).saturating_sub(before);
-        for resident in &mut self.resident {
-            resident
-                .entries
-                .retain(|(_, other, last)| *other != log_id || *last < end);
-        }
-        for pending in self.pending.values_mut() {
-            pending.truncate(log_id, end);
-        }
+        self.space.promise(after);
+        self.space.release(before);
+        self.resident.truncate(log_id, end);
+        self.outbox.truncate(log_id, end);
         self.advanced.push(slot);
     }
 
-    /// Has the files follow once the journal has the operation that was just added.
-    fn tell_cut(&mut self, slot: LogSlot, generation: u32) {
-        let log = self.held(slot);
-        let newest = log.cuts.back().map(|cut| (cut.generation, cut.state));
-        assert_eq!(
-            newest,
-            Some((generation, CutState::Journaling)),
-            "the cut was just made"
-        );
-        self.open.tell(Token::Cut(log.log_id).encode());
+    /// The files are cut once the operation that was just added is durable.
+    fn tell_cut(&mut self, slot: LogSlot) {
+        self.open.tell(Token::Cut(self.held(slot).log_id).encode());
     }
 
     pub(super) fn cut_committed(&mut self, slot: LogSlot) {
         let log = self.held_mut(slot);
-        let mut cuts = log.cuts.iter_mut();
-        let journaled = cuts.find(|cut| cut.state == CutState::Journaling);
-        let cut = journaled.expect("a cut stays until the journal has it");
-        cut.state = CutState::Durable;
-        log.journaled_generation = log.journaled_generation.max(cut.generation);
+        let generation = log.cuts.journaled();
+        log.note_journaled(generation);
         self.carry_out_cut(slot);
     }
 
@@ -110,20 +95,17 @@ impl LogStore {
     fn carry_out_cut(&mut self, slot: LogSlot) {
         let log = self.held_mut(slot);
         let log_id = log.log_id;
-        let cut = log.cuts.front_mut().expect("there is a cut to carry out");
-        // The one before this one is underway, or the journal does not have it yet.
-        if cut.state != CutState::Durable {
-            return;
-        }
-        let operations = cut.removed.len() + usize::from(cut.shortened.is_some());
-        cut.state = CutState::Cutting(operations);
-        let Cut {
+        // The oldest cut is under way already, or not journaled yet.
+        let Some(Cut {
             end,
             removed,
             shortened,
             ..
-        } = cut.clone();
-        if operations == 0 {
+        }) = log.cuts.begin()
+        else {
+            return;
+        };
+        if removed.is_empty() && shortened.is_none() {
             self.finish_cut(slot);
             return;
         }
@@ -191,7 +173,12 @@ impl LogStore {
         result: Result<Selected, DiskError>,
     ) {
         let log = self.held_mut(slot);
-        let end = log.cuts.front().expect("a cut asked for the place").end;
+        let end = log
+            .cuts
+            .iter()
+            .next()
+            .expect("a cut asked for the place")
+            .end;
         let position = match result {
             Ok(selected) if selected.bytes.is_empty() => end_position,
             Ok(selected) if selected.base_offset < end => {
@@ -215,10 +202,12 @@ impl LogStore {
         };
         let log = self.held_mut(slot);
         // A later cut may have taken the segment back as a whole and begun another of that name.
-        let mut later = log.cuts.iter().skip(1);
-        if !later.any(|later| later.end <= id.base_offset)
-            && let Some(segment) = log.segment_mut(id.base_offset)
-        {
+        let is_gone = log
+            .cuts
+            .iter()
+            .skip(1)
+            .any(|later| later.end <= id.base_offset);
+        if !is_gone && let Some(segment) = log.segment_mut(id.base_offset) {
             // A later cut may also have shortened it further.
             segment.truncate(position.min(segment.bytes));
         }
@@ -232,13 +221,7 @@ impl LogStore {
             self.go_offline(&error.to_string());
             return;
         }
-        let cut = self.held_mut(slot).cuts.front_mut();
-        let cut = cut.expect("a cut stays until its operations are done");
-        let CutState::Cutting(operations) = &mut cut.state else {
-            panic!("{cut:?} has an operation that it did not ask for");
-        };
-        *operations -= 1;
-        if *operations == 0 {
+        if self.held_mut(slot).cuts.operation_done() {
             self.finish_cut(slot);
         }
     }
@@ -246,12 +229,13 @@ impl LogStore {
     fn finish_cut(&mut self, slot: LogSlot) {
         let log = self.held_mut(slot);
         let before = log.unwritten_bytes();
-        let cut = log.cuts.pop_front().expect("the cut that is done");
+        let cut = log.cuts.finish();
         log.settle(cut.end);
         log.invariants();
         let after = log.unwritten_bytes();
         let (unjournaled, done) = (log.mode == Mode::Unjournaled, log.cuts.is_empty());
-        self.unwritten_bytes = (self.unwritten_bytes + after).saturating_sub(before);
+        self.space.promise(after);
+        self.space.release(before);
         if !done {
             self.carry_out_cut(slot);
             return;

@@ -9,24 +9,16 @@ impl LogStore {
     /// # Errors
     /// The first rule that does not hold, and where.
     pub fn invariants(&self) -> Result<(), String> {
-        for log in self.logs.iter().flatten() {
+        for log in self.logs.iter() {
             check(log).map_err(|rule| format!("{}: {rule}; {}", log.directory, outline(log)))?;
         }
-        let kept: usize = self.resident.iter().map(|resident| resident.bytes).sum();
-        let unwritten: u64 = self
-            .logs
-            .iter()
-            .flatten()
-            .map(PartitionLog::unwritten_bytes)
-            .sum();
+
+        let unwritten: u64 = self.logs.iter().map(PartitionLog::unwritten_bytes).sum();
         let rules = [
-            (
-                "resident bytes are accounted for",
-                kept == self.resident_bytes,
-            ),
+            ("resident bytes are accounted for", self.resident.adds_up()),
             (
                 "unwritten bytes are accounted for",
-                unwritten == self.unwritten_bytes,
+                unwritten == self.space.promised_bytes(),
             ),
             ("logs have all that they were given", !self.has_open_run()),
         ];
@@ -49,12 +41,7 @@ fn check(log: &PartitionLog) -> Result<(), String> {
         return Ok(());
     }
     let cutting = !log.cuts.is_empty();
-    let waiting = log.tail_start().max(log.written_end);
-    let in_order = log
-        .tail
-        .iter()
-        .zip(log.tail.iter().skip(1))
-        .all(|(batch, next)| batch.last_offset < next.base_offset);
+    let waiting = log.tail_start().max(log.written_end());
     let segments_in_order = log
         .segments
         .iter()
@@ -67,17 +54,17 @@ fn check(log: &PartitionLog) -> Result<(), String> {
     let first = log.segments.front();
     let rules = [
         ("stable is below the end", log.stable_end() <= log.log_end),
-        ("the tail is in order", in_order),
+        ("the tail is in order", log.tail.is_in_order()),
         ("the tail ends below the end", log.tail_end() <= log.log_end),
         (
             "what is not in the tail is written",
-            log.tail.is_empty()
+            log.tail.newest().is_none()
                 || cutting
-                || log.tail_start() <= log.written_end.max(log.log_start),
+                || log.tail_start() <= log.written_end().max(log.log_start),
         ),
         (
             "only batches past the journal are held",
-            log.held.is_empty() || log.mode == Mode::Unjournaled || log.bulk.is_some(),
+            !log.tail.has_held() || log.mode == Mode::Unjournaled || log.bulk.is_some(),
         ),
         ("what waits lies below the end", waiting <= log.log_end),
         ("segments are in order", segments_in_order),

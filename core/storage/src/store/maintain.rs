@@ -1,18 +1,16 @@
 //! Retention, deletion, flushing and the journal's wish to trim.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
-
 use chronik_model::{LogId, Now, Offset, mutant};
 
-use super::{Deletion, Doomed, LogStore, Pending, Token};
+use super::removals::Doomed;
+use super::{LogStore, Pending, Token};
 use crate::checkpoint::LogCheckpoint;
 use crate::journal::Operation;
-use crate::log::cut::CutState;
+
 use crate::log::{LogSlot, Mode, PartitionLog, Segment};
 use crate::request::DiskOp;
 
-/// Why a recovered log failed that a crash kept from being deleted: delete it again.
+/// The failure of a recovered log whose deletion was cut short by a crash. The caller deletes it again.
 pub const DELETION_UNDERWAY: &str = "its deletion was underway";
 
 /// How far a store is with letting the journal trim.
@@ -40,15 +38,10 @@ impl LogStore {
         }
     }
 
-    /// The journal is about to forget what the id of a log means. Where no file says it either, the
-    /// journal is told again before anything else of the log, or now if it has some of it already.
+    /// A trim may drop the OPEN of a log. It is repeated now if the journal has appends of the log that are in no file.
     fn name_again(&mut self, slot: LogSlot) {
-        let log = self.log_mut(slot).filter(|log| log.opened);
-        let Some(log) = log.filter(|log| log.unwritten_file().is_some()) else {
-            return;
-        };
-        log.unnamed = true;
-        if log.written_end < log.log_end {
+        let log = self.held_mut(slot);
+        if log.note_open_trimmed() && log.written_end() < log.log_end {
             self.ensure_open(slot);
         }
     }
@@ -59,16 +52,10 @@ impl LogStore {
         if self.offline.is_some() {
             return Some(TrimProgress::Underway);
         }
-        // What the journal has taken back must be gone from the files before the journal forgets it.
-        // What the journal does not have yet is not waited for: it may be the journal that waits.
-        let cutting = |log: &PartitionLog| {
-            let mut cuts = log.cuts.iter();
-            cuts.any(|cut| cut.state != CutState::Journaling)
-        };
-        let mut deleted = self.deleted.values();
-        let removing = deleted.any(|log| log.checkpoint.is_none()) || !self.replaced.is_empty();
-        let waits = |log: &PartitionLog| cutting(log) || is_behind(log, sequence);
-        if removing || self.logs.iter().flatten().any(waits) {
+        // The files must reflect a journaled truncation or removal before the journal drops it. One that is not journaled
+        // yet does not count: it may be waiting for this trim.
+        let waits = |log: &PartitionLog| log.cuts.has_journaled() || is_behind(log, sequence);
+        if self.removals.is_removing() || self.logs.iter().any(waits) {
             return Some(TrimProgress::Underway);
         }
         self.trim = None;
@@ -78,9 +65,8 @@ impl LogStore {
     /// Where recovery may start, for every log that has anything to recover.
     #[must_use]
     pub fn checkpoints(&self) -> Vec<LogCheckpoint> {
-        let opened = self.logs.iter().flatten().filter(|log| log.opened);
-        let deleted = self.deleted.values();
-        let deleted = deleted.filter_map(|log| log.checkpoint.clone());
+        let opened = self.logs.iter().filter(|log| log.is_opened());
+        let deleted = self.removals.checkpoints().cloned();
         opened.map(LogCheckpoint::of).chain(deleted).collect()
     }
 
@@ -94,7 +80,7 @@ impl LogStore {
         for slot in slots {
             if self
                 .log(slot)
-                .is_some_and(|log| log.written_end < log.log_end)
+                .is_some_and(|log| log.written_end() < log.log_end)
             {
                 self.write_back(slot, false);
             }
@@ -112,21 +98,22 @@ impl LogStore {
         let dirty = |log: &PartitionLog| {
             is_behind(log, u64::MAX) || !log.cuts.is_empty() || log.switch.is_some()
         };
-        let removed = self.deleted.is_empty() && self.replaced.is_empty();
-        let underway = self.wants_commit() || self.logs.iter().flatten().any(dirty);
+        let removed = self.removals.is_idle();
+        let underway = self.wants_commit() || self.logs.iter().any(dirty);
         self.offline.is_some() || (removed && !underway)
     }
 
     pub(super) fn continue_trim(&mut self, slot: LogSlot) {
         let everything = self.flushing.then_some(u64::MAX);
+        // Most of the time neither a trim nor a stop waits.
         let Some(sequence) = everything.or(self.trim) else {
             return;
         };
-        let Some(log) = self.log(slot) else { return };
+        let log = self.held(slot);
         if !is_behind(log, sequence) {
             return;
         }
-        if log.written_end < log.committed_end.max(log.tail_end()) {
+        if log.written_end() < log.committed_end().max(log.tail_end()) {
             self.write_back(slot, false);
         } else {
             self.sync_segments(slot);
@@ -135,8 +122,8 @@ impl LogStore {
 
     /// Syncs a log that does not journal, once `flush.messages` records wait.
     pub(super) fn flush_if_due(&mut self, slot: LogSlot) {
-        let Some(log) = self.log(slot) else { return };
-        let waiting = log.written_end.since(log.synced_end);
+        let log = self.held(slot);
+        let waiting = log.written_end().since(log.synced_end());
         let limit = i64::try_from(log.config.flush_messages).unwrap_or(i64::MAX);
         if log.mode == Mode::Unjournaled && waiting >= limit {
             self.sync_segments(slot);
@@ -155,7 +142,7 @@ impl LogStore {
     #[must_use]
     pub fn flush_interval_ms(&self, slot: LogSlot) -> Option<i64> {
         let log = self.log(slot)?;
-        let waits = log.mode == Mode::Unjournaled && log.synced_end < log.written_end;
+        let waits = log.mode == Mode::Unjournaled && log.synced_end() < log.written_end();
         // Nothing is synced any more once the directory is offline.
         let may_sync = self.offline.is_none();
         log.config.flush_ms.filter(|_| waits && may_sync)
@@ -173,7 +160,7 @@ impl LogStore {
             .front()
             .map_or(log.log_start, |segment| segment.base_offset);
         // Segments go only when written whole, and what is removed needs no sync.
-        log.note_synced(kept.min(log.written_end));
+        log.progress.sync(kept.min(log.written_end()));
         log.invariants();
         let log_id = log.log_id;
         let files: Vec<_> = gone.iter().map(|id| log.file_of(*id)).collect();
@@ -182,13 +169,13 @@ impl LogStore {
                 files,
                 replaced_by: None,
             };
-            self.doomed.entry(log_id).or_default().push_back(doomed);
+            self.removals.doom(log_id, doomed);
             self.open.tell(Token::Start(log_id).encode());
         }
     }
 
-    /// What producers wrote since the last checkpoint may stand nowhere but in segments that are about to go. A
-    /// start that knew only their batches before those would refuse the next ones.
+    /// Journals the producers' batches that a new log start removes. The last checkpoint may lack them, and a start
+    /// would then refuse the next sequences.
     fn journal_producers_below(&mut self, slot: LogSlot, start_offset: Offset) {
         let log = self.held(slot);
         for (producer_id, batch) in log.producers.batches_in(log.log_start..start_offset) {
@@ -200,36 +187,31 @@ impl LogStore {
     /// A log start, or a compaction, is durable in the journal: the segments that it does without may
     /// go, oldest first (J10).
     pub(super) fn remove_doomed(&mut self, log_id: LogId) {
-        let next = self.doomed.get_mut(&log_id).and_then(VecDeque::pop_front);
-        let Some(Doomed { files, replaced_by }) = next else {
+        // The deletion of the log removes its whole directory.
+        let Some(slot) = self.slot_of(log_id) else {
             return;
         };
+        let Doomed { files, replaced_by } = self.removals.take_doomed(log_id);
         let Some(generation) = replaced_by else {
-            self.keep_a_file(log_id);
+            self.keep_a_file(slot);
             for file in files {
                 self.request(DiskOp::RemoveSegment { file }, Pending::Chore);
             }
             return;
         };
-        if let Some(log) = self.slot_of(log_id).and_then(|slot| self.log_mut(slot)) {
-            log.journaled_generation = log.journaled_generation.max(generation);
-        }
+        self.held_mut(slot).note_journaled(generation);
         if self.offline.is_none() {
-            *self.replaced.entry(log_id).or_default() += files.len();
+            self.removals.begin_replaced(files.len());
         }
         for file in files {
-            self.request(
-                DiskOp::RemoveSegment { file },
-                Pending::Superseded { log_id },
-            );
+            self.request(DiskOp::RemoveSegment { file }, Pending::Superseded);
         }
     }
 
-    /// Where nothing is left but an active segment without records, its empty file is all that tells
-    /// where the log ends if the checkpoints are lost: offsets are not to begin at 0 again.
-    fn keep_a_file(&mut self, log_id: LogId) {
-        let log = self.slot_of(log_id).and_then(|slot| self.log(slot));
-        let Some(file) = log.and_then(PartitionLog::unwritten_file) else {
+    /// Creates the empty file of a log that has no other. If the checkpoints are lost, its name tells the log end.
+    fn keep_a_file(&mut self, slot: LogSlot) {
+        // Any other file tells the end as well.
+        let Some(file) = self.held(slot).unwritten_file() else {
             return;
         };
         let create = DiskOp::Write {
@@ -242,27 +224,14 @@ impl LogStore {
         self.request(DiskOp::Sync { file }, Pending::SyncName);
     }
 
-    /// A file that compaction has replaced is gone. What is left of it after a failure is found
-    /// again at the next start.
-    pub(super) fn replaced_gone(&mut self, log_id: LogId) {
-        if let Some(files) = self.replaced.get_mut(&log_id) {
-            *files = files.saturating_sub(1);
-            if *files == 0 {
-                self.replaced.remove(&log_id);
-            }
-        }
-    }
-
     /// Applies `retention.ms` and `retention.bytes` to what one log holds before `visible_end`.
     pub fn retain(&mut self, slot: LogSlot, now: Now, visible_end: Offset) {
-        let Some(log) = self.log_mut(slot) else {
-            return;
-        };
+        let log = self.held_mut(slot);
         if !log.config.cleanup_delete || log.failed.is_some() {
             return;
         }
         let retention_ms = log.config.retention_ms;
-        // Each is looked at each time: the age of some begins with that.
+        // Every segment is checked: one without timestamps ages from its first check.
         let is_old = |segment: &mut Segment| {
             let newest_ms = segment.newest_ms(now.wall_ms);
             retention_ms.is_some_and(|retention_ms| match newest_ms {
@@ -277,7 +246,7 @@ impl LogStore {
         let takes_all = log.config.retention_bytes == Some(0) && log.active().bytes > 0;
         let active_expired = old.last() == Some(&true) || takes_all;
         // An expired tail is written first; a later look finds it closed.
-        let unwritten = log.written_end < log.log_end;
+        let unwritten = log.written_end() < log.log_end;
         if active_expired && !unwritten && stable == log.log_end {
             log.roll();
         }
@@ -308,51 +277,38 @@ impl LogStore {
 
     /// Forgets producers that have been idle since `before_ms`.
     pub fn expire_producers(&mut self, slot: LogSlot, before_ms: i64) {
-        if let Some(log) = self.log_mut(slot) {
-            log.producers.expire(before_ms);
-            log.producers.settle(log.final_end());
-        }
+        let log = self.held_mut(slot);
+        log.producers.expire(before_ms);
+        log.producers.settle(log.final_end());
     }
 
     /// Removes a log for good. Its id is never used again.
     pub fn delete(&mut self, slot: LogSlot) {
-        let Some(place) = self.logs.get_mut(slot.index()) else {
-            return;
-        };
-        let Some(log) = place.take() else { return };
-        self.free.push(slot);
-        self.writing.remove(&log.log_id);
-        self.doomed.remove(&log.log_id);
-        self.replaced.remove(&log.log_id);
-        self.unwritten_bytes = self.unwritten_bytes.saturating_sub(log.unwritten_bytes());
-        if log.opened {
+        let log = self.logs.remove(slot);
+        self.space.release(log.unwritten_bytes());
+        if log.is_opened() {
             let token = Token::Delete(log.log_id).encode();
             self.open
                 .control(log.log_id, &Operation::Delete, Some(token));
             let mut checkpoint = LogCheckpoint::of(&log);
             checkpoint.failed = Some(DELETION_UNDERWAY.to_owned());
-            let deletion = Deletion {
-                directory: log.directory,
-                checkpoint: Some(checkpoint),
-            };
-            self.deleted.insert(log.log_id, deletion);
+            self.removals.delete(checkpoint);
         }
     }
 
     /// A log's removal is durable in the journal: its files may go (rule J6).
     pub(super) fn remove_deleted(&mut self, log_id: LogId) {
-        if let Some(deletion) = self.deleted.get_mut(&log_id) {
-            deletion.checkpoint = None;
-            let directory = Arc::clone(&deletion.directory);
-            let op = DiskOp::RemoveLog { log_id, directory };
-            self.request(op, Pending::Removal { log_id });
-        }
+        let directory = self.removals.deletion_journaled(log_id);
+        self.request(
+            DiskOp::RemoveLog { log_id, directory },
+            Pending::Removal { log_id },
+        );
     }
 }
 
 /// Whether segments miss data of frames below `sequence`, or, when everything is wanted, any data.
 fn is_behind(log: &PartitionLog, sequence: u64) -> bool {
-    let stopping = sequence == u64::MAX && log.failed.is_none() && log.synced_end < log.log_end;
-    let frames = log.oldest_unsynced();
+    let stopping = sequence == u64::MAX && log.failed.is_none() && log.synced_end() < log.log_end;
+    let frames = log.progress.oldest_unsynced();
     stopping || frames.is_some_and(|oldest| oldest < sequence)
 }

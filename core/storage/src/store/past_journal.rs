@@ -3,8 +3,10 @@
 //! Batches that come together and follow each other in their segment stay together: the segment, the tail and the
 //! memory's accounts have one stretch of bytes instead of many small ones.
 
+use std::sync::Arc;
+
 use crate::log::LogSlot;
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use chronik_model::LogId;
 
 use super::LogStore;
@@ -13,6 +15,12 @@ use crate::log::placement::Placement;
 /// Bytes that are allocated at once, for many batches; a larger one gets as much as it takes.
 const CHUNK_BYTES: usize = 256 << 10;
 
+/// Accounts for the memory of batches that do not come from the journal.
+pub trait Keep: std::fmt::Debug + Send + Sync {
+    /// The same bytes, accounted for until the last slice of them is gone.
+    fn keep(&self, bytes: Bytes) -> Bytes;
+}
+
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct PastJournal {
@@ -20,6 +28,7 @@ pub(super) struct PastJournal {
     pub(super) slots: Vec<LogSlot>,
     chunk: BytesMut,
     run: Option<OpenRun>,
+    keeper: Option<Arc<dyn Keep>>,
 }
 
 /// What lies in the chunk, as long as more may follow.
@@ -31,6 +40,11 @@ struct OpenRun {
 }
 
 impl LogStore {
+    /// Sets the account for batches that go past the journal. The journal accounts for its frames itself.
+    pub fn account_with(&mut self, keeper: Arc<dyn Keep>) {
+        self.past_journal.keeper = Some(keeper);
+    }
+
     /// Copies one batch and returns its bytes for patching. The log has it in its tail after
     /// [`LogStore::end_run`].
     pub(super) fn append_past_journal(
@@ -61,11 +75,12 @@ impl LogStore {
         }
         let start = chunk.len();
         chunk.extend_from_slice(batch);
-        chunk.get_mut(start..).unwrap_or_default()
+        chunk.get_mut(start..).expect("the batch was just copied")
     }
 
-    /// Gives the log what was appended past the journal. Wanted before anything else is done with the store.
+    /// Moves the batches that were appended past the journal to their log. Call it after the last append, before anything else.
     pub fn end_run(&mut self) {
+        // Most steps append nothing past the journal.
         let Some(run) = self.past_journal.run.take() else {
             return;
         };
@@ -76,13 +91,19 @@ impl LogStore {
         } = run;
         let bytes = self.past_journal.chunk.split().freeze();
         let length = bytes.len();
-        let bytes = match &self.keeper {
+        let bytes = match &self.past_journal.keeper {
             Some(keeper) => keeper.keep(bytes),
             None => bytes,
         };
-        // Nothing else is done with the store before this, so that the log is still there.
+
         let log = self.held_mut(slot);
-        log.attach_unjournaled(placement.holding(bytes));
+        assert_eq!(
+            (log.log_id, log.generation),
+            (log_id, placement.generation),
+            "a run ends before its log is changed"
+        );
+        log.tail
+            .push_past_journal(placement.holding(bytes), log.written_end());
         if let Some(bulk) = &mut log.bulk {
             bulk.appended_bytes += length as u64;
         }
@@ -93,7 +114,8 @@ impl LogStore {
         if self.past_journal.slots.last() != Some(&slot) {
             self.past_journal.slots.push(slot);
         }
-        self.keep_resident(length, vec![(slot, log_id, placement.last_offset)]);
+        self.resident
+            .push(length, vec![(slot, log_id, placement.last_offset)]);
     }
 
     /// Whether batches wait for [`LogStore::end_run`].

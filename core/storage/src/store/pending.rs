@@ -82,7 +82,7 @@ pub(super) enum Pending {
     /// A step of a compaction.
     Compact { run: u64 },
     /// Removes a segment that compaction has replaced.
-    Superseded { log_id: LogId },
+    Superseded,
     /// Syncs a file without records, whose name tells where its log ends.
     SyncName,
     /// Nobody waits for it.
@@ -132,7 +132,7 @@ impl Pending {
             | Self::Replace { .. }
             | Self::Removal { .. }
             | Self::Compact { .. }
-            | Self::Superseded { .. }
+            | Self::Superseded
             | Self::SyncName
             | Self::Chore => return,
         };
@@ -176,6 +176,7 @@ impl Token {
             Self::Cut(log_id) => (4, log_id),
             Self::Bulk(log_id) => (5, log_id),
         };
+
         kind << Self::SHIFT | log_id.0
     }
 

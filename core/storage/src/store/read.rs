@@ -62,6 +62,7 @@ impl LogStore {
             bytes: 0,
             next_offset: request.from,
         };
+        // A parked Fetch may outlive its log.
         let Some(log) = self.log(slot) else {
             return nothing;
         };
@@ -69,30 +70,19 @@ impl LogStore {
             return nothing;
         }
         if request.from < log.tail_start() {
-            return if self.read_segment(slot, request, ticket) {
-                ReadOutcome::OnDisk
-            } else {
-                nothing
-            };
+            self.read_segment(slot, request, ticket);
+            return ReadOutcome::OnDisk;
         }
         if let Some((place, range)) = self.large_in_file(slot, log, request)
             && self.ask_to_lend(place, range, request, ticket)
         {
             return ReadOutcome::OnDisk;
         }
-        let Some(log) = self.log(slot) else {
-            return nothing;
-        };
+        let log = self.held(slot);
         let mut next_offset = request.from + i64::from(mutant!(ReadSkipsABatch));
-        let first = log
-            .tail
-            .partition_point(|run| run.last_offset < next_offset);
+
         let (mut pieces, mut bytes) = (Vec::new(), 0);
-        let writing = log
-            .writing
-            .iter()
-            .skip_while(|run| run.last_offset < request.from);
-        for run in log.tail.range(first..).chain(writing) {
+        for run in log.tail.readable(next_offset) {
             let room = request.max_bytes.saturating_sub(bytes);
             let at_least_one = pieces.is_empty() && request.at_least_one;
             let (piece, next) = run.select(next_offset, request.bound, room, at_least_one);
@@ -121,10 +111,11 @@ impl LogStore {
         request: &ReadRequest,
     ) -> Option<((LogSlot, LogId, SegmentId), WantedRange)> {
         let most = self.limits.lent_batch_bytes;
-        let first = log
+        let run = log
             .tail
-            .partition_point(|run| run.last_offset < request.from);
-        let run = log.tail.get(first).filter(|run| run.bytes.len() > most)?;
+            .readable(request.from)
+            .next()
+            .filter(|run| run.bytes.len() > most)?;
         let holds = |batch: &BatchView<'_>| batch.header().last_offset() >= request.from;
         let (position, batch) = run.batches().find(|(_, batch)| holds(batch))?;
         let (header, size) = (batch.header(), batch.bytes().len());
@@ -132,7 +123,7 @@ impl LogStore {
             position: position + size as u64,
             offset: header.next_offset(),
         };
-        let is_there = end.offset <= log.written_end.min(request.bound);
+        let is_there = end.offset <= log.written_end().min(request.bound);
         let range = WantedRange {
             start: Boundary {
                 position,
@@ -160,6 +151,7 @@ impl LogStore {
         let Some(log) = log.filter(|log| log.cuts.is_empty()) else {
             return false;
         };
+        // Retention or compaction may have removed the segment during the read.
         let Some(known) = log.segment(segment) else {
             return false;
         };
@@ -187,17 +179,13 @@ impl LogStore {
         true
     }
 
-    fn read_segment(&mut self, slot: LogSlot, request: &ReadRequest, ticket: u64) -> bool {
-        let Some(log) = self.log(slot) else {
-            return false;
-        };
-        let Some(segment) = log.segment_of(request.from) else {
-            return false;
-        };
+    fn read_segment(&mut self, slot: LogSlot, request: &ReadRequest, ticket: u64) {
+        let log = self.held(slot);
+        let segment = log.segment_of(request.from).expect("a log has a segment");
         let (id, base) = (segment.id(), segment.base_offset);
         if needs_index(segment, request) {
             self.load_index(slot, id, Question::Read(*request), ticket);
-            return true;
+            return;
         }
         let next = log.segments.iter().rev().map(|later| later.base_offset);
         let next = next.take_while(|later| *later > base).last();
@@ -234,7 +222,6 @@ impl LogStore {
             may_pin: range.is_some(),
         };
         self.request(op, pending);
-        true
     }
 
     /// A segment had nothing left for a read: goes on where the log goes on.
@@ -286,7 +273,7 @@ impl LogStore {
     /// Asks for the index of a closed segment. Without it, what is sought would be looked for from the segment's first
     /// byte on.
     fn load_index(&mut self, slot: LogSlot, segment: SegmentId, question: Question, ticket: u64) {
-        let Some(log) = self.log(slot) else { return };
+        let log = self.held(slot);
         let (log_id, file) = (log.log_id, log.file_of(segment));
         let read_bytes = match question {
             Question::Read(request) => request.max_bytes,
@@ -365,9 +352,7 @@ impl LogStore {
         (timestamp_ms, newest): (i64, bool),
         bound: Offset,
     ) -> Result<Option<TimestampHit>, OnDisk> {
-        let Some(log) = self.log(slot) else {
-            return Ok(None);
-        };
+        let log = self.held(slot);
         let query = TimestampQuery {
             timestamp_ms,
             newest,
@@ -391,9 +376,7 @@ impl LogStore {
         query: &TimestampQuery,
         ticket: u64,
     ) -> Result<Option<TimestampHit>, OnDisk> {
-        let Some(log) = self.log(slot) else {
-            return Ok(None);
-        };
+        let log = self.held(slot);
         for segment in &log.segments {
             let base = segment.base_offset;
             let holds = segment.max_timestamp_ms >= query.timestamp_ms && base < query.bound;
@@ -437,7 +420,7 @@ impl LogStore {
                 log_id: log.log_id,
                 segment: segment.id(),
                 query,
-                rest_in_memory: log.written_end < query.bound,
+                rest_in_memory: log.written_end() < query.bound,
                 newest_in_memory,
                 ticket,
             };
@@ -517,9 +500,8 @@ impl WantedRange {
     }
 }
 
-/// Whether the index of a closed segment has to be there before it is read. Who reads on, or from the beginning, needs
-/// none to find the place, unless what comes was checked already and may be sent as it lies in the file. Where indexes
-/// push each other out, loading them again and again would cost more than that saves.
+/// Whether a read waits for the index of a closed segment. A read that continues the last one, or begins the segment, knows
+/// its position. It needs the index only to find the end of a range of the file, and does without if the index was evicted.
 fn needs_index(segment: &Segment, request: &ReadRequest) -> bool {
     let place = if segment.read_end.offset == request.from {
         Some(segment.read_end.position)
@@ -574,7 +556,7 @@ fn read_completion(from: Offset, pieces: &[Bytes], next_offset: Offset, ticket: 
 
 /// Whether all from one byte of a segment on is in memory.
 fn remembers(log: &PartitionLog, segment: Offset, position: u64) -> bool {
-    let first = log.tail.front();
+    let first = log.tail.iter().next();
     first.is_some_and(|first| (first.segment, first.position) <= (segment, position))
 }
 

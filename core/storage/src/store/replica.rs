@@ -46,7 +46,7 @@ impl LogStore {
             // The log may have been deleted or truncated since the append.
             if let Some(log) = self.same_log(entry.slot, entry.log_id)
                 && let Some(run) = log.surviving_run(entry.placement, bytes)
-                && log.show(run)
+                && log.tail.push_writing(run, log.written_end())
                 && self.advanced.last() != Some(&entry.slot)
             {
                 self.advanced.push(entry.slot);

@@ -12,7 +12,7 @@ impl LogStore {
     /// durable or has failed, which leaves what was there; nothing does once the directory is
     /// offline.
     pub fn replace_file(&mut self, slot: LogSlot, name: &str, bytes: Bytes, ticket: u64) {
-        let Some(log) = self.log(slot) else { return };
+        let log = self.held(slot);
         let (log_id, path) = (log.log_id, format!("{}/{name}", log.directory).into());
         let op = DiskOp::ReplaceFile {
             log_id,
@@ -24,16 +24,14 @@ impl LogStore {
 
     /// Removes a file beside the segments of a log.
     pub fn remove_file(&mut self, slot: LogSlot, name: &str) {
-        let Some(log) = self.log(slot) else { return };
+        let log = self.held(slot);
         let (log_id, path) = (log.log_id, format!("{}/{name}", log.directory).into());
         self.request(DiskOp::RemoveFile { log_id, path }, Pending::Chore);
     }
 
     /// Closes the active segment of a log, as [`PartitionLog::roll`](crate::log::PartitionLog::roll) does.
     pub fn roll(&mut self, slot: LogSlot) {
-        let Some(log) = self.log_mut(slot) else {
-            return;
-        };
+        let log = self.held_mut(slot);
         log.roll();
         self.write_back(slot, false);
     }

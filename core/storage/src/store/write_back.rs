@@ -4,7 +4,7 @@ use chronik_model::{LogId, Offset, mutant};
 
 use super::{Extent, LogStore, Pending, Token};
 use crate::journal::Operation;
-use crate::log::{LogSlot, Mode, PartitionLog, RecoveryPoint, Segment};
+use crate::log::{LogSlot, Mode, ModeSwitch, PartitionLog, RecoveryPoint, Segment};
 use crate::request::DiskOp;
 
 /// Bytes of one write, so that a large backlog does not hold up others.
@@ -14,7 +14,7 @@ impl LogStore {
     /// Whether [`LogStore::end_turn`] would do anything.
     #[must_use]
     pub fn wants_end_turn(&self) -> bool {
-        !self.past_journal.slots.is_empty() || self.resident_bytes > self.limits.tail_bytes
+        !self.past_journal.slots.is_empty() || self.resident.bytes() > self.limits.tail_bytes
     }
 
     /// Ends a turn: what was appended without the journal goes to the segments now, as
@@ -35,9 +35,8 @@ impl LogStore {
 
     pub(super) fn write_back_if_due(&mut self, slots: &[LogSlot]) {
         for slot in slots {
-            let waiting = self
-                .log(*slot)
-                .map_or(0, |log| waiting_bytes(log.written_end, &log.tail));
+            let log = self.held(*slot);
+            let waiting = log.tail.unwritten_bytes(log.written_end());
             if waiting >= self.limits.write_back_bytes {
                 self.write_back(*slot, false);
             }
@@ -53,27 +52,26 @@ impl LogStore {
         // At the end of a turn, the log may have been deleted since it was appended to.
         let Some(log) = self.log(slot) else { return };
         let (log_id, generation) = (log.log_id, log.generation);
-        if self.writing.contains_key(&log_id) || !log.cuts.is_empty() {
+        if self.outbox.is_writing(log_id) || !log.cuts.is_empty() {
             return;
         }
-        let first = log
-            .tail
-            .partition_point(|batch| batch.base_offset < log.written_end);
-        let Some(front) = log.tail.get(first) else {
+        let mut unwritten = log.tail.unwritten(log.written_end()).peekable();
+        // Everything is written, or still waits for the journal.
+        let Some(front) = unwritten.peek() else {
             return;
         };
         let (segment, position) = (front.segment, front.position);
         let mut buffers = Vec::new();
-        let (mut bytes, mut end) = (0, log.written_end);
-        for batch in log
-            .tail
-            .iter()
-            .skip(first)
-            .take_while(|batch| batch.segment == segment)
-        {
+        let (mut bytes, mut end) = (0, log.written_end());
+        for batch in unwritten.take_while(|batch| batch.segment == segment) {
             if bytes >= MAX_WRITE_BYTES {
                 break;
             }
+            assert_eq!(
+                batch.position,
+                position + bytes,
+                "runs lie back to back in their segment"
+            );
             bytes += batch.bytes.len() as u64;
             end = batch.last_offset.next();
             buffers.push(batch.bytes.clone());
@@ -95,7 +93,7 @@ impl LogStore {
             let file = log.file_of(former);
             self.request(DiskOp::RemoveSegment { file }, Pending::Chore);
         }
-        self.writing.insert(log_id, ());
+
         self.request(
             DiskOp::Write {
                 file,
@@ -110,16 +108,13 @@ impl LogStore {
     /// Lets the oldest frames go while there are more than the budget allows; those that are not
     /// written yet are written first.
     pub(super) fn evict(&mut self) {
-        while self.resident_bytes > self.limits.tail_bytes {
-            let Some(oldest) = self.resident.front() else {
-                return;
-            };
-            let entries = oldest.entries.clone();
+        while self.resident.bytes() > self.limits.tail_bytes {
+            let entries = self.resident.oldest().to_vec();
             let mut waits = false;
             for (slot, log_id, last) in &entries {
                 let written = self
                     .same_log(*slot, *log_id)
-                    .is_none_or(|log| log.written_end > *last);
+                    .is_none_or(|log| log.written_end() > *last);
                 if !written {
                     waits = true;
                     self.write_back(*slot, false);
@@ -130,26 +125,19 @@ impl LogStore {
             }
             for (slot, log_id, last) in entries {
                 if let Some(log) = self.same_log(slot, log_id) {
-                    while log
-                        .tail
-                        .front()
-                        .is_some_and(|batch| batch.last_offset <= last)
-                    {
-                        log.tail.pop_front();
-                    }
+                    log.tail.evict_below(last.next());
                 }
             }
-            if let Some(gone) = self.resident.pop_front() {
-                self.resident_bytes -= gone.bytes;
-            }
+            self.resident.pop();
         }
     }
 
     /// Makes the log durable in its segments as far as it is written, one segment at a time.
     pub(super) fn sync_segments(&mut self, slot: LogSlot) {
-        let Some(log) = self.log_to_sync(slot) else {
+        let log = self.held(slot);
+        if !self.may_sync(log) {
             return;
-        };
+        }
         let mut segments = log.segments.iter();
         let unsynced = segments.find(|segment| segment.synced_bytes < segment.written_bytes);
         if let Some(base) = unsynced.map(|segment| segment.base_offset) {
@@ -159,9 +147,10 @@ impl LogStore {
 
     /// Syncs all that is written, oldest segment first.
     pub(super) fn sync_written(&mut self, slot: LogSlot) {
-        let Some(log) = self.log_to_sync(slot) else {
+        let log = self.held(slot);
+        if !self.may_sync(log) {
             return;
-        };
+        }
         let segments = log.segments.iter();
         let unsynced: Vec<Offset> = segments
             .filter(|segment| segment.synced_bytes < segment.written_bytes)
@@ -172,33 +161,25 @@ impl LogStore {
         }
     }
 
-    /// The log, unless it has to wait. Writes overtake a sync, and each of them may want another one: those are left to
-    /// the end of the sync under way, as one will do for all.
-    fn log_to_sync(&self, slot: LogSlot) -> Option<&PartitionLog> {
-        let log = self.log(slot).filter(|log| log.cuts.is_empty())?;
-        (!self.is_syncing(log.log_id)).then_some(log)
-    }
-
-    pub(super) fn is_syncing(&self, id: LogId) -> bool {
-        let is_its_sync =
-            |it: &Pending| matches!(it, Pending::Sync { log_id, .. } if *log_id == id);
-        self.pending.values().any(is_its_sync)
+    /// A sync waits for the log's cuts, and for the sync under way. One more sync then covers all writes that overtook it.
+    fn may_sync(&self, log: &PartitionLog) -> bool {
+        log.cuts.is_empty() && !self.outbox.is_syncing(log.log_id)
     }
 
     fn sync_segment(&mut self, slot: LogSlot, base: Offset) {
-        let Some(log) = self.log(slot) else { return };
+        let log = self.held(slot);
         let mut segments = log.segments.iter();
-        let Some(segment) = segments.find(|segment| segment.base_offset == base) else {
-            return;
-        };
+        let segment = segments
+            .find(|segment| segment.base_offset == base)
+            .expect("the caller found the segment");
         let bytes = segment.written_bytes;
+        assert!(bytes <= segment.bytes, "only appended bytes are written");
         let next = log
             .segments
             .iter()
             .find(|segment| segment.base_offset > base);
-        let end = next.map_or(log.written_end, |next| {
-            next.base_offset.min(log.written_end)
-        });
+        let written_end = log.written_end();
+        let end = next.map_or(written_end, |next| next.base_offset.min(written_end));
         let (file, log_id, generation) = (log.file(base), log.log_id, log.generation);
         let extent = Extent {
             segment: base,
@@ -216,18 +197,19 @@ impl LogStore {
 
     /// Takes the next step of a change of mode: write, sync, tell the journal.
     pub(super) fn push_switch(&mut self, slot: LogSlot) {
-        let Some(log) = self.log(slot) else { return };
+        let log = self.held(slot);
+        // There is no change of mode, or it waits for the journal only.
         let Some(switch) = log.switch.filter(|switch| !switch.journaling) else {
             return;
         };
         if !log.cuts.is_empty() || self.offline.is_some() {
             return;
         }
-        if log.written_end < switch.since {
+        if log.written_end() < switch.since {
             self.write_back(slot, false);
             return;
         }
-        if log.synced_end < switch.since && !mutant!(SwitchWithoutSync) {
+        if log.synced_end() < switch.since && !mutant!(SwitchWithoutSync) {
             self.sync_segments(slot);
             return;
         }
@@ -238,18 +220,19 @@ impl LogStore {
         let token = Token::Switch(log.log_id).encode();
         let operation = Operation::recovery_point(point, log.generation + 1);
         self.journal_control(slot, &operation, Some(token));
-        if let Some(log) = self.log_mut(slot) {
-            log.generation += 1;
-            log.uncovered_cut = None;
-            if let Some(switch) = log.switch.as_mut() {
-                switch.journaling = true;
-                switch.generation = log.generation;
-            }
-        }
+        let log = self.held_mut(slot);
+        log.generation += 1;
+        log.cuts.cover();
+        log.switch = Some(ModeSwitch {
+            journaling: true,
+            generation: log.generation,
+            ..switch
+        });
     }
 
     /// A control operation of this store is durable. Returns the token if it was not the store's own.
     pub fn control_committed(&mut self, token: u64) -> Option<u64> {
+        // The log may have been deleted while the journal was writing.
         match Token::decode(token) {
             Token::Callers => return Some(token),
             Token::Delete(log_id) => self.remove_deleted(log_id),
@@ -279,35 +262,19 @@ impl LogStore {
     }
 
     fn switch_committed(&mut self, slot: LogSlot) {
-        if let Some(log) = self.log_mut(slot)
-            && let Some(switch) = log.switch.take_if(|switch| switch.journaling)
-        {
-            log.committed_end = log.committed_end.max(switch.since);
-            log.journaled_generation = log.journaled_generation.max(switch.generation);
-            log.release_held();
-            log.invariants();
-        }
+        let log = self.held_mut(slot);
+        let switch = log
+            .switch
+            .take()
+            .expect("a change of mode stays until it is journaled");
+        assert!(switch.journaling, "the journal was told of the change");
+        log.progress.commit(switch.since);
+        log.note_journaled(switch.generation);
+        log.release_held();
+        log.invariants();
         self.advanced.push(slot);
         self.reconsider_mode(slot);
         self.write_back(slot, true);
         self.push_bulk(slot);
-    }
-}
-
-fn waiting_bytes(
-    written_end: Offset,
-    tail: &std::collections::VecDeque<crate::log::segment::TailRun>,
-) -> u64 {
-    let newest = tail.back().filter(|batch| batch.base_offset >= written_end);
-    let Some(newest) = newest else { return 0 };
-    let first = tail.partition_point(|batch| batch.base_offset < written_end);
-    let Some(oldest) = tail.get(first) else {
-        return 0;
-    };
-    if oldest.segment == newest.segment {
-        newest.position + newest.bytes.len() as u64 - oldest.position
-    } else {
-        // A rolled segment is written out at once.
-        u64::MAX
     }
 }

@@ -258,13 +258,14 @@ pub(crate) fn crash_everywhere(live: Live) -> Counts {
         }
         counts.add("crash points", crash_at);
     }
-    println!("{:#?}", counts.0);
+
     counts
 }
 
 #[test]
 fn nothing_acknowledged_is_lost_wherever_a_life_is_cut_short() {
     let counts = crash_everywhere(live);
+    println!("{:#?}", counts.0);
     for what in [
         "commits",
         "commits in bulk",

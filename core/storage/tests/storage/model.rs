@@ -472,16 +472,15 @@ impl Model {
 /// The bounds of a log, for messages.
 pub(crate) fn ends(log: &PartitionLog) -> String {
     format!(
-        "start {} end {} committed {} written {} synced {} mode {:?} switch {:?} cuts {:?} uncovered {:?}",
+        "start {} end {} committed {} written {} synced {} mode {:?} switch {:?} cuts {:?}",
         log.log_start,
         log.log_end,
-        log.committed_end,
-        log.written_end,
-        log.synced_end,
+        log.committed_end(),
+        log.written_end(),
+        log.synced_end(),
         log.mode,
         log.switch,
         log.cuts,
-        log.uncovered_cut
     )
 }
 
@@ -514,7 +513,7 @@ fn note_log(model: &mut ModelLog, shell: &Shell, slot: LogSlot) {
     // What lies before a log start needs no sync, but counts only once the log start is durable.
     let settled = log.cuts.is_empty() && log.log_start.0 <= model.start.0;
     let synced = if settled {
-        log.synced_end.0.min(stable)
+        log.synced_end().0.min(stable)
     } else {
         0
     };
@@ -541,7 +540,7 @@ fn check_log(id: u64, model: &ModelLog, log: &PartitionLog, crash: Option<Crash>
         "log {id}: starts at {start}, not within {:?}",
         model.start
     );
-    assert_eq!(log.synced_end, log.log_end);
+    assert_eq!(log.synced_end(), log.log_end);
     assert_eq!(log.stable_end(), log.log_end);
 }
 

@@ -240,7 +240,7 @@ fn replica(log: &PartitionLog, leads: Option<(i32, i64)>) -> Replica {
 
 /// The batches that a log has in memory, from about this offset on.
 fn in_memory(log: &PartitionLog, from: i64) -> impl Iterator<Item = Batch> {
-    let newest = log.tail.iter().chain(&log.held).rev();
+    let newest = log.in_memory().rev();
     let runs = newest.take_while(move |run| run.last_offset.0 >= from);
     runs.flat_map(|run| run.batches()).map(|(_, batch)| {
         let header = batch.header();

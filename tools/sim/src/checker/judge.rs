@@ -94,7 +94,7 @@ impl Judge {
             };
             self.replicas.look(step.now, place, state)?;
             if log.mode == Mode::Unjournaled && log.switch.is_none() {
-                self.checker.synced(place, log.synced_end.0);
+                self.checker.synced(place, log.synced_end().0);
             }
         }
         Ok(())

@@ -27,7 +27,7 @@ pub(super) struct Run {
     pub(super) sources: VecDeque<Source>,
     /// Where the first of them is read next.
     pub(super) at: Boundary,
-    /// All segments of the run.
+    /// All segments of the run, until they are grouped.
     pub(super) all: Vec<Source>,
     /// Groups that are not in place yet.
     pub(super) groups: VecDeque<Vec<Source>>,
@@ -134,7 +134,8 @@ impl Run {
             self.report.clean_end = map.covered().next();
             self.report.keys = map.len();
         }
-        self.groups = group(&self.all, self.report.clean_end, segment_bytes).into();
+        let all = std::mem::take(&mut self.all);
+        self.groups = group(&all, self.report.clean_end, segment_bytes).into();
         self.read_group();
     }
 

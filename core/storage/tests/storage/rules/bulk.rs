@@ -28,7 +28,7 @@ fn what_is_committed_in_bulk_is_synced_first_and_acknowledged_by_the_journal() {
         let log = story.of(id);
         acknowledged = log.stable_end().0;
         // The journal has the first batch itself.
-        assert!(acknowledged <= log.synced_end.0.max(1));
+        assert!(acknowledged <= log.synced_end().0.max(1));
     }
     assert_eq!(acknowledged, 3);
     story.crash(Crash::Power);

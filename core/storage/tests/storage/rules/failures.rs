@@ -36,7 +36,7 @@ fn j9_without_space_data_waits_in_memory_and_is_written_later() {
     story.shell.disk.faults().writes = None;
     story.shell.store.retry_writes();
     story.shell.work(100).unwrap();
-    assert_eq!(story.of(id).written_end, Offset(4));
+    assert_eq!(story.of(id).written_end(), Offset(4));
     assert_eq!(story.shell.store.check_writable(slot), Ok(()));
     assert_eq!(story.shell.store.unwritten_bytes(), 0);
 }
@@ -54,7 +54,7 @@ fn j9_a_log_is_tried_again_though_another_found_space_before() {
     story.shell.disk.faults().writes = None;
     story.commit();
     story.shell.work(100).unwrap();
-    let written = |story: &Story| [one, other].map(|id| story.of(id).written_end.0);
+    let written = |story: &Story| [one, other].map(|id| story.of(id).written_end().0);
     assert_eq!(written(&story), [2, 0]);
     story.shell.store.retry_writes();
     story.shell.work(100).unwrap();

@@ -47,7 +47,7 @@ fn j3_late_completions_of_what_was_truncated_count_for_nothing() {
     story.model.truncate(&mut story.shell, id, 1, false);
     story.append(id, 200);
     story.shell.work(100).unwrap();
-    assert!(story.of(id).written_end <= Offset(1));
+    assert!(story.of(id).written_end() <= Offset(1));
     story.drain();
     story.crash(Crash::Power);
 }
@@ -198,7 +198,7 @@ fn retention_goes_on_while_old_records_keep_coming() {
     }
     story.append(id, 100);
     story.commit();
-    assert!(story.of(id).written_end < story.of(id).log_end);
+    assert!(story.of(id).written_end() < story.of(id).log_end);
 
     retain_late(&mut story, id);
 

@@ -44,13 +44,13 @@ fn check(flush_messages: u64, unsynced_at_most: i64) {
         assert!(syncs.len() <= 1, "{syncs:?}");
     }
     let log = story.of(id);
-    assert!(log.segments.len() > 2 && log.written_end == log.log_end);
+    assert!(log.segments.len() > 2 && log.written_end() == log.log_end);
     carry_out(&mut story, syncs.pop().expect("a sync is wanted"));
     story.drain();
     let log = story.of(id);
     let mut closed = log.segments.iter().rev().skip(1);
     assert!(closed.all(|segment| segment.synced_bytes == segment.bytes));
-    assert!(log.log_end.since(log.synced_end) <= unsynced_at_most);
+    assert!(log.log_end.since(log.synced_end()) <= unsynced_at_most);
 }
 
 #[test]

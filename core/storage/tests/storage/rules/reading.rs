@@ -393,7 +393,7 @@ fn a_time_of_records_that_are_gone_is_sought_once() {
     let batch = batch_at(500, &[7; 100], Codec::None);
     story.model.append(&mut story.shell, id, &batch).unwrap();
     story.commit();
-    assert!(story.of(id).written_end < story.of(id).log_end);
+    assert!(story.of(id).written_end() < story.of(id).log_end);
 
     let (found, begun) = find_time(&mut story, id, 500);
 

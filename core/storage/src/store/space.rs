@@ -1,0 +1,66 @@
+//! Whether the disk has room for more appends (rule J9).
+//!
+//! **Invariants:** the promised bytes are the unwritten bytes of all logs. A write that found no space is reported to
+//! the store's owner, and retried when the owner asks.
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Space {
+    /// Bytes that are appended, but not in the segment files.
+    promised_bytes: u64,
+    /// The owner says that free space is below the reserve.
+    is_low: bool,
+    /// A write found no space, and none has succeeded since.
+    is_exhausted: bool,
+    /// The owner has not heard of the last such write.
+    is_unreported: bool,
+    /// The last such write has not been retried.
+    wants_retry: bool,
+}
+
+impl Space {
+    /// Whether appends and compactions are refused.
+    pub(super) const fn is_short(&self) -> bool {
+        self.is_low || self.is_exhausted
+    }
+
+    pub(super) const fn is_exhausted(&self) -> bool {
+        self.is_exhausted
+    }
+
+    pub(super) const fn set_low(&mut self, is_low: bool) {
+        self.is_low = is_low;
+    }
+
+    /// A segment write found no space.
+    pub(super) const fn write_failed(&mut self) {
+        (self.is_exhausted, self.is_unreported, self.wants_retry) = (true, true, true);
+    }
+
+    /// A write has succeeded, or none is left to retry.
+    pub(super) const fn end_exhaustion(&mut self) {
+        self.is_exhausted = false;
+    }
+
+    pub(super) const fn take_unreported(&mut self) -> bool {
+        std::mem::replace(&mut self.is_unreported, false)
+    }
+
+    pub(super) const fn take_retry(&mut self) -> bool {
+        std::mem::replace(&mut self.wants_retry, false)
+    }
+
+    pub(super) const fn promised_bytes(&self) -> u64 {
+        self.promised_bytes
+    }
+
+    pub(super) const fn promise(&mut self, bytes: u64) {
+        self.promised_bytes += bytes;
+    }
+
+    /// Promised bytes were written, truncated or deleted.
+    pub(super) fn release(&mut self, bytes: u64) {
+        assert!(bytes <= self.promised_bytes, "bytes are released once");
+        self.promised_bytes -= bytes;
+    }
+}
