@@ -26,7 +26,7 @@ use chronik_coordinator::GroupCoordinator;
 use chronik_model::{LeaderEpoch, Mono, NodeId, Now, Offset, TopicPartition};
 use chronik_storage::checkpoint::{CheckpointPart, LogCheckpoint, Vote};
 use chronik_storage::journal::SealedFrame;
-use chronik_storage::journal::frame::CommittedFrame;
+use chronik_storage::journal::frame::{CommittedFrame, WritingFrame};
 use chronik_storage::log::PartitionLog;
 use chronik_storage::request::{DiskDone, DiskRequest};
 use chronik_storage::store::{DELETION_UNDERWAY, Keep, StoreLimits, TrimProgress};
@@ -79,6 +79,8 @@ pub enum ShardInput {
     EndTurn,
     /// A frame of this shard is durable.
     Committed(CommittedFrame),
+    /// The journal begins to write a frame: followers may read it. Only for a shard that [has some](Shard::has_followers).
+    Writing(WritingFrame),
     /// The journal failed.
     JournalFailed(String),
     /// A disk operation is done.
@@ -293,6 +295,7 @@ impl Shard {
                 }
             }
             ShardInput::EndTurn => self.store.end_turn(),
+            ShardInput::Writing(frame) => self.store.writing(&frame),
             ShardInput::Committed(frame) => self.committed(&frame, out),
             ShardInput::JournalFailed(reason) => {
                 // The failure may be this shard's own.

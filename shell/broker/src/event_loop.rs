@@ -560,7 +560,7 @@ impl EventLoop {
         if !wants_commit || !are_few {
             return false;
         }
-        let is_committed = self.hub.journal.commit_here();
+        let is_committed = !self.hub.commit_has_followers() && self.hub.journal.commit_here();
         if !is_committed {
             self.hub.journal.mark();
         }

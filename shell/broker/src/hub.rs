@@ -62,6 +62,8 @@ struct Wishes {
     commit: AtomicBool,
     /// It has something to do once the requests of a turn are all in.
     end_turn: AtomicBool,
+    /// It leads partitions that have followers.
+    followers: AtomicBool,
 }
 
 /// See the module.
@@ -145,6 +147,7 @@ impl Hub {
             // Recovery may have left something.
             commit: AtomicBool::new(true),
             end_turn: AtomicBool::new(false),
+            followers: AtomicBool::new(false),
         };
         Self {
             clock,
@@ -479,6 +482,18 @@ impl Hub {
         wishes.is_some_and(|wishes| wishes.commit.load(Ordering::Acquire))
     }
 
+    /// Whether a shard wants to see its frames before they are written.
+    pub(crate) fn has_followers(&self, index: usize) -> bool {
+        let wishes = self.wishes.get(index);
+        wishes.is_some_and(|wishes| wishes.followers.load(Ordering::Relaxed))
+    }
+
+    /// Whether followers may wait for the next commit's frames. An event loop does not make such a commit itself: it has
+    /// to send the frames during the write.
+    pub(crate) fn commit_has_followers(&self) -> bool {
+        (0..self.shards.len()).any(|index| self.has_followers(index) && self.wants_commit(index))
+    }
+
     /// Whether a shard has something to do at the end of a turn.
     pub(crate) fn wants_end_turn(&self, index: usize) -> bool {
         let wishes = self.wishes.get(index);
@@ -492,6 +507,9 @@ impl Hub {
             wishes.commit.store(wants_commit, Ordering::Release);
             let wants_end_turn = shard.wants_end_turn();
             wishes.end_turn.store(wants_end_turn, Ordering::Release);
+            wishes
+                .followers
+                .store(shard.has_followers(), Ordering::Relaxed);
             let deadline = shard.deadline().map_or(u64::MAX, |deadline| deadline.0);
             self.set_deadline(&wishes.deadline, index, deadline);
         }

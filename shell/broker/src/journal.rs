@@ -292,6 +292,7 @@ impl Journal {
             self.counters.queued(waiting.batches());
             let started = Instant::now();
             let commit = self.place(&mut waiting)?;
+            self.show_to_followers(&commit);
             self.write(&commit, started)?;
             drop(lease);
             self.tell_shards(commit);
@@ -301,6 +302,14 @@ impl Journal {
         }
         self.counters.queued(0);
         Ok(())
+    }
+
+    /// Lets followers fetch the frames during the write, so that their syncs overlap this one.
+    fn show_to_followers(&self, commit: &Commit) {
+        let hub = &self.hub;
+        for (owner, frame) in commit.writing(|owner| hub.has_followers(usize::from(owner))) {
+            hub.step_shard(usize::from(owner), ShardInput::Writing(frame));
+        }
     }
 
     fn write(&mut self, commit: &Commit, started: Instant) -> Result<(), DiskError> {

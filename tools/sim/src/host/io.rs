@@ -147,6 +147,9 @@ impl Node {
         match begun {
             Begun::Nothing => {}
             Begun::Writing => {
+                for (shard, input) in self.journal.writing(&self.shards) {
+                    self.tell_shard(stage, moment, From::Journal, shard, input);
+                }
                 let at = self.delays.journal(stage.now);
                 moment.at(stage, at, HostEvent::CommitEnd);
             }

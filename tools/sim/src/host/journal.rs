@@ -85,6 +85,22 @@ impl Journal {
         }
     }
 
+    /// The frames under way, for the shards that have followers.
+    pub(super) fn writing(&self, shards: &[Shard]) -> Told {
+        let has_followers = |owner| {
+            shards
+                .get(usize::from(owner))
+                .is_some_and(Shard::has_followers)
+        };
+        let frames = self
+            .underway
+            .iter()
+            .flat_map(|commit| commit.writing(has_followers));
+        frames
+            .map(|(owner, frame)| (owner, ShardInput::Writing(frame)))
+            .collect()
+    }
+
     /// The write under way is done, or fails. `wrote` sees its bytes.
     pub(super) fn end(
         &mut self,

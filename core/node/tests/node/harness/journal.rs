@@ -63,6 +63,22 @@ impl Journal {
         }
     }
 
+    /// The frames under way, for the shards that have followers.
+    pub(crate) fn writing(&self, shards: &[Shard]) -> Told {
+        let has_followers = |owner| {
+            shards
+                .get(usize::from(owner))
+                .is_some_and(Shard::has_followers)
+        };
+        let frames = self
+            .underway
+            .iter()
+            .flat_map(|commit| commit.writing(has_followers));
+        frames
+            .map(|(owner, frame)| (owner, ShardInput::Writing(frame)))
+            .collect()
+    }
+
     /// The write is done, or has failed.
     pub(crate) fn end(&mut self, disk: &mut SimDisk, ledger: &mut Ledger) -> Told {
         let Some(commit) = self.underway.take() else {

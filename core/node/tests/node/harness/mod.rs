@@ -361,12 +361,19 @@ impl Sim {
             Event::Frame(connection) => self.deliver_frame(connection),
             Event::EndTurn(frontend) => self.end_turn(frontend),
             Event::Disk(shard, log) => self.disk_operation(shard, log),
-            Event::CommitBegin => self.node.journal.begin(&mut self.node.shards),
+            Event::CommitBegin => self.commit_begin(),
             Event::CommitEnd => self.commit_end(),
             Event::TickFrontend(frontend) => self.step_frontend(frontend, FrontendInput::Tick),
             Event::TickShard(shard) => self.step_shard(shard, ShardInput::Tick),
             Event::TickQuorum => self.step_quorum(QuorumInput::Tick),
             Event::TickDirectory => self.step_directory(DirectoryInput::Tick),
+        }
+    }
+
+    fn commit_begin(&mut self) {
+        self.node.journal.begin(&mut self.node.shards);
+        for (shard, input) in self.node.journal.writing(&self.node.shards) {
+            self.node.push_to_shard(From::Journal, shard, input);
         }
     }
 
