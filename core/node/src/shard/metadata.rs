@@ -109,6 +109,8 @@ impl Shard {
         }
         let mut log = self.open_log(view, topic, partition);
         if view.is_current && self.gives_up(log.slot, view, state, out) {
+            // The new leader may have the batches that wait here.
+            self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
             self.drop_replica(partition, out);
             log = self.open_log(view, topic, partition);
         }
