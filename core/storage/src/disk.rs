@@ -112,5 +112,11 @@ pub fn replace_file(disk: &mut dyn Disk, path: &str, bytes: &[u8]) -> Result<(),
     }
     disk.sync(&temporary)?;
     disk.rename(&temporary, path)?;
-    disk.sync_directory(path.rsplit_once('/').map_or("", |(directory, _)| directory))
+    // The directories on the way may be as new as the file.
+    let mut below = path;
+    while let Some((directory, _)) = below.rsplit_once('/') {
+        disk.sync_directory(directory)?;
+        below = directory;
+    }
+    disk.sync_directory("")
 }

@@ -40,7 +40,7 @@ fn a_name_is_durable_once_its_directories_are_synced() {
 fn a_replaced_file_is_the_old_or_the_new_one_at_every_operation() {
     let mut disk = SimDisk::default();
     replace_file(&mut disk, "d/file", b"old").unwrap();
-    disk.sync_directory("").unwrap();
+    assert_eq!(left(&disk, "d/file"), set([Some(b"old")]));
     let (mut seen, before) = (BTreeSet::new(), disk.operations());
     for at in 1.. {
         let mut disk = disk.clone();

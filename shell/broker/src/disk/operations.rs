@@ -251,7 +251,9 @@ fn replace(files: &Mutex<FileTable>, path: &str, bytes: &Bytes) -> Result<(), Di
         drop(remove(files, &temporary));
     }
     renamed?;
-    sync_names(files, file_io::parent(path))
+    // The directories on the way may be as new as the file.
+    file_io::with_ancestors(file_io::parent(path))
+        .try_for_each(|directory| sync_names(files, directory))
 }
 
 fn remove(files: &Mutex<FileTable>, path: &str) -> Result<(), DiskError> {
