@@ -36,6 +36,8 @@ pub struct Scanner {
     /// Partitions that are not read to their end.
     unread: BTreeMap<Spot, Contents>,
     scanned: BTreeSet<Spot>,
+    /// The partitions that its broker led when it began.
+    assigned: Vec<Spot>,
     begun: bool,
     /// How often it began again from the log starts.
     restarts: u32,
@@ -61,6 +63,7 @@ impl Scanner {
             unread: BTreeMap::new(),
             scanned: BTreeSet::new(),
             begun: false,
+            assigned: Vec::new(),
             restarts: 0,
             finished: false,
             pause_until: Mono(0),
@@ -86,7 +89,9 @@ impl Scanner {
                 let about = About::Fetch(asked);
                 self.desk.send(now, manner.version, &request, about, out);
             }
-            None => self.finished = true,
+            None if self.fetcher.lanes.is_empty() => self.finished = true,
+            // Its partitions have other leaders for a while.
+            None => self.pause_until = self.desk.dice.later(now, 50, 100),
         }
     }
 
@@ -94,7 +99,10 @@ impl Scanner {
     fn begin(&mut self, now: Mono, out: &mut ActorOutputs) {
         let catalog = &self.desk.catalog;
         let plans = 0..catalog.topics().all().len();
-        let spots = plans.flat_map(|plan| catalog.led_spots(plan));
+        if self.assigned.is_empty() || !self.desk.is_cluster() {
+            self.assigned = plans.flat_map(|plan| catalog.led_spots(plan)).collect();
+        }
+        let spots = self.assigned.iter().copied();
         let spots: Vec<Spot> = spots.filter(|spot| !self.scanned.contains(spot)).collect();
         if spots.is_empty() {
             self.finished = true;
@@ -196,7 +204,8 @@ impl Scanner {
     fn count_failure(&mut self, spot: Spot) {
         let failures = self.failures.entry(spot).or_default();
         *failures += 1;
-        if *failures >= MOST_FAILURES {
+        // In a cluster a damaged replica heals, and leads again.
+        if *failures >= MOST_FAILURES && !self.desk.is_cluster() {
             self.scanned.insert(spot);
             self.unread.remove(&spot);
             self.fetcher.lanes.retain(|lane| lane.spot != spot);

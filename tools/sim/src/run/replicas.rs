@@ -54,9 +54,10 @@ pub(super) fn compare(world: &World, spans: &Spans) -> Result<(), Violation> {
             pair[0] == pair[1] || (span.is_compacted && newest(&pair[0]) == newest(&pair[1]))
         };
         if !stored.windows(2).all(are_equal) {
-            let sizes: Vec<usize> = stored.iter().map(Vec::len).collect();
-            let what =
-                format!("{place}, {span:?}: the disks of {brokers:?} differ, with {sizes:?} bytes");
+            let what = format!(
+                "{place}, {span:?}: {brokers:?} have the batches {:?}",
+                stored.iter().map(|log| outline(log)).collect::<Vec<_>>()
+            );
             return Err(Violation::new(Rule::Replicas, world.now(), what));
         }
     }
@@ -95,6 +96,14 @@ fn first_difference(world: &World) -> Option<String> {
 /// A follower may start later than its leader: a former leader may have deleted records without an acknowledgement.
 const fn has_caught_up(((own, is_settled), (leader, _)): (&(Span, bool), &(Span, bool))) -> bool {
     *is_settled && own.log_end == leader.log_end && own.log_start >= leader.log_start
+}
+
+/// First offset, leader epoch and number of records of each batch.
+fn outline(log: &[u8]) -> Vec<(i64, i32, i32)> {
+    let headers = batches(log).map_while(Result::ok).map(|it| *it.header());
+    headers
+        .map(|it| (it.base_offset().0, it.leader_epoch().0, it.record_count()))
+        .collect()
 }
 
 /// Offset and value of the newest record of each key. A replica may have dropped a tombstone, so none counts.
