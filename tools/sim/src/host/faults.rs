@@ -337,7 +337,7 @@ fn sealed_segments(disk: &SimDisk) -> Vec<String> {
 }
 
 /// Whose segment a path names: `topics/<name>-<partition>.<log id>.<topic id>/<segment>`.
-pub(super) fn place_of(path: &str) -> Option<Place> {
+fn place_of(path: &str) -> Option<Place> {
     let directory = path.strip_prefix("topics/")?.split_once('/')?.0;
     let (rest, topic) = directory.rsplit_once('.')?;
     let (name, _log_id) = rest.rsplit_once('.')?;

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use chronik_model::batch::batches;
 use chronik_model::{LogId, Offset};
-use chronik_node::ClusterView;
+use chronik_node::{ClusterView, Shard};
 use chronik_storage::log::PartitionLog;
 
-use super::faults::place_of;
 use super::process::Ending;
 use super::{Host, State};
 use crate::actor::BrokerId;
@@ -58,11 +57,23 @@ impl Host {
             .filter(|_| is_well && node.is_view_taken())
     }
 
-    /// The batches of a partition that are on the disk, from an offset on.
+    /// The directory of a partition's open log. A crash may have left others, of logs that were never durable.
     #[must_use]
-    pub fn stored(&self, place: Place, from: i64) -> Vec<u8> {
+    pub fn directory(&self, place: Place) -> Option<String> {
+        let State::Up(node) = &self.state else {
+            return None;
+        };
+        let stores = node.shards.iter().map(Shard::store);
+        let mut logs = stores.flat_map(|store| store.slots().filter_map(|slot| store.log(slot)));
+        let log = logs.find(|log| Place::from(log.partition) == place && log.failed.is_none())?;
+        Some(format!("{}/", log.directory))
+    }
+
+    /// The batches in a log's directory, from an offset on.
+    #[must_use]
+    pub fn stored(&self, directory: &str, from: i64) -> Vec<u8> {
         let mut paths = self.disk.paths();
-        paths.retain(|path| path.ends_with(".log") && place_of(path) == Some(place));
+        paths.retain(|path| path.ends_with(".log") && path.starts_with(directory));
         let mut stored = Vec::new();
         for path in paths {
             let content = self.disk.content(&path).unwrap_or_default();

@@ -15,8 +15,8 @@ use crate::world::World;
 /// Without faults, a cluster heals within this time.
 const CATCH_UP_NS: u64 = 60_000_000_000;
 
-/// Every log, with the brokers that have it.
-pub(super) type Spans = BTreeMap<Place, (Span, Vec<BrokerId>)>;
+/// Every log, with its directory on each broker.
+pub(super) type Spans = BTreeMap<Place, (Span, BTreeMap<BrokerId, String>)>;
 
 /// Waits until the cluster has healed. False if it never does.
 pub(super) fn converge(world: &mut World) -> bool {
@@ -33,9 +33,9 @@ pub(super) fn spans(world: &World) -> Spans {
     let mut spans = Spans::new();
     for host in world.hosts() {
         for (place, (span, _)) in host.logs() {
-            let (common, brokers) = spans.entry(place).or_insert((span, Vec::new()));
+            let (common, brokers) = spans.entry(place).or_insert((span, BTreeMap::new()));
             common.log_start = common.log_start.max(span.log_start);
-            brokers.push(host.id());
+            brokers.extend(host.directory(place).map(|it| (host.id(), it)));
         }
     }
     spans
@@ -45,10 +45,9 @@ pub(super) fn spans(world: &World) -> Spans {
 pub(super) fn compare(world: &World, spans: &Spans) -> Result<(), Violation> {
     for (place, (span, brokers)) in spans {
         let hosts = world.hosts().iter();
-        let hosts =
-            hosts.filter(|host| brokers.contains(&host.id()) && !host.rotten().contains(place));
+        let hosts = hosts.filter(|host| !host.rotten().contains(place));
         let stored: Vec<_> = hosts
-            .map(|host| host.stored(*place, span.log_start))
+            .filter_map(|host| Some(host.stored(brokers.get(&host.id())?, span.log_start)))
             .collect();
         let are_equal = |pair: &[Vec<u8>]| {
             pair[0] == pair[1] || (span.is_compacted && newest(&pair[0]) == newest(&pair[1]))
