@@ -18,8 +18,8 @@ mod recovering;
 mod replayer;
 mod scan;
 
-use chronik_model::BrokerEpoch;
 use chronik_model::ids::base64_url;
+use chronik_model::{BrokerEpoch, mutant};
 
 use crate::checkpoint::{CHECKPOINT_PATHS, Checkpoint, LogCheckpoint, Vote};
 use crate::disk::{Disk, DiskError, DiskErrorKind, Steady, replace_file};
@@ -28,6 +28,7 @@ use crate::journal::replay::{JournalEnd, Replay, ReplayError};
 use crate::journal::ring::{JournalStart, ring_path};
 use crate::log::PartitionLog;
 use crate::meta_properties::{META_PROPERTIES_PATH, upgraded};
+use crate::store::TOPICS_DIRECTORY;
 use plan::Plans;
 use replayer::{Outcome, Replayer};
 
@@ -109,7 +110,8 @@ pub fn recover(disk: &mut dyn Disk, shape: &DirectoryShape) -> Result<Recovered,
     let end = planned.end;
     report.torn = end.torn;
     report.frames = planned.frames;
-    let mut replayer = Replayer::new(plans, checkpoint.vote, checkpoint.next_log_id);
+    let next_log_id = checkpoint.next_log_id.max(next_unused_log_id(disk)?);
+    let mut replayer = Replayer::new(plans, checkpoint.vote, next_log_id);
     for log in &checkpoint.logs {
         replayer.restore(disk, log, report.rebuilt)?;
     }
@@ -148,6 +150,23 @@ fn settle(disk: &mut dyn Disk, shape: &DirectoryShape) -> Result<(), DiskError> 
         return Ok(());
     }
     disk.sync_directory("")
+}
+
+/// The id behind those of all log directories (rule J6). Batches that go past the journal may reach the disk before the
+/// OPEN of their log does. A new log must not take over the files that a crash leaves then.
+fn next_unused_log_id(disk: &mut dyn Disk) -> Result<u64, DiskError> {
+    if mutant!(LogIdReused) {
+        return Ok(0);
+    }
+    let entries = disk.list(TOPICS_DIRECTORY)?;
+    let logs = entries
+        .iter()
+        .filter_map(|entry| rebuild::parse_directory(&entry.name));
+    // A foreign name must not use up the ids.
+    let ids = logs
+        .map(|(log_id, _)| log_id.0)
+        .filter(|id| *id <= u64::from(u32::MAX));
+    Ok(ids.max().map_or(0, |id| id + 1))
 }
 
 /// Raises the directory's format version before the first file of that version is written. An earlier server then

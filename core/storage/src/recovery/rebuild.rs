@@ -149,7 +149,7 @@ fn scan(
 }
 
 /// Reads `NAME-PARTITION.LOGID.TOPICID` back; the name itself is for people.
-fn parse_directory(name: &str) -> Option<(LogId, TopicPartition)> {
+pub(super) fn parse_directory(name: &str) -> Option<(LogId, TopicPartition)> {
     let (rest, topic_id) = name.rsplit_once('.')?;
     let (rest, log_id) = rest.rsplit_once('.')?;
     let (_, partition) = rest.rsplit_once('-')?;

@@ -138,3 +138,15 @@ fn a_large_batch_is_taken_while_the_log_begins_to_journal() {
     story.crash(Crash::Power);
     assert_eq!(story.of(id).log_end, Offset(3));
 }
+
+#[test]
+fn j6_the_id_of_a_log_that_only_left_files_is_not_used_again() {
+    let mut story = Story::new();
+    let id = story.log(DURABLE);
+    story.append(id, JOURNALED_BATCH_BYTES);
+    story.shell.store.end_turn();
+    story.shell.work(10).unwrap();
+    story.crash(Crash::Kill);
+    assert_eq!(story.shell.slot_of(id), None);
+    assert!(story.log(DURABLE) > id);
+}
