@@ -73,7 +73,7 @@ def warm_up(cluster: Cluster, seconds: float) -> None:
     if seconds == 0:
         return
     for workload, share in zip(WORKLOADS, (0.15, 0.3, 0.3, 0.22, 0.03)):
-        progress(f"warm-up, {workload.name}: {measure(cluster, {}, workload, 'all', seconds * share)}")
+        progress(f"warm-up, {workload.name}: {measure(cluster, {}, workload, 'all', max(0.5, seconds * share))}")
 
 
 def compare(contenders: dict, workload: Workload, acks: str, options: argparse.Namespace) -> list[str]:

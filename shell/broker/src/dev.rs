@@ -39,7 +39,8 @@ pub(crate) fn run(flags: &DevFlags) -> ExitCode {
     let ran = claim(&flags.data_dir).and_then(|_lock| {
         let mut nodes = Vec::new();
         let served = serve(flags, &mut nodes);
-        served.and(stop(nodes))
+        let stopped = stop(nodes);
+        served.and(stopped)
     });
     match ran {
         Ok(()) => ExitCode::SUCCESS,
