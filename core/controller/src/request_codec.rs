@@ -132,7 +132,7 @@ fn decode_register_broker(reader: &mut Reader<'_>) -> Result<RegisterBroker, Dec
             true => Some(DirectoryId(reader.id()?)),
             false => None,
         },
-        stopped_epoch: Some(BrokerEpoch(reader.i64()?)).filter(|epoch| epoch.0 >= 0),
+        stopped_epoch: Some(BrokerEpoch(reader.i64()?)).filter(|epoch| epoch.0 != -1),
     })
 }
 

@@ -209,6 +209,8 @@ impl Quorum {
                 let gone = gone.map(|cause| ControllerInput::Gone(node_id, cause));
                 self.tell(now, gone.unwrap_or(ControllerInput::Back(node_id)));
             }
+            // Damaged metadata may give a lone broker a partition without a leader, or with other replicas.
+            QuorumInput::Reports(_) | QuorumInput::Stuck(..) if self.member.is_none() => {}
             QuorumInput::Reports(reports) => self.member().session.report(reports),
             QuorumInput::Stuck(shard, is_stuck) => self.member().session.set_stuck(shard, is_stuck),
             QuorumInput::Leave => self.member().leave(now.mono),

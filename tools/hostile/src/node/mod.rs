@@ -12,8 +12,8 @@ use bytes::Bytes;
 use chronik_model::{ErrorCode, Mono, Now};
 use chronik_node::{
     Client, ClusterView, ConnectionId, Directory, DirectoryInput, Frontend, FrontendInput,
-    FrontendOutput, Message, Order, PartitionAnswer, Pieces, Quorum, QuorumInput, Shard, ShardId,
-    ShardInput, ShardOutputs, ShardReply,
+    FrontendOutput, Message, Order, PartitionAnswer, PeersInput, Pieces, Quorum, QuorumInput,
+    Shard, ShardId, ShardInput, ShardOutputs, ShardReply,
 };
 use chronik_storage::request::{DiskDone, DiskRequest};
 
@@ -178,6 +178,8 @@ impl Node {
             }
             Message::Quorum(input) => self.quorum.step(now, input, &mut out),
             Message::Directory(input) => self.directory.step(now, input, &mut out),
+            // Damaged metadata may name another leader, which never answers.
+            Message::Peers(PeersInput::Fetch { .. }) => {}
             Message::Peers(input) => panic!("a broker without peers has {input:?}"),
             Message::Process(order) => self.obey(order),
         }
