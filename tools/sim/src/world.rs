@@ -55,6 +55,8 @@ pub enum Loss {
     Cache,
     /// Writes that were synced.
     Disk,
+    /// Its data directory: it comes back with a new one.
+    Directory,
 }
 
 /// Who watches a world, and says when a promise was broken.

@@ -188,6 +188,14 @@ impl ClusterChecker {
                 let what = format!("{place} went from {before:?} to {state:?}");
                 return Err(Violation::new(Rule::NeedlessElection, at, what));
             }
+            let joins = |node: &&NodeId| before.is_some_and(|it| !it.isr.contains(node));
+            if let Some(node) = state.isr.iter().filter(joins).find(|node| !is_live(**node)) {
+                return Err(broken(
+                    at,
+                    place,
+                    &format!("node {} is fenced and joins the ISR", node.0),
+                ));
+            }
             let partition = self.partitions.entry(place).or_default();
             partition.members = members(state);
             partition

@@ -141,15 +141,19 @@ impl Partition {
                 self.losses.remove(broker);
             }
         }
-        // The controller compares the logs of crashed members before it elects one.
+        // The controller compares the logs of crashed members before it elects one. It knows of a new directory.
         let harm = if self.was_lazy {
             Loss::Cache
         } else {
             Loss::Disk
         };
-        let is_sound = |broker: &&BrokerId| self.losses.get(broker).is_none_or(|loss| *loss < harm);
-        let mut sound = self.members.elr.iter().filter(is_sound);
-        sound.try_for_each(|broker| self.check(*broker, "is in the ELR"))
+        let is_trusted = |broker: &&BrokerId| {
+            self.losses
+                .get(broker)
+                .is_none_or(|loss| *loss < harm || *loss == Loss::Directory)
+        };
+        let mut trusted = self.members.elr.iter().filter(is_trusted);
+        trusted.try_for_each(|broker| self.check(*broker, "is in the ELR"))
     }
 
     /// With `flush.messages` above 1, as in Kafka, records may be gone once two replicas have died, one with its power.

@@ -87,7 +87,7 @@ impl Host {
         self.damaged = None;
         self.backup = None;
         self.rotten.clear();
-        stage.lost(self.id, Loss::Disk);
+        stage.lost(self.id, Loss::Directory);
         stage.happened(Happening::Wiped);
     }
 

@@ -46,7 +46,9 @@ impl World {
         if self.hosts[index].afflict(&mut self.stage, fault, number) {
             self.stage.counters.fault(fault.kind);
         }
-        if fault.kind == FaultKind::Blackout {
+        // A power cut is when disks fail, and the worst time for it: the bad replica is still eligible.
+        let loses_disk = matches!(fault.kind, FaultKind::Wipe | FaultKind::Rollback);
+        if fault.kind == FaultKind::Blackout || (loses_disk && fault.seed.is_multiple_of(2)) {
             self.black_out_others(fault);
         }
     }

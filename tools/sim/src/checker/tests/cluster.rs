@@ -85,6 +85,21 @@ fn a_replica_that_lacks_committed_records_is_not_eligible() {
 }
 
 #[test]
+fn a_rolled_back_disk_may_stay_in_the_elr_and_a_new_one_may_not() {
+    for (loss, holds) in [
+        (Loss::Cache, false),
+        (Loss::Disk, true),
+        (Loss::Directory, false),
+    ] {
+        let mut partition = committed(false);
+        partition.lost(B, loss);
+        partition.members = members(1, &[A], &[B]);
+        let verdict = partition.look(B, log(0, None), Vec::new());
+        assert_eq!(verdict.is_ok(), holds, "{loss:?}");
+    }
+}
+
+#[test]
 fn only_unsynced_records_go_and_only_with_two_replicas() {
     for (is_lazy, of_a, of_b, holds) in [
         (true, Some(Loss::Process), Loss::Cache, true),
