@@ -3,7 +3,7 @@
 use chronik_model::Mono;
 use chronik_model::rng::Rng;
 
-use super::{Caller, Network, Piece, Times, Way, WireId, index};
+use super::{Caller, Network, Piece, Times, Way, Wire, WireId, index};
 use crate::actor::BrokerId;
 
 impl Network {
@@ -93,7 +93,11 @@ impl Network {
             self.deafen(id);
         }
         for id in self.standing(broker) {
-            self.cut_short(id, rng);
+            // TCP repeats a handshake that is lost. Clients give it up by themselves; brokers rely on that repetition.
+            let is_opening = |wire: &Wire| wire.caller.broker().is_some() && wire.down.is_opening();
+            if !self.wire(id).is_some_and(is_opening) {
+                self.cut_short(id, rng);
+            }
             if let Some(wire) = self.wires.get_mut(index(id)) {
                 wire.socket = None;
             }

@@ -67,6 +67,11 @@ impl Pipe {
         self.pieces.is_empty()
     }
 
+    /// Whether the handshake is still on its way.
+    pub(super) fn is_opening(&self) -> bool {
+        matches!(self.pieces.front(), Some(Piece::Open))
+    }
+
     /// Pieces that are on their way.
     pub(super) fn len(&self) -> usize {
         self.pieces.len()
