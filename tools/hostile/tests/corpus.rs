@@ -11,8 +11,8 @@ use chronik_hostile::targets::all;
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// Enough for every target to accept and to refuse something.
-const FRAMES: u64 = 6_000;
+/// Enough for every target to accept and to refuse something. The rarest ones get about a hundred inputs.
+const FRAMES: u64 = 60_000;
 
 fn corpus() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus")
