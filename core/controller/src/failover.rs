@@ -145,7 +145,9 @@ impl Failover {
             }
             // The last eligible replica stays eligible: an operator may repair its files.
             PartitionNews::Damaged if !state.depends_on(from) => {
-                draft.change(partition, |state, min_isr| state.disqualify(min_isr, from));
+                draft.change(partition, |state, min_isr| {
+                    state.drop_damaged(min_isr, from)
+                });
             }
             PartitionNews::Isr(_) | PartitionNews::Log(_) | PartitionNews::Damaged => {}
         }

@@ -53,6 +53,15 @@ impl PartitionImage {
         self.crashed.retain(|node| *node != node_id);
     }
 
+    /// The replica is about to drop its log. A new leader epoch makes the leader forget the position of that log, with which
+    /// the empty replica would join the ISR.
+    pub(super) fn drop_damaged(&mut self, min_isr: usize, node_id: NodeId) {
+        if self.leader.is_some_and(|leader| leader != node_id) {
+            self.set_leader(self.leader, Cause::Damaged);
+        }
+        self.disqualify(min_isr, node_id);
+    }
+
     /// Whether no other replica is known to have every committed record.
     pub(super) fn depends_on(&self, node_id: NodeId) -> bool {
         self.isr.iter().chain(&self.elr).eq([&node_id])

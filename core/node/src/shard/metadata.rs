@@ -8,7 +8,7 @@ use chronik_controller::{
 };
 use chronik_coordinator::GroupCoordinator;
 use chronik_model::config::TopicConfig;
-use chronik_model::{ErrorCode, Now, TopicPartition};
+use chronik_model::{ErrorCode, LeaderEpoch, Now, TopicPartition};
 use chronik_storage::LogSlot;
 use chronik_storage::log::{CompactionConfig, LogConfig, Mode};
 
@@ -25,6 +25,8 @@ pub(super) struct OpenLog {
     pub(super) slot: LogSlot,
     /// Whether it was journaled when the last process ended. The setting may have changed since.
     was_journaled: bool,
+    /// The last leader epoch in which it was fetched. That leader may count on its position.
+    followed_in: Option<LeaderEpoch>,
 }
 
 impl Shard {
@@ -108,7 +110,8 @@ impl Shard {
             self.pulse.start(now.mono);
         }
         let mut log = self.open_log(view, topic, partition);
-        if view.is_current && self.gives_up(log.slot, view, state, out) {
+        let has_position = log.followed_in == Some(state.leader_epoch);
+        if view.is_current && !has_position && self.gives_up(log.slot, view, state, out) {
             // The new leader may have the batches that wait here.
             self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
             self.drop_replica(partition, out);
@@ -124,6 +127,8 @@ impl Shard {
             self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
             match leader.filter(|_| !is_damaged) {
                 Some(leader) => {
+                    log.followed_in = Some(state.leader_epoch);
+                    self.logs.insert(partition, log);
                     self.following
                         .follow(partition, log.slot, (leader, state.leader_epoch))
                 }
@@ -189,6 +194,7 @@ impl Shard {
             OpenLog {
                 slot,
                 was_journaled,
+                followed_in: None,
             }
         })
     }
