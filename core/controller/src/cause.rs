@@ -30,7 +30,7 @@ pub enum Cause {
     BestLog = 9,
     /// The new leader may lack acknowledged records.
     Unclean = 10,
-    /// The former leader's log is damaged.
+    /// The log of a replica is damaged.
     Damaged = 11,
 }
 

@@ -61,15 +61,8 @@ fn metadata_waits_until_the_suspects_process_is_gone_from_the_view() {
     let view = |cluster: &Cluster| FrontendInput::View(Arc::clone(&cluster.view));
     cluster.create("t", &[1], &[]);
     assert_eq!(replies(&mut frontend, 10, view(&cluster)), 0);
-    cluster.ask(ControllerRequest::RegisterBroker(RegisterBroker {
-        node_id: NodeId(2),
-        cluster_id: "test-cluster".to_owned(),
-        incarnation: IncarnationId([10; 16]),
-        endpoints: endpoints(2, "two.test"),
-        rack: None,
-        directory: None,
-        stopped_epoch: None,
-    }));
+    // A new registration has a new epoch.
+    cluster.register(2, "moved.test");
     assert_eq!(replies(&mut frontend, 20, view(&cluster)), 2);
     assert_eq!(frontend.deadline(), None);
 }
