@@ -10,7 +10,7 @@ use chronik_model::rights::Operation::{
 };
 use chronik_model::rights::ResourceType::{Cluster, Group, Topic, TransactionalId};
 use chronik_model::rights::Right;
-use chronik_model::{ErrorCode, Now, TopicPartition};
+use chronik_model::{ErrorCode, NodeId, Now, TopicPartition};
 use chronik_protocol::messages::{DecodeError, EncodeError};
 use chronik_protocol::{ApiKey, ApiVersionRange, WireError};
 
@@ -97,6 +97,8 @@ pub(crate) struct Context<'a> {
     pub(crate) loggers: &'a Loggers,
     /// Who asks.
     pub(crate) client: &'a Client,
+    /// Brokers that were fenced a moment ago. Metadata still lists them for this client.
+    pub(crate) departed: &'a [NodeId],
     /// The time of this step.
     pub(crate) now: Now,
 }

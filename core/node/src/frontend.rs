@@ -6,6 +6,7 @@
 //! begins when it is at the front, so that records are read when they can be sent.
 
 mod connection;
+mod departed;
 mod fetch;
 mod produce;
 mod slots;
@@ -448,7 +449,9 @@ impl Frontend {
             Way::Fetch => self.fetch(now, id, &request),
             Way::Handler(handler) => {
                 let (view, client) = (Arc::clone(&self.view), self.client(id));
+                let departed = self.departed(now, id);
                 let context = Context {
+                    departed: departed.as_ref().map_or(&[], |it| it.brokers.as_slice()),
                     view: &view,
                     identity: &self.config.identity,
                     loggers: &self.config.loggers,
@@ -631,6 +634,7 @@ impl Frontend {
         };
         let (view, client) = (Arc::clone(&self.view), self.client(id));
         let context = Context {
+            departed: &[],
             view: &view,
             identity: &self.config.identity,
             loggers: &self.config.loggers,
@@ -722,6 +726,7 @@ impl Frontend {
             view.image.offset() >= self.view.image.offset(),
             "views come in the order of the metadata log"
         );
+        self.note_departed(now, &view);
         self.view = view;
         self.familiar = None;
         self.review_suspects(now, out);

@@ -93,7 +93,7 @@ impl<'a> Addresses<'a> {
     }
 
     /// This broker always counts as live: it answers, and it is the controller that clients are told of.
-    fn is_live(self, node_id: NodeId) -> bool {
+    pub(crate) fn is_live(self, node_id: NodeId) -> bool {
         node_id == self.identity.node_id || self.view.image.live_epoch(node_id).is_some()
     }
 

@@ -321,7 +321,12 @@ fn describe_partition(
 }
 
 fn broker_list(context: &Context<'_>) -> Vec<MetadataResponseBroker> {
-    let brokers = context.addresses().live().map(|broker| {
+    let addresses = context.addresses();
+    let is_listed = |id| addresses.is_live(id) || context.departed.contains(&id);
+    let brokers = addresses
+        .registered()
+        .filter(|broker| is_listed(broker.node_id));
+    let brokers = brokers.map(|broker| {
         MetadataResponseBroker::default()
             .with_node_id(BrokerId(broker.node_id.0))
             .with_host(text(broker.host))

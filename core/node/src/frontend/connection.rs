@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_model::{Mono, mutant};
 
+use super::departed::Departed;
 use super::fetch::FetchSlot;
 use super::slots::Slot;
 use crate::messages::{Client, ConnectionId, Pieces};
@@ -24,6 +25,8 @@ pub(crate) struct Connection {
     pub(super) backlog: VecDeque<Bytes>,
     /// The timer for Produce requests: its deadline, and the number of the request that set it.
     pub(super) produce_timer: Option<(Mono, u64)>,
+    /// The brokers that were last fenced while this connection was open.
+    pub(super) departed: Option<Arc<Departed>>,
     slots: VecDeque<Slot>,
     /// Bytes of replies that wait for those before them.
     ready_bytes: usize,
@@ -40,6 +43,7 @@ impl Connection {
             barrier: false,
             backlog: VecDeque::new(),
             produce_timer: None,
+            departed: None,
             slots: VecDeque::new(),
             ready_bytes: 0,
             first: 0,

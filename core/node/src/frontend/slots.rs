@@ -165,6 +165,7 @@ impl Frontend {
         let view = std::sync::Arc::clone(&self.view);
         let client = self.client(ticket.connection);
         let context = Context {
+            departed: &[],
             view: &view,
             identity: &self.config.identity,
             loggers: &self.config.loggers,

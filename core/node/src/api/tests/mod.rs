@@ -305,6 +305,7 @@ fn context<'a>(view: &'a ClusterView, identity: &'a Identity) -> Context<'a> {
         identity,
         loggers: &LOGGERS,
         client: &NOBODY,
+        departed: &[],
         now: Now::default(),
     }
 }

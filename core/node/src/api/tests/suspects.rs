@@ -78,3 +78,25 @@ fn metadata_waits_for_half_a_second_at_most() {
     assert_eq!(replies(&mut frontend, 500, FrontendInput::Tick), 2);
     assert_eq!(replies(&mut frontend, 501, metadata()), 1);
 }
+
+#[test]
+fn open_connections_are_told_of_a_fenced_broker_for_a_moment() {
+    let mut cluster = Cluster::with_failover();
+    let mut frontend = holding(&cluster);
+    cluster.stop_broker_2();
+    let view = FrontendInput::View(Arc::clone(&cluster.view));
+    assert_eq!(replies(&mut frontend, 0, view), 2);
+    for (at_ms, is_listed) in [(1_499, true), (1_500, false)] {
+        let now = Now {
+            mono: Mono(0).plus_ms(at_ms),
+            wall_ms: 0,
+        };
+        let mut out = Vec::new();
+        frontend.step(now, metadata(), &mut out);
+        assert_eq!(
+            format!("{out:?}").contains("two.test"),
+            is_listed,
+            "{out:?}"
+        );
+    }
+}
