@@ -7,38 +7,34 @@
 
 mod connection;
 mod departed;
+mod dispatch;
 mod fetch;
+mod io;
 mod produce;
+mod producer_ids;
 mod slots;
 mod suspects;
 mod timers;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::Bytes;
-use chronik_controller::{AllocateProducerIds, ControllerReply, ControllerRequest};
+use chronik_controller::ControllerReply;
 use chronik_model::compression::Decompressor;
-use chronik_model::{ErrorCode, Mono, NodeId, Now, Offset};
-use chronik_protocol::{ApiKey, ApiVersionRange};
+use chronik_model::{Mono, Now, Offset};
+use chronik_protocol::ApiVersionRange;
 
-use crate::api::{Context, HandlerError, Outcome, Request, Way};
-use crate::loggers::{LoggerChange, Loggers};
-use crate::messages::{
-    Asker, Client, ConnectionId, FrontendId, Pieces, ShardId, ShardReply, ShardRequest, Ticket,
-};
-use crate::quorum::QuorumInput;
+use crate::api::{Context, HandlerError};
+use crate::loggers::Loggers;
+use crate::messages::{Client, ConnectionId, FrontendId, Pieces, ShardReply, ShardRequest, Ticket};
 use crate::view::{ClusterView, Identity};
 use connection::Connection;
 use fetch::FetchSessions;
+pub use io::{CloseReason, FrontendInput, FrontendOutput, Notice, Observation};
 use produce::{Familiar, Responses};
 pub(crate) use slots::Slot;
 use suspects::Suspects;
 use timers::Timers;
-
-/// Producer ids that a frontend takes at once, so that few producers have to wait for the controller.
-const PRODUCER_ID_BLOCK: i32 = 1000;
 
 /// The name of the listener through which followers fetch.
 pub const BROKER_LISTENER: &str = "BROKER";
@@ -58,108 +54,6 @@ pub struct FrontendConfig {
     pub seed: u64,
     /// Levels of the log.
     pub loggers: Arc<Loggers>,
-}
-
-/// What a frontend is told.
-#[derive(Debug)]
-pub enum FrontendInput {
-    /// A connection was accepted.
-    Connected(ConnectionId, Client),
-    /// A whole request frame arrived, without its length prefix.
-    Frame(ConnectionId, Bytes),
-    /// The client is gone.
-    Closed(ConnectionId),
-    /// A shard answers, as many at once as one of its steps led to.
-    Shard(Vec<ShardReply>),
-    /// The controller answers; the answer holds in views of at least this offset.
-    Controller(Ticket, ControllerReply, Offset),
-    /// Producer ids to hand out; none when there are none to be had.
-    ProducerIds(std::ops::Range<i64>),
-    /// New metadata, which the shards have acted on.
-    View(Arc<ClusterView>),
-    /// The link to another node has just ended.
-    Suspect(NodeId),
-    /// New levels of the log.
-    Loggers(Arc<Loggers>),
-    /// A deadline passed.
-    Tick,
-}
-
-/// What a frontend wants done.
-#[derive(Debug)]
-pub enum FrontendOutput {
-    /// Write to the connection: one reply, or several in a row.
-    Send(ConnectionId, Pieces),
-    /// Close the connection after what was written.
-    Close(ConnectionId, CloseReason),
-    /// The connection has room for requests again.
-    Resume(ConnectionId),
-    /// Ask a shard.
-    Shard(ShardId, ShardRequest),
-    /// Ask the controller.
-    Quorum(QuorumInput),
-    /// Change levels of the log, and tell every frontend.
-    Loggers(Vec<LoggerChange>),
-    /// Ask how large the volume of the data directory is. The answer comes like one of a partition.
-    Volume(Ticket),
-    /// Tell the operator what a client wanted.
-    Notice(ConnectionId, Notice),
-}
-
-/// What a client can not have, and will not be told in full: the protocol has no room for words in most answers.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Notice {
-    /// A producer has a transactional id.
-    #[error(
-        "a producer wants transactions, which this server does not have yet: remove transactional.id from its settings"
-    )]
-    NoTransactions {
-        /// What the client calls itself.
-        client_id: String,
-        /// What it calls its transactions.
-        transactional_id: String,
-    },
-}
-
-/// Why a frontend closes a connection, for the log.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum CloseReason {
-    /// The bytes are no request that could be answered.
-    #[error("{0}")]
-    Malformed(String),
-    /// A produce with acks=0 failed; closing is the only way to say so.
-    #[error("a produce request with acks=0 failed: {0}")]
-    UnacknowledgedFailure(ErrorCode),
-}
-
-/// What one request did, for metrics.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Observation {
-    /// A produce was answered without an error.
-    Produced {
-        /// Acknowledgements that it asked for.
-        acks: i16,
-        /// Records in it.
-        records: u64,
-        /// Bytes of its batches.
-        bytes: u64,
-        /// From the arrival of the request to its reply.
-        took: Duration,
-    },
-    /// A produce was answered with an error for at least one partition.
-    ProduceFailed {
-        /// Bytes of its batches.
-        bytes: u64,
-    },
-    /// A fetch was answered.
-    Fetched {
-        /// Bytes of record batches.
-        bytes: u64,
-        /// Whether a partition was answered with an error.
-        failed: bool,
-    },
-    /// A request could not be answered.
-    Malformed,
 }
 
 /// See the module.
@@ -391,135 +285,6 @@ impl Frontend {
         Connection::find(&mut self.connections, id)
     }
 
-    fn frame(&mut self, now: Now, id: ConnectionId, frame: Bytes, out: &mut Vec<FrontendOutput>) {
-        let Some(connection) = self.connection(id) else {
-            // The frame was read before the connection was closed.
-            return;
-        };
-        if connection.barrier {
-            connection.backlog.push_back(frame);
-            return;
-        }
-        if let Err(reason) = self.request(now, id, &frame, out) {
-            self.observe(Observation::Malformed);
-            out.push(FrontendOutput::Close(id, reason));
-        }
-    }
-
-    fn request(
-        &mut self,
-        now: Now,
-        id: ConnectionId,
-        frame: &Bytes,
-        out: &mut Vec<FrontendOutput>,
-    ) -> Result<(), CloseReason> {
-        if let Some(produced) = self.produce_familiar(now, id, frame, out) {
-            return produced;
-        }
-        let malformed = |error: &dyn std::fmt::Display| CloseReason::Malformed(error.to_string());
-        let (header, body) =
-            chronik_protocol::RequestHeader::decode(frame).map_err(|error| malformed(&error))?;
-        let row = crate::api::find(header.api_key);
-        let known =
-            row.filter(|row| (row.min_version..=row.max_version).contains(&header.api_version));
-        let Some(row) = known else {
-            let refusal =
-                chronik_protocol::unsupported::unsupported_version_response(&header, &self.served);
-            let refusal = refusal.map_err(|error| malformed(&error))?;
-            let refusal = refusal.ok_or_else(|| {
-                let client = header.client_id.unwrap_or("unnamed client");
-                let (key, version) = (header.api_key, header.api_version);
-                CloseReason::Malformed(format!("{client} asked for api {key} version {version}"))
-            })?;
-            self.push(id, Slot::Ready(Pieces::One(refusal)));
-            return Ok(());
-        };
-        if row.key == ApiKey::Metadata && self.hold_metadata(id, frame) {
-            return Ok(());
-        }
-        let request = Request {
-            api_key: row.key,
-            version: header.api_version,
-            correlation_id: header.correlation_id,
-            client_id: header.client_id,
-            body: &body,
-        };
-        let handled = match row.way {
-            Way::Produce => self.produce(now, (id, frame), &request, out)?,
-            Way::Fetch => self.fetch(now, id, &request),
-            Way::Handler(handler) => {
-                let (view, client) = (Arc::clone(&self.view), self.client(id));
-                let departed = self.departed(now, id);
-                let context = Context {
-                    departed: departed.as_ref().map_or(&[], |it| it.brokers.as_slice()),
-                    view: &view,
-                    identity: &self.config.identity,
-                    loggers: &self.config.loggers,
-                    client: &client,
-                    now,
-                };
-                handler(&context, &request).map(|outcome| self.start(now, id, outcome, out))
-            }
-        };
-        handled.map_err(|error| {
-            let client = header.client_id.unwrap_or("unnamed client");
-            CloseReason::Malformed(format!(
-                "{} v{} of {client}: {error}",
-                row.key.name(),
-                header.api_version
-            ))
-        })
-    }
-
-    /// Does what a handler decided.
-    fn start(
-        &mut self,
-        now: Now,
-        id: ConnectionId,
-        outcome: Outcome,
-        out: &mut Vec<FrontendOutput>,
-    ) {
-        match outcome {
-            Outcome::Reply(frame) => {
-                self.push(id, Slot::Ready(Pieces::One(frame)));
-            }
-            Outcome::Loggers(changes, then) => {
-                out.push(FrontendOutput::Loggers(changes));
-                self.start(now, id, *then, out);
-            }
-            Outcome::Refusal(frame, notice) => {
-                out.push(FrontendOutput::Notice(id, notice));
-                self.push(id, Slot::Ready(Pieces::One(frame)));
-            }
-            Outcome::Controller(request, finish) => {
-                if let Some(ticket) = self.push(id, Slot::Controller(finish)) {
-                    if let Some(connection) = self.connection(id) {
-                        assert!(!connection.barrier, "a request has passed a barrier");
-                        connection.barrier = true;
-                    }
-                    let asker = Asker::Request(ticket);
-                    let ask = QuorumInput::Request { asker, request };
-                    out.push(FrontendOutput::Quorum(ask));
-                }
-            }
-            Outcome::Partitions(operations, finish) => {
-                self.start_partitions(now, id, operations, finish, out);
-            }
-            Outcome::PartitionsAndVolume(operations, finish) => {
-                self.start_partitions_and_volume(id, operations, finish, out);
-            }
-            Outcome::Groups(requests, finish) => {
-                self.start_partitions(now, id, requests, finish, out);
-            }
-            Outcome::ProducerId(finish) => {
-                if let Some(ticket) = self.push(id, Slot::ProducerId(finish)) {
-                    self.wants_producer_id.push_back(ticket);
-                    self.hand_out_producer_ids(out);
-                }
-            }
-        }
-    }
-
     /// What the next request of the connection gets.
     pub(crate) fn next_ticket(&mut self, id: ConnectionId) -> Ticket {
         let request = self
@@ -646,81 +411,6 @@ impl Frontend {
         self.lower_barrier(now, id, out);
     }
 
-    /// Works off what waited behind a barrier, up to the next one.
-    fn lower_barrier(&mut self, now: Now, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
-        if let Some(connection) = self.connection(id) {
-            assert!(
-                connection.barrier,
-                "a request for the controller is a barrier"
-            );
-            connection.barrier = false;
-        }
-        while let Some(connection) = self.connection(id)
-            && !connection.barrier
-            && let Some(frame) = connection.backlog.pop_front()
-        {
-            self.frame(now, id, frame, out);
-        }
-    }
-
-    fn take_producer_ids(&mut self, ids: std::ops::Range<i64>, out: &mut Vec<FrontendOutput>) {
-        assert!(self.producer_ids_asked, "nobody asked for producer ids");
-        assert!(
-            self.producer_ids.is_empty(),
-            "the last block of producer ids is not used up"
-        );
-        self.producer_ids_asked = false;
-        if ids.is_empty() {
-            for ticket in std::mem::take(&mut self.wants_producer_id) {
-                self.answer_producer_id(ticket, Err(ErrorCode::CoordinatorLoadInProgress), out);
-            }
-            return;
-        }
-        self.producer_ids = ids;
-        self.hand_out_producer_ids(out);
-    }
-
-    fn hand_out_producer_ids(&mut self, out: &mut Vec<FrontendOutput>) {
-        while let Some(ticket) = self.wants_producer_id.front().copied() {
-            let Some(id) = self.producer_ids.next() else {
-                if !std::mem::replace(&mut self.producer_ids_asked, true) {
-                    out.push(FrontendOutput::Quorum(self.ask_producer_ids()));
-                }
-                return;
-            };
-            self.wants_producer_id.pop_front();
-            self.answer_producer_id(ticket, Ok(id), out);
-        }
-    }
-
-    fn ask_producer_ids(&self) -> QuorumInput {
-        let block = AllocateProducerIds {
-            node_id: self.config.identity.node_id,
-            count: PRODUCER_ID_BLOCK,
-        };
-        QuorumInput::Request {
-            asker: Asker::Frontend(self.config.id),
-            request: ControllerRequest::AllocateProducerIds(block),
-        }
-    }
-
-    fn answer_producer_id(
-        &mut self,
-        ticket: Ticket,
-        id: Result<i64, ErrorCode>,
-        out: &mut Vec<FrontendOutput>,
-    ) {
-        if let Some(finish) = self.slot(ticket).and_then(Slot::take_producer_id) {
-            let frame = finish(id).map(Pieces::One);
-            self.fill(ticket, frame, out);
-        } else {
-            assert!(
-                self.connection(ticket.connection).is_none(),
-                "{ticket:?} does not wait for a producer id"
-            );
-        }
-    }
-
     fn apply_view(&mut self, now: Now, view: Arc<ClusterView>, out: &mut Vec<FrontendOutput>) {
         assert!(
             view.image.offset() >= self.view.image.offset(),
@@ -736,52 +426,6 @@ impl Frontend {
                 self.controller_reply(now, ticket, reply, out);
             } else {
                 self.early.push_back((ticket, reply, at));
-            }
-        }
-    }
-
-    fn tick(&mut self, now: Now, out: &mut Vec<FrontendOutput>) {
-        self.review_suspects(now, out);
-        while let Some(ticket) = self.timers.pop_due(now.mono) {
-            if matches!(self.slot(ticket), Some(Slot::Fetch(_))) {
-                self.fetch_expired(now, ticket, out);
-            } else {
-                self.time_produces(now, ticket.connection, out);
-            }
-        }
-    }
-
-    /// Makes sure that the connection's timer runs out by `deadline`. One timer serves all its Produce requests.
-    pub(crate) fn watch_produce(&mut self, ticket: Ticket, deadline: Mono) {
-        let connection = self.connection(ticket.connection);
-        let timer = &mut connection
-            .expect("a request in flight has a connection")
-            .produce_timer;
-        if timer.is_some_and(|(at, _)| at <= deadline) {
-            return;
-        }
-        if let Some((at, request)) = timer.replace((deadline, ticket.request)) {
-            self.timers.disarm(at, Ticket { request, ..ticket });
-        }
-        self.timers.arm(deadline, ticket);
-    }
-
-    /// Answers the Produce requests that have timed out, and times the next one.
-    fn time_produces(&mut self, now: Now, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
-        let connection = self.connection(id);
-        let connection = connection.expect("timers end with their connection");
-        let timer = connection.produce_timer.take();
-        assert!(
-            timer.is_some_and(|(at, _)| at <= now.mono),
-            "a timer outlived its request"
-        );
-        let produces: Vec<_> = connection.produces().collect();
-        for (request, deadline) in produces {
-            let ticket = self.ticket(id, request);
-            if deadline <= now.mono {
-                self.produce_expired(now, ticket, out);
-            } else {
-                self.watch_produce(ticket, deadline);
             }
         }
     }

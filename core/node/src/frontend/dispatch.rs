@@ -1,0 +1,171 @@
+//! From a frame to its handler, and from the handler's outcome to a slot.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_model::Now;
+use chronik_protocol::ApiKey;
+
+use super::{CloseReason, Frontend, FrontendOutput, Observation, Slot};
+use crate::api::{Context, Outcome, Request, Way};
+use crate::messages::{Asker, ConnectionId, Pieces};
+use crate::quorum::QuorumInput;
+
+impl Frontend {
+    pub(super) fn frame(
+        &mut self,
+        now: Now,
+        id: ConnectionId,
+        frame: Bytes,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let Some(connection) = self.connection(id) else {
+            // The frame was read before the connection was closed.
+            return;
+        };
+        if connection.barrier {
+            connection.backlog.push_back(frame);
+            return;
+        }
+        if let Err(reason) = self.request(now, id, &frame, out) {
+            self.observe(Observation::Malformed);
+            out.push(FrontendOutput::Close(id, reason));
+        }
+    }
+
+    fn request(
+        &mut self,
+        now: Now,
+        id: ConnectionId,
+        frame: &Bytes,
+        out: &mut Vec<FrontendOutput>,
+    ) -> Result<(), CloseReason> {
+        if let Some(produced) = self.produce_familiar(now, id, frame, out) {
+            return produced;
+        }
+        let malformed = |error: &dyn std::fmt::Display| CloseReason::Malformed(error.to_string());
+        let (header, body) =
+            chronik_protocol::RequestHeader::decode(frame).map_err(|error| malformed(&error))?;
+        let row = crate::api::find(header.api_key);
+        let known =
+            row.filter(|row| (row.min_version..=row.max_version).contains(&header.api_version));
+        let Some(row) = known else {
+            let refusal =
+                chronik_protocol::unsupported::unsupported_version_response(&header, &self.served);
+            let refusal = refusal.map_err(|error| malformed(&error))?;
+            let refusal = refusal.ok_or_else(|| {
+                let client = header.client_id.unwrap_or("unnamed client");
+                let (key, version) = (header.api_key, header.api_version);
+                CloseReason::Malformed(format!("{client} asked for api {key} version {version}"))
+            })?;
+            self.push(id, Slot::Ready(Pieces::One(refusal)));
+            return Ok(());
+        };
+        if row.key == ApiKey::Metadata && self.hold_metadata(id, frame) {
+            return Ok(());
+        }
+        let request = Request {
+            api_key: row.key,
+            version: header.api_version,
+            correlation_id: header.correlation_id,
+            client_id: header.client_id,
+            body: &body,
+        };
+        let handled = match row.way {
+            Way::Produce => self.produce(now, (id, frame), &request, out)?,
+            Way::Fetch => self.fetch(now, id, &request),
+            Way::Handler(handler) => {
+                let (view, client) = (Arc::clone(&self.view), self.client(id));
+                let departed = self.departed(now, id);
+                let context = Context {
+                    departed: departed.as_ref().map_or(&[], |it| it.brokers.as_slice()),
+                    view: &view,
+                    identity: &self.config.identity,
+                    loggers: &self.config.loggers,
+                    client: &client,
+                    now,
+                };
+                handler(&context, &request).map(|outcome| self.start(now, id, outcome, out))
+            }
+        };
+        handled.map_err(|error| {
+            let client = header.client_id.unwrap_or("unnamed client");
+            CloseReason::Malformed(format!(
+                "{} v{} of {client}: {error}",
+                row.key.name(),
+                header.api_version
+            ))
+        })
+    }
+
+    /// Does what a handler decided.
+    fn start(
+        &mut self,
+        now: Now,
+        id: ConnectionId,
+        outcome: Outcome,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        match outcome {
+            Outcome::Reply(frame) => {
+                self.push(id, Slot::Ready(Pieces::One(frame)));
+            }
+            Outcome::Loggers(changes, then) => {
+                out.push(FrontendOutput::Loggers(changes));
+                self.start(now, id, *then, out);
+            }
+            Outcome::Refusal(frame, notice) => {
+                out.push(FrontendOutput::Notice(id, notice));
+                self.push(id, Slot::Ready(Pieces::One(frame)));
+            }
+            Outcome::Controller(request, finish) => {
+                if let Some(ticket) = self.push(id, Slot::Controller(finish)) {
+                    if let Some(connection) = self.connection(id) {
+                        assert!(!connection.barrier, "a request has passed a barrier");
+                        connection.barrier = true;
+                    }
+                    let asker = Asker::Request(ticket);
+                    let ask = QuorumInput::Request { asker, request };
+                    out.push(FrontendOutput::Quorum(ask));
+                }
+            }
+            Outcome::Partitions(operations, finish) => {
+                self.start_partitions(now, id, operations, finish, out);
+            }
+            Outcome::PartitionsAndVolume(operations, finish) => {
+                self.start_partitions_and_volume(id, operations, finish, out);
+            }
+            Outcome::Groups(requests, finish) => {
+                self.start_partitions(now, id, requests, finish, out);
+            }
+            Outcome::ProducerId(finish) => {
+                if let Some(ticket) = self.push(id, Slot::ProducerId(finish)) {
+                    self.wants_producer_id.push_back(ticket);
+                    self.hand_out_producer_ids(out);
+                }
+            }
+        }
+    }
+
+    /// Works off what waited behind a barrier, up to the next one.
+    pub(super) fn lower_barrier(
+        &mut self,
+        now: Now,
+        id: ConnectionId,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        if let Some(connection) = self.connection(id) {
+            assert!(
+                connection.barrier,
+                "a request for the controller is a barrier"
+            );
+            connection.barrier = false;
+        }
+        while let Some(connection) = self.connection(id)
+            && !connection.barrier
+            && let Some(frame) = connection.backlog.pop_front()
+        {
+            self.frame(now, id, frame, out);
+        }
+    }
+}

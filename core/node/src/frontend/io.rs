@@ -1,0 +1,115 @@
+//! What a frontend is told, and what it wants done.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_controller::ControllerReply;
+use chronik_model::{ErrorCode, NodeId, Offset};
+
+use crate::loggers::{LoggerChange, Loggers};
+use crate::messages::{Client, ConnectionId, Pieces, ShardId, ShardReply, ShardRequest, Ticket};
+use crate::quorum::QuorumInput;
+use crate::view::ClusterView;
+
+/// What a frontend is told.
+#[derive(Debug)]
+pub enum FrontendInput {
+    /// A connection was accepted.
+    Connected(ConnectionId, Client),
+    /// A whole request frame arrived, without its length prefix.
+    Frame(ConnectionId, Bytes),
+    /// The client is gone.
+    Closed(ConnectionId),
+    /// A shard answers, as many at once as one of its steps led to.
+    Shard(Vec<ShardReply>),
+    /// The controller answers; the answer holds in views of at least this offset.
+    Controller(Ticket, ControllerReply, Offset),
+    /// Producer ids to hand out; none when there are none to be had.
+    ProducerIds(std::ops::Range<i64>),
+    /// New metadata, which the shards have acted on.
+    View(Arc<ClusterView>),
+    /// The link to another node has just ended.
+    Suspect(NodeId),
+    /// New levels of the log.
+    Loggers(Arc<Loggers>),
+    /// A deadline passed.
+    Tick,
+}
+
+/// What a frontend wants done.
+#[derive(Debug)]
+pub enum FrontendOutput {
+    /// Write to the connection: one reply, or several in a row.
+    Send(ConnectionId, Pieces),
+    /// Close the connection after what was written.
+    Close(ConnectionId, CloseReason),
+    /// The connection has room for requests again.
+    Resume(ConnectionId),
+    /// Ask a shard.
+    Shard(ShardId, ShardRequest),
+    /// Ask the controller.
+    Quorum(QuorumInput),
+    /// Change levels of the log, and tell every frontend.
+    Loggers(Vec<LoggerChange>),
+    /// Ask how large the volume of the data directory is. The answer comes like one of a partition.
+    Volume(Ticket),
+    /// Tell the operator what a client wanted.
+    Notice(ConnectionId, Notice),
+}
+
+/// What a client can not have, and will not be told in full: the protocol has no room for words in most answers.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Notice {
+    /// A producer has a transactional id.
+    #[error(
+        "a producer wants transactions, which this server does not have yet: remove transactional.id from its settings"
+    )]
+    NoTransactions {
+        /// What the client calls itself.
+        client_id: String,
+        /// What it calls its transactions.
+        transactional_id: String,
+    },
+}
+
+/// Why a frontend closes a connection, for the log.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CloseReason {
+    /// The bytes are no request that could be answered.
+    #[error("{0}")]
+    Malformed(String),
+    /// A produce with acks=0 failed; closing is the only way to say so.
+    #[error("a produce request with acks=0 failed: {0}")]
+    UnacknowledgedFailure(ErrorCode),
+}
+
+/// What one request did, for metrics.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Observation {
+    /// A produce was answered without an error.
+    Produced {
+        /// Acknowledgements that it asked for.
+        acks: i16,
+        /// Records in it.
+        records: u64,
+        /// Bytes of its batches.
+        bytes: u64,
+        /// From the arrival of the request to its reply.
+        took: Duration,
+    },
+    /// A produce was answered with an error for at least one partition.
+    ProduceFailed {
+        /// Bytes of its batches.
+        bytes: u64,
+    },
+    /// A fetch was answered.
+    Fetched {
+        /// Bytes of record batches.
+        bytes: u64,
+        /// Whether a partition was answered with an error.
+        failed: bool,
+    },
+    /// A request could not be answered.
+    Malformed,
+}
