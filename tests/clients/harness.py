@@ -66,6 +66,7 @@ class Broker:
     `start` returns once the broker answers ApiVersions. Output of all its lives is in `log_path`.
     """
 
+    host = "127.0.0.1"
     ready_deadline_s = 30.0
     graceful_exit_codes: frozenset[int] = frozenset({0})
 
@@ -80,7 +81,7 @@ class Broker:
 
     @property
     def bootstrap(self) -> str:
-        return f"127.0.0.1:{self.port}"
+        return f"{self.host}:{self.port}"
 
     @property
     def pid(self) -> int:
@@ -173,7 +174,7 @@ class Broker:
 
     def _probe(self) -> bool:
         try:
-            wire.api_versions(self.port, timeout_s=2.0)
+            wire.api_versions(self.port, timeout_s=2.0, host=self.host)
         except OSError:
             return False
         return True

@@ -162,9 +162,9 @@ def parse_api_versions_v0(body: bytes) -> tuple[int, dict[int, ApiRange]]:
     return error_code, {key: ApiRange(low, high) for key, low, high in entries}
 
 
-def api_versions(port: int, timeout_s: float = 10.0) -> dict[int, ApiRange]:
-    """Asks the broker on 127.0.0.1:`port` what it serves; the probe every client starts with."""
-    with Connection(port, timeout_s) as connection:
+def api_versions(port: int, timeout_s: float = 10.0, host: str = "127.0.0.1") -> dict[int, ApiRange]:
+    """Asks a broker what it serves; the probe every client starts with."""
+    with Connection(port, timeout_s, host) as connection:
         connection.send(API_VERSIONS, 0, 1)
         correlation_id, body = connection.receive()
     if correlation_id != 1:

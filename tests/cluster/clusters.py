@@ -23,7 +23,7 @@ class Partition(NamedTuple):
 
 def partitions_of(node: Node, topic: str) -> list[Partition]:
     """What this node says now; nothing if it does not know the topic. A library would answer from any node."""
-    with wire.Connection(node.port, PATIENCE_S) as connection:
+    with wire.Connection(node.port, PATIENCE_S, node.host) as connection:
         # All topics: to name one would create it.
         connection.send(wire.METADATA, 1, 1, wire.nullable_bytes(None))
         _brokers, _controller, topics = wire.decode(METADATA, connection.receive()[1])

@@ -26,14 +26,14 @@ class Node(ChronikBroker):
     def __init__(self, root: Path, node_id: int, properties: dict[str, str] | None = None):
         super().__init__(root, QUICK_RETURN | (properties or {}))
         self.node_id = node_id
-        self.addresses = {kind: f"{HOST}:{free_port()}" for kind in KINDS} | {"kafka": self.bootstrap}
+        self.addresses = {kind: f"{self.host}:{free_port()}" for kind in KINDS} | {"kafka": self.bootstrap}
         # What [[peers]] lists, by node id.
         self.peers: dict[int, dict[str, str]] = {}
 
     def command(self) -> list[str]:
         lines = [f"node_id = {self.node_id}", "replication_factor = 3", "min_insync_replicas = 2"]
         lines += [f'data_dir = "{self.data_dir}"', "[config]", *toml_lines(self.properties)]
-        lines += ["[bind]", *toml_lines(self.addresses), f'metrics = "{HOST}:{self.metrics_port}"']
+        lines += ["[bind]", *toml_lines(self.addresses), f'metrics = "{self.host}:{self.metrics_port}"']
         lines += ["[advertise]", *toml_lines(self.addresses)]
         for node_id, addresses in self.peers.items():
             lines += ["[[peers]]", f"id = {node_id}", *toml_lines(addresses)]
