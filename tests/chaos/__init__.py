@@ -1,0 +1,1 @@
+"""Three nodes under faults of every kind; `__main__` says how to run it."""
