@@ -2,6 +2,7 @@
 //! one shard that all others hear of, and the order in which a stop goes.
 
 mod answers;
+mod farewell;
 mod stop;
 #[cfg(test)]
 mod tests;
@@ -12,11 +13,12 @@ use chronik_model::{BrokerEpoch, Mono, Now};
 use chronik_storage::checkpoint::Checkpoint;
 use chronik_storage::journal::JournalStart;
 
-use crate::messages::ShardId;
+use crate::messages::{FrontendId, ShardId};
 use crate::quorum::QuorumInput;
 use crate::shard::{ShardInput, TrimAnswer};
 use crate::wiring::{DirectoryWrite, Message, Order};
 use answers::Answers;
+pub use farewell::Clients;
 use stop::Stop;
 
 /// A checkpoint that could not be written is tried again after this time.
@@ -41,9 +43,15 @@ pub enum DirectoryInput {
     Stop {
         /// What is not written back by this time is left to the next start.
         deadline: Mono,
+        /// How many frontends run.
+        frontends: u16,
     },
     /// Other nodes lead in place of this one, or will not in time.
     HandedOver,
+    /// No other node is left that clients could move to. It comes after [`DirectoryInput::HandedOver`], or in its place.
+    Deserted,
+    /// A frontend that lingers has news of its clients.
+    Clients(FrontendId, Clients),
     /// [`Order::EndFrontends`] was carried out.
     FrontendsEnded,
     /// The controller decides nothing any more.
@@ -140,8 +148,18 @@ impl Directory {
                 self.retry_at.get_or_insert(now.mono + SPACE_RETRY);
             }
             DirectoryInput::Failed(reason) => self.failed(&reason, out),
-            DirectoryInput::Stop { deadline } => self.begin_stop(deadline, out),
-            DirectoryInput::HandedOver => self.drain(out),
+            DirectoryInput::Stop {
+                deadline,
+                frontends,
+            } => self.begin_stop(deadline, frontends, out),
+            DirectoryInput::HandedOver => self.begin_farewell(now, out),
+            DirectoryInput::Deserted => self.drain(out),
+            DirectoryInput::Clients(frontend, clients) => {
+                if let Some(farewell) = self.farewell() {
+                    farewell.note(frontend, clients);
+                }
+                self.advance_farewell(now, out);
+            }
             DirectoryInput::FrontendsEnded => self.frontends_ended(out),
             DirectoryInput::ControllerEnded => self.controller_ended(out),
             DirectoryInput::JournalEnded {
@@ -162,6 +180,7 @@ impl Directory {
             self.trim = Trim::Idle;
             self.trim_wanted(start, out);
         }
+        self.advance_farewell(now, out);
         self.give_up_if_late(now, out);
     }
 

@@ -8,6 +8,7 @@
 mod connection;
 mod departed;
 mod dispatch;
+mod farewell;
 mod fetch;
 mod io;
 mod produce;
@@ -29,6 +30,7 @@ use crate::loggers::Loggers;
 use crate::messages::{Client, ConnectionId, FrontendId, Pieces, ShardReply, ShardRequest, Ticket};
 use crate::view::{ClusterView, Identity};
 use connection::Connection;
+use farewell::Farewell;
 use fetch::FetchSessions;
 pub use io::{CloseReason, FrontendInput, FrontendOutput, Notice, Observation};
 use produce::{Familiar, Responses};
@@ -65,6 +67,7 @@ pub struct Frontend {
     connections: Vec<Option<Connection>>,
     timers: Timers,
     suspects: Option<Suspects>,
+    farewell: Option<Farewell>,
     sessions: FetchSessions,
     scratch: Decompressor,
     /// Controller answers that hold in a later view than this frontend's.
@@ -106,6 +109,7 @@ impl Frontend {
             connections: Vec::new(),
             timers: Timers::default(),
             suspects: None,
+            farewell: None,
             sessions,
             scratch: Decompressor::default(),
             early: VecDeque::new(),
@@ -123,6 +127,9 @@ impl Frontend {
 
     /// Takes one input; what is to be done goes to `out`.
     pub fn step(&mut self, now: Now, input: FrontendInput, out: &mut Vec<FrontendOutput>) {
+        if self.farewell.is_some() {
+            self.note_clients(now, &input);
+        }
         match input {
             FrontendInput::Connected(id, client) => self.connected(id, client),
             FrontendInput::Frame(id, frame) => self.frame(now, id, frame, out),
@@ -147,9 +154,14 @@ impl Frontend {
             FrontendInput::View(view) => self.apply_view(now, view, out),
             FrontendInput::Suspect(node_id) => self.suspect(now, node_id),
             FrontendInput::Loggers(loggers) => self.config.loggers = loggers,
+            FrontendInput::Linger => self.linger(now),
+            FrontendInput::Dismiss => self.dismiss(now, out),
             FrontendInput::Tick => self.tick(now, out),
         }
         self.end_step(now, out);
+        if self.farewell.is_some() {
+            self.see_clients_off(now, out);
+        }
     }
 
     /// Sends what has become ready, each connection's replies together, and begins the fetches behind
@@ -170,7 +182,13 @@ impl Frontend {
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {
         let held = self.suspects.as_ref().map(|suspects| suspects.until);
-        self.timers.next().into_iter().chain(held).min()
+        let quiet = self.farewell.as_ref().and_then(Farewell::deadline);
+        self.timers
+            .next()
+            .into_iter()
+            .chain(held)
+            .chain(quiet)
+            .min()
     }
 
     /// Whether the connection may hand in another request now. A `false` is followed by a

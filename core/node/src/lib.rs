@@ -31,7 +31,7 @@ pub use chronik_coordinator::{CommittedOffset, GroupStatus};
 pub use chronik_protocol::ApiKey;
 pub use chronik_protocol::frame::{FrameError, FrameLimits, FrameReader};
 pub use config_validator::{RegistryValidator, controller_settings, snapshot_policy};
-pub use directory::{Directory, DirectoryInput};
+pub use directory::{Clients, Directory, DirectoryInput};
 pub use frontend::{
     BROKER_LISTENER, CloseReason, Frontend, FrontendConfig, FrontendInput, FrontendOutput, Notice,
     Observation,

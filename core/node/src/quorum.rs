@@ -4,6 +4,7 @@
 mod events;
 mod member;
 mod publications;
+mod relay;
 mod session;
 
 use std::collections::BTreeMap;
@@ -27,6 +28,7 @@ use crate::view::{ClusterView, ViewBuilder};
 use crate::wiring::{Message, Order};
 use member::Member;
 use publications::Publications;
+use relay::Held;
 
 /// What the node tells the controller.
 #[derive(Debug)]
@@ -71,7 +73,8 @@ pub enum QuorumInput {
     Reports(Vec<PartitionReport>),
     /// The journal of a shard has stopped moving, or moves again.
     Stuck(ShardId, bool),
-    /// The process stops, and other nodes are to take over. [`DirectoryInput::HandedOver`] follows.
+    /// The process stops, and other nodes are to take over. [`DirectoryInput::HandedOver`] or
+    /// [`DirectoryInput::Deserted`] follows.
     Leave,
     /// [`Quorum::deadline`] passed.
     Tick,
@@ -99,6 +102,7 @@ pub struct Quorum {
     /// The snapshot that is on its way to disk.
     writing: Option<SnapshotId>,
     asked: BTreeMap<u64, Asker>,
+    held: Held,
     next_ticket: u64,
     /// What this broker registers with.
     registration: RegisterBroker,
@@ -140,6 +144,7 @@ impl Quorum {
             snapshots: loaded.snapshots,
             writing: None,
             asked: BTreeMap::new(),
+            held: Held::default(),
             next_ticket: 0,
             registration,
             member: None,
@@ -196,7 +201,7 @@ impl Quorum {
         match input {
             QuorumInput::Offline => return self.go_offline(out),
             QuorumInput::ViewTaken(_) => {}
-            QuorumInput::Request { asker, request } => self.ask(now, asker, request, out),
+            QuorumInput::Request { asker, request } => self.relay(now, asker, request, out),
             QuorumInput::Peer {
                 from,
                 directory,
@@ -214,8 +219,7 @@ impl Quorum {
             QuorumInput::Reports(reports) => self.member().session.report(reports),
             QuorumInput::Stuck(shard, is_stuck) => self.member().session.set_stuck(shard, is_stuck),
             QuorumInput::Leave => self.member().leave(now.mono),
-            // Were it passed on once more, two nodes that take each other for the controller would do so for ever.
-            QuorumInput::Asked(ticket, request) => self.ask_here(now, Asker::Node(ticket), request),
+            QuorumInput::Asked(ticket, request) => self.relay_for_node(now, ticket, request, out),
             QuorumInput::Answered(number, answered) => {
                 let lost = (
                     ControllerReply::NotController { leader: None },
@@ -242,6 +246,7 @@ impl Quorum {
             }
         }
         if self.member.is_some() {
+            self.release_held(now, out);
             self.keep_session(now, out);
         }
         self.emit(out);
@@ -253,6 +258,7 @@ impl Quorum {
         // Nobody misses the registration of a broker that ends.
         let others = asked.filter(|asker| !matches!(asker, Asker::Quorum));
         out.extend(others.map(refusal));
+        out.extend(std::mem::take(&mut self.held).askers().map(refusal));
         out.push(Message::Directory(DirectoryInput::ControllerEnded));
     }
 

@@ -19,8 +19,8 @@ use std::time::Duration;
 use bytes::BytesMut;
 use chronik_model::{ErrorCode, Mono, Now};
 use chronik_node::{
-    ConnectionId, FetchParts, Frontend, FrontendInput, FrontendOutput, Notice, Observation,
-    PartitionAnswer, ShardId, ShardInput, ShardReply, ShardRequest, VolumeBytes,
+    ConnectionId, FetchParts, Frontend, FrontendInput, FrontendOutput, Message, Notice,
+    Observation, PartitionAnswer, ShardId, ShardInput, ShardReply, ShardRequest, VolumeBytes,
 };
 use mio::event::Event;
 use mio::net::TcpListener;
@@ -502,6 +502,7 @@ impl EventLoop {
                 }
             }
             FrontendOutput::Quorum(input) => self.hub.step_quorum(input),
+            FrontendOutput::Directory(input) => self.hub.carry([Message::Directory(input)]),
             FrontendOutput::Loggers(changes) => {
                 logging::change_levels(&changes);
                 for handle in self.hub.loops() {

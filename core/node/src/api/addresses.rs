@@ -1,6 +1,6 @@
 //! Where a client reaches the brokers: on the listener of the name that it used here.
 
-use chronik_controller::PartitionImage;
+use chronik_controller::{Cause, PartitionImage};
 use chronik_model::{ErrorCode, NodeId, TopicPartition};
 use chronik_protocol::{CurrentLeader, NodeEndpoint};
 
@@ -92,9 +92,24 @@ impl<'a> Addresses<'a> {
         })
     }
 
-    /// This broker always counts as live: it answers, and it is the controller that clients are told of.
+    /// The controller that clients are told of: this broker, which passes their requests on. One that stops names another.
+    pub(crate) fn controller(self) -> NodeId {
+        let (own, image) = (self.identity.node_id, &self.view.image);
+        if image.broker(own).and_then(|broker| broker.fenced) != Some(Cause::Shutdown) {
+            return own;
+        }
+        // In a rolling restart, the broker that has registered last stays longest.
+        let others = image
+            .live_brokers()
+            .filter(|it| self.endpoint(it.node_id).is_some());
+        others
+            .max_by_key(|it| it.epoch)
+            .map_or(own, |it| it.node_id)
+    }
+
+    /// The controller that clients are told of counts as live even while it is fenced: it answers.
     pub(crate) fn is_live(self, node_id: NodeId) -> bool {
-        node_id == self.identity.node_id || self.view.image.live_epoch(node_id).is_some()
+        self.view.image.live_epoch(node_id).is_some() || node_id == self.controller()
     }
 
     fn endpoint(self, node_id: NodeId) -> Option<NodeEndpoint<'a>> {

@@ -3,7 +3,7 @@
 //! - v1 asks for endpoints of brokers or of controllers (KIP-919); controllers have none that
 //!   clients could use, so those who ask a broker for them are sent away as Kafka does.
 //! - v2 also lists fenced brokers when asked (KIP-1073).
-//! - The controller is this broker: it hands requests on to the active one.
+//! - The controller is this broker: it hands requests on to the active one. A broker that stops names another.
 
 use chronik_model::ErrorCode;
 use chronik_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -58,7 +58,7 @@ fn describe(context: &Context<'_>, body: &DescribeClusterRequest) -> DescribeClu
     DescribeClusterResponse::default()
         .with_error_message(None)
         .with_cluster_id(text(context.identity.cluster_id.as_str()))
-        .with_controller_id(BrokerId(context.identity.node_id.0))
+        .with_controller_id(BrokerId(context.addresses().controller().0))
         .with_brokers(brokers.collect())
         .with_cluster_authorized_operations(operations)
 }

@@ -11,7 +11,7 @@
 //!   the client's listener is LISTENER_NOT_FOUND from v6.
 //! - v5 lists offline replicas; v7 has leader epochs (KIP-320); v8 has
 //!   authorized operations on request (KIP-430), those of the cluster up to v10 only.
-//! - The controller is this broker: it hands requests on to the active one.
+//! - The controller is this broker: it hands requests on to the active one. A broker that stops names another.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -182,7 +182,7 @@ impl Question {
         let response = MetadataResponse::default()
             .with_brokers(broker_list(context))
             .with_cluster_id(Some(text(context.identity.cluster_id.as_str())))
-            .with_controller_id(BrokerId(context.identity.node_id.0))
+            .with_controller_id(BrokerId(context.addresses().controller().0))
             .with_topics(topics)
             .with_cluster_authorized_operations(self.cluster_operations);
         self.reply.encode(&response)

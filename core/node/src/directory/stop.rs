@@ -1,7 +1,7 @@
 //! The order in which a stop goes.
 //!
 //! ```text
-//! hand leadership to other nodes, if there are any
+//! hand leadership to other nodes, if there are any - let clients move there (`farewell.rs`)
 //! - read no more requests - write everything back, while replies still leave - end the frontends
 //! - end the controller  - write back what came in meanwhile                - end the journal
 //! - last checkpoint, which needs no replay, and the marker of a clean stop
@@ -19,6 +19,7 @@ use chronik_storage::recovery::clean_marker;
 
 use super::Directory;
 use super::answers::Answers;
+use super::farewell::Farewell;
 use crate::quorum::QuorumInput;
 use crate::shard::{ShardInput, TrimAnswer};
 use crate::wiring::{Message, Order};
@@ -28,6 +29,8 @@ use crate::wiring::{Message, Order};
 enum Phase {
     /// Clients are still served, and learn of the new leaders.
     HandingOver,
+    /// Clients move to other nodes.
+    Farewell(Farewell),
     /// Everything is written back, while replies still leave.
     Draining(Answers),
     EndingFrontends,
@@ -55,13 +58,17 @@ struct LastCheckpoint {
 pub(super) struct Stop {
     phase: Phase,
     deadline: Mono,
+    frontends: u16,
     /// Not everything will be written back.
     given_up: bool,
 }
 
 impl Stop {
-    /// When waiting for shards ends.
+    /// When waiting for clients or shards ends.
     pub(super) fn deadline(&self) -> Option<Mono> {
+        if let Phase::Farewell(farewell) = &self.phase {
+            return Some(farewell.until);
+        }
         (!self.given_up).then_some(self.deadline)
     }
 
@@ -69,13 +76,13 @@ impl Stop {
     pub(super) const fn has_no_frontends(&self) -> bool {
         !matches!(
             self.phase,
-            Phase::HandingOver | Phase::Draining(_) | Phase::EndingFrontends
+            Phase::HandingOver | Phase::Farewell(_) | Phase::Draining(_) | Phase::EndingFrontends
         )
     }
 }
 
 impl Directory {
-    pub(super) fn begin_stop(&mut self, deadline: Mono, out: &mut Vec<Message>) {
+    pub(super) fn begin_stop(&mut self, deadline: Mono, frontends: u16, out: &mut Vec<Message>) {
         // A second signal changes nothing.
         if self.stop.is_some() {
             return;
@@ -83,6 +90,7 @@ impl Directory {
         self.stop = Some(Stop {
             phase: Phase::HandingOver,
             deadline,
+            frontends,
             given_up: false,
         });
         if self.has_peers && !self.offline {
@@ -92,17 +100,42 @@ impl Directory {
         }
     }
 
+    pub(super) fn begin_farewell(&mut self, now: Now, out: &mut Vec<Message>) {
+        let stop = self.stop.as_mut().expect("a farewell is part of a stop");
+        // The stop may have given up waiting for the hand-over.
+        if matches!(stop.phase, Phase::HandingOver) {
+            let farewell = Farewell::begin(now.mono, stop.deadline, stop.frontends, out);
+            stop.phase = Phase::Farewell(farewell);
+            self.advance_farewell(now, out);
+        }
+    }
+
+    pub(super) fn farewell(&mut self) -> Option<&mut Farewell> {
+        let Phase::Farewell(farewell) = &mut self.stop.as_mut()?.phase else {
+            return None;
+        };
+        Some(farewell)
+    }
+
+    pub(super) fn advance_farewell(&mut self, now: Now, out: &mut Vec<Message>) {
+        if self.farewell().is_some_and(|it| it.advance(now.mono, out)) {
+            self.drain(out);
+        }
+    }
+
     pub(super) fn drain(&mut self, out: &mut Vec<Message>) {
         let stop = self
             .stop
             .as_mut()
             .expect("leadership is handed over in a stop");
-        // The stop has given up waiting for that.
-        if !matches!(stop.phase, Phase::HandingOver) {
+        // The stop is past that already.
+        if !matches!(stop.phase, Phase::HandingOver | Phase::Farewell(_)) {
             return;
         }
+        if !matches!(&stop.phase, Phase::Farewell(farewell) if farewell.dismisses) {
+            out.push(Message::Process(Order::Drain));
+        }
         stop.phase = Phase::Draining(Answers::default());
-        out.push(Message::Process(Order::Drain));
         if self.offline || stop.given_up {
             return self.give_up(out);
         }
@@ -134,6 +167,7 @@ impl Directory {
             }
             // An answer to a trim that was asked for earlier.
             Phase::HandingOver
+            | Phase::Farewell(_)
             | Phase::EndingFrontends
             | Phase::EndingController
             | Phase::EndingJournal(_)
@@ -232,7 +266,7 @@ impl Directory {
         let Some(stop) = &mut self.stop else { return };
         stop.given_up = true;
         match stop.phase {
-            Phase::HandingOver => self.drain(out),
+            Phase::HandingOver | Phase::Farewell(_) => self.drain(out),
             Phase::Draining(_) => {
                 stop.phase = Phase::EndingFrontends;
                 out.push(Message::Process(Order::EndFrontends));

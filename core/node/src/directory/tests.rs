@@ -5,8 +5,8 @@ use chronik_storage::checkpoint::CheckpointPart;
 use chronik_storage::journal::JournalStart;
 use chronik_storage::recovery::first_checkpoint;
 
-use super::{Directory, DirectoryInput};
-use crate::messages::ShardId;
+use super::{Clients, Directory, DirectoryInput};
+use crate::messages::{FrontendId, ShardId};
 use crate::shard::TrimAnswer;
 use crate::wiring::{Message, Order};
 
@@ -51,6 +51,8 @@ fn word(message: &Message) -> String {
     };
     if let Message::Shard(shard, input) = message {
         format!("{}-{}", name(input), shard.0)
+    } else if let Message::Frontend(frontend, input) = message {
+        format!("{}-{}", name(input), frontend.0)
     } else if let Message::Process(Order::Write(write)) = message {
         let kind = if write.marker.is_some() {
             "last"
@@ -86,6 +88,7 @@ fn answer(shard: u16, clean: bool) -> DirectoryInput {
 fn stop(deadline_ms: i64) -> DirectoryInput {
     DirectoryInput::Stop {
         deadline: Mono(0).plus_ms(deadline_ms),
+        frontends: 2,
     }
 }
 
@@ -234,4 +237,46 @@ fn a_checkpoint_from_before_a_failure_holds_and_one_that_fails_is_not_tried_agai
         assert_eq!(story.tell(DirectoryInput::Written(result)), then);
         assert_eq!(story.pass(60_000), "");
     }
+}
+
+fn lingering(deadline_ms: i64) -> Story {
+    let mut story = Story::new();
+    story.directory.has_peers = true;
+    assert_eq!(story.tell(stop(deadline_ms)), "Quorum");
+    assert_eq!(story.tell(DirectoryInput::HandedOver), "Linger-0 Linger-1");
+    story
+}
+
+#[test]
+fn a_node_answers_until_the_clients_of_all_frontends_are_quiet_at_once() {
+    let mut story = lingering(30_000);
+    for (frontend, clients, expected) in [
+        (0, Clients::Quiet, ""),
+        (0, Clients::Asking, ""),
+        (1, Clients::Quiet, ""),
+        (0, Clients::Quiet, "Drain Dismiss-0 Dismiss-1"),
+        (1, Clients::Dismissed, ""),
+        (0, Clients::Dismissed, "Flush-0 Flush-1"),
+    ] {
+        let report = DirectoryInput::Clients(FrontendId(frontend), clients);
+        assert_eq!(story.tell(report), expected);
+    }
+    assert_eq!(story.tell(DirectoryInput::Deserted), "");
+}
+
+#[test]
+fn clients_delay_a_stop_for_seconds_and_for_half_of_its_time_at_most() {
+    for (deadline_ms, linger_ms, dismissal_ms) in [(30_000, 3_000, 2_000), (400, 100, 100)] {
+        let mut story = lingering(deadline_ms);
+        assert_eq!(story.directory.deadline(), Some(Mono(0).plus_ms(linger_ms)));
+        assert_eq!(story.pass(linger_ms), "Drain Dismiss-0 Dismiss-1");
+        assert_eq!(story.pass(dismissal_ms - 1), "");
+        assert_eq!(story.pass(1), "Flush-0 Flush-1");
+    }
+}
+
+#[test]
+fn clients_are_not_waited_for_when_the_other_nodes_stop_too() {
+    let told = lingering(30_000).tell(DirectoryInput::Deserted);
+    assert_eq!(told, "Drain Flush-0 Flush-1");
 }

@@ -19,6 +19,8 @@ const MAX_READY_BYTES: usize = 64 << 10;
 pub(crate) struct Connection {
     pub(super) id: ConnectionId,
     pub(super) client: Arc<Client>,
+    /// Another node has fetched on it. Clients may use the same listener.
+    pub(super) is_of_node: bool,
     /// A request waits for the controller: later ones go to the backlog.
     pub(super) barrier: bool,
     /// Frames that arrived behind a barrier.
@@ -40,6 +42,7 @@ impl Connection {
         Self {
             id,
             client,
+            is_of_node: false,
             barrier: false,
             backlog: VecDeque::new(),
             produce_timer: None,
@@ -128,6 +131,11 @@ impl Connection {
             | Slot::Controller(_)
             | Slot::ProducerId(_) => None,
         }
+    }
+
+    /// Whether every request is answered.
+    pub(super) fn is_idle(&self) -> bool {
+        self.slots.is_empty() && self.backlog.is_empty()
     }
 
     pub(super) fn accepts(&mut self, limit: usize) -> bool {

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use chronik_controller::Cause;
 use chronik_model::{Mono, NodeId, Now};
 
 use super::Frontend;
@@ -13,6 +14,8 @@ use crate::view::ClusterView;
 
 /// librdkafka looks for lost leaders once a second.
 const LISTED_MS: i64 = 1_500;
+/// A broker that stops is to be gone from the list while it still answers (`farewell.rs`).
+const LISTED_IN_STOP_MS: i64 = 500;
 
 /// The brokers that one view has fenced.
 #[derive(Debug)]
@@ -29,7 +32,15 @@ impl Frontend {
             .filter(|id| next.image.live_epoch(*id).is_none())
             .collect();
         if !brokers.is_empty() {
-            let until = now.mono.plus_ms(LISTED_MS);
+            let mut causes = brokers
+                .iter()
+                .filter_map(|id| next.image.broker(*id)?.fenced);
+            let is_stop = causes.all(|cause| cause == Cause::Shutdown);
+            let until = now.mono.plus_ms(if is_stop {
+                LISTED_IN_STOP_MS
+            } else {
+                LISTED_MS
+            });
             let departed = Arc::new(Departed { brokers, until });
             for connection in self.connections.iter_mut().flatten() {
                 connection.departed = Some(Arc::clone(&departed));

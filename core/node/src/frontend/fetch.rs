@@ -193,6 +193,9 @@ impl Frontend {
     /// A follower sends a second Fetch when its partitions have changed. The first one stops waiting, or a new leader would
     /// hear of its follower half a second late.
     fn end_last_fetch(&mut self, now: Now, id: ConnectionId) {
+        if let Some(connection) = self.connection(id) {
+            connection.is_of_node = true;
+        }
         let next = self.next_ticket(id);
         let ticket = Ticket {
             request: next.request.saturating_sub(1),

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use chronik_controller::ControllerReply;
 use chronik_model::{ErrorCode, NodeId, Offset};
 
+use crate::directory::DirectoryInput;
 use crate::loggers::{LoggerChange, Loggers};
 use crate::messages::{Client, ConnectionId, Pieces, ShardId, ShardReply, ShardRequest, Ticket};
 use crate::quorum::QuorumInput;
@@ -33,6 +34,10 @@ pub enum FrontendInput {
     Suspect(NodeId),
     /// New levels of the log.
     Loggers(Arc<Loggers>),
+    /// The node stops, and leads nothing any more. [`DirectoryInput::Clients`] follows, now and with every change.
+    Linger,
+    /// Connections of clients are to be closed, each when its requests are answered.
+    Dismiss,
     /// A deadline passed.
     Tick,
 }
@@ -50,6 +55,8 @@ pub enum FrontendOutput {
     Shard(ShardId, ShardRequest),
     /// Ask the controller.
     Quorum(QuorumInput),
+    /// Tell the machine of the data directory.
+    Directory(DirectoryInput),
     /// Change levels of the log, and tell every frontend.
     Loggers(Vec<LoggerChange>),
     /// Ask how large the volume of the data directory is. The answer comes like one of a partition.
@@ -82,6 +89,9 @@ pub enum CloseReason {
     /// A produce with acks=0 failed; closing is the only way to say so.
     #[error("a produce request with acks=0 failed: {0}")]
     UnacknowledgedFailure(ErrorCode),
+    /// Every request of the connection is answered.
+    #[error("this node stops")]
+    Stop,
 }
 
 /// What one request did, for metrics.

@@ -24,6 +24,8 @@ pub(super) struct Member {
     pub(super) next_tick: Mono,
     /// Set while a stop waits for others to take over.
     hand_over_by: Option<Mono>,
+    /// Set behind that, while there are other nodes that clients can move to.
+    lingers: bool,
     /// The last controller that the operator was told of, and its term.
     announced: Option<(NodeId, u64)>,
     /// The last unknown directory that each node came with.
@@ -36,6 +38,7 @@ impl Member {
             session: Session::default(),
             next_tick: now.plus_ms(TICK_MS),
             hand_over_by: None,
+            lingers: false,
             announced: None,
             strangers: BTreeMap::new(),
         }
@@ -136,21 +139,27 @@ impl Quorum {
         }
     }
 
-    /// The partitions go first, then Raft's leadership. A stuck journal can commit nothing, so there Raft goes at once.
+    /// The partitions go first, then the answers to open requests, then Raft's leadership. A stuck journal
+    /// can commit nothing, so there Raft goes at once.
     fn hand_over(&mut self, now: Now, cause: Cause, out: &mut Vec<Message>) {
+        // Answers of this step no longer count as open.
+        self.emit(out);
         let is_live = self.published.as_ref().is_some_and(|view| view.is_live());
         let owes_raft =
             self.leader() == Some(self.node_id) && self.controller.successors().next().is_some();
-        if owes_raft && (!is_live || cause == Cause::Stuck) {
+        if owes_raft && ((!is_live && self.asked.is_empty()) || cause == Cause::Stuck) {
             self.tell(now, ControllerInput::HandOver);
         }
-        let is_done = !(is_live || owes_raft) || self.controller.lacks_majority();
-        if self
-            .member()
-            .hand_over_by
-            .take_if(|by| is_done || *by <= now.mono)
-            .is_some()
-        {
+        let is_done =
+            !(is_live || owes_raft || self.owes_nodes()) || self.controller.lacks_majority();
+        let has_heirs =
+            self.controller.successors().next().is_some() && !self.controller.lacks_majority();
+        let member = self.member();
+        let ended = member.hand_over_by.take_if(|by| is_done || *by <= now.mono);
+        member.lingers |= ended.is_some();
+        if !has_heirs && std::mem::take(&mut member.lingers) {
+            out.push(Message::Directory(DirectoryInput::Deserted));
+        } else if ended.is_some() {
             out.push(Message::Directory(DirectoryInput::HandedOver));
         }
     }

@@ -213,7 +213,11 @@ impl Process {
     fn stop(&mut self) {
         tracing::info!("stopping");
         let deadline = self.hub.clock.mono() + self.shutdown_timeout;
-        self.step(DirectoryInput::Stop { deadline });
+        let frontends = u16::try_from(self.loops_left).expect("each loop has a frontend id");
+        self.step(DirectoryInput::Stop {
+            deadline,
+            frontends,
+        });
     }
 
     fn obey(&mut self, order: Order) {

@@ -283,6 +283,7 @@ impl Node {
             FrontendOutput::Quorum(input) => self.queue.push_back(Message::Quorum(input)),
             // Nothing is logged here.
             FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
+            FrontendOutput::Directory(_) => unreachable!("nobody asks for a stop"),
             FrontendOutput::Volume(ticket) => {
                 let answer = PartitionAnswer::Failed(ErrorCode::KafkaStorageError);
                 let reply = ShardReply::Partition { ticket, answer };

@@ -39,7 +39,11 @@ impl Node {
     pub(super) fn begin_stop(&mut self, stage: &mut Stage, moment: &Moment) {
         self.ending = Ending::Asked;
         let deadline = moment.now.mono.plus_ms(STOP_MS);
-        self.step_directory(stage, moment, DirectoryInput::Stop { deadline });
+        let stop = DirectoryInput::Stop {
+            deadline,
+            frontends: self.frontend_count,
+        };
+        self.step_directory(stage, moment, stop);
     }
 
     pub(super) fn obey(&mut self, stage: &mut Stage, moment: &Moment, order: Order) {

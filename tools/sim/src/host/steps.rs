@@ -218,6 +218,9 @@ impl Node {
             FrontendOutput::Quorum(input) => {
                 self.tell_quorum(stage, moment, From::Frontend(frontend), input);
             }
+            FrontendOutput::Directory(input) => {
+                self.tell_directory(stage, moment, From::Frontend(frontend), input);
+            }
             // Nothing is logged here.
             FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
             FrontendOutput::Volume(ticket) => {

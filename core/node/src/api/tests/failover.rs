@@ -40,7 +40,7 @@ impl Cluster {
         self.wish(2, BrokerWish::Fence(Cause::Shutdown));
     }
 
-    fn wish(&mut self, id: i32, wish: BrokerWish) {
+    pub(super) fn wish(&mut self, id: i32, wish: BrokerWish) {
         self.tell(ControllerInput::Heartbeat(Heartbeat {
             node_id: NodeId(id),
             broker_epoch: self.view.image.broker(NodeId(id)).unwrap().epoch,

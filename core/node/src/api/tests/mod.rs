@@ -4,6 +4,7 @@ mod configs;
 mod coordinator;
 mod describing;
 mod failover;
+mod farewell;
 mod groups;
 mod listeners;
 mod offsets;

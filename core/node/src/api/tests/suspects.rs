@@ -1,11 +1,12 @@
 //! Metadata requests that come while another broker may just have died.
 
+use chronik_controller::{BrokerWish, Cause};
 use chronik_model::Mono;
 
 use super::*;
 use crate::{ConnectionId, Frontend, FrontendConfig, FrontendId, FrontendInput, FrontendOutput};
 
-const CONNECTION: ConnectionId = ConnectionId {
+pub(super) const CONNECTION: ConnectionId = ConnectionId {
     index: 0,
     generation: 1,
 };
@@ -24,7 +25,7 @@ fn replies(frontend: &mut Frontend, at_ms: i64, input: FrontendInput) -> usize {
 }
 
 /// Metadata v1 without topics.
-fn metadata() -> FrontendInput {
+pub(super) fn metadata() -> FrontendInput {
     FrontendInput::Frame(
         CONNECTION,
         Bytes::from_static(&[0, 3, 0, 1, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0]),
@@ -32,7 +33,7 @@ fn metadata() -> FrontendInput {
 }
 
 /// A frontend that suspects broker 2, and holds two requests.
-fn holding(cluster: &Cluster) -> Frontend {
+pub(super) fn holding(cluster: &Cluster) -> Frontend {
     let config = FrontendConfig {
         id: FrontendId(0),
         shard_count: 1,
@@ -81,12 +82,17 @@ fn metadata_waits_for_half_a_second_at_most() {
 
 #[test]
 fn open_connections_are_told_of_a_fenced_broker_for_a_moment() {
+    check_listed(Cause::Refused, 1_500);
+    check_listed(Cause::Shutdown, 500);
+}
+
+fn check_listed(cause: Cause, for_ms: i64) {
     let mut cluster = Cluster::with_failover();
     let mut frontend = holding(&cluster);
-    cluster.stop_broker_2();
+    cluster.wish(2, BrokerWish::Fence(cause));
     let view = FrontendInput::View(Arc::clone(&cluster.view));
     assert_eq!(replies(&mut frontend, 0, view), 2);
-    for (at_ms, is_listed) in [(1_499, true), (1_500, false)] {
+    for (at_ms, is_listed) in [(for_ms - 1, true), (for_ms, false)] {
         let now = Now {
             mono: Mono(0).plus_ms(at_ms),
             wall_ms: 0,

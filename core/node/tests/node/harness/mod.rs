@@ -544,6 +544,7 @@ impl Sim {
             }
             // Nothing is logged here.
             FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
+            FrontendOutput::Directory(_) => unreachable!("nobody asks for a stop"),
             FrontendOutput::Volume(ticket) => {
                 let answer = PartitionAnswer::Volume(VOLUME);
                 let reply = ShardReply::Partition { ticket, answer };

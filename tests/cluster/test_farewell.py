@@ -1,0 +1,84 @@
+"""A node that stops answers what it has taken, and no admin request fails or is carried out twice."""
+
+import itertools
+import struct
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from clusters import METADATA, Cluster
+from nodes import PATIENCE_S, Node
+
+from clients import wire
+from clients.deadline import wait_until
+
+pytestmark = pytest.mark.chronik_only
+
+CREATE_TOPICS = 19
+# A busy machine may depose a controller, or outlast the seconds of a stop. One undisturbed stop is enough.
+ATTEMPTS = 5
+
+
+def metadata(connection: wire.Connection, with_topics: bool = False) -> tuple[set[int], int, set[str]]:
+    """Brokers, controller and topics."""
+    connection.send(wire.METADATA, 1, 1, struct.pack(">i", -1 if with_topics else 0))
+    brokers, controller, topics = wire.decode(METADATA, connection.receive()[1])
+    return {one[0] for one in brokers}, controller, {one[1] for one in topics}
+
+
+class Creator:
+    """Creates topics through one node, until its connection ends."""
+
+    def __init__(self, node: Node, prefix: str):
+        self.node, self.prefix = node, f"{prefix}-"
+        self.codes: dict[str, int] = {}
+        # The node has created a topic after it was gone from its own Metadata.
+        self.has_lingered = False
+
+    def run(self, enough: threading.Event) -> None:
+        with wire.Connection(self.node.port, PATIENCE_S) as connection:
+            try:
+                while not enough.is_set():
+                    brokers, controller, _ = metadata(connection)
+                    assert controller in brokers
+                    topic = f"{self.prefix}{len(self.codes)}"
+                    body = struct.pack(">i", 1) + wire.string(topic) + struct.pack(">ihiii", 1, 1, 0, 0, 30_000)
+                    connection.send(CREATE_TOPICS, 2, 2, body + b"\0")
+                    _, ((_, self.codes[topic], _),) = wire.decode(["i", ["s", "h", "s"]], connection.receive()[1])
+                    self.has_lingered |= self.node.node_id not in brokers
+                    # The hand-over is long past by then, and thousands of topics would only take time.
+                    enough.wait(0.05 if len(self.codes) > 40 else 0)
+            except ConnectionError:
+                return
+
+
+def troubles_of_a_stop(cluster: Cluster, attempt: int) -> list[str]:
+    cluster.start()
+    stopping = cluster.controller()
+    pairs = itertools.product(cluster.nodes, "ab")
+    creators = [Creator(node, f"{attempt}-{node.node_id}{letter}") for node, letter in pairs]
+    enough = threading.Event()
+    with ThreadPoolExecutor(len(creators)) as threads:
+        runs = [threads.submit(one.run, enough) for one in creators]
+        try:
+            wait_until("the first topics", PATIENCE_S, lambda: all(one.codes for one in creators))
+            stopping.stop()
+        finally:
+            enough.set()
+    for run in runs:
+        run.result()
+    codes = {topic: code for one in creators for topic, code in one.codes.items()}
+    with wire.Connection(cluster.controller().port, PATIENCE_S) as connection:
+        there = {topic for topic in metadata(connection, with_topics=True)[2] if topic.startswith(f"{attempt}-")}
+    troubles = [f"{topic}: error {code}" for topic, code in codes.items() if code]
+    troubles += [f"{topic}: created or answered, but not both" for topic in there ^ codes.keys()]
+    return troubles + ([] if any(one.has_lingered for one in creators) else ["the node did not linger"])
+
+
+def test_topics_are_created_through_every_node_while_the_controller_stops(cluster: Cluster):
+    for attempt in range(ATTEMPTS):
+        troubles = troubles_of_a_stop(cluster, attempt)
+        if not troubles:
+            return
+        print(f"attempt {attempt}: {troubles}")
+    pytest.fail(f"each of {ATTEMPTS} stops had trouble")
