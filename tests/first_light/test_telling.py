@@ -45,6 +45,14 @@ def test_other_protocols_on_the_kafka_port_are_named(new_broker, greeting: bytes
     assert address in line
 
 
+@pytest.mark.parametrize("level", ["info", "debug"])
+def test_requests_are_logged_at_level_debug_only(new_broker, level: str):
+    broker = new_broker(properties={"log.level": f"info,chronik_server::event_loop={level}"})
+    broker.start()
+    broker.stop()
+    assert ('"api":"ApiVersions"' in broker.stderr()) == (level == "debug")
+
+
 def test_a_transactional_producer_learns_why_it_is_refused(new_broker):
     broker = new_broker()
     broker.start()

@@ -48,8 +48,8 @@ pub use peers::{
 };
 pub use quorum::{Quorum, QuorumInput, SnapshotWritten};
 pub use shard::{
-    Ahead, GroupCursor, PartitionStatus, Shard, ShardConfig, ShardInput, ShardOutputs, Traffic,
-    TrimAnswer,
+    Ahead, GroupCursor, PartitionStatus, Shard, ShardConfig, ShardGauges, ShardInput, ShardOutputs,
+    Traffic, TrimAnswer,
 };
 pub use start::{Start, StartError, Started, seed};
 pub use view::{ClusterView, Identity, ViewBuilder};

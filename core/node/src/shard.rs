@@ -5,6 +5,7 @@ mod damage;
 mod disk;
 mod fetch;
 mod following;
+mod gauges;
 mod leading;
 mod maintenance;
 mod metadata;
@@ -46,6 +47,8 @@ pub use coordinators::{Ahead, GroupCursor};
 use damage::Damage;
 use fetch::{ColdReads, Watches};
 use following::Following;
+use gauges::ForScrapes;
+pub use gauges::ShardGauges;
 use leading::Leading;
 use metadata::OpenLog;
 use operations::Lookups;
@@ -194,6 +197,7 @@ pub struct Shard {
     next_control: u64,
     /// How often frontends have asked.
     asked: u64,
+    for_scrapes: ForScrapes,
     metadata: Option<LogSlot>,
     /// The snapshot of the metadata that is on its way to disk.
     snapshot: Option<SnapshotId>,
@@ -274,6 +278,7 @@ impl Shard {
             controls: FxHashMap::default(),
             next_control: 0,
             asked: 0,
+            for_scrapes: ForScrapes::default(),
             metadata,
             snapshot: None,
             installing: VecDeque::new(),

@@ -1,6 +1,17 @@
 //! What a leader knows of one follower in its epoch.
 
+use std::time::Duration;
+
 use chronik_model::{BrokerEpoch, Mono, NodeId, Offset};
+
+/// How far a follower is behind its leader.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Backlog {
+    /// Records that it lacks; 0 before its first Fetch.
+    pub records: u64,
+    /// Since it was known to have everything; zero while it has.
+    pub time: Duration,
+}
 
 /// Another replica, as the metadata describes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

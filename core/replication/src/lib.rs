@@ -7,5 +7,5 @@ mod replica;
 #[cfg(test)]
 mod tests;
 
-pub use follower::{Member, Position};
+pub use follower::{Backlog, Member, Position};
 pub use replica::{Membership, Proposal, Replica};

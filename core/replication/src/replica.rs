@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chronik_model::{BrokerEpoch, LeaderEpoch, Mono, NodeId, Offset, mutant};
 
-use crate::follower::{Follower, Member, Position};
+use crate::follower::{Backlog, Follower, Member, Position};
 
 /// A follower outside the ISR holds the high watermark back only while it lags by less than this.
 const JOINING_LAG: Duration = Duration::from_millis(250);
@@ -215,6 +215,24 @@ impl Replica {
             partition_epoch: self.partition_epoch,
             followers: followers.collect(),
         }))
+    }
+
+    /// How far each follower is behind a leader that could give records up to `leader_end`.
+    pub fn backlogs(
+        &self,
+        now: Mono,
+        leader_end: Offset,
+    ) -> impl Iterator<Item = (NodeId, Backlog)> {
+        self.followers.iter().map(move |follower| {
+            let backlog = match follower.position.map(|it| leader_end.since(it.end)) {
+                Some(..=0) => Backlog::default(),
+                lacking => Backlog {
+                    records: lacking.map_or(0, i64::unsigned_abs),
+                    time: now.since(follower.caught_up_at),
+                },
+            };
+            (follower.member.node_id, backlog)
+        })
     }
 
     /// The followers that are in the ISR, or may be by now.

@@ -34,7 +34,7 @@ pub(crate) struct Banner<'a> {
 
 impl Banner<'_> {
     /// Tells that the server is ready: people get the banner on stderr, machines one event.
-    /// Afterwards comes the line that test harnesses made for Kafka wait for.
+    /// Afterwards come the lines that test harnesses made for Kafka wait for.
     pub(crate) fn announce(&self, to_people: bool) {
         if to_people {
             // Nobody may be reading stderr; that is no reason not to serve.
@@ -52,6 +52,10 @@ impl Banner<'_> {
             );
         }
         tracing::info!("{}", Reach(self.listeners));
+        tracing::info!(
+            "[BrokerLifecycleManager id={}] Transitioning from RECOVERY to RUNNING",
+            self.node_id.0
+        );
         tracing::info!("[KafkaRaftServer nodeId={}] {STARTED}", self.node_id.0);
     }
 }

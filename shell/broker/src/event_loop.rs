@@ -8,6 +8,7 @@ mod connection;
 mod memory;
 pub(crate) mod output;
 pub(crate) mod receive;
+mod requests;
 mod shards;
 
 use std::collections::VecDeque;
@@ -377,6 +378,7 @@ impl EventLoop {
                 Ok(Some(frame)) => {
                     let lease = connection.lease.take();
                     self.count(&frame);
+                    requests::trace(id, &frame);
                     let frame = self.unshare(id, frame, lease);
                     self.step(now, FrontendInput::Frame(id, frame));
                     // One read can bring thousands of requests, with replies of megabytes.

@@ -550,6 +550,7 @@ impl Hub {
     pub(crate) fn start_quorum(&self, quorum: Quorum, messages: Vec<Message>) {
         let mut place = lock(&self.quorum);
         self.note_deadline_of(&quorum);
+        self.cluster.stepped(self.clock.mono(), &quorum, &messages);
         *place = Some(quorum);
         self.carry(messages);
         drop(place);
@@ -580,7 +581,9 @@ impl Hub {
             let next = || lock(&self.for_quorum).pop_front();
             while let Some(input) = next() {
                 let mut messages = Vec::new();
-                quorum.step(self.clock.now(), input, &mut messages);
+                let now = self.clock.now();
+                quorum.step(now, input, &mut messages);
+                self.cluster.stepped(now.mono, quorum, &messages);
                 self.note_deadline_of(quorum);
                 self.carry(messages);
             }

@@ -7,6 +7,7 @@ mod health;
 mod listeners;
 mod open_files;
 mod process;
+mod service;
 mod startup;
 
 use std::fmt;
@@ -78,6 +79,7 @@ pub(crate) fn run(flags: &ServerFlags) -> ExitCode {
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
+    service::notify(service::STARTING);
     match serve(config, started, to_people) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
@@ -103,6 +105,7 @@ fn serve(mut config: ServerConfig, started: Instant, to_people: bool) -> Result<
     let shutdown_timeout = config.shutdown_timeout;
     let on_stop = move |_signal| {
         process::end_at_last(shutdown_timeout);
+        service::notify(service::STOPPING);
         drop(events_in.send(HubEvent::Stop));
     };
     signals::on_stop(on_stop).map_err(|error| Failure::new(Failure::RUNTIME, error.to_string()))?;
@@ -138,5 +141,6 @@ impl Running {
             ready_after: started.elapsed(),
         };
         banner.announce(to_people);
+        service::notify(service::SERVING);
     }
 }

@@ -102,6 +102,8 @@ impl Shard {
             assert_eq!(led.partition, partition, "a slot stays with its partition");
             self.leading.replicated -= usize::from(led.replica.has_followers());
             led.refuse_waiting(error, out);
+            self.for_scrapes
+                .keep_traffic(partition.topic_id, led.traffic);
             out.replies.extend(
                 self.watches
                     .fire(partition)

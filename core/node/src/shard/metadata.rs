@@ -57,6 +57,9 @@ impl Shard {
         for partition in gone {
             self.drop_replica(partition, out);
         }
+        if delta.reset || !delta.topics_deleted.is_empty() {
+            self.for_scrapes.forget_deleted(&view);
+        }
         let all_configs = delta.reset || !delta.broker_configs_changed.is_empty();
         for partition in affected(&view, delta) {
             let is_reconfigured =

@@ -134,8 +134,6 @@ pub struct PartitionStatus {
     pub segments: usize,
     /// Whether it can not be read or written any more.
     pub failed: bool,
-    /// What went in and out.
-    pub traffic: Traffic,
 }
 
 impl Shard {
@@ -268,10 +266,6 @@ impl Shard {
                 bytes: log.segments.iter().map(|segment| segment.bytes).sum(),
                 segments: log.segments.len(),
                 failed: log.failed.is_some(),
-                traffic: self
-                    .partition_of(open.slot)
-                    .map(|led| led.traffic)
-                    .unwrap_or_default(),
             }
         });
         rows.collect()

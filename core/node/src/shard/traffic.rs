@@ -7,7 +7,7 @@ use super::Shard;
 use super::partition::Partition;
 use crate::messages::{FetchedPart, Noted, NotedTraffic};
 
-/// What went in and out of a partition since this broker hosts it. Requests are counted once for each
+/// What went in and out of a partition in one leader epoch, or of a topic. Requests are counted once for each
 /// partition that they name, as Kafka does.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Traffic {

@@ -39,6 +39,7 @@ impl Control {
         to_apply: Sender<Message>,
     ) -> Self {
         let hub = Arc::clone(&links.hub);
+        hub.cluster.stepped(hub.clock.mono(), &quorum, &first);
         let mut control = Self {
             next_report: Some(hub.clock.mono() + FIRST_REPORT),
             hub,
@@ -81,7 +82,9 @@ impl Control {
 
     fn step(&mut self, input: QuorumInput) {
         let mut messages = Vec::new();
-        self.quorum.step(self.hub.clock.now(), input, &mut messages);
+        let now = self.hub.clock.now();
+        self.quorum.step(now, input, &mut messages);
+        self.hub.cluster.stepped(now.mono, &self.quorum, &messages);
         self.links.outbox.extend(messages);
     }
 

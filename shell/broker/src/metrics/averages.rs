@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chronik_model::Mono;
 
-use super::histogram::to_f64;
+use super::histogram::{HistogramSnapshot, to_f64};
 
 /// An average covers at least this time, and at most one interval of the scraper more.
 const WINDOW: Duration = Duration::from_secs(30);
@@ -26,6 +26,9 @@ pub(super) struct Counted {
 pub(super) struct Averages {
     newer: Counted,
     older: Counted,
+    /// The latencies of produces at the same two scrapes.
+    newer_produces: Option<HistogramSnapshot>,
+    older_produces: Option<HistogramSnapshot>,
 }
 
 /// The averages of a scrape.
@@ -38,6 +41,16 @@ pub(super) struct Average {
 }
 
 impl Averages {
+    /// Those of `all` produces that fall into the window. [`Averages::take`] follows, and moves the window on.
+    pub(super) fn recent(&mut self, now: Mono, all: HistogramSnapshot) -> HistogramSnapshot {
+        if now.since(self.newer.at) >= WINDOW {
+            self.older_produces = self.newer_produces.replace(all.clone());
+        }
+        self.older_produces
+            .iter()
+            .fold(all, HistogramSnapshot::since)
+    }
+
     pub(super) fn take(&mut self, now: Counted, loops: usize) -> Average {
         if now.at.since(self.newer.at) >= WINDOW {
             self.older = std::mem::replace(&mut self.newer, now);
@@ -64,6 +77,28 @@ fn share(part: f64, whole: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metrics::histogram::Histogram;
+
+    #[test]
+    fn quantiles_forget_what_is_before_the_window() {
+        let (mut averages, all) = (Averages::default(), Histogram::new(&[10, 20]));
+        let mut median = |second: u64, values: &[u64]| {
+            values.iter().for_each(|value| all.observe(*value));
+            let at = Mono(second * 1_000_000_000);
+            let recent = averages.recent(at, all.snapshot());
+            averages.take(
+                Counted {
+                    at,
+                    ..Counted::default()
+                },
+                1,
+            );
+            recent.quantile(0.5, 1.0)
+        };
+        assert_eq!(median(30, &[99, 99, 99]), 20.0);
+        assert_eq!(median(60, &[12, 13]), 15.0);
+        assert_eq!(median(90, &[]), 0.0);
+    }
 
     #[test]
     fn averages_cover_at_least_half_a_minute() {

@@ -2,10 +2,11 @@
 
 use std::sync::Mutex;
 
-use chronik_model::{NodeId, PartitionIndex, TopicName};
-use chronik_node::{Cause, ClusterView, MetadataDelta};
+use chronik_model::{Mono, NodeId, PartitionIndex, TopicName};
+use chronik_node::{Cause, ClusterView, Message, MetadataDelta, Quorum};
 
 use super::histogram::Counter;
+use super::raft::RaftWatch;
 use crate::hub::lock;
 
 /// The replicas of a partition that this node leads. Only leaders report them, so sums over all nodes are right.
@@ -102,10 +103,16 @@ pub(crate) struct PartitionChanges {
 #[derive(Debug, Default)]
 pub(crate) struct ClusterCounters {
     pub(crate) quorum: Mutex<QuorumSample>,
+    pub(crate) raft: Mutex<RaftWatch>,
     pub(crate) changes: Mutex<PartitionChanges>,
 }
 
 impl ClusterCounters {
+    /// The quorum has made these messages in a step that began at `now`.
+    pub(crate) fn stepped(&self, now: Mono, quorum: &Quorum, messages: &[Message]) {
+        lock(&self.raft).note(now, quorum.deciding_term().is_some(), messages);
+    }
+
     /// Counts what has changed between two views that follow each other.
     pub(crate) fn count(&self, before: &ClusterView, after: &ClusterView, delta: &MetadataDelta) {
         // A start replays what earlier processes have counted.

@@ -105,7 +105,7 @@ impl Read {
     }
 }
 
-fn labels(one: &PartitionSample) -> [Label<'_>; 2] {
+pub(super) fn labels(one: &PartitionSample) -> [Label<'_>; 2] {
     [one.topic.as_str().into(), one.partition.0.into()]
 }
 

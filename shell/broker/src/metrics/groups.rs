@@ -29,10 +29,17 @@ pub(crate) struct GroupOffset {
     pub(crate) partition: i32,
     /// Next offset to consume.
     pub(crate) offset: i64,
+    /// `None` if this node has no replica of the partition.
+    pub(crate) lag: Option<GroupLag>,
+}
+
+/// What is ahead of a committed offset.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct GroupLag {
     /// Records from there to the high watermark.
-    pub(crate) lag_records: u64,
-    /// At least so long ago the first of them was made, in ms; 0 where none is left.
-    pub(crate) lag_ms: u64,
+    pub(crate) records: u64,
+    /// At least so long ago the first of them was made; 0 where none is left.
+    pub(crate) ms: u64,
 }
 
 /// Where groups are counted. Asked by the HTTP thread, once per scrape; it may take locks that the
@@ -56,9 +63,8 @@ struct Summed {
 #[derive(Debug, Default)]
 struct TopicSum {
     offset: i64,
-    lag_records: u64,
-    /// Of the partition that is furthest behind.
-    lag_ms: u64,
+    /// The time is that of the partition that is furthest behind.
+    lag: Option<GroupLag>,
 }
 
 impl Groups {
@@ -82,42 +88,46 @@ impl Groups {
     }
 
     pub(super) fn topic_lag_records(&self, out: &mut Series<'_>) {
-        self.put_topics(out, |sum| sum.lag_records.into());
+        self.put_topics(out, |sum| Some(sum.lag?.records.into()));
     }
 
     pub(super) fn topic_lag_seconds(&self, out: &mut Series<'_>) {
-        self.put_topics(out, |sum| seconds(sum.lag_ms).into());
+        self.put_topics(out, |sum| Some(seconds(sum.lag?.ms).into()));
     }
 
     pub(super) fn topic_offsets(&self, out: &mut Series<'_>) {
-        self.put_topics(out, |sum| sum.offset.into());
+        self.put_topics(out, |sum| Some(sum.offset.into()));
     }
 
     pub(super) fn lag_records(&self, out: &mut Series<'_>) {
-        self.put_partitions(out, |one| one.lag_records.into());
+        self.put_partitions(out, |one| Some(one.lag?.records.into()));
     }
 
     pub(super) fn lag_seconds(&self, out: &mut Series<'_>) {
-        self.put_partitions(out, |one| seconds(one.lag_ms).into());
+        self.put_partitions(out, |one| Some(seconds(one.lag?.ms).into()));
     }
 
     pub(super) fn offsets(&self, out: &mut Series<'_>) {
-        self.put_partitions(out, |one| one.offset.into());
+        self.put_partitions(out, |one| Some(one.offset.into()));
     }
 
-    fn put_topics(&self, out: &mut Series<'_>, value: fn(&TopicSum) -> Number) {
+    fn put_topics(&self, out: &mut Series<'_>, value: fn(&TopicSum) -> Option<Number>) {
         for Summed { sample, topics } in &self.0 {
             for (topic, sum) in topics {
-                out.put(&[(&*sample.group).into(), (&**topic).into()], value(sum));
+                if let Some(value) = value(sum) {
+                    out.put(&[(&*sample.group).into(), (&**topic).into()], value);
+                }
             }
         }
     }
 
-    fn put_partitions(&self, out: &mut Series<'_>, value: fn(&GroupOffset) -> Number) {
+    fn put_partitions(&self, out: &mut Series<'_>, value: fn(&GroupOffset) -> Option<Number>) {
         for Summed { sample, .. } in &self.0 {
             for one in &sample.offsets {
                 let (group, topic) = ((&*sample.group).into(), (&*one.topic).into());
-                out.put(&[group, topic, one.partition.into()], value(one));
+                if let Some(value) = value(one) {
+                    out.put(&[group, topic, one.partition.into()], value);
+                }
             }
         }
     }
@@ -129,8 +139,11 @@ impl Summed {
         for one in &sample.offsets {
             let sum = topics.entry(Arc::clone(&one.topic)).or_default();
             sum.offset = sum.offset.saturating_add(one.offset);
-            sum.lag_records = sum.lag_records.saturating_add(one.lag_records);
-            sum.lag_ms = sum.lag_ms.max(one.lag_ms);
+            if let Some(lag) = one.lag {
+                let all = sum.lag.get_or_insert_default();
+                all.records = all.records.saturating_add(lag.records);
+                all.ms = all.ms.max(lag.ms);
+            }
         }
         Self { topics, sample }
     }

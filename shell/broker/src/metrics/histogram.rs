@@ -84,6 +84,29 @@ impl HistogramSnapshot {
         self
     }
 
+    /// The values that were counted after `earlier`.
+    pub(crate) fn since(mut self, earlier: &Self) -> Self {
+        for (count, before) in self.counts.iter_mut().zip(&earlier.counts) {
+            *count = count.wrapping_sub(*before);
+        }
+        self.sum = self.sum.wrapping_sub(earlier.sum);
+        self
+    }
+
+    /// The value that `share` of all are not above, divided by `scale`; 0 without values. As in Prometheus, values count
+    /// as evenly spread in their bucket, and as at the last bound beyond it.
+    pub(crate) fn quantile(&self, share: f64, scale: f64) -> f64 {
+        let (mut rank, mut lower) = (share * to_f64(self.count()), 0.0);
+        for (bound, count) in self.bounds.iter().zip(&self.counts) {
+            let (upper, count) = (to_f64(*bound) / scale, to_f64(*count));
+            if rank <= count {
+                return lower + (upper - lower) * rank / count.max(1.0);
+            }
+            (rank, lower) = (rank - count, upper);
+        }
+        lower
+    }
+
     /// Number of values.
     pub(crate) fn count(&self) -> u64 {
         self.counts

@@ -9,6 +9,7 @@ mod histogram;
 #[cfg(test)]
 mod page;
 mod process;
+mod raft;
 mod requests;
 mod scrape;
 mod table;
@@ -18,7 +19,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 
 use chronik_model::{Mono, Offset, PartitionIndex, TopicName};
-use chronik_node::Traffic;
+use chronik_node::ShardGauges;
 use chronik_storage::compaction::CompactionStats;
 
 use crate::config::MetricsView;
@@ -29,7 +30,8 @@ pub(crate) use cluster::{
     Replicas,
 };
 pub(crate) use counters::{AcksLabel, JournalCounters, LoopCounters};
-pub(crate) use groups::{GroupOffset, GroupSample, GroupStats};
+pub(crate) use groups::{GroupLag, GroupOffset, GroupSample, GroupStats};
+pub(crate) use raft::RaftSample;
 use scrape::Scrape;
 use table::TABLE;
 pub(crate) use text::Form;
@@ -54,8 +56,6 @@ pub(crate) struct PartitionSample {
     pub(crate) segments: u64,
     /// Whether it can not be read or written any more.
     pub(crate) failed: bool,
-    /// What went in and out.
-    pub(crate) traffic: Traffic,
     /// Set if this node leads it.
     pub(crate) led: Option<Replicas>,
 }
@@ -75,6 +75,10 @@ pub(crate) struct StoreSample {
     pub(crate) journal_limit_bytes: u64,
     /// Bytes that the disk of the data directory still has.
     pub(crate) disk_free_bytes: u64,
+    /// Size of that disk.
+    pub(crate) disk_size_bytes: u64,
+    pub(crate) shards: ShardGauges,
+    pub(crate) raft: RaftSample,
     /// What compactions have done.
     pub(crate) compaction: CompactionStats,
     /// Largest share of a log that could be compacted and was not yet.

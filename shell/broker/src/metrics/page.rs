@@ -42,7 +42,11 @@ series; where two names share a row, so do their numbers.
 In a cluster, scrape every node. The leader of a partition reports its replicas and its ISR, so those series add up over
 all nodes. Every node reports the counts of brokers, topics, partitions and offline partitions for the whole cluster.
 
-What to watch first is in [operating](operating.md#watch).
+The coordinator of a group reports all of its offsets, but its lag only in partitions that have a replica on that node.
+With more nodes than replicas, subtract `kafka_consumergroup_current_offset` from `kafka_topic_partition_current_offset`,
+as the dashboard does.
+
+The dashboard and the alert rules are in [operating](operating.md#watch).
 
 `metrics.kafka.names.enable=false` leaves Kafka's names out, `metrics.partition.level=false` the series of single
 partitions. With more than MOST_APART partitions, what says the same of nearly all of them is added up by topic.

@@ -8,10 +8,12 @@ use chronik_node::Traffic;
 
 use super::averages::{Average, Averages, Counted};
 use super::counters::{AcksLabel, JournalCounters, LoopCounters};
+use super::family::labels;
 use super::groups::Groups;
-use super::histogram::{Counter, Histogram, HistogramSnapshot};
+use super::histogram::{Counter, Histogram, HistogramSnapshot, LATENCY_NANOS};
 use super::process::ProcessSample;
 use super::requests::{OTHER, api_name};
+use super::text::Series;
 use super::{PartitionSample, Replicas, Sources, StoreSample};
 
 /// See the module.
@@ -30,6 +32,8 @@ pub(super) struct Scrape {
     /// By API key and version.
     pub(super) requests: BTreeMap<(usize, usize), u64>,
     pub(super) average: Average,
+    /// Nanoseconds that the produces of the same window took.
+    pub(super) recent_produces: HistogramSnapshot,
 }
 
 impl Scrape {
@@ -39,7 +43,13 @@ impl Scrape {
             *requests.entry(key).or_default() += count;
         }
         let (now, store) = ((sources.clock)(), (sources.store)());
-        let commits = sources.journal.commit_duration.snapshot();
+        let commits = &store.raft.propose_nanos;
+        let produces = sources.loops.iter().flat_map(|one| one.produce_latency());
+        let none = Histogram::new(LATENCY_NANOS).snapshot();
+        let recent_produces = averages.recent(
+            now,
+            produces.fold(none, |sum, one| sum.merge(&one.snapshot())),
+        );
         let counted = Counted {
             at: now,
             busy: sources.loops.iter().map(|one| one.busy()).sum(),
@@ -58,6 +68,7 @@ impl Scrape {
             store,
             process: ProcessSample::take(),
             requests,
+            recent_produces,
         }
     }
 
@@ -120,11 +131,16 @@ impl Scrape {
 
     /// What went in and out of each topic that was used since the start.
     pub(super) fn traffic(&self) -> impl Iterator<Item = (&str, Traffic)> {
-        let sums = self.topics().map(|(topic, partitions)| {
-            let traffic = partitions.iter().map(|one| one.traffic);
-            (topic, traffic.fold(Traffic::default(), Traffic::plus))
-        });
+        let topics = self.store.shards.traffic.iter();
+        let sums = topics.map(|(topic, traffic)| (topic.as_str(), *traffic));
         sums.filter(|(_, traffic)| *traffic != Traffic::default())
+    }
+
+    /// Puts a series for each partition that this node leads.
+    pub(super) fn put_led(&self, out: &mut Series<'_>, value: impl Fn(&PartitionSample) -> i64) {
+        for one in self.partitions.iter().filter(|one| one.led.is_some()) {
+            out.put(&labels(one), value(one));
+        }
     }
 
     /// Replicas on this node that can not be read or written.

@@ -1,9 +1,12 @@
 //! Every metric, by the question that it answers. To add one, count it where it happens, and add its row here:
 //! `docs/metrics.md` is made of this table.
 
+mod replication;
+
 use super::Replicas;
 use super::family::{
-    Family, Section, counter, counters, gauge, gauges, histogram, partitions, put_seconds, replicas,
+    Family, MOST_APART, Section, counter, counters, gauge, gauges, histogram, partitions,
+    put_seconds, replicas,
 };
 use super::requests::{FETCH, PRODUCE, api_name};
 
@@ -37,6 +40,14 @@ pub(super) const TABLE: &[Section] = &[
         families: CLUSTER,
     },
     Section {
+        question: "Do followers keep up?",
+        families: replication::FOLLOWERS,
+    },
+    Section {
+        question: "Does the quorum work?",
+        families: replication::RAFT,
+    },
+    Section {
         question: "Does compaction keep up?",
         families: COMPACTION,
     },
@@ -47,6 +58,15 @@ pub(super) const TABLE: &[Section] = &[
 ];
 
 const TOPIC: &[&str] = &["topic"];
+/// As the JMX exporter writes them.
+const QUANTILES: [(&str, f64); 6] = [
+    ("0.50", 0.5),
+    ("0.75", 0.75),
+    ("0.95", 0.95),
+    ("0.98", 0.98),
+    ("0.99", 0.99),
+    ("0.999", 0.999),
+];
 
 const TROUBLE: &[Family] = &[
     gauge(
@@ -253,6 +273,19 @@ const SPEED: &[Family] = &[
                 .for_each(|(acks, took)| put_seconds(out, &[acks.into()], &took));
         },
     ),
+    gauges(
+        "kafka_network_requestmetrics_totaltimems",
+        "The same in milliseconds over the last half minute or so, estimated from the buckets; Produce only",
+        &["request", "quantile"],
+        |s, out| {
+            for (label, share) in QUANTILES {
+                out.put(
+                    &["Produce".into(), label.into()],
+                    s.recent_produces.quantile(share, 1e6),
+                );
+            }
+        },
+    ),
     histogram(
         "chronik_journal_commit_duration_seconds",
         "From starting to write a commit until it is on disk",
@@ -378,6 +411,9 @@ const SPACE: &[Family] = &[
         "Free on the disk of the data directory",
         |s| s.store.disk_free_bytes,
     ),
+    gauge("chronik_disk_size_bytes", "Size of that disk", |s| {
+        s.store.disk_size_bytes
+    }),
     partitions("chronik_partition_size_bytes", "Bytes on disk", |one| {
         i64::try_from(one.bytes).unwrap_or(i64::MAX)
     })
@@ -394,12 +430,7 @@ const SPACE: &[Family] = &[
         "kafka_topic_partition_current_offset",
         "Where consumers stop, as the leader says",
         &["topic", "partition"],
-        |s, out| {
-            for one in s.partitions.iter().filter(|one| one.led.is_some()) {
-                let labels = [one.topic.as_str().into(), one.partition.0.into()];
-                out.put(&labels, one.high_watermark.0);
-            }
-        },
+        |s, out| s.put_led(out, |one| one.high_watermark.0),
     ),
     partitions(
         "chronik_partition_log_end_offset",
@@ -412,10 +443,13 @@ const SPACE: &[Family] = &[
         "First offset kept",
         |one| one.log_start.0,
     )
-    .also(&[
-        "kafka_log_log_logstartoffset",
+    .also(&["kafka_log_log_logstartoffset"]),
+    gauges(
         "kafka_topic_partition_oldest_offset",
-    ]),
+        "First offset kept, as the leader says",
+        &["topic", "partition"],
+        |s, out| s.put_led(out, |one| one.log_start.0),
+    ),
     gauge("chronik_memory_used_bytes", "Memory budget in use", |s| {
         s.store.memory_used_bytes
     }),
@@ -508,10 +542,10 @@ const CLUSTER: &[Family] = &[
     ),
     gauges(
         "kafka_topic_partitions",
-        "Partitions of a topic",
+        "Partitions of a topic, as the controller says",
         TOPIC,
         |s, out| {
-            for (topic, count) in &s.store.cluster.topics {
+            for (topic, count) in s.store.cluster.topics.iter().filter(|_| s.leads_quorum()) {
                 out.put(&[topic.as_str().into()], *count);
             }
         },
@@ -533,6 +567,16 @@ const CLUSTER: &[Family] = &[
         "Whether the node leads that should",
         |_, led| led.is_preferred.into(),
     ),
+    gauges(
+        "kafka_topic_partition_leader",
+        "The node that leads a partition; left out where series are added up by topic",
+        &["topic", "partition"],
+        |s, out| {
+            if s.partitions.len() <= MOST_APART {
+                s.put_led(out, |_| s.store.node_id.into());
+            }
+        },
+    ),
     gauge("kafka_brokers", "Brokers that are not fenced", |s| {
         s.store.cluster.live_brokers
     })
@@ -550,79 +594,6 @@ const CLUSTER: &[Family] = &[
             let labels = [s.store.node_id.into(), s.store.address.as_str().into()];
             out.put(&labels, 1u64);
         },
-    ),
-    gauges(
-        "kafka_server_raftmetrics_current_state",
-        "What this node is in the quorum of controllers",
-        &["current_state"],
-        |s, out| {
-            let state = match s.store.quorum.leader {
-                Some(_) if s.leads_quorum() => "leader",
-                Some(_) => "follower",
-                None => "unattached",
-            };
-            out.put(&[state.into()], u64::from(!s.store.offline));
-        },
-    ),
-    gauges(
-        "kafka_server_raftmetrics_current_leader",
-        "Node that leads the quorum; -1 if none is known",
-        &[],
-        |s, out| out.put(&[], s.store.quorum.leader.map_or(-1, |id| i64::from(id.0))),
-    )
-    .also(&["kafka_server_raftmetrics_current_vote"]),
-    gauge(
-        "kafka_server_raftmetrics_current_epoch",
-        "Raft's term",
-        |s| s.store.quorum.term,
-    ),
-    gauges(
-        "kafka_server_raftmetrics_high_watermark",
-        "End of the committed metadata",
-        &[],
-        |s, out| out.put(&[], s.store.metadata_end),
-    )
-    .also(&["kafka_server_raftmetrics_log_end_offset"]),
-    gauges(
-        "kafka_server_raftmetrics_append_records_rate",
-        "Records of metadata appended in a second, on average",
-        &[],
-        |s, out| out.put(&[], s.average.metadata_per_second),
-    ),
-    gauges(
-        "kafka_server_raftmetrics_fetch_records_rate",
-        "Records of metadata received from the controller in a second, on average",
-        &[],
-        |s, out| {
-            let rate = s.average.metadata_per_second;
-            out.put(&[], if s.leads_quorum() { 0.0 } else { rate });
-        },
-    ),
-    counter(
-        "kafka_server_raftchannelmetrics_incoming_byte_total",
-        "Bytes from other nodes of the quorum",
-        |s| s.store.control.bytes_in,
-    ),
-    counter(
-        "kafka_server_raftchannelmetrics_outgoing_byte_total",
-        "Bytes to other nodes of the quorum",
-        |s| s.store.control.bytes_out,
-    ),
-    counter(
-        "kafka_server_raftchannelmetrics_request_total",
-        "Messages to other nodes of the quorum",
-        |s| s.store.control.frames_out,
-    ),
-    counter(
-        "kafka_server_raftchannelmetrics_response_total",
-        "Messages from other nodes of the quorum",
-        |s| s.store.control.frames_in,
-    ),
-    gauges(
-        "kafka_server_raftmetrics_commit_latency_avg",
-        "Milliseconds that the journal, which metadata shares, took for a commit on average",
-        &[],
-        |s, out| out.put(&[], s.average.commit_ms),
     ),
 ];
 

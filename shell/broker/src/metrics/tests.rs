@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use chronik_node::Traffic;
+
 use super::*;
 
 struct TwoPartitions;
@@ -24,12 +26,6 @@ impl PartitionStats for TwoPartitions {
                     needed: 1,
                     is_preferred: true,
                 }),
-                traffic: Traffic {
-                    records_in: 5,
-                    bytes_in: 50,
-                    produces: 2,
-                    ..Traffic::default()
-                },
             })
             .to_vec()
     }
@@ -43,8 +39,10 @@ impl GroupStats for TwoGroups {
             topic: topic.into(),
             partition,
             offset,
-            lag_records,
-            lag_ms,
+            lag: Some(GroupLag {
+                records: lag_records,
+                ms: lag_ms,
+            }),
         };
         let readers = GroupSample {
             group: "readers".into(),
@@ -82,7 +80,17 @@ fn metrics_of(
         Arc::new(LoopCounters::new(1)),
     ];
     let journal = Arc::new(JournalCounters::new());
+    let traffic = Traffic {
+        records_in: 10,
+        bytes_in: 100,
+        produces: 4,
+        ..Traffic::default()
+    };
     let store = StoreSample {
+        shards: ShardGauges {
+            traffic: [(TopicName::new("orders").unwrap(), traffic)].into(),
+            ..ShardGauges::default()
+        },
         memory_limit_bytes: 1000,
         memory_by_kind: vec![("replies", 7)],
         cluster: ClusterSample {

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_model::{Offset, PartitionIndex, TopicId, TopicPartition};
-use chronik_node::{Ahead, ClusterView, GroupCursor, GroupStatus, ShardId};
+use chronik_node::{Ahead, ClusterView, CommittedOffset, GroupCursor, GroupStatus, ShardId};
 
 use crate::hub::Hub;
-use crate::metrics::{GroupOffset, GroupSample, GroupStats};
+use crate::metrics::{GroupLag, GroupOffset, GroupSample, GroupStats};
 
 /// Groups, offsets and members that are looked at before a shard's lock is given back.
 const STEP: usize = 1000;
@@ -41,7 +41,7 @@ impl GroupStats for Groups {
         }
         let now_ms = self.0.clock.now().wall_ms;
         let both = groups.into_iter().zip(answers);
-        both.map(|(group, answers)| sample(group, &answers, now_ms))
+        both.map(|(group, answers)| sample(&view, group, &answers, now_ms))
             .collect()
     }
 }
@@ -73,14 +73,8 @@ impl Groups {
         let mut questions: BTreeMap<ShardId, Vec<Question>> = BTreeMap::new();
         for (group, status) in groups.iter().enumerate() {
             for (index, committed) in status.offsets.iter().enumerate() {
-                let topic = view.image.topic_by_name(&committed.topic);
-                let is_meant = |id| committed.topic_id == TopicId::ZERO || committed.topic_id == id;
-                let Some(topic) = topic.filter(|topic| is_meant(topic.id)) else {
+                let Some(partition) = partition_of(view, committed) else {
                     continue;
-                };
-                let partition = TopicPartition {
-                    topic_id: topic.id,
-                    partition: PartitionIndex(committed.partition),
                 };
                 let of_shard = questions.entry(ShardId::of(partition, shards)).or_default();
                 of_shard.push(Question {
@@ -116,17 +110,38 @@ impl Groups {
     }
 }
 
-fn sample(group: GroupStatus, answers: &[Option<Ahead>], now_ms: i64) -> GroupSample {
+/// The partition of a committed offset, if it still exists.
+fn partition_of(view: &ClusterView, committed: &CommittedOffset) -> Option<TopicPartition> {
+    let topic = view.image.topic_by_name(&committed.topic)?;
+    let partition = PartitionIndex(committed.partition);
+    let is_meant = committed.topic_id == TopicId::ZERO || committed.topic_id == topic.id;
+    (is_meant && topic.partition(partition).is_some()).then_some(TopicPartition {
+        topic_id: topic.id,
+        partition,
+    })
+}
+
+fn sample(
+    view: &ClusterView,
+    group: GroupStatus,
+    answers: &[Option<Ahead>],
+    now_ms: i64,
+) -> GroupSample {
     let offsets = group.offsets.into_iter().zip(answers);
     let offsets = offsets.filter_map(|(committed, ahead)| {
-        let Ahead { records, since_ms } = (*ahead)?;
-        let lag_ms = since_ms.map_or(0, |since| now_ms.saturating_sub(since));
+        partition_of(view, &committed)?;
+        let lag = ahead.map(|Ahead { records, since_ms }| {
+            let ms = since_ms.map_or(0, |since| now_ms.saturating_sub(since));
+            GroupLag {
+                records,
+                ms: u64::try_from(ms).unwrap_or(0),
+            }
+        });
         Some(GroupOffset {
             topic: committed.topic,
             partition: committed.partition,
             offset: committed.offset.0,
-            lag_records: records,
-            lag_ms: u64::try_from(lag_ms).unwrap_or(0),
+            lag,
         })
     });
     GroupSample {

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use chronik_model::PartitionIndex;
+use chronik_node::ShardGauges;
 use chronik_storage::compaction::CompactionStats;
 use chronik_storage::meta_properties::MetaProperties;
 use serde_json::json;
 
 use crate::config::ServerConfig;
-use crate::disk::filesystem::free_bytes;
+use crate::disk::filesystem::{free_bytes, total_bytes};
 use crate::http::{Health, HealthCheck};
 use crate::hub::{Hub, lock};
 use crate::memory::Kind;
@@ -42,7 +43,6 @@ impl PartitionStats for Partitions {
                 bytes: status.bytes,
                 segments: status.segments as u64,
                 failed: status.failed,
-                traffic: status.traffic,
             }));
         }
         samples.sort_by(|one, other| {
@@ -77,6 +77,9 @@ pub(super) fn store_sampler(
         let dirt = shards().map(|shard| shard.store().max_dirty_percent());
         let view = hub.view();
         let fetchers = hub.links().into_iter().flat_map(|links| &links.fetchers);
+        let mut gauges = ShardGauges::default();
+        shards().for_each(|shard| shard.add_gauges(hub.clock.mono(), &mut gauges));
+        let raft = lock(&hub.cluster.raft).sample();
         StoreSample {
             memory_used_bytes: memory.used(),
             memory_limit_bytes: memory.limit(),
@@ -84,6 +87,9 @@ pub(super) fn store_sampler(
             journal_used_bytes: hub.journal.used_files() * file_bytes,
             journal_limit_bytes,
             disk_free_bytes: free_bytes(&data_dir).unwrap_or(0),
+            disk_size_bytes: total_bytes(&data_dir).unwrap_or(0),
+            shards: gauges,
+            raft,
             compaction: compactions.fold(CompactionStats::default(), CompactionStats::merge),
             max_dirty_percent: dirt.max().unwrap_or(0),
             offline: shards().any(|shard| shard.offline().is_some()),

@@ -59,6 +59,13 @@ impl Shard {
         if committed > log.high_watermark() {
             self.store.set_high_watermark(slot, committed);
         }
+        if committed < found.high_watermark {
+            self.for_scrapes.note_behind(
+                found.partition,
+                followed.leader_epoch,
+                found.high_watermark,
+            );
+        }
         Ok(())
     }
 
