@@ -55,6 +55,15 @@ pub struct DirEntry {
     pub is_directory: bool,
 }
 
+/// Paths that wait for [`Disk::sync_all`].
+#[derive(Debug, Default)]
+pub struct Unsynced {
+    /// Files whose content has changed.
+    pub files: Vec<String>,
+    /// Directories whose names have changed.
+    pub directories: Vec<String>,
+}
+
 /// Synchronous access to one data directory, used by recovery only.
 pub trait Disk {
     /// Entries of a directory; an absent one is empty.
@@ -87,6 +96,17 @@ pub trait Disk {
     /// # Errors
     /// The sync failed.
     fn sync_directory(&mut self, path: &str) -> Result<(), DiskError>;
+    /// Makes files durable, and then names in directories. A disk may work on many of them at once.
+    ///
+    /// # Errors
+    /// A sync failed.
+    fn sync_all(&mut self, unsynced: Unsynced) -> Result<(), DiskError> {
+        unsynced.files.iter().try_for_each(|path| self.sync(path))?;
+        unsynced
+            .directories
+            .iter()
+            .try_for_each(|path| self.sync_directory(path))
+    }
     /// Replaces `to` by `from` atomically.
     ///
     /// # Errors

@@ -15,7 +15,7 @@ use chronik_model::{Offset, mutant};
 use super::plan::{Change, LogPlan, Remains};
 use super::scan::{Scan, position_of, segment_files, walk_headers};
 use crate::checkpoint::LogCheckpoint;
-use crate::disk::{Disk, DiskError, Steady};
+use crate::disk::{Disk, DiskError, Steady, Unsynced};
 use crate::journal::Replacement;
 use crate::log::placement::NewBatch;
 use crate::log::segment::{Checked, IndexState};
@@ -55,6 +55,7 @@ impl Recovering {
         from: &LogCheckpoint,
         mut plan: LogPlan,
         rebuilt: bool,
+        unsynced: &mut Unsynced,
     ) -> Result<Self, DiskError> {
         for cut in &from.cuts {
             plan.add(cut);
@@ -89,12 +90,17 @@ impl Recovering {
         };
         this.set_end(from.recovery_point.offset);
         if this.log.failed.is_none() {
-            this.settle(disk, from)?;
+            this.settle(disk, from, unsynced)?;
         }
         Ok(this)
     }
 
-    fn settle(&mut self, disk: &mut dyn Disk, from: &LogCheckpoint) -> Result<(), DiskError> {
+    fn settle(
+        &mut self,
+        disk: &mut dyn Disk,
+        from: &LogCheckpoint,
+        unsynced: &mut Unsynced,
+    ) -> Result<(), DiskError> {
         // Commits in bulk have the generation of the one before, and lie behind it.
         let newest = (from.generation, from.recovery_point.offset);
         let newer = self
@@ -133,7 +139,7 @@ impl Recovering {
             let limit = later.of(Offset(i64::MAX));
             self.batches += self.scan(disk, &files, limit)?;
         }
-        self.cut_files(disk)
+        self.cut_files(disk, unsynced)
     }
 
     /// Applies what changed the segments behind generation `known`.
@@ -366,7 +372,11 @@ impl Recovering {
     }
 
     /// Removes from the files what is not in the log.
-    fn cut_files(&mut self, disk: &mut dyn Disk) -> Result<(), DiskError> {
+    pub(super) fn cut_files(
+        &mut self,
+        disk: &mut dyn Disk,
+        unsynced: &mut Unsynced,
+    ) -> Result<(), DiskError> {
         let log = &mut self.log;
         let mut changed = false;
         for (id, size) in segment_files(disk, &log.directory)? {
@@ -381,12 +391,12 @@ impl Recovering {
                 disk.remove(&file.index_path())?;
                 disk.truncate(&file.log_path(), segment.bytes)?;
                 // An old end that came back after the next crash could pass for a new one.
-                disk.sync(&file.log_path())?;
+                unsynced.files.push(file.log_path());
                 changed = true;
             }
         }
         if changed {
-            disk.sync_directory(&log.directory)?;
+            unsynced.directories.push(log.directory.to_string());
         }
         Ok(())
     }
@@ -454,8 +464,12 @@ impl Recovering {
         Ok(())
     }
 
-    /// Makes all of the log durable and applies its log start.
-    pub(super) fn finish(&mut self, disk: &mut dyn Disk) -> Result<(), DiskError> {
+    /// Writes all of the log and applies its log start. Once `unsynced` is durable, [`Recovering::cut_files`] is due.
+    pub(super) fn finish(
+        &mut self,
+        disk: &mut dyn Disk,
+        unsynced: &mut Unsynced,
+    ) -> Result<(), DiskError> {
         if self.log.failed.is_some() {
             // The start may be one that only the journal reaches.
             self.set_end(self.log.log_end.max(self.log.log_start));
@@ -487,7 +501,7 @@ impl Recovering {
                     rewrite(disk, path, segment.synced_bytes..segment.bytes)?;
                 }
                 if !mutant!(RecoveryNotSynced) {
-                    disk.sync(path)?;
+                    unsynced.files.push(path.clone());
                 }
                 changed = true;
             }
@@ -497,7 +511,7 @@ impl Recovering {
             segment.checked = Checked::default();
         }
         if changed && !mutant!(SkipDirectorySync) {
-            disk.sync_directory(&directory)?;
+            unsynced.directories.push(directory.to_string());
         }
         self.set_end(self.log.log_end);
         self.apply_log_start();
@@ -516,7 +530,7 @@ impl Recovering {
             self.log.high_watermark = None;
         }
         self.log.invariants();
-        self.cut_files(disk)
+        Ok(())
     }
 
     fn apply_log_start(&mut self) {

@@ -7,7 +7,7 @@ use chronik_model::{LogId, Offset, TopicPartition, batch, mutant};
 use super::plan::Plans;
 use super::recovering::Recovering;
 use crate::checkpoint::{LogCheckpoint, Vote};
-use crate::disk::{Disk, DiskError};
+use crate::disk::{Disk, DiskError, Unsynced};
 use crate::journal::Operation;
 use crate::log::{LogConfig, PartitionLog};
 use crate::store::{DELETION_UNDERWAY, TOPICS_DIRECTORY};
@@ -28,6 +28,8 @@ pub(super) struct Replayer {
     batches: u64,
     /// Bytes appended since all logs were written.
     gathered_bytes: usize,
+    /// Each step syncs all logs together: one after the other, thousands would take minutes.
+    unsynced: Unsynced,
 }
 
 /// What replay leaves.
@@ -41,7 +43,7 @@ pub(super) struct Outcome {
 }
 
 impl Replayer {
-    pub(super) const fn new(plans: Plans, vote: Vote, next_log_id: u64) -> Self {
+    pub(super) fn new(plans: Plans, vote: Vote, next_log_id: u64) -> Self {
         Self {
             logs: BTreeMap::new(),
             plans,
@@ -51,6 +53,7 @@ impl Replayer {
             next_log_id,
             batches: 0,
             gathered_bytes: 0,
+            unsynced: Unsynced::default(),
         }
     }
 
@@ -67,7 +70,7 @@ impl Replayer {
             self.deleted.push(from.directory.to_string());
             return Ok(());
         }
-        let recovering = Recovering::restore(disk, from, plan, rebuilt)?;
+        let recovering = Recovering::restore(disk, from, plan, rebuilt, &mut self.unsynced)?;
         self.insert(recovering);
         Ok(())
     }
@@ -78,7 +81,8 @@ impl Replayer {
         for (log_id, partition, directory) in self.plans.opened() {
             self.open(disk, log_id, partition, &directory)?;
         }
-        Ok(())
+        // The cuts of all logs are durable before anything is written behind them.
+        disk.sync_all(std::mem::take(&mut self.unsynced))
     }
 
     fn insert(&mut self, recovering: Recovering) {
@@ -159,7 +163,7 @@ impl Replayer {
         } else if !self.logs.contains_key(&log_id) {
             let log = PartitionLog::new(log_id, partition, directory.into(), LogConfig::UNKNOWN);
             let from = LogCheckpoint::of(&log);
-            let recovering = Recovering::restore(disk, &from, plan, false)?;
+            let recovering = Recovering::restore(disk, &from, plan, false, &mut self.unsynced)?;
             self.insert(recovering);
         }
         Ok(())
@@ -229,10 +233,15 @@ impl Replayer {
                 }
                 continue;
             }
-            recovering.finish(disk)?;
+            recovering.finish(disk, &mut self.unsynced)?;
             warnings.extend(recovering.log.failed.clone());
-            logs.push(recovering.log);
+            logs.push(recovering);
         }
+        disk.sync_all(std::mem::take(&mut self.unsynced))?;
+        for recovering in logs.iter_mut().filter(|it| it.log.failed.is_none()) {
+            recovering.cut_files(disk, &mut self.unsynced)?;
+        }
+        disk.sync_all(self.unsynced)?;
         for directory in &self.deleted {
             disk.remove(directory)?;
         }
@@ -244,7 +253,7 @@ impl Replayer {
         }
         disk.sync_directory("")?;
         Ok(Outcome {
-            logs,
+            logs: logs.into_iter().map(|recovering| recovering.log).collect(),
             vote: self.vote,
             next_log_id: self.next_log_id,
             batches: self.batches,

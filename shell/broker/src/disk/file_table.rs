@@ -12,6 +12,7 @@ use chronik_storage::disk::DiskError;
 use rustix::io::Errno;
 
 use super::file_io::{self, disk_error, parent, sync_directory, sync_error, with_ancestors};
+use super::together;
 
 /// Oldest files looked at for one that can be closed without a sync.
 const EVICTION_CANDIDATES: usize = 32;
@@ -250,8 +251,14 @@ impl FileTable {
         for path in keys_with_prefix(&self.lost, &prefix) {
             self.lost.remove(&path);
         }
-        self.synced_directories
-            .retain(|path| path != directory && !path.starts_with(&prefix));
+        let later = self.synced_directories.range(prefix.clone()..);
+        let below: Vec<String> = later
+            .take_while(|path| path.starts_with(&prefix))
+            .cloned()
+            .collect();
+        for path in below.iter().map(String::as_str).chain([directory]) {
+            self.synced_directories.remove(path);
+        }
         self.synced_directories.remove(parent(directory));
     }
 
@@ -278,9 +285,16 @@ impl FileTable {
     /// # Errors
     /// The first sync that failed, now or earlier.
     pub(crate) fn close_all(&mut self) -> Result<(), DiskError> {
-        let paths: Vec<Arc<str>> = self.open.keys().cloned().collect();
-        for path in paths {
-            self.evict(&path);
+        self.by_use.clear();
+        let open = std::mem::take(&mut self.open).into_iter();
+        let dirty: Vec<_> = open.filter(|(_, open)| open.dirty).collect();
+        let failures = together::for_each(&dirty, |(path, open)| {
+            open.file
+                .sync_data()
+                .map_err(|error| sync_error(path, &error))
+        });
+        for error in failures {
+            self.lost.entry(error.path.as_str().into()).or_insert(error);
         }
         self.lost
             .values()

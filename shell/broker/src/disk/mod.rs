@@ -15,6 +15,7 @@ pub(crate) mod pre_writer;
 mod reclaimer;
 mod reservation;
 mod staging;
+mod together;
 mod write_out;
 
 #[cfg(test)]

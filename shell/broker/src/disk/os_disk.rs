@@ -1,14 +1,15 @@
 //! Recovery's view of the data directory: plain synchronous calls.
 
-use std::fs;
+use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use chronik_storage::disk::{DirEntry, Disk, DiskError};
+use chronik_storage::disk::{DirEntry, Disk, DiskError, Unsynced};
 
 use super::file_io::{self, disk_error, sync_error};
 use super::file_table::{Access, FileTable};
-use super::write_out;
+use super::{together, write_out};
 
 /// Files that recovery keeps open.
 const MAX_OPEN_FILES: usize = 64;
@@ -33,6 +34,14 @@ impl OsDisk {
     /// A sync failed: what recovery wrote must be taken for lost.
     pub(crate) fn close_files(&mut self) -> Result<(), DiskError> {
         self.files.close_all()
+    }
+
+    /// A full table is emptied at once. By itself it would sync one file for each that it opens.
+    fn open(&mut self, path: &str, access: Access) -> Result<Arc<File>, DiskError> {
+        if !self.files.has_room_for(path) {
+            self.close_files()?;
+        }
+        self.files.open(path, access)
     }
 }
 
@@ -62,12 +71,12 @@ impl Disk for OsDisk {
     }
 
     fn read(&mut self, path: &str, position: u64, length: usize) -> Result<Vec<u8>, DiskError> {
-        let file = self.files.open(path, Access::Read)?;
+        let file = self.open(path, Access::Read)?;
         file_io::read_at(&file, position, length).map_err(|error| disk_error(path, &error))
     }
 
     fn write(&mut self, path: &str, position: u64, bytes: &[u8]) -> Result<(), DiskError> {
-        let file = self.files.open(path, Access::Create)?;
+        let file = self.open(path, Access::Create)?;
         file_io::write_all_at(&file, position, &[bytes])
             .map_err(|error| disk_error(path, &error))?;
         // The sync that follows all writes waits for less.
@@ -76,7 +85,7 @@ impl Disk for OsDisk {
     }
 
     fn truncate(&mut self, path: &str, length: u64) -> Result<(), DiskError> {
-        let file = self.files.open(path, Access::Change)?;
+        let file = self.open(path, Access::Change)?;
         file.set_len(length)
             .map_err(|error| disk_error(path, &error))
     }
@@ -89,6 +98,20 @@ impl Disk for OsDisk {
     fn sync_directory(&mut self, path: &str) -> Result<(), DiskError> {
         file_io::sync_directory(&self.files.full_path(path))
             .map_err(|error| sync_error(path, &error))
+    }
+
+    fn sync_all(&mut self, unsynced: Unsynced) -> Result<(), DiskError> {
+        // A failed write is reported to the handle that made it.
+        self.close_files()?;
+        for paths in [unsynced.files, unsynced.directories] {
+            let mut failures = together::for_each(&paths, |path| {
+                let file = File::open(self.files.full_path(path))
+                    .map_err(|error| disk_error(path, &error))?;
+                file.sync_all().map_err(|error| sync_error(path, &error))
+            });
+            failures.pop().map_or(Ok(()), Err)?;
+        }
+        Ok(())
     }
 
     fn rename(&mut self, from: &str, to: &str) -> Result<(), DiskError> {
