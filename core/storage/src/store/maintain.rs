@@ -55,7 +55,7 @@ impl LogStore {
         // The files must reflect a journaled truncation or removal before the journal drops it. One that is not journaled
         // yet does not count: it may be waiting for this trim.
         let waits = |log: &PartitionLog| log.cuts.has_journaled() || is_behind(log, sequence);
-        if self.removals.is_removing() || self.logs.iter().any(waits) {
+        if self.removals.is_removing() || self.logs.any(waits) {
             return Some(TrimProgress::Underway);
         }
         self.trim = None;
@@ -99,7 +99,7 @@ impl LogStore {
             is_behind(log, u64::MAX) || !log.cuts.is_empty() || log.switch.is_some()
         };
         let removed = self.removals.is_idle();
-        let underway = self.wants_commit() || self.logs.iter().any(dirty);
+        let underway = self.wants_commit() || self.logs.any(dirty);
         self.offline.is_some() || (removed && !underway)
     }
 

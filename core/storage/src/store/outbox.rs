@@ -2,6 +2,8 @@
 //!
 //! **Invariants:** each operation completes once. A log has at most one write-back under way.
 
+use std::collections::hash_map::Entry;
+
 use chronik_model::{LogId, Offset};
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -16,6 +18,8 @@ pub(super) struct Outbox {
     pending: FxHashMap<DiskToken, Pending>,
     /// Logs with a write-back under way.
     writing: FxHashSet<LogId>,
+    /// Logs with syncs under way, and how many.
+    syncing: FxHashMap<LogId, usize>,
     next_token: u64,
 }
 
@@ -24,6 +28,9 @@ impl Outbox {
         if let Pending::Write { log_id, .. } = pending {
             let is_only = self.writing.insert(log_id);
             assert!(is_only, "a log has one write-back at a time");
+        }
+        if let Pending::Sync { log_id, .. } = pending {
+            *self.syncing.entry(log_id).or_default() += 1;
         }
         let token = DiskToken(self.next_token);
         self.next_token += 1;
@@ -44,6 +51,14 @@ impl Outbox {
         if let Pending::Write { log_id, .. } = pending {
             self.writing.remove(&log_id);
         }
+        if let Pending::Sync { log_id, .. } = pending
+            && let Entry::Occupied(mut count) = self.syncing.entry(log_id)
+        {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
         pending
     }
 
@@ -63,8 +78,6 @@ impl Outbox {
     }
 
     pub(super) fn is_syncing(&self, id: LogId) -> bool {
-        self.pending
-            .values()
-            .any(|pending| matches!(pending, Pending::Sync { log_id, .. } if *log_id == id))
+        self.syncing.contains_key(&id)
     }
 }

@@ -2,7 +2,10 @@
 //!
 //! **Invariants:** a slot is either free or has a log. Slots are used again; log ids never are (rule J6).
 
+use std::cell::Cell;
+
 use chronik_model::LogId;
+use rustc_hash::FxHashMap;
 
 use crate::log::{LogSlot, PartitionLog};
 
@@ -11,6 +14,9 @@ use crate::log::{LogSlot, PartitionLog};
 pub(super) struct Slots {
     logs: Vec<Option<PartitionLog>>,
     free: Vec<LogSlot>,
+    by_id: FxHashMap<LogId, LogSlot>,
+    /// Where [`Slots::any`] last found a log.
+    found_at: Cell<usize>,
     next_log_id: u64,
     log_id_step: u64,
 }
@@ -21,6 +27,8 @@ impl Slots {
         Self {
             logs: Vec::new(),
             free: Vec::new(),
+            by_id: FxHashMap::default(),
+            found_at: Cell::new(0),
             next_log_id: first_log_id,
             log_id_step,
         }
@@ -46,6 +54,7 @@ impl Slots {
         let Some(place @ None) = self.logs.get_mut(slot.index()) else {
             panic!("{slot:?} is not free")
         };
+        self.by_id.insert(log.log_id, slot);
         *place = Some(log);
         slot
     }
@@ -53,7 +62,25 @@ impl Slots {
     pub(super) fn remove(&mut self, slot: LogSlot) -> PartitionLog {
         let log = self.logs.get_mut(slot.index()).and_then(Option::take);
         self.free.push(slot);
-        log.expect("a log is deleted once")
+        let log = log.expect("a log is deleted once");
+        self.by_id.remove(&log.log_id);
+        log
+    }
+
+    pub(super) fn slot_of(&self, log_id: LogId) -> Option<LogSlot> {
+        self.by_id.get(&log_id).copied()
+    }
+
+    /// Whether something holds for any log. The search goes on where the last one ended: a trim asks after every sync
+    /// whether a log is left.
+    pub(super) fn any(&self, holds: impl Fn(&PartitionLog) -> bool) -> bool {
+        let first = self.found_at.get();
+        let log = |index: usize| self.logs.get(index)?.as_ref();
+        let found = (first..self.logs.len())
+            .chain(0..first)
+            .find(|index| log(*index).is_some_and(&holds));
+        self.found_at.set(found.unwrap_or(0));
+        found.is_some()
     }
 
     pub(super) fn get(&self, slot: LogSlot) -> Option<&PartitionLog> {

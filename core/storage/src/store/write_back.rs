@@ -257,8 +257,7 @@ impl LogStore {
     }
 
     pub(super) fn slot_of(&self, log_id: LogId) -> Option<LogSlot> {
-        self.slots()
-            .find(|slot| self.log(*slot).is_some_and(|log| log.log_id == log_id))
+        self.logs.slot_of(log_id)
     }
 
     fn switch_committed(&mut self, slot: LogSlot) {
