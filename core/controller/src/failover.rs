@@ -24,6 +24,8 @@ use sessions::Sessions;
 /// Preferred leaders return in this many steps, so that clients do not lose all their leaders at once.
 const REBALANCE_STEPS: usize = 20;
 const REBALANCE_PAUSE: Duration = Duration::from_millis(250);
+/// Without news, only `unclean.recovery.timeout.ms` can fill a vacancy. It is looked at this often.
+const VACANCY_CHECK: Duration = Duration::from_millis(500);
 
 /// Settings of failover, with Kafka's keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +48,8 @@ pub(crate) struct Failover {
     settings: FailoverSettings,
     sessions: Sessions,
     vacancies: BTreeMap<TopicPartition, Vacancy>,
+    /// When they were last looked at, and the offset of the image then; `None` after a new report.
+    vacancies_seen: Option<(Mono, Offset)>,
     /// Every partition has to be compared with the fenced brokers and with its settings.
     needs_review: bool,
     /// When preferred leaders return next.
@@ -67,6 +71,7 @@ impl Failover {
             settings,
             sessions: Sessions::new(now, settings.session_timeout),
             vacancies: BTreeMap::new(),
+            vacancies_seen: None,
             needs_review: true,
             rebalance_at: settings.rebalance_interval.map(|interval| now + interval),
         }
@@ -138,7 +143,9 @@ impl Failover {
                 if vacancy.partition_epoch != report.partition_epoch {
                     *vacancy = new();
                 }
-                vacancy.logs.insert(from, (broker_epoch, *log));
+                if vacancy.logs.insert(from, (broker_epoch, *log)) != Some((broker_epoch, *log)) {
+                    self.vacancies_seen = None;
+                }
                 if state.is_eligible(from) {
                     vacancy.since.get_or_insert(now);
                 }
@@ -183,6 +190,12 @@ impl Failover {
     }
 
     fn fill_vacancies(&mut self, now: Mono, draft: &mut Draft) {
+        let offset = draft.image().offset();
+        let is_recent = |(at, seen)| seen == offset && now.since(at) < VACANCY_CHECK;
+        if self.vacancies_seen.is_some_and(is_recent) {
+            return;
+        }
+        self.vacancies_seen = Some((now, offset));
         self.vacancies.retain(|partition, vacancy| {
             let state = draft.image().partition(*partition);
             state.is_some_and(|state| state.partition_epoch == vacancy.partition_epoch)

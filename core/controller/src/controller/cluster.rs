@@ -54,8 +54,19 @@ impl Controller {
             && self.config.voters.contains(&heartbeat.node_id)
         {
             // Brokers greet a new leader before its first entry is committed.
-            self.early_heartbeats
-                .insert(heartbeat.node_id, heartbeat.clone());
+            let earlier = self.early_heartbeats.remove(&heartbeat.node_id);
+            let earlier = earlier.filter(|it| it.broker_epoch == heartbeat.broker_epoch);
+            // Not every heartbeat repeats all reports.
+            let mut merged = heartbeat.clone();
+            merged
+                .reports
+                .extend(earlier.into_iter().flat_map(|it| it.reports));
+            merged
+                .reports
+                .retain(|it| self.image.partition(it.partition).is_some());
+            merged.reports.sort_by_key(|it| it.partition);
+            merged.reports.dedup_by_key(|it| it.partition);
+            self.early_heartbeats.insert(heartbeat.node_id, merged);
         }
     }
 

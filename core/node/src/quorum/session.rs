@@ -13,6 +13,10 @@ use crate::view::ClusterView;
 pub(super) struct Session {
     /// What shards have reported, until a change of the partition outdates it.
     reports: BTreeMap<TopicPartition, PartitionReport>,
+    /// Those that no heartbeat has carried yet.
+    unsent: BTreeSet<TopicPartition>,
+    /// When all of them are sent again, as a heartbeat may be lost. Until then heartbeats carry only what is new.
+    repeat_at: Mono,
     /// The shards whose journal does not move.
     stuck: BTreeSet<ShardId>,
     is_stopping: bool,
@@ -29,6 +33,7 @@ impl Session {
             // Two threads may step a shard in turn, and deliver its messages in the other order.
             let known = self.reports.get(&report.partition);
             if known.is_none_or(|known| known.partition_epoch <= report.partition_epoch) {
+                self.unsent.insert(report.partition);
                 self.reports.insert(report.partition, report);
             }
         }
@@ -73,9 +78,15 @@ impl Session {
         if self.greeted == Some(controller) && self.due > Some(now) {
             return None;
         }
-        self.greeted = Some(controller);
-        self.due = Some(now + view.broker.cluster.heartbeat_interval);
-        self.reports.retain(|_, report| !is_outdated(report));
+        let next = now + view.broker.cluster.heartbeat_interval;
+        if self.greeted.replace(controller) != Some(controller) || self.repeat_at <= now {
+            self.repeat_at = next;
+            self.reports.retain(|_, report| !is_outdated(report));
+            self.unsent = self.reports.keys().copied().collect();
+        }
+        self.due = Some(self.repeat_at);
+        let unsent = std::mem::take(&mut self.unsent).into_iter();
+        let unsent = unsent.filter_map(|partition| self.reports.get(&partition));
         Some(Heartbeat {
             node_id: view.node_id,
             broker_epoch,
@@ -85,7 +96,10 @@ impl Session {
                 None if view.is_live() => BrokerWish::Stay,
                 None => BrokerWish::Unfence,
             },
-            reports: self.reports.values().cloned().collect(),
+            reports: unsent
+                .filter(|report| !is_outdated(report))
+                .cloned()
+                .collect(),
         })
     }
 }
