@@ -282,6 +282,12 @@ impl Frontend {
         if let Some((at, request)) = connection.produce_timer {
             self.timers.disarm(at, self.ticket(id, request));
         }
+        for shard in connection.follower.iter().flat_map(|it| it.shards()) {
+            out.push(FrontendOutput::Shard(
+                shard,
+                ShardRequest::EndSession(self.config.id, id),
+            ));
+        }
         for (request, deadline, slot) in connection.waiting_fetches() {
             let ticket = self.ticket(id, request);
             self.timers.disarm(deadline, ticket);
@@ -393,6 +399,7 @@ impl Frontend {
             ShardReply::Produced { run, result } => self.produced(now, run, result, out),
             ShardReply::Unanswered { ticket, error } => self.unanswered(ticket, error, out),
             ShardReply::Fetched { ticket, parts } => self.fetched(now, ticket, parts, out),
+            ShardReply::Fed { ticket, parts } => self.fed(now, ticket, parts, out),
             ShardReply::FetchReady(ticket) => self.fetch_ready(now, ticket, out),
             ShardReply::Partition { ticket, answer } => {
                 self.partition_answer(now, ticket, answer, out);

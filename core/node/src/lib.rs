@@ -40,7 +40,7 @@ pub use loggers::{LogLevel, LoggerChange, Loggers, ROOT_LOGGER};
 pub use messages::{
     Acks, ActiveProducer, Asker, Client, ConnectionId, FetchPart, FetchParts, FetchedPart,
     FrontendId, Noted, NotedTraffic, PartitionAnswer, PartitionOp, Piece, Pieces, ProducePart,
-    ProduceRun, Produced, ShardId, ShardReply, ShardRequest, Ticket, VolumeBytes,
+    ProduceRun, Produced, SessionChange, ShardId, ShardReply, ShardRequest, Ticket, VolumeBytes,
 };
 pub use metadata_snapshot::{MetadataTrim, SnapshotId, Snapshots};
 pub use peers::{

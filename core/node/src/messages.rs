@@ -188,6 +188,8 @@ pub enum ShardRequest {
     Fetch(FetchParts),
     /// A fetch no longer waits.
     CancelFetch(Ticket),
+    /// The connection of a follower's fetch session is closed.
+    EndSession(FrontendId, ConnectionId),
     /// Traffic that only the frontend knows of.
     Count(Vec<Noted>),
     /// Do one thing to one partition.
@@ -269,6 +271,17 @@ pub struct FetchParts {
     pub watch: bool,
     /// The node whose replicas ask, and its epoch; `None` for consumers.
     pub replica: Option<(NodeId, BrokerEpoch)>,
+    /// Set in a follower's session. Then `parts` has only new positions, and [`ShardReply::Fed`] answers.
+    pub session: Option<SessionChange>,
+}
+
+/// What a follower's Fetch changes in its session, beside positions.
+#[derive(Debug, Default)]
+pub struct SessionChange {
+    /// It replaces the session that its connection had.
+    pub is_new: bool,
+    /// Partitions that leave the session.
+    pub forgotten: Vec<TopicPartition>,
 }
 
 /// One partition of a fetch.
@@ -399,6 +412,13 @@ pub enum ShardReply {
         /// One per part, in no particular order.
         parts: Vec<FetchedPart>,
     },
+    /// A round of a follower's session is read.
+    Fed {
+        /// Whom it belongs to.
+        ticket: Ticket,
+        /// The partitions with news.
+        parts: Vec<(TopicPartition, FetchedPart)>,
+    },
     /// A watched fetch can give more now.
     FetchReady(Ticket),
     /// What one partition was asked for is done: a [`PartitionOp`] or a [`GroupRequest`].
@@ -421,6 +441,7 @@ impl ShardReply {
             }
             | Self::Unanswered { ticket, .. }
             | Self::Fetched { ticket, .. }
+            | Self::Fed { ticket, .. }
             | Self::FetchReady(ticket)
             | Self::Partition { ticket, .. } => *ticket,
         }

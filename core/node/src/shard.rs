@@ -3,6 +3,7 @@
 mod coordinators;
 mod damage;
 mod disk;
+mod feeds;
 mod fetch;
 mod following;
 mod gauges;
@@ -45,6 +46,7 @@ use coordinators::Coordinators;
 pub(crate) use coordinators::OFFSETS_TOPIC;
 pub use coordinators::{Ahead, GroupCursor};
 use damage::Damage;
+use feeds::Feeds;
 use fetch::{ColdReads, Watches};
 use following::Following;
 use gauges::ForScrapes;
@@ -181,8 +183,9 @@ pub struct Shard {
     slots: FxHashMap<TopicPartition, LogSlot>,
     partitions: Vec<Option<Partition>>,
     watches: Watches,
-    /// Fetches of followers, which wait for the leader's disk only.
+    /// Fetches of followers without a session. They wait for the leader's disk only.
     follower_watches: Watches,
+    feeds: Feeds,
     cold: ColdReads,
     lookups: Lookups,
     groups: Coordinators<GroupCoordinator>,
@@ -266,6 +269,7 @@ impl Shard {
             partitions: Vec::new(),
             watches: Watches::default(),
             follower_watches: Watches::default(),
+            feeds: Feeds::default(),
             cold: ColdReads::default(),
             lookups: Lookups::default(),
             groups: Coordinators::default(),
@@ -415,7 +419,9 @@ impl Shard {
             ShardRequest::CancelFetch(ticket) => {
                 self.watches.cancel(ticket);
                 self.follower_watches.cancel(ticket);
+                self.feeds.cancel(ticket);
             }
+            ShardRequest::EndSession(frontend, connection) => self.feeds.end(frontend, connection),
             ShardRequest::Count(noted) => self.count(&noted),
             ShardRequest::Partition {
                 asker,
@@ -433,9 +439,13 @@ impl Shard {
     /// What follows from any input: replies whose condition holds now, disk operations, trims.
     fn settle(&mut self, now: Now, out: &mut ShardOutputs) {
         self.store.end_run();
-        let advanced = self.store.take_advanced();
-        for slot in &advanced {
-            self.advance(now, *slot, out);
+        let mut advanced = self.store.take_advanced();
+        // A load that ends here may append.
+        while !advanced.is_empty() {
+            for slot in advanced {
+                self.advance(now, slot, out);
+            }
+            advanced = self.store.take_advanced();
         }
         self.report_damage(now, out);
         if !self.reports.is_empty() {

@@ -42,6 +42,8 @@ pub(crate) struct Follower {
     pub(crate) caught_up_at: Mono,
     /// The time of its last Fetch, and the leader's end then.
     last_fetch: Option<(Mono, Offset)>,
+    /// It had the leader's whole log when the two were last compared.
+    was_level: bool,
     /// It keeps pace outside the ISR. The high watermark waits for it, or it could never reach that under load.
     pub(crate) is_joining: bool,
 }
@@ -54,6 +56,7 @@ impl Follower {
             position: None,
             caught_up_at: now,
             last_fetch: None,
+            was_level: false,
             is_joining: false,
         }
     }
@@ -71,6 +74,22 @@ impl Follower {
             self.caught_up_at = self.caught_up_at.max(at);
         }
         reached.is_some()
+    }
+
+    /// A session does not repeat the position of an idle partition. So lag counts from when the leader is first seen ahead.
+    pub(crate) fn compare(&mut self, now: Mono, leader: Position) {
+        let is_level = self.has(leader);
+        if std::mem::replace(&mut self.was_level, is_level) && !is_level {
+            self.caught_up_at = self.caught_up_at.max(now);
+        }
+    }
+
+    /// How long it is known to have lacked something.
+    pub(crate) fn lag(&self, now: Mono) -> Duration {
+        if self.was_level {
+            return Duration::ZERO;
+        }
+        now.since(self.caught_up_at)
     }
 
     pub(crate) fn has(&self, wanted: Position) -> bool {

@@ -126,6 +126,13 @@ impl Replica {
         self.has_min_isr() && self.electable().all(|follower| follower.has(wanted))
     }
 
+    /// Whether time alone changes nothing: the ISR has all of the leader's log, and no follower is about to join.
+    #[must_use]
+    pub fn is_at_rest(&self, leader: Position) -> bool {
+        let rests = |it: &Follower| !it.is_joining && (it.has(leader) || !it.member.is_in_sync);
+        self.followers.iter().all(rests)
+    }
+
     /// The metadata has changed within this leader epoch. Returns whether the high watermark moved.
     pub fn update(&mut self, now: Mono, membership: &Membership) -> bool {
         assert!(
@@ -192,6 +199,9 @@ impl Replica {
     /// A follower leaves when it has lacked something for `max_lag`. It joins when it has everything that this leader or an
     /// earlier one may have committed (rule I1).
     pub fn propose(&mut self, now: Mono, leader: Position, max_lag: Duration) -> Option<&Proposal> {
+        for follower in &mut self.followers {
+            follower.compare(now, leader);
+        }
         let committed = Position {
             end: self.high_watermark.max(self.epoch_start),
             ..leader
@@ -228,7 +238,7 @@ impl Replica {
                 Some(..=0) => Backlog::default(),
                 lacking => Backlog {
                     records: lacking.map_or(0, i64::unsigned_abs),
-                    time: now.since(follower.caught_up_at),
+                    time: follower.lag(now),
                 },
             };
             (follower.member.node_id, backlog)

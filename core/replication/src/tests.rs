@@ -146,6 +146,20 @@ fn a_slow_follower_counts_until_the_controller_has_removed_it() {
 }
 
 #[test]
+fn the_time_in_which_a_partition_was_idle_is_no_lag() {
+    let mut leader = Leader::with_isr(&[1]);
+    leader.hears(1, 10);
+    assert_eq!(leader.proposes(), None);
+    assert!(leader.replica.is_at_rest(up_to(10)));
+    leader.waits(60_000);
+    leader.writes(11);
+    assert!(!leader.replica.is_at_rest(up_to(11)));
+    assert_eq!(leader.proposes(), None);
+    leader.waits(30_001);
+    assert_eq!(leader.proposes(), Some(vec![]));
+}
+
+#[test]
 fn a_follower_that_is_always_one_fetch_behind_stays_in_sync() {
     let mut leader = Leader::with_isr(&[1]);
     for end in 10..100 {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use chronik_model::{Mono, mutant};
 
 use super::departed::Departed;
-use super::fetch::FetchSlot;
+use super::fetch::{FetchSlot, FollowerSession};
 use super::slots::Slot;
 use crate::messages::{Client, ConnectionId, Pieces};
 
@@ -29,6 +29,8 @@ pub(crate) struct Connection {
     pub(super) produce_timer: Option<(Mono, u64)>,
     /// The brokers that were last fenced while this connection was open.
     pub(super) departed: Option<Arc<Departed>>,
+    /// Set once a follower has opened a fetch session here.
+    pub(super) follower: Option<Box<FollowerSession>>,
     slots: VecDeque<Slot>,
     /// Bytes of replies that wait for those before them.
     ready_bytes: usize,
@@ -47,6 +49,7 @@ impl Connection {
             backlog: VecDeque::new(),
             produce_timer: None,
             departed: None,
+            follower: None,
             slots: VecDeque::new(),
             ready_bytes: 0,
             first: 0,

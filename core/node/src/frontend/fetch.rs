@@ -9,6 +9,7 @@
 //! KIP-320 (leader epochs, v9), KIP-392 (v11; consumers read from the leader), KIP-516
 //! (topic ids, v13), KIP-595 (diverging epochs, v12), KIP-951 (v16).
 
+mod follower;
 mod session;
 
 use std::collections::BTreeMap;
@@ -25,6 +26,7 @@ use crate::messages::{
     ConnectionId, FetchPart, FetchParts, FetchedPart, Noted, NotedTraffic, Piece, Pieces, ShardId,
     ShardRequest, Ticket,
 };
+pub(crate) use follower::FollowerSession;
 pub(crate) use session::FetchSessions;
 use session::{Opened, Wanted};
 
@@ -54,6 +56,8 @@ pub(crate) struct FetchSlot {
     max_wait_ms: i32,
     /// The node whose replicas ask.
     replica: Option<(NodeId, BrokerEpoch)>,
+    /// Set in a follower's session. Then `wanted` has the partitions that the shards answer with.
+    changes: Option<follower::Changes>,
     /// Set once it has begun.
     deadline: Option<Mono>,
     shard_count: u16,
@@ -62,6 +66,9 @@ pub(crate) struct FetchSlot {
 impl FetchSlot {
     /// The shards that own the partitions.
     pub(crate) fn shards(&self) -> Vec<ShardId> {
+        if let Some(changes) = &self.changes {
+            return changes.keys().copied().collect();
+        }
         let owned = self.wanted.iter().filter_map(|wanted| wanted.partition);
         let mut shards: Vec<ShardId> = owned
             .map(|partition| ShardId::of(partition, self.shard_count))
@@ -112,7 +119,7 @@ impl FetchSlot {
         self.expired
             || !self.watches
             // A consumer that closes its session asks for nothing, and waits for the answer.
-            || self.wanted.is_empty()
+            || (self.wanted.is_empty() && self.changes.is_none())
             || self.bytes() >= self.min_bytes
             || self.found.iter().flatten().any(is_final)
     }
@@ -129,17 +136,7 @@ impl Frontend {
     ) -> Result<(), HandlerError> {
         let fetch = FetchRequest::decode(request.body, request.version)?;
         let view = std::sync::Arc::clone(self.view());
-        let opened = self.sessions().open(
-            now.mono,
-            &fetch,
-            request.version >= TOPIC_ID_VERSION,
-            &view.image,
-        );
-        let Opened {
-            session_id,
-            incremental,
-            wanted,
-        } = match opened {
+        let (opened, changes) = match self.open_session(now, id, &fetch, request.version) {
             Ok(opened) => opened,
             Err(error) => {
                 let writer = FetchResponseWriter::new(
@@ -160,6 +157,11 @@ impl Frontend {
                 return Ok(());
             }
         };
+        let Opened {
+            session_id,
+            incremental,
+            wanted,
+        } = opened;
         let limit = view.broker.network.fetch_max_bytes;
         let max_bytes = usize::try_from(fetch.max_bytes).unwrap_or(0).min(limit);
         // More than the answer may hold is never there.
@@ -179,6 +181,7 @@ impl Frontend {
             max_wait_ms: fetch.max_wait_ms,
             replica: (fetch.is_from_follower() && self.is_from_broker(id))
                 .then_some((fetch.replica_id, fetch.replica_epoch)),
+            changes,
             deadline: None,
             shard_count: self.config().shard_count,
             wanted,
@@ -234,6 +237,9 @@ impl Frontend {
             return;
         };
         assert_eq!(slot.outstanding, 0, "one round is under way at a time");
+        if slot.ask_feeds(ticket, out) {
+            return self.judge(now, ticket, out);
+        }
         let mut by_shard: BTreeMap<ShardId, Vec<FetchPart>> = BTreeMap::new();
         for ((number, wanted), found) in (0..).zip(&slot.wanted).zip(&mut slot.found) {
             let Some(partition) = wanted.partition else {
@@ -259,6 +265,7 @@ impl Frontend {
                 max_bytes,
                 watch,
                 replica,
+                session: None,
             };
             out.push(FrontendOutput::Shard(shard, ShardRequest::Fetch(parts)));
         }
@@ -311,7 +318,8 @@ impl Frontend {
             return;
         };
         slot.expired = true;
-        if slot.outstanding == 0 && slot.bytes() > 0 {
+        // A follower gets the high watermarks that have moved meanwhile.
+        if slot.outstanding == 0 && (slot.bytes() > 0 || slot.changes.is_some()) {
             self.start_round(now, ticket, out);
         } else {
             self.judge(now, ticket, out);

@@ -33,7 +33,10 @@ impl Shard {
                 Some(Control::FollowLogStart {
                     partition,
                     leader_epoch,
-                }) => self.following.start_is_durable(partition, leader_epoch),
+                }) => {
+                    self.following.start_is_durable(partition, leader_epoch);
+                    self.following.note_progress(&self.store, partition);
+                }
                 // It was refused when the directory went offline.
                 None => assert!(self.store.offline().is_some(), "a token comes back once"),
             }

@@ -96,12 +96,14 @@ struct ColdFetch {
     ticket: Ticket,
     parts: Vec<FetchedPart>,
     reads_left: usize,
+    /// In a follower's session: the partition of each part.
+    fed: Option<Vec<TopicPartition>>,
 }
 
 impl Shard {
-    pub(super) fn fetch(&mut self, now: Now, fetch: FetchParts, out: &mut ShardOutputs) {
-        let fetch_id = self.cold.next;
-        self.cold.next += 1;
+    pub(super) fn fetch(&mut self, now: Now, mut fetch: FetchParts, out: &mut ShardOutputs) {
+        let fed = self.feeds.begin_round(&mut fetch);
+        let fetch_id = self.cold.ticket();
         let mut parts = Vec::with_capacity(fetch.parts.len());
         let mut reads_left = 0;
         let mut budget = fetch.max_bytes;
@@ -151,26 +153,43 @@ impl Shard {
                         bound,
                     };
                     self.cold.reads.insert(ticket, read);
-                    budget = budget.saturating_sub(request.max_bytes);
+                    budget = budget.saturating_sub(self.cold_bytes(&fetch, part, &request));
                     reads_left += 1;
                     found_any = true;
                 }
             }
         }
+        match fed {
+            Some(_) => self.end_round(&fetch, &parts),
+            None => self.watch(&fetch, watched),
+        }
+        let fetch = ColdFetch {
+            ticket: fetch.ticket,
+            parts,
+            reads_left,
+            fed,
+        };
+        self.answer_or_wait(fetch_id, fetch, out);
+    }
+
+    fn watch(&mut self, fetch: &FetchParts, partitions: Vec<TopicPartition>) {
         if fetch.watch {
             let watches = match fetch.replica {
                 Some(_) => &mut self.follower_watches,
                 None => &mut self.watches,
             };
             watches.cancel(fetch.ticket);
-            watches.watch(fetch.ticket, watched);
+            watches.watch(fetch.ticket, partitions);
         }
-        let fetch = ColdFetch {
-            ticket: fetch.ticket,
-            parts,
-            reads_left,
-        };
-        self.answer_or_wait(fetch_id, fetch, out);
+    }
+
+    /// Most bytes that a read from disk brings. A follower that lacks a little of many logs gets it with one Fetch.
+    fn cold_bytes(&self, fetch: &FetchParts, part: &FetchPart, request: &ReadRequest) -> usize {
+        let slot = fetch.replica.and_then(|_| self.slots.get(&part.partition));
+        let left = slot.and_then(|slot| {
+            usize::try_from(self.held_log(*slot).most_bytes_from(request.from)).ok()
+        });
+        request.max_bytes.min(left.unwrap_or(usize::MAX))
     }
 
     /// Answers a fetch unless some of it is still being read.
@@ -179,10 +198,18 @@ impl Shard {
             self.cold.fetches.insert(fetch_id, fetch);
             return;
         }
-        out.replies.push(ShardReply::Fetched {
-            ticket: fetch.ticket,
-            parts: fetch.parts,
-        });
+        let ColdFetch { ticket, parts, .. } = fetch;
+        let Some(fed) = fetch.fed else {
+            return out.replies.push(ShardReply::Fetched { ticket, parts });
+        };
+        let named = |found: FetchedPart| {
+            let partition = fed.get(found.part as usize);
+            (*partition.expect("the round had this part"), found)
+        };
+        let mut parts: Vec<_> = parts.into_iter().map(named).collect();
+        // The first batch may be larger than the answer, which takes it only in the first place.
+        parts.sort_unstable_by_key(|(_, found)| found.part);
+        out.replies.push(ShardReply::Fed { ticket, parts });
     }
 
     /// Everything about a partition but its records, and the bound for reading them.

@@ -5,7 +5,8 @@
 //! ```
 //!
 //! A Fetch says that everything before its offset is on this node's disk, and the leader counts on that. So the next Fetch
-//! waits until the last answer is durable. The leader keeps a Fetch until it has more, or until a newer Fetch replaces it.
+//! waits until the last answer is durable. It goes on without a log that takes too long. The leader keeps a Fetch until it
+//! has more, or until a newer Fetch replaces it.
 
 mod copy;
 mod fetcher;
@@ -14,8 +15,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use chronik_controller::LogEnd;
-use chronik_model::{LeaderEpoch, Mono, NodeId, Now, Offset, TopicPartition, mutant};
-use chronik_protocol::fetch::replica::{self, ReplicaPosition};
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, NodeId, Now, Offset, TopicPartition, mutant};
+use chronik_protocol::fetch::replica::{self, ReplicaPosition, ReplicaRecords};
 use chronik_storage::log::{Mode, PartitionLog};
 use chronik_storage::{LogSlot, LogStore};
 
@@ -58,7 +59,14 @@ impl Following {
 
     pub(super) fn unfollow(&mut self, partition: TopicPartition) {
         for fetcher in self.fetchers.values_mut() {
-            fetcher.partitions.remove(&partition);
+            fetcher.remove(partition);
+        }
+    }
+
+    /// More of a log is durable.
+    pub(super) fn note_progress(&mut self, store: &LogStore, partition: TopicPartition) {
+        for fetcher in self.fetchers.values_mut() {
+            fetcher.note_progress(partition, |followed| durable(store, followed).is_some());
         }
     }
 
@@ -87,24 +95,20 @@ impl Shard {
         let has_room =
             self.store.resident_bytes() <= self.config.limits.tail_bytes + MAX_BACKLOG_BYTES;
         for (to, fetcher) in &mut self.following.fetchers {
-            fetcher.resume_if_due(now.mono);
-            if fetcher.is_waiting() || !has_room || self.store.offline().is_some() {
+            fetcher.pass_time(now.mono);
+            if !has_room || self.store.offline().is_some() {
                 continue;
             }
-            if let Some(mut positions) = positions(&self.store, fetcher) {
+            if let Some(fetch) = fetcher.next(now.mono, |followed| durable(&self.store, followed)) {
                 assert_ne!(*to, view.node_id, "a leader does not follow itself");
-                let number = fetcher.begin();
-                // The first partitions may fill the answer, so they take turns.
-                let first = number.unsigned_abs() as usize % positions.len();
-                positions.rotate_left(first);
                 let epoch = view
                     .broker_epoch()
                     .expect("only a registered broker follows");
                 out.messages.push(Message::Peers(PeersInput::Fetch {
                     to: *to,
                     shard: self.config.id,
-                    number,
-                    frame: replica::encode(number, (view.node_id, epoch), &positions),
+                    number: fetch.number,
+                    frame: replica::encode((view.node_id, epoch), &fetch),
                 }));
             }
         }
@@ -118,42 +122,57 @@ impl Shard {
         frame: Option<&Bytes>,
         out: &mut ShardOutputs,
     ) {
-        // A newer Fetch has replaced this one.
-        if !self.fetcher(leader).end(number) {
-            return;
-        }
+        let is_replaced = !self.fetcher(leader).end(number);
         let found = frame.map_or(Ok(None), replica::decode).unwrap_or_else(|error| {
             let problem = format!("node {} answers a Fetch with something else ({error}): check its wal address in [[peers]]", leader.0);
             out.warnings.extend(self.fetcher(leader).first_warning(problem));
             None
         });
-        let Some(found) = found else {
-            return self.fetcher(leader).pause_all(now.mono);
-        };
-        for records in &found {
-            // The partition may have another leader by now, or be gone.
-            let Some(mut followed) = self
-                .fetcher(leader)
-                .partitions
-                .get(&records.partition)
-                .copied()
-            else {
-                continue;
-            };
-            let taken = self.take_records(&mut followed, records, out);
-            let fetcher = self.fetcher(leader);
-            fetcher.partitions.insert(records.partition, followed);
-            if let Err(problem) = taken {
-                fetcher.pause(now.mono, records.partition);
-                let problem =
-                    problem.map(|it| format!("node {} sends no copy of its log: {it}", leader.0));
-                out.warnings
-                    .extend(problem.and_then(|it| fetcher.first_warning(it)));
+        let Some(mut found) = found else {
+            // A Fetch that replaces this one finds out for itself.
+            if !is_replaced {
+                self.fetcher(leader).pause_all(now.mono);
             }
+            return;
+        };
+        if is_replaced {
+            found.retain_mut(keep_unrepeated);
         }
-        self.fetcher(leader).note_answer();
+        for records in &found {
+            self.take_answer(now, (leader, number), records, out);
+        }
+        if !is_replaced {
+            self.fetcher(leader).note_answer();
+        }
         // No request follows whose turn could end: copies that go past the journal would wait for one.
         self.store.end_turn();
+    }
+
+    fn take_answer(
+        &mut self,
+        now: Now,
+        (leader, number): (NodeId, i32),
+        records: &ReplicaRecords,
+        out: &mut ShardOutputs,
+    ) {
+        // The partition may have another leader by now, or be gone.
+        let Some(mut followed) = self.fetcher(leader).answered(number, records.partition) else {
+            return;
+        };
+        let before = durable(&self.store, &followed);
+        let taken = self.take_records(&mut followed, records, out);
+        let is_same = before.is_some() && before == durable(&self.store, &followed);
+        let fetcher = self.fetcher(leader);
+        fetcher.partitions.insert(records.partition, followed);
+        if let Err(problem) = taken {
+            fetcher.pause(now.mono, records.partition);
+            let problem =
+                problem.map(|it| format!("node {} sends no copy of its log: {it}", leader.0));
+            out.warnings
+                .extend(problem.and_then(|it| fetcher.first_warning(it)));
+        } else if !is_same {
+            fetcher.note_change(now.mono, records.partition);
+        }
     }
 
     fn fetcher(&mut self, leader: NodeId) -> &mut Fetcher {
@@ -162,34 +181,26 @@ impl Shard {
     }
 }
 
-/// What the next Fetch says. `None` while something is on its way to the disk, or if there is nothing to ask for.
-fn positions(store: &LogStore, fetcher: &Fetcher) -> Option<Vec<ReplicaPosition>> {
-    let logs = fetcher
-        .partitions
-        .iter()
-        .filter(|(_, it)| !it.is_paused)
-        .map(|(partition, followed)| {
-            let log = store
-                .log(followed.slot)
-                .expect("a followed partition has a log");
-            assert_eq!(log.partition, *partition, "a slot stays with its partition");
-            (followed, log)
-        });
-    let is_durable = |(followed, log): (&Followed, &PartitionLog)| {
-        followed.is_start_durable
-            && (log.stable_end() == log.log_end || mutant!(PositionBeforeSync))
-    };
-    if !logs.clone().all(is_durable) {
-        return None;
-    }
-    let positions = logs.map(|(followed, log)| ReplicaPosition {
+/// Cuts down the answer to a replaced Fetch. The next answer repeats records and truncations, which must be taken once.
+/// It need not repeat a high watermark or a refusal. Returns whether anything is left.
+fn keep_unrepeated(found: &mut ReplicaRecords) -> bool {
+    found.records.clear();
+    found.diverging.is_none() && found.error_code != ErrorCode::OffsetOutOfRange.code()
+}
+
+/// What a Fetch says of a log. `None` while something is on its way to the disk.
+fn durable(store: &LogStore, followed: &Followed) -> Option<ReplicaPosition> {
+    let log = store
+        .log(followed.slot)
+        .expect("a followed partition has a log");
+    let is_stable = log.stable_end() == log.log_end || mutant!(PositionBeforeSync);
+    (is_stable && followed.is_start_durable).then(|| ReplicaPosition {
         partition: log.partition,
         leader_epoch: followed.leader_epoch,
         end: log.log_end,
         last_epoch: last_epoch(log),
         log_start: followed.log_start,
-    });
-    Some(positions.collect::<Vec<_>>()).filter(|all| !all.is_empty())
+    })
 }
 
 /// What an election must know of a log. `was_journaled`: the log was journaled at the last crash.

@@ -1,5 +1,6 @@
 //! Partitions that this node leads: the start and the end of a leader epoch, and the ISR in between.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_controller::{
@@ -23,6 +24,8 @@ const LAG_CHECK: Duration = Duration::from_millis(500);
 pub(super) struct Leading {
     /// How many of them have other replicas.
     replicated: usize,
+    /// Those whose followers may lack something. The others have no lag to check.
+    restless: BTreeSet<TopicPartition>,
     /// When their ISRs are looked at next.
     pub(super) check_at: Option<Mono>,
 }
@@ -75,6 +78,7 @@ impl Shard {
         replica.advance(log.stable_end());
         if replica.has_followers() {
             self.leading.replicated += 1;
+            self.leading.restless.insert(partition);
             self.leading.check_at.get_or_insert(now.mono + LAG_CHECK);
             self.store
                 .set_high_watermark(slot, replica.high_watermark());
@@ -111,6 +115,7 @@ impl Shard {
                     .map(ShardReply::FetchReady),
             );
             self.wake_followers(partition, out);
+            self.leading.restless.remove(&partition);
         }
     }
 
@@ -170,9 +175,9 @@ impl Shard {
             && self.has_followers()
         {
             self.leading.check_at = Some(now.mono + LAG_CHECK);
-            for slot in self.store.slots().collect::<Vec<_>>() {
-                if let Some(led) = self.partition_mut(slot) {
-                    let moved = led.replica.forget_slow_joiners(now.mono);
+            for partition in std::mem::take(&mut self.leading.restless) {
+                if let Some(&slot) = self.slots.get(&partition) {
+                    let moved = self.led_mut(slot).replica.forget_slow_joiners(now.mono);
                     self.review_isr(now, slot, moved, out);
                 }
             }
@@ -201,14 +206,22 @@ impl Shard {
                 partition_epoch: PartitionEpoch(proposal.partition_epoch),
                 news: PartitionNews::Isr(proposal.followers.clone()),
             });
+        let restless = (!led.replica.is_at_rest(own)).then_some(led.partition);
+        self.leading.restless.extend(restless);
         self.reports.extend(report);
     }
 
-    /// Lets the waiting fetches of followers look again.
+    /// The leader has news for the followers of a partition: their waiting fetches look again.
     pub(super) fn wake_followers(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
-        let fired = self.follower_watches.fire(partition);
-        out.replies
-            .extend(fired.into_iter().map(ShardReply::FetchReady));
+        if self.has_followers() {
+            self.leading.restless.insert(partition);
+        }
+        let fired = self.follower_watches.fire(partition).into_iter();
+        out.replies.extend(
+            fired
+                .chain(self.feeds.fire(partition))
+                .map(ShardReply::FetchReady),
+        );
     }
 }
 

@@ -194,7 +194,12 @@ impl Shard {
         for slot in slots {
             // Followers take over the log start of their leader.
             if let Some(visible_end) = self.high_watermark(slot) {
+                let before = self.held_log(slot).log_start;
                 self.store.retain(slot, trusted, visible_end);
+                let log = self.held_log(slot);
+                if log.log_start != before {
+                    self.wake_followers(log.partition, out);
+                }
             }
             self.store
                 .expire_producers(slot, wall_ms.saturating_sub(expiration));

@@ -192,6 +192,7 @@ impl Shard {
         {
             self.damage.note(log.partition, reason);
         }
+        self.following.note_progress(&self.store, log.partition);
         self.note_written(now, slot);
         self.load_further::<GroupCoordinator>(now, slot, out);
         // Nobody waits at a follower.
@@ -224,6 +225,7 @@ impl Shard {
         let is_due = |lookup: &mut ParkedLookup| lookup.bound <= high_watermark;
         let due: Vec<ParkedLookup> = partition.lookups.extract_if(.., is_due).collect();
         let partition = partition.partition;
+        self.feeds.mark(partition);
         for lookup in due {
             self.look_up(lookup, slot, out);
         }

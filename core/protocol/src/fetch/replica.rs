@@ -5,7 +5,7 @@ use chronik_model::{
     BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicPartition,
 };
 
-use crate::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
+use crate::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
 use crate::messages::fetch_response::PartitionData;
 use crate::messages::{self, BrokerId, DecodeError, FetchRequest, FetchResponse};
 use crate::{ApiKey, RequestHeader};
@@ -18,6 +18,29 @@ const MAX_WAIT_MS: i32 = 500;
 const PARTITION_BYTES: i32 = 4 << 20;
 /// `replica.fetch.response.max.bytes`.
 const RESPONSE_BYTES: i32 = 10 << 20;
+
+/// A follower's session belongs to its connection, and always has this id. So a Fetch may follow the first one before that
+/// is answered.
+pub const SESSION_ID: i32 = 1;
+
+/// The epoch of the next Fetch in a session (KIP-227).
+#[must_use]
+pub const fn next_session_epoch(epoch: i32) -> i32 {
+    if epoch == i32::MAX { 1 } else { epoch + 1 }
+}
+
+/// One Fetch of a follower's session.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReplicaFetch {
+    /// Its correlation id.
+    pub number: i32,
+    /// 0 opens the session.
+    pub session_epoch: i32,
+    /// The partitions that are new in the session, or have moved.
+    pub positions: Vec<ReplicaPosition>,
+    /// The partitions that leave the session.
+    pub forgotten: Vec<TopicPartition>,
+}
 
 /// What a follower has of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,17 +76,23 @@ pub struct ReplicaRecords {
 
 /// A whole request frame for the leader of these partitions.
 #[must_use]
-pub fn encode(
-    correlation_id: i32,
-    (NodeId(node_id), epoch): (NodeId, BrokerEpoch),
-    positions: &[ReplicaPosition],
-) -> Bytes {
-    let topics = positions.chunk_by(|one, next| one.partition.topic_id == next.partition.topic_id);
+pub fn encode((NodeId(node_id), epoch): (NodeId, BrokerEpoch), fetch: &ReplicaFetch) -> Bytes {
+    let topics = fetch
+        .positions
+        .chunk_by(|one, next| one.partition.topic_id == next.partition.topic_id);
     let topic = |positions: &[ReplicaPosition]| {
         let topic_id = messages::uuid(positions.first()?.partition.topic_id);
         let topic = FetchTopic::default().with_topic_id(topic_id);
         Some(topic.with_partitions(positions.iter().map(asked).collect()))
     };
+    let forgotten = fetch
+        .forgotten
+        .chunk_by(|one, next| one.topic_id == next.topic_id);
+    let forgotten = forgotten.filter_map(|partitions| {
+        let topic =
+            ForgottenTopic::default().with_topic_id(messages::uuid(partitions.first()?.topic_id));
+        Some(topic.with_partitions(partitions.iter().map(|it| it.partition.0).collect()))
+    });
     let state = ReplicaState::default()
         .with_replica_id(BrokerId(node_id))
         .with_replica_epoch(epoch.0);
@@ -72,12 +101,14 @@ pub fn encode(
         .with_max_wait_ms(MAX_WAIT_MS)
         .with_min_bytes(1)
         .with_max_bytes(RESPONSE_BYTES)
-        .with_session_epoch(-1)
+        .with_session_id(SESSION_ID)
+        .with_session_epoch(fetch.session_epoch)
+        .with_forgotten_topics_data(forgotten.collect())
         .with_topics(topics.filter_map(topic).collect());
     let header = RequestHeader {
         api_key: ApiKey::Fetch.code(),
         api_version: VERSION,
-        correlation_id,
+        correlation_id: fetch.number,
         client_id: Some("replica"),
     };
     let frame = messages::encode_request(&header, &request);
@@ -151,7 +182,13 @@ mod tests {
             log_start: Offset(2),
         };
         let positions = [position(partition(1, 0), 10), position(partition(2, 7), 20)];
-        let frame = encode(9, (NodeId(5), BrokerEpoch(6)), &positions).slice(4..);
+        let fetch = ReplicaFetch {
+            number: 9,
+            session_epoch: 3,
+            positions: positions.into(),
+            forgotten: vec![partition(3, 1)],
+        };
+        let frame = encode((NodeId(5), BrokerEpoch(6)), &fetch).slice(4..);
         let (header, body) = RequestHeader::decode(&frame).unwrap();
         let read = Read::decode(&body, header.api_version).unwrap();
         assert!(read.is_from_follower());
@@ -159,6 +196,7 @@ mod tests {
             (read.replica_id, read.replica_epoch),
             (NodeId(5), BrokerEpoch(6))
         );
+        assert_eq!((read.session_epoch, read.forgotten_topics.len()), (3, 1));
         assert_eq!(read.max_wait_ms, MAX_WAIT_MS);
     }
 }

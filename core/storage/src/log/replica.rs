@@ -21,6 +21,20 @@ impl PartitionLog {
             .max(self.stable_end())
     }
 
+    /// The batches from this offset on have no more bytes than this.
+    #[must_use]
+    pub fn most_bytes_from(&self, offset: Offset) -> u64 {
+        let mut bytes = 0;
+        for segment in self.segments.iter().rev() {
+            bytes += segment.bytes;
+            if segment.base_offset <= offset {
+                return bytes
+                    .saturating_sub(segment.index.floor(offset, segment.base_offset).position);
+            }
+        }
+        bytes
+    }
+
     /// End of the records that neither a crash nor a cleanly elected leader takes back.
     pub(crate) fn final_end(&self) -> Offset {
         let durable = self.durable_end();

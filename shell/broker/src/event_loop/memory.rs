@@ -118,6 +118,7 @@ impl EventLoop {
                 return Some(request);
             }
             other @ (ShardRequest::Produce(_)
+            | ShardRequest::EndSession(..)
             | ShardRequest::Count(_)
             | ShardRequest::Partition { .. }
             | ShardRequest::Group { .. }) => {

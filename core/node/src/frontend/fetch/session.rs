@@ -13,15 +13,15 @@ use chronik_model::{
     ErrorCode, LeaderEpoch, Mono, Offset, PartitionIndex, TopicId, TopicName, TopicPartition,
 };
 use chronik_protocol::TopicRef;
-use chronik_protocol::fetch::{FetchPartition, FetchRequest};
+use chronik_protocol::fetch::{FetchPartition, FetchRequest, replica};
 use rustc_hash::FxHashMap;
 
 use crate::messages::FetchedPart;
 
 /// Epoch of a request that opens a session.
-const OPEN: i32 = 0;
+pub(super) const OPEN: i32 = 0;
 /// Epoch of a request that ends its session, or that wants none.
-const FINAL: i32 = -1;
+pub(super) const FINAL: i32 = -1;
 
 /// A topic as the client named it, and must be answered.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -93,7 +93,22 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    fn new(topic: TopicKey, asked: &FetchPartition) -> Self {
+    /// A partition of a follower's session, as far as the answer needs it. Its shard has the position.
+    pub(super) const fn answered(partition: TopicPartition) -> Self {
+        Self {
+            topic: TopicKey::Id(partition.topic_id),
+            index: partition.partition,
+            partition: Some(partition),
+            error: ErrorCode::None,
+            offset: Offset(-1),
+            current_leader_epoch: LeaderEpoch::NONE,
+            last_fetched_epoch: LeaderEpoch::NONE,
+            max_bytes: 0,
+            log_start: Offset(-1),
+        }
+    }
+
+    pub(super) fn new(topic: TopicKey, asked: &FetchPartition) -> Self {
         Self {
             topic,
             index: asked.index,
@@ -174,7 +189,7 @@ impl FetchSessions {
     fn new_id(&mut self) -> i32 {
         loop {
             let id = i32::try_from(self.ids.below(1 << 31)).unwrap_or(0);
-            if id > 0 && !self.sessions.contains_key(&id) {
+            if id > replica::SESSION_ID && !self.sessions.contains_key(&id) {
                 return id;
             }
         }

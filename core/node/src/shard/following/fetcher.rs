@@ -1,8 +1,12 @@
-//! When a shard asks one leader, and for which partitions.
+//! When a shard asks one leader, and which partitions it names.
+//!
+//! The leader keeps the positions in a session (KIP-227), so a Fetch names only those that have changed. Nothing here
+//! looks at all partitions, unless the session is lost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::{LeaderEpoch, Mono, Offset, TopicPartition};
+use chronik_protocol::fetch::replica::{ReplicaFetch, ReplicaPosition, next_session_epoch};
 use chronik_storage::LogSlot;
 
 /// A partition that failed is asked for again after this time, which doubles up to the last. The first one is short: after
@@ -11,6 +15,8 @@ const FIRST_BACKOFF_MS: i64 = 2;
 const LAST_BACKOFF_MS: i64 = 500;
 /// Up to this back-off a retry replaces the Fetch that waits. Later ones go with the next Fetch.
 const URGENT_BACKOFF_MS: i64 = 256;
+/// The next Fetch waits this long for the last answer to become durable. Then it goes on without the logs that are late.
+const PATIENCE_MS: i64 = 100;
 
 /// A partition that another node leads.
 #[derive(Debug, Clone, Copy)]
@@ -20,8 +26,8 @@ pub(super) struct Followed {
     /// The log start that was taken over from this leader.
     pub(super) log_start: Offset,
     pub(super) is_start_durable: bool,
-    /// Fetches leave it out until the back-off has passed.
-    pub(super) is_paused: bool,
+    /// The number of the Fetch that last named it; `None` while it is not in the session.
+    pub(super) named_in: Option<i32>,
 }
 
 impl Followed {
@@ -31,7 +37,7 @@ impl Followed {
             leader_epoch,
             log_start: Offset::ZERO,
             is_start_durable: true,
-            is_paused: false,
+            named_in: None,
         }
     }
 }
@@ -40,11 +46,26 @@ impl Followed {
 #[derive(Debug, Default)]
 pub(super) struct Fetcher {
     pub(super) partitions: BTreeMap<TopicPartition, Followed>,
+    /// The next Fetch names these.
+    changed: BTreeSet<TopicPartition>,
+    /// The next Fetch takes these out of the session.
+    forgotten: BTreeSet<TopicPartition>,
+    /// Out of the session until the back-off has passed.
+    paused: BTreeSet<TopicPartition>,
+    /// Out of the session until their logs are durable.
+    late: BTreeSet<TopicPartition>,
+    /// The next Fetch waits for the logs of these, until `patient_until`.
+    syncing: Vec<TopicPartition>,
+    patient_until: Mono,
+    /// When patience is looked at. It outlasts the wait that set it: a new deadline in each round would wake a thread.
+    check_at: Option<Mono>,
+    /// Of the next Fetch; 0 opens a session.
+    session_epoch: i32,
     /// Number of the last Fetch.
     number: i32,
-    /// The Fetch whose answer counts, if there is one.
+    /// The Fetch whose records count, if there is one.
     awaited: Option<i32>,
-    /// That Fetch left out no partition.
+    /// No partition was paused when that Fetch left.
     is_complete: bool,
     /// When paused partitions resume.
     resume_at: Option<Mono>,
@@ -53,33 +74,118 @@ pub(super) struct Fetcher {
 }
 
 impl Fetcher {
-    pub(super) const fn deadline(&self) -> Option<Mono> {
-        self.resume_at
-    }
-
-    pub(super) const fn is_waiting(&self) -> bool {
-        self.awaited.is_some()
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        self.resume_at.into_iter().chain(self.check_at).min()
     }
 
     /// The Fetch on its way does not name the partition in this epoch, so a new one replaces it.
     pub(super) fn add(&mut self, partition: TopicPartition, followed: Followed) {
         let known = self.partitions.insert(partition, followed);
         assert!(known.is_none(), "{partition:?} is followed twice");
+        self.changed.insert(partition);
         (self.awaited, self.backoff_ms) = (None, 0);
         self.resume_if_due(Mono::MAX);
     }
 
-    /// A Fetch leaves. Returns its number.
-    pub(super) fn begin(&mut self) -> i32 {
-        assert!(self.awaited.is_none(), "one Fetch counts at a time");
-        self.number = self.number.wrapping_add(1);
-        self.is_complete = self.resume_at.is_none();
-        *self.awaited.insert(self.number)
+    pub(super) fn remove(&mut self, partition: TopicPartition) {
+        if self.partitions.contains_key(&partition) {
+            self.leave_session(partition);
+            self.partitions.remove(&partition);
+            if self.partitions.is_empty() {
+                self.end_session();
+            }
+        }
     }
 
-    /// A Fetch is over. Returns whether its answer counts.
+    /// Acts on the deadlines that have passed.
+    pub(super) fn pass_time(&mut self, now: Mono) {
+        self.resume_if_due(now);
+        self.check_at.take_if(|due| *due <= now);
+    }
+
+    /// The next Fetch, if one is due. `durable` gives the position of a log that is all on disk.
+    pub(super) fn next(
+        &mut self,
+        now: Mono,
+        durable: impl Fn(&Followed) -> Option<ReplicaPosition>,
+    ) -> Option<ReplicaFetch> {
+        if self.awaited.is_some() || self.paused.len() == self.partitions.len() {
+            return None;
+        }
+        let is_done = |partition: &mut TopicPartition| {
+            let followed = self.partitions.get(partition);
+            self.patient_until <= now || followed.is_none_or(|it| durable(it).is_some())
+        };
+        while self.syncing.pop_if(is_done).is_some() {}
+        if !self.syncing.is_empty() {
+            self.check_at.get_or_insert(self.patient_until);
+            return None;
+        }
+        self.number = self.number.wrapping_add(1);
+        self.awaited = Some(self.number);
+        self.is_complete = self.resume_at.is_none();
+        self.changed.append(&mut self.late);
+        let changed = std::mem::take(&mut self.changed).into_iter();
+        let positions = changed.filter_map(|it| self.name(it, &durable)).collect();
+        let session_epoch = self.session_epoch;
+        self.session_epoch = next_session_epoch(session_epoch);
+        Some(ReplicaFetch {
+            number: self.number,
+            session_epoch,
+            positions,
+            forgotten: std::mem::take(&mut self.forgotten).into_iter().collect(),
+        })
+    }
+
+    /// A log that is not durable leaves the session. The leader would send the same records again.
+    fn name(
+        &mut self,
+        partition: TopicPartition,
+        durable: impl Fn(&Followed) -> Option<ReplicaPosition>,
+    ) -> Option<ReplicaPosition> {
+        let followed = self.partitions.get_mut(&partition);
+        let followed = followed.expect("only a followed partition changes");
+        let position = durable(followed);
+        if position.is_some() {
+            followed.named_in = Some(self.number);
+            self.forgotten.remove(&partition);
+        } else {
+            self.leave_session(partition);
+            self.late.insert(partition);
+        }
+        position
+    }
+
+    /// A Fetch is over. Returns whether its records count: no newer Fetch replaces it.
     pub(super) fn end(&mut self, number: i32) -> bool {
         self.awaited.take_if(|awaited| *awaited == number).is_some()
+    }
+
+    /// A partition in the answer to this Fetch, unless it has left the session or was named again since.
+    pub(super) fn answered(&self, number: i32, partition: TopicPartition) -> Option<Followed> {
+        let followed = self.partitions.get(&partition)?;
+        let age = |number: i32| self.number.wrapping_sub(number).cast_unsigned();
+        (age(followed.named_in?) >= age(number)).then_some(*followed)
+    }
+
+    /// An answer has changed the log of a partition.
+    pub(super) fn note_change(&mut self, now: Mono, partition: TopicPartition) {
+        if self.changed.insert(partition) {
+            self.syncing.push(partition);
+        }
+        self.patient_until = now.plus_ms(PATIENCE_MS);
+    }
+
+    /// A log has moved on. If it was late and is durable now, a new Fetch replaces the one that waits.
+    pub(super) fn note_progress(
+        &mut self,
+        partition: TopicPartition,
+        is_durable: impl Fn(&Followed) -> bool,
+    ) {
+        if self.late.contains(&partition) && self.partitions.get(&partition).is_some_and(is_durable)
+        {
+            self.awaited = None;
+        }
     }
 
     /// An answer is dealt with. If every partition was well, the trouble is over.
@@ -95,34 +201,51 @@ impl Fetcher {
     }
 
     pub(super) fn pause(&mut self, now: Mono, partition: TopicPartition) {
-        let followed = self.partitions.get_mut(&partition);
-        followed.expect("only a followed partition fails").is_paused = true;
-        self.back_off(now);
-    }
-
-    pub(super) fn pause_all(&mut self, now: Mono) {
-        self.set_paused(true);
-        self.back_off(now);
-    }
-
-    pub(super) fn resume_if_due(&mut self, now: Mono) {
-        if self.resume_at.take_if(|due| *due <= now).is_some() {
-            self.set_paused(false);
-            self.awaited
-                .take_if(|_| self.backoff_ms <= URGENT_BACKOFF_MS);
-        }
-    }
-
-    fn set_paused(&mut self, is_paused: bool) {
-        for followed in self.partitions.values_mut() {
-            followed.is_paused = is_paused;
-        }
-    }
-
-    fn back_off(&mut self, now: Mono) {
+        self.leave_session(partition);
+        self.paused.insert(partition);
         if self.resume_at.is_none() {
             self.backoff_ms = (self.backoff_ms * 2).clamp(FIRST_BACKOFF_MS, LAST_BACKOFF_MS);
             self.resume_at = Some(now.plus_ms(self.backoff_ms));
         }
     }
+
+    /// The connection or the session is lost. After the back-off a new session names all partitions.
+    pub(super) fn pause_all(&mut self, now: Mono) {
+        for partition in self.partitions.keys().copied().collect::<Vec<_>>() {
+            self.pause(now, partition);
+        }
+        self.end_session();
+    }
+
+    fn resume_if_due(&mut self, now: Mono) {
+        if self.resume_at.take_if(|due| *due <= now).is_some() {
+            self.changed.append(&mut self.paused);
+            self.awaited
+                .take_if(|_| self.backoff_ms <= URGENT_BACKOFF_MS);
+        }
+    }
+
+    fn leave_session(&mut self, partition: TopicPartition) {
+        let followed = self.partitions.get_mut(&partition);
+        let followed = followed.expect("only a followed partition is in the session");
+        self.forgotten
+            .extend(followed.named_in.take().map(|_| partition));
+        for set in [&mut self.changed, &mut self.paused, &mut self.late] {
+            set.remove(&partition);
+        }
+    }
+
+    fn end_session(&mut self) {
+        assert_eq!(
+            self.paused.len(),
+            self.partitions.len(),
+            "a new session would lack a partition"
+        );
+        self.session_epoch = 0;
+        self.forgotten.clear();
+        self.syncing.clear();
+    }
 }
+
+#[cfg(test)]
+mod tests;
