@@ -61,7 +61,9 @@ impl Frontend {
             self.push(id, Slot::Ready(Pieces::One(refusal)));
             return Ok(());
         };
-        if row.key == ApiKey::Metadata && self.hold_metadata(id, frame) {
+        if matches!(row.key, ApiKey::Metadata | ApiKey::FindCoordinator)
+            && self.hold_metadata(id, frame)
+        {
             return Ok(());
         }
         let request = Request {

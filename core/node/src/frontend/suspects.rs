@@ -1,4 +1,4 @@
-//! Metadata requests wait while another broker may just have died.
+//! Metadata and FindCoordinator requests wait while another broker may just have died.
 //!
 //! A client asks for Metadata within a millisecond of losing its connection, and the election takes some tens. When
 //! librdkafka is told the dead leader once more, it asks again only up to a second later. So the request waits until the
@@ -22,7 +22,7 @@ pub(super) struct Suspects {
     /// With the epoch in which each was live.
     brokers: BTreeMap<NodeId, BrokerEpoch>,
     pub(super) until: Mono,
-    /// Connections whose backlog begins with a Metadata request.
+    /// Connections whose backlog begins with such a request.
     held: Vec<ConnectionId>,
 }
 
@@ -39,7 +39,7 @@ impl Frontend {
         }
     }
 
-    /// Keeps a Metadata request for later if a broker is suspected. Returns whether it did.
+    /// Keeps such a request for later if a broker is suspected. Returns whether it did.
     pub(super) fn hold_metadata(&mut self, id: ConnectionId, frame: &Bytes) -> bool {
         let Some(suspects) = &mut self.suspects else {
             return false;

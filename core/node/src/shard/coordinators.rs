@@ -71,7 +71,7 @@ struct Hosted<C> {
     leader_epoch: LeaderEpoch,
     /// The read that its load waits for.
     reading: Option<Reading>,
-    /// Its partition took no appends: nothing is tried before.
+    /// Its partition took no appends, or gave no records: nothing is tried before.
     resume_at: Option<Mono>,
     /// No parked reply times out before this.
     expire_at: Option<Mono>,
@@ -150,12 +150,11 @@ impl<C: Coordinator> Coordinators<C> {
 impl<C: Coordinator> Hosted<C> {
     fn deadline(&self) -> Option<Mono> {
         match self.state {
-            State::Loading { .. } => self.resume_at,
+            State::Loading { .. } | State::Failed => self.resume_at,
             State::Ready => {
                 let due = self.machine.deadline()?;
                 Some(self.resume_at.map_or(due, |at| at.max(due)))
             }
-            State::Failed => None,
         }
     }
 }

@@ -61,7 +61,8 @@ impl Shard {
                 hosted.machine.configure(config.clone());
             }
         }
-        if delta.topics_deleted.is_empty() {
+        // A snapshot does not say which topics are gone.
+        if delta.topics_deleted.is_empty() && !delta.reset {
             return;
         }
         // A name that was deleted and is there again is another topic: its offsets go as well.

@@ -55,7 +55,7 @@ impl Shard {
     pub(in crate::shard) fn fail_coordinators<C: Kind>(&mut self, out: &mut ShardOutputs) {
         let home = C::home(self);
         for hosted in home.hosted.values_mut() {
-            hosted.state = State::Failed;
+            (hosted.state, hosted.resume_at) = (State::Failed, None);
         }
         home.refuse_waiting(None, ErrorCode::CoordinatorNotAvailable, out);
     }
@@ -178,7 +178,11 @@ impl Shard {
             match hosted.state {
                 State::Loading { .. } => self.load_on::<C>(now, slot, out),
                 State::Ready => self.run_timers::<C>(now, slot, out),
-                State::Failed => {}
+                State::Failed => {
+                    let view = self.view.clone().expect("coordinators come with a view");
+                    self.start_coordinator::<C>(slot, &view, out);
+                    self.load_on::<C>(now, slot, out);
+                }
             }
         }
     }
@@ -194,6 +198,9 @@ impl Shard {
             machine.tick(now, topics, outcome);
         };
         self.step_coordinator::<C>(now, slot, tick, out);
+        // No request follows whose turn could end: records that go past the journal would wait for one.
+        self.store.end_run();
+        self.store.end_turn();
     }
 
     fn step_coordinator<C: Kind>(

@@ -6,7 +6,7 @@ use chronik_model::batch::{BatchView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::{Now, Offset};
 use chronik_storage::LogSlot;
-use chronik_storage::disk::DiskError;
+use chronik_storage::disk::{DiskError, DiskErrorKind};
 use chronik_storage::select::Selected;
 use chronik_storage::store::{ReadOutcome, ReadRequest};
 
@@ -16,6 +16,8 @@ use crate::view::ViewTopics;
 
 /// Bytes that one read asks for.
 const READ_BYTES: usize = 1 << 20;
+/// A load whose read has failed begins again after this time, unless the log is damaged.
+const RELOAD_MS: i64 = 5_000;
 
 /// A read on its way to the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,6 +84,9 @@ impl Shard {
             Err(error) => {
                 self.read_failed(self.held_log(slot).partition, &error);
                 self.fail_load::<C>(slot, &error.to_string(), out);
+                if error.kind == DiskErrorKind::Failed && self.store.offline().is_none() {
+                    C::home(self).get_mut(slot).resume_at = Some(now.mono.plus_ms(RELOAD_MS));
+                }
             }
         }
     }

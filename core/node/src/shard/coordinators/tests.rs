@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use chronik_controller::MetadataDelta;
 use chronik_coordinator::{
-    CommitOffsets, CommittedPartition, GroupRequest, GroupResponse, ListGroups, OffsetsFence,
+    CommitOffsets, CommittedPartition, Coordinator, GroupCoordinator, GroupRequest, GroupResponse,
+    ListGroups, OffsetsFence,
 };
 use chronik_model::{
     ErrorCode, LeaderEpoch, Mono, Now, Offset, PartitionIndex, TopicId, TopicPartition,
@@ -12,6 +13,9 @@ use chronik_model::{
 use chronik_replication::{Membership, Replica};
 use chronik_storage::LogSlot;
 use chronik_storage::checkpoint::Vote;
+use chronik_storage::disk::{DiskError, DiskErrorKind};
+use chronik_storage::journal::frame::CommittedFrame;
+use chronik_storage::request::{DiskData, DiskDone, DiskOp, DiskRequest};
 use chronik_storage::store::StoreLimits;
 
 use super::OFFSETS_TOPIC;
@@ -32,8 +36,12 @@ struct Bench {
 
 impl Bench {
     fn new(replicas: &[i32]) -> Self {
+        Self::with(replicas, &[])
+    }
+
+    fn with(replicas: &[i32], configs: &[(&str, &str)]) -> Self {
         let mut cluster = Cluster::with_failover();
-        let topic_id = cluster.create_on(OFFSETS_TOPIC, &[replicas], &[]);
+        let topic_id = cluster.create_on(OFFSETS_TOPIC, &[replicas], configs);
         let config = ShardConfig {
             id: ShardId(0),
             count: 1,
@@ -103,7 +111,7 @@ impl Bench {
     fn commit(&mut self, group_id: &str) -> Option<PartitionAnswer> {
         let partition = CommittedPartition {
             topic: "t".to_owned(),
-            topic_id: TopicId::ZERO,
+            topic_id: TopicId([7; 16]),
             partition: 0,
             offset: Offset(5),
             leader_epoch: -1,
@@ -197,4 +205,84 @@ fn below_min_isr_nothing_is_committed_and_nobody_waits() {
     check(bench.commit("g"));
     check(bench.list());
     assert_eq!(bench.shard.held_log(LogSlot(0)).log_end, Offset(1));
+}
+
+/// A log that goes past the journal has an offset of the topic "t", which does not exist.
+fn with_written_commit() -> Bench {
+    let mut bench = Bench::with(&[1], &[("flush.messages", "1000")]);
+    for frame in bench.shard.seal() {
+        bench.step(ShardInput::Committed(CommittedFrame {
+            sequence: 1,
+            bytes: frame.bytes.freeze(),
+            entries: frame.entries,
+            controls: frame.controls,
+        }));
+    }
+    assert_eq!(bench.commit("g"), None);
+    let token = bench.step(ShardInput::EndTurn).disk[0].token;
+    let result = Ok(DiskData::Done);
+    assert!(
+        bench
+            .answer_to(ShardInput::Disk(DiskDone { token, result }))
+            .is_some()
+    );
+    bench
+}
+
+#[test]
+fn what_a_timer_appends_past_the_journal_is_written_in_the_same_step() {
+    let mut bench = with_written_commit();
+    let machine = &mut bench.shard.groups.get_mut(LogSlot(0)).machine;
+    machine.topics_deleted(bench.now, vec!["t".to_owned()]);
+    let disk = bench.step(ShardInput::Tick).disk;
+    assert!(
+        matches!(
+            disk[..],
+            [DiskRequest {
+                op: DiskOp::Write { .. },
+                ..
+            }]
+        ),
+        "{disk:?}"
+    );
+}
+
+#[test]
+fn a_snapshot_without_a_topic_removes_its_offsets() {
+    let mut bench = with_written_commit();
+    bench.show_view();
+    assert!(bench.shard.held_log(LogSlot(0)).log_end > Offset(1));
+}
+
+#[test]
+fn a_load_is_tried_again_unless_the_log_is_damaged() {
+    for (kind, reads) in [(DiskErrorKind::Failed, 1), (DiskErrorKind::Corrupt, 0)] {
+        let mut bench = with_written_commit();
+        bench.shard.set_tail_bytes(0);
+        bench.step(ShardInput::EndTurn);
+        let out = &mut ShardOutputs::default();
+        bench
+            .shard
+            .resign_coordinator::<GroupCoordinator>(LogSlot(0), out);
+        bench
+            .shard
+            .lead_coordinator::<GroupCoordinator>(LogSlot(0), &bench.cluster.view, out);
+        bench
+            .shard
+            .load_coordinators::<GroupCoordinator>(bench.now, out);
+        // The store itself may read more than once.
+        let mut disk = bench.step(ShardInput::Tick).disk;
+        while let Some(DiskRequest { token, .. }) = disk.pop() {
+            let result = Err(DiskError::new("0.log", kind, "no reading"));
+            disk.extend(
+                bench
+                    .step(ShardInput::Disk(DiskDone { token, result }))
+                    .disk,
+            );
+        }
+        let refused = PartitionAnswer::Failed(ErrorCode::CoordinatorNotAvailable);
+        assert_eq!(bench.commit("g"), Some(refused));
+        bench.now.mono = Mono(0).plus_ms(5_000);
+        assert_eq!(bench.step(ShardInput::Tick).disk.len(), reads, "{kind:?}");
+    }
 }
