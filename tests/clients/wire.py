@@ -119,13 +119,14 @@ Schema = Sequence["str | Schema"]
 
 def decode(schema: Schema, body: bytes) -> list:
     """The fields of a body, which must end where the schema does."""
-    fields, rest = _decode_fields(schema, body)
+    # Slices of a view copy nothing.
+    fields, rest = _decode_fields(schema, memoryview(body))
     if rest:
         raise ValueError(f"{len(rest)} bytes behind the last field")
     return fields
 
 
-def _decode_fields(schema: Schema, body: bytes) -> tuple[list, bytes]:
+def _decode_fields(schema: Schema, body: memoryview) -> tuple[list, memoryview]:
     fields = []
     for kind in schema:
         field, body = _decode_field(kind, body)
@@ -133,7 +134,7 @@ def _decode_fields(schema: Schema, body: bytes) -> tuple[list, bytes]:
     return fields, body
 
 
-def _decode_field(kind: "str | Schema", body: bytes) -> tuple[object, bytes]:
+def _decode_field(kind: "str | Schema", body: memoryview) -> tuple[object, memoryview]:
     if not isinstance(kind, str):
         (count,) = struct.unpack_from(">i", body)
         items, body = [], body[4:]
@@ -147,7 +148,7 @@ def _decode_field(kind: "str | Schema", body: bytes) -> tuple[object, bytes]:
         (length,) = struct.unpack_from(length_format, body)
         if length < 0:
             return None, body[size:]
-        raw = body[size : size + length]
+        raw = bytes(body[size : size + length])
         if len(raw) != length:
             raise ValueError(f"{len(raw)} bytes left of {length}")
         return raw.decode() if kind == "s" else raw, body[size + length :]
