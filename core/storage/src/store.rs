@@ -263,6 +263,11 @@ impl LogStore {
         let past_journal = goes_past_journal(log, &self.limits, append.batch);
         let base_offset = log.log_end;
         let header = append.header;
+        assert_eq!(
+            header.size_bytes(),
+            append.batch.len(),
+            "an append is one whole batch"
+        );
         let append_time_ms = append
             .append_time_ms
             .map(|wall_ms| log.next_append_time_ms(wall_ms));
@@ -396,6 +401,10 @@ impl LogStore {
                 continue;
             };
             let last_offset = run.last_offset;
+            assert!(
+                entry.placement.generation <= log.generation,
+                "a generation never goes back"
+            );
             log.commit(frame.sequence, run);
             match kept.last_mut() {
                 Some((slot, _, last)) if *slot == entry.slot => *last = last_offset,

@@ -56,6 +56,10 @@ impl OffsetMap {
     #[must_use]
     pub fn put(&mut self, key: &[u8], offset: Offset) -> bool {
         let hash = self.hash(key);
+        assert!(
+            self.used < self.entries.len(),
+            "a free entry ends every search"
+        );
         let full = self.used >= self.capacity();
         let Some(entry) = self.find(hash).and_then(|at| self.entries.get_mut(at)) else {
             return false;

@@ -66,6 +66,8 @@ impl Waiting {
         };
         let Self { mut frames, owners } = std::mem::replace(self, later);
         let plan = ring.plan(&mut frames)?;
+        let buffers: usize = plan.writes.iter().map(|write| write.buffers.len()).sum();
+        assert_eq!(buffers, count, "each frame is one buffer of a write");
         Ok(Some(Commit {
             plan,
             frames,

@@ -136,13 +136,14 @@ impl FrameHeader {
     /// Writes the header over the space kept free at the front of a sealed frame, checksum included,
     /// and returns that checksum.
     pub fn write(&self, frame: &mut [u8]) -> u32 {
-        if let Some(space) = frame.get_mut(..FRAME_HEADER_BYTES) {
-            self.put(space);
-        }
+        assert!(
+            frame.len() >= FRAME_HEADER_BYTES,
+            "a frame has room for its header"
+        );
+        self.put(frame.split_at_mut(FRAME_HEADER_BYTES).0);
         let checksum = crc32c::crc32c(frame);
-        if let Some(space) = frame.get_mut(CHECKSUM_AT) {
-            space.copy_from_slice(&checksum.to_le_bytes());
-        }
+        let space = frame.get_mut(CHECKSUM_AT).expect("it is in the header");
+        space.copy_from_slice(&checksum.to_le_bytes());
         checksum
     }
 

@@ -212,6 +212,10 @@ impl OpenFrame {
     }
 
     fn start(&mut self, needed: usize) {
+        assert!(
+            self.entries.is_empty() && self.controls.is_empty(),
+            "batches and tokens leave with their own frame"
+        );
         let needed = needed + FRAME_HEADER_BYTES + FRAME_ALIGNMENT;
         if self.chunk.capacity() < needed.max(MIN_REMAINDER_BYTES) {
             let bytes = needed.max(self.chunk_bytes);

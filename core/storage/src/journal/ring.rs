@@ -228,6 +228,10 @@ impl Ring {
                 }),
             }
             self.position += length;
+            assert!(
+                self.position <= self.file_bytes,
+                "a frame ends inside its file"
+            );
         }
         Ok(CommitPlan {
             writes,
@@ -274,6 +278,14 @@ impl Ring {
             let free = self.used.drain(..keep_from).map(|used| used.file);
             let next = self.next_file;
             self.trimmed.extend(free.filter(|file| *file != next));
+            assert!(
+                start.link.sequence <= self.completed_sequence + 1,
+                "only durable frames are trimmed"
+            );
+            assert!(
+                start.link.sequence >= self.trim_sequence,
+                "a trim never moves back"
+            );
             self.trim_sequence = start.link.sequence;
             self.vouched_bytes = 0;
         }
@@ -297,6 +309,10 @@ impl Ring {
     }
 
     fn header(&self, frame: &SealedFrame, completed_sequence: u64) -> FrameHeader {
+        assert!(
+            completed_sequence < self.next.sequence,
+            "no frame calls itself durable"
+        );
         FrameHeader {
             directory_id: self.directory_id,
             link: self.next,
@@ -310,7 +326,7 @@ impl Ring {
     }
 
     fn current(&self) -> usize {
-        self.used.last().map_or(0, |used| used.file)
+        self.used.last().expect("a trim keeps the newest file").file
     }
 
     /// Makes `self.position` the place of a frame; true when it moved to the next file.
@@ -318,6 +334,11 @@ impl Ring {
         if self.position + frame_bytes <= self.file_bytes {
             return false;
         }
+        assert!(
+            self.used.iter().all(|used| used.file != self.next_file)
+                || mutant!(LiveRingOverwritten),
+            "a file that replay needs is not written over"
+        );
         self.used.push(UsedFile {
             file: self.next_file,
             link: self.next,

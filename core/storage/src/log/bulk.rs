@@ -70,6 +70,10 @@ impl PartitionLog {
         let Some(point) = self.bulk.as_mut().and_then(|bulk| bulk.point.take()) else {
             return;
         };
+        assert!(
+            point.end <= self.written_end(),
+            "a recovery point covers written records only"
+        );
         self.progress.commit(point.end);
         if self.committed_end() == self.log_end && point.bytes < bulk_bytes {
             self.bulk = None;

@@ -73,6 +73,11 @@ impl Cuts {
     }
 
     pub(super) fn push(&mut self, cut: Cut) {
+        assert!(
+            cut.shortened
+                .is_none_or(|(id, _)| !cut.removed.contains(&id)),
+            "a file is shortened or removed, not both"
+        );
         let newest = self.pending.back().map(|newest| newest.generation);
         assert!(
             newest < Some(cut.generation),

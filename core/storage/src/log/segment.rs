@@ -199,6 +199,7 @@ impl Checked {
     /// Adds what was checked just now: to the stretch that it continues, or in its place where it is
     /// longer.
     pub fn add(&mut self, found: Range<u64>) {
+        assert!(found.start <= found.end, "a stretch runs forward");
         let known = &self.stretch;
         if found.start <= known.end && known.start <= found.end {
             self.stretch = known.start.min(found.start)..known.end.max(found.end);

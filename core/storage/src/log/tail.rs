@@ -98,6 +98,7 @@ impl Tail {
 
     /// Adds batches that are durable in the journal.
     pub(super) fn push_committed(&mut self, run: TailRun) {
+        assert!(!run.bytes.is_empty(), "a run has a batch");
         let follows = self
             .newest()
             .is_none_or(|last| last.last_offset < run.base_offset);
@@ -115,6 +116,12 @@ impl Tail {
         assert!(
             run.base_offset >= written_end,
             "a new batch is not written yet"
+        );
+        assert!(
+            self.all()
+                .next_back()
+                .is_none_or(|last| last.last_offset < run.base_offset),
+            "a new batch lies behind all others"
         );
         self.held.push_back(run);
         self.release_held(written_end);

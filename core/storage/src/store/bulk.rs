@@ -1,8 +1,8 @@
 //! Commits of logs that are [in bulk](crate::log::bulk): write, sync, tell the journal.
 
 use crate::journal::Operation;
-use crate::log::LogSlot;
-use chronik_model::{Offset, mutant};
+use crate::log::{LogSlot, Mode};
+use chronik_model::{LogId, Offset, mutant};
 
 use super::{LogStore, Token};
 use crate::log::bulk::BulkPoint;
@@ -39,6 +39,16 @@ impl LogStore {
     /// Has the journal say how far the log is durable without it.
     fn commit_until(&mut self, slot: LogSlot, end: Offset) {
         let log = self.held_mut(slot);
+        assert_eq!(
+            log.mode,
+            Mode::Journaled,
+            "only a log that journals is in bulk"
+        );
+        assert_ne!(
+            log.log_id,
+            LogId::METADATA,
+            "metadata never goes past the journal"
+        );
         let operation = Operation::recovery_point(log.recovery_point(), log.generation);
         let token = Token::Bulk(log.log_id).encode();
         let bulk = log.bulk.as_mut().expect("the log is in bulk");

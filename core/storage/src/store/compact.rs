@@ -174,6 +174,10 @@ impl LogStore {
         slot: LogSlot,
         dirt: Dirt,
     ) {
+        assert!(
+            self.compactor.run.is_none(),
+            "a store compacts one log at a time"
+        );
         let number = self.compactor.runs;
         let log = self.log(slot);
         let run = log.and_then(|log| Run::new(number, (slot, log), dirt, now, settings));
@@ -306,6 +310,10 @@ impl LogStore {
         // The compaction may have been abandoned meanwhile.
         let Some(mut run) = run else { return };
         let asked = run.asked.take();
+        assert!(
+            asked.is_some(),
+            "the disk answers what a compaction has asked"
+        );
         if !self.is_valid(&run) {
             self.abandon(run);
             return;
@@ -327,6 +335,11 @@ impl LogStore {
     }
 
     fn step_done(&mut self, run: &mut Run, step: Step) {
+        assert!(run.map.is_none(), "the step had the only map");
+        assert_eq!(
+            step.selection.start.position, run.at.position,
+            "a compaction skips no batch"
+        );
         let read = step.next.position - step.selection.start.position;
         run.map = Some(step.map);
         run.at = step.next;
@@ -370,6 +383,14 @@ impl LogStore {
         let last = run.groups.is_empty();
         let end = group.last().map_or(output.base_offset, |last| last.end);
         let log = self.held_mut(run.slot);
+        assert!(
+            output.id().is_compacted(),
+            "the output has a name of its own"
+        );
+        assert!(
+            end <= log.active().base_offset,
+            "the active segment is never replaced"
+        );
         output.written_bytes = output.bytes;
         output.synced_bytes = output.bytes;
         output.sealed = true;

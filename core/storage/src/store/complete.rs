@@ -223,6 +223,10 @@ impl LogStore {
             return;
         };
         let end = log.surviving_end(extent.generation, extent.end);
+        assert!(
+            extent.generation <= log.generation,
+            "a write is of no later generation than its log"
+        );
         let before = log.unwritten_bytes();
         if let Some(segment) = log
             .segment_mut(extent.segment)
@@ -278,6 +282,7 @@ impl LogStore {
         let file = log.file(base);
         let segment = log.segment_mut(base).expect("the caller found the segment");
         assert!(!segment.sealed, "an index file is written once");
+        assert_eq!(segment.unwritten_bytes(), 0, "an index covers a whole file");
         segment.sealed = true;
         if segment.index_state == IndexState::Complete && segment.bytes > 0 {
             let segment_bytes = segment.bytes;

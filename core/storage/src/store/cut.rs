@@ -18,7 +18,12 @@ impl LogStore {
     /// If `end_offset` lies inside a batch that is not in memory, the log fails once that batch is seen.
     pub fn truncate(&mut self, slot: LogSlot, end_offset: Offset, token: Option<u64>) {
         let log = self.held_mut(slot);
-        let end_offset = log.truncation_point(end_offset);
+        let asked = end_offset;
+        let end_offset = log.truncation_point(asked);
+        assert!(
+            end_offset <= asked,
+            "a truncation keeps nothing that was to go"
+        );
         if end_offset <= log.log_start {
             return self.truncate_all(slot, end_offset, token);
         }
@@ -125,6 +130,10 @@ impl LogStore {
 
     fn shorten(&mut self, slot: LogSlot, id: SegmentId, length: u64) {
         let log = self.held(slot);
+        assert!(
+            log.cuts.has_journaled(),
+            "a file is cut after the journal says so"
+        );
         let (file, log_id) = (log.file_of(id), log.log_id);
         self.request(
             DiskOp::Truncate { file, length },
@@ -230,6 +239,10 @@ impl LogStore {
         let log = self.held_mut(slot);
         let before = log.unwritten_bytes();
         let cut = log.cuts.finish();
+        assert!(
+            cut.generation <= log.journaled_generation(),
+            "a finished cut is durable"
+        );
         log.settle(cut.end);
         log.invariants();
         let after = log.unwritten_bytes();

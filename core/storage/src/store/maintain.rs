@@ -271,6 +271,10 @@ impl LogStore {
             self.write_back(slot, false);
         }
         if let Some(start) = start {
+            assert!(
+                start <= self.held(slot).log_end,
+                "retention ends inside the log"
+            );
             self.delete_records(slot, start, None);
         }
     }

@@ -49,7 +49,8 @@ impl Outbox {
             .remove(&token)
             .expect("an operation completes once");
         if let Pending::Write { log_id, .. } = pending {
-            self.writing.remove(&log_id);
+            let was_writing = self.writing.remove(&log_id);
+            assert!(was_writing, "a write-back is listed until it is done");
         }
         if let Pending::Sync { log_id, .. } = pending
             && let Entry::Occupied(mut count) = self.syncing.entry(log_id)

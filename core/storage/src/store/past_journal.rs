@@ -63,6 +63,10 @@ impl LogStore {
             run.placement.last_offset = placement.last_offset;
         } else {
             self.end_run();
+            assert!(
+                self.past_journal.chunk.is_empty(),
+                "a run has no bytes of the one before"
+            );
             self.past_journal.run = Some(OpenRun {
                 slot,
                 log_id,

@@ -31,6 +31,10 @@ impl Resident {
     }
 
     pub(super) fn push(&mut self, bytes: usize, shares: Vec<Share>) {
+        assert!(
+            shares.is_sorted_by(|one, next| one.0 < next.0),
+            "a log has one share of a buffer"
+        );
         self.bytes += bytes;
         self.buffers.push_back(Buffer { bytes, shares });
     }

@@ -38,8 +38,13 @@ impl Slots {
         self.next_log_id
     }
 
-    pub(super) const fn new_log_id(&mut self) -> LogId {
+    pub(super) fn new_log_id(&mut self) -> LogId {
         let log_id = LogId(self.next_log_id);
+        assert_ne!(
+            log_id,
+            LogId::METADATA,
+            "no partition gets the id of the metadata log"
+        );
         self.next_log_id += self.log_id_step;
         log_id
     }

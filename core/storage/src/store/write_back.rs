@@ -20,6 +20,7 @@ impl LogStore {
     /// Ends a turn: what was appended without the journal goes to the segments now, as
     /// acknowledgements wait for it.
     pub fn end_turn(&mut self) {
+        assert!(!self.has_open_run(), "a run ends within its turn");
         if mutant!(EndTurnForgets) {
             self.past_journal.slots.pop();
         }
@@ -76,7 +77,12 @@ impl LogStore {
             end = batch.last_offset.next();
             buffers.push(batch.bytes.clone());
         }
+        assert!(end > log.written_end(), "a write moves the written end");
         let file = log.file(segment);
+        assert!(
+            !file.segment.is_compacted(),
+            "a compacted file is never appended to"
+        );
         let extent = Extent {
             segment,
             bytes: position + bytes,
@@ -168,6 +174,7 @@ impl LogStore {
 
     fn sync_segment(&mut self, slot: LogSlot, base: Offset) {
         let log = self.held(slot);
+        assert!(log.cuts.is_empty(), "a sync waits for the cuts");
         let mut segments = log.segments.iter();
         let segment = segments
             .find(|segment| segment.base_offset == base)
@@ -267,6 +274,10 @@ impl LogStore {
             .take()
             .expect("a change of mode stays until it is journaled");
         assert!(switch.journaling, "the journal was told of the change");
+        assert!(
+            switch.since <= log.synced_end() || mutant!(SwitchWithoutSync),
+            "a change of mode commits synced records only"
+        );
         log.progress.commit(switch.since);
         log.note_journaled(switch.generation);
         log.release_held();

@@ -126,6 +126,11 @@ impl Run {
 
     /// All keys are learned, or as many as fit: what they cover is copied.
     pub(super) fn begin_copy(&mut self, segment_bytes: u64) {
+        assert_eq!(
+            self.phase,
+            Phase::Learn,
+            "keys are learned before records are copied"
+        );
         self.phase = Phase::Copy;
         if let Some(map) = &mut self.map {
             if !self.full {
@@ -141,6 +146,11 @@ impl Run {
 
     /// Goes on with the group behind the first one, which is returned.
     pub(super) fn next_group(&mut self) -> Option<Vec<Source>> {
+        assert_eq!(self.phase, Phase::Copy, "only a copied group is done");
+        assert!(
+            self.sources.is_empty(),
+            "a group is read to its end before it is replaced"
+        );
         let done = self.groups.pop_front();
         self.read_group();
         done
