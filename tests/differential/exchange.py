@@ -12,7 +12,6 @@ from clients.harness import Broker
 from differential import messages
 from differential.messages import NO_ID, Uuid
 
-ANSWER_DEADLINE_S = 15.0
 # Stands in names for the scenario and the age of its versions, so that each pass has topics and groups of its own.
 OWN_MARK = "~"
 AGES = ("newest", "middle", "oldest")
@@ -89,6 +88,9 @@ Step = Request | AnswerOf
 class Peer:
     """One broker, as the requests of a run see it."""
 
+    transient = TRANSIENT
+    patience_s = 15.0
+
     def __init__(self, broker: Broker):
         self.port = broker.port
         self.served: dict[str, range] = {}
@@ -100,11 +102,14 @@ class Peer:
         self._waiting: dict[str, tuple[Request, int]] = {}
         self._settled = itertools.count(2_000_000)
 
-    def prepare(self) -> None:
-        """Learns what is served and waits until everything works that needs a moment after the first start."""
+    def learn_versions(self) -> None:
         names = messages.apis()
         ranges = wire.api_versions(self.port)
         self.served = {names[key]: range(low, high + 1) for key, (low, high) in ranges.items() if key in names}
+
+    def prepare(self) -> None:
+        """Learns what is served and waits until everything works that needs a moment after the first start."""
+        self.learn_versions()
         self.ask("CreateTopics", topics=[{"name": SETTLING_TOPIC, "numPartitions": 1, "replicationFactor": 1}])
         self.settle()
         (settling,) = self.ask("Metadata", topics=[{"name": SETTLING_TOPIC}])["topics"]
@@ -113,7 +118,7 @@ class Peer:
             self.ask("FindCoordinator", keyType=kind, coordinatorKeys=["any"])
         wait_until(
             "a producer id",
-            ANSWER_DEADLINE_S,
+            self.patience_s,
             lambda: not self.ask("InitProducerId", transactionalId=None)["errorCode"],
         )
 
@@ -138,10 +143,10 @@ class Peer:
             self._send(request, version)
             answer = self._receive(request, version)
             codes = set(error_codes(answer))
-            return not TRANSIENT & codes and (request.until is None or request.until in codes)
+            return not self.transient & codes and (request.until is None or request.until in codes)
 
         try:
-            wait_until("the coordinator", ANSWER_DEADLINE_S, settled)
+            wait_until("the coordinator", self.patience_s, settled)
         except TimeoutError:
             # What stays is the answer.
             return answer
@@ -172,7 +177,7 @@ class Peer:
                 (result,) = self.ask("DescribeConfigs", resources=[asked])["results"]
                 return any(config["value"] == value for config in result["configs"])
 
-            wait_until("the broker to see a change", ANSWER_DEADLINE_S, seen)
+            wait_until("the broker to see a change", self.patience_s, seen)
 
     def topic_id(self, topic: str) -> Uuid:
         """The id that a topic has, or had when it was last looked up."""
@@ -189,7 +194,7 @@ class Peer:
         if version in definition.flexible:
             header += b"\0"
         if request.on not in self._connections:
-            self._connections[request.on] = wire.Connection(self.port, ANSWER_DEADLINE_S)
+            self._connections[request.on] = wire.Connection(self.port, self.patience_s)
         self._connections[request.on].sock.sendall(struct.pack(">i", len(header) + len(body)) + header + body)
 
     def _receive(self, request: Request, version: int) -> dict[str, Any]:
@@ -200,7 +205,7 @@ class Peer:
             return CLOSED
         except TimeoutError:
             self._connections.pop(request.on).close()
-            return {"connection": f"silent for {ANSWER_DEADLINE_S:g} s"}
+            return {"connection": f"silent for {self.patience_s:g} s"}
         definition = messages.response(request.api)
         # Clients that do not know the server's versions yet must be able to read this one.
         if version in definition.flexible and request.api != "ApiVersions":

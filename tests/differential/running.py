@@ -30,13 +30,13 @@ def ask_everything(peer: Peer, versions: dict[str, range], selected: Container[s
     for age in AGES:
         for scenario, steps in SCENARIOS.items():
             if scenario in selected:
-                for question, answer in _ask(peer, scenario, age, steps, versions):
+                for question, answer in ask_scenario(peer, scenario, age, steps, versions):
                     assert question not in answers, f"there are two of {question}"
                     answers[question] = plain(answer, peer, question.api)
     return answers
 
 
-def _ask(
+def ask_scenario(
     peer: Peer, scenario: str, age: str, steps: list[Step], versions: dict[str, range]
 ) -> Iterator[tuple[Question, dict[str, Any]]]:
     mark = f"{re.sub('[^a-z]+', '-', scenario)}-{age}-"

@@ -48,6 +48,7 @@ mod describe_transactions;
 mod describe_user_scram_credentials;
 mod elect_leaders;
 mod find_coordinator;
+pub(crate) mod forward;
 pub(crate) mod groups;
 mod heartbeat;
 mod incremental_alter_configs;
@@ -239,7 +240,7 @@ pub(crate) const TABLE: &[Row] = &[
     row(ApiKey::SyncGroup, 0, 5, &[Clients], sync_group::handle, &[Read.on(Group)]),
     row(ApiKey::DescribeGroups, 0, 6, &[Clients], describe_groups::handle, &[Describe.on(Group)]),
     row(ApiKey::ListGroups, 0, 5, &[Clients], list_groups::handle, &[Describe.on(Cluster), Describe.on(Group)]),
-    row(ApiKey::ApiVersions, 0, 4, &[Clients], api_versions::handle, &[]),
+    row(ApiKey::ApiVersions, 0, 5, &[Clients], api_versions::handle, &[]),
     row(ApiKey::CreateTopics, 2, 7, &[Clients], create_topics::handle,
         &[Create.on(Cluster), Create.on(Topic), DescribeConfigs.on(Topic)]),
     row(ApiKey::DeleteTopics, 1, 6, &[Clients], delete_topics::handle,

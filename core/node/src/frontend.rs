@@ -10,6 +10,7 @@ mod departed;
 mod dispatch;
 mod farewell;
 mod fetch;
+mod forwarding;
 mod io;
 mod produce;
 mod producer_ids;
@@ -25,6 +26,7 @@ use chronik_model::compression::Decompressor;
 use chronik_model::{Mono, Now, Offset};
 use chronik_protocol::ApiVersionRange;
 
+use crate::api::addresses::Addresses;
 use crate::api::{Context, HandlerError};
 use crate::loggers::Loggers;
 use crate::messages::{Client, ConnectionId, FrontendId, Pieces, ShardReply, ShardRequest, Ticket};
@@ -32,7 +34,10 @@ use crate::view::{ClusterView, Identity};
 use connection::Connection;
 use farewell::Farewell;
 use fetch::FetchSessions;
+use forwarding::Forwarding;
+pub use forwarding::{TunnelId, TunnelOrder, tunnel_listener};
 pub use io::{CloseReason, FrontendInput, FrontendOutput, Notice, Observation};
+pub(crate) use produce::refuse_whole;
 use produce::{Familiar, Responses};
 pub(crate) use slots::Slot;
 use suspects::Suspects;
@@ -69,6 +74,7 @@ pub struct Frontend {
     suspects: Option<Suspects>,
     farewell: Option<Farewell>,
     sessions: FetchSessions,
+    forwarding: Forwarding,
     scratch: Decompressor,
     /// Controller answers that hold in a later view than this frontend's.
     early: VecDeque<(Ticket, ControllerReply, Offset)>,
@@ -111,6 +117,7 @@ impl Frontend {
             suspects: None,
             farewell: None,
             sessions,
+            forwarding: Forwarding::default(),
             scratch: Decompressor::default(),
             early: VecDeque::new(),
             producer_ids: 0..0,
@@ -156,6 +163,7 @@ impl Frontend {
             FrontendInput::Loggers(loggers) => self.config.loggers = loggers,
             FrontendInput::Linger => self.linger(now),
             FrontendInput::Dismiss => self.dismiss(now, out),
+            FrontendInput::Tunnel(id, frame) => self.tunnel_news(now, id, frame, out),
             FrontendInput::Tick => self.tick(now, out),
         }
         self.end_step(now, out);
@@ -188,6 +196,7 @@ impl Frontend {
             .into_iter()
             .chain(held)
             .chain(quiet)
+            .chain(self.forwarding.timers.next())
             .min()
     }
 
@@ -264,12 +273,17 @@ impl Frontend {
             client.listener < self.config.identity.listeners.len(),
             "{id:?} came in on an unknown listener"
         );
+        let addresses = Addresses {
+            view: &self.view,
+            identity: &self.config.identity,
+            listener: client.listener,
+        };
         let index = id.index as usize;
         if self.connections.len() <= index {
             self.connections.resize_with(index + 1, || None);
         }
         if let Some(place) = self.connections.get_mut(index) {
-            *place = Some(Connection::new(id, Arc::new(client)));
+            *place = Some(Connection::new(id, Arc::new(client), addresses.forwards()));
         }
     }
 
@@ -279,6 +293,7 @@ impl Frontend {
             // Both ends may close a connection.
             return;
         };
+        self.forwarding.leave(id, out);
         if let Some((at, request)) = connection.produce_timer {
             self.timers.disarm(at, self.ticket(id, request));
         }
@@ -444,6 +459,7 @@ impl Frontend {
         self.note_departed(now, &view);
         self.view = view;
         self.familiar = None;
+        self.review_forwarded(now);
         self.review_suspects(now, out);
         let offset = self.view.image.offset();
         for (ticket, reply, at) in std::mem::take(&mut self.early) {

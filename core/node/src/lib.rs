@@ -34,7 +34,7 @@ pub use config_validator::{RegistryValidator, controller_settings, snapshot_poli
 pub use directory::{Clients, Directory, DirectoryInput};
 pub use frontend::{
     BROKER_LISTENER, CloseReason, Frontend, FrontendConfig, FrontendInput, FrontendOutput, Notice,
-    Observation,
+    Observation, TunnelId, TunnelOrder, tunnel_listener,
 };
 pub use loggers::{LogLevel, LoggerChange, Loggers, ROOT_LOGGER};
 pub use messages::{

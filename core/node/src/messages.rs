@@ -1,5 +1,7 @@
 //! What the machines say to each other.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use chronik_coordinator::{GroupRequest, GroupResponse};
 use chronik_model::batch::BatchHeader;
@@ -265,6 +267,8 @@ pub struct FetchParts {
     pub ticket: Ticket,
     /// The partitions.
     pub parts: Vec<FetchPart>,
+    /// The rack of a consumer that may read from followers (KIP-392); empty if it has none. `None`: only leaders serve.
+    pub rack: Option<Arc<str>>,
     /// Most bytes over all of them; the first batch is returned even if it is larger.
     pub max_bytes: usize,
     /// Send [`ShardReply::FetchReady`] once when one of them can give more than it did now.
@@ -511,6 +515,8 @@ pub struct FetchedPart {
     /// Whether there are records behind these that another read would give: a read ends with the
     /// segment that it began in.
     pub more: bool,
+    /// The follower that the consumer should read from. There are no records then.
+    pub preferred_replica: Option<NodeId>,
     /// Record batches.
     pub records: Vec<Piece>,
     /// Their size.
@@ -527,6 +533,7 @@ impl FetchedPart {
             log_start: Offset(-1),
             diverging: None,
             more: false,
+            preferred_replica: None,
             records: Vec::new(),
             bytes: 0,
         }

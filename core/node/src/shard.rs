@@ -5,6 +5,7 @@ mod damage;
 mod disk;
 mod feeds;
 mod fetch;
+mod follower_reads;
 mod following;
 mod gauges;
 mod leading;

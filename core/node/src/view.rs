@@ -34,7 +34,7 @@ impl Identity {
 
 /// The cluster at one offset of the metadata log, with typed settings beside it. Immutable and
 /// shared by all machines.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct ClusterView {
     /// The metadata.
     pub image: Arc<MetadataImage>,

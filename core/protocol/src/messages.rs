@@ -54,14 +54,15 @@ pub enum EncodeError {
 }
 
 /// The version of the generated structs that has the fields of a served one: some end before what is served. The
-/// response of DescribeLogDirs v5 has one more, which its handler writes.
+/// response of DescribeLogDirs v5 has one more, which its handler writes. The request of ApiVersions v5 has two more.
 #[must_use]
 pub const fn generated_version(api_key: i16, version: i16) -> i16 {
     const LIST_OFFSETS: i16 = crate::ApiKey::ListOffsets.code();
     const DESCRIBE_LOG_DIRS: i16 = crate::ApiKey::DescribeLogDirs.code();
+    const API_VERSIONS: i16 = crate::ApiKey::ApiVersions.code();
     let last = match api_key {
         LIST_OFFSETS => 10,
-        DESCRIBE_LOG_DIRS => 4,
+        DESCRIBE_LOG_DIRS | API_VERSIONS => 4,
         _ => return version,
     };
     if version < last { version } else { last }
@@ -130,6 +131,11 @@ pub fn encode_request<T: Encodable>(
     let mut frame = start_frame(message.compute_size(version)?);
     header.write(&mut frame);
     message.encode(&mut frame, version)?;
+    if header.api_key == crate::ApiKey::ApiVersions.code() && header.api_version > version {
+        // It names no cluster and no node. The empty list of tagged fields that was just written reads as the null.
+        frame.put_i32(-1);
+        frame.put_u8(0);
+    }
     seal_frame(&mut frame, 0)?;
     Ok(frame.freeze())
 }

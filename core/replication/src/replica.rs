@@ -108,6 +108,12 @@ impl Replica {
         self.followers.iter().any(|it| it.member.node_id == node_id)
     }
 
+    /// The followers in the ISR that have fetched in this epoch, and what each has.
+    pub fn in_sync_positions(&self) -> impl Iterator<Item = (NodeId, Position)> {
+        let in_sync = self.followers.iter().filter(|it| it.member.is_in_sync);
+        in_sync.filter_map(|it| Some((it.member.node_id, it.position?)))
+    }
+
     /// Whether the ISR is large enough for the high watermark to move (rule H2).
     #[must_use]
     #[inline]

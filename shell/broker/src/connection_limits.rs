@@ -62,6 +62,24 @@ impl OpenConnections {
         })
     }
 
+    /// Counts a tunnel like a connection of a client without an address.
+    ///
+    /// # Errors
+    /// There are the `most` connections that files allow.
+    pub(crate) fn enter_tunnel(self: &Arc<Self>, most: usize) -> Result<Pass, String> {
+        let mut counts = lock(&self.counts);
+        if counts.all >= most {
+            return Err(format!(
+                "there are {most} connections already: raise the limit of open files (ulimit -n)"
+            ));
+        }
+        counts.all += 1;
+        Ok(Pass {
+            open: Arc::clone(self),
+            host: Some(Box::default()),
+        })
+    }
+
     /// Lets another broker in. Clients that use up their limits must not stop replication.
     ///
     /// # Errors

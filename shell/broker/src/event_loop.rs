@@ -10,6 +10,7 @@ pub(crate) mod output;
 pub(crate) mod receive;
 mod requests;
 mod shards;
+mod tunnels;
 
 use std::collections::VecDeque;
 use std::io;
@@ -32,9 +33,10 @@ use crate::hub::{Hub, LoopHandle, LoopMessage};
 use crate::logging::{self, RepeatLimit};
 use crate::metrics::{AcksLabel, LoopCounters};
 use connection::{Connection, Flushed};
+use tunnels::{FIRST_TUNNEL, Tunnels};
 
 const WAKER: Token = Token(usize::MAX);
-/// Tokens from here on are listeners, those below connections.
+/// Tokens from here on are listeners, those below tunnels and connections.
 const FIRST_LISTENER: usize = usize::MAX / 2;
 /// Bytes of one read.
 const READ_BYTES: usize = 64 << 10;
@@ -75,6 +77,7 @@ pub(crate) struct EventLoop {
     view: u64,
     connections: Vec<Option<Connection>>,
     free: Vec<u32>,
+    tunnels: Tunnels,
     generation: u32,
     next_loop: usize,
     scratch: BytesMut,
@@ -132,6 +135,7 @@ impl EventLoop {
             view: 0,
             connections: Vec::new(),
             free: Vec::new(),
+            tunnels: Tunnels::default(),
             generation: 0,
             next_loop: 0,
             scratch: BytesMut::with_capacity(SCRATCH_BYTES),
@@ -204,6 +208,9 @@ impl EventLoop {
             match event.token() {
                 WAKER => {}
                 Token(token) if token >= FIRST_LISTENER => self.accept(now, token - FIRST_LISTENER),
+                Token(token) if token >= FIRST_TUNNEL => {
+                    self.tunnels.ready(token - FIRST_TUNNEL, event)
+                }
                 Token(token) => self.ready(now, token, event),
             }
         }
@@ -244,6 +251,7 @@ impl EventLoop {
             sweep,
             stall_check,
             self.accept_again,
+            self.tunnels.deadline(),
         ];
         let soonest = deadlines.into_iter().flatten().min()?;
         // Rounded up, so that the loop does not wake before the deadline and go round in vain.
@@ -258,6 +266,7 @@ impl EventLoop {
             LoopMessage::Frontend(input) => self.step(now, input),
             LoopMessage::Accepted(stream, peer, pass) => self.adopt(now, stream, peer, pass),
             LoopMessage::Granted(id, lease) => self.granted(now, id, lease),
+            LoopMessage::Found(host, found) => self.tunnels.found(&host, &found),
             LoopMessage::CloseStalled => self.close_stalled(now),
             LoopMessage::Drain => {
                 self.draining = true;
@@ -302,7 +311,7 @@ impl EventLoop {
             if self.draining {
                 return;
             }
-            if !self.may_go_on(id) || !self.admit(now, id) {
+            if !self.may_go_on(id) || self.pauses_for_tunnels(id) || !self.admit(now, id) {
                 return;
             }
             match self.receive(now, id) {
@@ -519,6 +528,7 @@ impl EventLoop {
                     answer,
                 }]));
             }
+            FrontendOutput::Tunnel(id, order) => self.order_tunnel(id, order),
             FrontendOutput::Notice(id, notice) => self.log_notice(id, &notice),
         }
     }
@@ -544,6 +554,7 @@ impl EventLoop {
     /// Returns whether the turn goes on, with the answers to what was committed here.
     fn end_turn(&mut self, now: Now) -> bool {
         self.hand_over(now);
+        self.serve_tunnels(now);
         let mut wants_commit = false;
         for index in 0..self.touched.len() {
             if self.touched.get_mut(index).is_some_and(std::mem::take) {
@@ -659,6 +670,8 @@ fn observe(counters: &LoopCounters, observation: Observation) {
                 counters.fetch_failed();
             }
         }
+        Observation::ProduceForwarded { took } => counters.produce_forwarded(took),
+        Observation::ForwardingFailed => counters.forwarding_failed(),
         Observation::Malformed => counters.error(),
     }
 }

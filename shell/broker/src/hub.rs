@@ -36,6 +36,8 @@ pub(crate) enum LoopMessage {
     Frontend(FrontendInput),
     /// A connection that another loop accepted.
     Accepted(mio::net::TcpStream, Client, Pass),
+    /// The host of a tunnel has been looked up.
+    Found(String, std::io::Result<Vec<std::net::IpAddr>>),
     /// A large request may be read now.
     Granted(ConnectionId, Lease),
     /// Somebody waits for memory: close what holds some and does not move.

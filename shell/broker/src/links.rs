@@ -3,11 +3,11 @@
 //! The [`control`] thread has the links of the quorum, and each [`fetcher`] has those of its shards. So a heartbeat never
 //! waits behind records.
 
-mod connection;
+pub(crate) mod connection;
 pub(crate) mod control;
 pub(crate) mod fetcher;
 mod handle;
-mod names;
+pub(crate) mod names;
 mod troubles;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -143,6 +143,7 @@ impl Memory {
     pub(crate) fn used(&self) -> u64 {
         self.requests()
             + self.held(Kind::SetAside)
+            + self.held(Kind::Forwarded)
             + self.open()
             + self.held(Kind::Journal)
             + self.held(Kind::Batches).max(self.resident())
@@ -194,6 +195,11 @@ impl Memory {
             self.starve();
         }
         !self.is_short()
+    }
+
+    /// Whether clients of forwarding listeners may be read. Their unsent requests may fill the slack.
+    pub(crate) fn has_room_to_forward(&self) -> bool {
+        self.held(Kind::Forwarded) < self.data / 8
     }
 
     /// Most bytes of a fetch that is read now; `None` when it has to wait. The more is taken, the

@@ -50,7 +50,7 @@ const BODIES: &[(ApiKey, &str)] = &[
     ),
     (ApiKey::DescribeGroups, "<group> flag@3-"),
     (ApiKey::ListGroups, "<text>@4- <text>@5-"),
-    (ApiKey::ApiVersions, "text@3- text@3-"),
+    (ApiKey::ApiVersions, "text@3- text@3- text?@5- node@5-"),
     (
         ApiKey::CreateTopics,
         "[newtopic count factor [part <node>] [setting value?]] ms flag",

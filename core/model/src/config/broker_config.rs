@@ -19,6 +19,8 @@ pub struct BrokerConfig {
     pub default_replication_factor: i16,
     /// Topics can be deleted.
     pub delete_topic_enable: bool,
+    /// Names of the listeners that forward, in any case.
+    pub forwarding_listeners: Vec<String>,
     /// Size of the journal ring in bytes; 0 chooses by the size of the disk.
     pub journal_bytes: u64,
     /// Bytes per second of compaction; `f64::MAX` for no limit.
@@ -45,6 +47,8 @@ pub struct BrokerConfig {
     pub producer_id_expiration_ms: i64,
     /// Rack of this broker.
     pub rack: Option<String>,
+    /// Leaders send consumers to a replica in their rack (KIP-392).
+    pub selects_replica_by_rack: bool,
     /// Groups and their offsets.
     pub groups: GroupSettings,
     /// Sockets and requests.
@@ -197,6 +201,7 @@ impl BrokerConfig {
             auto_create_topics_enable: broker.flag("auto.create.topics.enable"),
             default_replication_factor: broker.number("default.replication.factor"),
             delete_topic_enable: broker.flag("delete.topic.enable"),
+            forwarding_listeners: broker.list("chronik.forwarding.listeners"),
             journal_bytes: broker.number("chronik.journal.bytes"),
             log_cleaner_io_max_bytes_per_second: broker
                 .text("log.cleaner.io.max.bytes.per.second")
@@ -216,6 +221,8 @@ impl BrokerConfig {
             num_partitions: broker.number("num.partitions"),
             producer_id_expiration_ms: broker.number("producer.id.expiration.ms"),
             rack: Some(broker.text("broker.rack").into_owned()).filter(|rack| !rack.is_empty()),
+            selects_replica_by_rack: broker.text("replica.selector.class").rsplit('.').next()
+                == Some("RackAwareReplicaSelector"),
             groups: groups(&broker),
             network: network(&broker),
             cluster: cluster(&broker),

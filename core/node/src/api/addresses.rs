@@ -1,4 +1,6 @@
 //! Where a client reaches the brokers: on the listener of the name that it used here.
+//!
+//! A forwarding listener shows this node as the only broker, and as the leader of every partition that has one.
 
 use chronik_controller::{Cause, PartitionImage};
 use chronik_model::{ErrorCode, NodeId, TopicPartition};
@@ -28,11 +30,21 @@ impl<'a> Context<'a> {
 }
 
 impl<'a> Addresses<'a> {
+    /// Whether the listener is one of `chronik.forwarding.listeners`.
+    pub(crate) fn forwards(self) -> bool {
+        let mut names = self.view.broker.forwarding_listeners.iter();
+        let used = self.identity.listener(self.listener);
+        used.is_some_and(|used| names.any(|name| name.eq_ignore_ascii_case(&used.listener)))
+    }
+
     /// All brokers by id, fenced ones included. Like Kafka, this leaves out a broker that lacks the listener.
     pub(crate) fn registered(self) -> impl Iterator<Item = NodeEndpoint<'a>> {
         let own = self.identity.node_id;
         let registered = self.view.image.brokers().map(|broker| broker.node_id);
-        let mut ids: Vec<NodeId> = registered.filter(|id| *id != own).chain([own]).collect();
+        let mut ids: Vec<NodeId> = registered
+            .filter(|id| *id != own && !self.forwards())
+            .chain([own])
+            .collect();
         ids.sort_unstable();
         ids.into_iter().filter_map(move |id| self.endpoint(id))
     }
@@ -95,7 +107,9 @@ impl<'a> Addresses<'a> {
     /// The controller that clients are told of: this broker, which passes their requests on. One that stops names another.
     pub(crate) fn controller(self) -> NodeId {
         let (own, image) = (self.identity.node_id, &self.view.image);
-        if image.broker(own).and_then(|broker| broker.fenced) != Some(Cause::Shutdown) {
+        if self.forwards()
+            || image.broker(own).and_then(|broker| broker.fenced) != Some(Cause::Shutdown)
+        {
             return own;
         }
         // In a rolling restart, the broker that has registered last stays longest.
@@ -114,6 +128,11 @@ impl<'a> Addresses<'a> {
 
     fn endpoint(self, node_id: NodeId) -> Option<NodeEndpoint<'a>> {
         let used = self.identity.listener(self.listener)?;
+        let node_id = if self.forwards() {
+            self.identity.node_id
+        } else {
+            node_id
+        };
         let (endpoint, rack) = if node_id == self.identity.node_id {
             (used, self.identity.rack.as_deref())
         } else {

@@ -1,4 +1,4 @@
-//! ApiVersions (API 18), v0 to v4: what this broker serves.
+//! ApiVersions (API 18), v0 to v5: what this broker serves.
 //!
 //! - The ranges are those of the table, so that nothing is advertised without a handler.
 //! - v3 brings the client's software name and version (KIP-511), which must look like such, and the
@@ -6,6 +6,8 @@
 //!   ask for, and `group.version` says that there are consumer groups of KIP-848; `transaction.version` is not there,
 //!   so clients take it for 0.
 //! - Before v4, features whose lowest level is 0 are not among those that are supported: clients could not read them.
+//! - v5 may name the cluster and the node that the client means to reach (KIP-1242): both or neither. Any other cluster
+//!   or node answers REBOOTSTRAP_REQUIRED.
 //! - The response header is v0 in every version. Unknown versions are answered by
 //!   [`chronik_protocol::unsupported`], before any handler is asked.
 
@@ -13,9 +15,10 @@ use chronik_model::ErrorCode;
 use chronik_protocol::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use chronik_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, StrBytes};
+use chronik_protocol::messages::{ApiVersionsResponse, StrBytes};
+use chronik_protocol::{Reader, WireError};
 
-use super::support::{ReplyTo, decode};
+use super::support::ReplyTo;
 use super::{Context, HandlerError, Outcome, Request, served_versions};
 
 /// 3.3-IV3, the oldest level of Kafka 4.
@@ -37,10 +40,9 @@ pub(super) fn handle(
     context: &Context<'_>,
     request: &Request<'_>,
 ) -> Result<Outcome, HandlerError> {
-    let body: ApiVersionsRequest = decode(request)?;
     let reply = ReplyTo::new(request);
-    let response = if reply.version >= 3 && !names_software(&body) {
-        ApiVersionsResponse::default().with_error_code(ErrorCode::InvalidRequest.code())
+    let response = if let Some(error) = refusal(context, request)? {
+        ApiVersionsResponse::default().with_error_code(error.code())
     } else {
         response(context, reply.version)
     };
@@ -79,8 +81,27 @@ fn response(context: &Context<'_>, version: i16) -> ApiVersionsResponse {
         .with_finalized_features(finalized.collect())
 }
 
-fn names_software(body: &ApiVersionsRequest) -> bool {
-    is_software_word(&body.client_software_name) && is_software_word(&body.client_software_version)
+/// Reads the body by hand: the generated struct ends at v4.
+fn refusal(context: &Context<'_>, request: &Request<'_>) -> Result<Option<ErrorCode>, WireError> {
+    const NO_NODE: i32 = -1;
+    if request.version < 3 {
+        return Ok(None);
+    }
+    let mut reader = Reader::new(request.body, true);
+    let software = [reader.string()?, reader.string()?];
+    let (cluster_id, node_id) = if request.version >= 5 {
+        (reader.nullable_string()?, reader.i32()?)
+    } else {
+        (None, NO_NODE)
+    };
+    reader.skip_tags()?;
+    if !software.into_iter().all(is_software_word) || cluster_id.is_none() != (node_id == NO_NODE) {
+        return Ok(Some(ErrorCode::InvalidRequest));
+    }
+    let own = context.identity;
+    let is_misrouted =
+        cluster_id.is_some_and(|meant| meant != own.cluster_id || node_id != own.node_id.0);
+    Ok(is_misrouted.then_some(ErrorCode::RebootstrapRequired))
 }
 
 /// Letters and digits, and between them also `-` and `.`.

@@ -33,7 +33,7 @@ mod by_id;
 /// The first version with an error of the whole request.
 const GROUP_ERROR_VERSION: i16 = 2;
 /// The first version that asks about many groups.
-const MANY_GROUPS: i16 = 8;
+pub(super) const MANY_GROUPS: i16 = 8;
 const NO_OFFSET: Offset = Offset(-1);
 const NO_EPOCH: i32 = -1;
 

@@ -12,8 +12,8 @@ use chronik_model::rights::Operation::{
 use chronik_model::{ErrorCode, NodeId, PartitionIndex, TopicPartition};
 use chronik_protocol::header::response_header_version;
 use chronik_protocol::messages::{
-    BrokerId, Decodable, Encodable, StrBytes, decode_request, encode_response, frame_response,
-    generated_version,
+    BrokerId, Decodable, Encodable, StrBytes, decode_request, decode_response, encode_response,
+    frame_response, generated_version,
 };
 use chronik_protocol::{ApiKey, TopicRef};
 
@@ -108,6 +108,11 @@ impl ReplyTo {
             version,
             message,
         )?)
+    }
+
+    /// Reads the reply of another node, which comes without its length prefix.
+    pub(super) fn decode<T: Decodable>(self, frame: &Bytes) -> Result<T, HandlerError> {
+        Ok(decode_response(frame, self.api_key.code(), self.version)?.1)
     }
 
     /// Writes the whole reply frame around a body that is already encoded.

@@ -21,7 +21,9 @@ pub(crate) struct Connection {
     pub(super) client: Arc<Client>,
     /// Another node has fetched on it. Clients may use the same listener.
     pub(super) is_of_node: bool,
-    /// A request waits for the controller: later ones go to the backlog.
+    /// It came in on a forwarding listener.
+    pub(super) forwards: bool,
+    /// A request waits for the controller or for other nodes: later ones go to the backlog.
     pub(super) barrier: bool,
     /// Frames that arrived behind a barrier.
     pub(super) backlog: VecDeque<Bytes>,
@@ -40,11 +42,12 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(super) const fn new(id: ConnectionId, client: Arc<Client>) -> Self {
+    pub(super) const fn new(id: ConnectionId, client: Arc<Client>, forwards: bool) -> Self {
         Self {
             id,
             client,
             is_of_node: false,
+            forwards,
             barrier: false,
             backlog: VecDeque::new(),
             produce_timer: None,
@@ -129,6 +132,7 @@ impl Connection {
             Slot::Fetch(_)
             | Slot::Ready(_)
             | Slot::Busy
+            | Slot::Forwarded
             | Slot::Produce(_)
             | Slot::Partitions(_)
             | Slot::Controller(_)
@@ -152,7 +156,10 @@ impl Connection {
     }
 
     fn has_room(&self, limit: usize) -> bool {
-        self.slots.len() + self.backlog.len() < limit && self.ready_bytes < MAX_READY_BYTES
+        // A backlog of forwarded fetches would be answered whether or not the client reads.
+        !(self.forwards && self.barrier)
+            && self.slots.len() + self.backlog.len() < limit
+            && self.ready_bytes < MAX_READY_BYTES
     }
 
     /// The Produce requests in flight, and when each times out.
@@ -162,6 +169,7 @@ impl Connection {
             Slot::Produce(produce) => Some((request, produce.deadline())),
             Slot::Ready(_)
             | Slot::Busy
+            | Slot::Forwarded
             | Slot::Fetch(_)
             | Slot::Partitions(_)
             | Slot::Controller(_)
@@ -176,6 +184,7 @@ impl Connection {
             Slot::Fetch(fetch) => Some((request, fetch.deadline()?, &**fetch)),
             Slot::Ready(_)
             | Slot::Busy
+            | Slot::Forwarded
             | Slot::Produce(_)
             | Slot::Partitions(_)
             | Slot::Controller(_)

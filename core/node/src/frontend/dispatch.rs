@@ -7,7 +7,7 @@ use chronik_model::Now;
 use chronik_protocol::ApiKey;
 
 use super::{CloseReason, Frontend, FrontendOutput, Observation, Slot};
-use crate::api::{Context, Outcome, Request, Way};
+use crate::api::{Context, HandlerError, Outcome, Request, Way};
 use crate::messages::{Asker, ConnectionId, Pieces};
 use crate::quorum::QuorumInput;
 
@@ -40,7 +40,8 @@ impl Frontend {
         frame: &Bytes,
         out: &mut Vec<FrontendOutput>,
     ) -> Result<(), CloseReason> {
-        if let Some(produced) = self.produce_familiar(now, id, frame, out) {
+        let forwards = self.forwards(id);
+        if !forwards && let Some(produced) = self.produce_familiar(now, id, frame, out) {
             return produced;
         }
         let malformed = |error: &dyn std::fmt::Display| CloseReason::Malformed(error.to_string());
@@ -73,6 +74,21 @@ impl Frontend {
             client_id: header.client_id,
             body: &body,
         };
+        let failed = |error: HandlerError| {
+            let client = header.client_id.unwrap_or("unnamed client");
+            CloseReason::Malformed(format!(
+                "{} v{} of {client}: {error}",
+                row.key.name(),
+                header.api_version
+            ))
+        };
+        if forwards
+            && self
+                .forward(now, (id, frame), &request, out)
+                .map_err(failed)?
+        {
+            return Ok(());
+        }
         let handled = match row.way {
             Way::Produce => self.produce(now, (id, frame), &request, out)?,
             Way::Fetch => self.fetch(now, id, &request),
@@ -90,14 +106,7 @@ impl Frontend {
                 handler(&context, &request).map(|outcome| self.start(now, id, outcome, out))
             }
         };
-        handled.map_err(|error| {
-            let client = header.client_id.unwrap_or("unnamed client");
-            CloseReason::Malformed(format!(
-                "{} v{} of {client}: {error}",
-                row.key.name(),
-                header.api_version
-            ))
-        })
+        handled.map_err(failed)
     }
 
     /// Does what a handler decided.

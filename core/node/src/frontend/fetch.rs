@@ -6,13 +6,14 @@
 //! partitions with news. Records end at the high watermark; without transactions the last stable
 //! offset is the same, so both isolation levels read alike.
 //!
-//! KIP-320 (leader epochs, v9), KIP-392 (v11; consumers read from the leader), KIP-516
+//! KIP-320 (leader epochs, v9), KIP-392 (v11; consumers may read from followers), KIP-516
 //! (topic ids, v13), KIP-595 (diverging epochs, v12), KIP-951 (v16).
 
 mod follower;
 mod session;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Now, TopicPartition};
 use chronik_protocol::fetch::{
@@ -30,6 +31,8 @@ pub(crate) use follower::FollowerSession;
 pub(crate) use session::FetchSessions;
 use session::{Opened, Wanted};
 
+/// The first version that followers serve.
+const FOLLOWER_VERSION: i16 = 11;
 /// The first version that names topics by id.
 const TOPIC_ID_VERSION: i16 = 13;
 /// The first version that names the leader and its address with an error.
@@ -43,6 +46,8 @@ pub(crate) struct FetchSlot {
     session_id: i32,
     /// Leave out partitions without news.
     incremental: bool,
+    /// See [`FetchParts::rack`].
+    rack: Option<Arc<str>>,
     min_bytes: usize,
     max_bytes: usize,
     wanted: Vec<Wanted>,
@@ -134,8 +139,8 @@ impl Frontend {
         id: ConnectionId,
         request: &Request<'_>,
     ) -> Result<(), HandlerError> {
-        let fetch = FetchRequest::decode(request.body, request.version)?;
-        let view = std::sync::Arc::clone(self.view());
+        let fetch = self.read_fetch(id, request)?;
+        let view = Arc::clone(self.view());
         let (opened, changes) = match self.open_session(now, id, &fetch, request.version) {
             Ok(opened) => opened,
             Err(error) => {
@@ -166,11 +171,14 @@ impl Frontend {
         let max_bytes = usize::try_from(fetch.max_bytes).unwrap_or(0).min(limit);
         // More than the answer may hold is never there.
         let min_bytes = usize::try_from(fetch.min_bytes).unwrap_or(0).min(max_bytes);
+        let may_follow =
+            request.version >= FOLLOWER_VERSION && !fetch.is_from_follower() && !self.forwards(id);
         let slot = FetchSlot {
             version: request.version,
             correlation_id: request.correlation_id,
             session_id,
             incremental,
+            rack: may_follow.then(|| fetch.rack_id.into()),
             min_bytes,
             max_bytes,
             found: wanted.iter().map(|_| None).collect(),
@@ -186,15 +194,31 @@ impl Frontend {
             shard_count: self.config().shard_count,
             wanted,
         };
-        if slot.replica.is_some() {
+        if slot.replica.is_some() || (slot.wanted.is_empty() && self.is_from_broker(id)) {
             self.end_last_fetch(now, id);
         }
         self.push(id, Slot::Fetch(Box::new(slot)));
         Ok(())
     }
 
+    /// A forwarding listener opens no sessions: the next Fetch may have to be divided among leaders.
+    fn read_fetch<'a>(
+        &mut self,
+        id: ConnectionId,
+        request: &Request<'a>,
+    ) -> Result<FetchRequest<'a>, HandlerError> {
+        let mut fetch = FetchRequest::decode(request.body, request.version)?;
+        if self.forwards(id) {
+            fetch.session_id = 0;
+            if fetch.session_epoch == 0 {
+                fetch.session_epoch = -1;
+            }
+        }
+        Ok(fetch)
+    }
+
     /// A follower sends a second Fetch when its partitions have changed. The first one stops waiting, or a new leader would
-    /// hear of its follower half a second late.
+    /// hear of its follower half a second late. A forwarding node sends an empty Fetch when another leader has answered.
     fn end_last_fetch(&mut self, now: Now, id: ConnectionId) {
         if let Some(connection) = self.connection(id) {
             connection.is_of_node = true;
@@ -262,6 +286,7 @@ impl Frontend {
             let parts = FetchParts {
                 ticket,
                 parts,
+                rack: slot.rack.clone(),
                 max_bytes,
                 watch,
                 replica,
@@ -388,7 +413,7 @@ impl Frontend {
         for (wanted, found) in slot.wanted.drain(..).zip(found) {
             let found = found.expect("a round ends when every partition is read");
             let news = self.sessions().note(slot.session_id, &wanted, &found);
-            if news || !slot.incremental {
+            if news || found.preferred_replica.is_some() || !slot.incremental {
                 kept.push((wanted, found));
             }
         }
@@ -463,6 +488,7 @@ fn response<'a>(wanted: &Wanted, found: &FetchedPart) -> FetchPartitionResponse<
         diverging_epoch: found
             .diverging
             .map(|(epoch, end_offset)| EpochEndOffset { epoch, end_offset }),
+        preferred_read_replica: found.preferred_replica.map_or(-1, |node| node.0),
         records_len: found.bytes,
         ..FetchPartitionResponse::failed(wanted.index, found.error)
     }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use chronik_controller::ControllerReply;
 use chronik_model::{ErrorCode, NodeId, Offset};
 
+use super::{TunnelId, TunnelOrder};
 use crate::directory::DirectoryInput;
 use crate::loggers::{LoggerChange, Loggers};
 use crate::messages::{Client, ConnectionId, Pieces, ShardId, ShardReply, ShardRequest, Ticket};
@@ -38,6 +39,8 @@ pub enum FrontendInput {
     Linger,
     /// Connections of clients are to be closed, each when its requests are answered.
     Dismiss,
+    /// A tunnel has brought a frame, without its length prefix. `None`: it has ended, or did not come about.
+    Tunnel(TunnelId, Option<Bytes>),
     /// A deadline passed.
     Tick,
 }
@@ -61,6 +64,8 @@ pub enum FrontendOutput {
     Loggers(Vec<LoggerChange>),
     /// Ask how large the volume of the data directory is. The answer comes like one of a partition.
     Volume(Ticket),
+    /// Act on a tunnel of a forwarding listener.
+    Tunnel(TunnelId, TunnelOrder),
     /// Tell the operator what a client wanted.
     Notice(ConnectionId, Notice),
 }
@@ -113,6 +118,13 @@ pub enum Observation {
         /// Bytes of its batches.
         bytes: u64,
     },
+    /// A produce went through tunnels.
+    ProduceForwarded {
+        /// From the arrival of the request to its reply; `None` with `acks=0`.
+        took: Option<Duration>,
+    },
+    /// A node did not answer a forwarded request.
+    ForwardingFailed,
     /// A fetch was answered.
     Fetched {
         /// Bytes of record batches.

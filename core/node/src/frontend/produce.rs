@@ -309,7 +309,7 @@ impl Frontend {
 }
 
 /// What makes a request fail for all of its partitions.
-fn refuse_whole(version: i16, produce: &ProduceRequest<'_>) -> Option<ErrorCode> {
+pub(crate) fn refuse_whole(version: i16, produce: &ProduceRequest<'_>) -> Option<ErrorCode> {
     if version < FIRST_BATCH_VERSION {
         return Some(ErrorCode::UnsupportedForMessageFormat);
     }

@@ -27,6 +27,8 @@ pub(crate) enum Slot {
     Partitions(Box<PartitionsSlot>),
     /// The controller.
     Controller(AfterController),
+    /// Answers of other nodes.
+    Forwarded,
     /// A producer id.
     ProducerId(AfterProducerId),
 }
@@ -36,6 +38,7 @@ impl fmt::Debug for Slot {
         f.write_str(match self {
             Self::Ready(_) => "Ready",
             Self::Busy => "Busy",
+            Self::Forwarded => "Forwarded",
             Self::Produce(_) => "Produce",
             Self::Fetch(_) => "Fetch",
             Self::Partitions(_) => "Partitions",

@@ -38,7 +38,7 @@ impl Damage {
 }
 
 impl Shard {
-    /// A read of the leader has failed. Returns whether another replica takes over because of it.
+    /// A read has failed. Returns whether another replica takes over because of it.
     pub(super) fn read_failed(&mut self, partition: TopicPartition, error: &DiskError) -> bool {
         let state = self
             .view

@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use chronik_model::{
-    BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Now, Offset, TopicPartition, mutant,
-};
+use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, TopicPartition, mutant};
 use chronik_replication::Position;
 use chronik_storage::LogSlot;
 use chronik_storage::disk::DiskError;
@@ -110,7 +108,7 @@ impl Shard {
         let mut found_any = false;
         let mut watched = Vec::new();
         for part in &fetch.parts {
-            let (mut fetched, bound) = self.prepare(now, part, fetch.replica, out);
+            let (mut fetched, bound) = self.prepare(now, part, &fetch, out);
             self.count_read(part.partition, &fetched);
             if !fetched.error.is_none() || fetched.diverging.is_some() {
                 found_any = true;
@@ -217,18 +215,29 @@ impl Shard {
         &mut self,
         now: Now,
         part: &FetchPart,
-        replica: Option<(NodeId, BrokerEpoch)>,
+        fetch: &FetchParts,
         out: &mut ShardOutputs,
     ) -> (FetchedPart, Offset) {
         let mut fetched = FetchedPart::empty(part.part, ErrorCode::None);
         let Some(&slot) = self.slots.get(&part.partition) else {
-            fetched.error = ErrorCode::NotLeaderOrFollower;
-            return (fetched, Offset::ZERO);
+            let bound = self.bound_at_follower(part, fetch.rack.as_deref(), &mut fetched);
+            fetched.error = bound.err().unwrap_or(ErrorCode::None);
+            return (fetched, bound.unwrap_or(Offset::ZERO));
         };
-        let replica = replica.filter(|_| part.current_leader_epoch != LeaderEpoch::NONE);
+        let replica = fetch
+            .replica
+            .filter(|_| part.current_leader_epoch != LeaderEpoch::NONE);
         let follower = replica.filter(|(node, _)| self.led(slot).replica.is_followed_by(*node));
         let bound = self.bounds(slot, part, follower.is_some(), &mut fetched);
         fetched.error = bound.err().unwrap_or(ErrorCode::None);
+        let rack = fetch
+            .rack
+            .as_deref()
+            .filter(|_| bound.is_ok() && fetched.diverging.is_none());
+        if let Some(near) = rack.and_then(|rack| self.preferred_replica(slot, part.offset, rack)) {
+            (fetched.preferred_replica, fetched.more) = (Some(near), true);
+            return (fetched, part.offset);
+        }
         if let Some(follower) = follower.filter(|_| bound.is_ok() && fetched.diverging.is_none()) {
             let position = Position {
                 log_start: part.log_start,
@@ -295,7 +304,7 @@ impl Shard {
 
     fn read(&mut self, partition: TopicPartition, request: &ReadRequest) -> Read {
         let ticket = self.cold.next;
-        let slot = *self.slots.get(&partition).expect("only a leader reads");
+        let (slot, leader_epoch) = self.readable(partition).expect("the read was prepared");
         match self.store.read(slot, request, ticket) {
             ReadOutcome::Batches {
                 pieces,
@@ -304,7 +313,7 @@ impl Shard {
             } => Read::Memory(pieces, bytes, next_offset),
             ReadOutcome::OnDisk => {
                 self.cold.next += 1;
-                Read::Disk(ticket, self.led(slot).replica.leader_epoch())
+                Read::Disk(ticket, leader_epoch)
             }
         }
     }
@@ -373,9 +382,10 @@ impl Shard {
     /// Whether a read may still be answered with its records. If not, its part gets the error. A log that was cut or
     /// trimmed meanwhile gives other records than were asked for.
     fn still_holds(&self, read: &mut ColdRead) -> bool {
-        let slot = self.slots.get(&read.partition).copied();
-        let slot = slot.filter(|slot| self.leader_epoch(*slot) == Some(read.leader_epoch));
-        match slot.map(|slot| self.held_log(slot).log_start) {
+        let slot = self
+            .readable(read.partition)
+            .filter(|(_, epoch)| *epoch == read.leader_epoch);
+        match slot.map(|(slot, _)| self.held_log(slot).log_start) {
             None => read.part.error = ErrorCode::NotLeaderOrFollower,
             Some(log_start) if read.from < log_start && !mutant!(DeletedRecordsServed) => {
                 (read.part.error, read.part.log_start) = (ErrorCode::OffsetOutOfRange, log_start);

@@ -10,6 +10,7 @@
 
 mod copy;
 mod fetcher;
+mod uncommitted;
 
 use std::collections::BTreeMap;
 
@@ -108,7 +109,11 @@ impl Shard {
                     to: *to,
                     shard: self.config.id,
                     number: fetch.number,
-                    frame: replica::encode((view.node_id, epoch), &fetch),
+                    frame: replica::encode(
+                        (view.node_id, epoch),
+                        &fetch,
+                        fetcher.uncommitted.next_wait_ms(),
+                    ),
                 }));
             }
         }
@@ -162,7 +167,9 @@ impl Shard {
         let before = durable(&self.store, &followed);
         let taken = self.take_records(&mut followed, records, out);
         let is_same = before.is_some() && before == durable(&self.store, &followed);
+        let log_end = self.held_log(followed.slot).log_end;
         let fetcher = self.fetcher(leader);
+        fetcher.uncommitted.note(records, log_end);
         fetcher.partitions.insert(records.partition, followed);
         if let Err(problem) = taken {
             fetcher.pause(now.mono, records.partition);

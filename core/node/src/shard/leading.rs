@@ -108,15 +108,11 @@ impl Shard {
             led.refuse_waiting(error, out);
             self.for_scrapes
                 .keep_traffic(partition.topic_id, led.traffic);
-            out.replies.extend(
-                self.watches
-                    .fire(partition)
-                    .into_iter()
-                    .map(ShardReply::FetchReady),
-            );
             self.wake_followers(partition, out);
             self.leading.restless.remove(&partition);
         }
+        // Consumers also wait at followers.
+        self.wake_consumers(partition, out);
     }
 
     fn update_isr(

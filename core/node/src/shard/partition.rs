@@ -8,7 +8,7 @@ use chronik_storage::log::Newest;
 
 use super::parked::ParkedReplies;
 use super::{Shard, ShardOutputs, Traffic};
-use crate::messages::{Asker, PartitionAnswer, ProduceRun, Produced, ShardReply};
+use crate::messages::{Asker, PartitionAnswer, ProduceRun, Produced};
 
 /// A partition that this broker leads.
 #[derive(Debug)]
@@ -195,7 +195,7 @@ impl Shard {
         self.following.note_progress(&self.store, log.partition);
         self.note_written(now, slot);
         self.load_further::<GroupCoordinator>(now, slot, out);
-        // Nobody waits at a follower.
+        // Only consumers wait at a follower, and the leader tells it how far they may read.
         let Some(partition) = self.partition_mut(slot) else {
             return;
         };
@@ -229,9 +229,7 @@ impl Shard {
         for lookup in due {
             self.look_up(lookup, slot, out);
         }
-        for ticket in self.watches.fire(partition) {
-            out.replies.push(ShardReply::FetchReady(ticket));
-        }
+        self.wake_consumers(partition, out);
     }
 
     /// High watermark of the partition whose log is in `slot`.

@@ -13,7 +13,7 @@ use crate::{ApiKey, RequestHeader};
 /// The first version with the epoch of the follower (KIP-903).
 const VERSION: i16 = 15;
 /// How long the leader keeps a Fetch without news: `replica.fetch.wait.max.ms`.
-const MAX_WAIT_MS: i32 = 500;
+pub const MAX_WAIT_MS: i32 = 500;
 /// Each answer costs a sync, so one partition may have several large batches in it.
 const PARTITION_BYTES: i32 = 4 << 20;
 /// `replica.fetch.response.max.bytes`.
@@ -76,7 +76,11 @@ pub struct ReplicaRecords {
 
 /// A whole request frame for the leader of these partitions.
 #[must_use]
-pub fn encode((NodeId(node_id), epoch): (NodeId, BrokerEpoch), fetch: &ReplicaFetch) -> Bytes {
+pub fn encode(
+    (NodeId(node_id), epoch): (NodeId, BrokerEpoch),
+    fetch: &ReplicaFetch,
+    max_wait_ms: i32,
+) -> Bytes {
     let topics = fetch
         .positions
         .chunk_by(|one, next| one.partition.topic_id == next.partition.topic_id);
@@ -98,7 +102,7 @@ pub fn encode((NodeId(node_id), epoch): (NodeId, BrokerEpoch), fetch: &ReplicaFe
         .with_replica_epoch(epoch.0);
     let request = FetchRequest::default()
         .with_replica_state(state)
-        .with_max_wait_ms(MAX_WAIT_MS)
+        .with_max_wait_ms(max_wait_ms)
         .with_min_bytes(1)
         .with_max_bytes(RESPONSE_BYTES)
         .with_session_id(SESSION_ID)
@@ -188,7 +192,7 @@ mod tests {
             positions: positions.into(),
             forgotten: vec![partition(3, 1)],
         };
-        let frame = encode((NodeId(5), BrokerEpoch(6)), &fetch).slice(4..);
+        let frame = encode((NodeId(5), BrokerEpoch(6)), &fetch, MAX_WAIT_MS).slice(4..);
         let (header, body) = RequestHeader::decode(&frame).unwrap();
         let read = Read::decode(&body, header.api_version).unwrap();
         assert!(read.is_from_follower());

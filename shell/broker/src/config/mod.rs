@@ -10,6 +10,7 @@ mod limits;
 mod listeners;
 mod properties;
 mod providers;
+mod routing;
 mod settings;
 
 use std::collections::BTreeMap;
@@ -184,7 +185,7 @@ fn load_from(
     let nodes = config.peers.len() + 1;
     let unreachable = unreachable_replicas(&config.static_broker, nodes);
     config.warnings.extend(unreachable);
-    Ok(config)
+    routing::check(config)
 }
 
 /// Which node this is, where that is said outside of files.

@@ -139,7 +139,7 @@ impl EventLoop {
     }
 
     /// Most bytes of the next reply; if there is no room, the loop is woken when there is some.
-    fn room_for_replies(&self) -> Option<usize> {
+    pub(super) fn room_for_replies(&self) -> Option<usize> {
         let memory = &self.hub.memory;
         let room = memory.reply_room().or_else(|| {
             memory.hold_back();
@@ -189,7 +189,7 @@ impl EventLoop {
 
     pub(super) fn waits_for_memory(&self) -> bool {
         let unread = !self.unread.is_empty() && self.hub.memory.is_short();
-        unread || self.queued > 0 || !self.held_back.is_empty()
+        unread || self.queued > 0 || !self.held_back.is_empty() || self.tunnels.has_paused_clients()
     }
 
     /// Has all loops close what is stalled while something waits here.

@@ -22,27 +22,27 @@ const SEND_TIMEOUT_MS: u32 = 5_000;
 
 /// A connection that this node is opening.
 #[derive(Debug)]
-pub(super) struct Attempt {
-    pub(super) address: PeerAddress,
+pub(crate) struct Attempt {
+    pub(crate) address: PeerAddress,
     /// Where the name leads; the next to be tried is the last.
-    pub(super) left: Vec<SocketAddr>,
+    pub(crate) left: Vec<SocketAddr>,
     /// The one that is being tried, and until when.
-    pub(super) trying: Option<(TcpStream, Mono)>,
-    pub(super) failures: Failures,
+    pub(crate) trying: Option<(TcpStream, Mono)>,
+    pub(crate) failures: Failures,
 }
 
 /// How the addresses of a node have failed.
 #[derive(Debug, Default)]
-pub(super) struct Failures {
+pub(crate) struct Failures {
     /// For the operator.
-    pub(super) reason: String,
+    pub(crate) reason: String,
     refused: bool,
     /// An address failed in a way that says nothing about the process behind it.
     doubtful: bool,
 }
 
 impl Failures {
-    pub(super) fn add(&mut self, error: &io::Error) {
+    pub(crate) fn add(&mut self, error: &io::Error) {
         // `localhost` has an IPv6 address also on machines without IPv6. No link can ever have used it.
         let is_unusable = matches!(
             error.raw_os_error(),
@@ -59,14 +59,14 @@ impl Failures {
     }
 
     /// Whether every address that this machine can dial has refused: no process listens there.
-    pub(super) const fn is_refusal(&self) -> bool {
+    pub(crate) const fn is_refusal(&self) -> bool {
         self.refused && !self.doubtful
     }
 }
 
 /// What a read came to.
 #[derive(Debug)]
-pub(super) enum Read {
+pub(crate) enum Read {
     /// The socket may have more.
     More,
     /// Readiness will tell of more.
@@ -78,7 +78,7 @@ pub(super) enum Read {
 
 /// What became of an attempt.
 #[derive(Debug)]
-pub(super) enum Progress {
+pub(crate) enum Progress {
     /// There is nothing to be seen yet.
     Waiting,
     Connected(TcpStream),
@@ -86,7 +86,7 @@ pub(super) enum Progress {
 }
 
 impl Attempt {
-    pub(super) fn new(address: PeerAddress) -> Self {
+    pub(crate) fn new(address: PeerAddress) -> Self {
         Self {
             address,
             left: Vec::new(),
@@ -96,7 +96,7 @@ impl Attempt {
     }
 
     /// Tries the next address; `None` if there is none left.
-    pub(super) fn next(&mut self, now: Mono) -> Option<io::Result<&mut TcpStream>> {
+    pub(crate) fn next(&mut self, now: Mono) -> Option<io::Result<&mut TcpStream>> {
         let address = self.left.pop()?;
         Some(TcpStream::connect(address).map(|stream| {
             let trying = self.trying.insert((stream, now + CONNECT_TIMEOUT));
@@ -105,12 +105,12 @@ impl Attempt {
     }
 
     /// Whether the address that is being tried has had its time.
-    pub(super) fn is_late(&self, now: Mono) -> bool {
+    pub(crate) fn is_late(&self, now: Mono) -> bool {
         self.trying.as_ref().is_some_and(|(_, due)| *due <= now)
     }
 
     /// Looks at the socket, which may be ready.
-    pub(super) fn progress(&mut self) -> Progress {
+    pub(crate) fn progress(&mut self) -> Progress {
         let Some((stream, _)) = &self.trying else {
             return Progress::Waiting;
         };
@@ -135,21 +135,21 @@ impl Attempt {
 
 /// A connection that stands.
 #[derive(Debug)]
-pub(super) struct Connection {
-    pub(super) stream: TcpStream,
+pub(crate) struct Connection {
+    pub(crate) stream: TcpStream,
     /// Where it leads, if this node has opened it.
-    pub(super) address: Option<PeerAddress>,
-    pub(super) since: Mono,
+    pub(crate) address: Option<PeerAddress>,
+    pub(crate) since: Mono,
     /// When the last whole frame came.
-    pub(super) last_read: Mono,
+    pub(crate) last_read: Mono,
     /// The other end has closed: no further event comes, so reads go on to the end.
-    pub(super) hung_up: bool,
+    pub(crate) hung_up: bool,
     reader: FrameReader,
     output: Output,
 }
 
 impl Connection {
-    pub(super) fn new(
+    pub(crate) fn new(
         stream: TcpStream,
         address: Option<PeerAddress>,
         max_frame_bytes: u32,
@@ -172,7 +172,7 @@ impl Connection {
 
     /// Reads once, and adds the frames that are whole. The rest of a large answer goes straight into the frame's own
     /// buffer. Callers get no memory on the word of a length prefix.
-    pub(super) fn read(&mut self, scratch: &mut BytesMut, frames: &mut Vec<Bytes>) -> Read {
+    pub(crate) fn read(&mut self, scratch: &mut BytesMut, frames: &mut Vec<Bytes>) -> Read {
         let (wanted, spare) = (self.reader.wanted(), scratch.spare_capacity_mut().len());
         let own = self
             .address
@@ -197,7 +197,7 @@ impl Connection {
     }
 
     /// Queues a frame, which [`Connection::flush`] sends.
-    pub(super) fn send(&mut self, frame: Bytes) -> Result<(), String> {
+    pub(crate) fn send(&mut self, frame: Bytes) -> Result<(), String> {
         let queued = self.output.bytes();
         if queued > 0 && queued + frame.len() > MAX_QUEUED_BYTES {
             return Err(format!(
@@ -208,8 +208,12 @@ impl Connection {
         Ok(())
     }
 
+    pub(crate) const fn unsent_bytes(&self) -> usize {
+        self.output.bytes()
+    }
+
     /// Writes as much as the socket takes. Readiness tells when it takes more.
-    pub(super) fn flush(&mut self) -> Result<(), String> {
+    pub(crate) fn flush(&mut self) -> Result<(), String> {
         while self.output.bytes() > 0 {
             match self.output.write(&self.stream) {
                 Ok(_) => {}

@@ -63,7 +63,8 @@ impl Names {
     }
 }
 
-fn addresses(host: &str) -> io::Result<Vec<IpAddr>> {
+/// The addresses of a host, IPv4 first. This may block for seconds.
+pub(crate) fn addresses(host: &str) -> io::Result<Vec<IpAddr>> {
     let found = (host, 0).to_socket_addrs().map_err(|error| {
         io::Error::other(format!(
             "{error}: correct the name in [[peers]], or make it resolve"

@@ -26,10 +26,12 @@ pub(crate) enum Kind {
     ColdReads,
     /// Replies other than batches.
     Replies,
+    /// Requests that wait in tunnels.
+    Forwarded,
 }
 
 impl Kind {
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::Requests,
         Self::LargeRequests,
         Self::SetAside,
@@ -37,6 +39,7 @@ impl Kind {
         Self::Batches,
         Self::ColdReads,
         Self::Replies,
+        Self::Forwarded,
     ];
 
     /// The label of metrics.
@@ -49,6 +52,7 @@ impl Kind {
             Self::Batches => "batches",
             Self::ColdReads => "cold_reads",
             Self::Replies => "replies",
+            Self::Forwarded => "forwarded",
         }
     }
 

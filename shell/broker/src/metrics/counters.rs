@@ -27,6 +27,9 @@ pub(crate) struct LoopCounters {
     pub(super) failed_produces: Counter,
     pub(super) fetched_bytes: Counter,
     pub(super) failed_fetches: Counter,
+    pub(super) forwarded_produces: Counter,
+    pub(super) forwarding_failures: Counter,
+    pub(super) forwarded_latency: Histogram,
     produce_latency: [Histogram; 3],
     turns: Turns,
 }
@@ -74,6 +77,9 @@ impl LoopCounters {
             failed_produces: Counter::default(),
             fetched_bytes: Counter::default(),
             failed_fetches: Counter::default(),
+            forwarded_produces: Counter::default(),
+            forwarding_failures: Counter::default(),
+            forwarded_latency: Histogram::new(LATENCY_NANOS),
             produce_latency: AcksLabel::ALL.map(|_| Histogram::new(LATENCY_NANOS)),
             turns: Turns::default(),
         }
@@ -151,6 +157,19 @@ impl LoopCounters {
             AcksLabel::All => all,
         };
         histogram.observe(nanos(latency));
+    }
+
+    /// A produce request went through tunnels. With acks=0 it has no latency.
+    pub(crate) fn produce_forwarded(&self, latency: Option<Duration>) {
+        self.forwarded_produces.add(1);
+        if let Some(latency) = latency {
+            self.forwarded_latency.observe(nanos(latency));
+        }
+    }
+
+    /// A node did not answer a forwarded request.
+    pub(crate) fn forwarding_failed(&self) {
+        self.forwarding_failures.add(1);
     }
 
     /// The loop has been woken and starts to work.

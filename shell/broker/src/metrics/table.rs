@@ -286,6 +286,27 @@ const SPEED: &[Family] = &[
             }
         },
     ),
+    counter(
+        "chronik_forwarded_produce_requests_total",
+        "Produce requests that a forwarding listener has sent on to leaders",
+        |s| s.sum(|one| &one.forwarded_produces),
+    ),
+    histogram(
+        "chronik_forwarded_produce_duration_seconds",
+        "From reading such a request to its answer",
+        &[],
+        |s, out| {
+            let of_loops = s.loops.iter().map(|one| one.forwarded_latency.snapshot());
+            if let Some(took) = of_loops.reduce(|sum, next| sum.merge(&next)) {
+                put_seconds(out, &[], &took);
+            }
+        },
+    ),
+    counter(
+        "chronik_forwarding_failures_total",
+        "Forwarded requests of any kind that a node did not answer",
+        |s| s.sum(|one| &one.forwarding_failures),
+    ),
     histogram(
         "chronik_journal_commit_duration_seconds",
         "From starting to write a commit until it is on disk",

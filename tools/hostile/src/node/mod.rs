@@ -284,6 +284,7 @@ impl Node {
             // Nothing is logged here.
             FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
             FrontendOutput::Directory(_) => unreachable!("nobody asks for a stop"),
+            FrontendOutput::Tunnel(..) => panic!("no listener forwards here"),
             FrontendOutput::Volume(ticket) => {
                 let answer = PartitionAnswer::Failed(ErrorCode::KafkaStorageError);
                 let reply = ShardReply::Partition { ticket, answer };

@@ -127,8 +127,18 @@ pub(super) fn read_request(key: ApiKey, version: i16, body: &Bytes) -> Result<()
         let decoded = offsets::FetchRequest::decode(body);
         return decoded.map(drop).map_err(|error| error.to_string());
     }
+    if key == ApiKey::ApiVersions && version >= 5 {
+        return read_api_versions(body).map_err(|error| error.to_string());
+    }
     let version = wire::generated_version(key.code(), version);
     generated_request(key, version, body).unwrap_or_else(|| Err("not served".to_owned()))
+}
+
+fn read_api_versions(body: &Bytes) -> Result<(), WireError> {
+    let mut reader = Reader::new(body, true);
+    let (_software, _version) = (reader.string()?, reader.string()?);
+    let (_cluster_id, _node_id) = (reader.nullable_string()?, reader.i32()?);
+    reader.skip_tags()
 }
 
 /// Reads a reply without its length prefix as a client does, and returns its correlation id.

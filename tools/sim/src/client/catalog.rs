@@ -126,6 +126,14 @@ impl Catalog {
         self.leaders.get(&spot.place)?.1
     }
 
+    /// The epoch of that leader, or -1. A former leader refuses it, so the reader does not stay with a follower.
+    #[must_use]
+    pub fn leader_epoch(&self, spot: &Spot) -> i32 {
+        self.leaders
+            .get(&spot.place)
+            .map_or(-1, |(epoch, _)| *epoch)
+    }
+
     /// Whether that partition can be written and read where this actor is connected.
     #[must_use]
     pub fn is_led(&self, spot: &Spot) -> bool {

@@ -219,6 +219,7 @@ impl Fetcher {
             let partitions = parts.iter().map(|(spot, position)| {
                 FetchPartition::default()
                     .with_partition(spot.place.partition)
+                    .with_current_leader_epoch(catalog.leader_epoch(spot))
                     .with_fetch_offset(*position)
                     .with_partition_max_bytes(self.manner.partition_bytes)
             });
@@ -316,6 +317,11 @@ impl Fetcher {
         match part.error_code {
             0 => {}
             OFFSET_OUT_OF_RANGE => return Some(Trouble::OutOfRange),
+            code if OTHER_EPOCH.contains(&code) => {
+                // The session has the old epoch.
+                self.session = None;
+                return Some(Trouble::Missing);
+            }
             code if MISSING.contains(&code) => return Some(Trouble::Missing),
             code if LATER.contains(&code) => return Some(Trouble::Later(code)),
             code => {
@@ -358,6 +364,8 @@ const OFFSET_OUT_OF_RANGE: i16 = 1;
 const SESSION_ERRORS: [i16; 3] = [70, 71, 106];
 /// UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER_OR_FOLLOWER, UNKNOWN_TOPIC_ID, INCONSISTENT_TOPIC_ID.
 const MISSING: [i16; 4] = [3, 6, 100, 103];
+/// FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH.
+const OTHER_EPOCH: [i16; 2] = [74, 75];
 /// UNKNOWN_SERVER_ERROR, CORRUPT_MESSAGE, REQUEST_TIMED_OUT, KAFKA_STORAGE_ERROR, and
 /// OFFSET_NOT_AVAILABLE.
 const LATER: [i16; 5] = [-1, 2, 7, 56, 78];

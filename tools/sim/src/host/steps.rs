@@ -223,6 +223,7 @@ impl Node {
             }
             // Nothing is logged here.
             FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
+            FrontendOutput::Tunnel(..) => panic!("no listener forwards here"),
             FrontendOutput::Volume(ticket) => {
                 let answer = PartitionAnswer::Failed(ErrorCode::KafkaStorageError);
                 inputs.push_back(FrontendInput::Shard(vec![ShardReply::Partition {

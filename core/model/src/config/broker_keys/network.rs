@@ -18,6 +18,8 @@ config_keys! { NETWORK:
         "Rack or zone of this broker, for placing replicas and for reading from the nearest one.";
     "broker.session.timeout.ms" Int ["9000"] ANY, ReadOnly Honoured
         "Milliseconds without a sign of life after which the controller takes a broker for dead.";
+    "chronik.forwarding.listeners" List [""] ANY, ReadOnly Honoured
+        "Listeners whose clients reach this node only; it forwards their requests to leaders and coordinators.";
     "chronik.memory.bytes" Long ["100663296"] at_least(33554432), ReadOnly Honoured
         "Memory budget of the whole process in bytes, shared by caches, buffers and indexes. A request that is larger than its share is served alone, and takes up to twice its size on top.";
     "connection.failed.authentication.delay.ms" Int ["100"] at_least(0), ReadOnly AcceptedNoEffect

@@ -49,7 +49,7 @@ config_keys! { REPLICATION:
         "Milliseconds between two writes of the high watermark checkpoint.";
     "replica.lag.time.max.ms" Long ["30000"] ANY, ReadOnly Honoured
         "Milliseconds that a replica may lag before it leaves the set in sync.";
-    "replica.selector.class" String [] ANY, ReadOnly AcceptedNoEffect
+    "replica.selector.class" String [] ANY, ReadOnly Honoured
         "Where consumers read: the rack-aware selector lets them read from a replica in their rack.";
     "replica.socket.receive.buffer.bytes" Int ["65536"] ANY, ReadOnly AcceptedNoEffect
         "Receive buffer of replication sockets in bytes.";

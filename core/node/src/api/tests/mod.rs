@@ -5,6 +5,7 @@ mod coordinator;
 mod describing;
 mod failover;
 mod farewell;
+mod forwarding;
 mod groups;
 mod listeners;
 mod offsets;
@@ -28,10 +29,10 @@ use chronik_controller::{
 use chronik_model::{
     ErrorCode, LeaderEpoch, NodeId, Now, Offset, ProducerEpoch, ProducerId, TopicId,
 };
-use chronik_protocol::ApiKey;
 use chronik_protocol::messages::{
-    Decodable, Encodable, StrBytes, TopicName, decode_response, encode_body, generated_version,
+    Decodable, Encodable, StrBytes, TopicName, decode_response, encode_body, encode_request,
 };
+use chronik_protocol::{ApiKey, RequestHeader};
 
 use super::{Context, HandlerError, Outcome, Request, TABLE, Way};
 use crate::config_validator::RegistryValidator;
@@ -227,7 +228,14 @@ impl Cluster {
 
     /// Sends a request through the table and whatever its handler wants done, and reads the reply.
     fn call<Q: Encodable, A: Decodable>(&mut self, key: ApiKey, version: i16, request: &Q) -> A {
-        let body = encode_body(generated_version(key.code(), version), request).unwrap();
+        let header = RequestHeader {
+            api_key: key.code(),
+            api_version: version,
+            correlation_id: CORRELATION_ID,
+            client_id: None,
+        };
+        let sent = encode_request(&header, request).unwrap().slice(4..);
+        let (_, body) = RequestHeader::decode(&sent).unwrap();
         let outcome = handle(&self.view, &self.identity, key, version, &body);
         let frame = self.finish(outcome).unwrap();
         read_reply(&frame, key, version)

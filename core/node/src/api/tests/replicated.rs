@@ -16,11 +16,11 @@ use super::{CLIENTS, CORRELATION_ID, Cluster, name, read_reply};
 use crate::frontend::{BROKER_LISTENER, Frontend, FrontendConfig, FrontendInput, FrontendOutput};
 use crate::messages::{Client, ConnectionId, FetchedPart, FrontendId, ShardReply, ShardRequest};
 
-const CONNECTION: ConnectionId = ConnectionId {
+pub(super) const CONNECTION: ConnectionId = ConnectionId {
     index: 0,
     generation: 0,
 };
-const VERSION: i16 = 12;
+pub(super) const VERSION: i16 = 12;
 
 /// This broker leads partition 0 of "t" and follows the other two. "alone" has no follower.
 fn frontend(listener: usize) -> Frontend {
@@ -46,7 +46,11 @@ fn frontend(listener: usize) -> Frontend {
     frontend
 }
 
-fn step(frontend: &mut Frontend, at_ms: i64, input: FrontendInput) -> Vec<FrontendOutput> {
+pub(super) fn step(
+    frontend: &mut Frontend,
+    at_ms: i64,
+    input: FrontendInput,
+) -> Vec<FrontendOutput> {
     let now = Now {
         mono: Mono(0).plus_ms(at_ms),
         wall_ms: at_ms,
@@ -56,7 +60,7 @@ fn step(frontend: &mut Frontend, at_ms: i64, input: FrontendInput) -> Vec<Fronte
     out
 }
 
-fn frame(key: ApiKey, api_version: i16, request: &impl Encodable) -> FrontendInput {
+pub(super) fn frame(key: ApiKey, api_version: i16, request: &impl Encodable) -> FrontendInput {
     let header = RequestHeader {
         api_key: key.code(),
         api_version,
@@ -70,7 +74,7 @@ fn frame(key: ApiKey, api_version: i16, request: &impl Encodable) -> FrontendInp
 }
 
 /// With a timeout of 200 ms.
-fn produce(topic: &'static str, partitions: &[i32], acks: i16) -> FrontendInput {
+pub(super) fn produce(topic: &'static str, partitions: &[i32], acks: i16) -> FrontendInput {
     let part = |index: &i32| {
         let mut batch = BatchBuilder::new(BatchSpec::default());
         batch.append(0, None, Some(b"v"), &[]).unwrap();
@@ -88,7 +92,7 @@ fn produce(topic: &'static str, partitions: &[i32], acks: i16) -> FrontendInput 
     frame(ApiKey::Produce, VERSION, &request)
 }
 
-fn response(outputs: Vec<FrontendOutput>) -> ProduceResponse {
+pub(super) fn response(outputs: Vec<FrontendOutput>) -> ProduceResponse {
     let Some(FrontendOutput::Send(_, pieces)) = outputs.into_iter().next_back() else {
         panic!("there is no response")
     };

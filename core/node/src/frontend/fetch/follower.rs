@@ -104,6 +104,7 @@ impl FetchSlot {
                 max_bytes: self.max_bytes / self.outstanding,
                 watch: self.watches && !self.expired,
                 replica: self.replica,
+                rack: None,
                 session: Some(change),
             };
             out.push(FrontendOutput::Shard(*shard, ShardRequest::Fetch(parts)));

@@ -58,6 +58,7 @@ impl Shard {
         let committed = found.high_watermark.min(log.log_end);
         if committed > log.high_watermark() {
             self.store.set_high_watermark(slot, committed);
+            self.wake_consumers(found.partition, out);
         }
         if committed < found.high_watermark {
             self.for_scrapes.note_behind(

@@ -9,6 +9,8 @@ use chronik_model::{LeaderEpoch, Mono, Offset, TopicPartition};
 use chronik_protocol::fetch::replica::{ReplicaFetch, ReplicaPosition, next_session_epoch};
 use chronik_storage::LogSlot;
 
+use super::uncommitted::Uncommitted;
+
 /// A partition that failed is asked for again after this time, which doubles up to the last. The first one is short: after
 /// an election a follower often knows the result a moment before the leader does.
 const FIRST_BACKOFF_MS: i64 = 2;
@@ -71,6 +73,7 @@ pub(super) struct Fetcher {
     resume_at: Option<Mono>,
     backoff_ms: i64,
     has_warned: bool,
+    pub(super) uncommitted: Uncommitted,
 }
 
 impl Fetcher {

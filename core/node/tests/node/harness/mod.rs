@@ -545,6 +545,7 @@ impl Sim {
             // Nothing is logged here.
             FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
             FrontendOutput::Directory(_) => unreachable!("nobody asks for a stop"),
+            FrontendOutput::Tunnel(..) => panic!("no listener forwards here"),
             FrontendOutput::Volume(ticket) => {
                 let answer = PartitionAnswer::Volume(VOLUME);
                 let reply = ShardReply::Partition { ticket, answer };

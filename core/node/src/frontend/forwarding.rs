@@ -1,0 +1,365 @@
+//! Clients of a forwarding listener reach this node only. Their requests go on to leaders and coordinators.
+//!
+//! Each connection has its own tunnel to each node that it needs: an ordinary connection to that node's listener for
+//! brokers. So a client's batches stay in order, and its waiting Fetch or JoinGroup holds up no other client. Produce
+//! requests pipeline. Any other forwarded request is a barrier, so that a connection has one large answer at a time.
+//! Nothing is sent twice: when a tunnel ends, its requests fail with a code that the client retries.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+
+use bytes::Bytes;
+use chronik_model::{Mono, NodeId, Now};
+
+use super::timers::Timers;
+use super::{BROKER_LISTENER, CloseReason, Frontend, FrontendOutput, Observation, Slot};
+use crate::api::forward::{self, Frames, Manner, Merge, Plan};
+use crate::api::{Context, HandlerError, Request};
+use crate::messages::{ConnectionId, Pieces, Ticket};
+use crate::peers::PeerAddress;
+
+/// Time that a fenced node still has for its answers. A node that stops gracefully does send them.
+const FENCED_MS: i64 = 500;
+
+/// A connection to a node on behalf of one client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TunnelId {
+    /// The client's connection.
+    pub client: ConnectionId,
+    /// The node.
+    pub node_id: NodeId,
+    /// Counts the tunnels of a frontend.
+    pub number: usize,
+}
+
+/// What the host is to do with a tunnel.
+#[derive(Debug)]
+pub enum TunnelOrder {
+    /// Connect. Frames may follow at once.
+    Open(PeerAddress),
+    /// Write a whole frame.
+    Send(Bytes),
+    /// The client has left: write what waits, then close. A producer with `acks=0` leaves before its records arrive.
+    Finish,
+    /// Close at once. The text is for the operator.
+    Abort(&'static str),
+}
+
+/// The name of the listener that tunnels lead to, given the names of a node's listeners and its settings.
+pub fn tunnel_listener<'a, 'n>(
+    mut names: impl Iterator<Item = &'n str>,
+    settings: &'a BTreeMap<String, String>,
+) -> &'a str {
+    if names.any(|name| name == BROKER_LISTENER) {
+        return BROKER_LISTENER;
+    }
+    settings
+        .get("inter.broker.listener.name")
+        .map_or("PLAINTEXT", String::as_str)
+}
+
+/// The tunnels of one frontend, and the requests in them.
+#[derive(Debug, Default)]
+pub(super) struct Forwarding {
+    tunnels: BTreeMap<ConnectionId, BTreeMap<NodeId, Tunnel>>,
+    requests: BTreeMap<Ticket, Forwarded>,
+    pub(super) timers: Timers,
+    opened: usize,
+}
+
+#[derive(Debug)]
+struct Tunnel {
+    id: TunnelId,
+    /// The correlation id of each answer to come, and its request. Nobody waits for the Fetch that ends a wait.
+    waiting: VecDeque<(i32, Option<Ticket>)>,
+}
+
+struct Forwarded {
+    correlation_id: i32,
+    began: Mono,
+    deadline: Mono,
+    /// The nodes that may still answer.
+    awaited: Vec<NodeId>,
+    answers: Frames,
+    is_complete: bool,
+    manner: Manner,
+    merge: Merge,
+}
+
+impl fmt::Debug for Forwarded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} waits for {:?}", self.manner, self.awaited)
+    }
+}
+
+impl Forwarding {
+    fn tunnel(&mut self, client: ConnectionId, node_id: NodeId) -> Option<&mut Tunnel> {
+        self.tunnels.get_mut(&client)?.get_mut(&node_id)
+    }
+
+    /// Forgets a connection that is closed.
+    pub(super) fn leave(&mut self, client: ConnectionId, out: &mut Vec<FrontendOutput>) {
+        for tunnel in self
+            .tunnels
+            .remove(&client)
+            .unwrap_or_default()
+            .into_values()
+        {
+            for ticket in tunnel.waiting.iter().filter_map(|(_, ticket)| *ticket) {
+                self.take(ticket);
+            }
+            out.push(FrontendOutput::Tunnel(tunnel.id, TunnelOrder::Finish));
+        }
+    }
+
+    fn take(&mut self, ticket: Ticket) -> Option<Forwarded> {
+        let request = self.requests.remove(&ticket)?;
+        self.timers.disarm(request.deadline, ticket);
+        Some(request)
+    }
+}
+
+impl Frontend {
+    /// Whether the connection came in on a forwarding listener.
+    pub fn forwards(&mut self, id: ConnectionId) -> bool {
+        self.connection(id)
+            .is_some_and(|connection| connection.forwards)
+    }
+
+    /// Forwards a request, unless this node serves all of it. Returns whether it did.
+    pub(super) fn forward(
+        &mut self,
+        now: Now,
+        (id, frame): (ConnectionId, &Bytes),
+        request: &Request<'_>,
+        out: &mut Vec<FrontendOutput>,
+    ) -> Result<bool, HandlerError> {
+        let has_own_tunnel = self.forwarding.tunnel(id, self.view.node_id).is_some();
+        let client = self.client(id);
+        let context = Context {
+            departed: &[],
+            view: &self.view,
+            identity: &self.config.identity,
+            loggers: &self.config.loggers,
+            client: &client,
+            now,
+        };
+        let Some(plan) = forward::plan(&context, (request, frame), has_own_tunnel)? else {
+            return Ok(false);
+        };
+        if let Manner::Unanswered(error) = plan.manner {
+            for ask in plan.asks {
+                self.send_on(id, ask, None, out);
+            }
+            self.observe(Observation::ProduceForwarded { took: None });
+            let reason = error.map(CloseReason::UnacknowledgedFailure);
+            out.extend(reason.map(|reason| FrontendOutput::Close(id, reason)));
+        } else {
+            self.ask_nodes(now, (id, request.correlation_id), plan, out);
+        }
+        Ok(true)
+    }
+
+    fn ask_nodes(
+        &mut self,
+        now: Now,
+        (id, correlation_id): (ConnectionId, i32),
+        plan: Plan,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let ticket = self
+            .push(id, Slot::Forwarded)
+            .expect("a request has a connection");
+        let (asked, answer) = (plan.asks.len(), Some((correlation_id, Some(ticket))));
+        let asks = plan.asks.into_iter();
+        let awaited: Vec<NodeId> = asks
+            .filter_map(|ask| self.send_on(id, ask, answer, out))
+            .collect();
+        if let Some(connection) = self.connection(id) {
+            connection.barrier = !matches!(plan.manner, Manner::Produce);
+        }
+        let wait_ms = if awaited.is_empty() { 0 } else { plan.wait_ms };
+        let request = Forwarded {
+            correlation_id,
+            began: now.mono,
+            deadline: now.mono.plus_ms(wait_ms),
+            is_complete: awaited.len() == asked,
+            awaited,
+            answers: Vec::new(),
+            manner: plan.manner,
+            merge: plan.merge,
+        };
+        self.forwarding.timers.arm(request.deadline, ticket);
+        self.forwarding.requests.insert(ticket, request);
+    }
+
+    /// Sends a frame, through a new tunnel if need be. Returns the node, unless it has no address for brokers.
+    fn send_on(
+        &mut self,
+        client: ConnectionId,
+        (node_id, frame): (NodeId, Bytes),
+        answer: Option<(i32, Option<Ticket>)>,
+        out: &mut Vec<FrontendOutput>,
+    ) -> Option<NodeId> {
+        if self.forwarding.tunnel(client, node_id).is_none() {
+            let address = self.address_for_brokers(node_id)?;
+            self.forwarding.opened += 1;
+            let id = TunnelId {
+                client,
+                node_id,
+                number: self.forwarding.opened,
+            };
+            let tunnels = self.forwarding.tunnels.entry(client).or_default();
+            tunnels.insert(
+                node_id,
+                Tunnel {
+                    id,
+                    waiting: VecDeque::new(),
+                },
+            );
+            out.push(FrontendOutput::Tunnel(id, TunnelOrder::Open(address)));
+        }
+        let tunnel = self.forwarding.tunnel(client, node_id)?;
+        tunnel.waiting.extend(answer);
+        out.push(FrontendOutput::Tunnel(tunnel.id, TunnelOrder::Send(frame)));
+        Some(node_id)
+    }
+
+    fn address_for_brokers(&self, node_id: NodeId) -> Option<PeerAddress> {
+        let own = self
+            .config
+            .identity
+            .listeners
+            .iter()
+            .map(|each| each.listener.as_str());
+        let name = tunnel_listener(own, &self.view.static_broker);
+        let mut endpoints = self.view.image.broker(node_id)?.endpoints.iter();
+        let endpoint = endpoints.find(|each| each.listener.eq_ignore_ascii_case(name))?;
+        Some(PeerAddress {
+            host: endpoint.host.clone(),
+            port: endpoint.port,
+        })
+    }
+
+    /// A tunnel has brought a frame, or has ended.
+    pub(super) fn tunnel_news(
+        &mut self,
+        now: Now,
+        id: TunnelId,
+        frame: Option<Bytes>,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let tunnel = self.forwarding.tunnel(id.client, id.node_id);
+        let Some(tunnel) = tunnel.filter(|tunnel| tunnel.id == id) else {
+            // It was given up meanwhile.
+            return;
+        };
+        let Some(frame) = frame else {
+            return self.end_tunnel(now, (id.client, id.node_id), None, out);
+        };
+        match tunnel
+            .waiting
+            .pop_front_if(|(asked, _)| frame.starts_with(&asked.to_be_bytes()))
+        {
+            Some((_, Some(ticket))) => {
+                self.node_answered(now, ticket, (id.node_id, Some(frame)), out)
+            }
+            Some((_, None)) => {}
+            None => {
+                let reason = "it answers another request: check its address for brokers";
+                self.end_tunnel(now, (id.client, id.node_id), Some(reason), out);
+            }
+        }
+    }
+
+    /// Fails the requests in a tunnel. With a reason, the host has yet to close it.
+    fn end_tunnel(
+        &mut self,
+        now: Now,
+        (client, node_id): (ConnectionId, NodeId),
+        reason: Option<&'static str>,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let tunnels = self.forwarding.tunnels.get_mut(&client);
+        let tunnel = tunnels.and_then(|tunnels| tunnels.remove(&node_id));
+        let tunnel = tunnel.expect("an awaited node has a tunnel");
+        out.extend(
+            reason.map(|reason| FrontendOutput::Tunnel(tunnel.id, TunnelOrder::Abort(reason))),
+        );
+        for ticket in tunnel.waiting.into_iter().filter_map(|(_, ticket)| ticket) {
+            self.node_answered(now, ticket, (node_id, None), out);
+        }
+    }
+
+    fn node_answered(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        (node_id, frame): (NodeId, Option<Bytes>),
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let request = self.forwarding.requests.get_mut(&ticket);
+        let request = request.expect("a request stays until its last node has answered");
+        request.awaited.retain(|awaited| *awaited != node_id);
+        request.is_complete &= frame.is_some();
+        request.answers.extend(frame.map(|frame| (node_id, frame)));
+        if request.awaited.is_empty() {
+            return self.finish_forwarded(now, ticket, out);
+        }
+        if let Manner::Fetch(end_wait) = &request.manner {
+            let (end_wait, answer) = (end_wait.clone(), Some((request.correlation_id, None)));
+            request.manner = Manner::Other;
+            for other in request.awaited.clone() {
+                self.send_on(ticket.connection, (other, end_wait.clone()), answer, out);
+            }
+        }
+    }
+
+    fn finish_forwarded(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
+        let request = self.forwarding.take(ticket).expect("a request ends once");
+        if !request.is_complete {
+            self.observe(Observation::ForwardingFailed);
+        }
+        self.fill(
+            ticket,
+            (request.merge)(request.answers).map(Pieces::One),
+            out,
+        );
+        if matches!(request.manner, Manner::Produce) {
+            let took = Some(now.mono.since(request.began));
+            self.observe(Observation::ProduceForwarded { took });
+        } else {
+            self.lower_barrier(now, ticket.connection, out);
+        }
+    }
+
+    /// Shortens the wait for nodes that the view has fenced. A paused node would never end its tunnels.
+    pub(super) fn review_forwarded(&mut self, now: Now) {
+        let (soon, timers) = (now.mono.plus_ms(FENCED_MS), &mut self.forwarding.timers);
+        let is_fenced = |node_id: &NodeId| self.view.image.live_epoch(*node_id).is_none();
+        for (ticket, request) in &mut self.forwarding.requests {
+            if request.deadline > soon && request.awaited.iter().any(is_fenced) {
+                timers.disarm(std::mem::replace(&mut request.deadline, soon), *ticket);
+                timers.arm(soon, *ticket);
+            }
+        }
+    }
+
+    /// Answers come in order, so a late one ends its tunnel.
+    pub(super) fn expire_forwarded(&mut self, now: Now, out: &mut Vec<FrontendOutput>) {
+        while let Some(ticket) = self.forwarding.timers.pop_due(now.mono) {
+            let request = self.forwarding.requests.get(&ticket);
+            let late = request
+                .expect("a timer ends with its request")
+                .awaited
+                .clone();
+            if late.is_empty() {
+                self.finish_forwarded(now, ticket, out);
+            }
+            for node_id in late {
+                let reason = "it does not answer: check its process and the network";
+                self.end_tunnel(now, (ticket.connection, node_id), Some(reason), out);
+            }
+        }
+    }
+}

@@ -1,0 +1,41 @@
+"""Single requests to a chosen node, where a client library would choose the node itself."""
+
+from contextlib import closing
+from typing import Any
+
+from nodes import HOST, PATIENCE_S, Node
+
+from clients.harness import free_port
+from differential.exchange import Peer, Request
+
+# For tests that send each request once: a busy machine must not move leaders.
+CALM = {"broker.session.timeout.ms": "60000"}
+
+
+def add_forwarding_listener(node: Node) -> int:
+    """Gives a node that has not started a second listener, which forwards. Returns its port."""
+    port = free_port()
+    listeners = f"PLAINTEXT://{node.bootstrap},OUTSIDE://{HOST}:{port}"
+    del node.addresses["kafka"]
+    node.peers[node.node_id].pop("kafka")
+    node.properties |= {
+        "listeners": listeners,
+        "advertised.listeners": listeners,
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,OUTSIDE:PLAINTEXT",
+        "chronik.forwarding.listeners": "OUTSIDE",
+    }
+    return port
+
+
+def call(node: Node, request: Request, version: int | None = None, port: int | None = None) -> dict[str, Any]:
+    """The answer to one request, by default in its newest version."""
+    with closing(Peer(node)) as peer:
+        peer.port, peer.patience_s = port or node.port, PATIENCE_S
+        peer.learn_versions()
+        return peer.exchange(request, version or peer.served[request.api][-1])
+
+
+def partitions(answer: dict[str, Any]) -> list[dict[str, Any]]:
+    """Of an answer to Produce or Fetch for one topic."""
+    (topic,) = answer["responses"]
+    return topic.get("partitions") or topic["partitionResponses"]

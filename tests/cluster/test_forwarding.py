@@ -1,0 +1,125 @@
+"""A client that reaches one node only does everything through a forwarding listener."""
+
+import signal
+from dataclasses import replace
+
+import pytest
+from clusters import Cluster
+from confluent_kafka import Consumer, Producer
+from kafka import KafkaConsumer
+from nodes import HOST, PATIENCE_S
+from routes import CALM, add_forwarding_listener, call, partitions
+from writer import Writer
+
+from clients.deadline import Deadline, wait_until
+from clients.metrics import scrape
+from clients.reading import admin
+from differential.batches import Batch
+from differential.exchange import error_codes
+from differential.scenarios.writing import ask, create, fetch, produce, topic
+
+pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
+
+QUICK_GROUPS = {"offsets.topic.num.partitions": "3", "group.initial.rebalance.delay.ms": "0"}
+# One for each partition of __consumer_offsets, and so for each node.
+GROUPS = {"a": "classic", "b": "consumer", "c": "classic"}
+ALREADY_EXISTS = 36
+VALUES = sorted(b"%d" % number for number in range(300))
+
+
+def read_as_group(address: str, group: str) -> list[bytes]:
+    config = {"group.id": group, "group.protocol": GROUPS[group], "auto.offset.reset": "earliest"}
+    consumer, values, deadline = Consumer({"bootstrap.servers": address} | config), [], Deadline(PATIENCE_S)
+    consumer.subscribe(["t"])
+    while len(values) < len(VALUES):
+        values += [one.value() for one in consumer.consume(len(VALUES), 0.1) if not one.error()]
+        deadline.check(f"all records for group {group}")
+    consumer.close()
+    return sorted(values)
+
+
+def test_clients_produce_consume_and_use_groups_through_one_node(cluster: Cluster):
+    door = cluster.nodes[0]
+    port = add_forwarding_listener(door)
+    address = f"{HOST}:{port}"
+    # Tunnels find this node by name.
+    cluster.nodes[1].addresses["wal"] = f"localhost:{cluster.nodes[1].port_of('wal')}"
+    cluster.start(CALM | QUICK_GROUPS)
+    cluster.create_topic("all-have-registered", 1)
+    # With one replica, the other nodes alone have two of the partitions.
+    call(door, replace(create("", topic("t", 3, 1)), until=ALREADY_EXISTS), port=port)
+    assert {one.leader for one in cluster.wait_for("t", "leaders", lambda one: one.leader > 0)} == {1, 2, 3}
+    client = admin(address)
+    assert [(one.id, one.port) for one in client.list_topics(timeout=PATIENCE_S).brokers.values()] == [(1, port)]
+
+    producers = [Producer({"bootstrap.servers": address, "acks": acks}) for acks in ("0", "1", "all")]
+    for first, producer in enumerate(producers):
+        for value in VALUES[first::3]:
+            producer.produce("t", value, partition=int(value) % 3)
+        assert producer.flush(PATIENCE_S) == 0
+
+    for group in GROUPS:
+        assert read_as_group(address, group) == VALUES, group
+    plain = KafkaConsumer("t", bootstrap_servers=address, auto_offset_reset="earliest", consumer_timeout_ms=90_000)
+    assert sorted(next(plain).value for _ in VALUES) == VALUES
+    plain.close()
+
+    listed = call(door, ask("ListGroups", ""), port=port)["groups"]
+    assert sorted(one["groupId"] for one in listed) == list(GROUPS)
+    for version in (9, 10):
+        asked = ask("OffsetFetch", "", groups=[{"groupId": group, "topics": None} for group in GROUPS])
+        for group in call(door, asked, version, port)["groups"]:
+            assert [one["committedOffset"] for one in group["topics"][0]["partitions"]] == [100] * 3, group
+    metrics = scrape(door)
+    assert (
+        metrics["chronik_forwarded_produce_requests_total"]
+        > metrics["chronik_forwarded_produce_duration_seconds_count"]
+        > 0
+    )
+
+    # One request for all leaders, with a partition that does not exist in between.
+    written = produce("", "t")
+    written.body["topicData"][0]["partitionData"] = [{"index": n, "records": Batch().encode()} for n in (2, 9, 0, 1)]
+    told = [(one["index"], one["errorCode"], one["baseOffset"]) for one in partitions(call(door, written, port=port))]
+    assert told == [(2, 0, 100), (9, 3, -1), (0, 0, 100), (1, 0, 100)]
+
+    # The leaders without news do not hold the answer back for the hour that the Fetch allows.
+    for with_news in range(3):
+        waiting = fetch("", "t", maxWaitMs=3_600_000, minBytes=1)
+        wanted = [
+            {"partition": n, "fetchOffset": 100 if n == with_news else 102, "partitionMaxBytes": 999} for n in range(3)
+        ]
+        waiting.body["topics"][0]["partitions"] = wanted
+        answer = call(door, waiting, port=port)
+        assert set(error_codes(answer)) == {0}
+        assert [one["partitionIndex"] for one in partitions(answer) if one["records"]] == [with_news]
+
+
+def test_forwarded_records_are_stored_once_and_in_order_while_leaders_fail(cluster: Cluster):
+    door, killed, paused = cluster.nodes
+    port = add_forwarding_listener(door)
+    cluster.start()
+    cluster.create_topic("t")
+    cluster.bootstrap = f"{HOST}:{port}"
+
+    with Writer(cluster, "t") as writer:
+        killed.kill9()
+        writer.wait_for_progress()
+        cluster.start()
+        cluster.wait_healed("t")
+        failures = lambda: scrape(door)["chronik_forwarding_failures_total"]
+        before = failures()
+        paused.process.send_signal(signal.SIGSTOP)
+        wait_until("a request to be given up", PATIENCE_S, lambda: failures() > before)
+        writer.wait_for_progress()
+        paused.process.send_signal(signal.SIGCONT)
+
+    writer.check()
+
+
+@pytest.mark.parametrize(("name", "advice"), [("OUTSIDE", "the listeners are PLAINTEXT"), ("broker", "add a listener")])
+def test_a_listener_that_can_not_forward_is_refused(cluster: Cluster, name: str, advice: str):
+    node = cluster.nodes[0]
+    node.properties["chronik.forwarding.listeners"] = name
+    assert node.refused_start() != 0
+    assert advice in node.stderr()
