@@ -32,11 +32,15 @@ pub enum Cause {
     Unclean = 10,
     /// The log of a replica is damaged.
     Damaged = 11,
+    /// An operator asked for the preferred leader.
+    Operator = 12,
+    /// A reassignment changed the replicas.
+    Moved = 13,
 }
 
 impl Cause {
     /// Every cause.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 14] = [
         Self::Created,
         Self::Refused,
         Self::Ended,
@@ -49,6 +53,8 @@ impl Cause {
         Self::BestLog,
         Self::Unclean,
         Self::Damaged,
+        Self::Operator,
+        Self::Moved,
     ];
 
     /// One word, for logs and labels.
@@ -67,6 +73,8 @@ impl Cause {
             Self::BestLog => "best-log",
             Self::Unclean => "unclean",
             Self::Damaged => "damaged",
+            Self::Operator => "operator",
+            Self::Moved => "moved",
         }
     }
 

@@ -21,6 +21,8 @@ use crate::delta::MetadataDelta;
 use crate::failover::Failover;
 use crate::heartbeat::Heartbeat;
 use crate::image::{MIN_INSYNC_REPLICAS, MetadataImage};
+use crate::moves::growth::Factors;
+use crate::moves::requests::{elect_leaders, reassign};
 use crate::raft_consensus::RaftConsensus;
 use crate::record::{ConfigSet, ConfigTarget, MetadataRecord, decode_batch, encode_batch};
 use crate::replay::ReplayError;
@@ -50,6 +52,7 @@ pub struct Controller {
     succession: Option<Succession>,
     /// The time of this step.
     now: Mono,
+    wall_ms: i64,
     snapshots: SnapshotProgress,
     halted: bool,
 }
@@ -93,6 +96,8 @@ pub(crate) struct Context<'a> {
     pub(crate) settings: &'a ControllerSettings,
     pub(crate) validator: &'a dyn ConfigValidator,
     pub(crate) node_id: NodeId,
+    pub(crate) now: Now,
+    pub(crate) failover: Option<&'a Failover>,
 }
 
 /// What a handler decides.
@@ -152,6 +157,7 @@ impl Controller {
             gone: BTreeMap::new(),
             succession: None,
             now: Mono::default(),
+            wall_ms: 0,
             snapshots: SnapshotProgress::default(),
             halted: false,
         };
@@ -164,7 +170,7 @@ impl Controller {
         if self.halted {
             return;
         }
-        self.now = now.mono;
+        (self.now, self.wall_ms) = (now.mono, now.wall_ms);
         match input {
             ControllerInput::Request { ticket, request } => self.request(ticket, request, out),
             ControllerInput::Persisted { sequence } => self.consensus.persisted(sequence),
@@ -271,7 +277,7 @@ impl Controller {
         request: &ControllerRequest,
         out: &mut Vec<ControllerOutput>,
     ) {
-        let applied = self.image.offset();
+        let (applied, now) = (self.image.offset(), self.clocks());
         let refused = |reply| ControllerOutput::Reply {
             ticket,
             reply,
@@ -293,6 +299,8 @@ impl Controller {
             settings: &self.config.settings,
             validator: &*self.config.validator,
             node_id: self.config.node_id,
+            now,
+            failover: active.failover.as_ref(),
         };
         let next_offset = offset_of(self.consensus.last_index()).next();
         let Outcome { records, reply } = handle(&context, &mut active.rng, request, next_offset);
@@ -498,7 +506,9 @@ impl Controller {
             rng: Rng::new(self.config.seed ^ Rng::new(self.consensus.last_index()).next_u64()),
             pending: (*self.image).clone(),
             waiting: VecDeque::new(),
-            failover: failover.map(|settings| Failover::new(self.now, settings)),
+            failover: failover.map(|settings| {
+                Failover::new(self.now, settings, Factors::new(&self.config.settings))
+            }),
         });
         if self.image.cluster_id().is_none() {
             let cluster_id = self.config.cluster_id.clone();
@@ -608,6 +618,8 @@ fn handle(
         ControllerRequest::CreateTopics(request) => {
             topics_create::create_topics(context, rng, request)
         }
+        ControllerRequest::Reassign(request) => reassign(context, request),
+        ControllerRequest::ElectLeaders(request) => elect_leaders(context, request),
         ControllerRequest::DeleteTopics(request) => topics::delete_topics(context, request),
         ControllerRequest::CreatePartitions(request) => {
             topics::create_partitions(context, rng, request)

@@ -3,18 +3,19 @@
 //! Heartbeats, ended connections and time go in, records come out. Each decision follows from the image and from soft state
 //! that brokers repeat. So a new controller finishes whatever its predecessor began.
 
-mod draft;
+pub(crate) mod draft;
 mod elections;
 mod sessions;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Offset, TopicPartition, mutant};
+use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Now, Offset, TopicPartition, mutant};
 
 use crate::cause::Cause;
 use crate::heartbeat::{BrokerWish, Heartbeat, LogEnd, PartitionNews, PartitionReport};
 use crate::image::{MetadataImage, PartitionEpoch};
+use crate::moves::growth::Factors;
 use crate::record::MetadataRecord;
 use crate::request::{RegisterBroker, RequestError};
 use draft::Draft;
@@ -54,20 +55,36 @@ pub(crate) struct Failover {
     needs_review: bool,
     /// When preferred leaders return next.
     rebalance_at: Option<Mono>,
+    factors: Factors,
+    /// The image that was last searched for short partitions.
+    grown_at: Offset,
 }
 
 /// What replicas have reported of a partition without a leader.
 #[derive(Debug)]
 struct Vacancy {
     partition_epoch: PartitionEpoch,
+    /// When the first replica reported.
+    opened: Mono,
     /// When the first eligible replica reported.
     since: Option<Mono>,
     logs: BTreeMap<NodeId, (BrokerEpoch, LogEnd)>,
 }
 
+impl Vacancy {
+    /// The logs whose brokers still run in the process that reported them.
+    fn live_logs(&self, image: &MetadataImage) -> BTreeMap<NodeId, LogEnd> {
+        let logs = self.logs.iter();
+        let logs = logs.filter(|(node, (epoch, _))| image.live_epoch(**node) == Some(*epoch));
+        logs.map(|(node, (_, log))| (*node, *log)).collect()
+    }
+}
+
 impl Failover {
-    pub(crate) fn new(now: Mono, settings: FailoverSettings) -> Self {
+    pub(crate) fn new(now: Mono, settings: FailoverSettings, factors: Factors) -> Self {
         Self {
+            factors,
+            grown_at: Offset::ZERO,
             settings,
             sessions: Sessions::new(now, settings.session_timeout),
             vacancies: BTreeMap::new(),
@@ -91,7 +108,7 @@ impl Failover {
     /// Takes a heartbeat. [`Failover::supervise`] has to follow.
     pub(crate) fn heartbeat(
         &mut self,
-        now: Mono,
+        Now { mono: now, wall_ms }: Now,
         image: &MetadataImage,
         heartbeat: &Heartbeat,
     ) -> Vec<MetadataRecord> {
@@ -106,7 +123,11 @@ impl Failover {
         let mut draft = Draft::on(image);
         match heartbeat.wish {
             BrokerWish::Fence(cause) => self.sessions.end(node_id, cause),
-            BrokerWish::Unfence if !broker.is_live() => draft.set_fenced(node_id, None),
+            BrokerWish::Unfence if !broker.is_live() => {
+                draft.set_fenced(node_id, None);
+                // In the same entry: whoever waits for the broker sees the moves to it, too.
+                self.factors.grow(&mut draft, wall_ms);
+            }
             BrokerWish::Unfence | BrokerWish::Stay => {}
         }
         for report in &heartbeat.reports {
@@ -136,6 +157,7 @@ impl Failover {
             PartitionNews::Log(log) if state.leader.is_none() => {
                 let new = || Vacancy {
                     partition_epoch: report.partition_epoch,
+                    opened: now,
                     since: None,
                     logs: BTreeMap::new(),
                 };
@@ -163,7 +185,7 @@ impl Failover {
     /// Fences the brokers that are dead, and elects leaders. `gone` has the nodes whose connections have ended.
     pub(crate) fn supervise(
         &mut self,
-        now: Mono,
+        Now { mono: now, wall_ms }: Now,
         image: &MetadataImage,
         gone: &BTreeMap<NodeId, Cause>,
     ) -> Vec<MetadataRecord> {
@@ -183,6 +205,9 @@ impl Failover {
             }
         }
         self.fill_vacancies(now, &mut draft);
+        if std::mem::replace(&mut self.grown_at, image.offset()) != image.offset() {
+            self.factors.grow(&mut draft, wall_ms);
+        }
         if self.rebalance_at.is_some_and(|due| due <= now) {
             self.rebalance(now, &mut draft);
         }
@@ -202,11 +227,9 @@ impl Failover {
         });
         for (partition, vacancy) in &self.vacancies {
             let image = draft.image();
-            let logs = vacancy.logs.iter();
-            let logs = logs.filter(|(node, (epoch, _))| image.live_epoch(**node) == Some(*epoch));
             let timeout = self.settings.recovery_timeout;
             let candidates = Candidates {
-                logs: logs.map(|(node, (_, log))| (*node, *log)).collect(),
+                logs: vacancy.live_logs(image),
                 is_overdue: vacancy.since.is_some_and(|since| since + timeout <= now),
                 allows_unclean: self.allows_unclean(image, *partition),
             };
@@ -216,13 +239,44 @@ impl Failover {
         }
     }
 
+    /// An operator waits no longer for an eligible replica. The replicas that run have one session to report their logs, so
+    /// that the best of them wins.
+    pub(crate) fn force_election(&self, now: Mono, draft: &mut Draft, partition: TopicPartition) {
+        let image = draft.image();
+        let known = self
+            .vacancies
+            .get(&partition)
+            .zip(image.partition(partition));
+        let Some((vacancy, state)) =
+            known.filter(|(it, state)| it.partition_epoch == state.partition_epoch)
+        else {
+            return;
+        };
+        let logs = vacancy.live_logs(image);
+        let is_awaited =
+            |node: &NodeId| image.live_epoch(*node).is_some() && !logs.contains_key(node);
+        if state.replicas.iter().any(is_awaited)
+            && now < vacancy.opened + self.settings.session_timeout
+        {
+            return;
+        }
+        let candidates = Candidates {
+            logs,
+            is_overdue: true,
+            allows_unclean: true,
+        };
+        draft.change(partition, |state, min_isr| {
+            state.elect(min_isr, &candidates)
+        });
+    }
+
     /// Gives some partitions back to their preferred leaders.
     fn rebalance(&mut self, now: Mono, draft: &mut Draft) {
         let image = draft.image().clone();
         let share = image.partitions().count().div_ceil(REBALANCE_STEPS);
         let mut displaced = image
             .partitions()
-            .filter(|(_, state)| state.displaced().is_some());
+            .filter(|(_, state)| state.displaced().is_some() && state.moving.is_none());
         for (partition, _) in displaced.by_ref().take(share) {
             draft.change(partition, |state, _| {
                 state.set_leader(state.displaced(), Cause::Preferred)

@@ -10,6 +10,7 @@ use chronik_model::{
 use imbl::OrdMap;
 
 use crate::cause::Cause;
+use crate::moves::Move;
 use crate::record::{DirectoryId, Endpoint, IncarnationId};
 
 /// In a cluster the metadata always sets this key for all brokers, so that leaders and controller agree on it.
@@ -116,6 +117,10 @@ pub struct PartitionImage {
     pub crashed: Vec<NodeId>,
     /// Why the leader last changed.
     pub cause: Cause,
+    /// The reassignment under way. `replicas` has its target first, then the replicas that go.
+    pub moving: Option<Arc<Move>>,
+    /// There were too few brokers for its replication factor. The controller adds replicas when there are more.
+    pub is_short: bool,
 }
 
 impl PartitionImage {
@@ -131,6 +136,8 @@ impl PartitionImage {
             elr: Vec::new(),
             crashed: Vec::new(),
             cause: Cause::Created,
+            moving: None,
+            is_short: false,
         }
     }
 
@@ -252,11 +259,24 @@ impl MetadataImage {
     }
 
     /// How many replicas must be in sync for the high watermark to move: `min.insync.replicas`, but no more than there are.
+    /// Replicas that a move adds do not raise it (rule P1).
     #[must_use]
     pub fn min_isr(&self, topic: &TopicImage, partition: &PartitionImage) -> usize {
+        partition.original().len().clamp(1, self.wanted_isr(topic))
+    }
+
+    /// The topic's `min.insync.replicas`.
+    pub(crate) fn wanted_isr(&self, topic: &TopicImage) -> usize {
         let set = self.setting(topic, MIN_INSYNC_REPLICAS);
-        let wanted = set.and_then(|value| value.parse().ok()).unwrap_or(1);
-        partition.replicas.len().min(wanted).max(1)
+        set.and_then(|value| value.parse().ok()).unwrap_or(1).max(1)
+    }
+
+    /// Whether the broker takes no new replicas (KIP-1066). It has one data directory, so any entry of the list means that.
+    #[must_use]
+    pub fn is_cordoned(&self, node_id: NodeId) -> bool {
+        let configs = self.broker_configs(Some(node_id));
+        let list = configs.and_then(|configs| configs.get("cordoned.log.dirs"));
+        list.is_some_and(|list| !list.trim().is_empty())
     }
 
     /// The override of a topic, or else that of all brokers, for a key that has one name in both places.

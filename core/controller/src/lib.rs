@@ -18,6 +18,7 @@ mod delta;
 mod failover;
 mod heartbeat;
 mod image;
+mod moves;
 mod peer_message;
 mod placement;
 mod producer_ids;
@@ -52,6 +53,8 @@ pub use heartbeat::{BrokerWish, Heartbeat, LogEnd, PartitionNews, PartitionRepor
 pub use image::{
     BrokerImage, ConfigMap, MetadataImage, PartitionEpoch, PartitionImage, TopicImage,
 };
+pub use moves::Move;
+pub use moves::requests::{ElectLeaders, Reassign};
 pub use peer_message::PeerMessage;
 pub use raft_consensus::RaftConsensus;
 pub use record::{

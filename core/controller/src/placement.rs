@@ -1,17 +1,18 @@
 //! Which brokers get the replicas of new partitions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::rng::Rng;
 use chronik_model::{ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicId};
 
-use crate::image::{MetadataImage, PartitionImage};
+use crate::image::{BrokerImage, MetadataImage, PartitionImage};
 use crate::record::{MetadataRecord, PartitionRecord};
 use crate::request::RequestError;
 
 /// Chooses replicas for `partitions` new partitions. Leaders go round robin over the brokers from
 /// a random start; followers follow at a distance that grows with each round, so that the load of
-/// a failed leader spreads. Fenced brokers get replicas only if there are too few others. Racks are not considered.
+/// a failed leader spreads. A rack gets a second replica only when all racks have one. Fenced brokers get replicas only
+/// if there are too few others, and cordoned ones get none.
 pub(crate) fn place(
     image: &MetadataImage,
     rng: &mut Rng,
@@ -19,14 +20,15 @@ pub(crate) fn place(
     replication_factor: i16,
 ) -> Result<Vec<Vec<NodeId>>, RequestError> {
     let replicas = usize::try_from(replication_factor).unwrap_or(0);
-    let needs_fenced = image.live_brokers().count() < replicas;
-    let brokers = image
-        .brokers()
-        .filter(|broker| broker.is_live() || needs_fenced);
-    let brokers: Vec<NodeId> = brokers.map(|broker| broker.node_id).collect();
+    let needs_fenced = open_brokers(image).filter(|it| it.is_live()).count() < replicas;
+    let brokers = alternate_racks(open_brokers(image).filter(|it| it.is_live() || needs_fenced));
     if replicas > brokers.len() {
+        let cordoned = match image.brokers().count() - brokers.len() {
+            0 => String::new(),
+            count => format!(", beside {count} cordoned (see: cluster uncordon)"),
+        };
         let message = format!(
-            "replication factor {replication_factor} is larger than the number of live brokers: {}",
+            "replication factor {replication_factor} is larger than the number of live brokers: {}{cordoned}",
             brokers.len()
         );
         return Err(RequestError::new(
@@ -42,54 +44,105 @@ pub(crate) fn place(
     Ok((0..count)
         .map(|partition| {
             let distance = shift + partition / brokers.len().max(1);
-            round_robin(&brokers, replicas, start + partition, distance)
+            spread(
+                image,
+                &round_robin(&brokers, start + partition, distance),
+                replicas,
+            )
         })
         .collect())
 }
 
-/// Replicas led by the broker of this turn, followed by those that come `shift` brokers later.
-fn round_robin(brokers: &[NodeId], replicas: usize, turn: usize, shift: usize) -> Vec<NodeId> {
-    let count = brokers.len().max(1);
-    let followers = count.saturating_sub(1).max(1);
-    let distance = |replica: usize| match replica {
-        0 => 0,
-        follower => 1 + (shift + follower - 1) % followers,
-    };
-    (0..replicas)
-        .filter_map(|replica| brokers.get((turn + distance(replica)) % count).copied())
-        .collect()
+/// The registered brokers that are not cordoned.
+pub(crate) fn open_brokers(image: &MetadataImage) -> impl Iterator<Item = &BrokerImage> {
+    let brokers = image.brokers().map(AsRef::as_ref);
+    brokers.filter(|broker| !image.is_cordoned(broker.node_id))
 }
 
-/// Checks replicas that a client chose for one partition.
+/// How many of `replicas` share the broker's rack. Brokers without a rack count as one rack, as in Kafka.
+pub(crate) fn in_rack(image: &MetadataImage, replicas: &[NodeId], broker: &BrokerImage) -> usize {
+    let others = replicas.iter().filter_map(|node| image.broker(*node));
+    others.filter(|other| other.rack == broker.rack).count()
+}
+
+/// The first broker of each rack, then the second of each, and so on.
+fn alternate_racks<'a>(brokers: impl Iterator<Item = &'a BrokerImage>) -> Vec<&'a BrokerImage> {
+    let mut seen = BTreeMap::new();
+    let mut ordered = BTreeMap::new();
+    for broker in brokers {
+        let rank: &mut usize = seen.entry(&broker.rack).or_default();
+        *rank += 1;
+        ordered.insert((*rank, &broker.rack), broker);
+    }
+    ordered.into_values().collect()
+}
+
+/// All brokers: that of this turn, followed by those that come `shift` brokers later.
+fn round_robin<'a>(brokers: &[&'a BrokerImage], turn: usize, shift: usize) -> Vec<&'a BrokerImage> {
+    let mut order = brokers.to_vec();
+    order.rotate_left(turn % brokers.len().max(1));
+    if let Some((_, followers)) = order.split_first_mut() {
+        followers.rotate_left(shift % followers.len().max(1));
+    }
+    order
+}
+
+/// Takes `count` brokers in their order, each from a rack that has the fewest so far.
+fn spread(image: &MetadataImage, order: &[&BrokerImage], count: usize) -> Vec<NodeId> {
+    let mut replicas = Vec::with_capacity(count);
+    for _ in 0..count {
+        let free = order.iter().filter(|it| !replicas.contains(&it.node_id));
+        let next = free.min_by_key(|it| in_rack(image, &replicas, it));
+        replicas.push(next.expect("there are as many brokers as replicas").node_id);
+    }
+    replicas
+}
+
+/// Checks replicas that a client chose for one new partition.
 pub(crate) fn check_assignment(
     image: &MetadataImage,
     partition: PartitionIndex,
     replicas: &[NodeId],
     replication_factor: usize,
 ) -> Result<(), RequestError> {
-    let invalid = |what: String| {
-        let message = format!("partition {}: {what}", partition.0);
-        Err(RequestError::new(
-            ErrorCode::InvalidReplicaAssignment,
-            message,
+    let count = replicas.len();
+    let checked = if count > 0 && count != replication_factor {
+        Err(format!(
+            "{count} replicas, but other partitions have {replication_factor}"
         ))
+    } else {
+        check_replicas(image, replicas, &[])
     };
+    checked.map_err(|what| {
+        let message = format!("partition {}: {what}", partition.0);
+        RequestError::new(ErrorCode::InvalidReplicaAssignment, message)
+    })
+}
+
+/// Says what is wrong with `replicas`, for a partition that has the `current` ones.
+pub(crate) fn check_replicas(
+    image: &MetadataImage,
+    replicas: &[NodeId],
+    current: &[NodeId],
+) -> Result<(), String> {
     if replicas.is_empty() {
-        return invalid("the list of replicas is empty".into());
-    }
-    if replicas.len() != replication_factor {
-        return invalid(format!(
-            "{} replicas, but other partitions have {replication_factor}",
-            replicas.len()
-        ));
+        return Err("the list of replicas is empty".into());
     }
     if replicas.iter().collect::<BTreeSet<_>>().len() != replicas.len() {
-        return invalid("a broker is named twice".into());
+        return Err("a broker is named twice".into());
     }
-    match replicas.iter().find(|node| image.broker(**node).is_none()) {
-        Some(unknown) => invalid(format!("broker {} is not registered", unknown.0)),
-        None => Ok(()),
+    for node in replicas.iter().filter(|node| !current.contains(node)) {
+        if image.broker(*node).is_none() {
+            return Err(format!("broker {} is not registered", node.0));
+        }
+        if image.is_cordoned(*node) {
+            return Err(format!(
+                "broker {} is cordoned, and takes no new replicas",
+                node.0
+            ));
+        }
     }
+    Ok(())
 }
 
 /// The records of new partitions, from index `first` on, led by their first live replica.
@@ -101,10 +154,12 @@ pub(crate) fn partition_records(
     topic_id: TopicId,
     first: i32,
     assignments: Vec<Vec<NodeId>>,
+    is_short: bool,
 ) -> Vec<MetadataRecord> {
     let term = LeaderEpoch(i32::try_from(image.term()).unwrap_or(i32::MAX));
     let record = |(partition, replicas)| {
         let mut state = PartitionImage::new(replicas, term.max(image.retired_epoch));
+        state.is_short = is_short;
         state.isr.retain(|node| image.live_epoch(*node).is_some());
         state.leader = state.isr.first().copied();
         if state.leader.is_none() {

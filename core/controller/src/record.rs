@@ -17,6 +17,7 @@ use chronik_model::{
 use crate::cause::Cause;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::image::{PartitionEpoch, PartitionImage};
+use crate::moves::Move;
 
 /// One change of cluster metadata. The records of one log entry are applied together or not at all.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -181,6 +182,9 @@ fn version_of(record: &MetadataRecord) -> u8 {
     let is_of_cluster = if let MetadataRecord::PartitionCreated(partition)
     | MetadataRecord::PartitionChanged(partition) = record
     {
+        if has_move_fields(&partition.state) {
+            return MOVE_VERSION;
+        }
         has_failover_fields(&partition.state)
     } else {
         matches!(record, MetadataRecord::BrokerRegistered(broker) if broker.directory.is_some())
@@ -192,6 +196,10 @@ fn version_of(record: &MetadataRecord) -> u8 {
     }
 }
 
+const fn has_move_fields(state: &PartitionImage) -> bool {
+    state.moving.is_some() || state.is_short
+}
+
 fn has_failover_fields(state: &PartitionImage) -> bool {
     state.cause != Cause::Created || !state.elr.is_empty() || !state.crashed.is_empty()
 }
@@ -199,7 +207,8 @@ fn has_failover_fields(state: &PartitionImage) -> bool {
 /// The newest version of a kind; `None` for an unknown kind.
 const fn newest_version(kind: u8) -> Option<u8> {
     match kind {
-        BROKER_REGISTERED | PARTITION_CREATED | PARTITION_CHANGED => Some(CLUSTER_VERSION),
+        BROKER_REGISTERED => Some(CLUSTER_VERSION),
+        PARTITION_CREATED | PARTITION_CHANGED => Some(MOVE_VERSION),
         CLUSTER_CREATED
         | TOPIC_CREATED
         | TOPIC_DELETED
@@ -292,10 +301,17 @@ fn encode_partition(partition: &PartitionRecord, out: &mut Writer) {
     out.i32(state.partition_epoch.0);
     out.node_ids(&state.replicas);
     out.node_ids(&state.isr);
-    if has_failover_fields(state) {
+    if has_failover_fields(state) || has_move_fields(state) {
         out.node_ids(&state.elr);
         out.node_ids(&state.crashed);
         out.u8(state.cause as u8);
+    }
+    if has_move_fields(state) {
+        out.bool(state.is_short);
+        out.bool(state.moving.is_some());
+        if let Some(moving) = &state.moving {
+            moving.encode(out);
+        }
     }
 }
 
@@ -423,11 +439,19 @@ fn decode_partition(version: u8, body: &mut Reader<'_>) -> Result<PartitionRecor
         elr: Vec::new(),
         crashed: Vec::new(),
         cause: Cause::Created,
+        moving: None,
+        is_short: false,
     };
-    if version == CLUSTER_VERSION {
+    if version >= CLUSTER_VERSION {
         state.elr = body.node_ids()?;
         state.crashed = body.node_ids()?;
         state.cause = Cause::decode(body.u8()?)?;
+    }
+    if version >= MOVE_VERSION {
+        state.is_short = body.bool("short")?;
+        if body.bool("moving")? {
+            state.moving = Some(Move::decode(body)?.into());
+        }
     }
     Ok(PartitionRecord {
         topic_id,
@@ -451,6 +475,8 @@ const BATCH_FORMAT: u8 = 1;
 const VERSION: u8 = 0;
 /// A registration with its directory; a partition with its ELR and its cause.
 const CLUSTER_VERSION: u8 = 1;
+/// A partition that moves, or is short of replicas.
+const MOVE_VERSION: u8 = 2;
 /// Kinds with this bit may be skipped by versions that do not know them.
 const IGNORABLE: u8 = 0x80;
 

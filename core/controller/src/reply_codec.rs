@@ -41,6 +41,9 @@ impl ControllerReply {
                 out.string(name);
                 encode_result(result, out, |(), _| ());
             }),
+            Self::Partitions(results) => out.list(results, |result, out| {
+                encode_result(result, out, |(), _| ());
+            }),
             Self::AlterConfigs(results) => out.list(results, |(resource, result), out| {
                 encode_resource(resource, out);
                 encode_result(result, out, |(), _| ());
@@ -76,6 +79,7 @@ const fn kind_of(reply: &ControllerReply) -> u8 {
         ControllerReply::CreateTopics(_) => CREATE_TOPICS,
         ControllerReply::DeleteTopics(_) => DELETE_TOPICS,
         ControllerReply::CreatePartitions(_) => CREATE_PARTITIONS,
+        ControllerReply::Partitions(_) => PARTITIONS,
         ControllerReply::AlterConfigs(_) => ALTER_CONFIGS,
         ControllerReply::AllocateProducerIds(_) => ALLOCATE_PRODUCER_IDS,
         ControllerReply::NotController { .. } => NOT_CONTROLLER,
@@ -98,6 +102,7 @@ fn decode_reply(reader: &mut Reader<'_>) -> Result<ControllerReply, DecodeError>
         CREATE_PARTITIONS => ControllerReply::CreatePartitions(
             reader.list(|it| Ok((it.string()?.into(), decode_result(it, |_| Ok(()))?)))?,
         ),
+        PARTITIONS => ControllerReply::Partitions(reader.list(|it| decode_result(it, |_| Ok(())))?),
         ALTER_CONFIGS => ControllerReply::AlterConfigs(
             reader.list(|it| Ok((decode_resource(it)?, decode_result(it, |_| Ok(()))?)))?,
         ),
@@ -182,6 +187,8 @@ fn decode_block(reader: &mut Reader<'_>) -> Result<ProducerIdBlock, DecodeError>
     })
 }
 
+/// The reply to both requests about moves and leaders.
+const PARTITIONS: u8 = 15;
 /// Replies of any request, behind the kinds that requests may still get.
 const NOT_CONTROLLER: u8 = 0x80;
 const OVERLOADED: u8 = 0x81;

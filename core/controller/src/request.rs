@@ -6,6 +6,7 @@ use chronik_model::{BrokerEpoch, ErrorCode, NodeId, PartitionIndex, ProducerId, 
 
 use crate::failover::FailoverSettings;
 use crate::image::ConfigMap;
+use crate::moves::requests::{ElectLeaders, Reassign};
 use crate::record::{DirectoryId, Endpoint, IncarnationId};
 
 /// What the controller decides.
@@ -19,6 +20,10 @@ pub enum ControllerRequest {
     DeleteTopics(DeleteTopics),
     /// CreatePartitions.
     CreatePartitions(CreatePartitions),
+    /// AlterPartitionReassignments.
+    Reassign(Reassign),
+    /// ElectLeaders.
+    ElectLeaders(ElectLeaders),
     /// AlterConfigs and IncrementalAlterConfigs.
     AlterConfigs(AlterConfigs),
     /// AllocateProducerIds (KIP-730).
@@ -36,6 +41,8 @@ pub enum ControllerReply {
     DeleteTopics(Vec<(TopicRef, Result<DeletedTopic, RequestError>)>),
     /// One result per name, in the order in which the request first names it.
     CreatePartitions(Vec<(String, Result<(), RequestError>)>),
+    /// To `Reassign` and `ElectLeaders`: one result per partition of the request, in its order.
+    Partitions(Vec<Result<(), RequestError>>),
     /// One result per resource, in the order in which the request first names it.
     AlterConfigs(Vec<(ConfigResource, Result<(), RequestError>)>),
     /// The block, which no one else gets.
@@ -252,6 +259,8 @@ pub struct ControllerSettings {
     pub num_partitions: i32,
     /// `default.replication.factor`.
     pub default_replication_factor: i16,
+    /// `offsets.topic.replication.factor`.
+    pub offsets_replication_factor: i16,
     /// `delete.topic.enable`.
     pub delete_topic_enable: bool,
     /// Bytes of an entry, at most: it has to fit in one frame of the journal.
@@ -265,6 +274,7 @@ impl Default for ControllerSettings {
         Self {
             num_partitions: 1,
             default_replication_factor: 1,
+            offsets_replication_factor: 3,
             delete_topic_enable: true,
             max_entry_bytes: MAX_ENTRY_BYTES,
             failover: None,

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use chronik_model::{BrokerEpoch, NodeId, PartitionIndex};
 
 use crate::codec::{DecodeError, Reader, Writer};
+use crate::moves::requests::{ElectLeaders, Reassign};
 use crate::record::{DirectoryId, IncarnationId, decode_endpoint, encode_endpoint};
 use crate::request::{
     AllocateProducerIds, AlterConfigs, ConfigChange, ConfigOp, ConfigResource, ControllerRequest,
@@ -44,6 +45,14 @@ impl ControllerRequest {
                 out.u8(CREATE_PARTITIONS);
                 out.list(&request.topics, encode_new_partitions);
                 out.bool(request.validate_only);
+            }
+            Self::Reassign(request) => {
+                out.u8(REASSIGN);
+                request.encode(&mut out);
+            }
+            Self::ElectLeaders(request) => {
+                out.u8(ELECT_LEADERS);
+                request.encode(&mut out);
             }
             Self::AlterConfigs(request) => {
                 out.u8(ALTER_CONFIGS);
@@ -95,6 +104,8 @@ fn decode_request(reader: &mut Reader<'_>) -> Result<ControllerRequest, DecodeEr
             topics: reader.list(decode_new_partitions)?,
             validate_only: reader.bool("validate only")?,
         }),
+        REASSIGN => ControllerRequest::Reassign(Reassign::decode(reader)?),
+        ELECT_LEADERS => ControllerRequest::ElectLeaders(ElectLeaders::decode(reader)?),
         ALTER_CONFIGS => ControllerRequest::AlterConfigs(AlterConfigs {
             resources: reader.list(decode_resource_changes)?,
             incremental: reader.bool("incremental")?,
@@ -285,6 +296,8 @@ pub(crate) const DELETE_TOPICS: u8 = 3;
 pub(crate) const CREATE_PARTITIONS: u8 = 4;
 pub(crate) const ALTER_CONFIGS: u8 = 5;
 pub(crate) const ALLOCATE_PRODUCER_IDS: u8 = 6;
+const REASSIGN: u8 = 15;
+const ELECT_LEADERS: u8 = 16;
 
 const TOPIC_BY_NAME: u8 = 0;
 const TOPIC_BY_ID: u8 = 1;

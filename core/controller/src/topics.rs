@@ -140,11 +140,9 @@ fn add_partitions(
         let message = format!("a request can create {MAX_PARTITIONS_PER_REQUEST} partitions");
         return Err(RequestError::new(ErrorCode::PolicyViolation, message));
     }
-    // As many replicas as the topic began with.
-    let replicas = topic
-        .partitions
-        .first()
-        .map_or(1, |partition| partition.replicas.len());
+    // As many replicas as the first partition has.
+    let first = topic.partitions.first();
+    let (replicas, is_short) = first.map_or((1, false), |it| (it.target().len(), it.is_short));
     let assignments = match &request.assignments {
         None => place(
             context.image,
@@ -162,6 +160,7 @@ fn add_partitions(
         topic.id,
         current,
         assignments,
+        is_short,
     ))
 }
 

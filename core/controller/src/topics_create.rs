@@ -7,7 +7,8 @@ use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
 
 use crate::controller::{Context, Outcome};
 use crate::image::{ConfigMap, collision_key};
-use crate::placement::{check_assignment, partition_records, place};
+use crate::moves::growth::Factors;
+use crate::placement::{check_assignment, open_brokers, partition_records, place};
 use crate::record::{ConfigSet, ConfigTarget, MetadataRecord};
 use crate::request::{ControllerReply, CreateTopics, CreatedTopic, NewTopic, RequestError};
 
@@ -75,9 +76,11 @@ impl Batch<'_> {
     fn create(&mut self, topic: &NewTopic) -> Result<CreatedTopic, RequestError> {
         let name = self.check_name(&topic.name)?;
         let configs = check_configs(self.context, topic)?;
-        let assignments = self.layout(topic)?;
+        let may_be_short = self.may_be_short(&name, topic);
+        let assignments = self.layout(topic, may_be_short)?;
         let partitions = i32::try_from(assignments.len()).unwrap_or(i32::MAX);
         let replicas = assignments.first().map_or(0, Vec::len);
+        let is_short = may_be_short && replicas < Factors::new(self.context.settings).of(&name);
         self.partitions = self.partitions.saturating_add(partitions);
         if let Some(key) = collision_key(name.as_str()) {
             self.collisions.insert(key, name.clone());
@@ -90,6 +93,7 @@ impl Batch<'_> {
             topic_id,
             0,
             assignments,
+            is_short,
         ));
         self.records
             .extend(config_records(ConfigTarget::Topic(topic_id), configs));
@@ -120,8 +124,27 @@ impl Batch<'_> {
         }
     }
 
+    /// Whether the topic may begin with fewer replicas than its factor. That is for factors which the cluster chooses. A new
+    /// cluster first waits for two brokers, or for `min.insync.replicas` if that is more.
+    fn may_be_short(&self, name: &TopicName, topic: &NewTopic) -> bool {
+        let Context {
+            image, settings, ..
+        } = self.context;
+        let has_formed = settings.failover.is_some_and(|failover| {
+            image.topic_count() > 0
+                || image.brokers().count() >= failover.min_insync_replicas.max(2)
+        });
+        has_formed
+            && topic.assignments.is_empty()
+            && (topic.replication_factor == -1 || name.is_internal())
+    }
+
     /// The replicas of each partition, as the client chose them or as we do.
-    fn layout(&mut self, topic: &NewTopic) -> Result<Vec<Vec<NodeId>>, RequestError> {
+    fn layout(
+        &mut self,
+        topic: &NewTopic,
+        may_be_short: bool,
+    ) -> Result<Vec<Vec<NodeId>>, RequestError> {
         if !topic.assignments.is_empty() {
             let assignments = self.check_assignments(topic)?;
             self.check_limits(i32::try_from(assignments.len()).unwrap_or(i32::MAX))?;
@@ -132,7 +155,7 @@ impl Batch<'_> {
             -1 => settings.num_partitions,
             partitions => partitions,
         };
-        let replication_factor = match topic.replication_factor {
+        let mut replication_factor = match topic.replication_factor {
             -1 => settings.default_replication_factor,
             replication_factor => replication_factor,
         };
@@ -148,6 +171,10 @@ impl Batch<'_> {
             return Err(RequestError::new(ErrorCode::InvalidPartitions, message));
         }
         self.check_limits(partitions)?;
+        if may_be_short {
+            let brokers = open_brokers(self.context.image).count().max(1);
+            replication_factor = replication_factor.min(i16::try_from(brokers).unwrap_or(i16::MAX));
+        }
         place(self.context.image, self.rng, partitions, replication_factor)
     }
 

@@ -110,6 +110,7 @@ pub fn controller_settings(
     chronik_controller::ControllerSettings {
         num_partitions: broker.num_partitions,
         default_replication_factor: broker.default_replication_factor,
+        offsets_replication_factor: broker.groups.offsets_topic_replication_factor,
         delete_topic_enable: broker.delete_topic_enable,
         ..Default::default()
     }

@@ -90,6 +90,7 @@ pub(crate) fn of_undecided(reply: &ControllerReply) -> Option<RequestError> {
         | ControllerReply::CreateTopics(_)
         | ControllerReply::DeleteTopics(_)
         | ControllerReply::CreatePartitions(_)
+        | ControllerReply::Partitions(_)
         | ControllerReply::AlterConfigs(_)
         | ControllerReply::AllocateProducerIds(_) => None,
     }

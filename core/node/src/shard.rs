@@ -17,6 +17,7 @@ mod parked;
 mod partition;
 mod produce;
 mod pulse;
+mod throttle;
 mod traffic;
 mod wall_clock;
 
@@ -58,6 +59,7 @@ use operations::Lookups;
 use partition::Partition;
 pub use partition::PartitionStatus;
 use pulse::Pulse;
+use throttle::Throttles;
 pub use traffic::Traffic;
 
 /// How a shard is set up.
@@ -196,6 +198,7 @@ pub struct Shard {
     reports: Vec<PartitionReport>,
     damage: Damage,
     pulse: Pulse,
+    throttles: Throttles,
     /// Control tokens and what they were for.
     controls: FxHashMap<u64, Control>,
     next_control: u64,
@@ -280,6 +283,7 @@ impl Shard {
             reports: Vec::new(),
             damage: Damage::default(),
             pulse: Pulse::default(),
+            throttles: Throttles::default(),
             controls: FxHashMap::default(),
             next_control: 0,
             asked: 0,
@@ -339,6 +343,7 @@ impl Shard {
                 self.maintain(now, out);
                 self.tick_coordinators::<GroupCoordinator>(now, out);
                 self.check_lag(now, out);
+                self.release_copies(now.mono, out);
                 self.feel_pulse(now, out);
             }
         }
@@ -382,6 +387,7 @@ impl Shard {
         let replication = [
             self.pulse.due,
             self.leading.check_at,
+            self.throttles.due,
             self.following.deadline(),
         ];
         own.chain(replication.into_iter().flatten()).min()

@@ -114,6 +114,15 @@ impl Replica {
         in_sync.filter_map(|it| Some((it.member.node_id, it.position?)))
     }
 
+    /// Whether the high watermark waits for the node.
+    #[must_use]
+    pub fn awaits(&self, node_id: NodeId) -> bool {
+        let joining = self.followers.iter().filter(|it| it.is_joining);
+        self.electable()
+            .chain(joining)
+            .any(|it| it.member.node_id == node_id)
+    }
+
     /// Whether the ISR is large enough for the high watermark to move (rule H2).
     #[must_use]
     #[inline]

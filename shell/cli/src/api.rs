@@ -3,17 +3,21 @@
 use std::fmt;
 
 use chronik_protocol::messages::{
-    ApiKey, ApiVersionsRequest, ApiVersionsResponse, ConsumerGroupDescribeRequest,
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ApiKey,
+    ApiVersionsRequest, ApiVersionsResponse, ConsumerGroupDescribeRequest,
     ConsumerGroupDescribeResponse, CreateTopicsRequest, CreateTopicsResponse, Decodable,
     DeleteGroupsRequest, DeleteGroupsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
-    DescribeConfigsRequest, DescribeConfigsResponse, DescribeGroupsRequest, DescribeGroupsResponse,
-    DescribeLogDirsRequest, DescribeLogDirsResponse, Encodable, FetchRequest, FetchResponse,
-    FindCoordinatorRequest, FindCoordinatorResponse, HeaderVersion, HeartbeatRequest,
-    HeartbeatResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
-    JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest,
-    ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
-    OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
-    ProduceRequest, ProduceResponse, SyncGroupRequest, SyncGroupResponse,
+    DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest,
+    DescribeConfigsResponse, DescribeGroupsRequest, DescribeGroupsResponse, DescribeLogDirsRequest,
+    DescribeLogDirsResponse, DescribeQuorumRequest, DescribeQuorumResponse, ElectLeadersRequest,
+    ElectLeadersResponse, Encodable, FetchRequest, FetchResponse, FindCoordinatorRequest,
+    FindCoordinatorResponse, HeaderVersion, HeartbeatRequest, HeartbeatResponse,
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, JoinGroupRequest,
+    JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest,
+    ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse, ListPartitionReassignmentsRequest,
+    ListPartitionReassignmentsResponse, MetadataRequest, MetadataResponse, OffsetCommitRequest,
+    OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, ProduceRequest, ProduceResponse,
+    SyncGroupRequest, SyncGroupResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
 
 /// A request together with its answer.
@@ -79,6 +83,12 @@ apis! {
     ListOffsetsRequest => ListOffsetsResponse, reads ListOffsets 1..=9;
     CreateTopicsRequest => CreateTopicsResponse, changes CreateTopics 4..=7;
     DeleteTopicsRequest => DeleteTopicsResponse, changes DeleteTopics 1..=5;
+    DescribeClusterRequest => DescribeClusterResponse, reads DescribeCluster 2..=2;
+    AlterPartitionReassignmentsRequest => AlterPartitionReassignmentsResponse, changes AlterPartitionReassignments 1..=1;
+    ListPartitionReassignmentsRequest => ListPartitionReassignmentsResponse, reads ListPartitionReassignments 0..=0;
+    DescribeQuorumRequest => DescribeQuorumResponse, reads DescribeQuorum 0..=2;
+    ElectLeadersRequest => ElectLeadersResponse, changes ElectLeaders 1..=2;
+    UnregisterBrokerRequest => UnregisterBrokerResponse, changes UnregisterBroker 0..=0;
     FindCoordinatorRequest => FindCoordinatorResponse, reads FindCoordinator 0..=3;
     ListGroupsRequest => ListGroupsResponse, reads ListGroups 0..=5;
     DescribeGroupsRequest => DescribeGroupsResponse, reads DescribeGroups 0..=6;

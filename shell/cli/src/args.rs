@@ -7,6 +7,7 @@ use std::time::Duration;
 use chronik_model::{NodeId, Offset, PartitionIndex, TopicName};
 use clap::{Args, Subcommand, ValueEnum};
 
+use crate::cluster::ClusterCommand;
 use crate::time::{parse_datetime, parse_iso_duration};
 
 /// Options of every client command.
@@ -76,6 +77,9 @@ pub enum ClientCommand {
     /// Read and change the configuration of topics and brokers.
     #[command(subcommand)]
     Config(ConfigCommand),
+    /// Look after the nodes of a cluster.
+    #[command(subcommand)]
+    Cluster(ClusterCommand),
 }
 
 /// What to do with topics.
@@ -589,7 +593,7 @@ fn parse_partition(text: &str) -> Result<PartitionIndex, String> {
     parse_from_zero(text).map(PartitionIndex)
 }
 
-fn parse_node(text: &str) -> Result<NodeId, String> {
+pub(crate) fn parse_node(text: &str) -> Result<NodeId, String> {
     parse_from_zero(text).map(NodeId)
 }
 

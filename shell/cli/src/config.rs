@@ -41,6 +41,11 @@ impl ConfigEntry {
         self.source == SOURCE_TOPIC
     }
 
+    /// Whether the broker was given a value of its own at run time.
+    pub(crate) const fn is_set_on_broker(&self) -> bool {
+        self.source == SOURCE_BROKER
+    }
+
     /// `key=value` for people.
     pub(crate) fn assignment(&self) -> String {
         format!("{}={}", self.name, plain(self.shown().unwrap_or("")))
@@ -223,7 +228,7 @@ const fn target(resource: &ConfigResource) -> Target {
     }
 }
 
-const fn resource_type(resource: &ConfigResource) -> i8 {
+pub(crate) const fn resource_type(resource: &ConfigResource) -> i8 {
     match resource {
         ConfigResource::Topic(_) => 2,
         ConfigResource::Broker(_) | ConfigResource::BrokerDefault => 4,
@@ -267,5 +272,5 @@ const SOURCE_BROKER_DEFAULT: i8 = 3;
 const SOURCE_FILE: i8 = 4;
 const SOURCE_DEFAULT: i8 = 5;
 const SOURCE_GROUP: i8 = 8;
-const OPERATION_SET: i8 = 0;
-const OPERATION_DELETE: i8 = 1;
+pub(crate) const OPERATION_SET: i8 = 0;
+pub(crate) const OPERATION_DELETE: i8 = 1;

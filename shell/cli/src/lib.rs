@@ -6,6 +6,7 @@
 mod api;
 mod args;
 mod client;
+mod cluster;
 mod config;
 mod connection;
 mod consume;
@@ -30,6 +31,7 @@ pub use args::{
     TopicSelection, parse_duration, parse_topic,
 };
 pub use client::{Client, IfMissing, Partition, Target, Topic, wire_name};
+pub use cluster::ClusterCommand;
 pub use connection::Connection;
 pub use error::{CliError, is_transient, is_unknown_topic};
 pub use offsets::{EARLIEST, LATEST, list_offset};

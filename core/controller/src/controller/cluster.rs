@@ -1,6 +1,6 @@
 //! What the controller does only among several nodes: it replaces a dead Raft leader, and proposes what failover decides.
 
-use chronik_model::NodeId;
+use chronik_model::{NodeId, Now};
 
 use super::Controller;
 use crate::cause::Cause;
@@ -8,6 +8,7 @@ use crate::controller_io::ControllerOutput;
 use crate::failover::Failover;
 use crate::heartbeat::Heartbeat;
 use crate::image::MetadataImage;
+use crate::moves::growth::Factors;
 use crate::record::{MetadataRecord, encode_batch};
 use crate::request::{RegisterBroker, RequestError};
 use crate::succession::Succession;
@@ -46,7 +47,7 @@ impl Controller {
     }
 
     pub(super) fn heartbeat(&mut self, heartbeat: &Heartbeat, out: &mut Vec<ControllerOutput>) {
-        let now = self.now;
+        let now = self.clocks();
         if let Some((failover, image)) = self.failover() {
             let records = failover.heartbeat(now, image, heartbeat);
             self.propose_all(&records, out);
@@ -71,10 +72,11 @@ impl Controller {
     }
 
     pub(super) fn supervise(&mut self, out: &mut Vec<ControllerOutput>) {
+        let now = self.clocks();
         if let Some(active) = &mut self.active
             && let Some(failover) = &mut active.failover
         {
-            let records = failover.supervise(self.now, &active.pending, &self.gone);
+            let records = failover.supervise(now, &active.pending, &self.gone);
             self.propose_all(&records, out);
         }
     }
@@ -93,7 +95,19 @@ impl Controller {
             let records = failover.retire_former(image, request)?;
             self.propose_all(&records, out);
         }
+        let factors = Factors::new(&self.config.settings);
+        if let Some((_, image)) = self.failover() {
+            let records = factors.mark_short(image, request.node_id);
+            self.propose_all(&records, out);
+        }
         Ok(())
+    }
+
+    pub(super) const fn clocks(&self) -> Now {
+        Now {
+            mono: self.now,
+            wall_ms: self.wall_ms,
+        }
     }
 
     /// Failover and the image that it decides on, while this node is the active controller of a cluster.

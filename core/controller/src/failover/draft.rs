@@ -9,33 +9,34 @@ use crate::record::{MetadataRecord, PartitionRecord};
 
 /// Records, and the image that they lead to. Every prefix of the records is safe, so they may be split over several entries.
 #[derive(Debug)]
-pub(super) struct Draft {
+pub(crate) struct Draft {
     image: MetadataImage,
     records: Vec<MetadataRecord>,
 }
 
 impl Draft {
-    pub(super) fn on(image: &MetadataImage) -> Self {
+    pub(crate) fn on(image: &MetadataImage) -> Self {
         Self {
             image: image.clone(),
             records: Vec::new(),
         }
     }
 
-    pub(super) const fn image(&self) -> &MetadataImage {
+    pub(crate) const fn image(&self) -> &MetadataImage {
         &self.image
     }
 
-    pub(super) fn into_records(self) -> Vec<MetadataRecord> {
+    pub(crate) fn into_records(self) -> Vec<MetadataRecord> {
         self.records
     }
 
-    pub(super) fn set_fenced(&mut self, node_id: NodeId, fenced: Option<Cause>) {
+    pub(crate) fn set_fenced(&mut self, node_id: NodeId, fenced: Option<Cause>) {
         self.add(MetadataRecord::BrokerChanged { node_id, fenced });
     }
 
     /// Lets `change` alter a partition, given its `min.insync.replicas`. Adds a record if the partition differs afterwards.
-    pub(super) fn change(
+    /// Any change may be the one that a move has waited for.
+    pub(crate) fn change(
         &mut self,
         partition: TopicPartition,
         change: impl FnOnce(&mut PartitionImage, usize),
@@ -46,6 +47,7 @@ impl Draft {
         let before = before.expect("the partition was looked up in this image");
         let mut state = before.clone();
         change(&mut state, self.image.min_isr(topic, before));
+        state.finish_move(self.image.wanted_isr(topic));
         if state == *before {
             return;
         }

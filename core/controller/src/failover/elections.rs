@@ -24,7 +24,7 @@ pub(super) struct Candidates {
 
 impl PartitionImage {
     /// Replaces the ISR by the replicas that `stays` names, and keeps the ELR true.
-    pub(super) fn set_isr(&mut self, min_isr: usize, stays: impl Fn(NodeId) -> bool) {
+    pub(crate) fn set_isr(&mut self, min_isr: usize, stays: impl Fn(NodeId) -> bool) {
         let (isr, mut elr): (Vec<NodeId>, Vec<NodeId>) =
             self.replicas.iter().partition(|node| stays(**node));
         let goes_on = isr.len() >= min_isr && !mutant!(AlwaysEligible);
@@ -68,12 +68,12 @@ impl PartitionImage {
     }
 
     /// The first replica, if it could lead and does not.
-    pub(super) fn displaced(&self) -> Option<NodeId> {
+    pub(crate) fn displaced(&self) -> Option<NodeId> {
         let preferred = self.replicas.first().copied();
         preferred.filter(|node| self.leader != Some(*node) && self.isr.contains(node))
     }
 
-    pub(super) fn set_leader(&mut self, leader: Option<NodeId>, cause: Cause) {
+    pub(crate) fn set_leader(&mut self, leader: Option<NodeId>, cause: Cause) {
         assert!(
             leader.is_none_or(|leader| self.isr.contains(&leader)),
             "a leader is in sync"

@@ -1,5 +1,7 @@
 //! Sessions, ISRs and elections, on one partition with the replicas 1, 2 and 3, and `min.insync.replicas` 2.
 
+mod moves;
+
 use std::time::Duration;
 
 use chronik_model::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex};
@@ -29,7 +31,14 @@ struct Bench {
 
 impl Bench {
     fn new() -> Self {
+        let mut bench = Self::without_topic(&ALL);
+        bench.create();
+        bench
+    }
+
+    fn without_topic(brokers: &[i32]) -> Self {
         let mut config = config(1);
+        config.settings.default_replication_factor = 3;
         config.settings.failover = Some(FailoverSettings {
             session_timeout: Duration::from_secs(3),
             recovery_timeout: Duration::from_secs(20),
@@ -39,10 +48,9 @@ impl Bench {
         });
         let node = Node::open(config, Disk::default()).unwrap();
         let mut bench = Self { node, lives: 0 };
-        for id in ALL {
-            bench.starts(id, Past::Crashed).unwrap();
+        for id in brokers {
+            bench.starts(*id, Past::Crashed).unwrap();
         }
-        bench.create();
         bench
     }
 

@@ -334,6 +334,7 @@ fn text(reply: &ControllerReply) -> String {
             lines(results, |deleted| format!("was {}", deleted.name))
         }
         ControllerReply::CreatePartitions(results) => lines(results, |()| "ok".into()),
+        ControllerReply::Partitions(results) => format!("{results:?}"),
         ControllerReply::AlterConfigs(results) => lines(results, |()| "ok".into()),
         ControllerReply::NotController { leader } => format!("not controller, ask {leader:?}"),
         ControllerReply::Overloaded => "overloaded".into(),

@@ -1,7 +1,7 @@
 //! The values of one topic as the storage engine and the shards use them.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::validate::{list_items, validate};
 use super::{ConfigKey, Layers, topic_key};
@@ -53,6 +53,10 @@ pub struct TopicConfig {
     pub segment_bytes: u64,
     /// Age at which a segment closes.
     pub segment_ms: i64,
+    /// `leader.replication.throttled.replicas`: `partition:broker` pairs, or `*`.
+    pub throttled_leaders: BTreeSet<String>,
+    /// `follower.replication.throttled.replicas`, in the same form.
+    pub throttled_followers: BTreeSet<String>,
 }
 
 /// Codec of stored batches, `compression.type`.
@@ -115,6 +119,8 @@ impl TopicConfig {
             retention_ms: topic.limit("retention.ms"),
             segment_bytes: topic.number("segment.bytes"),
             segment_ms: topic.number("segment.ms"),
+            throttled_leaders: topic.items("leader.replication.throttled.replicas"),
+            throttled_followers: topic.items("follower.replication.throttled.replicas"),
         }
     }
 }
@@ -168,6 +174,10 @@ impl Topic<'_> {
     /// A bound whose negative values mean that there is none.
     fn limit(&self, name: &str) -> Option<i64> {
         Some(self.number(name)).filter(|limit| *limit >= 0)
+    }
+
+    fn items(&self, name: &str) -> BTreeSet<String> {
+        list_items(&self.text(name)).map(str::to_owned).collect()
     }
 
     fn fraction(&self, name: &str) -> f64 {
@@ -237,6 +247,8 @@ mod tests {
             retention_ms: Some(week),
             segment_bytes: 1 << 30,
             segment_ms: week,
+            throttled_leaders: BTreeSet::new(),
+            throttled_followers: BTreeSet::new(),
         };
         assert_eq!(TopicConfig::default(), expected);
     }

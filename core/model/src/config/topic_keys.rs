@@ -53,14 +53,14 @@ config_keys! { TOPIC:
     "flush.ms" Long ["9223372036854775807"] at_least(0), PerTopic Honoured
         "Longest time in milliseconds that an accepted batch waits for its sync to disk."
         <- "log.flush.interval.ms" Same, "log.flush.scheduler.interval.ms" Same;
-    "follower.replication.throttled.replicas" List [""] Validator::ThrottledReplicas, PerTopic AcceptedNoEffect
+    "follower.replication.throttled.replicas" List [""] Validator::ThrottledReplicas, PerTopic Honoured
         "Replicas whose fetching counts against the follower throttle, as partition:broker pairs or * for all.";
     "index.interval.bytes" Int ["4096"] at_least(0), PerTopic Honoured
         "Bytes of records between two entries of the offset index, of which a segment has 16,384 at most."
         <- "log.index.interval.bytes" Same;
     "internal.segment.bytes" Int [] ANY, PerTopic AcceptedNoEffect Internal
         "Size of segments in tests of Kafka.";
-    "leader.replication.throttled.replicas" List [""] Validator::ThrottledReplicas, PerTopic AcceptedNoEffect
+    "leader.replication.throttled.replicas" List [""] Validator::ThrottledReplicas, PerTopic Honoured
         "Replicas whose serving counts against the leader throttle, as partition:broker pairs or * for all.";
     "local.retention.bytes" Long ["-2"] at_least(-2), PerTopic AcceptedNoEffect
         "Bytes kept locally on a tiered topic; there is no tiered storage here."

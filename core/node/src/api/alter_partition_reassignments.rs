@@ -1,24 +1,19 @@
 //! AlterPartitionReassignments (API 45), v0 to v1 (KIP-455): moves replicas to other brokers.
 //!
-//! - Replicas stay where they were made: a reassignment to the replicas that a partition has is
-//!   granted, any other is INVALID_REPLICA_ASSIGNMENT.
-//! - Nothing is ever on the move, so there is nothing to cancel: NO_REASSIGNMENT_IN_PROGRESS.
-//! - v1 says whether the replication factor may change, and is told the same back.
+//! - The answer says that a move has begun. Null replicas cancel it.
+//! - v1 says whether the replication factor may change (KIP-860), and is told the same back.
+//! - The tagged field [`THROTTLE_TAG`] gives the moves a throttle of their own.
 
-use chronik_controller::{RequestError, TopicImage};
-use chronik_model::{ErrorCode, PartitionIndex};
-use chronik_protocol::TopicRef;
-use chronik_protocol::messages::alter_partition_reassignments_request::{
-    ReassignablePartition, ReassignableTopic,
-};
+use chronik_controller::{ControllerRequest, Reassign, RequestError};
+use chronik_model::{ErrorCode, NodeId, PartitionIndex, TopicPartition};
 use chronik_protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };
 use chronik_protocol::messages::{
-    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, THROTTLE_TAG,
 };
 
-use super::support::{ReplyTo, decode, find_topic, verdict};
+use super::support::{Decided, ReplyTo, decode, partition_results, topic_id_of, verdict};
 use super::{Context, HandlerError, Outcome, Request};
 use crate::error_code::refusal;
 
@@ -27,55 +22,83 @@ pub(super) fn handle(
     request: &Request<'_>,
 ) -> Result<Outcome, HandlerError> {
     let body: AlterPartitionReassignmentsRequest = decode(request)?;
-    let reply = ReplyTo::new(request);
-    let responses = body
-        .topics
-        .into_iter()
-        .map(|topic| reassign_topic(context, topic));
-    let response = AlterPartitionReassignmentsResponse::default()
-        .with_error_message(None)
-        .with_responses(responses.collect());
-    let response = if reply.version >= 1 {
-        response.with_allow_replication_factor_change(body.allow_replication_factor_change)
-    } else {
-        response
+    let reply_to = ReplyTo::new(request);
+    let throttle = match throttle(&body) {
+        Ok(throttle) => throttle,
+        Err(error) => return Ok(Outcome::Reply(reply_to.encode(&respond(body, Err(error)))?)),
     };
-    Ok(Outcome::Reply(reply.encode(&response)?))
-}
-
-fn reassign_topic(context: &Context<'_>, asked: ReassignableTopic) -> ReassignableTopicResponse {
-    let topic = find_topic(context.view, TopicRef::Name(asked.name.as_str())).ok();
-    let partitions = asked.partitions.into_iter().map(|partition| {
-        let (code, message) = verdict(&reassign(topic.map(AsRef::as_ref), &partition));
-        ReassignablePartitionResponse::default()
-            .with_partition_index(partition.partition_index)
-            .with_error_code(code)
-            .with_error_message(message)
+    let partitions = body.topics.iter().flat_map(|topic| {
+        let topic_id = topic_id_of(context.view, topic.name.as_str());
+        topic.partitions.iter().map(move |asked| {
+            let partition = PartitionIndex(asked.partition_index);
+            let target = asked
+                .replicas
+                .as_ref()
+                .map(|all| all.iter().map(|it| NodeId(it.0)).collect());
+            (
+                TopicPartition {
+                    topic_id,
+                    partition,
+                },
+                target,
+            )
+        })
     });
-    ReassignableTopicResponse::default()
-        .with_partitions(partitions.collect())
-        .with_name(asked.name)
+    let reassign = Reassign {
+        partitions: partitions.collect(),
+        may_change_factor: body.allow_replication_factor_change,
+        throttle,
+    };
+    let count = reassign.partitions.len();
+    Ok(Outcome::Controller(
+        ControllerRequest::Reassign(reassign),
+        Box::new(move |_context, reply| {
+            reply_to.encode(&respond(body, partition_results(reply, count)?))
+        }),
+    ))
 }
 
-fn reassign(topic: Option<&TopicImage>, asked: &ReassignablePartition) -> Result<(), RequestError> {
-    let index = PartitionIndex(asked.partition_index);
-    let Some(partition) = topic.and_then(|topic| topic.partition(index)) else {
-        let message = "there is no such partition";
-        return Err(refusal(ErrorCode::UnknownTopicOrPartition, message));
+fn throttle(body: &AlterPartitionReassignmentsRequest) -> Result<Option<u64>, RequestError> {
+    let Some(field) = body.unknown_tagged_fields.get(&THROTTLE_TAG) else {
+        return Ok(None);
     };
-    let Some(replicas) = &asked.replicas else {
-        let message = "no replica of the partition is on the move";
-        return Err(refusal(ErrorCode::NoReassignmentInProgress, message));
-    };
-    let are_the_same = replicas
-        .iter()
-        .map(|broker| broker.0)
-        .eq(partition.replicas.iter().map(|node| node.0));
-    if are_the_same {
-        return Ok(());
+    match field.as_ref().try_into().map(u64::from_be_bytes) {
+        Ok(rate @ 1..) => Ok(Some(rate)),
+        Ok(0) | Err(_) => Err(refusal(
+            ErrorCode::InvalidRequest,
+            "the throttle must be a 64-bit number above zero",
+        )),
     }
-    Err(refusal(
-        ErrorCode::InvalidReplicaAssignment,
-        "replicas can not be moved to other brokers",
-    ))
+}
+
+fn respond(
+    asked: AlterPartitionReassignmentsRequest,
+    results: Result<Vec<Decided>, RequestError>,
+) -> AlterPartitionReassignmentsResponse {
+    let (code, message) = verdict(&results);
+    let response = AlterPartitionReassignmentsResponse::default()
+        .with_allow_replication_factor_change(asked.allow_replication_factor_change)
+        .with_error_code(code)
+        .with_error_message(message);
+    let Ok(results) = results else {
+        return response;
+    };
+    let mut verdicts = results.iter().map(verdict);
+    let topics = asked.topics.into_iter().map(|topic| {
+        let partitions =
+            topic
+                .partitions
+                .iter()
+                .zip(&mut verdicts)
+                .map(|(asked, (code, message))| {
+                    ReassignablePartitionResponse::default()
+                        .with_partition_index(asked.partition_index)
+                        .with_error_code(code)
+                        .with_error_message(message)
+                });
+        ReassignableTopicResponse::default()
+            .with_partitions(partitions.collect())
+            .with_name(topic.name)
+    });
+    response.with_responses(topics.collect())
 }

@@ -118,7 +118,9 @@ pub(super) fn alter(
             })
         } else {
             changes.and_then(|changes| {
-                let resource = parse(resource_type, &resource_name, context.view.node_id)?;
+                let cordoned = cordoned_broker(mode, &resource_name, &changes);
+                let broker = cordoned.unwrap_or(context.view.node_id);
+                let resource = parse(resource_type, &resource_name, broker)?;
                 check_name(&resource)?;
                 asked.push(ResourceChanges {
                     resource: resource.clone(),
@@ -196,6 +198,13 @@ fn new_levels(
     }
     let new_level = |change| new_level(context, change);
     changes.iter().map(new_level).collect()
+}
+
+/// The broker whose cordon is all that changes. Any broker takes that change, as the one concerned may be down.
+fn cordoned_broker(mode: Mode, resource_name: &str, changes: &[ConfigChange]) -> Option<NodeId> {
+    let is_cordon =
+        mode.incremental && matches!(changes, [only] if only.key == "cordoned.log.dirs");
+    resource_name.parse().ok().filter(|_| is_cordon).map(NodeId)
 }
 
 fn new_level(context: &Context<'_>, change: &ConfigChange) -> Result<LoggerChange, RequestError> {

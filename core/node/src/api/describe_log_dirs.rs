@@ -4,7 +4,7 @@
 //! - There is one directory, and it is always described, if only without partitions: clients take
 //!   an answer without directories for a refusal.
 //! - v3 adds an error of the request, v4 the size of the volume (KIP-827), which is -1 if the filesystem does not tell,
-//!   v5 whether the directory takes no new partitions (KIP-1066), which does not happen with one directory.
+//!   v5 whether the directory takes no new partitions (KIP-1066).
 //! - Replicas never move between directories, so none has a future and none lags.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,13 +44,14 @@ pub(super) fn handle(
             (place, (partition, PartitionOp::Size))
         })
         .unzip();
-    let after = move |_: &Context<'_>, mut answers: Vec<PartitionAnswer>| {
+    let after = move |context: &Context<'_>, mut answers: Vec<PartitionAnswer>| {
         let volume = answers.pop().ok_or(HandlerError::UnexpectedAnswer)?;
         if answers.len() != names.len() {
             return Err(HandlerError::UnexpectedAnswer);
         }
         respond(
             reply,
+            context.view.image.is_cordoned(context.view.node_id),
             describe(with_volume(directory, volume), names, answers),
         )
     };
@@ -68,7 +69,11 @@ fn with_volume(directory: DescribeLogDirsResult, volume: PartitionAnswer) -> Des
     directory.with_total_bytes(total).with_usable_bytes(usable)
 }
 
-fn respond(reply: ReplyTo, directory: DescribeLogDirsResult) -> Result<Bytes, HandlerError> {
+fn respond(
+    reply: ReplyTo,
+    is_cordoned: bool,
+    directory: DescribeLogDirsResult,
+) -> Result<Bytes, HandlerError> {
     let response = DescribeLogDirsResponse::default().with_results(vec![directory]);
     if reply.version < FIRST_VERSION_WITH_CORDONS {
         return reply.encode(&response);
@@ -77,7 +82,7 @@ fn respond(reply: ReplyTo, directory: DescribeLogDirsResult) -> Result<Bytes, Ha
     let body = encode_body(version, &response)?;
     // Behind the fields of the only directory stand the counts of its tagged fields and of the response's.
     let (fields, tags) = body.split_at(body.len() - 2);
-    let is_cordoned = [0];
+    let is_cordoned = [u8::from(is_cordoned)];
     reply.frame(&[fields, &is_cordoned, tags].concat())
 }
 

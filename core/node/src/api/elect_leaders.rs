@@ -2,18 +2,17 @@
 //! to any replica where nobody leads.
 //!
 //! - v0 knows preferred replicas only and has no error of its own, v1 adds the election type.
-//! - The controller elects by itself, never on request. A partition that needs no election, or has no candidate, gets
-//!   Kafka's code for that. An election that would be possible is INVALID_REQUEST, with the reason.
+//! - An unclean election takes the best log of the replicas that run.
 //! - Null partitions mean all of them, of which those that need no election are left out.
 
-use chronik_controller::{PartitionImage, RequestError};
-use chronik_model::{ErrorCode, NodeId, PartitionIndex};
-use chronik_protocol::TopicRef;
+use bytes::Bytes;
+use chronik_controller::{ControllerRequest, ElectLeaders, PartitionImage, RequestError};
+use chronik_model::{ErrorCode, PartitionIndex, TopicPartition};
 use chronik_protocol::messages::elect_leaders_request::TopicPartitions;
 use chronik_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use chronik_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
 
-use super::support::{ReplyTo, decode, find_topic, text, verdict};
+use super::support::{Decided, ReplyTo, decode, partition_results, text, topic_id_of, verdict};
 use super::{Context, HandlerError, Outcome, Request};
 use crate::error_code::refusal;
 
@@ -25,120 +24,91 @@ pub(super) fn handle(
     request: &Request<'_>,
 ) -> Result<Outcome, HandlerError> {
     let body: ElectLeadersRequest = decode(request)?;
-    let reply = ReplyTo::new(request);
-    let election_type = body.election_type;
-    let is_known = [PREFERRED, UNCLEAN].contains(&election_type);
-    let results = match body.topic_partitions {
-        Some(topics) => {
-            let topics = topics.into_iter();
-            topics
-                .map(|topic| elect_named(context, election_type, topic))
-                .collect()
-        }
-        None if is_known => elect_all(context, election_type),
-        None => Vec::new(),
-    };
-    let error = if is_known || reply.version == 0 {
-        ErrorCode::None
-    } else {
-        ErrorCode::InvalidRequest
-    };
-    let response = ElectLeadersResponse::default()
-        .with_error_code(error.code())
-        .with_replica_election_results(results);
-    Ok(Outcome::Reply(reply.encode(&response)?))
-}
-
-fn elect_named(
-    context: &Context<'_>,
-    election_type: i8,
-    asked: TopicPartitions,
-) -> ReplicaElectionResult {
-    let topic = find_topic(context.view, TopicRef::Name(asked.topic.as_str()));
-    let results = asked.partitions.into_iter().map(|index| {
-        let found = topic
-            .ok()
-            .and_then(|topic| topic.partition(PartitionIndex(index)));
-        let elected = match found {
-            Some(partition) => elect(context, partition, election_type),
-            None => Err(refusal(
-                ErrorCode::UnknownTopicOrPartition,
-                // A name can be long, and stand before very many partitions.
-                "there is no such partition",
-            )),
-        };
-        result_of(index, &elected)
-    });
-    let results = results.collect();
-    ReplicaElectionResult::default()
-        .with_topic(asked.topic)
-        .with_partition_result(results)
-}
-
-fn elect_all(context: &Context<'_>, election_type: i8) -> Vec<ReplicaElectionResult> {
-    let topics = context.view.image.topics().filter_map(|topic| {
-        let partitions = (0..).zip(&topic.partitions);
-        let results = partitions.filter_map(|(index, partition)| {
-            let elected = elect(context, partition, election_type);
-            let is_needed = elected
-                .as_ref()
-                .is_err_and(|error| error.code != ErrorCode::ElectionNotNeeded);
-            is_needed.then(|| result_of(index, &elected))
-        });
-        let results: Vec<_> = results.collect();
-        (!results.is_empty()).then(|| {
-            ReplicaElectionResult::default()
-                .with_topic(TopicName(text(topic.name.as_str())))
-                .with_partition_result(results)
+    let reply_to = ReplyTo::new(request);
+    let is_unclean = body.election_type == UNCLEAN;
+    if !is_unclean && body.election_type != PREFERRED {
+        let message = format!("there is no election type {}", body.election_type);
+        let refused = Err(refusal(ErrorCode::InvalidRequest, message));
+        return respond(
+            reply_to,
+            body.topic_partitions.unwrap_or_default(),
+            &refused,
+        )
+        .map(Outcome::Reply);
+    }
+    let topics = body
+        .topic_partitions
+        .unwrap_or_else(|| in_need(context, is_unclean));
+    let partitions = topics.iter().flat_map(|asked| {
+        let topic_id = topic_id_of(context.view, asked.topic.as_str());
+        let indexes = asked.partitions.iter().copied().map(PartitionIndex);
+        indexes.map(move |partition| TopicPartition {
+            topic_id,
+            partition,
         })
     });
-    topics.collect()
+    let partitions: Vec<_> = partitions.collect();
+    let count = partitions.len();
+    Ok(Outcome::Controller(
+        ControllerRequest::ElectLeaders(ElectLeaders {
+            partitions,
+            is_unclean,
+        }),
+        Box::new(move |_context, reply| {
+            respond(reply_to, topics, &partition_results(reply, count)?)
+        }),
+    ))
 }
 
-fn elect(
-    context: &Context<'_>,
-    partition: &PartitionImage,
-    election_type: i8,
-) -> Result<(), RequestError> {
-    let preferred = partition.replicas.first().copied();
-    let is_live = |node: &NodeId| context.view.image.live_epoch(*node).is_some();
-    let can_lead = |node: NodeId| is_live(&node) && partition.isr.contains(&node);
-    let refused = match election_type {
-        PREFERRED if partition.leader.is_some() && partition.leader == preferred => refusal(
-            ErrorCode::ElectionNotNeeded,
-            "the preferred replica leads already",
-        ),
-        PREFERRED if preferred.is_some_and(can_lead) => refusal(
-            ErrorCode::InvalidRequest,
-            "elections on request are not supported: the controller returns leadership by itself",
-        ),
-        PREFERRED => refusal(
-            ErrorCode::PreferredLeaderNotAvailable,
-            "the preferred replica is not available",
-        ),
-        UNCLEAN if partition.leader.is_some() => {
-            refusal(ErrorCode::ElectionNotNeeded, "there is a leader already")
-        }
-        UNCLEAN if partition.replicas.iter().any(is_live) => refusal(
-            ErrorCode::InvalidRequest,
-            "elections on request are not supported: the partition waits for an eligible replica",
-        ),
-        UNCLEAN => refusal(
-            ErrorCode::EligibleLeadersNotAvailable,
-            "no replica is available",
-        ),
-        unknown => refusal(
-            ErrorCode::InvalidRequest,
-            format!("there is no election type {unknown}"),
-        ),
+/// All partitions that need an election of this type.
+fn in_need(context: &Context<'_>, is_unclean: bool) -> Vec<TopicPartitions> {
+    let needs = |state: &PartitionImage| {
+        state.leader.is_none() || (!is_unclean && state.leader.as_ref() != state.replicas.first())
     };
-    Err(refused)
+    let topics = context.view.image.topics().map(|topic| {
+        let partitions = (0..)
+            .zip(&topic.partitions)
+            .filter(|(_, state)| needs(state));
+        TopicPartitions::default()
+            .with_topic(TopicName(text(topic.name.as_str())))
+            .with_partitions(partitions.map(|(index, _)| index).collect())
+    });
+    topics
+        .filter(|topic| !topic.partitions.is_empty())
+        .collect()
 }
 
-fn result_of(index: i32, elected: &Result<(), RequestError>) -> PartitionResult {
-    let (code, message) = verdict(elected);
-    PartitionResult::default()
-        .with_partition_id(index)
-        .with_error_code(code)
-        .with_error_message(message)
+/// An error of the whole request is also that of each partition.
+fn respond(
+    reply_to: ReplyTo,
+    asked: Vec<TopicPartitions>,
+    results: &Result<Vec<Decided>, RequestError>,
+) -> Result<Bytes, HandlerError> {
+    let of_all = verdict(results);
+    let mut response = ElectLeadersResponse::default();
+    if reply_to.version > 0 {
+        response.error_code = of_all.0;
+    }
+    let mut verdicts = results
+        .iter()
+        .flatten()
+        .map(verdict)
+        .chain(std::iter::repeat(of_all));
+    let topics = asked.into_iter().map(|topic| {
+        let partitions =
+            topic
+                .partitions
+                .iter()
+                .zip(&mut verdicts)
+                .map(|(index, (code, message))| {
+                    PartitionResult::default()
+                        .with_partition_id(*index)
+                        .with_error_code(code)
+                        .with_error_message(message)
+                });
+        ReplicaElectionResult::default()
+            .with_partition_result(partitions.collect())
+            .with_topic(topic.topic)
+    });
+    reply_to.encode(&response.with_replica_election_results(topics.collect()))
 }

@@ -63,6 +63,7 @@ pub(super) fn handle(
             ControllerReply::RegisterBroker(_)
             | ControllerReply::DeleteTopics(_)
             | ControllerReply::CreatePartitions(_)
+            | ControllerReply::Partitions(_)
             | ControllerReply::AlterConfigs(_)
             | ControllerReply::AllocateProducerIds(_)
             | ControllerReply::NotController { .. }
@@ -74,8 +75,8 @@ pub(super) fn handle(
     Ok(Outcome::Controller(create, Box::new(finish)))
 }
 
-/// `__consumer_offsets` as Kafka makes it; in a cluster of fewer nodes than replicas wanted, on all of them. Until as many
-/// are registered it is not created: it would have too few replicas for good.
+/// `__consumer_offsets` as Kafka makes it; in a cluster of fewer nodes than replicas wanted, on all of them. The controller
+/// adds replicas when more brokers have registered.
 fn offsets_topic(context: &Context<'_>) -> NewTopic {
     let settings = &context.view.broker.groups;
     let brokers = i16::try_from(context.identity.nodes).unwrap_or(i16::MAX);

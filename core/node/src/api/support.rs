@@ -9,7 +9,7 @@ use chronik_model::rights::Operation::{
     self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
     IdempotentWrite, Read, Write,
 };
-use chronik_model::{ErrorCode, NodeId, PartitionIndex, TopicPartition};
+use chronik_model::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicPartition};
 use chronik_protocol::header::response_header_version;
 use chronik_protocol::messages::{
     BrokerId, Decodable, Encodable, StrBytes, decode_request, decode_response, encode_response,
@@ -156,6 +156,33 @@ pub(super) fn results<K, V>(
             .collect()),
         None => pick(reply).ok_or(HandlerError::UnexpectedAnswer),
     }
+}
+
+/// The controller's results for the `count` partitions of a request, in their order. The inner error says why it decided
+/// nothing.
+pub(super) fn partition_results(
+    reply: ControllerReply,
+    count: usize,
+) -> Result<Result<Vec<Decided>, RequestError>, HandlerError> {
+    if let Some(error) = error_code::of_undecided(&reply) {
+        return Ok(Err(error));
+    }
+    if let ControllerReply::Partitions(results) = reply
+        && results.len() == count
+    {
+        return Ok(Ok(results));
+    }
+    Err(HandlerError::UnexpectedAnswer)
+}
+
+/// What the controller has said of one partition.
+pub(super) type Decided = Result<(), RequestError>;
+
+/// The id of a topic; for an unknown name the zero id, which no topic has.
+pub(super) fn topic_id_of(view: &ClusterView, name: &str) -> TopicId {
+    view.image
+        .topic_by_name(name)
+        .map_or(TopicId::ZERO, |topic| topic.id)
 }
 
 /// The topic that a request means.

@@ -14,6 +14,8 @@ enum Event {
     Leaderless,
     Lagging(NodeId),
     InSync(NodeId),
+    MoveBegun,
+    MoveEnded,
 }
 
 /// What happened between two images.
@@ -53,6 +55,13 @@ pub(super) fn lines(
 }
 
 fn events_of(image: &MetadataImage, old: &PartitionImage, new: &PartitionImage) -> Vec<Event> {
+    if old.leader == new.leader && old.moving.is_some() != new.moving.is_some() {
+        return vec![
+            new.moving
+                .as_ref()
+                .map_or(Event::MoveEnded, |_| Event::MoveBegun),
+        ];
+    }
     if old.leader_epoch != new.leader_epoch {
         return vec![new.leader.map_or(Event::Leaderless, |leader| {
             Event::Elected(leader, new.cause)
@@ -91,6 +100,14 @@ fn of_partitions(event: Event, partitions: &str) -> (Severity, String) {
         Event::Elected(NodeId(node), cause) => (
             Severity::Info,
             format!("node {node} is elected for {partitions} (cause: {cause})"),
+        ),
+        Event::MoveBegun => (
+            Severity::Info,
+            format!("replicas of {partitions} begin to move"),
+        ),
+        Event::MoveEnded => (
+            Severity::Info,
+            format!("the move of {partitions} has ended"),
         ),
         Event::Leaderless => (
             Severity::Warning,

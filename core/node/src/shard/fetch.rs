@@ -14,6 +14,7 @@ use rustc_hash::FxHashMap;
 
 use super::following::epoch_end;
 use super::partition::check_epoch;
+use super::throttle::Grant;
 use super::{Shard, ShardOutputs};
 use crate::error_code;
 use crate::messages::{FetchPart, FetchParts, FetchedPart, Piece, ShardReply, Ticket};
@@ -68,7 +69,7 @@ pub(super) struct ColdReads {
 }
 
 impl ColdReads {
-    /// A number for a read that is not a fetch's.
+    /// A number that no other fetch or read has.
     pub(super) fn ticket(&mut self) -> u64 {
         self.next += 1;
         self.next - 1
@@ -87,6 +88,7 @@ struct ColdRead {
     part: FetchedPart,
     /// Where reading ends at the latest.
     bound: Offset,
+    grant: Grant,
 }
 
 #[derive(Debug)]
@@ -103,8 +105,7 @@ impl Shard {
         let fed = self.feeds.begin_round(&mut fetch);
         let fetch_id = self.cold.ticket();
         let mut parts = Vec::with_capacity(fetch.parts.len());
-        let mut reads_left = 0;
-        let mut budget = fetch.max_bytes;
+        let (mut reads_left, mut budget) = (0, fetch.max_bytes);
         let mut found_any = false;
         let mut watched = Vec::new();
         for part in &fetch.parts {
@@ -116,7 +117,7 @@ impl Shard {
                 continue;
             }
             watched.push(part.partition);
-            let request = ReadRequest {
+            let mut request = ReadRequest {
                 from: part.offset,
                 bound,
                 max_bytes: part.max_bytes.min(budget),
@@ -124,6 +125,7 @@ impl Shard {
                 // A range is read when it is sent, and uncommitted records may be truncated by then.
                 as_range: bound <= fetched.high_watermark,
             };
+            let grant = self.throttle(now.mono, part.partition, fetch.replica, &mut request);
             let wanted =
                 request.from < request.bound && (request.max_bytes > 0 || request.at_least_one);
             if !wanted {
@@ -137,6 +139,7 @@ impl Shard {
                     fetched.more = next_offset < bound && (bytes > 0 || found_any);
                     fetched.records = records.into_iter().map(Piece::Memory).collect();
                     fetched.bytes = bytes;
+                    self.throttles.settle(grant, bytes);
                     budget = budget.saturating_sub(bytes);
                     found_any |= bytes > 0;
                     parts.push(fetched);
@@ -149,6 +152,7 @@ impl Shard {
                         leader_epoch,
                         part: fetched,
                         bound,
+                        grant,
                     };
                     self.cold.reads.insert(ticket, read);
                     budget = budget.saturating_sub(self.cold_bytes(&fetch, part, &request));
@@ -336,6 +340,7 @@ impl Shard {
         match result {
             Ok(selected) => {
                 part.bytes = selected.bytes.len();
+                self.throttles.settle(read.grant, part.bytes);
                 part.more = part.bytes > 0 && selected.next_offset < read.bound;
                 part.records = if part.bytes == 0 {
                     Vec::new()
@@ -374,6 +379,7 @@ impl Shard {
         }
         let mut part = read.part;
         part.bytes = range.length;
+        self.throttles.settle(read.grant, part.bytes);
         part.more = next_offset < read.bound;
         part.records = vec![Piece::File(range)];
         self.part_done(read.fetch, part, out);

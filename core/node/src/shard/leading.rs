@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_controller::{
-    PartitionEpoch, PartitionImage, PartitionNews, PartitionReport, TopicImage,
+    Cause, PartitionEpoch, PartitionImage, PartitionNews, PartitionReport, TopicImage,
 };
 use chronik_coordinator::GroupCoordinator;
-use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Now, TopicPartition, mutant};
+use chronik_model::{
+    BrokerEpoch, ErrorCode, LeaderEpoch, Mono, NodeId, Now, TopicPartition, mutant,
+};
 use chronik_replication::{Member, Membership, Position, Replica};
 use chronik_storage::LogSlot;
 
@@ -58,6 +60,13 @@ impl Shard {
             self.leader_epoch(slot) < Some(state.leader_epoch),
             "leader epochs only rise"
         );
+        let is_next = self
+            .leader_epoch(slot)
+            .is_some_and(|own| own.0 + 1 == state.leader_epoch.0);
+        // A coordinator lives for one epoch.
+        if is_next && state.cause == Cause::Moved && topic.name.as_str() != OFFSETS_TOPIC {
+            return self.lead_on(now, slot, state.leader_epoch, &membership, out);
+        }
         let partition = self.held_log(slot).partition;
         self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
         self.following.unfollow(partition);
@@ -76,16 +85,44 @@ impl Shard {
             log.log_end,
         );
         replica.advance(log.stable_end());
-        if replica.has_followers() {
-            self.leading.replicated += 1;
-            self.leading.restless.insert(partition);
-            self.leading.check_at.get_or_insert(now.mono + LAG_CHECK);
-            self.store
-                .set_high_watermark(slot, replica.high_watermark());
-        }
+        self.begin_epoch(now, slot, &replica);
         self.host(slot, Partition::new(partition, replica));
         if topic.name.as_str() == OFFSETS_TOPIC {
             self.lead_coordinator::<GroupCoordinator>(slot, view, out);
+        }
+    }
+
+    /// A move has begun the next epoch. Nobody else has led meanwhile, so requests wait on. Only the
+    /// positions of the followers are forgotten.
+    fn lead_on(
+        &mut self,
+        now: Now,
+        slot: LogSlot,
+        epoch: LeaderEpoch,
+        membership: &Membership,
+        out: &mut ShardOutputs,
+    ) {
+        let (log, committed) = (self.held_log(slot), self.led(slot).replica.high_watermark());
+        let mut replica = Replica::leading(now.mono, epoch, membership, committed, log.log_end);
+        let moved = replica.advance(log.stable_end());
+        self.begin_epoch(now, slot, &replica);
+        let former = std::mem::replace(&mut self.led_mut(slot).replica, replica);
+        self.leading.replicated -= usize::from(former.has_followers());
+        if moved {
+            self.show(slot, out);
+        }
+        self.update_isr(now, slot, membership, out);
+    }
+
+    fn begin_epoch(&mut self, now: Now, slot: LogSlot, replica: &Replica) {
+        if replica.has_followers() {
+            self.leading.replicated += 1;
+            self.leading.restless.insert(self.held_log(slot).partition);
+            self.leading.check_at.get_or_insert(now.mono + LAG_CHECK);
+            self.store
+                .set_high_watermark(slot, replica.high_watermark());
+        } else {
+            self.store.clear_high_watermark(slot);
         }
     }
 
@@ -126,7 +163,7 @@ impl Shard {
         assert_eq!(
             led.replica.has_followers(),
             !membership.followers.is_empty(),
-            "replicas stay for a whole leader epoch"
+            "a leader is alone for a whole epoch, or not at all"
         );
         let (partition, moved) = (led.partition, led.replica.update(now.mono, membership));
         if !led.replica.has_min_isr() {

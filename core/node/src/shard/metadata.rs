@@ -74,6 +74,7 @@ impl Shard {
                 self.take_role(now, &view, partition, out);
             }
         }
+        self.review_throttles(now.mono, &view);
         self.load_coordinators::<GroupCoordinator>(now, out);
         self.groups_see(now, &view, delta, out);
         let taken = QuorumInput::ViewTaken(self.config.id);
@@ -107,8 +108,13 @@ impl Shard {
             .zip(view.image.partition(partition));
         let (topic, state) = found.expect("a delta names only partitions of its image");
         if !state.replicas.contains(&view.node_id) {
+            // A view from before the registration may be older than a move back to this node (rule P4).
+            if view.is_current {
+                self.moved_away(partition, out);
+            }
             return;
         }
+        self.throttles.is_stale |= state.moving.is_some();
         if state.replicas.len() > 1 {
             self.pulse.start(now.mono);
         }
@@ -200,6 +206,16 @@ impl Shard {
                 followed_in: None,
             }
         })
+    }
+
+    /// Deletes the log of a partition that lives on other nodes now, also if it moved while this one was down.
+    fn moved_away(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
+        self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
+        self.drop_replica(partition, out);
+        if let Some(log) = self.recovered.remove(&partition) {
+            let slot = self.store.adopt(log);
+            self.store.delete(slot);
+        }
     }
 
     /// Deletes the replica of a partition, if this shard has one.

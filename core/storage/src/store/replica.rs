@@ -37,6 +37,11 @@ impl LogStore {
         self.held_mut(slot).high_watermark = Some(high_watermark);
     }
 
+    /// The log is the only replica now: nothing that is durable will be truncated.
+    pub fn clear_high_watermark(&mut self, slot: LogSlot) {
+        self.held_mut(slot).high_watermark = None;
+    }
+
     /// The journal begins to write a frame of this store. Its batches can be read up to each log's
     /// [replicable end](crate::log::PartitionLog::replicable_end). This call is optional, and precedes the frame's
     /// [`LogStore::committed`].

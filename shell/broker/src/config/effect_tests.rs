@@ -104,7 +104,14 @@ fn changes_settings(key: &ConfigKey, of_broker: bool) -> bool {
 /// and streams groups stand beside them, but there are no such groups.
 fn names_in_code() -> BTreeSet<String> {
     let own = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let own: String = sources(&own, Path::new("")).collect();
+    let mut own: String = sources(&own, Path::new("")).collect();
+    // Cordons and throttles of all brokers are read from the metadata.
+    for file in [
+        "core/controller/src/image.rs",
+        "core/node/src/shard/throttle.rs",
+    ] {
+        own += &code_of(&repository().join(file));
+    }
     let bounds = code_of(&repository().join("core/model/src/config/group_keys.rs"));
     let bounds = bounds
         .split('"')

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use chronik_controller::{
     AllocateProducerIds, AlterConfigs, BrokerWish, Cause, ConfigChange, ConfigOp, ConfigResource,
     ControllerReply, ControllerRequest, CreatePartitions, CreateTopics, CreatedTopic, DecodeError,
-    DeleteTopics, DeletedTopic, DirectoryId, Endpoint, Heartbeat, IncarnationId, LogEnd,
-    NewPartitions, NewTopic, PartitionEpoch, PartitionNews, PartitionReport, ProducerIdBlock,
-    RegisterBroker, RequestError, ResourceChanges, TopicRef,
+    DeleteTopics, DeletedTopic, DirectoryId, ElectLeaders, Endpoint, Heartbeat, IncarnationId,
+    LogEnd, NewPartitions, NewTopic, PartitionEpoch, PartitionNews, PartitionReport,
+    ProducerIdBlock, Reassign, RegisterBroker, RequestError, ResourceChanges, TopicRef,
 };
 use chronik_model::rng::Rng;
 use chronik_model::{
@@ -102,6 +102,10 @@ impl<T: fmt::Debug> Target for Forwarded<T> {
 }
 
 fn requests() -> Vec<ControllerRequest> {
+    let partition = TopicPartition {
+        topic_id: TopicId([3; 16]),
+        partition: PartitionIndex(1),
+    };
     let topic = NewTopic {
         name: "orders".to_owned(),
         partitions: -1,
@@ -152,6 +156,15 @@ fn requests() -> Vec<ControllerRequest> {
             incremental: true,
             validate_only: false,
         }),
+        ControllerRequest::Reassign(Reassign {
+            partitions: vec![(partition, Some(vec![NodeId(2)])), (partition, None)],
+            may_change_factor: true,
+            throttle: Some(1_000),
+        }),
+        ControllerRequest::ElectLeaders(ElectLeaders {
+            partitions: vec![partition],
+            is_unclean: false,
+        }),
         ControllerRequest::AllocateProducerIds(AllocateProducerIds {
             node_id: NodeId(1),
             count: 1_000,
@@ -190,6 +203,7 @@ fn replies() -> Vec<ControllerReply> {
         ControllerReply::NotController {
             leader: Some(NodeId(1)),
         },
+        ControllerReply::Partitions(vec![Ok(()), Err(refused())]),
         ControllerReply::Overloaded,
         ControllerReply::TooLarge,
     ]

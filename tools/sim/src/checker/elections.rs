@@ -1,4 +1,4 @@
-//! Changes of leaders and ISRs in the metadata: they are counted, and none may come before the first fault.
+//! Changes of leaders and ISRs in the metadata: they are counted, and before the first fault only a move may cause one.
 
 use std::collections::BTreeMap;
 
@@ -21,6 +21,8 @@ const NAMES: &[&str] = &[
 pub(super) struct Elections {
     pub(super) counts: BTreeMap<&'static str, u64>,
     pub(super) has_seen_fault: bool,
+    /// From then on a partition may prefer another leader than its first.
+    pub(super) has_seen_move: bool,
 }
 
 impl Default for Elections {
@@ -34,6 +36,7 @@ impl Default for Elections {
                 .map(|name| (name, 0))
                 .collect(),
             has_seen_fault: false,
+            has_seen_move: false,
         }
     }
 }
@@ -52,7 +55,13 @@ impl Elections {
         new: &PartitionImage,
         is_live: impl Fn(NodeId) -> bool,
     ) -> bool {
-        let left = old.isr.iter().find(|node| !new.isr.contains(node));
+        let has_moved = old.replicas != new.replicas;
+        self.has_seen_move |= has_moved;
+        self.count("moves", has_moved && new.moving.is_none());
+        let left = old
+            .isr
+            .iter()
+            .find(|node| !new.isr.contains(node) && new.replicas.contains(node));
         let is_election = old.leader_epoch != new.leader_epoch;
         self.count("isr-shrinks", left.is_some());
         self.count(
@@ -70,13 +79,15 @@ impl Elections {
         if let Some(name) = counter(new.cause) {
             self.count(name, is_election && new.leader.is_some());
         }
-        self.has_seen_fault || (left.is_none() && !is_election)
+        let is_asked_for =
+            self.has_seen_move && matches!(new.cause, Cause::Moved | Cause::Preferred);
+        self.has_seen_fault || (left.is_none() && (!is_election || is_asked_for))
     }
 }
 
 const fn counter(cause: Cause) -> Option<&'static str> {
     Some(match cause {
-        Cause::Created => return None,
+        Cause::Created | Cause::Operator | Cause::Moved => return None,
         Cause::Refused => "elections-refused",
         Cause::Ended => "elections-ended",
         Cause::Silent => "elections-silent",

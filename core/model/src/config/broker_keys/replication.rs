@@ -13,13 +13,13 @@ config_keys! { REPLICATION:
         "Replicas of a new topic that does not say how many.";
     "fetch.max.bytes" Int ["57671680"] at_least(1024), ReadOnly Honoured
         "Largest answer to a fetch in bytes, whatever the client asks for.";
-    "follower.replication.throttled.rate" Long ["9223372036854775807"] at_least(0), ClusterWide AcceptedNoEffect
+    "follower.replication.throttled.rate" Long ["9223372036854775807"] at_least(0), ClusterWide Honoured
         "Bytes per second that throttled replicas fetch together.";
     "leader.imbalance.check.interval.seconds" Long ["300"] at_least(1), ReadOnly Honoured
         "Seconds between two looks for leaders that are not the preferred replica.";
     "leader.imbalance.per.broker.percentage" Int ["10"] ANY, ReadOnly AcceptedNoEffect
         "Share of displaced leaders that ZooKeeper-era controllers put up with.";
-    "leader.replication.throttled.rate" Long ["9223372036854775807"] at_least(0), ClusterWide AcceptedNoEffect
+    "leader.replication.throttled.rate" Long ["9223372036854775807"] at_least(0), ClusterWide Honoured
         "Bytes per second that throttled replicas are served together.";
     "max.incremental.fetch.session.cache.slots" Int ["1000"] at_least(0), ReadOnly Honoured
         "Incremental fetch sessions that the broker remembers (KIP-227).";

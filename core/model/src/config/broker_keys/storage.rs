@@ -20,8 +20,8 @@ config_keys! { STORAGE:
         "Codec of stored batches; producer keeps the bytes as they came.";
     "compression.zstd.level" Int ["3"] ZSTD_LEVELS, ClusterWide Honoured
         "Effort of zstd where compression.type is zstd.";
-    "cordoned.log.dirs" List [""] ANY, PerBroker AcceptedNoEffect
-        "Data directories that get no new partitions (KIP-1066).";
+    "cordoned.log.dirs" List [""] ANY, PerBroker Honoured
+        "Data directories that get no new partitions (KIP-1066). Only a value that is set at run time counts.";
     "create.topic.policy.class.name" Class [] ANY, ReadOnly AcceptedNoEffect
         "Java class that judges new topics.";
     "delete.topic.enable" Boolean ["true"] ANY, ReadOnly Honoured

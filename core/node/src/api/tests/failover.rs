@@ -156,7 +156,7 @@ fn a_coordinator_is_the_live_leader_of_its_partition() {
 }
 
 #[test]
-fn a_replica_that_runs_is_not_called_unavailable() {
+fn an_unclean_election_needs_a_replica_that_has_reported_its_log() {
     let check = |cluster: &mut Cluster, expected: ErrorCode| {
         let unclean = ElectLeadersRequest::default()
             .with_election_type(1)
@@ -170,7 +170,7 @@ fn a_replica_that_runs_is_not_called_unavailable() {
     let mut cluster = after_a_stop();
     check(&mut cluster, ErrorCode::EligibleLeadersNotAvailable);
     cluster.wish(2, BrokerWish::Unfence);
-    check(&mut cluster, ErrorCode::InvalidRequest);
+    check(&mut cluster, ErrorCode::EligibleLeadersNotAvailable);
 }
 
 #[test]

@@ -164,7 +164,7 @@ fn leaders_are_where_they_should_be() {
 }
 
 #[test]
-fn replicas_stay_where_they_are() {
+fn replicas_move_to_registered_brokers_only() {
     let check = |topic, index, replicas: Option<&[i32]>, expected: ErrorCode| {
         for version in versions(ApiKey::AlterPartitionReassignments) {
             let replicas = replicas.map(|all| all.iter().copied().map(BrokerId).collect());
@@ -186,8 +186,8 @@ fn replicas_stay_where_they_are() {
     check("orders", 0, Some(&[1]), ErrorCode::None);
     check("orders", 1, Some(&[2]), ErrorCode::None);
     let invalid = ErrorCode::InvalidReplicaAssignment;
-    check("orders", 0, Some(&[2]), invalid);
-    check("orders", 0, Some(&[1, 2]), invalid);
+    check("orders", 0, Some(&[9]), invalid);
+    check("orders", 0, Some(&[1, 2]), ErrorCode::None);
     check("orders", 0, Some(&[1, 1]), invalid);
     check("orders", 0, Some(&[]), invalid);
     check("orders", 0, None, ErrorCode::NoReassignmentInProgress);

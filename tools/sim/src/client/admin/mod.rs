@@ -2,6 +2,7 @@
 //! where they are gone with their disk.
 
 mod look;
+mod moves;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,6 +42,7 @@ enum About {
     /// The topic, and whether it was meant by its name.
     Delete(usize, TopicId, bool),
     Grow,
+    Move,
     Alter,
     AlterAll,
     Ends(Vec<Spot>),
@@ -62,6 +64,7 @@ pub struct Admin {
     ends: BTreeMap<Spot, i64>,
     /// Copies of each new partition; -1 for what the brokers are set up with.
     replicas: i16,
+    brokers: u16,
 }
 
 impl Admin {
@@ -69,6 +72,7 @@ impl Admin {
     #[must_use]
     pub fn new(terms: Terms, dice: Dice) -> Self {
         let replicas = if terms.brokers > 1 { -1 } else { 1 };
+        let brokers = terms.brokers;
         let desk = Desk::new(terms, dice);
         Self {
             desk,
@@ -78,6 +82,7 @@ impl Admin {
             resting: BTreeMap::new(),
             ends: BTreeMap::new(),
             replicas,
+            brokers,
         }
     }
 
@@ -99,6 +104,7 @@ impl Admin {
             7 => self.grow(now, out),
             8..=10 => self.ask_ends(now, out),
             11..=14 => self.delete_records(now, out),
+            15..=18 if self.brokers > moves::REPLICAS => self.reassign(now, out),
             _ => {
                 let look = Look::draw(&mut self.desk.dice);
                 let plans = self.desk.catalog.topics().all().len();
@@ -336,6 +342,7 @@ impl Admin {
                 self.check_placed("CreatePartitions", results.map(|it| it.error_code), out);
                 self.desk.refresh(now);
             }
+            About::Move => self.take_moved(reply, out),
             About::Alter => {
                 let response = self
                     .desk
@@ -407,6 +414,7 @@ impl Admin {
                 }
             }
             About::Grow
+            | About::Move
             | About::Alter
             | About::AlterAll
             | About::Ends(_)

@@ -1,0 +1,347 @@
+//! The commands that move replicas and leaders between nodes.
+//!
+//! A command reads the layout, plans, hands the moves to the controller and waits. It keeps no state: after Ctrl-C the moves
+//! go on, and the same command finishes the rest.
+
+mod admin;
+mod args;
+mod layout;
+mod plan;
+mod progress;
+#[cfg(test)]
+mod tests;
+
+use std::io::Write;
+
+use chronik_model::NodeId;
+use serde_json::json;
+
+use crate::args::OutputFormat;
+use crate::client::Client;
+use crate::error::CliError;
+use crate::output::Table;
+use admin::{Admin, Election};
+pub(super) use args::PlacementCommand;
+use args::{Costs, Pace};
+use layout::{Layout, Place, Placed, name_nodes, name_places};
+use plan::{Evacuation, Moves};
+use progress::Progress;
+
+/// Leaders change in this many steps at most, so that clients do not lose all their leaders at once.
+const ELECTION_STEPS: usize = 20;
+const LEAST_ELECTIONS_PER_STEP: usize = 16;
+
+pub(super) fn run(
+    command: &PlacementCommand,
+    client: &mut Client,
+    format: OutputFormat,
+    out: &mut dyn Write,
+) -> Result<(), CliError> {
+    let mut work = Work {
+        admin: Admin::connect(client)?,
+        progress: Progress::default(),
+    };
+    let table = match command {
+        PlacementCommand::Add { nodes, pace } => work.add(&nodes.ids, *pace),
+        PlacementCommand::Balance { pace } => work.balance(*pace),
+        PlacementCommand::Cordon { nodes } => work.cordon(&nodes.ids, true),
+        PlacementCommand::Uncordon { nodes } => work.cordon(&nodes.ids, false),
+        PlacementCommand::Drain { nodes, leaders_only: true, pace, .. } => work.demote(&nodes.ids, *pace),
+        PlacementCommand::Drain { nodes, costs, pace, .. } => work.drain(&nodes.ids, None, *costs, *pace),
+        PlacementCommand::Remove { nodes, costs, pace } => work.remove(&nodes.ids, None, *costs, *pace),
+        PlacementCommand::Replace { old, new, .. } if old == new => Err(CliError::Usage(
+            "a node does not replace itself. To replace its disk, start it with an empty data directory".to_owned(),
+        )),
+        PlacementCommand::Replace { old, new, costs, pace } => work.remove(&[*old], Some(*new), *costs, *pace),
+    };
+    Ok(table?.write(format, out)?)
+}
+
+/// One command. Each ends with the table of the nodes, or after a dry run with that of the moves.
+struct Work<'a> {
+    admin: Admin<'a>,
+    progress: Progress,
+}
+
+impl Work<'_> {
+    fn cordon(&mut self, nodes: &[NodeId], is_cordoned: bool) -> Result<Table, CliError> {
+        self.admin.layout()?.check_members(nodes)?;
+        self.admin.set_cordon(nodes, is_cordoned)?;
+        self.nodes()
+    }
+
+    fn add(&mut self, nodes: &[NodeId], pace: Pace) -> Result<Table, CliError> {
+        self.welcome(nodes, pace)?;
+        self.balance(pace)
+    }
+
+    /// Waits until the nodes serve, and opens them for replicas.
+    fn welcome(&mut self, nodes: &[NodeId], pace: Pace) -> Result<(), CliError> {
+        loop {
+            let layout = self.admin.layout()?;
+            let absent: Vec<_> = nodes
+                .iter()
+                .copied()
+                .filter(|it| !layout.is_live(*it))
+                .collect();
+            match (absent.is_empty(), pace.dry_run) {
+                (true, true) => return Ok(()),
+                (true, false) => return self.admin.set_cordon(nodes, false),
+                (false, _) => self.progress.pause(|| {
+                    format!(
+                        "waiting for {}: a new node joins when its cluster file lists a member",
+                        name_nodes(&absent)
+                    )
+                }),
+            }
+        }
+    }
+
+    fn balance(&mut self, pace: Pace) -> Result<Table, CliError> {
+        let layout = self.admin.layout()?;
+        let mut moves = plan::balance(&layout);
+        if pace.dry_run {
+            return Ok(preview(&layout, &moves));
+        }
+        // Moves that are under way take the new throttle, too.
+        for (place, placed) in layout.moving().filter(|_| pace.throttle.is_some()) {
+            moves
+                .entry(place.clone())
+                .or_insert_with(|| placed.target());
+        }
+        self.admin.reassign(&layout, &moves, pace.throttle)?;
+        let layout = self.wait(|_, _| true, &[])?;
+        self.elect_preferred(&layout, |_| true)?;
+        self.nodes()
+    }
+
+    fn demote(&mut self, nodes: &[NodeId], pace: Pace) -> Result<Table, CliError> {
+        let layout = self.admin.layout()?;
+        layout.check_members(nodes)?;
+        let moves = plan::demote(&layout, nodes).map_err(|stuck| CliError::Refused {
+            what: format!("take the leaders off {}", name_nodes(nodes)),
+            why: format!("no other replica of {} is in sync", name_places(&stuck)),
+            next: ". Start the nodes that are down, or move the replicas: leave out --leaders-only"
+                .into(),
+        })?;
+        if pace.dry_run {
+            return Ok(preview(&layout, &moves));
+        }
+        self.admin.set_cordon(nodes, true)?;
+        self.admin.reassign(&layout, &moves, pace.throttle)?;
+        let layout = self.admin.layout()?;
+        self.elect_preferred(&layout, |place| moves.contains_key(place))?;
+        self.nodes()
+    }
+
+    fn remove(
+        &mut self,
+        nodes: &[NodeId],
+        heir: Option<NodeId>,
+        costs: Costs,
+        pace: Pace,
+    ) -> Result<Table, CliError> {
+        let layout = self.admin.layout()?;
+        // An earlier run may have removed some of them.
+        let (members, gone): (Vec<_>, Vec<_>) =
+            nodes.iter().partition(|it| layout.nodes.contains_key(it));
+        if members.is_empty() {
+            layout.check_members(nodes)?;
+        } else if !gone.is_empty() {
+            self.progress
+                .say(format!("the cluster has no {}", name_nodes(&gone)));
+        }
+        self.welcome(heir.as_slice(), pace)?;
+        let table = self.drain(&members, heir, costs, pace)?;
+        if pace.dry_run {
+            return Ok(table);
+        }
+        // Dead nodes go first: the quorum may need the votes of the others for that.
+        let (running, dead): (Vec<_>, Vec<_>) = members.iter().partition(|it| layout.is_live(**it));
+        for node in dead.into_iter().chain(running) {
+            self.admin.unregister(node)?;
+            while self.admin.is_in_quorum(node)? {
+                self.progress
+                    .pause(|| format!("waiting for node {} to leave the quorum", node.0));
+            }
+            self.progress.say(format!("node {} is removed", node.0));
+        }
+        self.nodes()
+    }
+
+    fn drain(
+        &mut self,
+        nodes: &[NodeId],
+        heir: Option<NodeId>,
+        costs: Costs,
+        pace: Pace,
+    ) -> Result<Table, CliError> {
+        self.admin.avoid(nodes);
+        let layout = self.admin.layout()?;
+        layout.check_members(nodes)?;
+        let plan = plan::evacuate(&layout, nodes, heir);
+        check_costs(&layout, nodes, &plan, costs)?;
+        if pace.dry_run {
+            return Ok(preview(&layout, &plan.moves));
+        }
+        self.admin.set_cordon(nodes, true)?;
+        // Topics may have been created before the cordon.
+        let layout = self.admin.layout()?;
+        let plan = plan::evacuate(&layout, nodes, heir);
+        check_costs(&layout, nodes, &plan, costs)?;
+        self.admin.reassign(&layout, &plan.moves, pace.throttle)?;
+        let layout = self.wait(|_, placed| placed.is_on(nodes), &plan.lost)?;
+        let left = layout.places(|_, placed| placed.is_on(nodes));
+        if !left.is_empty() {
+            let why = format!(
+                "somebody has cancelled or changed the move of {}",
+                name_places(&left)
+            );
+            return Err(cannot_empty(nodes, why, ". Run the command again"));
+        }
+        self.elect_preferred(&layout, |place| plan.moves.contains_key(place))?;
+        self.nodes()
+    }
+
+    /// Waits until no watched partition moves. The `lost` ones get a leader by an unclean election, once each.
+    fn wait(
+        &mut self,
+        is_watched: impl Fn(&Place, &Placed) -> bool,
+        lost: &[Place],
+    ) -> Result<Layout, CliError> {
+        let mut lost = lost.to_vec();
+        loop {
+            let layout = self.admin.layout()?;
+            let moving =
+                layout.places(|place, placed| placed.is_moving() && is_watched(place, placed));
+            if moving.is_empty() {
+                return Ok(layout);
+            }
+            lost.retain(|place| {
+                layout
+                    .partitions
+                    .get(place)
+                    .is_some_and(|it| it.leader.is_none())
+            });
+            self.admin.elect(Election::Unclean, &lost)?;
+            self.progress
+                .pause(|| progress::describe(&layout, &moving, &self.admin.sizes(&layout)));
+        }
+    }
+
+    fn elect_preferred(
+        &mut self,
+        layout: &Layout,
+        is_meant: impl Fn(&Place) -> bool,
+    ) -> Result<(), CliError> {
+        let displaced = layout.places(|place, placed| is_meant(place) && placed.is_displaced());
+        let step = displaced
+            .len()
+            .div_ceil(ELECTION_STEPS)
+            .max(LEAST_ELECTIONS_PER_STEP);
+        for places in displaced.chunks(step) {
+            self.admin.elect(Election::Preferred, places)?;
+            self.progress
+                .pause(|| format!("changing the leader of {}", name_places(&displaced)));
+        }
+        Ok(())
+    }
+
+    fn nodes(&mut self) -> Result<Table, CliError> {
+        let layout = self.admin.layout()?;
+        let mut table = Table::new(["node", "rack", "live", "cordoned", "replicas", "leaders"]);
+        for (id, node) in &layout.nodes {
+            let partitions = layout.partitions.values();
+            let replicas = partitions
+                .clone()
+                .filter(|it| it.replicas.contains(id))
+                .count();
+            let leaders = partitions.filter(|it| it.leader == Some(*id)).count();
+            table.push(vec![
+                json!(id.0),
+                json!(node.rack),
+                json!(node.is_live),
+                json!(node.is_cordoned),
+                json!(replicas),
+                json!(leaders),
+            ]);
+        }
+        Ok(table)
+    }
+}
+
+/// Refuses a plan that can not work, or that costs more than the operator has accepted.
+fn check_costs(
+    layout: &Layout,
+    nodes: &[NodeId],
+    plan: &Evacuation,
+    costs: Costs,
+) -> Result<(), CliError> {
+    let open = layout.open_nodes(nodes);
+    if open.is_empty() {
+        let why = "no other node takes replicas".to_owned();
+        return Err(cannot_empty(
+            nodes,
+            why,
+            ". Start, add or uncordon one first",
+        ));
+    }
+    if let Some((place, node)) = &plan.blocked {
+        let why = format!(
+            "{place} has no leader, and node {} may have its records but is down",
+            node.0
+        );
+        return Err(cannot_empty(
+            nodes,
+            why,
+            ". Start that node, or name it too",
+        ));
+    }
+    let mut unaccepted = Vec::new();
+    if !plan.lost.is_empty() && !costs.accept_data_loss {
+        unaccepted.push(format!(
+            "no node that runs is known to have all records of {}. Start the nodes that are down, or give those records up with --accept-data-loss",
+            name_places(&plan.lost)
+        ));
+    }
+    if let Some(least) = plan
+        .fewer
+        .iter()
+        .filter_map(|it| plan.moves.get(it))
+        .map(Vec::len)
+        .min()
+        && !costs.accept_fewer_replicas
+    {
+        unaccepted.push(format!(
+            "the replication factor of {} would fall to {least}, as only {} can take replicas. Add a node first, or pass --accept-fewer-replicas",
+            name_places(&plan.fewer), name_nodes(&open)
+        ));
+    }
+    if unaccepted.is_empty() {
+        return Ok(());
+    }
+    Err(cannot_empty(nodes, unaccepted.join(". Also, "), ""))
+}
+
+fn cannot_empty(nodes: &[NodeId], why: String, next: &'static str) -> CliError {
+    CliError::Refused {
+        what: format!("move the replicas off {}", name_nodes(nodes)),
+        why,
+        next: next.into(),
+    }
+}
+
+fn preview(layout: &Layout, moves: &Moves) -> Table {
+    let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
+    let mut table = Table::new(["topic", "partition", "replicas", "target"]);
+    for (place, target) in moves {
+        let replicas = &layout.partitions[place].replicas;
+        table.push(vec![
+            json!(place.topic),
+            json!(place.index),
+            ids(replicas),
+            ids(target),
+        ]);
+    }
+    table
+}
