@@ -1,5 +1,6 @@
-"""Writes docs/compatibility.md from the results of the client suites: python -m clients.compatibility [--check]
+"""Writes docs/compatibility.md from the suites' results: python -m clients.compatibility [--check | --rolling]
 
+With --rolling only the part about three nodes is written, and otherwise only the rest.
 With --check nothing is written: it fails when the committed page does not speak of exactly the suites there are.
 """
 
@@ -7,7 +8,7 @@ import re
 import sys
 from collections.abc import Iterable
 
-from clients import suites
+from clients import rolling_page, suites
 from clients.harness import REPOSITORY
 from clients.suites import CHECKS, FAIL, PASS, SKIP, Check, Outcome
 
@@ -20,7 +21,7 @@ NOT_SERVED = ("not served yet", "the broker has no transactions")
 
 HEAD = """# Compatibility
 
-<!-- Written by tests/run --stage clients --full. Do not edit. -->
+<!-- Written by tests/run --stage clients --full and --stage rolling --full. Do not edit. -->
 
 Which clients and tools were run against Chronik, and what each of them did. Every suite is a program in the client's
 own language in `tests/clients/<suite>`; it gets a broker process of its own with an empty data directory, which is
@@ -115,14 +116,16 @@ def main(arguments: list[str]) -> int:
     if arguments == ["--check"]:
         check(PAGE.read_text())
         return 0
-    outcomes = list(suites.saved())
+    is_rolling = arguments == ["--rolling"]
+    outcomes = list(suites.saved(rolling_page.RESULTS if is_rolling else ""))
     missing = sorted(set(suites.names()) - {one.suite for one in outcomes})
     short = sorted(one.suite for one in outcomes if one.profile != "full")
-    if arguments or missing or short:
+    if (arguments and not is_rolling) or missing or short:
         lacking = [*missing, *short]
         print(f"the page needs a full run of every suite; there is none of: {lacking}", file=sys.stderr)
         return 1
-    PAGE.write_text(render(outcomes))
+    old = PAGE.read_text()
+    PAGE.write_text(rolling_page.write(old, outcomes) if is_rolling else rolling_page.carry_over(old, render(outcomes)))
     print(f"wrote {PAGE.relative_to(REPOSITORY)}")
     return 0
 

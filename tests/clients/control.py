@@ -14,11 +14,13 @@ class ControlServer:
     """Answers POST /restart, /stop and /start on a port of its own with 200, or 500 and the reason.
 
     Requests are served only inside `serve_once`, so on the caller's thread: a broker ends with the thread that
-    started it.
+    started it. With `restart`, that is the only command, and the broker is left alone.
     """
 
-    def __init__(self, broker: Broker):
+    def __init__(self, broker: Broker, restart: Callable[[], None] | None = None):
         self._broker = broker
+        own = {"/restart": self._restart, "/stop": self._stop, "/start": self._start}
+        self._commands = {"/restart": restart} if restart else own
         # What went wrong when a command was carried out, which the program may not tell.
         self.failures: list[str] = []
         self._server = HTTPServer(("127.0.0.1", 0), self._handler())
@@ -39,13 +41,7 @@ class ControlServer:
         self._server.handle_request()
 
     def _handler(self) -> type[BaseHTTPRequestHandler]:
-        commands: dict[str, Callable[[], None]] = {
-            "/restart": self._restart,
-            "/stop": self._stop,
-            "/start": self._start,
-        }
-
-        failures = self.failures
+        commands, failures = self._commands, self.failures
 
         class Handler(BaseHTTPRequestHandler):
             timeout = REQUEST_DEADLINE_S

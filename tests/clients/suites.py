@@ -2,7 +2,8 @@
 
 A suite is a program in the client's own language. It finds its broker and its orders in the environment
 
-    BOOTSTRAP   host:port of the broker
+    BOOTSTRAP   host:port of the broker, or of several with commas between
+    NODES       how many brokers there are; topics get a replica on each
     CONTROL     URL of the control server: POST /restart, /stop and /start (see clients/control.py)
     PROFILE     short or full
     PREFIX      what its topics and groups begin with
@@ -12,7 +13,8 @@ and prints one JSON object per line: first the client and its version, then one 
     {"client": "franz-go", "version": "1.2.3"}
     {"check": "produce-zstd", "result": "pass", "seconds": 1.2, "detail": ""}
 
-`run --build` only builds. Exit code 3 means that the toolchain is missing. See tests/README.md.
+`run --build` only builds, `run CHECK...` makes only these checks.
+Exit code 3 means that the toolchain is missing. See tests/README.md.
 
 CHRONIK_PROFILE        short (default) or full
 CHRONIK_SUITE_MINUTES  how long one suite may run, instead of the profile's limit
@@ -27,9 +29,11 @@ import signal
 import subprocess
 import time
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
+
+import pytest
 
 from clients.control import ControlServer
 from clients.deadline import Deadline
@@ -111,6 +115,9 @@ class Outcome:
     # Why the run as a whole is no good; empty when the program ran to its end and kept to the form.
     problem: str = ""
     checks: list[Check] = field(default_factory=list)
+    # Under a rolling restart: how often a node was restarted, and the failed attempts of checks that were repeated.
+    restarts: int = 0
+    repeated: list[Check] = field(default_factory=list)
 
     def of(self, check: str) -> Check | None:
         return next((one for one in self.checks if one.check == check), None)
@@ -127,16 +134,16 @@ class Outcome:
         counts = ", ".join(f"{self.count(result)} {result}" for result in (PASS, FAIL, SKIP))
         return f"{self.seconds / 60:.1f} min, {counts}, {self.client} {self.version}"
 
-    def save(self) -> None:
-        """Writes <suite>.json."""
-        path = results_folder() / f"{self.suite}.json"
+    def save(self, kind: str = "") -> None:
+        """Writes <kind>/<suite>.json."""
+        path = results_folder() / kind / f"{self.suite}.json"
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(json.dumps(asdict(self), indent=1) + "\n")
 
     @classmethod
     def load(cls, path: Path) -> "Outcome":
         found = json.loads(path.read_text())
-        return cls(**found | {"checks": [Check(**one) for one in found["checks"]]})
+        return cls(**found | {key: [Check(**one) for one in found.get(key, [])] for key in ("checks", "repeated")})
 
 
 def results_folder() -> Path:
@@ -145,9 +152,9 @@ def results_folder() -> Path:
     return folder if PROFILE == "full" else folder / PROFILE
 
 
-def forget(suite: str) -> None:
+def forget(suite: str, kind: str = "") -> None:
     """Removes what an earlier run saved, so that nobody takes it for the result of this one."""
-    (results_folder() / f"{suite}.json").unlink(missing_ok=True)
+    (results_folder() / kind / f"{suite}.json").unlink(missing_ok=True)
 
 
 def names() -> list[str]:
@@ -175,20 +182,52 @@ def build(suite: str) -> None:
         raise RuntimeError(f"{suite}/run --build ended with {result.returncode}:\n{result.stdout[-4_000:]}")
 
 
-def run(suite: str, broker: Broker, folder: Path) -> Outcome:
-    """Runs a built suite against a started broker. Call from the main thread, which serves the control requests."""
+def build_or_skip(suite: str) -> None:
+    """For a test that needs the suite. A missing toolchain is a failure in CI."""
+    try:
+        build(suite)
+    except ToolchainMissing as missing:
+        if os.environ.get("CI"):
+            pytest.fail(f"CI runs every suite: {missing}")
+        pytest.skip(f"toolchain missing: {missing}")
+
+
+def judge(outcome: Outcome, subtests: pytest.Subtests) -> None:
+    """Reports every check as a result of its own."""
+    for check in outcome.checks:
+        with subtests.test(check.check):
+            if check.result == SKIP:
+                pytest.skip(f"{outcome.suite} {check.check}: {check.detail}")
+            assert check.result == PASS, check.detail
+    assert not outcome.problem, outcome.problem
+
+
+def run(
+    suite: str,
+    broker: Broker,
+    folder: Path,
+    *,
+    nodes: int = 1,
+    only: Sequence[str] = (),
+    restart: Callable[[], None] | None = None,
+) -> Outcome:
+    """Runs a built suite, or `only` some of its checks, against a started broker or cluster.
+
+    The calling thread serves the control requests. It must be the main thread, unless `restart` takes a kill's place.
+    """
     outcome = Outcome(suite)
     prefix = f"{suite.replace('_', '-')}-{uuid.uuid4().hex[:6]}-"
     limit = float(os.environ.get("CHRONIK_SUITE_MINUTES", RUN_DEADLINE_S[PROFILE] / 60)) * 60
     began = time.monotonic()
-    with ControlServer(broker) as control:
+    with ControlServer(broker, restart) as control:
         environment = os.environ | {
             "BOOTSTRAP": broker.bootstrap,
+            "NODES": str(nodes),
             "CONTROL": control.url,
             "PROFILE": PROFILE,
             "PREFIX": prefix,
         }
-        code = _run_program(suite, folder, environment, control, Deadline(limit))
+        code = _run_program([str(SUITES_FOLDER / suite / "run"), *only], folder, environment, control, Deadline(limit))
     outcome.seconds = round(time.monotonic() - began, 1)
 
     report = (folder / "stdout").read_text(errors="replace")
@@ -199,8 +238,8 @@ def run(suite: str, broker: Broker, folder: Path) -> Outcome:
         problems.append(f"ended with {code}")
     elif not (outcome.client and outcome.version and outcome.checks):
         problems.append("it did not say which client it is, or checked nothing")
-    if outcome.of_a_client():
-        missing = [check for check in CHECKS if outcome.of(check) is None]
+    if only or outcome.of_a_client():
+        missing = [check for check in only or CHECKS if outcome.of(check) is None]
         outcome.checks += [Check(check, FAIL, 0.0, "not reported") for check in missing]
     outcome.problem = "; ".join(problems)
     if problems:
@@ -209,12 +248,12 @@ def run(suite: str, broker: Broker, folder: Path) -> Outcome:
 
 
 def _run_program(
-    suite: str, folder: Path, environment: dict[str, str], control: ControlServer, deadline: Deadline
+    command: list[str], folder: Path, environment: dict[str, str], control: ControlServer, deadline: Deadline
 ) -> int | None:
     """The exit code, None for a program that had to be killed."""
     with (folder / "stdout").open("wb") as stdout, (folder / "stderr").open("wb") as stderr:
         program = subprocess.Popen(
-            [str(SUITES_FOLDER / suite / "run")],
+            command,
             cwd=folder,
             env=environment,
             stdin=subprocess.DEVNULL,
@@ -270,9 +309,9 @@ def _tail(path: Path, lines: int = 30) -> str:
     return "\n".join(path.read_text(errors="replace").splitlines()[-lines:])
 
 
-def saved() -> Iterator[Outcome]:
+def saved(kind: str = "") -> Iterator[Outcome]:
     """The results of earlier runs, one per suite that has one."""
     for name in names():
-        path = results_folder() / f"{name}.json"
+        path = results_folder() / kind / f"{name}.json"
         if path.exists():
             yield Outcome.load(path)

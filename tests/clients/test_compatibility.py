@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from clients import compatibility, suites
+from clients import compatibility, rolling_page, suites, unretried
 from clients.control import ControlServer
 from clients.suites import FAIL, PASS, SKIP, Check, Outcome
 
@@ -45,6 +45,27 @@ def test_what_the_broker_does_not_serve_is_told_once():
     assert page.count("not served yet") == 1
     assert "- transactions (not run): not served yet, whoever asks: `one`, `two`" in page
     assert "### one" not in page
+
+
+def test_each_kind_of_run_keeps_what_the_other_has_written():
+    passed, failed = ([outcome("one", Check("create-topic", result, 1.0, "gone"))] for result in (PASS, FAIL))
+    alone = compatibility.render(passed)
+    both = rolling_page.write(alone, failed)
+
+    assert "| 1.0 | 1 | 0 | 0 | 0 passed, **1 failed**; 0 restarts |" in both
+    assert "- `one`, create-topic (failed): `gone`" in both
+    assert rolling_page.carry_over(both, alone) == both
+    assert rolling_page.carry_over(alone, alone) == alone
+    assert rolling_page.write(both, passed) == rolling_page.write(alone, passed)
+
+
+def test_only_a_listed_error_of_a_listed_library_and_check_is_repeated():
+    is_listed = lambda suite, check, detail: unretried.is_listed(suite, Check(check, FAIL, 1.0, detail))
+
+    assert is_listed("librdkafka_old", "admin-offsets", "Broker: Not leader for partition")
+    assert not is_listed("librdkafka_old", "produce-none", "Broker: Not leader for partition")
+    assert not is_listed("librdkafka_old", "admin-offsets", "got (0, 69), expected (0, 70)")
+    assert not is_listed("franz_go", "admin-offsets", "Broker: Not leader for partition")
 
 
 def test_a_page_that_lacks_a_suite_is_noticed():

@@ -34,7 +34,7 @@ class ConfluentKafkaJavaScript extends Library {
   protocols = ['eager', 'cooperative', 'consumer'];
   // An empty buffer of Node.js has no address, which the library takes for no buffer.
   emptyIsNothing = true;
-  kafka = new Kafka({ kafkaJS: { brokers: [settings.bootstrap], logLevel: logLevel.ERROR } });
+  kafka = new Kafka({ kafkaJS: { brokers: settings.bootstrap.split(','), logLevel: logLevel.ERROR } });
 
   async producer({ codec = 'none', idempotent = false, largest, hasty = false, transactional }) {
     if (codec !== 'none' && !features.includes(codec)) {

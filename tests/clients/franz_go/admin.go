@@ -15,7 +15,7 @@ func (lib library) CreateTopic(ctx context.Context, topic string, partitions int
 	for name, value := range config {
 		values[name] = &value
 	}
-	_, err := lib.admin.CreateTopic(ctx, int32(partitions), 1, values, topic)
+	_, err := lib.admin.CreateTopic(ctx, int32(partitions), int16(suite.Orders.Nodes), values, topic)
 	return refused(err)
 }
 

@@ -44,7 +44,7 @@ func (library) Protocols() []suite.Protocol {
 
 func base(more ...kgo.Opt) []kgo.Opt {
 	return append([]kgo.Opt{
-		kgo.SeedBrokers(suite.Orders.Bootstrap),
+		kgo.SeedBrokers(suite.Orders.Bootstrap...),
 		kgo.RetryTimeout(retryTime),
 		kgo.UnknownTopicRetries(unknownTopicRetries),
 		// Topics come and go fast here.
@@ -75,7 +75,8 @@ func (lib library) Producer(options suite.ProducerOptions) (suite.Producer, erro
 	settings := base(
 		kgo.ProducerBatchCompression(codecs[options.Codec]), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 	)
-	if !options.Idempotent {
+	// Only an idempotent producer writes each record once when leaders change.
+	if !options.Idempotent && suite.Orders.Nodes == 1 {
 		settings = append(settings, kgo.DisableIdempotentWrite())
 	}
 	if options.Largest > 0 {

@@ -28,6 +28,8 @@ type T struct {
 	Client
 	next     int
 	cleanups []func()
+	// Where Send has left each partition.
+	ends map[string]int64
 }
 
 // Main runs the checks, those named on the command line or all, and reports every one as a line of JSON.
@@ -59,7 +61,7 @@ func Main(client Client) {
 func run(client Client, number int, body func(*T)) error {
 	ctx, cancel := context.WithTimeout(context.Background(), checkDeadline)
 	defer cancel()
-	t := &T{Context: ctx, Client: client, next: number * 100}
+	t := &T{Context: ctx, Client: client, next: number * 100, ends: map[string]int64{}}
 	done := make(chan error, 1)
 	go func() { done <- t.run(body) }()
 	select {
@@ -178,6 +180,13 @@ func (t *T) HasPartitions(topic string, count int) {
 func (t *T) Send(topic string, records []Outgoing, options ProducerOptions) []int64 {
 	offsets, err := t.trySend(topic, records, options)
 	t.Must(err, "produce")
+	for at, record := range records {
+		place := fmt.Sprint(topic, "-", record.Partition)
+		if offsets[at] > t.ends[place] {
+			t.Fail("records were written twice or out of order: offset %d in place of %d", offsets[at], t.ends[place])
+		}
+		t.ends[place] = offsets[at] + 1
+	}
 	return offsets
 }
 

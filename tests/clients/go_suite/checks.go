@@ -3,6 +3,7 @@ package suite
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -54,10 +55,26 @@ func produce(codec string) func(*T) {
 		for number := range records {
 			records[number].Value = fmt.Appendf(nil, "%s%d", strings.Repeat("compressible ", 40), number)
 		}
+		if Orders.Nodes > 1 {
+			atLeastOnce(t, topic, records, codec)
+			return
+		}
 		offsets := t.Send(topic, records, ProducerOptions{Codec: codec})
 		Equal(t, offsets, counted(0, len(records)), "offsets")
 		sameValues(t, t.Reads(topic, 0, len(records)), records, "the records with "+codec)
 	}
+}
+
+// atLeastOnce holds when each record is at its acknowledged offset. A change of leader may leave copies in between.
+func atLeastOnce(t *T, topic string, records []Outgoing, codec string) {
+	offsets, err := t.trySend(topic, records, ProducerOptions{Codec: codec})
+	t.Must(err, "produce")
+	all := t.Reads(topic, 0, int(slices.Max(offsets))+1)
+	var acknowledged []Record
+	for _, offset := range offsets {
+		acknowledged = append(acknowledged, all[offset])
+	}
+	sameValues(t, acknowledged, records, "the records with "+codec)
 }
 
 func checkRoundTrip(t *T) {
@@ -236,6 +253,7 @@ func checkRecreate(t *T) {
 	t.Send(topic, numbered(0, 20), ProducerOptions{})
 	for round := range scaled(1, 3) {
 		t.Must(t.DeleteTopic(t, topic), "delete the topic")
+		clear(t.ends)
 		t.Until("the topic to be gone", waitTime, func() (bool, error) {
 			partitions, err := t.Partitions(t, topic)
 			return len(partitions) == 0 && isRefused(err, unknownTopicOrPartition), err

@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"os"
 	"runtime/debug"
+	"strconv"
+	"strings"
 	"time"
 )
 
@@ -16,12 +18,14 @@ const controlDeadline = 2 * time.Minute
 
 // Orders are the orders of the runner, taken from the environment.
 var Orders = struct {
-	Bootstrap string
+	Bootstrap []string
+	Nodes     int
 	Control   string
 	Prefix    string
 	Full      bool
 }{
-	Bootstrap: environment("BOOTSTRAP", "127.0.0.1:9092"),
+	Bootstrap: strings.Split(environment("BOOTSTRAP", "127.0.0.1:9092"), ","),
+	Nodes:     number(environment("NODES", "1")),
 	Control:   environment("CONTROL", ""),
 	Prefix:    environment("PREFIX", fmt.Sprintf("by-hand-%d-", os.Getpid())),
 	Full:      environment("PROFILE", "short") == "full",
@@ -59,6 +63,14 @@ func restartBroker(ctx context.Context) error {
 		return fmt.Errorf("restart of the broker: %s: %s", response.Status, reason)
 	}
 	return nil
+}
+
+func number(text string) int {
+	value, err := strconv.Atoi(text)
+	if err != nil {
+		panic(err)
+	}
+	return value
 }
 
 func environment(name, otherwise string) string {

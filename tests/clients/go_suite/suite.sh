@@ -13,7 +13,7 @@ suite() {
     command -v go >/dev/null || { echo "$name: go is not installed" >&2; exit "$TOOLCHAIN_MISSING"; }
     mkdir -p "$CLIENTS/../../target/clients/$name"
     local target
-    target=$(cd "$CLIENTS/../../target/clients" && pwd)
+    target=$(cd "$CLIENTS/../../target/clients" && pwd -P)
     # Modules that may be removed with the rest of target.
     GOMODCACHE=$target/go/modules GOCACHE=$target/go/build GOFLAGS=-modcacherw CGO_ENABLED=0 \
         go build -C "$CLIENTS/$name" -buildvcs=false -o "$target/$name/suite" . >&2

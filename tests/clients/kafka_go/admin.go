@@ -12,7 +12,7 @@ import (
 )
 
 func (lib library) CreateTopic(ctx context.Context, topic string, partitions int, config map[string]string) error {
-	wanted := kafka.TopicConfig{Topic: topic, NumPartitions: partitions, ReplicationFactor: 1}
+	wanted := kafka.TopicConfig{Topic: topic, NumPartitions: partitions, ReplicationFactor: suite.Orders.Nodes}
 	for name, value := range config {
 		wanted.ConfigEntries = append(wanted.ConfigEntries, kafka.ConfigEntry{ConfigName: name, ConfigValue: value})
 	}

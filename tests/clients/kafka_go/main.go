@@ -30,7 +30,7 @@ const (
 )
 
 func main() {
-	address := kafka.TCP(suite.Orders.Bootstrap)
+	address := kafka.TCP(suite.Orders.Bootstrap...)
 	// Topics come and go fast here, and the library believes what it was told last.
 	transport := &kafka.Transport{MetadataTTL: pause}
 	suite.Main(library{&kafka.Client{Addr: address, Transport: transport}})
@@ -153,7 +153,7 @@ func (lib library) Read(
 	results := make(chan result)
 	for partition, offset := range starts {
 		reader := kafka.NewReader(kafka.ReaderConfig{
-			Brokers: []string{suite.Orders.Bootstrap}, Topic: topic, Partition: int(partition), MaxWait: fetchWait,
+			Brokers: suite.Orders.Bootstrap, Topic: topic, Partition: int(partition), MaxWait: fetchWait,
 		})
 		defer reader.Close()
 		if err := reader.SetOffset(offset); err != nil {
@@ -202,7 +202,13 @@ func converted(message kafka.Message) suite.Record {
 // ProduceOutdated uses the library's connection below its table of versions.
 func (lib library) ProduceOutdated(ctx context.Context, topic string) error {
 	var dialer net.Dialer
-	socket, err := dialer.DialContext(ctx, "tcp", suite.Orders.Bootstrap)
+	var socket net.Conn
+	var err error
+	for _, address := range suite.Orders.Bootstrap {
+		if socket, err = dialer.DialContext(ctx, "tcp", address); err == nil {
+			break
+		}
+	}
 	if err != nil {
 		return err
 	}

@@ -18,6 +18,7 @@ const { Refused, Skip, settings } = require('../node_suite/report');
 // With the pause, more than it takes to start a broker again.
 const PATIENCE = { initialRetryTime: 100, maxRetryTime: 500, retries: 60 };
 const HASTE = { initialRetryTime: 50, maxRetryTime: 100, retries: 2 };
+const DEFAULT_RETRY = { initialRetryTime: 300, maxRetryTime: 30_000, retries: 5 };
 const REBALANCE_TIMEOUT_MS = 10_000;
 
 // The library brings gzip only.
@@ -39,11 +40,12 @@ class KafkaJs extends Library {
   name = 'kafkajs';
   version = version;
   kafka = new Kafka({
-    clientId: 'chronik-suite', brokers: [settings.bootstrap], retry: PATIENCE, logLevel: logLevel.ERROR,
+    clientId: 'chronik-suite', brokers: settings.bootstrap.split(','), retry: PATIENCE, logLevel: logLevel.ERROR,
   });
 
   adminSettings() {
-    return { retry: HASTE };
+    // In a cluster it keeps the library's default, which outlasts a restart.
+    return { retry: settings.nodes > 1 ? DEFAULT_RETRY : HASTE };
   }
 
   createOptions() {

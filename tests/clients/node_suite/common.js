@@ -45,9 +45,9 @@ async function hasPartitions(library, topic, count) {
   });
 }
 
-/** Sends with a producer of its own; the first offset in each partition. */
+/** Sends with a producer of its own, an idempotent one where leaders may change; the first offset in each partition. */
 async function send(library, topic, records, options = {}) {
-  const producer = await library.producer(options);
+  const producer = await library.producer({ idempotent: settings.nodes > 1, ...options });
   try {
     return await producer.send(topic, records);
   } finally {

@@ -53,7 +53,7 @@ class Library {
 
   async createTopic(topic, partitions, config = {}) {
     const configEntries = Object.entries(config).map(([name, value]) => ({ name, value }));
-    const wanted = { topic, numPartitions: partitions, replicationFactor: 1, configEntries };
+    const wanted = { topic, numPartitions: partitions, replicationFactor: settings.nodes, configEntries };
     const created = await call(this.admin.createTopics({ topics: [wanted], ...this.createOptions() }));
     // Both libraries say no instead of failing.
     if (!created) throw new Refused(36, `createTopics of ${topic}: false`);

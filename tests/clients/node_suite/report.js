@@ -17,6 +17,7 @@ process.on('unhandledRejection', (error) => console.error('left behind:', error)
 /** The orders of the runner. */
 const settings = {
   bootstrap: process.env.BOOTSTRAP ?? '127.0.0.1:9092',
+  nodes: Number(process.env.NODES ?? 1),
   control: process.env.CONTROL ?? '',
   prefix: process.env.PREFIX ?? `by-hand-${process.pid}-`,
   full: process.env.PROFILE === 'full',

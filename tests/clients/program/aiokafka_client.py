@@ -48,7 +48,7 @@ def record(found) -> Record:
 
 async def _made(kind: type, *arguments, **config) -> Any:
     # The library's classes find the loop they are made on.
-    made = kind(*arguments, bootstrap_servers=Settings.bootstrap, **config)
+    made = kind(*arguments, bootstrap_servers=Settings.bootstrap.split(","), **config)
     await made.start()
     return made
 
@@ -117,7 +117,7 @@ class AioKafka(Client):
         return self._library_admin
 
     def create_topic(self, topic: str, partitions: int = 1, config: dict[str, str] | None = None) -> None:
-        new = NewTopic(topic, num_partitions=partitions, replication_factor=1, topic_configs=config or {})
+        new = NewTopic(topic, num_partitions=partitions, replication_factor=Settings.nodes, topic_configs=config or {})
         for _topic, code, *more in call(self._admin.create_topics([new])).topic_errors:
             raise_code(code, *more[:1])
 

@@ -66,9 +66,15 @@ def check_create_topic(client: Client) -> None:
 def check_produce(client: Client, codec: str) -> None:
     topic = new_topic(client)
     records = [Outgoing(b"compressible " * 40 + b"%d" % number) for number in range(5_000 if Settings.full else 500)]
-    offsets = send(client, topic, records, compression=codec)
-    assert_equal(offsets, list(range(len(records))), "offsets")
-    got = client.read(topic, {0: 0}, len(records))
+    if Settings.nodes > 1 and not client.has_idempotence:
+        # A change of leader may leave copies between the acknowledged offsets.
+        with contextlib.closing(client.producer(compression=codec)) as producer:
+            offsets = producer.send(topic, records)
+    else:
+        offsets = send(client, topic, records, compression=codec)
+        assert_equal(offsets, list(range(len(records))), "offsets")
+    written = client.read(topic, {0: 0}, max(offsets) + 1)
+    got = [written[offset] for offset in offsets]
     assert_equal(values(got) == [record.value for record in records], True, "the values are those sent")
 
 
@@ -203,6 +209,7 @@ def check_recreate(client: Client) -> None:
     send(client, topic, numbered(20))
     for round_number in range(3 if Settings.full else 1):
         client.remove_topic(topic)
+        common.ends.clear()
         wait_until(f"{topic} to be gone", WAIT_S, lambda: not present_partitions(client, topic))
         client.provide_topic(topic, 1)
         wait_until(f"{topic} to be back", WAIT_S, lambda: has_partitions(client, topic, 1))

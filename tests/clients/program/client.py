@@ -87,6 +87,7 @@ class Client:
     binary_headers = True
     # Whether a transaction can be aborted at will.
     aborts_transactions = True
+    has_idempotence = True
 
     def create_topic(self, topic: str, partitions: int = 1, config: dict[str, str] | None = None) -> None:
         raise Skip(f"{self.name} creates no topics")

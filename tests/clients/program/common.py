@@ -30,6 +30,8 @@ WAIT_S = 20.0
 
 _topics = itertools.count()
 _groups = itertools.count()
+# Where `send` has left each partition.
+ends: dict[tuple[str, int], int] = {}
 
 
 def new_topic(client: Client, partitions: int = 1, config: dict[str, str] | None = None) -> str:
@@ -48,12 +50,17 @@ def new_group() -> str:
 
 
 def send(client: Client, topic: str, records: list[Outgoing], **config) -> list[int]:
-    """Sends with a producer of its own; the offsets."""
-    producer = client.producer(**config)
+    """Sends to one partition with a producer of its own, an idempotent one where leaders may change; the offsets."""
+    producer = client.producer(idempotent=Settings.nodes > 1 and client.has_idempotence, **config)
     try:
-        return producer.send(topic, records)
+        offsets = producer.send(topic, records)
     finally:
         producer.close()
+    place, end = (topic, records[0].partition), max(offsets) + 1
+    assert end <= ends.get(place, 0) + len(records), "records were written twice"
+    assert offsets == sorted(offsets), "records were written out of order"
+    ends[place] = end
+    return offsets
 
 
 def refusal(action: Callable[[], object]) -> Refused:

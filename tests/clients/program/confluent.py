@@ -123,7 +123,9 @@ class Confluent(Client):
         self._admin = kafka_admin.AdminClient(config())
 
     def create_topic(self, topic: str, partitions: int = 1, config: dict[str, str] | None = None) -> None:
-        new = kafka_admin.NewTopic(topic, num_partitions=partitions, replication_factor=1, config=config or {})
+        new = kafka_admin.NewTopic(
+            topic, num_partitions=partitions, replication_factor=Settings.nodes, config=config or {}
+        )
         waited(self._admin.create_topics([new])[topic])
 
     def delete_topic(self, topic: str) -> None:

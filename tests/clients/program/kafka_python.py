@@ -43,7 +43,7 @@ def admin(action: Callable):
 
 
 def config(**more) -> dict:
-    return {"bootstrap_servers": Settings.bootstrap} | more
+    return {"bootstrap_servers": Settings.bootstrap.split(",")} | more
 
 
 def record(found) -> Record:
@@ -102,7 +102,7 @@ class KafkaPython(Client):
     version = kafka.__version__
 
     def create_topic(self, topic: str, partitions: int = 1, config: dict[str, str] | None = None) -> None:
-        new = NewTopic(topic, num_partitions=partitions, replication_factor=1, topic_configs=config or {})
+        new = NewTopic(topic, num_partitions=partitions, replication_factor=Settings.nodes, topic_configs=config or {})
         admin(lambda to: to.create_topics([new]))
 
     def delete_topic(self, topic: str) -> None:
@@ -110,6 +110,8 @@ class KafkaPython(Client):
 
     def producer(self, compression: str = "none", idempotent: bool = False, largest: int = 1 << 20) -> Producer:
         more = {"compression_type": None if compression == "none" else compression, "max_request_size": largest}
+        if Settings.nodes > 1:
+            more["acks"] = "all"
         return LibraryProducer(**more, **self._idempotence(idempotent))
 
     def read(self, topic: str, starts: dict[int, int], count: int) -> list[Record]:

@@ -11,6 +11,8 @@ from clients.program.report import Skip
 
 
 class KafkaPythonOld(KafkaPython):
+    has_idempotence = False
+
     def producer(self, compression: str = "none", idempotent: bool = False, largest: int = 1 << 20) -> Producer:
         if idempotent:
             raise Skip(f"kafka-python {kafka.__version__} has no idempotent producer")

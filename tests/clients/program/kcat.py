@@ -3,6 +3,7 @@
 Topics are made and removed by requests written by hand, so that nothing but kcat and the broker is under test.
 """
 
+import contextlib
 import json
 import os
 import re
@@ -24,7 +25,7 @@ STOP_DEADLINE_S = 15.0
 CREATE_TOPICS, DELETE_TOPICS = 19, 20
 CREATE_VERSION, DELETE_VERSION = 2, 1
 REQUEST_TIMEOUT_MS = 10_000
-NOT_LEADER = 6
+NOT_LEADER, OFFSET_NOT_AVAILABLE = 6, 78
 # kcat says errors in the words of its library.
 PHRASES = {
     "Unknown topic or partition": 3,
@@ -32,6 +33,7 @@ PHRASES = {
     "Message size too large": 10,
     "Required feature not supported by broker": 35,
     "Transactional Id authorization failed": 53,
+    "Leader high watermark is not caught up": 78,
     "Static consumer fenced": 82,
 }
 # The lengths come first and tell null (-1) from empty; the record's bytes follow behind the line.
@@ -49,6 +51,9 @@ def kcat(*arguments: str, stdin: bytes = b"") -> bytes:
     command = ["kcat", "-b", Settings.bootstrap, *arguments]
     result = subprocess.run(command, input=stdin, capture_output=True, timeout=DEADLINE_S)
     said = result.stderr.decode(errors="replace")
+    if Settings.nodes > 1 and result.returncode == 0:
+        # kcat reports a node that is away, and goes on with the others.
+        said = said.replace("ERROR: Local: Broker transport failure", "")
     if result.returncode != 0 or "ERROR" in said or "Delivery failed" in said:
         raise refused(said)
     return result.stdout
@@ -175,7 +180,7 @@ class Kcat(Client):
 
     def provide_topic(self, topic: str, partitions: int = 1, config: dict[str, str] | None = None) -> None:
         configs = b"".join(wire.string(name) + wire.string(value) for name, value in (config or {}).items())
-        one = wire.string(topic) + struct.pack(">ihii", partitions, 1, 0, len(config or {})) + configs
+        one = wire.string(topic) + struct.pack(">ihii", partitions, Settings.nodes, 0, len(config or {})) + configs
         body = struct.pack(">i", 1) + one + struct.pack(">ib", REQUEST_TIMEOUT_MS, 0)
         _topic_request(CREATE_TOPICS, CREATE_VERSION, body, topic)
 
@@ -205,7 +210,7 @@ class Kcat(Client):
                 said = kcat("-Q", "-t", f"{topic}:{partition}:{asked}").decode()
             except Refused as refusal:
                 # The other clients repeat the question themselves when their broker has just been started.
-                if refusal.code != NOT_LEADER or deadline.expired():
+                if refusal.code not in (NOT_LEADER, OFFSET_NOT_AVAILABLE) or deadline.expired():
                     raise
                 continue
             found = re.search(r"offset (-?\d+)", said)
@@ -278,10 +283,17 @@ def _fits_a_line(one: Outgoing) -> bool:
     return one.key is None and not one.headers and bool(one.value) and b"\n" not in one.value
 
 
+def _ask_any(key: int, version: int, body: bytes) -> bytes:
+    """The first answer of a node. One that stops gracefully carries out only what it answers."""
+    for address in Settings.bootstrap.split(","):
+        with contextlib.suppress(ConnectionError), wire.Connection(int(address.rsplit(":", 1)[1])) as connection:
+            connection.send(key, version, 1, body)
+            return connection.receive()[1]
+    raise ConnectionError(f"no answer from {Settings.bootstrap}")
+
+
 def _topic_request(key: int, version: int, body: bytes, topic: str) -> None:
-    with wire.Connection(int(Settings.bootstrap.rsplit(":", 1)[1])) as connection:
-        connection.send(key, version, 1, body)
-        _, answer = connection.receive()
+    answer = _ask_any(key, version, body)
     # A throttle time, one topic, its name and the error.
     (code,) = struct.unpack_from(">h", answer, 4 + 4 + 2 + len(topic))
     if code:

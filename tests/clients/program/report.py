@@ -22,6 +22,7 @@ class Settings:
     """The orders of the runner."""
 
     bootstrap = os.environ.get("BOOTSTRAP", "127.0.0.1:9092")
+    nodes = int(os.environ.get("NODES", "1"))
     control = os.environ.get("CONTROL", "")
     prefix = os.environ.get("PREFIX", f"by-hand-{os.getpid()}-")
     kafka = os.environ.get("CHRONIK_PEER") == "kafka"

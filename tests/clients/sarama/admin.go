@@ -13,7 +13,7 @@ import (
 
 func (lib library) CreateTopic(_ context.Context, topic string, partitions int, config map[string]string) error {
 	detail := &sarama.TopicDetail{
-		NumPartitions: int32(partitions), ReplicationFactor: 1, ConfigEntries: map[string]*string{},
+		NumPartitions: int32(partitions), ReplicationFactor: int16(suite.Orders.Nodes), ConfigEntries: map[string]*string{},
 	}
 	for name, value := range config {
 		detail.ConfigEntries[name] = &value

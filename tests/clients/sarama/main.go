@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	suite "chronik/go_suite"
@@ -23,7 +24,12 @@ const (
 )
 
 func main() {
-	client, err := sarama.NewClient(brokers(), settings())
+	config := settings()
+	if suite.Orders.Nodes > 1 {
+		// The admin client does not look for another controller when its own refuses connections.
+		config.Metadata.RefreshFrequency = retryPause
+	}
+	client, err := sarama.NewClient(brokers(), config)
 	if err != nil {
 		panic(err)
 	}
@@ -45,7 +51,7 @@ func (library) Protocols() []suite.Protocol {
 	return []suite.Protocol{suite.Eager, suite.Cooperative}
 }
 
-func brokers() []string { return []string{suite.Orders.Bootstrap} }
+func brokers() []string { return suite.Orders.Bootstrap }
 
 func settings() *sarama.Config {
 	config := sarama.NewConfig()
@@ -58,6 +64,14 @@ func settings() *sarama.Config {
 	config.Consumer.Return.Errors = true
 	config.Metadata.Retry.Backoff = retryPause
 	config.Metadata.AllowAutoTopicCreation = false
+	if suite.Orders.Nodes > 1 {
+		// The defaults give up before a node is back.
+		config.Admin.Retry.Max = retries
+		config.Admin.Retry.Backoff = retryPause
+		config.Metadata.Retry.Max = retries
+		config.Consumer.Offsets.Retry.Max = retries
+		config.Consumer.Group.Rebalance.Retry.Max = retries
+	}
 	return config
 }
 
@@ -102,7 +116,7 @@ func newProducer(config *sarama.Config) (producer, error) {
 	for _, broker := range client.Brokers() {
 		// Its answer tells of a connection that is there already.
 		_ = broker.Open(config)
-		if _, err := broker.Connected(); err != nil {
+		if _, err := broker.Connected(); err != nil && suite.Orders.Nodes == 1 {
 			return producer{}, errors.Join(err, client.Close())
 		}
 	}
@@ -211,7 +225,11 @@ func read(
 		case message := <-messages:
 			records = append(records, converted(message))
 		case err := <-failures:
-			return records, refused(err)
+			// In a cluster the consumer reports a node that it has lost, and goes on with the next leader.
+			if suite.Orders.Nodes == 1 {
+				return records, refused(err)
+			}
+			fmt.Fprintln(os.Stderr, err)
 		case <-ctx.Done():
 			return records, fmt.Errorf("%d of %d records: %w", len(records), count, ctx.Err())
 		}

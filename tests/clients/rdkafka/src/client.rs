@@ -44,6 +44,7 @@ pub struct Session {
     pub full: bool,
     kafka: bool,
     bootstrap: String,
+    nodes: i32,
     control: Option<String>,
     prefix: String,
     names: Cell<u32>,
@@ -57,6 +58,7 @@ impl Session {
             full: variable("PROFILE").as_deref() == Some("full"),
             kafka: variable("CHRONIK_PEER").as_deref() == Some("kafka"),
             bootstrap: variable("BOOTSTRAP").unwrap_or_else(|| "127.0.0.1:9092".to_owned()),
+            nodes: variable("NODES").map_or(1, |nodes| nodes.parse().expect("NODES is a number")),
             control: variable("CONTROL"),
             prefix: variable("PREFIX").unwrap_or_else(|| format!("by-hand-{}-", std::process::id())),
             names: Cell::new(0),
@@ -106,7 +108,7 @@ impl Session {
     }
 
     pub fn create_topic(&self, topic: &str, partitions: i32, config: &[(&str, &str)]) -> Outcome {
-        let mut new = NewTopic::new(topic, partitions, TopicReplication::Fixed(1));
+        let mut new = NewTopic::new(topic, partitions, TopicReplication::Fixed(self.nodes));
         for (name, value) in config {
             new = new.set(name, value);
         }
@@ -135,6 +137,8 @@ impl Session {
 
     pub fn producer(&self, settings: &[(&str, &str)]) -> Outcome<FutureProducer> {
         let mut config = self.config(&[("linger.ms", "5"), ("message.timeout.ms", "30000")]);
+        // Only an idempotent producer writes each record once when leaders change.
+        config.set("enable.idempotence", (self.nodes > 1).to_string());
         for (name, value) in settings {
             config.set(*name, *value);
         }
@@ -197,8 +201,12 @@ impl Session {
             if Instant::now() > end {
                 return failed(format!("{} of {count} records within {} s", records.len(), WAIT.as_secs()));
             }
-            if let Some(message) = reader.poll(Duration::from_millis(200)) {
-                records.push(record(&message?));
+            match reader.poll(Duration::from_millis(200)) {
+                // The library reports a node that it has lost, and goes on with the others.
+                Some(Err(KafkaError::MessageConsumption(RDKafkaErrorCode::BrokerTransportFailure)))
+                    if self.nodes > 1 => {}
+                Some(message) => records.push(record(&message?)),
+                None => {}
             }
         }
         Ok(records)

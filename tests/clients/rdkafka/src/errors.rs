@@ -36,6 +36,7 @@ pub fn bad_version(session: &Session) -> Outcome {
     let topic = session.new_topic(1, &[])?;
     // Without the broker's table of versions the library writes the message format of the version it is told.
     let outdated = session.producer(&[
+        ("enable.idempotence", "false"),
         ("api.version.request", "false"),
         ("broker.version.fallback", "0.9.0.1"),
         ("message.timeout.ms", "5000"),

@@ -34,7 +34,8 @@ public final class Suite {
         this.client = client;
         this.version = version;
         this.wanted = Set.of(wanted);
-        this.limit = Duration.ofSeconds(settings.size(60, 180));
+        // In a cluster a check may wait for the restart of every node.
+        this.limit = Duration.ofSeconds(settings.nodes() > 1 ? 180 : settings.size(60, 180));
     }
 
     /** Adds a check; they run in the order in which they were added. */

@@ -5,6 +5,7 @@ import java.util.ArrayList;
 import java.util.Collection;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.Future;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
@@ -34,7 +35,8 @@ public final class Topics implements AutoCloseable {
     }
 
     public void create(String topic, int partitions) throws Exception {
-        Wait.get("CreateTopics", admin.createTopics(List.of(new NewTopic(topic, partitions, (short) 1))).all());
+        NewTopic wanted = new NewTopic(topic, Optional.of(partitions), Optional.empty());
+        Wait.get("CreateTopics", admin.createTopics(List.of(wanted)).all());
     }
 
     /** Writes values without keys and waits until all are acknowledged. */

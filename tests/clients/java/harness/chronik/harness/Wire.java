@@ -5,6 +5,7 @@ import java.io.DataInputStream;
 import java.io.DataOutputStream;
 import java.io.EOFException;
 import java.io.IOException;
+import java.net.ConnectException;
 import java.net.InetSocketAddress;
 import java.net.Socket;
 import java.net.SocketException;
@@ -30,7 +31,7 @@ public final class Wire implements AutoCloseable {
     private static final int CORRELATION = 4711;
     private static final int MAX_ANSWER = 1 << 20;
 
-    private final Socket socket = new Socket();
+    private final Socket socket;
 
     /** The versions of one API that a broker serves. */
     public record Versions(short min, short max) {}
@@ -39,10 +40,24 @@ public final class Wire implements AutoCloseable {
     public record ApiVersions(short error, Map<Short, Versions> apis) {}
 
     public Wire(String bootstrap) throws IOException {
-        int colon = bootstrap.lastIndexOf(':');
-        int port = Integer.parseInt(bootstrap.substring(colon + 1));
-        socket.connect(new InetSocketAddress(bootstrap.substring(0, colon), port), LIMIT_MS);
+        socket = connect(bootstrap);
         socket.setSoTimeout(LIMIT_MS);
+    }
+
+    /** To the first address that does not refuse. */
+    private static Socket connect(String bootstrap) throws IOException {
+        for (String address : bootstrap.split(",")) {
+            int colon = address.lastIndexOf(':');
+            int port = Integer.parseInt(address.substring(colon + 1));
+            Socket socket = new Socket();
+            try {
+                socket.connect(new InetSocketAddress(address.substring(0, colon), port), LIMIT_MS);
+                return socket;
+            } catch (ConnectException refused) {
+                socket.close();
+            }
+        }
+        throw new ConnectException("refused by " + bootstrap);
     }
 
     /** What the broker serves. */

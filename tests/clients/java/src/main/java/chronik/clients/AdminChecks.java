@@ -64,7 +64,7 @@ final class AdminChecks {
 
     private void brokerConfigs() throws Exception {
         Collection<Node> nodes = Wait.get("DescribeCluster", cluster.admin().describeCluster().nodes());
-        Expect.equal("number of brokers", 1, nodes.size());
+        Expect.that(cluster.settings().areAll(nodes.size()), "brokers: " + nodes);
         String id = nodes.iterator().next().idString();
         ConfigResource broker = new ConfigResource(ConfigResource.Type.BROKER, id);
         Expect.equal("node.id", id, config(broker).get("node.id").value());

@@ -58,7 +58,7 @@ final class Cluster {
     /** Creates a topic of this run and returns its name. */
     String topic(String suffix, int partitions, Map<String, String> configs) throws Exception {
         String name = settings.name(suffix);
-        create(new NewTopic(name, partitions, (short) 1).configs(configs));
+        create(new NewTopic(name, partitions, settings.nodes()).configs(configs));
         return name;
     }
 
@@ -114,6 +114,10 @@ final class Cluster {
         properties.put(ProducerConfig.MAX_BLOCK_MS_CONFIG, "20000");
         properties.put(ProducerConfig.RECONNECT_BACKOFF_MAX_MS_CONFIG, "200");
         properties.putAll(overrides);
+        if (settings.nodes() > 1) {
+            // Only an idempotent producer writes each record once when leaders change.
+            properties.put(ProducerConfig.ENABLE_IDEMPOTENCE_CONFIG, "true");
+        }
         return properties;
     }
 

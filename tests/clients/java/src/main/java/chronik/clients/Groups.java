@@ -42,6 +42,9 @@ final class Groups {
                 Wait.ANSWER,
                 () -> distinct(members) >= limit);
         Reading.expectOnce(received(members), 0, limit);
+        for (Member member : members) {
+            member.awaitCommitted();
+        }
     }
 
     static Collection<ConsumerRecord<String, String>> received(Member... members) {

@@ -24,6 +24,8 @@ final class Member implements AutoCloseable, ConsumerRebalanceListener {
     private final Thread thread;
     private final Collection<ConsumerRecord<String, String>> received = new ConcurrentLinkedQueue<>();
     private final Collection<TopicPartition> revoked = new ConcurrentLinkedQueue<>();
+    private final Cluster cluster;
+    private final String group;
     private volatile Set<TopicPartition> owned = Set.of();
     private volatile RuntimeException failure;
     private volatile boolean leaving;
@@ -39,6 +41,8 @@ final class Member implements AutoCloseable, ConsumerRebalanceListener {
             String group,
             Map<String, ?> settings,
             BiConsumer<KafkaConsumer<String, String>, Member> subscribe) {
+        this.cluster = cluster;
+        this.group = group;
         consumer = cluster.consumer(Cluster.member(group, settings));
         thread = new Thread(() -> run(subscribe), "member of " + group);
         thread.setDaemon(true);
@@ -56,6 +60,20 @@ final class Member implements AutoCloseable, ConsumerRebalanceListener {
     Collection<ConsumerRecord<String, String>> received() {
         owned();
         return received;
+    }
+
+    /** The commit before a rebalance leaves out a partition whose leader has just changed, so checks wait for this. */
+    void awaitCommitted() throws Exception {
+        if (cluster.settings().nodes() == 1) {
+            return;
+        }
+        Wait.until("the commits of " + group, () -> {
+            var committed = cluster.committed(group);
+            return received().stream().allMatch(record -> {
+                var found = committed.get(new TopicPartition(record.topic(), record.partition()));
+                return found != null && found.offset() > record.offset();
+            });
+        });
     }
 
     /** Every partition that was ever taken from it, as long as it did not leave. */

@@ -43,8 +43,9 @@ final class TopicChecks {
                 .collect(Collectors.toList()));
         for (TopicPartitionInfo partition : described.partitions()) {
             Expect.that(partition.leader() != null, "no leader: " + partition);
-            Expect.equal("replicas", List.of(partition.leader()), partition.replicas());
-            Expect.equal("in-sync replicas", List.of(partition.leader()), partition.isr());
+            Expect.equal("replicas", (int) cluster.settings().nodes(), partition.replicas().size());
+            Expect.that(partition.isr().contains(partition.leader()) && partition.replicas().containsAll(partition.isr())
+                    && cluster.settings().areAll(partition.isr().size()), "in-sync replicas: " + partition);
         }
         Expect.that(!described.isInternal(), "an internal topic: " + described);
         Expect.that(topicNames().contains(topic), "the topic is not listed");
@@ -93,7 +94,7 @@ final class TopicChecks {
             Wait.get("DeleteTopics", cluster.admin().deleteTopics(List.of(topic)).all());
             Wait.until("the topic to be gone", () -> !cluster.exists(topic) && !topicNames().contains(topic));
 
-            cluster.create(new NewTopic(topic, 1, (short) 1));
+            cluster.create(new NewTopic(topic, 1, cluster.settings().nodes()));
             Expect.equal("records of the new topic", List.of(), Reading.values(Reading.whole(cluster, topic)));
             cluster.fill(topic, 1, 0, 5);
             long offset = Wait.get("Produce", longLived.send(new ProducerRecord<>(topic, 0, "", "5"))).offset();

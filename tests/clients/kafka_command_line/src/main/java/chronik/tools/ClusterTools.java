@@ -30,7 +30,7 @@ final class ClusterTools {
 
     private void apiVersions() throws Exception {
         String said = console.run(BrokerApiVersionsCommand::main);
-        Expect.that(said.contains(console.settings().bootstrap().replaceAll(".*:", ":") + " (id: "),
+        Expect.that(said.matches("(?s).*:" + console.settings().anyPort() + " \\(id: .*"),
                 "no broker at the port of the bootstrap address in: " + said);
         for (String api : List.of("Produce(0): ", "Fetch(1): ", "JoinGroup(11): ", "ApiVersions(18): ")) {
             String line = said.lines().filter(one -> one.contains(api)).findFirst().orElse("nothing");
@@ -43,15 +43,15 @@ final class ClusterTools {
         String id = console.runSub(ClusterTool::main, "cluster-id");
         Expect.that(id.matches("Cluster ID: \\S+\n"), id);
         List<List<String>> endpoints = Console.rows(console.runSub(ClusterTool::main, "list-endpoints"));
-        Expect.equal("header and one broker", 2, endpoints.size());
-        Expect.equal("port", console.settings().bootstrap().replaceAll(".*:", ""), endpoints.get(1).get(2));
+        Expect.that(console.settings().areAll(endpoints.size() - 1), "header and brokers: " + endpoints);
+        Expect.that(endpoints.get(1).get(2).matches(console.settings().anyPort()), "port: " + endpoints.get(1));
         Expect.that(endpoints.get(1).contains("unfenced"), "state: " + endpoints.get(1));
     }
 
     private void metadataQuorum() throws Exception {
         String status = console.run(MetadataQuorumCommand::main, "describe", "--status");
         for (String line : List.of("ClusterId: +\\S+", "LeaderId: +\\d+", "LeaderEpoch: +\\d+", "HighWatermark: +\\d+",
-                "MaxFollowerLag: +0", "CurrentVoters: +\\[.+\\]")) {
+                "MaxFollowerLag: +" + (console.settings().nodes() == 1 ? "0" : "\\d+"), "CurrentVoters: +\\[.+\\]")) {
             Expect.that(Pattern.compile("^" + line, Pattern.MULTILINE).matcher(status).find(),
                     line + " is not in: " + status);
         }

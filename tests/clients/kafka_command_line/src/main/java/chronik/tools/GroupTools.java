@@ -99,8 +99,7 @@ final class GroupTools {
 
     private void expectState(String group, String state, String members) throws Exception {
         List<String> row = onlyRow("--describe", "--group", group, "--state");
-        Expect.that(row.get(1).endsWith(console.settings().bootstrap().replaceAll(".*:", ":")),
-                "coordinator: " + row);
+        Expect.that(row.get(1).matches(".*:" + console.settings().anyPort()), "coordinator: " + row);
         Expect.equal("state and members", List.of(state, members), row.subList(row.size() - 2, row.size()));
     }
 

@@ -40,9 +40,9 @@ final class TopicTools {
 
         String described = describe(topic);
         Expect.contains(described, "PartitionCount: 3");
-        Expect.contains(described, "ReplicationFactor: 1");
+        Expect.contains(described, "ReplicationFactor: " + console.settings().nodes());
         Expect.contains(described, "retention.ms=60000");
-        Pattern healthy = Pattern.compile("Partition: \\d+\\s+Leader: (\\d+)\\s+Replicas: \\1\\s+Isr: \\1");
+        Pattern healthy = Pattern.compile("Leader: (\\d+)\\s+Replicas: \\S*\\1\\S*\\s+Isr: \\S*\\1");
         Expect.equal("partitions with their leader in sync", 3L, healthy.matcher(described).results().count());
 
         console.run(TopicCommand::main, "--alter", "--topic", topic, "--partitions", "5");
@@ -52,7 +52,10 @@ final class TopicTools {
             // One replica of one is at the minimum.
             boolean all = question.startsWith("--at");
             String answer = console.run(TopicCommand::main, "--describe", "--topic", topic, question);
-            Expect.equal(question, all ? 5 : 0, Console.rows(answer).size());
+            // In a cluster two of the answers depend on whether a node is away.
+            if (console.settings().nodes() == 1 || !(all || question.contains("replicated"))) {
+                Expect.equal(question, all ? 5 : 0, Console.rows(answer).size());
+            }
         }
         console.run(TopicCommand::main, "--delete", "--topic", topic);
         Expect.lacks(console.run(TopicCommand::main, "--list"), topic);
@@ -130,7 +133,9 @@ final class TopicTools {
         String topic = console.topic("leader-election", 1);
         String said = console.run(LeaderElectionCommand::main,
                 "--election-type", "preferred", "--topic", topic, "--partition", "0");
-        Expect.contains(said, "Valid replica already elected for partitions " + topic + "-0");
+        // A node that has just come back may not lead yet.
+        boolean moved = console.settings().nodes() > 1 && said.contains("Successfully completed leader election");
+        Expect.contains(said, (moved ? "" : "Valid replica already elected ") + "for partitions " + topic + "-0");
         String refused = console.fail(LeaderElectionCommand::main,
                 "--election-type", "preferred", "--topic", topic, "--partition", "7");
         Expect.contains(refused, "UnknownTopicOrPartition");
@@ -139,10 +144,10 @@ final class TopicTools {
     private void reassignPartitions() throws Exception {
         Expect.contains(console.run(ReassignPartitionsCommand::main, "--list"), "No partition reassignments found.");
         String topic = console.topic("reassign", 1);
-        String broker = describe(topic).replaceAll("(?s).*Leader: (\\d+).*", "$1");
+        String replicas = describe(topic).replaceAll("(?s).*\\tReplicas: ([\\d,]+).*", "$1");
         String wanted = console.file("reassign.json", """
                 {"version": 1, "partitions": [{"topic": "%s", "partition": 0, "replicas": [%s]}]}"""
-                .formatted(topic, broker));
+                .formatted(topic, replicas));
         String said = console.run(ReassignPartitionsCommand::main, "--verify", "--reassignment-json-file", wanted);
         Expect.contains(said, "Reassignment of partition " + topic + "-0 is completed.");
         said = console.run(ReassignPartitionsCommand::main, "--execute", "--reassignment-json-file", wanted);

@@ -98,6 +98,7 @@ public final class Main {
                 "listeners=http://127.0.0.1:0",
                 "plugin.discovery=service_load",
                 "reconnect.backoff.max.ms=200",
+                "producer.enable.idempotence=" + (settings.nodes() > 1),
                 "producer.reconnect.backoff.max.ms=200",
                 "consumer.reconnect.backoff.max.ms=200",
                 "consumer.heartbeat.interval.ms=500",

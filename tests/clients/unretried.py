@@ -1,0 +1,69 @@
+"""What a library leaves to the application when a leader moves or a node is away, whichever broker it talks to.
+
+Under a rolling restart a check that fails in one of these ways is repeated. docs/compatibility.md shows this table, and
+every repetition.
+"""
+
+import re
+from typing import NamedTuple
+
+from clients.suites import FAIL, Check
+
+
+class Unretried(NamedTuple):
+    library: str
+    # Regular expressions for the whole name of a suite and of a check, and for a part of the failure's text.
+    suites: str
+    checks: str
+    error: str
+    what: str
+
+
+LIBRDKAFKA = "confluent_kafka_.*|librdkafka_old|rdkafka|kcat"
+OF_OFFSETS = "consume-by-time|admin-offsets|admin-delete-records"
+
+UNRETRIED = (
+    Unretried(
+        "librdkafka",
+        LIBRDKAFKA,
+        OF_OFFSETS,
+        "Not leader for partition|Leader high watermark is not caught up",
+        "Calls that ask for offsets or delete records return NOT_LEADER_OR_FOLLOWER and OFFSET_NOT_AVAILABLE.",
+    ),
+    Unretried(
+        "kafka-python 2.0, kafka-go, Sarama",
+        "kafka_python_old|kafka_go|sarama",
+        ".*",
+        "^records were written (twice|out of order)",
+        "The producer is not idempotent, so a batch that it repeats for a new leader may be written twice or late.",
+    ),
+    Unretried(
+        "kafka-go, Sarama",
+        "kafka_go|sarama",
+        OF_OFFSETS,
+        "error (6|78):",
+        "Calls that ask for offsets are repeated once (Sarama) or never (kafka-go) when the leader has changed.",
+    ),
+    Unretried(
+        "kafka-go, Sarama",
+        "kafka_go|sarama",
+        ".*",
+        "connect: connection refused",
+        "An admin call fails if the node that the library has chosen from its last Metadata refuses the connection.",
+    ),
+    Unretried(
+        "Kafka's tools",
+        "kafka_command_line",
+        "tools-leader-election",
+        "PreferredLeaderNotAvailable",
+        "`kafka-leader-election` fails while the preferred leader is away.",
+    ),
+)
+
+
+def is_listed(suite: str, check: Check) -> bool:
+    """Whether the check has failed in one of the listed ways."""
+    return check.result == FAIL and any(
+        re.fullmatch(one.suites, suite) and re.fullmatch(one.checks, check.check) and re.search(one.error, check.detail)
+        for one in UNRETRIED
+    )

@@ -1,0 +1,92 @@
+"""Every client suite against three nodes that restart gracefully in turn: tests/run --stage rolling."""
+
+import itertools
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from clusters import METADATA, Cluster
+from nodes import PATIENCE_S, Node
+
+from clients import rolling_page, suites, unretried, wire
+from clients.deadline import Deadline, wait_until
+
+pytestmark = pytest.mark.chronik_only
+
+# Long enough for clients to be refused, and to try again.
+AWAY_S = 1.0
+POLL_S = 0.2
+REPETITIONS = 3
+
+
+class Rolling:
+    """The main thread restarts nodes, as they end with the thread that started them. Another one runs the suite."""
+
+    def __init__(self, cluster: Cluster):
+        self.cluster = cluster
+        self.restarts = 0
+
+    def restart(self, node: Node) -> None:
+        node.stop()
+        time.sleep(AWAY_S)
+        node.start()
+        self.restarts += 1
+        deadline = Deadline(PATIENCE_S)
+        while unhealed := unhealed_partitions(node):
+            deadline.check(f"full ISRs and preferred leaders of {unhealed}")
+            time.sleep(POLL_S)
+
+    def wait_for_round(self) -> None:
+        wanted = self.restarts + len(self.cluster.nodes)
+        wait_until("a restart of every node", PATIENCE_S, lambda: self.restarts >= wanted)
+
+    def run(self, suite: str, root: Path) -> suites.Outcome:
+        def attempt(number: int, only: list[str]) -> suites.Outcome:
+            folder, nodes = root / str(number), len(self.cluster.nodes)
+            folder.mkdir()
+            return suites.run(suite, self.cluster, folder, nodes=nodes, only=only, restart=self.wait_for_round)
+
+        outcome = attempt(0, [])
+        for number in range(1, REPETITIONS + 1):
+            listed = [one for one in outcome.checks if unretried.is_listed(suite, one)]
+            if outcome.problem or not listed:
+                break
+            again = attempt(number, [one.check for one in listed])
+            outcome.checks = [again.of(one.check) if one in listed else one for one in outcome.checks]
+            outcome.repeated += listed
+            outcome.problem = again.problem
+        outcome.restarts = self.restarts
+        return outcome
+
+
+def unhealed_partitions(node: Node) -> list[str]:
+    with wire.Connection(node.port, PATIENCE_S) as connection:
+        connection.send(wire.METADATA, 1, 1, wire.nullable_bytes(None))
+        _brokers, _controller, topics = wire.decode(METADATA, connection.receive()[1])
+    return [
+        f"{name}-{index}"
+        for _error, name, _internal, partitions in topics
+        for _error, index, leader, replicas, isr in partitions
+        if len(isr) < len(replicas) or leader != replicas[0][0]
+    ]
+
+
+@pytest.mark.parametrize("suite", suites.names())
+def test_suite(
+    suite: str, cluster: Cluster, record_property, tmp_path_factory: pytest.TempPathFactory, subtests: pytest.Subtests
+):
+    suites.forget(suite, rolling_page.RESULTS)
+    suites.build_or_skip(suite)
+    cluster.start(suites.BROKER_PROPERTIES)
+    rolling, turns = Rolling(cluster), itertools.cycle(cluster.nodes)
+
+    with ThreadPoolExecutor(1) as thread:
+        running = thread.submit(rolling.run, suite, tmp_path_factory.mktemp(suite))
+        while not running.done():
+            rolling.restart(next(turns))
+
+    outcome = running.result()
+    outcome.save(rolling_page.RESULTS)
+    record_property(suite, f"{outcome.summary()}, {outcome.restarts} restarts, {len(outcome.repeated)} repeated")
+    suites.judge(outcome, subtests)
