@@ -21,6 +21,7 @@ mod scenes;
 mod server;
 mod stage;
 mod stats;
+mod three;
 mod track;
 mod wire;
 mod workloads;
@@ -38,12 +39,14 @@ use samples::Samples;
 
 const PAGE: &str = "docs/benchmarks.md";
 const FIGURES: &str = "docs/benchmarks.json";
+const FIGURES_OF_THREE: &str = "docs/benchmarks-three.json";
 const PLOT: &str = "docs/benchmarks.svg";
 
 /// Runs the race, or reads one that was run, and shows it; fails when something could not be measured.
 pub(crate) fn run(options: &Options) -> Result<(), String> {
-    let mut report = match &options.from {
+    let report = match &options.from {
         Some(path) => Report::from_json(&read_json(path)?)?,
+        None if options.nodes == three::NODES => three::run(options)?,
         None => track::run(options)?,
     };
     if report.figures.is_empty() {
@@ -55,6 +58,19 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     if let Some(path) = &options.json {
         write(path, &report.to_text())?;
     }
+    let report = if report.nodes == three::NODES {
+        show_three(options, report)?
+    } else {
+        show_one(options, report)?
+    };
+    if report.problems.is_empty() {
+        return Ok(());
+    }
+    Err(format!("not measured:\n{}", report.problems.join("\n")))
+}
+
+/// Prints the tables of one node, and writes them if that is wanted. Returns what they are made of.
+fn show_one(options: &Options, mut report: Report) -> Result<Report, String> {
     println!("{}", page::render(&report));
     if options.write {
         let root = tidy::root();
@@ -75,10 +91,26 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
         write(&root.join(FIGURES), &report.to_text())?;
         write(&root.join(PLOT), &plot::render(&report.figures))?;
     }
-    if report.problems.is_empty() {
-        return Ok(());
+    Ok(report)
+}
+
+/// The same for three nodes.
+fn show_three(options: &Options, mut report: Report) -> Result<Report, String> {
+    println!("{}", three::page::render(&report));
+    if options.write {
+        if !report.whole {
+            return Err(
+                "the page takes a race of three only with all workloads and with Kafka".to_owned(),
+            );
+        }
+        let root = tidy::root();
+        report.samples = Samples::default();
+        let old =
+            fs::read_to_string(root.join(PAGE)).map_err(|error| format!("{PAGE}: {error}"))?;
+        write(&root.join(PAGE), &three::page::put_in(&old, &report)?)?;
+        write(&root.join(FIGURES_OF_THREE), &report.to_text())?;
     }
-    Err(format!("not measured:\n{}", report.problems.join("\n")))
+    Ok(report)
 }
 
 fn read_json(path: &Path) -> Result<Value, String> {

@@ -24,6 +24,9 @@ pub(super) struct Bench<'a> {
 pub(super) struct Figures {
     /// Those of the warm-up too: the server had work with them.
     pub(super) records: f64,
+    pub(super) bytes_per_s: f64,
+    /// The latency of the slowest record.
+    pub(super) longest_ms: Option<f64>,
     pub(super) metrics: Vec<(Metric, f64)>,
 }
 
@@ -114,6 +117,8 @@ fn figures(text: &str) -> Option<Figures> {
     Some(Figures {
         records: number(results.get("records"))?
             + number(results.get("warm_up_records")).unwrap_or(0.0),
+        bytes_per_s: number(results.get("bytes_per_s")).unwrap_or(0.0),
+        longest_ms: number(results.pointer("/latency/max_ms")),
         metrics,
     })
 }

@@ -91,7 +91,7 @@ pub(super) fn judge(figures: &Figures) -> Vec<Outcome> {
         .collect()
 }
 
-fn outcome(goal: Goal, figures: &Figures) -> Outcome {
+pub(super) fn outcome(goal: Goal, figures: &Figures) -> Outcome {
     let found = match goal.of {
         Of::Ratio(pairing) => figures.ratio(&goal.workload, pairing, goal.metric),
         Of::Value(system) => figures.spread(&goal.workload, system, goal.metric),

@@ -4,12 +4,18 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::stage::Lengths;
+use super::three;
 
 /// What to do.
 #[derive(Debug)]
 pub(crate) struct Options {
     /// Groups of workloads, or single ones; all without any.
     pub(super) only: Vec<String>,
+    /// Of each system: 1 or 3.
+    pub(super) nodes: u16,
+    pub(super) has_kafka: bool,
+    /// Where programs are that were built before.
+    pub(super) binaries: Option<PathBuf>,
     pub(super) rounds: usize,
     seconds: f64,
     quick: bool,
@@ -27,6 +33,9 @@ impl Options {
     pub(crate) fn parse(args: &[&str]) -> Result<Self, String> {
         let mut options = Self {
             only: Vec::new(),
+            nodes: 1,
+            has_kafka: true,
+            binaries: None,
             rounds: ROUNDS,
             seconds: SECONDS,
             quick: args.contains(&"--quick"),
@@ -38,11 +47,15 @@ impl Options {
         if options.quick {
             (options.rounds, options.seconds) = (1, QUICK_SECONDS);
         }
+        let has_length = options.quick || args.contains(&"--seconds");
         let mut args = args.iter();
         while let Some(arg) = args.next() {
             let mut value = || args.next().ok_or_else(|| format!("{arg} needs a value"));
             match *arg {
                 "--quick" => {}
+                "--nodes" => options.nodes = number(arg, value()?)?,
+                "--without-kafka" => options.has_kafka = false,
+                "--binaries" => options.binaries = Some(value()?.into()),
                 "--write" => options.write = true,
                 "--only" => options.only = value()?.split(',').map(str::to_owned).collect(),
                 "--rounds" => options.rounds = number(arg, value()?)?,
@@ -53,6 +66,9 @@ impl Options {
                 unknown => return Err(format!("race knows no {unknown}")),
             }
         }
+        if options.nodes == three::NODES && !has_length {
+            options.seconds = SECONDS_OF_THREE;
+        }
         options.check()?;
         Ok(options)
     }
@@ -61,7 +77,22 @@ impl Options {
         if self.rounds == 0 || !(0.1..=600.0).contains(&self.seconds) {
             return Err("--rounds is at least 1, --seconds from 0.1 to 600".to_owned());
         }
-        if self.write && self.from.is_none() && !self.is_full_length(self.rounds) {
+        if ![1, three::NODES].contains(&self.nodes) {
+            return Err("--nodes is 1 or 3".to_owned());
+        }
+        if self.write && !self.has_kafka {
+            return Err(
+                "the page compares with Kafka: leave out --write or --without-kafka".to_owned(),
+            );
+        }
+        if self.write && self.nodes == three::NODES && !self.only.is_empty() {
+            return Err(
+                "the page takes all workloads of three nodes: leave out --write or --only"
+                    .to_owned(),
+            );
+        }
+        if self.write && self.nodes == 1 && self.from.is_none() && !self.is_full_length(self.rounds)
+        {
             return Err(format!(
                 "--write is for at least {ROUNDS} rounds at full length"
             ));
@@ -71,7 +102,7 @@ impl Options {
 
     /// Whether what is measured in so many rounds may stand for the project.
     pub(super) fn is_whole(&self, rounds: usize) -> bool {
-        self.only.is_empty() && self.is_full_length(rounds)
+        self.only.is_empty() && self.has_kafka && self.is_full_length(rounds)
     }
 
     fn is_full_length(&self, rounds: usize) -> bool {
@@ -100,8 +131,9 @@ fn number<T: std::str::FromStr>(option: &str, text: &str) -> Result<T, String> {
         .map_err(|_not_one| format!("{option} takes a number, not {text}"))
 }
 
-const ROUNDS: usize = 5;
+pub(super) const ROUNDS: usize = 5;
 const SECONDS: f64 = 1.2;
+const SECONDS_OF_THREE: f64 = 3.0;
 const QUICK_SECONDS: f64 = 2.0;
 const SETTLE_SECONDS: f64 = 0.6;
 const WARM_UP_SECONDS: f64 = 4.5;
@@ -130,6 +162,16 @@ mod tests {
         check(&["--rounds", "0"], false);
         check(&["--seconds", "soon"], false);
         check(&["--fast"], false);
+    }
+
+    #[test]
+    fn three_nodes_go_on_the_page_with_all_workloads_and_with_kafka() {
+        let works = |args: &str| Options::parse(&args.split(' ').collect::<Vec<_>>()).is_ok();
+        assert!(works("--nodes 3 --quick --write"));
+        assert!(works("--nodes 3 --without-kafka --only L1"));
+        assert!(!works("--nodes 3 --without-kafka --write"));
+        assert!(!works("--nodes 3 --only L1 --write"));
+        assert!(!works("--nodes 2"));
     }
 
     #[test]

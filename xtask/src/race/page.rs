@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use serde_json::Value;
 
 use super::figures::{Figures, Of};
-use super::goals::{self, Outcome, Verdict};
+use super::goals::{Outcome, Verdict};
 use super::numbers::{ratio, spread};
 use super::programs::KAFKA_VERSION;
 use super::report::Report;
@@ -33,7 +33,7 @@ pub(super) fn put_in(page: &str, report: &Report) -> Result<String, String> {
 /// Everything that was found, as Markdown.
 pub(super) fn render(report: &Report) -> String {
     let figures = &report.figures;
-    let outcomes = goals::judge(figures);
+    let outcomes = report.outcomes();
     let mut out = made_of(report);
     section(&mut out, "Goals", &goals_table(&outcomes, report));
     let ratios = [
@@ -51,15 +51,20 @@ pub(super) fn render(report: &Report) -> String {
     }
     section(&mut out, "Single measurements", &besides_table(figures));
     section(&mut out, "Figures", &figures_table(figures));
+    section(&mut out, "What could not be measured", &problems(report));
+    out.trim_end().to_owned() + "\n"
+}
+
+/// A line for each thing that could not be measured.
+pub(super) fn problems(report: &Report) -> String {
     let problems = report.problems.iter();
     let mut problems: Vec<_> = problems.map(|it| format!("- {}\n", one_line(it))).collect();
     // Each round has the same ones.
     problems.dedup();
-    section(&mut out, "What could not be measured", &problems.concat());
-    out.trim_end().to_owned() + "\n"
+    problems.concat()
 }
 
-fn section(out: &mut String, title: &str, body: &str) {
+pub(super) fn section(out: &mut String, title: &str, body: &str) {
     if !body.is_empty() {
         let _infallible = write!(out, "### {title}\n\n{}\n\n", body.trim_end());
     }
@@ -73,7 +78,7 @@ fn one_line(text: &str) -> String {
 }
 
 /// What the figures are of.
-fn made_of(report: &Report) -> String {
+pub(super) fn made_of(report: &Report) -> String {
     let fact = |name: &str| match report.machine.get(name) {
         Some(Value::String(text)) => text.clone(),
         Some(value) if !value.is_null() => value.to_string(),
@@ -84,7 +89,7 @@ fn made_of(report: &Report) -> String {
         .spread("start", System::Chronik, Metric::DeviceSyncUs);
     let out = format!(
         "{} x {}, {} GB, Linux {}, TCP {}, {}; a bare synced write of 4 KiB takes {} us. Apache Kafka {KAFKA_VERSION} on {}.\n\
-         {}, commit {}: {} rounds of {} s per measurement in {:.0} min. Load average before {}, after {}.\n\n",
+         {}, commit {}: {} {} of {} s per measurement in {:.0} min. Load average before {}, after {}.\n\n",
         fact("cpus"),
         fact("cpu"),
         fact("memory_gb"),
@@ -96,6 +101,11 @@ fn made_of(report: &Report) -> String {
         fact("date"),
         fact("commit"),
         report.rounds,
+        if report.rounds == 1 {
+            "round"
+        } else {
+            "rounds"
+        },
         report.seconds,
         report.minutes,
         fact("load_average"),
@@ -125,7 +135,7 @@ fn of_other_runs(renewed: &[String]) -> String {
 }
 
 /// Goals of what was raced, also where no figure came of it.
-fn goals_table(outcomes: &[Outcome], report: &Report) -> String {
+pub(super) fn goals_table(outcomes: &[Outcome], report: &Report) -> String {
     let raced = report.figures.workloads();
     let raced = |it: &&Outcome| report.whole || raced.contains(&it.goal.workload.as_str());
     let outcomes: Vec<_> = outcomes.iter().filter(raced).collect();

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use super::options::Options;
 use crate::tidy;
 
 /// The version that tests/kafka-tools/pom.xml fetches.
@@ -21,14 +22,20 @@ pub(super) struct Programs {
 
 impl Programs {
     /// Builds and fetches what is missing. `CHRONIK_SERVER`, `CHRONIK_BENCH`, `CHRONIK_REFERENCE` and
-    /// `KAFKA_LIB` name others, which are taken as they are.
-    pub(super) fn prepare() -> Result<Self, String> {
+    /// `KAFKA_LIB` name others, which are taken as they are; so are those of `--binaries`.
+    pub(super) fn prepare(options: &Options) -> Result<Self, String> {
+        let folder = match &options.binaries {
+            Some(folder) => folder
+                .canonicalize()
+                .map_err(|error| format!("--binaries {}: {error}", folder.display()))?,
+            None => target_folder().join("release"),
+        };
         let mut missing = Vec::new();
         let mut program = |variable: &str, package: &'static str| {
             std::env::var_os(variable).map_or_else(
                 || {
                     missing.push(package);
-                    target_folder().join("release").join(package)
+                    folder.join(package)
                 },
                 PathBuf::from,
             )
@@ -43,8 +50,19 @@ impl Programs {
             ),
             log4j: tidy::root().join("tests/kafka-tools/log4j2.xml"),
         };
-        build(&missing)?;
-        programs.fetch_kafka()?;
+        missing.retain(|package| options.nodes == 1 || *package != "chronik-reference");
+        if options.binaries.is_none() {
+            build(&missing)?;
+        }
+        if let Some(package) = missing.iter().find(|it| !folder.join(it).is_file()) {
+            return Err(format!(
+                "{} has no {package}: build it, or leave out --binaries",
+                folder.display()
+            ));
+        }
+        if options.has_kafka {
+            programs.fetch_kafka()?;
+        }
         Ok(programs)
     }
 

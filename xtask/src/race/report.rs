@@ -3,14 +3,17 @@
 use serde_json::{Value, json};
 
 use super::figures::{Figures, Of};
-use super::goals;
+use super::goals::{self, Outcome};
 use super::samples::Samples;
 use super::stats::Spread;
+use super::three;
 use super::workloads::{WORKLOADS, Workload, lives};
 
 /// What the page is made of.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Report {
+    /// Of each system.
+    pub(super) nodes: u16,
     pub(super) machine: Value,
     /// Load averages when it ended.
     pub(super) load_after: String,
@@ -18,7 +21,7 @@ pub(super) struct Report {
     pub(super) seconds: f64,
     /// Wall time of the race.
     pub(super) minutes: f64,
-    /// All workloads in enough rounds.
+    /// All workloads beside Kafka; of one node also in enough rounds.
     pub(super) whole: bool,
     pub(super) figures: Figures,
     /// Every single value, where it is kept: the page does without.
@@ -39,6 +42,7 @@ impl Report {
             ("samples", self.samples.to_json())
         };
         let parts = [
+            ("nodes", self.nodes.to_string()),
             ("machine", format!("{:#}", self.machine)),
             ("load_average_after", json!(self.load_after).to_string()),
             ("rounds", self.rounds.to_string()),
@@ -75,7 +79,11 @@ impl Report {
         } else {
             Figures::of(&samples)
         };
+        let is_of_three = document
+            .get("nodes")
+            .is_some_and(|nodes| *nodes == three::NODES);
         Ok(Self {
+            nodes: if is_of_three { three::NODES } else { 1 },
             machine: part("machine")?.clone(),
             load_after: load.unwrap_or_default().to_owned(),
             rounds: part("rounds")?.as_u64().ok_or_else(|| wrong("rounds"))?,
@@ -130,8 +138,18 @@ impl Report {
         Ok(())
     }
 
+    /// Every goal beside what was found.
+    pub(super) fn outcomes(&self) -> Vec<Outcome> {
+        if self.nodes == 1 {
+            return goals::judge(&self.figures);
+        }
+        let all = three::workloads::goals().into_iter();
+        all.map(|goal| goals::outcome(goal, &self.figures))
+            .collect()
+    }
+
     fn goals(&self) -> Vec<Value> {
-        let rows = goals::judge(&self.figures).into_iter().map(|outcome| {
+        let rows = self.outcomes().into_iter().map(|outcome| {
             let goal = outcome.goal;
             let (ours, theirs) = match goal.of {
                 Of::Ratio(pairing) => (pairing.ours, Some(pairing.theirs)),
@@ -184,6 +202,7 @@ pub(super) mod tests {
             sample(System::Chronik, Metric::P50Ms, 0, 0.25),
         ]);
         Report {
+            nodes: 1,
             machine: json!({ "cpu": "abacus", "cpus": 2 }),
             load_after: "0.1 0.2 0.3".to_owned(),
             rounds: 5,
@@ -201,6 +220,7 @@ pub(super) mod tests {
     fn a_race_can_be_read_again() {
         let whole = report();
         let figures_only = Report {
+            nodes: 3,
             samples: Samples::default(),
             ..report()
         };

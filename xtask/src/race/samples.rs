@@ -123,10 +123,12 @@ pub(super) enum Metric {
     KibPerConnection,
     ColdMbPerS,
     DeviceSyncUs,
+    /// Values of records, by the cores of the machine.
+    MbPerSPerCore,
 }
 
 impl Metric {
-    pub(super) const ALL: [Self; 17] = [
+    pub(super) const ALL: [Self; 18] = [
         Self::RecordsPerS,
         Self::P50Ms,
         Self::P99Ms,
@@ -144,6 +146,7 @@ impl Metric {
         Self::KibPerConnection,
         Self::ColdMbPerS,
         Self::DeviceSyncUs,
+        Self::MbPerSPerCore,
     ];
 
     /// For files.
@@ -166,6 +169,7 @@ impl Metric {
             Self::KibPerConnection => "kib_per_connection",
             Self::ColdMbPerS => "cold_mb_per_s",
             Self::DeviceSyncUs => "device_sync_us",
+            Self::MbPerSPerCore => "mb_per_s_per_core",
         }
     }
 
@@ -189,6 +193,7 @@ impl Metric {
             Self::KibPerConnection => "memory per connection, KiB",
             Self::ColdMbPerS => "cold read, MB/s",
             Self::DeviceSyncUs => "bare synced write of 4 KiB, us",
+            Self::MbPerSPerCore => "MB/s per core",
         }
     }
 }

@@ -70,11 +70,7 @@ impl Stage<'_> {
         for _topic in 0..(count / self.lengths.divisor).max(1) {
             let name = self.next_topic();
             let started = Instant::now();
-            self.create(&[Topic {
-                name: &name,
-                partitions: 1,
-                flush_messages,
-            }])?;
+            self.create(&[Topic::new(&name, 1, flush_messages)])?;
             created.push(millis(started.elapsed()));
             self.server.first_record(&name)?;
             acknowledged.push(millis(started.elapsed()));
@@ -136,11 +132,7 @@ impl Stage<'_> {
         let flush_messages = flush_messages(self.as_it_comes());
         while self.wide_topics < count {
             let name = self.next_topic();
-            self.create(&[Topic {
-                name: &name,
-                partitions: 1_000,
-                flush_messages,
-            }])?;
+            self.create(&[Topic::new(&name, 1_000, flush_messages)])?;
             self.server.first_record(&name)?;
             self.wide_topics += 1;
         }

@@ -49,7 +49,7 @@ impl Server {
         let ports = [free_port()?, free_port()?];
         let command = brand.command(programs, folder, ports, flush_delay)?;
         if let Brand::Kafka { .. } = brand {
-            format_kafka(programs, folder)?;
+            format_kafka(programs, folder, &["--standalone"])?;
         }
         let started = Instant::now();
         let process = Process::spawn(&command, folder, &folder.join("server.log"))?;
@@ -180,13 +180,7 @@ impl Brand {
                 let config = folder.join("server.properties");
                 fs::write(&config, kafka_properties(&data, [port, second]))
                     .map_err(|error| format!("{}: {error}", config.display()))?;
-                let mut command = java(programs);
-                command.extend([format!("-Xms{heap_gb}g"), format!("-Xmx{heap_gb}g")]);
-                command.extend(words(KAFKA_JVM_FLAGS));
-                command.extend(class_path(programs));
-                command.extend(words(["kafka.Kafka"]));
-                command.push(config.display().to_string());
-                command
+                kafka_command(programs, heap_gb, &config)
             }
             Self::Reference {
                 partitions,
@@ -253,11 +247,27 @@ fn kafka_properties(data: &Path, [port, controller]: [u16; 2]) -> String {
     )
 }
 
+/// Kafka as its own start script runs it.
+pub(super) fn kafka_command(programs: &Programs, heap_gb: u32, config: &Path) -> Vec<String> {
+    let mut command = java(programs);
+    command.extend([format!("-Xms{heap_gb}g"), format!("-Xmx{heap_gb}g")]);
+    command.extend(words(KAFKA_JVM_FLAGS));
+    command.extend(class_path(programs));
+    command.extend(words(["kafka.Kafka"]));
+    command.push(config.display().to_string());
+    command
+}
+
 /// An empty directory is given its cluster id, which is no part of the start.
-fn format_kafka(programs: &Programs, folder: &Path) -> Result<(), String> {
+pub(super) fn format_kafka(
+    programs: &Programs,
+    folder: &Path,
+    flags: &[&str],
+) -> Result<(), String> {
     let mut command = java(programs);
     command.extend(class_path(programs));
-    command.extend(words(["kafka.tools.StorageTool", "format", "--standalone"]));
+    command.extend(words(["kafka.tools.StorageTool", "format"]));
+    command.extend(words(flags));
     command.extend(words(["-t", CLUSTER_ID, "-c", "server.properties"]));
     process::run(&command, folder, FORMAT_DEADLINE)
 }
@@ -287,7 +297,7 @@ pub(super) fn remove(folder: &Path) -> Result<(), String> {
 
 /// A port that nobody listens on, below those that the system gives to clients: one that dials a
 /// killed server could otherwise get the server's port itself.
-fn free_port() -> Result<u16, String> {
+pub(super) fn free_port() -> Result<u16, String> {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     for _ in 0..PORTS {
         let number = NEXT.fetch_add(1, Ordering::Relaxed) % PORTS;

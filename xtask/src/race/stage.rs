@@ -107,6 +107,7 @@ impl<'a> Stage<'a> {
         let Figures {
             records,
             mut metrics,
+            ..
         } = self.bench().run(topic, args, RUN_DEADLINE)?;
         let (used, _) = Counters::of(self.server.pid()).since(&before);
         if records > 0.0 {
@@ -153,11 +154,7 @@ impl<'a> Stage<'a> {
             // It has every topic.
             return Ok(name);
         }
-        self.create(&[Topic {
-            name: &name,
-            partitions,
-            flush_messages: flush_messages(system),
-        }])?;
+        self.create(&[Topic::new(&name, partitions, flush_messages(system))])?;
         self.server.first_record(&name)?;
         Ok(name)
     }

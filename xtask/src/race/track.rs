@@ -23,16 +23,10 @@ use super::workloads::{Kind, Who, Workload, choose, flush_delay, lives};
 /// All rounds of the chosen workloads.
 pub(super) fn run(options: &Options) -> Result<Report, String> {
     let chosen = choose(&options.only)?;
-    let programs = Programs::prepare()?;
+    let programs = Programs::prepare(options)?;
     process::allow_open_files();
-    let parent = options.dir.clone().unwrap_or_else(target_folder);
-    let folder = parent.join(FOLDER);
-    remove(&folder)?;
-    let problem = |error| format!("{}: {error}", folder.display());
-    fs::create_dir_all(&folder).map_err(problem)?;
-    // Servers run in folders of their own, and what slows their flushes knows files by their whole names.
-    let folder = folder.canonicalize().map_err(problem)?;
-    let _removed_at_the_end = Removed(folder.clone());
+    let data = DataFolder::new(options)?;
+    let folder = data.0.clone();
     let machine = machine::facts(&folder);
     let mut track = Track {
         options,
@@ -53,23 +47,48 @@ pub(super) fn run(options: &Options) -> Result<Report, String> {
             track.take_turns(round, life, &of_life);
         }
         let report = track.report(round, machine.clone());
-        let so_far = parent.join(SO_FAR);
-        let (rounds, minutes) = (options.rounds, report.minutes);
-        eprintln!("round {round} of {rounds} done after {minutes:.1} min");
-        match fs::write(&so_far, report.to_text()) {
-            Ok(()) => eprintln!("so far: --from {}", so_far.display()),
-            Err(error) => eprintln!("{}: {error}", so_far.display()),
-        }
-        if round >= rounds {
+        save_so_far(options, &report);
+        if round >= options.rounds {
             return Ok(report);
         }
     }
 }
 
-/// A folder that is removed whatever comes; only a signal leaves it, to the next race.
-struct Removed(PathBuf);
+/// Keeps what is known after a round.
+pub(super) fn save_so_far(options: &Options, report: &Report) {
+    let so_far = options
+        .dir
+        .clone()
+        .unwrap_or_else(target_folder)
+        .join(SO_FAR);
+    let (round, rounds, minutes) = (report.rounds, options.rounds, report.minutes);
+    eprintln!("round {round} of {rounds} done after {minutes:.1} min");
+    match fs::write(&so_far, report.to_text()) {
+        Ok(()) => eprintln!("so far: --from {}", so_far.display()),
+        Err(error) => eprintln!("{}: {error}", so_far.display()),
+    }
+}
 
-impl Drop for Removed {
+/// A folder that is removed whatever comes; only a signal leaves it, to the next race.
+pub(super) struct DataFolder(pub(super) PathBuf);
+
+impl DataFolder {
+    /// An empty one on the disk that is measured.
+    pub(super) fn new(options: &Options) -> Result<Self, String> {
+        let folder = options
+            .dir
+            .clone()
+            .unwrap_or_else(target_folder)
+            .join(FOLDER);
+        remove(&folder)?;
+        let problem = |error| format!("{}: {error}", folder.display());
+        fs::create_dir_all(&folder).map_err(problem)?;
+        // Servers run in folders of their own, and what slows their flushes knows files by their whole names.
+        folder.canonicalize().map(Self).map_err(problem)
+    }
+}
+
+impl Drop for DataFolder {
     fn drop(&mut self) {
         if let Err(problem) = remove(&self.0) {
             eprintln!("{problem}");
@@ -93,6 +112,7 @@ impl Track<'_> {
     /// What is known after so many rounds.
     fn report(&self, rounds: usize, machine: Value) -> Report {
         Report {
+            nodes: 1,
             machine,
             load_after: machine::load_average(),
             rounds: u64::try_from(rounds).unwrap_or(u64::MAX),
@@ -115,7 +135,7 @@ impl Track<'_> {
                 .filter(|workload| !systems(brand, workload.who).is_empty())
                 .copied()
                 .collect();
-            if share.is_empty() {
+            if share.is_empty() || (brand != Brand::Chronik && !self.options.has_kafka) {
                 continue;
             }
             let minutes = self.started.elapsed().as_secs_f64() / 60.0;
@@ -343,7 +363,7 @@ const fn warm_up_divisor(brand: Brand) -> f64 {
 }
 
 /// Nobody pays for what the one before has left to write.
-fn calm_down(folder: &Path) -> Result<(), String> {
+pub(super) fn calm_down(folder: &Path) -> Result<(), String> {
     let command = words(["sync", "-f", &folder.display().to_string()]);
     process::run(&command, folder, RUN_DEADLINE)
 }

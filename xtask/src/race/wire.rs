@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
 const PRODUCE: i16 = 0;
+const METADATA: i16 = 3;
 const API_VERSIONS: i16 = 18;
 const CREATE_TOPICS: i16 = 19;
 const LONGEST_REPLY_BYTES: usize = 16 << 20;
@@ -16,6 +17,32 @@ pub(super) struct Topic<'a> {
     pub(super) name: &'a str,
     pub(super) partitions: u32,
     pub(super) flush_messages: i64,
+    pub(super) replicas: u16,
+    /// `None` for the server's default.
+    pub(super) segment_bytes: Option<u32>,
+}
+
+impl<'a> Topic<'a> {
+    /// With one replica.
+    pub(super) const fn new(name: &'a str, partitions: u32, flush_messages: i64) -> Self {
+        Self {
+            name,
+            partitions,
+            flush_messages,
+            replicas: 1,
+            segment_bytes: None,
+        }
+    }
+}
+
+/// What a node says of its cluster and of a topic.
+#[derive(Debug, Default)]
+pub(super) struct Placed {
+    pub(super) brokers: u32,
+    /// The smallest ISR; `None` if the node does not know the topic.
+    pub(super) least_in_sync: Option<u32>,
+    /// Of the partition that is named last.
+    pub(super) leader: u32,
 }
 
 /// One connection to the server at a port of this machine.
@@ -55,6 +82,44 @@ impl Connection {
             }
         }
         Ok(0)
+    }
+
+    /// Asks for the brokers, and for a topic without creating it.
+    pub(super) fn metadata(&mut self, topic: Option<&str>) -> io::Result<Placed> {
+        let mut body = length(topic.iter().len());
+        topic.iter().for_each(|name| put_string(&mut body, name));
+        body.push(0);
+        let answer = self.call(METADATA, 4, &body)?;
+        let mut at = Cursor { bytes: &answer };
+        // Throttle time, then id, host, port and rack of each broker.
+        at.skip(4)?;
+        let mut placed = Placed {
+            brokers: at.count()?,
+            ..Placed::default()
+        };
+        for _broker in 0..placed.brokers {
+            at.skip(4)?;
+            at.skip_string()?;
+            at.skip(4)?;
+            at.skip_string()?;
+        }
+        // Cluster and controller, then code, name and a flag of each topic.
+        at.skip_string()?;
+        at.skip(4)?;
+        for _topic in 0..at.count()? {
+            at.skip(2)?;
+            at.skip_string()?;
+            at.skip(1)?;
+            // Code, index, leader, replicas and ISR.
+            for _partition in 0..at.count()? {
+                at.skip(6)?;
+                placed.leader = at.count()?;
+                at.skip_ids()?;
+                let in_sync = at.skip_ids()?;
+                placed.least_in_sync = placed.least_in_sync.into_iter().chain([in_sync]).min();
+            }
+        }
+        Ok(placed)
     }
 
     /// One record to partition 0 with acks=all; returns the error code.
@@ -97,9 +162,13 @@ fn create_topics(topics: &[Topic<'_>]) -> Vec<u8> {
     for topic in topics {
         put_string(&mut body, topic.name);
         body.extend(topic.partitions.to_be_bytes());
-        body.extend(1_i16.to_be_bytes());
+        body.extend(topic.replicas.to_be_bytes());
         body.extend(0_i32.to_be_bytes());
-        body.extend(1_i32.to_be_bytes());
+        body.extend(length(1 + topic.segment_bytes.iter().len()));
+        if let Some(bytes) = topic.segment_bytes {
+            put_string(&mut body, "segment.bytes");
+            put_string(&mut body, &bytes.to_string());
+        }
         put_string(&mut body, "flush.messages");
         put_string(&mut body, &topic.flush_messages.to_string());
     }
@@ -191,6 +260,13 @@ impl Cursor<'_> {
         Ok(u32::from_be_bytes(*bytes))
     }
 
+    /// Returns how many node ids there were.
+    fn skip_ids(&mut self) -> io::Result<u32> {
+        let count = self.count()?;
+        self.skip((count as usize).saturating_mul(4))?;
+        Ok(count)
+    }
+
     fn skip_string(&mut self) -> io::Result<()> {
         // -1 is no string.
         let length = usize::try_from(self.i16()?.max(0)).unwrap_or(0);
@@ -218,11 +294,7 @@ mod tests {
 
     #[test]
     fn topics_carry_their_promise() {
-        let topic = Topic {
-            name: "t",
-            partitions: 2,
-            flush_messages: 1,
-        };
+        let topic = Topic::new("t", 2, 1);
         let body = create_topics(&[topic]);
         let mut expected = vec![
             0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 2, 0, 1, 0, 0, 0, 0, 0, 0, 0, 1,
