@@ -1,0 +1,29 @@
+# From the root of the repository: docker build -f deploy/image/Dockerfile -t chronik .
+FROM docker.io/library/rust:1.95-bookworm AS build
+WORKDIR /source
+COPY . .
+RUN CARGO_PROFILE_RELEASE_DEBUG=0 cargo build --release --locked -p chronik-server \
+    && install target/release/chronik-server /chronik-server
+
+# Testcontainers starts Kafka by scripts, so the image needs sh and bash, and must have no ENTRYPOINT.
+FROM docker.io/library/debian:bookworm-slim
+COPY --from=build /chronik-server /usr/bin/chronik-server
+COPY deploy/image/kafka /etc/kafka/docker
+COPY deploy/image/confluent /etc/confluent/docker
+# User and paths are those of apache/kafka. Group 0 is for platforms that choose the user themselves.
+# Testcontainers for Go and Python edits the scripts in /etc/confluent/docker.
+RUN ln -sf chronik-server /usr/bin/chronik \
+    && ln -sf /etc/kafka/docker/run /etc/confluent/docker/run \
+    && ln -sf /etc/kafka/docker/run /etc/confluent/docker/launch \
+    && useradd --uid 1000 --user-group --home-dir /var/lib/kafka appuser \
+    && mkdir -p /var/lib/kafka/data /mnt/shared/config \
+    && chown -R 1000:0 /var/lib/kafka /etc/confluent/docker \
+    && chmod -R g=u /var/lib/kafka /etc/confluent/docker
+# The server listens on all addresses when it knows that it is in a container.
+ENV container=oci
+USER 1000:1000
+WORKDIR /var/lib/kafka/data
+VOLUME /var/lib/kafka/data
+EXPOSE 9092 9990
+HEALTHCHECK --interval=5s --timeout=5s --start-period=60s CMD ["/etc/kafka/docker/ready"]
+CMD ["/etc/kafka/docker/run"]
