@@ -48,7 +48,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.follower }} of {{ $labels.job }} is {{ $value | humanizeDuration }} behind"
-          description: acks=all waits for it while it is in the ISR. Check its disk and its network.
+          description: acks=all waits for it while it is in the ISR. Unless partitions are moving to it, check its disk and its network.
 
       - alert: ChronikIsrFlaps
         expr: changes(kafka_server_replicamanager_isrshrinks_total{job=~"chronik.*"}[15m]) > 5

@@ -109,7 +109,7 @@ def test_the_leader_tells_what_a_paused_follower_lacks(cluster):
     wait_for_series(
         leader, {lag(paused): 7, lag(other): 0, lag(other, "seconds"): 0, "chronik_partitions_in_flight": 1}
     )
-    assert scrape(leader)[lag(paused, "seconds")] > 0
+    wait_until("a lag in time", PATIENCE_S, lambda: scrape(leader)[lag(paused, "seconds")] > 0)
     paused.process.send_signal(signal.SIGCONT)
     wait_for_series(leader, {lag(paused): 0, lag(paused, "seconds"): 0, "chronik_partitions_in_flight": 0})
 

@@ -27,15 +27,20 @@ pub struct ShardGauges {
 /// What only scrapes need.
 #[derive(Debug, Default)]
 pub(super) struct ForScrapes {
-    /// Traffic of leader epochs that have ended.
-    former_traffic: BTreeMap<TopicId, Traffic>,
+    /// Traffic of leader epochs that have ended, and of consumers that read from this node as a follower.
+    unled_traffic: BTreeMap<TopicId, Traffic>,
     /// The leader's high watermark, when it was last beyond the end of the copy.
     behind: BTreeMap<TopicPartition, (LeaderEpoch, Offset)>,
 }
 
 impl ForScrapes {
+    #[cold]
+    pub(super) fn traffic_of(&mut self, topic: TopicId) -> &mut Traffic {
+        self.unled_traffic.entry(topic).or_default()
+    }
+
     pub(super) fn keep_traffic(&mut self, topic: TopicId, traffic: Traffic) {
-        let sum = self.former_traffic.entry(topic).or_default();
+        let sum = self.traffic_of(topic);
         *sum = sum.plus(traffic);
     }
 
@@ -49,7 +54,7 @@ impl ForScrapes {
     }
 
     pub(super) fn forget_deleted(&mut self, view: &ClusterView) {
-        self.former_traffic
+        self.unled_traffic
             .retain(|id, _| view.image.topic(*id).is_some());
         self.behind
             .retain(|partition, _| view.image.partition(*partition).is_some());
@@ -62,7 +67,7 @@ impl Shard {
         let Some(view) = &self.view else {
             return;
         };
-        let mut traffic = self.for_scrapes.former_traffic.clone();
+        let mut traffic = self.for_scrapes.unled_traffic.clone();
         for open in self.logs.values() {
             let Some(led) = self.partition_of(open.slot) else {
                 continue;

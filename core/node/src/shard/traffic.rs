@@ -4,7 +4,6 @@ use chronik_model::TopicPartition;
 use chronik_model::batch::BatchHeader;
 
 use super::Shard;
-use super::partition::Partition;
 use crate::messages::{FetchedPart, Noted, NotedTraffic};
 
 /// What went in and out of a partition in one leader epoch, or of a topic. Requests are counted once for each
@@ -62,24 +61,27 @@ impl Traffic {
 impl Shard {
     pub(super) fn count(&mut self, noted: &[Noted]) {
         for Noted { partition, what } in noted {
-            let Some(hosted) = self.hosted(*partition) else {
+            let Some(traffic) = self.traffic_of(*partition) else {
                 continue;
             };
             match what {
-                NotedTraffic::Refused => hosted.traffic.refused(),
-                NotedTraffic::Sent(bytes) => hosted.traffic.bytes_out += bytes,
+                NotedTraffic::Refused => traffic.refused(),
+                NotedTraffic::Sent(bytes) => traffic.bytes_out += bytes,
             }
         }
     }
 
     pub(super) fn count_read(&mut self, partition: TopicPartition, fetched: &FetchedPart) {
-        if let Some(hosted) = self.hosted(partition) {
-            hosted.traffic.read(!fetched.error.is_none());
+        if let Some(traffic) = self.traffic_of(partition) {
+            traffic.read(!fetched.error.is_none());
         }
     }
 
-    fn hosted(&mut self, partition: TopicPartition) -> Option<&mut Partition> {
-        let slot = *self.slots.get(&partition)?;
-        self.partition_mut(slot)
+    fn traffic_of(&mut self, partition: TopicPartition) -> Option<&mut Traffic> {
+        if let Some(&slot) = self.slots.get(&partition) {
+            return self.partition_mut(slot).map(|led| &mut led.traffic);
+        }
+        let is_followed = self.logs.contains_key(&partition);
+        is_followed.then(|| self.for_scrapes.traffic_of(partition.topic_id))
     }
 }

@@ -14,6 +14,8 @@ use crate::hub::lock;
 pub(crate) struct Replicas {
     pub(super) all: u64,
     pub(super) in_sync: u64,
+    /// During a move, the replicas that it adds. As in Kafka, the partition is not under-replicated for their sake.
+    pub(super) adding: Option<u64>,
     /// `min.insync.replicas`, at most `all`.
     pub(super) needed: u64,
     /// This node is the preferred leader.
@@ -29,13 +31,17 @@ impl Replicas {
         view.leads(topic, index).then(|| Self {
             all: all as u64,
             in_sync: partition.isr.len() as u64,
+            adding: partition
+                .moving
+                .is_some()
+                .then(|| partition.adding().count() as u64),
             needed: view.image.min_isr(topic, partition) as u64,
             is_preferred: partition.replicas.first() == Some(&view.node_id),
         })
     }
 
-    pub(super) const fn is_under_replicated(self) -> bool {
-        self.in_sync < self.all
+    pub(super) fn is_under_replicated(self) -> bool {
+        self.in_sync + self.adding.unwrap_or(0) < self.all
     }
 
     pub(super) const fn is_under_min_isr(self) -> bool {

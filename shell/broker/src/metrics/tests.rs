@@ -23,6 +23,7 @@ impl PartitionStats for TwoPartitions {
                 led: Some(Replicas {
                     all: 1,
                     in_sync: 1,
+                    adding: None,
                     needed: 1,
                     is_preferred: true,
                 }),
@@ -341,6 +342,18 @@ fn a_failed_disk_is_seen_by_alerts() {
             "kafka_server_replicamanager_leadercount 0",
         ],
     );
+}
+
+#[test]
+fn a_move_alone_makes_no_partition_under_replicated() {
+    let moving = |in_sync| Replicas {
+        all: 4,
+        in_sync,
+        adding: Some(1),
+        needed: 2,
+        is_preferred: true,
+    };
+    assert!(!moving(3).is_under_replicated() && moving(2).is_under_replicated());
 }
 
 struct ManyPartitions;

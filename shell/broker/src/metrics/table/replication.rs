@@ -30,6 +30,11 @@ pub(super) const FOLLOWERS: &[Family] = &[
         |s, out| out.put(&["Replica".into()], s.store.shards.max_fetch_lag),
     ),
     gauge(
+        "kafka_server_replicamanager_reassigningpartitions",
+        "Partitions that this node leads and that are being moved",
+        |s| s.led(|led| led.adding.is_some()),
+    ),
+    gauge(
         "chronik_partitions_in_flight",
         "Partitions that this node leads with records beyond the high watermark",
         |s| s.store.shards.partitions_in_flight,
