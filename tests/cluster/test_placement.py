@@ -17,6 +17,7 @@ from writer import Writer
 from clients import kafka_tools
 from clients.deadline import wait_until
 from clients.harness import server_binary
+from clients.metrics import scrape
 from clients.reading import admin
 
 pytestmark = pytest.mark.chronik_only
@@ -90,6 +91,10 @@ def test_a_throttled_drain_outlasts_ctrl_c_and_a_kill_of_all_nodes(cluster: Clus
     cluster.kill9()
     cluster.start()
     cluster.wait_for("t", "the move", lambda it: len(it.replicas) == 2 and it.leader == 1)
+    told = lambda name: sum(scrape(node)[f"kafka_server_{name}"] for node in cluster.nodes)
+    wait_until("a metric of the move", PATIENCE_S, lambda: told("replicamanager_reassigningpartitions") == 1)
+    wait_until("the lag of the copy", PATIENCE_S, lambda: told('replicafetchermanager_maxlag{clientId="Replica"}'))
+    assert told("replicamanager_underreplicatedpartitions") == 0
     began = time.monotonic()
     one.run("cluster", "drain", "1", "--throttle", "200K")
     # A busy machine can only make it longer.

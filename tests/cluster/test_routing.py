@@ -150,6 +150,8 @@ def test_a_consumer_reads_in_its_rack_and_goes_on_when_that_replica_dies(cluster
     consumer.assign([TopicPartition("t", 0, 0)])
     assert consumer.poll(PATIENCE_S).value() == b"first"
     wait_until("the follower to count it", PATIENCE_S, lambda: scrape(near)["chronik_fetched_bytes_total"])
+    by_topic = 'kafka_server_brokertopicmetrics_bytesout_total{topic="t"}'
+    wait_until("the follower to count it by topic", PATIENCE_S, lambda: scrape(near).get(by_topic))
 
     near.kill9()
     leader.run("produce", "t", "--acks", "all", records=["second"])

@@ -92,15 +92,6 @@ impl Follower {
         now.since(self.caught_up_at)
     }
 
-    /// How long it has lacked something. The time in which the partition was idle does not count.
-    pub(crate) fn behind_for(&self, now: Mono) -> Duration {
-        if self.was_level {
-            Duration::ZERO
-        } else {
-            now.since(self.caught_up_at)
-        }
-    }
-
     pub(crate) fn has(&self, wanted: Position) -> bool {
         self.position
             .is_some_and(|own| own.end >= wanted.end && own.log_start >= wanted.log_start)
