@@ -212,6 +212,16 @@ impl Scanner {
         }
     }
 
+    /// A deletion that its client has given up may still be carried out while the scan runs.
+    fn forget_deleted(&mut self) {
+        let catalog = &self.desk.catalog;
+        self.assigned.retain(|spot| catalog.is_current(spot));
+        self.unread.retain(|spot, _| catalog.is_current(spot));
+        self.fetcher
+            .lanes
+            .retain(|lane| catalog.is_current(&lane.spot));
+    }
+
     fn start_again(&mut self) {
         self.restarts += 1;
         self.begun = false;
@@ -246,6 +256,7 @@ impl Actor for Scanner {
         for news in self.desk.step(now, &input, out) {
             match news {
                 News::Reply(reply) => self.take(now, &reply, out),
+                News::Learnt if self.desk.is_cluster() => self.forget_deleted(),
                 News::Learnt | News::Lost(_) => {}
             }
         }
