@@ -34,6 +34,20 @@ def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
 
 
 @pytest.fixture
+def add_node(request: pytest.FixtureRequest, cluster: Cluster) -> Callable[[int, Node], Node]:
+    """Makes one more node of the cluster, not started. It lists itself and one other node."""
+
+    def add(node_id: int, known: Node) -> Node:
+        node = Node(known.root.with_name(str(node_id)), node_id, known.properties)
+        node.peers = {one.node_id: dict(one.addresses) for one in (known, node)}
+        cluster.nodes.append(node)
+        request.config.stash[RUNNING].append(node)
+        return node
+
+    return add
+
+
+@pytest.fixture
 def own_disk(cluster: Cluster) -> Iterator[Callable[[Node], LoopDisk]]:
     """Gives a node that has not started yet a filesystem of its own."""
     with ExitStack() as disks:

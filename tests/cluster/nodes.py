@@ -39,7 +39,7 @@ class Node(ChronikBroker):
             lines += ["[[peers]]", f"id = {node_id}", *toml_lines(addresses)]
         path = self.root / "node.toml"
         path.write_text("\n".join(lines) + "\n")
-        return [str(server_binary()), "start", "--config", str(path)]
+        return [str(server_binary()), "start", "--config", str(path), *self.extra_args]
 
     def port_of(self, kind: str) -> int:
         return int(self.addresses[kind].rpartition(":")[2])

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from clusters import Cluster
+from members import IMPATIENT
 from nodes import HOST, PATIENCE_S, Node
 from writer import Writer
 
@@ -35,6 +36,7 @@ def test_the_directory_of_another_cluster_or_node_is_refused(cluster: Cluster, n
 
     for node, reason in zip(cluster.nodes, ["belongs to cluster", "belongs to node 1, not 2"]):
         node.data_dir = foreign.data_dir
+        node.properties["cluster.id"] = "chosen"
         assert node.refused_start() == WRONG_DIRECTORY
         assert reason in node.tail(1) and "--data-dir" in node.tail(1)
 
@@ -46,25 +48,21 @@ def test_a_second_process_with_the_id_of_a_live_node_is_told_so_and_does_no_harm
     twin = Node(tmp_path, original.node_id, original.properties)
     twin.peers = original.peers
     with Writer(cluster, "t") as writer:
-        twin.spawn()
-        try:
-            cluster.controller().wait_for_line(f"node {twin.node_id}", "the same node_id")
-            twin.wait_for_line("the same node_id")
-            writer.wait_for_progress()
-            cluster.wait_healed("t")
-        finally:
-            twin.kill9()
+        assert twin.refused_start() > 0
+        assert f"node id {twin.node_id} is in use" in twin.tail(1)
+        writer.wait_for_progress()
     writer.check()
 
 
-def test_a_node_whose_file_disagrees_is_named_and_left_out(cluster: Cluster):
+def test_a_node_whose_file_disagrees_founds_nothing_and_joins_later(cluster: Cluster):
     *agreeing, odd = cluster.nodes
     odd.peers[4] = {kind: f"{HOST}:{free_port()}" for kind in odd.addresses}
     odd.spawn()
-    Cluster(agreeing).start()
+    agreeing[0].properties |= IMPATIENT
+    agreeing[0].spawn()
+    agreeing[0].wait_for_line("node 3 at", "another list of nodes")
 
-    odd.wait_for_line("belongs to cluster", "compare the [[peers]]")
-    agreeing[0].wait_for_line("node 3 belongs to cluster", "compare the [[peers]]")
+    cluster.start(IMPATIENT)
     assert_serves(agreeing)
 
 
@@ -74,7 +72,7 @@ def test_a_peer_whose_name_does_not_resolve_is_named_and_keeps_nobody_from_start
     name = "x" * 64 + ".invalid"
     for node in present:
         node.peers[3] = {kind: address.replace(HOST, name) for kind, address in absent.addresses.items()}
-    Cluster(present).start()
+    Cluster(present).start(IMPATIENT)
 
     cluster.controller().wait_for_line(f"node 3 at {name}", "correct the name in [[peers]]")
     assert_serves(present)

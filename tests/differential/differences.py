@@ -102,11 +102,11 @@ MEANT: tuple[Difference, ...] = (
         ),
     ),
     Difference(
-        "Nothing is said of controllers that join and leave, and brokers are not unregistered. A Fetch that names "
+        "Voters are not added or removed by hand, and a broker with replicas is not unregistered. A Fetch that names "
         "a replica id on a listener for clients is served as that of a consumer.",
-        "The nodes of a cluster are those of its cluster files.",
+        "The controller chooses the voters.",
         (
-            apis(57, 64, 80, 81),
+            apis(57, 80, 81),
             r"eatures\[(kraft|eligible\.leader\.replicas)\.version\]",
             r"DescribeQuorum .*(replicaDirectoryId|lastFetchTimestamp|listeners)",
             r", as a follower that is none: ",

@@ -1,11 +1,11 @@
 //! RegisterBroker: a broker process begins its life (KIP-631).
 
-use chronik_model::{BrokerEpoch, ErrorCode, Offset};
+use chronik_model::{BrokerEpoch, ErrorCode, NodeId, Offset};
 
 use crate::cause::Cause;
 use crate::controller::{Context, Outcome};
-use crate::image::BrokerImage;
-use crate::record::{BrokerRegistered, MetadataRecord};
+use crate::image::{BrokerImage, MetadataImage, PartitionImage};
+use crate::record::{BrokerRegistered, MetadataRecord, PartitionRecord};
 use crate::request::{ControllerReply, RegisterBroker, RequestError};
 
 /// `next_offset` is where the record will be, which makes it the broker's epoch.
@@ -38,10 +38,55 @@ pub(crate) fn register(
             node_id: request.node_id,
             fenced: Some(Cause::Restarted),
         });
+    let mut records = Vec::new();
+    if fenced.is_none() && context.image.members().is_some() {
+        records.extend(lead_alone(context.image, request.node_id));
+    }
+    records.extend([record].into_iter().chain(fenced));
     Outcome {
-        records: [record].into_iter().chain(fenced).collect(),
+        records,
         reply: ControllerReply::RegisterBroker(Ok(BrokerEpoch(next_offset.0))),
     }
+}
+
+/// The last node of a cluster gave up its partitions when it stopped, and a standalone server has no elections. The
+/// registration that follows starts their leader epochs.
+fn lead_alone(image: &MetadataImage, node_id: NodeId) -> impl Iterator<Item = MetadataRecord> {
+    let vacant = image
+        .partitions()
+        .filter(|(_, state)| state.leader.is_none());
+    vacant.map(move |(partition, state)| {
+        MetadataRecord::PartitionChanged(PartitionRecord {
+            topic_id: partition.topic_id,
+            partition: partition.partition,
+            state: PartitionImage {
+                partition_epoch: state.partition_epoch.next(),
+                ..PartitionImage::new(vec![node_id], state.leader_epoch)
+            },
+        })
+    })
+}
+
+/// A node becomes a member first, and then a broker. It asks again after this error.
+pub(crate) fn check_member(
+    image: &MetadataImage,
+    request: &RegisterBroker,
+) -> Result<(), RequestError> {
+    let is_admitted = image.members().is_none_or(|members| {
+        let member = members.get(request.node_id);
+        member.is_some_and(|it| it.is_broker() && it.directory == request.directory)
+    });
+    if is_admitted {
+        return Ok(());
+    }
+    let message = format!(
+        "node {} is no member with this data directory",
+        request.node_id.0
+    );
+    Err(RequestError::new(
+        ErrorCode::DuplicateBrokerRegistration,
+        message,
+    ))
 }
 
 fn check(context: &Context<'_>, request: &RegisterBroker) -> Result<(), RequestError> {

@@ -7,6 +7,7 @@ use std::fmt;
 use bytes::Bytes;
 use chronik_model::NodeId;
 
+use crate::members::Member;
 use crate::peer_message::PeerMessage;
 
 /// A replicated log as a state machine. After any call, take [`Consensus::ready`] until it is
@@ -35,7 +36,7 @@ pub trait Consensus: fmt::Debug + Send {
     /// Time passes. Only needed while [`Consensus::needs_ticks`].
     fn tick(&mut self);
 
-    /// Whether elections and heartbeats need [`Consensus::tick`]: not with a single voter.
+    /// Whether elections and heartbeats need [`Consensus::tick`]: not on a standalone server.
     fn needs_ticks(&self) -> bool;
 
     /// What is to be written, sent and applied now.
@@ -59,6 +60,29 @@ pub trait Consensus: fmt::Debug + Send {
 
     /// Index of the last entry, committed or not; 0 when there is none.
     fn last_index(&self) -> u64;
+
+    /// Names the voters, by id, for as long as the log has no list of members.
+    fn found(&mut self, founders: Vec<Member>);
+
+    /// The newest list of members in the log, or else the founders.
+    fn seats(&self) -> &[Member];
+
+    /// Whether the log has a list of members.
+    fn has_members(&self) -> bool;
+
+    /// How far a member is, if this node leads.
+    fn position(&self, node_id: NodeId) -> Option<LogPosition>;
+}
+
+/// How far a member has copied the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogPosition {
+    /// The member.
+    pub node_id: NodeId,
+    /// Index of the last entry that it has confirmed to this leader; 0 for none.
+    pub end: u64,
+    /// How long this leader has had no answer from it, in steps of a tick.
+    pub silent_ms: u64,
 }
 
 /// One entry of the log. On disk and on the wire it is framed by us, never as raft's protobuf.

@@ -5,6 +5,7 @@
 //! ```
 
 mod cluster;
+mod membership;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,10 +22,14 @@ use crate::delta::MetadataDelta;
 use crate::failover::Failover;
 use crate::heartbeat::Heartbeat;
 use crate::image::{MIN_INSYNC_REPLICAS, MetadataImage};
+use crate::members::Member;
+use crate::members::unregister::unregister;
 use crate::moves::growth::Factors;
 use crate::moves::requests::{elect_leaders, reassign};
 use crate::raft_consensus::RaftConsensus;
-use crate::record::{ConfigSet, ConfigTarget, MetadataRecord, decode_batch, encode_batch};
+use crate::record::{
+    ConfigSet, ConfigTarget, MetadataRecord, decode_batch, encode_batch, members_of_entry,
+};
 use crate::replay::ReplayError;
 use crate::request::{ConfigValidator, ControllerReply, ControllerRequest, ControllerSettings};
 use crate::snapshot::{decode_with_delta, encode_snapshot};
@@ -68,6 +73,8 @@ struct Active {
     waiting: VecDeque<Waiting>,
     /// `None` for a broker that is alone.
     failover: Option<Failover>,
+    /// Nodes that introduced themselves while a change of the members was under way.
+    applicants: BTreeMap<NodeId, Member>,
 }
 
 #[derive(Debug)]
@@ -142,10 +149,24 @@ impl Controller {
                 .iter()
                 .any(|record| matches!(record, MetadataRecord::BrokerChanged { .. }));
         }
+        let newest = recovered
+            .entries
+            .iter()
+            .rev()
+            .find_map(|it| members_of_entry(&it.data));
+        if let Some(members) = newest.as_ref().or_else(|| image.members()) {
+            is_member = members.nodes.iter().any(|it| it.node_id != config.node_id);
+        }
         if is_member && config.voters.len() == 1 {
             return Err(OpenError::NotAlone);
         }
-        let consensus = RaftConsensus::new(config.node_id, &config.voters, recovered, config.seed)?;
+        let consensus = RaftConsensus::open(
+            config.node_id,
+            &config.voters,
+            config.directory,
+            recovered,
+            config.seed,
+        )?;
         let mut controller = Self {
             config,
             consensus: Box::new(consensus),
@@ -184,6 +205,8 @@ impl Controller {
                 let successors: Vec<NodeId> = self.successors().collect();
                 self.consensus.hand_over(&successors);
             }
+            ControllerInput::Found(founders) => self.found(founders),
+            ControllerInput::Introduced(node) => self.introduce(node),
             ControllerInput::Peer(message) => self.consensus.step(message),
             ControllerInput::Tick => self.consensus.tick(),
         }
@@ -193,6 +216,7 @@ impl Controller {
         self.supervise(out);
         self.run(out);
         self.release_replies(out);
+        self.steer(out);
         self.snapshot_if_due(now.mono, out);
     }
 
@@ -211,7 +235,7 @@ impl Controller {
         waits.then(|| since.plus_ms(interval_ms))
     }
 
-    /// Whether [`ControllerInput::Tick`] is needed: not with a single voter.
+    /// Whether [`ControllerInput::Tick`] is needed: not on a standalone server.
     #[must_use]
     pub fn needs_ticks(&self) -> bool {
         self.consensus.needs_ticks()
@@ -253,7 +277,18 @@ impl Controller {
         request: ControllerRequest,
         out: &mut Vec<ControllerOutput>,
     ) {
-        if self.active.is_some() {
+        if request == ControllerRequest::DescribeQuorum {
+            // It waits for nothing: a quorum that can not commit is described too.
+            let (reply, offset) = (
+                ControllerReply::DescribeQuorum(self.log_ends()),
+                Offset::ZERO,
+            );
+            out.push(ControllerOutput::Reply {
+                ticket,
+                reply,
+                offset,
+            });
+        } else if self.active.is_some() {
             self.decide(ticket, &request, out);
         } else if self.consensus.leading_term().is_none() {
             self.reply_not_controller(ticket, out);
@@ -509,10 +544,12 @@ impl Controller {
             failover: failover.map(|settings| {
                 Failover::new(self.now, settings, Factors::new(&self.config.settings))
             }),
+            applicants: BTreeMap::new(),
         });
+        let mut records = Vec::from_iter(self.first_members());
         if self.image.cluster_id().is_none() {
             let cluster_id = self.config.cluster_id.clone();
-            let mut records = vec![MetadataRecord::ClusterCreated { cluster_id }];
+            records.push(MetadataRecord::ClusterCreated { cluster_id });
             records.extend(failover.map(|settings| {
                 MetadataRecord::ConfigSet(ConfigSet {
                     target: ConfigTarget::Broker(None),
@@ -520,6 +557,8 @@ impl Controller {
                     value: Some(settings.min_insync_replicas.to_string()),
                 })
             }));
+        }
+        if !records.is_empty() {
             self.propose(encode_batch(&records), &records, out);
         }
         // The predecessor may have fenced a broker, and died before it had changed all partitions.
@@ -615,6 +654,8 @@ fn handle(
         ControllerRequest::RegisterBroker(request) => {
             brokers::register(context, request, next_offset)
         }
+        ControllerRequest::UnregisterBroker(node_id) => unregister(context.image, *node_id),
+        ControllerRequest::DescribeQuorum => unreachable!("consensus answers it"),
         ControllerRequest::CreateTopics(request) => {
             topics_create::create_topics(context, rng, request)
         }
@@ -629,7 +670,7 @@ fn handle(
     }
 }
 
-fn load(
+pub(crate) fn load(
     snapshot: &ConsensusSnapshot,
     delta: &mut MetadataDelta,
 ) -> Result<MetadataImage, OpenError> {
@@ -644,7 +685,7 @@ fn load(
     Ok(image)
 }
 
-fn replay(
+pub(crate) fn replay(
     image: &mut MetadataImage,
     entry: &Entry,
     delta: &mut MetadataDelta,

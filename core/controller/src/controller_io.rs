@@ -10,7 +10,9 @@ use crate::consensus::{ConsensusSnapshot, Entry, HardState, RecoveryError};
 use crate::delta::MetadataDelta;
 use crate::heartbeat::Heartbeat;
 use crate::image::MetadataImage;
+use crate::members::Member;
 use crate::peer_message::PeerMessage;
+use crate::record::DirectoryId;
 use crate::request::{ConfigValidator, ControllerReply, ControllerRequest, ControllerSettings};
 use crate::snapshot::SnapshotError;
 
@@ -19,8 +21,10 @@ use crate::snapshot::SnapshotError;
 pub struct ControllerConfig {
     /// This node.
     pub node_id: NodeId,
-    /// All voters, this node among them.
+    /// Voters that never change: a standalone server itself. A node of a cluster has none, as its log names them.
     pub voters: Vec<NodeId>,
+    /// The data directory of a node of a cluster.
+    pub directory: Option<DirectoryId>,
     /// The id that the cluster gets when its log is empty.
     pub cluster_id: String,
     /// Decides placement, topic ids and election timeouts.
@@ -91,6 +95,10 @@ pub enum ControllerInput {
     Back(NodeId),
     /// Another voter is to lead, if this one does.
     HandOver,
+    /// These nodes, by id, elect the first leader. With none, this node waits for a leader of others.
+    Found(Vec<Member>),
+    /// A node of this cluster has introduced itself. Only the active controller acts on it.
+    Introduced(Member),
     /// A voter's message.
     Peer(PeerMessage),
     /// Time passes, at a constant rate. Only while
@@ -169,7 +177,7 @@ pub enum OpenError {
     },
     /// Alone, a member of a cluster would write metadata that contradicts the cluster's.
     #[error(
-        "the data directory belongs to a node of a cluster: start it with its cluster file (start --config)"
+        "the data directory belongs to a node of a cluster: start it with its cluster file (start --config). It starts alone once all other nodes are removed (cluster remove); if they are lost for good, see `cluster recover --help`"
     )]
     NotAlone,
     /// An entry of the log.

@@ -15,7 +15,7 @@ pub struct MetadataDelta {
     pub reset: bool,
     /// Brokers that registered, again or for the first time.
     pub brokers_registered: BTreeSet<NodeId>,
-    /// Brokers that were fenced or unfenced.
+    /// Brokers that were fenced, unfenced or unregistered.
     pub brokers_changed: BTreeSet<NodeId>,
     /// New topics.
     pub topics_created: BTreeSet<TopicId>,

@@ -292,7 +292,7 @@ impl Failover {
     /// [`Failover::supervise`] has to follow.
     pub(crate) fn process_started(&mut self, image: &MetadataImage, request: &RegisterBroker) {
         let is_successor = image.broker(request.node_id).is_some_and(|former| {
-            former.incarnation != request.incarnation && former.directory == request.directory
+            former.incarnation != request.incarnation && former.had_directory(request.directory)
         });
         if is_successor {
             self.sessions.end(request.node_id, Cause::Restarted);
@@ -324,7 +324,7 @@ impl Failover {
                 message,
             ));
         }
-        let is_wiped = former.directory != request.directory && !mutant!(WipedDiskStaysEligible);
+        let is_wiped = !former.had_directory(request.directory) && !mutant!(WipedDiskStaysEligible);
         let has_crashed = request.stopped_epoch != Some(former.epoch);
         let mut draft = Draft::on(image);
         for (partition, state) in image

@@ -10,6 +10,7 @@ use chronik_model::{
 use imbl::OrdMap;
 
 use crate::cause::Cause;
+use crate::members::Members;
 use crate::moves::Move;
 use crate::record::{DirectoryId, Endpoint, IncarnationId};
 
@@ -26,6 +27,7 @@ pub struct MetadataImage {
     pub(crate) offset: Offset,
     pub(crate) term: u64,
     pub(crate) cluster_id: Option<Arc<str>>,
+    pub(crate) members: Option<Arc<Members>>,
     pub(crate) brokers: OrdMap<NodeId, Arc<BrokerImage>>,
     pub(crate) topics: OrdMap<TopicId, Arc<TopicImage>>,
     /// Ids only: a topic's record would otherwise be shared and copied by each of its changes.
@@ -60,6 +62,11 @@ pub struct BrokerImage {
 }
 
 impl BrokerImage {
+    /// Whether it registered with this directory. A standalone server names none, and has the metadata in its own.
+    pub(crate) fn had_directory(&self, directory: Option<DirectoryId>) -> bool {
+        self.directory.is_none() || self.directory == directory
+    }
+
     /// Whether the broker serves, as far as the controller knows.
     #[must_use]
     pub const fn is_live(&self) -> bool {
@@ -165,6 +172,7 @@ impl Default for MetadataImage {
             offset: Offset::ZERO,
             term: 0,
             cluster_id: None,
+            members: None,
             brokers: OrdMap::new(),
             topics: OrdMap::new(),
             topic_ids: OrdMap::new(),
@@ -194,6 +202,12 @@ impl MetadataImage {
     #[must_use]
     pub fn cluster_id(&self) -> Option<&str> {
         self.cluster_id.as_deref()
+    }
+
+    /// The nodes of the cluster; `None` for a server that has always been alone.
+    #[must_use]
+    pub fn members(&self) -> Option<&Members> {
+        self.members.as_deref()
     }
 
     /// A registered broker.

@@ -18,6 +18,7 @@ mod delta;
 mod failover;
 mod heartbeat;
 mod image;
+mod members;
 mod moves;
 mod peer_message;
 mod placement;
@@ -40,8 +41,8 @@ mod tests;
 pub use cause::Cause;
 pub use codec::DecodeError;
 pub use consensus::{
-    Consensus, ConsensusSnapshot, Entry, HardState, NotLeader, Proposal, Ready, Recovered,
-    RecoveryError,
+    Consensus, ConsensusSnapshot, Entry, HardState, LogPosition, NotLeader, Proposal, Ready,
+    Recovered, RecoveryError,
 };
 pub use controller::Controller;
 pub use controller_io::{
@@ -53,6 +54,9 @@ pub use heartbeat::{BrokerWish, Heartbeat, LogEnd, PartitionNews, PartitionRepor
 pub use image::{
     BrokerImage, ConfigMap, MetadataImage, PartitionEpoch, PartitionImage, TopicImage,
 };
+pub use members::founding::{Heritage, Losses};
+pub use members::hello::{Hello, Standing};
+pub use members::{MAX_MEMBERS, Member, Members, PeerAddress, Roles};
 pub use moves::Move;
 pub use moves::requests::{ElectLeaders, Reassign};
 pub use peer_message::PeerMessage;
@@ -70,5 +74,6 @@ pub use request::{
 };
 pub use snapshot::{
     METADATA_SNAPSHOT_FORMAT_VERSION, SnapshotError, decode_snapshot, encode_snapshot,
+    members_of_snapshot,
 };
 pub use topics_create::{MAX_PARTITIONS_PER_REQUEST, MAX_PARTITIONS_PER_TOPIC};

@@ -36,12 +36,19 @@ impl PeerMessage {
         self.inner.msg_type == MessageType::MsgSnapshot
     }
 
-    /// Whether only an elected leader sends such a message. All other messages count towards a majority, or ask for one.
-    #[must_use]
-    pub const fn is_from_leader(&self) -> bool {
+    /// Whether it names this node as its sender.
+    pub(crate) fn is_of(&self, node_id: NodeId) -> bool {
+        crate::raft_consensus::node_id(self.inner.from) == Some(node_id)
+    }
+
+    /// Whether it may count towards a majority.
+    pub(crate) const fn is_answer(&self) -> bool {
         matches!(
             self.inner.msg_type,
-            MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot
+            MessageType::MsgAppendResponse
+                | MessageType::MsgHeartbeatResponse
+                | MessageType::MsgRequestVoteResponse
+                | MessageType::MsgRequestPreVoteResponse
         )
     }
 

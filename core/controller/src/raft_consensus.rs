@@ -1,6 +1,7 @@
 //! [`Consensus`] by the `raft` crate.
 
 mod amnesia;
+mod seats;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -12,15 +13,18 @@ use raft::eraftpb::{self, MessageType};
 use raft::{INVALID_ID, ProgressState, RawNode, SnapshotStatus, StateRole};
 
 use crate::consensus::{
-    Consensus, ConsensusSnapshot, Entry, HardState, NotLeader, Proposal, Ready, Recovered,
-    RecoveryError,
+    Consensus, ConsensusSnapshot, Entry, HardState, LogPosition, NotLeader, Proposal, Ready,
+    Recovered, RecoveryError,
 };
+use crate::members::Member;
 use crate::peer_message::PeerMessage;
 use crate::raft_storage::{RaftStorage, empty_snapshot};
+use crate::record::DirectoryId;
 use amnesia::Amnesia;
+use seats::{Seats, address_snapshot};
 
-/// A voter of a Raft group. With itself as the only voter it leads from the start and never needs
-/// the time; with others it uses pre-votes and checks its quorum.
+/// A node of a Raft group. A standalone server leads from the start and never needs the time. A node of a cluster uses
+/// pre-votes and checks its quorum.
 pub struct RaftConsensus {
     node: RawNode<RaftStorage>,
     /// Draws election timeouts, so that the seed decides elections too.
@@ -32,6 +36,13 @@ pub struct RaftConsensus {
     /// Ticks since a snapshot left, by its receiver.
     snapshot_ticks: BTreeMap<u64, usize>,
     amnesia: Amnesia,
+    /// Who this node is in lists of members; `None` where the voters are fixed.
+    own: Option<(NodeId, DirectoryId)>,
+    seats: Seats,
+    /// While this node leads: ticks since the last answer of each member.
+    silent_ticks: BTreeMap<u64, u64>,
+    /// The latest term, and the sequence that makes it durable.
+    term_written: (u64, u64),
     /// The hard state, while what is on disk or on its way there is older. A commit index alone is
     /// not worth a write, and goes along with the next.
     unwritten: Option<HardState>,
@@ -44,7 +55,7 @@ pub struct RaftConsensus {
 }
 
 impl RaftConsensus {
-    /// Continues from what an earlier life left on disk, or begins with nothing.
+    /// Continues from what an earlier life left on disk, or begins with nothing. The voters never change.
     ///
     /// # Errors
     /// [`RecoveryError`] when the log contradicts itself or its hard state.
@@ -52,6 +63,17 @@ impl RaftConsensus {
         node_id: NodeId,
         voters: &[NodeId],
         recovered: Recovered,
+        seed: u64,
+    ) -> Result<Self, RecoveryError> {
+        Self::open(node_id, voters, None, recovered, seed)
+    }
+
+    /// With a `directory` the node follows the lists of members in its log, and `voters` is empty.
+    pub(crate) fn open(
+        node_id: NodeId,
+        voters: &[NodeId],
+        directory: Option<DirectoryId>,
+        mut recovered: Recovered,
         seed: u64,
     ) -> Result<Self, RecoveryError> {
         let config = raft::Config {
@@ -72,11 +94,30 @@ impl RaftConsensus {
             .copied()
             .map(raft_id)
             .collect::<Result<Vec<_>, _>>()?;
-        let alone = voters == [config.id];
-        let storage = recover(node_id, voters, recovered)?;
+        let mut seats = Seats::default();
+        if let Some(snapshot) = &recovered.snapshot {
+            seats.install(snapshot);
+        }
+        if voters != [config.id] || seats.has_list() {
+            finish_interrupted_write(node_id, &mut recovered);
+        }
+        for entry in recovered
+            .entries
+            .iter()
+            .filter(|it| it.index > config.applied)
+        {
+            seats.append(entry.index, &entry.data);
+        }
+        let alone =
+            voters == [config.id] || matches!(seats.nodes(), [only] if only.directory == directory);
+        let storage = recover(voters, alone, recovered)?;
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let node = RawNode::new(&config, storage, &logger).map_err(refused)?;
         let mut consensus = Self {
+            own: directory.map(|directory| (node_id, directory)),
+            seats,
+            silent_ticks: BTreeMap::new(),
+            term_written: (node.raft.term, 0),
             node,
             rng: Rng::new(seed),
             election_ticks: ELECTION_TICKS,
@@ -88,7 +129,8 @@ impl RaftConsensus {
             durable: 0,
             held: VecDeque::new(),
         };
-        if alone {
+        consensus.follow_seats();
+        if consensus.is_only_voter() && consensus.may_campaign() {
             consensus.node.campaign().map_err(refused)?;
         }
         Ok(consensus)
@@ -96,6 +138,37 @@ impl RaftConsensus {
 
     fn alone(&self) -> bool {
         self.node.store().voters == [self.node.raft.id]
+    }
+
+    fn is_only_voter(&self) -> bool {
+        self.node.raft.prs().is_singleton() && self.node.raft.promotable()
+    }
+
+    fn has_vote(&self) -> bool {
+        self.own
+            .is_none_or(|(node_id, directory)| self.seats.votes(node_id, directory))
+    }
+
+    /// An only voter wins at once, and the library insists that a new leader's log is durable.
+    fn may_campaign(&self) -> bool {
+        let is_writing = self.node.raft.raft_log.persisted < self.last_index();
+        self.has_vote()
+            && self.amnesia.may_lead(self.last_index())
+            && !(is_writing && self.is_only_voter())
+    }
+
+    fn follow_seats(&mut self) {
+        if self.own.is_some() {
+            for fresh in self.seats.tell(&mut self.node) {
+                self.silent_ticks.remove(&fresh);
+            }
+        }
+    }
+
+    /// All other nodes that the library knows.
+    fn peers(&self) -> Vec<u64> {
+        let ids = self.node.raft.prs().iter().map(|(id, _)| *id);
+        ids.filter(|id| *id != self.node.raft.id).collect()
     }
 
     /// Two voters that ask each other for pre-votes at once would split the vote. With equal logs the lower id goes on.
@@ -111,7 +184,7 @@ impl RaftConsensus {
 
     /// The library sends a voter nothing until it is told what came of the snapshot, which the network may have lost.
     fn expire_snapshots(&mut self) {
-        for voter in self.node.store().voters.clone() {
+        for voter in self.peers() {
             let progress = self.node.raft.prs().get(voter);
             let waits = progress.is_some_and(|it| it.state == ProgressState::Snapshot);
             let ticks = self.snapshot_ticks.entry(voter).or_default();
@@ -133,22 +206,35 @@ impl RaftConsensus {
             out.sequence = Some(self.written);
             out.hard_state = self.unwritten.take();
         }
+        if self.term_written.0 != self.node.raft.term {
+            self.term_written = (self.node.raft.term, self.written);
+            self.silent_ticks.clear();
+        }
         if !taken.snapshot().is_empty() {
             let snapshot = ConsensusSnapshot {
                 index: taken.snapshot().get_metadata().index,
                 term: taken.snapshot().get_metadata().term,
                 bytes: taken.snapshot().data.clone(),
             };
+            self.seats.install(&snapshot);
             self.node.mut_store().install(snapshot.clone());
             // A campaign reads the log from here. `advance_apply_to` would refuse an index that is not durable yet.
             self.node.raft.raft_log.applied = snapshot.index;
             out.snapshot = Some(snapshot);
         }
         self.node.mut_store().append(taken.entries());
+        for entry in taken.entries() {
+            self.seats.append(entry.index, &entry.data);
+        }
         out.entries
             .extend(taken.take_entries().into_iter().map(entry));
-        out.messages.extend(outgoing(taken.take_messages()));
-        let promises: Vec<_> = outgoing(taken.take_persisted_messages()).collect();
+        let mut promises: Vec<_> = outgoing(taken.take_persisted_messages()).collect();
+        if self.term_written.1 <= self.durable {
+            out.messages.extend(outgoing(taken.take_messages()));
+        } else {
+            // An only voter leads before its term is durable. After a crash it would send other entries in the same term.
+            promises.extend(outgoing(taken.take_messages()));
+        }
         if self.written <= self.durable {
             out.messages.extend(promises);
         } else if !promises.is_empty() {
@@ -161,6 +247,7 @@ impl RaftConsensus {
         if let Some(index) = applied {
             self.node.advance_apply_to(index);
         }
+        self.follow_seats();
     }
 
     fn release_held(&mut self, out: &mut Ready) {
@@ -190,13 +277,27 @@ impl Consensus for RaftConsensus {
         })
     }
 
-    fn step(&mut self, PeerMessage { inner, .. }: PeerMessage) {
-        let is_of_peer =
-            inner.from != self.node.raft.id && self.node.store().voters.contains(&inner.from);
+    fn step(&mut self, message: PeerMessage) {
+        let (is_answer, is_snapshot) = (message.is_answer(), message.is_snapshot());
+        let (mut inner, own) = (message.inner, self.node.raft.id);
+        let is_of_peer = inner.from != own
+            && (self.own.is_some() || self.node.store().voters.contains(&inner.from));
+        let is_void = if inner.msg_type == MessageType::MsgAppendResponse {
+            !inner.reject && inner.term == self.term() && inner.index > self.last_index()
+        } else {
+            inner.msg_type == MessageType::MsgTimeoutNow && !self.may_campaign()
+        };
         // The library takes a message without a term for one of its own.
-        if is_of_peer && inner.term > 0 && !self.outranks(&inner) {
-            self.amnesia.step(&mut self.node, inner);
+        if !is_of_peer || is_void || inner.term == 0 || self.outranks(&inner) {
+            return;
         }
+        if is_answer {
+            self.silent_ticks.remove(&inner.from);
+        }
+        if is_snapshot && self.own.is_some() {
+            address_snapshot(&mut inner, own);
+        }
+        self.amnesia.step(&mut self.node, inner);
     }
 
     fn forget_leader(&mut self) {
@@ -212,7 +313,7 @@ impl Consensus for RaftConsensus {
 
     fn campaign(&mut self) -> bool {
         let is_open = self.orphaned_term == Some(self.node.raft.term) && self.leader().is_none();
-        is_open && self.amnesia.may_lead(self.last_index()) && self.node.campaign().is_ok()
+        is_open && self.may_campaign() && self.node.campaign().is_ok()
     }
 
     fn hand_over(&mut self, successors: &[NodeId]) {
@@ -237,11 +338,19 @@ impl Consensus for RaftConsensus {
         self.node
             .raft
             .set_randomized_election_timeout(self.election_ticks);
-        if self.amnesia.may_lead(self.last_index()) {
+        if self.node.raft.state == StateRole::Leader {
+            for peer in self.peers() {
+                *self.silent_ticks.entry(peer).or_default() += 1;
+            }
+            self.node.tick();
+        } else if self.may_campaign() {
             self.node.tick();
         } else {
             // The leader's lease still runs out.
             self.node.raft.election_elapsed += 1;
+            if elapsed >= self.election_ticks {
+                self.node.raft.leader_id = INVALID_ID;
+            }
         }
         self.expire_snapshots();
     }
@@ -273,6 +382,7 @@ impl Consensus for RaftConsensus {
             // There is no peer to send it to.
             snapshot.bytes = Bytes::new();
         }
+        self.seats.compact(snapshot.index);
         self.node.mut_store().compact(snapshot);
     }
 
@@ -291,6 +401,40 @@ impl Consensus for RaftConsensus {
 
     fn last_index(&self) -> u64 {
         self.node.raft.raft_log.last_index()
+    }
+
+    fn found(&mut self, founders: Vec<Member>) {
+        self.seats.found(founders);
+        if !self.has_vote() && self.node.raft.state != StateRole::Follower {
+            let term = self.term();
+            self.node.raft.become_follower(term, INVALID_ID);
+        }
+        self.follow_seats();
+    }
+
+    fn seats(&self) -> &[Member] {
+        if self.own.is_some() {
+            self.seats.nodes()
+        } else {
+            &[]
+        }
+    }
+
+    fn has_members(&self) -> bool {
+        self.seats.has_list()
+    }
+
+    fn position(&self, node_id: NodeId) -> Option<LogPosition> {
+        let id = raft_id(node_id).ok()?;
+        let progress = self.node.raft.prs().get(id)?;
+        (self.node.raft.state == StateRole::Leader).then(|| LogPosition {
+            node_id,
+            end: progress.matched,
+            silent_ms: self
+                .silent_ticks
+                .get(&id)
+                .map_or(0, |ticks| ticks * TICK_MS),
+        })
     }
 }
 
@@ -325,19 +469,16 @@ fn finish_interrupted_write(node_id: NodeId, recovered: &mut Recovered) {
 
 /// Checks what the library would panic about, and what it would not notice.
 fn recover(
-    node_id: NodeId,
     voters: Vec<u64>,
-    mut recovered: Recovered,
+    alone: bool,
+    recovered: Recovered,
 ) -> Result<RaftStorage, RecoveryError> {
-    if voters.len() > 1 {
-        finish_interrupted_write(node_id, &mut recovered);
-    }
     let snapshot = recovered.snapshot.unwrap_or(empty_snapshot());
     let stored = match recovered.hard_state {
         Some(stored) => stored,
         // The entries of a lone voter show all that it ever promised. One of several voters does not guess: it may have
         // voted in a later term.
-        None if voters.len() == 1 => HardState {
+        None if alone => HardState {
             term: (recovered.entries.back()).map_or(snapshot.term, |last| last.term),
             ..HardState::default()
         },
@@ -435,6 +576,8 @@ fn refused(error: raft::Error) -> RecoveryError {
     RecoveryError::Refused(error.to_string())
 }
 
+/// How far apart the node sends ticks.
+const TICK_MS: u64 = 100;
 /// Ticks without a leader before an election, at least; at most twice as many.
 const ELECTION_TICKS: usize = 10;
 const HEARTBEAT_TICKS: usize = 2;

@@ -17,6 +17,7 @@ use chronik_model::{
 use crate::cause::Cause;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::image::{PartitionEpoch, PartitionImage};
+use crate::members::Members;
 use crate::moves::Move;
 
 /// One change of cluster metadata. The records of one log entry are applied together or not at all.
@@ -60,6 +61,13 @@ pub enum MetadataRecord {
         node_id: NodeId,
         /// Why it is fenced, if it is.
         fenced: Option<Cause>,
+    },
+    /// The whole new list of members. It is the first record of its entry or snapshot, where consensus looks for it.
+    Members(Members),
+    /// A broker without replicas is gone for good.
+    BrokerUnregistered {
+        /// The broker.
+        node_id: NodeId,
     },
     /// In snapshots: the highest leader epoch that a deleted topic had.
     EpochRetired(LeaderEpoch),
@@ -162,6 +170,17 @@ pub fn decode_batch(bytes: &[u8]) -> Result<Vec<MetadataRecord>, DecodeError> {
     }
 }
 
+/// The list of members in an entry, if it has one.
+pub(crate) fn members_of_entry(bytes: &[u8]) -> Option<Members> {
+    leading_members(bytes.strip_prefix(&[BATCH_FORMAT])?)
+}
+
+/// The first of these records, if it is a list of members. Damage is reported when the records are replayed.
+pub(crate) fn leading_members(records: &[u8]) -> Option<Members> {
+    let mut reader = Reader::new(records.strip_prefix(&[MEMBERS, VERSION])?);
+    Members::decode(&mut Reader::new(reader.framed().ok()?)).ok()
+}
+
 /// All records up to the end of `reader`.
 pub(crate) fn decode_records(mut reader: Reader<'_>) -> Result<Vec<MetadataRecord>, DecodeError> {
     let mut records = Vec::new();
@@ -212,6 +231,8 @@ const fn newest_version(kind: u8) -> Option<u8> {
         CLUSTER_CREATED
         | TOPIC_CREATED
         | TOPIC_DELETED
+        | MEMBERS
+        | BROKER_UNREGISTERED
         | CONFIG_SET
         | PRODUCER_IDS_RESERVED
         | BROKER_CHANGED
@@ -228,6 +249,8 @@ const fn kind_of(record: &MetadataRecord) -> u8 {
         MetadataRecord::TopicCreated { .. } => TOPIC_CREATED,
         MetadataRecord::PartitionCreated(_) => PARTITION_CREATED,
         MetadataRecord::TopicDeleted { .. } => TOPIC_DELETED,
+        MetadataRecord::Members(_) => MEMBERS,
+        MetadataRecord::BrokerUnregistered { .. } => BROKER_UNREGISTERED,
         MetadataRecord::ConfigSet(config) => match config.target {
             ConfigTarget::Topic(_) | ConfigTarget::Broker(_) => CONFIG_SET,
             ConfigTarget::Group(_) => GROUP_CONFIG_SET,
@@ -243,6 +266,8 @@ fn encode_body(record: &MetadataRecord, out: &mut Writer) {
     match record {
         MetadataRecord::ClusterCreated { cluster_id } => out.string(cluster_id),
         MetadataRecord::BrokerRegistered(broker) => encode_broker(broker, out),
+        MetadataRecord::Members(members) => members.encode(out),
+        MetadataRecord::BrokerUnregistered { node_id } => out.i32(node_id.0),
         MetadataRecord::TopicCreated { topic_id, name } => {
             out.raw(&topic_id.0);
             out.string(name.as_str());
@@ -359,6 +384,10 @@ fn decode_body(
             cluster_id: body.string()?.into(),
         },
         BROKER_REGISTERED => MetadataRecord::BrokerRegistered(decode_broker(version, body)?),
+        MEMBERS => MetadataRecord::Members(Members::decode(body)?),
+        BROKER_UNREGISTERED => MetadataRecord::BrokerUnregistered {
+            node_id: NodeId(body.i32()?),
+        },
         TOPIC_CREATED => MetadataRecord::TopicCreated {
             topic_id: body.topic_id()?,
             name: TopicName::new(body.string()?).or(Err(DecodeError::Invalid("topic name")))?,
@@ -489,6 +518,8 @@ const CONFIG_SET: u8 = 6;
 const PRODUCER_IDS_RESERVED: u8 = 7;
 const PARTITION_CHANGED: u8 = 8;
 const BROKER_CHANGED: u8 = 9;
+const MEMBERS: u8 = 10;
+const BROKER_UNREGISTERED: u8 = 11;
 const GROUP_CONFIG_SET: u8 = IGNORABLE | 1;
 const EPOCH_RETIRED: u8 = IGNORABLE | 2;
 

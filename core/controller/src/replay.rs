@@ -69,6 +69,13 @@ impl MetadataImage {
                 self.register_broker(offset, broker, delta);
                 Ok(())
             }
+            MetadataRecord::Members(members) => {
+                self.members = Some(Arc::new(members.clone()));
+                Ok(())
+            }
+            MetadataRecord::BrokerUnregistered { node_id } => {
+                self.unregister_broker(*node_id, delta)
+            }
             MetadataRecord::TopicCreated { topic_id, name } => {
                 self.create_topic(*topic_id, name, delta)
             }
@@ -121,6 +128,22 @@ impl MetadataImage {
         if broker.broker_epoch.is_none() {
             self.start_leader_epochs(broker.node_id, delta);
         }
+    }
+
+    /// A later node with this id begins without the overrides of this one.
+    fn unregister_broker(
+        &mut self,
+        node_id: NodeId,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), ReplayError> {
+        self.brokers
+            .remove(&node_id)
+            .ok_or(ReplayError::NoBroker(node_id))?;
+        delta.brokers_changed.insert(node_id);
+        if self.broker_configs.remove(&Some(node_id)).is_some() {
+            delta.broker_configs_changed.insert(Some(node_id));
+        }
+        Ok(())
     }
 
     /// A new leader epoch in all that `leader` leads. Looks at every partition, which only

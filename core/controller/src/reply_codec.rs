@@ -11,11 +11,12 @@ use bytes::Bytes;
 use chronik_model::{BrokerEpoch, ErrorCode, NodeId, ProducerId};
 
 use crate::codec::{DecodeError, Reader, Writer};
+use crate::consensus::LogPosition;
 use crate::request::{ControllerReply, CreatedTopic, DeletedTopic, ProducerIdBlock, RequestError};
 use crate::request_codec::{
     ALLOCATE_PRODUCER_IDS, ALTER_CONFIGS, CREATE_PARTITIONS, CREATE_TOPICS, DELETE_TOPICS,
-    REGISTER_BROKER, REQUEST_FORMAT, check_format, decode_resource, decode_topic_ref,
-    encode_resource, encode_topic_ref,
+    DESCRIBE_QUORUM, REGISTER_BROKER, REQUEST_FORMAT, UNREGISTER_BROKER, check_format,
+    decode_resource, decode_topic_ref, encode_resource, encode_topic_ref,
 };
 
 impl ControllerReply {
@@ -29,6 +30,12 @@ impl ControllerReply {
             Self::RegisterBroker(result) => {
                 encode_result(result, &mut out, |epoch, out| out.i64(epoch.0));
             }
+            Self::UnregisterBroker(result) => encode_result(result, &mut out, |(), _| ()),
+            Self::DescribeQuorum(positions) => out.list(positions, |position, out| {
+                out.i32(position.node_id.0);
+                out.u64(position.end);
+                out.u64(position.silent_ms);
+            }),
             Self::CreateTopics(results) => out.list(results, |(name, result), out| {
                 out.string(name);
                 encode_result(result, out, encode_created);
@@ -76,6 +83,8 @@ impl ControllerReply {
 const fn kind_of(reply: &ControllerReply) -> u8 {
     match reply {
         ControllerReply::RegisterBroker(_) => REGISTER_BROKER,
+        ControllerReply::UnregisterBroker(_) => UNREGISTER_BROKER,
+        ControllerReply::DescribeQuorum(_) => DESCRIBE_QUORUM,
         ControllerReply::CreateTopics(_) => CREATE_TOPICS,
         ControllerReply::DeleteTopics(_) => DELETE_TOPICS,
         ControllerReply::CreatePartitions(_) => CREATE_PARTITIONS,
@@ -93,6 +102,14 @@ fn decode_reply(reader: &mut Reader<'_>) -> Result<ControllerReply, DecodeError>
         REGISTER_BROKER => {
             ControllerReply::RegisterBroker(decode_result(reader, |it| it.i64().map(BrokerEpoch))?)
         }
+        UNREGISTER_BROKER => ControllerReply::UnregisterBroker(decode_result(reader, |_| Ok(()))?),
+        DESCRIBE_QUORUM => ControllerReply::DescribeQuorum(reader.list(|it| {
+            Ok(LogPosition {
+                node_id: NodeId(it.i32()?),
+                end: it.u64()?,
+                silent_ms: it.u64()?,
+            })
+        })?),
         CREATE_TOPICS => ControllerReply::CreateTopics(
             reader.list(|it| Ok((it.string()?.into(), decode_result(it, decode_created)?)))?,
         ),

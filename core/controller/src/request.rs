@@ -4,6 +4,7 @@ use std::fmt;
 
 use chronik_model::{BrokerEpoch, ErrorCode, NodeId, PartitionIndex, ProducerId, TopicId};
 
+use crate::consensus::LogPosition;
 use crate::failover::FailoverSettings;
 use crate::image::ConfigMap;
 use crate::moves::requests::{ElectLeaders, Reassign};
@@ -14,6 +15,10 @@ use crate::record::{DirectoryId, Endpoint, IncarnationId};
 pub enum ControllerRequest {
     /// A broker process begins its life (KIP-631).
     RegisterBroker(RegisterBroker),
+    /// A node leaves its cluster for good.
+    UnregisterBroker(NodeId),
+    /// DescribeQuorum.
+    DescribeQuorum,
     /// CreateTopics.
     CreateTopics(CreateTopics),
     /// DeleteTopics.
@@ -35,6 +40,10 @@ pub enum ControllerRequest {
 pub enum ControllerReply {
     /// The epoch of this life of the broker.
     RegisterBroker(Result<BrokerEpoch, RequestError>),
+    /// The broker is gone. Its vote goes a moment later.
+    UnregisterBroker(Result<(), RequestError>),
+    /// How far each member has copied the metadata log.
+    DescribeQuorum(Vec<LogPosition>),
     /// One result per name, in the order in which the request first names it.
     CreateTopics(Vec<(String, Result<CreatedTopic, RequestError>)>),
     /// One result per topic, in the order in which the request first names it.

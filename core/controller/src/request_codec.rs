@@ -32,6 +32,11 @@ impl ControllerRequest {
                 out.u8(REGISTER_BROKER);
                 encode_register_broker(request, &mut out);
             }
+            Self::UnregisterBroker(node_id) => {
+                out.u8(UNREGISTER_BROKER);
+                out.i32(node_id.0);
+            }
+            Self::DescribeQuorum => out.u8(DESCRIBE_QUORUM),
             Self::CreateTopics(request) => {
                 out.u8(CREATE_TOPICS);
                 out.list(&request.topics, encode_new_topic);
@@ -93,6 +98,8 @@ pub(crate) fn check_format(reader: &mut Reader<'_>) -> Result<(), DecodeError> {
 fn decode_request(reader: &mut Reader<'_>) -> Result<ControllerRequest, DecodeError> {
     Ok(match reader.u8()? {
         REGISTER_BROKER => ControllerRequest::RegisterBroker(decode_register_broker(reader)?),
+        UNREGISTER_BROKER => ControllerRequest::UnregisterBroker(NodeId(reader.i32()?)),
+        DESCRIBE_QUORUM => ControllerRequest::DescribeQuorum,
         CREATE_TOPICS => ControllerRequest::CreateTopics(CreateTopics {
             topics: reader.list(decode_new_topic)?,
             validate_only: reader.bool("validate only")?,
@@ -298,6 +305,8 @@ pub(crate) const ALTER_CONFIGS: u8 = 5;
 pub(crate) const ALLOCATE_PRODUCER_IDS: u8 = 6;
 const REASSIGN: u8 = 15;
 const ELECT_LEADERS: u8 = 16;
+pub(crate) const UNREGISTER_BROKER: u8 = 10;
+pub(crate) const DESCRIBE_QUORUM: u8 = 11;
 
 const TOPIC_BY_NAME: u8 = 0;
 const TOPIC_BY_ID: u8 = 1;

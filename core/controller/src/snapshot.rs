@@ -8,9 +8,10 @@ use chronik_model::{NodeId, Offset, PartitionIndex, ProducerId};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::delta::MetadataDelta;
 use crate::image::{BrokerImage, ConfigMap, MetadataImage, TopicImage};
+use crate::members::Members;
 use crate::record::{
     BrokerRegistered, ConfigSet, ConfigTarget, MetadataRecord, PartitionRecord, decode_records,
-    encode_record,
+    encode_record, leading_members,
 };
 use crate::replay::ReplayError;
 
@@ -58,6 +59,12 @@ pub fn decode_snapshot(bytes: &[u8]) -> Result<MetadataImage, SnapshotError> {
     decode_with_delta(bytes, &mut MetadataDelta::default())
 }
 
+/// The list of members in a snapshot, if it has one. Nothing else is read or checked.
+#[must_use]
+pub fn members_of_snapshot(bytes: &[u8]) -> Option<Members> {
+    leading_members(bytes.get(HEADER_BYTES..)?)
+}
+
 /// Also tells what is new compared to an empty image.
 pub(crate) fn decode_with_delta(
     bytes: &[u8],
@@ -81,6 +88,9 @@ pub(crate) fn decode_with_delta(
 
 /// The image as records, in an order in which they can be replayed.
 fn write_records(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
+    if let Some(members) = image.members() {
+        write(MetadataRecord::Members(members.clone()));
+    }
     if let Some(cluster_id) = image.cluster_id() {
         write(MetadataRecord::ClusterCreated {
             cluster_id: cluster_id.into(),
@@ -151,5 +161,7 @@ fn write_configs(
 }
 
 const MAGIC: &[u8] = b"CKMS";
+/// Magic, version, checksum, index and term.
+const HEADER_BYTES: usize = MAGIC.len() + 1 + 4 + 8 + 8;
 /// Snapshots do not say who reserved producer ids.
 const NO_NODE: NodeId = NodeId(-1);

@@ -68,6 +68,7 @@ mod offset_for_leader_epoch;
 mod partitions;
 pub(crate) mod support;
 mod sync_group;
+mod unregister_broker;
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -275,6 +276,7 @@ pub(crate) const TABLE: &[Row] = &[
     row(ApiKey::DescribeQuorum, 0, 2, &[Clients], describe_quorum::handle, &[Describe.on(Cluster)]),
     row(ApiKey::DescribeCluster, 0, 2, &[Clients], describe_cluster::handle, &[Describe.on(Cluster)]),
     row(ApiKey::DescribeProducers, 0, 0, &[Clients], describe_producers::handle, &[Read.on(Topic)]),
+    row(ApiKey::UnregisterBroker, 0, 0, &[Clients], unregister_broker::handle, &[Alter.on(Cluster)]),
     row(ApiKey::DescribeTransactions, 0, 0, &[Clients], describe_transactions::handle,
         &[Describe.on(TransactionalId), Describe.on(Topic)]),
     row(ApiKey::ListTransactions, 0, 2, &[Clients], list_transactions::handle, &[Describe.on(TransactionalId)]),

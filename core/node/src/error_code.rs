@@ -92,6 +92,8 @@ pub(crate) fn of_undecided(reply: &ControllerReply) -> Option<RequestError> {
         | ControllerReply::CreatePartitions(_)
         | ControllerReply::Partitions(_)
         | ControllerReply::AlterConfigs(_)
+        | ControllerReply::UnregisterBroker(_)
+        | ControllerReply::DescribeQuorum(_)
         | ControllerReply::AllocateProducerIds(_) => None,
     }
 }

@@ -11,6 +11,8 @@ pub mod api;
 mod config_validator;
 mod directory;
 mod error_code;
+mod formation;
+mod founding;
 mod frontend;
 mod loggers;
 mod messages;
@@ -24,14 +26,17 @@ mod view;
 mod wiring;
 
 pub use chronik_controller::{
-    Cause, ControllerConfig, Endpoint, IncarnationId, MetadataDelta, MetadataImage, PartitionImage,
-    Recovered as RecoveredMetadata, RegisterBroker, SnapshotPolicy,
+    Cause, ControllerConfig, Endpoint, IncarnationId, Losses, MAX_MEMBERS, MetadataDelta,
+    MetadataImage, PartitionImage, PeerAddress, Recovered as RecoveredMetadata, RegisterBroker,
+    Roles, SnapshotPolicy,
 };
 pub use chronik_coordinator::{CommittedOffset, GroupStatus};
 pub use chronik_protocol::ApiKey;
 pub use chronik_protocol::frame::{FrameError, FrameLimits, FrameReader};
 pub use config_validator::{RegistryValidator, controller_settings, snapshot_policy};
 pub use directory::{Clients, Directory, DirectoryInput};
+pub use formation::{ClusterStart, FORMATION_TIMEOUT, Listed};
+pub use founding::Rescue;
 pub use frontend::{
     BROKER_LISTENER, CloseReason, Frontend, FrontendConfig, FrontendInput, FrontendOutput, Notice,
     Observation, TunnelId, TunnelOrder, tunnel_listener,
@@ -43,10 +48,8 @@ pub use messages::{
     ProduceRun, Produced, SessionChange, ShardId, ShardReply, ShardRequest, Ticket, VolumeBytes,
 };
 pub use metadata_snapshot::{MetadataTrim, SnapshotId, Snapshots};
-pub use peers::{
-    LinkId, Peer, PeerAddress, PeerTicket, Peers, PeersConfig, PeersInput, PeersOutput,
-};
-pub use quorum::{Quorum, QuorumInput, SnapshotWritten};
+pub use peers::{LinkId, Peer, PeerTicket, Peers, PeersConfig, PeersInput, PeersOutput, Roster};
+pub use quorum::{Greeting, Quorum, QuorumInput, SnapshotWritten};
 pub use shard::{
     Ahead, GroupCursor, PartitionStatus, Shard, ShardConfig, ShardGauges, ShardInput, ShardOutputs,
     Traffic, TrimAnswer,

@@ -3,7 +3,7 @@
 //!
 //! Entry `index` (from 1) stands at offset `index - 1`; its term is the batch's leader epoch.
 
-use chronik_controller::{Entry, HardState, Recovered as RecoveredMetadata};
+use chronik_controller::{Entry, HardState, Recovered as RecoveredMetadata, members_of_snapshot};
 use chronik_model::batch::{BatchBuilder, BatchSpec, BatchView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::{LeaderEpoch, NodeId, Offset};
@@ -98,7 +98,11 @@ pub fn load(
         ..Default::default()
     };
     let taken = snapshot_index(&recovered);
-    if end.0.unsigned_abs() < taken && is_alone {
+    let was_member = recovered
+        .snapshot
+        .as_ref()
+        .is_some_and(|it| members_of_snapshot(&it.bytes).is_some());
+    if end.0.unsigned_abs() < taken && is_alone && !was_member {
         let detail = format!(
             "the log ends at offset {end}, before its snapshot of {taken} entries: restore the directory from a copy"
         );

@@ -37,7 +37,7 @@ impl SnapshotId {
         format!("{:020}-{:010}{SUFFIX}", self.index, self.term)
     }
 
-    fn path(self) -> String {
+    pub(crate) fn path(self) -> String {
         format!("{METADATA_DIRECTORY}/{}", self.file_name())
     }
 

@@ -5,47 +5,29 @@
 //! again.
 
 mod envelope;
+mod greetings;
+mod roster;
 mod watch;
 
-use std::collections::{BTreeMap, VecDeque};
-use std::fmt;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use chronik_controller::{ControllerReply, ControllerRequest, DirectoryId, Heartbeat, PeerMessage};
+use chronik_controller::{
+    ControllerReply, ControllerRequest, DirectoryId, Heartbeat, Hello, PeerAddress, PeerMessage,
+    Standing,
+};
 use chronik_model::{Mono, NodeId, Now, Offset};
 
 use crate::messages::ShardId;
-use crate::quorum::QuorumInput;
+use crate::quorum::{Greeting, QuorumInput};
 use crate::shard::ShardInput;
 use crate::wiring::Message;
-use envelope::{Envelope, Kind, encode_answer, encode_pong, envelope, read_answer, read_envelope};
+use envelope::{
+    Envelope, Kind, encode_answer, encode_hello, encode_pong, envelope, read_answer, read_envelope,
+};
+use greetings::Greetings;
+pub use roster::{Peer, Roster};
 use watch::Watch;
-
-/// Another node, as the configuration lists it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Peer {
-    /// Its id.
-    pub node_id: NodeId,
-    /// Where it serves brokers.
-    pub brokers: PeerAddress,
-    /// Where it serves the quorum.
-    pub quorum: PeerAddress,
-}
-
-/// A host by name or address, and a port.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PeerAddress {
-    /// Resolved again before every attempt to connect.
-    pub host: String,
-    /// TCP port.
-    pub port: u16,
-}
-
-impl fmt::Display for PeerAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.host, self.port)
-    }
-}
 
 /// A connection between brokers. None has the id of an earlier one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -69,6 +51,17 @@ pub(crate) enum Lane {
     Replication(ShardId),
 }
 
+impl Lane {
+    /// Where a node serves this lane; `None` if it does not, or is unknown.
+    fn address(self, peers: &[Peer], node_id: NodeId) -> Option<&PeerAddress> {
+        let peer = peers.iter().find(|peer| peer.node_id == node_id)?;
+        match self {
+            Self::Votes | Self::Snapshots | Self::Controller => Some(&peer.quorum),
+            Self::Replication(_) => peer.brokers.as_ref(),
+        }
+    }
+}
+
 /// Where the answer to another broker's request goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PeerTicket {
@@ -82,6 +75,12 @@ pub struct PeerTicket {
 pub enum PeersInput {
     /// Keep a connection to every node from now on, and tell the quorum which nodes are gone.
     Watch,
+    /// The cluster or its nodes have changed.
+    Roster(Roster),
+    /// Introduce this node at these addresses; [`Greeting::Answered`] follows for each.
+    Greet(BTreeSet<PeerAddress>, Box<Hello>),
+    /// The answer to [`Greeting::Asked`].
+    GreetBack(PeerTicket, Box<Hello>),
     /// A heartbeat for the controller on this node.
     Heartbeat(NodeId, Heartbeat),
     /// A message for another voter.
@@ -138,10 +137,12 @@ pub enum PeersOutput {
 pub struct PeersConfig {
     /// This node.
     pub node_id: NodeId,
-    /// Its data directory. Voters do not listen to a node that comes with another one than it registered with.
+    /// Its data directory. Voters do not listen to a node that comes with another one than it is bound to.
     pub directory: DirectoryId,
     /// Its cluster. Messages of voters of another one are refused.
     pub cluster_id: String,
+    /// Whether the node has a cluster yet.
+    pub standing: Standing,
     /// All other nodes.
     pub peers: Vec<Peer>,
 }
@@ -152,6 +153,8 @@ pub struct Peers {
     config: PeersConfig,
     links: BTreeMap<(NodeId, Lane), Link>,
     watches: BTreeMap<NodeId, Watch>,
+    is_watching: bool,
+    greetings: Greetings,
     opened: u64,
 }
 
@@ -182,11 +185,13 @@ impl Peers {
             config,
             links: BTreeMap::new(),
             watches: BTreeMap::new(),
+            is_watching: false,
+            greetings: Greetings::new(),
             opened: 0,
         }
     }
 
-    /// What this machine was made with.
+    /// Who this node is, and its last roster.
     #[must_use]
     pub const fn config(&self) -> &PeersConfig {
         &self.config
@@ -197,18 +202,26 @@ impl Peers {
     pub fn deadline(&self) -> Option<Mono> {
         let oldest = self.links.values().filter_map(|link| link.waiting.front());
         let watches = self.watches.values().filter_map(Watch::deadline);
-        oldest.map(|waiting| waiting.deadline).chain(watches).min()
+        oldest
+            .map(|waiting| waiting.deadline)
+            .chain(watches)
+            .chain(self.greetings.deadline())
+            .min()
     }
 
     /// Takes one input; what is to be done goes to `out`.
     pub fn step(&mut self, now: Now, input: PeersInput, out: &mut Vec<PeersOutput>) {
         match input {
-            PeersInput::Watch => {
-                assert!(self.watches.is_empty(), "the quorum opens once");
-                let peers = self.config.peers.iter();
-                self.watches = peers
-                    .map(|peer| (peer.node_id, Watch::new(now.mono)))
-                    .collect();
+            PeersInput::Watch => self.watch_all(now.mono),
+            PeersInput::Roster(roster) => self.follow(now, roster, out),
+            PeersInput::Greet(addresses, hello) => {
+                let frame = envelope(&self.config, Kind::Hello, (ANYBODY, 0), &hello.encode());
+                self.greetings
+                    .greet(now.mono, addresses, &frame, &mut self.opened, out);
+            }
+            PeersInput::GreetBack(ticket, hello) => {
+                let answer = encode_hello(ticket.correlation_id, &hello);
+                out.push(PeersOutput::Send(ticket.link, answer));
             }
             PeersInput::Vote(message) => {
                 let lane = if message.is_snapshot() {
@@ -324,18 +337,14 @@ impl Peers {
         }
     }
 
-    /// The connection for a lane, which is opened if there is none. `None` for a node that nobody listed.
+    /// The connection for a lane, which is opened if there is none. `None` for a node that is not on the roster.
     fn link(&mut self, key: (NodeId, Lane), out: &mut Vec<PeersOutput>) -> Option<&mut Link> {
         let (to, lane) = key;
         assert_ne!(to, self.config.node_id, "a node does not connect to itself");
-        let peer = self.config.peers.iter().find(|peer| peer.node_id == to)?;
+        let address = lane.address(&self.config.peers, to)?;
         let link = self.links.entry(key).or_insert_with(|| {
             self.opened += 1;
             let id = LinkId::Opened(self.opened);
-            let address = match lane {
-                Lane::Votes | Lane::Snapshots | Lane::Controller => &peer.quorum,
-                Lane::Replication(_) => &peer.brokers,
-            };
             out.push(PeersOutput::Connect(id, address.clone()));
             Link {
                 id,
@@ -354,6 +363,7 @@ impl Peers {
     }
 
     fn is_open(&mut self, id: LinkId, out: &mut Vec<PeersOutput>) {
+        self.greetings.is_open(id, out);
         // It may have been given up meanwhile.
         let key = self.key_of(id);
         if let Some(link) = key.and_then(|key| self.links.get_mut(&key)) {
@@ -369,6 +379,7 @@ impl Peers {
     }
 
     fn lost(&mut self, now: Now, id: LinkId, is_refused: bool, out: &mut Vec<PeersOutput>) {
+        self.greetings.lost(id, out);
         for (node_id, watch) in &mut self.watches {
             let outbound = self.links.get(&(*node_id, Lane::Votes));
             if watch.relies_on(id, outbound.map(|link| link.id)) {
@@ -403,6 +414,7 @@ impl Peers {
     fn frame(&mut self, now: Now, id: LinkId, frame: &Bytes, out: &mut Vec<PeersOutput>) {
         let taken = match id {
             LinkId::Accepted(_) => self.asked(now, id, frame, out),
+            LinkId::Opened(_) if self.greetings.has(id) => self.greetings.answered(id, frame, out),
             LinkId::Opened(_) => self.answered(now, id, frame, out),
         };
         if let Err(reason) = taken {
@@ -418,33 +430,22 @@ impl Peers {
         frame: &Bytes,
         out: &mut Vec<PeersOutput>,
     ) -> Result<(), String> {
+        let envelope = read_envelope(frame)?;
+        if envelope.kind != Kind::Hello {
+            self.check_sender(&envelope)?;
+        }
         let Envelope {
             kind,
             correlation_id,
-            cluster_id,
             from,
             directory,
-            to,
             content,
-        } = read_envelope(frame)?;
-        let own = &self.config;
-        if cluster_id != own.cluster_id {
-            return Err(format!(
-                "node {from} belongs to cluster {cluster_id}, and this node to {}: compare the [[peers]] of both cluster files",
-                own.cluster_id
-            ));
-        }
-        if to != own.node_id.0 || from == to {
-            return Err(format!(
-                "node {from} took this node for node {to}, which is node {}: compare the [[peers]] of both cluster files",
-                own.node_id.0
-            ));
-        }
-        if !own.peers.iter().any(|peer| peer.node_id.0 == from) {
-            return Err(format!(
-                "node {from} is not listed here: compare the [[peers]] of both cluster files"
-            ));
-        }
+            ..
+        } = envelope;
+        let ticket = PeerTicket {
+            link,
+            correlation_id,
+        };
         let from = NodeId(from);
         let input = match kind {
             Kind::Ping => {
@@ -454,21 +455,17 @@ impl Peers {
                 out.push(PeersOutput::Send(link, encode_pong(correlation_id)));
                 return Ok(());
             }
+            Kind::Hello => Hello::decode(&content)
+                .map(|hello| QuorumInput::Greeting(Box::new(Greeting::Asked(ticket, hello)))),
+            Kind::Raft if self.config.standing == Standing::Undecided => return Ok(()),
             Kind::Raft => PeerMessage::decode(&content).map(|message| QuorumInput::Peer {
                 from,
                 directory,
                 message,
             }),
             Kind::Heartbeat => Heartbeat::decode(&content).map(QuorumInput::Heartbeat),
-            Kind::Request => ControllerRequest::decode(&content).map(|request| {
-                QuorumInput::Asked(
-                    PeerTicket {
-                        link,
-                        correlation_id,
-                    },
-                    request,
-                )
-            }),
+            Kind::Request => ControllerRequest::decode(&content)
+                .map(|request| QuorumInput::Asked(ticket, request)),
         };
         let input = input.map_err(|error| {
             format!(
@@ -509,6 +506,9 @@ impl Peers {
 
     /// A broker that does not answer in time may never do so: its connection goes, and with it all that waits.
     fn give_up(&mut self, now: Now, out: &mut Vec<PeersOutput>) {
+        for id in self.greetings.late(now.mono) {
+            self.close(now, id, "it does not answer".to_owned(), out);
+        }
         let is_late = |link: &Link| {
             let oldest = link.waiting.front();
             oldest.is_some_and(|waiting| waiting.deadline <= now.mono)
@@ -562,6 +562,8 @@ fn answer(
     }))
 }
 
+/// The receiver of a greeting.
+const ANYBODY: NodeId = NodeId(-1);
 /// As long as a session by default, so that a slow answer fences no broker sooner than silence does.
 const PING_TIMEOUT_MS: i64 = 3_000;
 /// No request waits this long at a broker that is well: a Fetch waits for half a second.

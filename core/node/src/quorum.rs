@@ -3,8 +3,11 @@
 
 mod events;
 mod member;
+mod membership;
 mod publications;
 mod relay;
+#[cfg(test)]
+mod search;
 mod session;
 
 use std::collections::BTreeMap;
@@ -18,6 +21,7 @@ use chronik_controller::{
 use chronik_model::{ErrorCode, Mono, NodeId, Now, Offset, mutant};
 
 use crate::directory::DirectoryInput;
+use crate::formation::Formation;
 use crate::frontend::FrontendInput;
 use crate::messages::{Asker, ShardId};
 use crate::metadata_log::{Loaded, MetadataWrite};
@@ -27,6 +31,7 @@ use crate::shard::ShardInput;
 use crate::view::{ClusterView, ViewBuilder};
 use crate::wiring::{Message, Order};
 use member::Member;
+pub use membership::Greeting;
 use publications::Publications;
 use relay::Held;
 
@@ -60,6 +65,8 @@ pub enum QuorumInput {
     /// The controller on another node answers the question with this number; or its answer is lost, and nobody knows what
     /// came of the request.
     Answered(u64, Option<(ControllerReply, Offset)>),
+    /// A node introduces itself.
+    Greeting(Box<Greeting>),
     /// Another broker's heartbeat.
     Heartbeat(Heartbeat),
     /// A node is gone, or back.
@@ -125,16 +132,15 @@ impl Quorum {
     ///
     /// # Errors
     /// What is on disk is damaged or of a later version.
-    pub fn open(
+    pub(crate) fn open(
         config: ControllerConfig,
         loaded: Loaded,
-        registration: RegisterBroker,
-        (mut views, shard_count): (ViewBuilder, u16),
+        (registration, formation): (RegisterBroker, Option<Formation>),
+        (views, shard_count): (ViewBuilder, u16),
         now: Now,
         out: &mut Vec<Message>,
     ) -> Result<Self, OpenError> {
         let node_id = config.node_id;
-        views.voters = config.voters.as_slice().into();
         let mut outputs = Vec::new();
         let controller = Controller::open(config, loaded.recovered, &mut outputs)?;
         let mut quorum = Self {
@@ -155,9 +161,10 @@ impl Quorum {
             registered: None,
             offline: false,
         };
-        if quorum.controller.needs_ticks() {
-            quorum.member = Some(Member::new(now.mono));
+        if let Some(formation) = formation {
+            quorum.member = Some(Member::new(now.mono, formation));
             out.push(Message::Peers(PeersInput::Watch));
+            quorum.review_membership(now, out);
         }
         quorum.register(now, out);
         quorum.emit(out);
@@ -207,6 +214,7 @@ impl Quorum {
                 directory,
                 message,
             } => self.hear_voter(now, (from, directory), message, out),
+            QuorumInput::Greeting(greeting) => self.greeting(now, *greeting, out),
             QuorumInput::Heartbeat(heartbeat) => {
                 self.tell(now, ControllerInput::Heartbeat(heartbeat))
             }
@@ -293,7 +301,11 @@ impl Quorum {
             self.registered
                 .take_if(|offset| *offset <= view.image.offset());
         }
-        if self.registered.is_none() && !asks {
+        let is_broker = self
+            .member
+            .as_ref()
+            .is_none_or(|it| it.membership.hello().node.is_broker());
+        if self.registered.is_none() && !asks && is_broker {
             let request = ControllerRequest::RegisterBroker(self.registration.clone());
             self.ask(now, Asker::Quorum, request, out);
         }
@@ -433,6 +445,7 @@ fn refuse(input: QuorumInput, out: &mut Vec<Message>) {
         QuorumInput::Request { asker, .. } => asker,
         QuorumInput::Asked(ticket, _) => Asker::Node(ticket),
         QuorumInput::Peer { .. }
+        | QuorumInput::Greeting(_)
         | QuorumInput::Heartbeat(_)
         | QuorumInput::Presence { .. }
         | QuorumInput::Reports(_)

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_controller::{
-    ControllerConfig, ControllerSettings, DirectoryId, IncarnationId, OpenError, RegisterBroker,
-    SnapshotPolicy,
+    ControllerConfig, ControllerSettings, DirectoryId, Heritage, IncarnationId, Member, OpenError,
+    RegisterBroker, SnapshotPolicy, Standing,
 };
 use chronik_model::rng::Rng;
 use chronik_model::{BrokerEpoch, LogId, Now};
-use chronik_storage::checkpoint::Checkpoint;
+use chronik_storage::checkpoint::{Checkpoint, Vote};
 use chronik_storage::disk::{Disk, DiskError};
 use chronik_storage::journal::{JournalStart, ReplayError, Ring};
 use chronik_storage::log::PartitionLog;
@@ -21,9 +21,11 @@ use crate::config_validator::{
     RegistryValidator, controller_settings, failover_settings, snapshot_policy,
 };
 use crate::directory::Directory;
+use crate::formation::{ClusterStart, Formation};
+use crate::founding::begin_generation;
 use crate::messages::ShardId;
 use crate::metadata_log;
-use crate::peers::{Peer, Peers, PeersConfig};
+use crate::peers::{Peers, PeersConfig};
 use crate::quorum::Quorum;
 use crate::shard::{Shard, ShardConfig};
 use crate::view::{Identity, ViewBuilder};
@@ -55,8 +57,8 @@ pub struct Start {
     pub max_request_bytes: usize,
     /// When the metadata is written down as a whole; `None` for what the settings say.
     pub snapshots: Option<SnapshotPolicy>,
-    /// The other nodes of the cluster. All of them vote.
-    pub peers: Vec<Peer>,
+    /// `None` for a standalone server.
+    pub cluster: Option<ClusterStart>,
 }
 
 /// Why a broker does not start.
@@ -107,7 +109,7 @@ impl Start {
     /// # Errors
     /// What is on the disk is damaged, or a later version wrote it.
     pub fn run(mut self, disk: &mut dyn Disk, now: Now) -> Result<Started, StartError> {
-        let has_peers = !self.peers.is_empty();
+        let has_peers = self.cluster.is_some();
         for (key, value) in CLUSTER_DEFAULTS.into_iter().filter(|_| has_peers) {
             self.settings
                 .entry(key.to_owned())
@@ -121,7 +123,7 @@ impl Start {
         let (checkpoint, mut report) = (recovered.checkpoint, recovered.report);
         let mut logs = recovered.logs.iter();
         let log = logs.find(|log| log.log_id == LogId::METADATA);
-        let metadata = metadata_log::load(disk, log, checkpoint.vote, self.peers.is_empty())?;
+        let metadata = self.metadata(disk, log, checkpoint.vote)?;
         report.warnings.extend(metadata.warnings.iter().cloned());
         let mut messages = Vec::new();
         let shards = self.shards(recovered.logs, &checkpoint);
@@ -132,7 +134,8 @@ impl Start {
             node_id: self.identity.node_id,
             directory: DirectoryId(self.meta.directory_id),
             cluster_id: self.identity.cluster_id.clone(),
-            peers: self.peers.clone(),
+            standing: Standing::Undecided,
+            peers: Vec::new(),
         });
         let quorum = self.quorum(metadata, report.stopped_epoch, now, &mut messages)?;
         Ok(Started {
@@ -145,6 +148,42 @@ impl Start {
             messages,
             report,
         })
+    }
+
+    /// This node as it introduces itself, if it is one of a cluster.
+    fn member(&self) -> Option<Member> {
+        let cluster = self.cluster.as_ref()?;
+        Some(Member {
+            directory: Some(DirectoryId(self.meta.directory_id)),
+            brokers: cluster.brokers.clone(),
+            rack: self.identity.rack.clone(),
+            roles: cluster.roles,
+            ..Member::unseen(self.identity.node_id, cluster.quorum.clone())
+        })
+    }
+
+    /// Reads the metadata. A node of a cluster takes the cluster's id from it. That of a standalone server begins a cluster.
+    fn metadata(
+        &mut self,
+        disk: &mut dyn Disk,
+        log: Option<&PartitionLog>,
+        vote: Vote,
+    ) -> Result<metadata_log::Loaded, StartError> {
+        let metadata = metadata_log::load(disk, log, vote, self.cluster.is_none())?;
+        let Some(own) = self.member() else {
+            return Ok(metadata);
+        };
+        let heritage = Heritage::of(&metadata.recovered)?;
+        if let Some(cluster_id) = heritage.cluster_id() {
+            cluster_id.clone_into(&mut self.identity.cluster_id);
+        }
+        let in_sync = failover_settings(&self.settings).min_insync_replicas;
+        let Some(snapshot) = heritage.first_of_cluster(&own, seed(self.incarnation), in_sync)
+        else {
+            return Ok(metadata);
+        };
+        begin_generation(disk, &snapshot)?;
+        Ok(metadata_log::load(disk, log, vote, false)?)
     }
 
     fn shards(&self, recovered: Vec<PartitionLog>, checkpoint: &Checkpoint) -> Vec<Shard> {
@@ -171,13 +210,15 @@ impl Start {
         (0..).zip(logs).map(shard).collect()
     }
 
-    fn quorum(
+    pub(crate) fn quorum(
         self,
         metadata: metadata_log::Loaded,
         stopped_epoch: Option<BrokerEpoch>,
         now: Now,
         out: &mut Vec<Message>,
     ) -> Result<Quorum, OpenError> {
+        let own = self.member();
+        let directory = own.as_ref().and_then(|own| own.directory);
         let Identity {
             node_id,
             cluster_id,
@@ -186,21 +227,21 @@ impl Start {
             nodes: _,
         } = self.identity;
         let snapshots = self.snapshots;
-        let others = self.peers.iter().map(|peer| peer.node_id);
-        let mut voters: Vec<_> = others.chain([node_id]).collect();
-        voters.sort_unstable();
-        assert!(
-            voters.is_sorted_by(|a, b| a < b),
-            "the configuration lists each node once"
-        );
+        let formation = self
+            .cluster
+            .zip(own)
+            .map(|(start, own)| Formation::new(now.mono, start, own, cluster_id.clone()));
         let controller = ControllerConfig {
             node_id,
-            voters,
+            voters: Vec::from_iter(formation.is_none().then_some(node_id)),
+            directory,
             cluster_id: cluster_id.clone(),
             seed: seed(self.incarnation),
             settings: ControllerSettings {
                 max_entry_bytes: most_entry_bytes(&self.meta),
-                failover: (!self.peers.is_empty()).then(|| failover_settings(&self.settings)),
+                failover: formation
+                    .is_some()
+                    .then(|| failover_settings(&self.settings)),
                 ..controller_settings(&self.settings)
             },
             validator: Box::new(RegistryValidator::new(
@@ -210,8 +251,6 @@ impl Start {
             snapshots: snapshots.unwrap_or_else(|| snapshot_policy(&self.settings)),
         };
         let incarnation = IncarnationId(self.incarnation);
-        let directory = DirectoryId(self.meta.directory_id);
-        let directory = (!self.peers.is_empty()).then_some(directory);
         let registration = RegisterBroker {
             node_id,
             cluster_id,
@@ -223,7 +262,14 @@ impl Start {
         };
         let views = ViewBuilder::new(node_id, incarnation, Arc::new(self.settings));
         let views = (views, self.shard_count);
-        Quorum::open(controller, metadata, registration, views, now, out)
+        Quorum::open(
+            controller,
+            metadata,
+            (registration, formation),
+            views,
+            now,
+            out,
+        )
     }
 }
 

@@ -20,7 +20,7 @@ pub struct Identity {
     pub listeners: Vec<Endpoint>,
     /// `broker.rack`.
     pub rack: Option<String>,
-    /// Nodes of the cluster, this one included, as the configuration lists them.
+    /// 1 for a standalone server, and more for a node of a cluster. [`ClusterView::nodes`] has the number of now.
     pub nodes: usize,
 }
 
@@ -68,6 +68,14 @@ impl ClusterView {
     pub fn topic_config(&self, topic_id: TopicId) -> &TopicConfig {
         let known = self.topics.get(&topic_id);
         known.map_or(&*DEFAULT_SETTINGS, Arc::as_ref)
+    }
+
+    /// How many brokers the cluster has, those included that it was founded with and that have not come yet.
+    #[must_use]
+    pub fn nodes(&self, identity: &Identity) -> usize {
+        self.image.members().map_or(identity.nodes, |members| {
+            members.nodes.iter().filter(|it| it.is_broker()).count()
+        })
     }
 
     /// Broker settings by source.
@@ -148,6 +156,9 @@ impl ViewBuilder {
     pub fn build(&mut self, image: Arc<MetadataImage>, delta: &MetadataDelta) -> Arc<ClusterView> {
         if delta.topics_changed() {
             self.topics_version = image.offset().0;
+        }
+        if let Some(members) = image.members() {
+            self.voters = members.voters().map(|it| it.node_id).collect();
         }
         let own = image.broker(self.node_id);
         let is_current = own.is_some_and(|broker| broker.incarnation == self.incarnation);

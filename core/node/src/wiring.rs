@@ -46,8 +46,10 @@ pub enum Message {
 pub enum Order {
     /// The broker is registered, and its metadata published: clients may come.
     Serve,
-    /// Metadata contradicts itself: the process must stop, for this reason.
+    /// Metadata contradicts itself, or the cluster refuses this node: the process must stop, for this reason.
     Halt(String),
+    /// The node was removed from its cluster: write this line to the log, and stop as if the operator had asked.
+    Retire(String),
     /// Write a line to the operator's log.
     Tell(Severity, String),
     /// Write a checkpoint; [`DirectoryInput::Written`] follows.

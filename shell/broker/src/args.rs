@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use chronik_cli::{ClientCommand, GlobalArgs};
 use clap::error::ErrorKind;
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::config::{Advertise, NotBuilt};
 use crate::dev::DevFlags;
@@ -80,6 +80,9 @@ pub(crate) struct ServerFlags {
     /// Level of logs: error, warn, info, debug or trace, or target=level pairs [default: info].
     #[arg(long, value_name = "LEVEL", value_parser = crate::logging::parse_level)]
     pub(crate) log_level: Option<String>,
+    /// Begin a new cluster without waiting for the other listed nodes, unless one that answers has a cluster.
+    #[arg(long)]
+    pub(crate) found: bool,
 }
 
 impl ServerFlags {
@@ -94,6 +97,7 @@ impl ServerFlags {
             node_id: self.node_id.or(earlier.node_id),
             advertise: self.advertise.or(earlier.advertise),
             log_level: self.log_level.or(earlier.log_level),
+            found: self.found || earlier.found,
         }
     }
 
@@ -120,6 +124,8 @@ pub(crate) enum Invocation {
     Dev(DevFlags),
     /// Run a server that ends with the `dev` that started it.
     DevNode(ServerFlags),
+    /// Make a stopped node the only voter, if the loss of data is accepted.
+    Recover(ServerFlags, bool),
     /// Run a client command.
     Client(ClientCommand, GlobalArgs),
     /// Print [`VERSION_LINE`] behind the name of the program.
@@ -129,7 +135,55 @@ pub(crate) enum Invocation {
 /// Reads the command line of this process. Help and mistakes are printed and end the process, with
 /// status 0 or 2.
 pub(crate) fn parse() -> Invocation {
-    invocation(Cli::parse()).unwrap_or_else(|error| error.exit())
+    understand(&command().get_matches()).unwrap_or_else(|error| error.exit())
+}
+
+/// Make a stopped node the only voter, after more than half of the voters are lost for good.
+///
+/// It works on the node's data directory and lists what may be lost. All other nodes then need empty data directories.
+#[derive(Debug, Parser)]
+#[command(name = "recover")]
+struct Recover {
+    /// Carry it out. Without this flag nothing is changed.
+    #[arg(long)]
+    accept_data_loss: bool,
+    /// The configuration file with which the node is started.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// The node's data directory.
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Number of the node, if the file does not say it.
+    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
+    node_id: Option<i32>,
+}
+
+/// `cluster recover` stands among client commands, but only the server can read a data directory.
+fn command() -> clap::Command {
+    Cli::command().mut_subcommand("cluster", |cluster| cluster.subcommand(Recover::command()))
+}
+
+fn understand(matches: &clap::ArgMatches) -> Result<Invocation, clap::Error> {
+    let cluster = matches.subcommand_matches("cluster");
+    let Some(recover) = cluster.and_then(|cluster| cluster.subcommand_matches("recover")) else {
+        return invocation(Cli::from_arg_matches(matches)?);
+    };
+    let Recover {
+        accept_data_loss,
+        config,
+        data_dir,
+        node_id,
+    } = Recover::from_arg_matches(recover)?;
+    let flags = ServerFlags {
+        config,
+        data_dir,
+        node_id,
+        ..ServerFlags::default()
+    };
+    Ok(Invocation::Recover(
+        flags.over(ServerFlags::from_arg_matches(matches)?),
+        accept_data_loss,
+    ))
 }
 
 fn invocation(cli: Cli) -> Result<Invocation, clap::Error> {
@@ -173,7 +227,7 @@ mod tests {
 
     fn parsed(line: &str) -> Result<Invocation, clap::Error> {
         let words = std::iter::once("chronik-server").chain(line.split_whitespace());
-        invocation(Cli::try_parse_from(words)?)
+        understand(&command().try_get_matches_from(words)?)
     }
 
     fn flags(line: &str) -> ServerFlags {
@@ -185,7 +239,7 @@ mod tests {
 
     #[test]
     fn the_definition_is_consistent() {
-        Cli::command().debug_assert();
+        command().debug_assert();
     }
 
     #[test]

@@ -85,7 +85,7 @@ impl Links {
                 .register(listener, token, Interest::READABLE)?;
         }
         Ok(Self {
-            troubles: Troubles::new(machine.config().peers.clone()),
+            troubles: Troubles::new(Vec::new()),
             hub,
             names: Names::new(Arc::clone(&handle)),
             handle,
@@ -226,6 +226,9 @@ impl Links {
             self.news.clear();
         }
         while let Some(input) = self.news.pop_front() {
+            if let PeersInput::Roster(roster) = &input {
+                self.troubles.follow(&roster.peers);
+            }
             let mut outputs = Vec::new();
             self.machine.step(self.hub.clock.now(), input, &mut outputs);
             for output in outputs {
@@ -514,8 +517,8 @@ const MAX_FRAME_BYTES: u32 = 64 << 20;
 const READ_BYTES: usize = 64 << 10;
 /// Reads of one connection in one turn, so that others get theirs, and Raft its time.
 const READS_PER_TURN: usize = 16;
-/// Connections that others may have to the listener of the quorum: three from each of twenty nodes.
-const MAX_ACCEPTED: usize = 64;
+/// Connections that others may have to the listener of the quorum: four from each node.
+const MAX_ACCEPTED: usize = 4 * chronik_node::MAX_MEMBERS;
 /// How long to wait for files, or whatever else was missing to accept a connection.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 /// The same trouble is told once in this time.

@@ -35,6 +35,7 @@ fn main() -> ExitCode {
             abort_on_panic();
             server::run(&flags)
         }
+        Invocation::Recover(flags, is_accepted) => server::recover::run(&flags, is_accepted),
         Invocation::Dev(flags) => dev::run(&flags),
         Invocation::DevNode(flags) => {
             dev::end_with_parent();

@@ -7,6 +7,7 @@ mod health;
 mod listeners;
 mod open_files;
 mod process;
+pub(crate) mod recover;
 mod service;
 mod startup;
 

@@ -105,6 +105,7 @@ const BODIES: &[(ApiKey, &str)] = &[
     (ApiKey::DescribeQuorum, "[topic [part]]"),
     (ApiKey::DescribeCluster, "flag small@1- flag@2-"),
     (ApiKey::DescribeProducers, "[topic <part>]"),
+    (ApiKey::UnregisterBroker, "part"),
     (ApiKey::DescribeTransactions, "<text>"),
     (ApiKey::ListTransactions, "<text> <long> long@1- text?@2-"),
     (

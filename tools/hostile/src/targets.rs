@@ -51,6 +51,7 @@ pub fn all() -> Vec<(Share, Box<dyn Target>)> {
         (12, Box::new(forwarded::Forwarded::requests())),
         (12, Box::new(forwarded::Forwarded::replies())),
         (12, Box::new(forwarded::Forwarded::heartbeats())),
+        (12, Box::new(forwarded::Forwarded::hellos())),
         (6, Box::new(properties::Properties)),
     ];
     for kind in recovery::Kind::ALL {

@@ -8,6 +8,7 @@ use crate::controller_io::ControllerOutput;
 use crate::failover::Failover;
 use crate::heartbeat::Heartbeat;
 use crate::image::MetadataImage;
+use crate::members::{Member, Roles};
 use crate::moves::growth::Factors;
 use crate::record::{MetadataRecord, encode_batch};
 use crate::request::{RegisterBroker, RequestError};
@@ -17,25 +18,34 @@ impl Controller {
     /// Whether the connections to so many voters have ended that nothing can be decided.
     #[must_use]
     pub fn lacks_majority(&self) -> bool {
-        self.gone.len() * 2 >= self.config.voters.len()
+        let gone = self.voters().filter(|voter| self.gone.contains_key(voter));
+        gone.count() * 2 >= self.voters().count()
     }
 
     /// The voters that could take over from this one.
     pub fn successors(&self) -> impl Iterator<Item = NodeId> + '_ {
-        let live = self.image.live_brokers().map(|broker| broker.node_id);
+        let live = self.voters().filter(|voter| {
+            let has_no_session =
+                |it: &Member| it.node_id == *voter && it.roles == Roles::Controller;
+            self.image.live_epoch(*voter).is_some() || self.seats().iter().any(has_no_session)
+        });
         live.filter(|node| *node != self.config.node_id && !self.gone.contains_key(node))
     }
 
     pub(super) fn node_gone(&mut self, node_id: NodeId, cause: Cause) {
         self.gone.insert(node_id, cause);
         if self.consensus.leader() == Some(node_id) {
-            self.consensus.forget_leader();
-            let is_before =
-                |voter: &&NodeId| **voter < self.config.node_id && !self.gone.contains_key(voter);
-            let rank = self.config.voters.iter().filter(is_before).count();
-            let rank = u32::try_from(rank).expect("there are few voters");
-            self.succession = Some(Succession::begin(self.now, rank));
+            self.begin_succession();
         }
+    }
+
+    pub(super) fn begin_succession(&mut self) {
+        self.consensus.forget_leader();
+        let is_before =
+            |voter: &NodeId| *voter < self.config.node_id && !self.gone.contains_key(voter);
+        let rank = self.voters().filter(is_before).count();
+        let rank = u32::try_from(rank).expect("there are few voters");
+        self.succession = Some(Succession::begin(self.now, rank));
     }
 
     pub(super) fn campaign_if_due(&mut self) {
@@ -52,7 +62,7 @@ impl Controller {
             let records = failover.heartbeat(now, image, heartbeat);
             self.propose_all(&records, out);
         } else if self.consensus.leading_term().is_some()
-            && self.config.voters.contains(&heartbeat.node_id)
+            && self.consensus.position(heartbeat.node_id).is_some()
         {
             // Brokers greet a new leader before its first entry is committed.
             let earlier = self.early_heartbeats.remove(&heartbeat.node_id);
@@ -88,6 +98,7 @@ impl Controller {
         out: &mut Vec<ControllerOutput>,
     ) -> Result<(), RequestError> {
         if let Some((failover, image)) = self.failover() {
+            crate::brokers::check_member(image, request)?;
             failover.process_started(image, request);
         }
         self.supervise(out);

@@ -69,6 +69,7 @@ fn config(seed: u64) -> ControllerConfig {
     ControllerConfig {
         node_id: NodeId(0),
         voters: vec![NodeId(0)],
+        directory: None,
         cluster_id: "test-cluster".into(),
         seed,
         settings: ControllerSettings {
@@ -337,6 +338,9 @@ fn text(reply: &ControllerReply) -> String {
         ControllerReply::Partitions(results) => format!("{results:?}"),
         ControllerReply::AlterConfigs(results) => lines(results, |()| "ok".into()),
         ControllerReply::NotController { leader } => format!("not controller, ask {leader:?}"),
+        ControllerReply::UnregisterBroker(_) | ControllerReply::DescribeQuorum(_) => {
+            format!("{reply:?}")
+        }
         ControllerReply::Overloaded => "overloaded".into(),
         ControllerReply::TooLarge => "too large".into(),
     }

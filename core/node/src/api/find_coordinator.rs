@@ -65,6 +65,8 @@ pub(super) fn handle(
             | ControllerReply::CreatePartitions(_)
             | ControllerReply::Partitions(_)
             | ControllerReply::AlterConfigs(_)
+            | ControllerReply::UnregisterBroker(_)
+            | ControllerReply::DescribeQuorum(_)
             | ControllerReply::AllocateProducerIds(_)
             | ControllerReply::NotController { .. }
             | ControllerReply::Overloaded
@@ -79,7 +81,7 @@ pub(super) fn handle(
 /// adds replicas when more brokers have registered.
 fn offsets_topic(context: &Context<'_>) -> NewTopic {
     let settings = &context.view.broker.groups;
-    let brokers = i16::try_from(context.identity.nodes).unwrap_or(i16::MAX);
+    let brokers = i16::try_from(context.view.nodes(context.identity)).unwrap_or(i16::MAX);
     let configs = [
         ("cleanup.policy", "compact".to_owned()),
         ("compression.type", "producer".to_owned()),

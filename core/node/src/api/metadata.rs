@@ -285,7 +285,7 @@ fn missing_topic(
     ];
     let replicas = usize::try_from(context.view.broker.default_replication_factor);
     let brokers_are_away = code == ErrorCode::InvalidReplicationFactor
-        && replicas.is_ok_and(|replicas| replicas <= context.identity.nodes);
+        && replicas.is_ok_and(|replicas| replicas <= context.view.nodes(context.identity));
     Some(if brokers_are_away || undecided.contains(&code) {
         ErrorCode::LeaderNotAvailable
     } else {

@@ -13,10 +13,10 @@ use chronik_model::{Mono, NodeId, Now};
 
 use super::timers::Timers;
 use super::{BROKER_LISTENER, CloseReason, Frontend, FrontendOutput, Observation, Slot};
+use crate::PeerAddress;
 use crate::api::forward::{self, Frames, Manner, Merge, Plan};
 use crate::api::{Context, HandlerError, Request};
 use crate::messages::{ConnectionId, Pieces, Ticket};
-use crate::peers::PeerAddress;
 
 /// Time that a fenced node still has for its answers. A node that stops gracefully does send them.
 const FENCED_MS: i64 = 500;

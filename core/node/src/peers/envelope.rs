@@ -1,7 +1,7 @@
 //! The frames on the listener of the quorum. They have Kafka's framing and request header, with API keys of our own.
 
 use bytes::Bytes;
-use chronik_controller::{ControllerReply, DirectoryId};
+use chronik_controller::{ControllerReply, DirectoryId, Hello, Standing};
 use chronik_model::{NodeId, Offset};
 use chronik_protocol::frame::{seal_frame, start_frame};
 use chronik_protocol::{Reader, RequestHeader, WireError, Writer};
@@ -16,6 +16,7 @@ pub(super) enum Kind {
     Raft = 10_001,
     Request = 10_002,
     Heartbeat = 10_003,
+    Hello = 10_010,
 }
 
 /// What one node tells another on the listener of the quorum.
@@ -24,6 +25,7 @@ pub(super) struct Envelope {
     pub(super) kind: Kind,
     pub(super) correlation_id: i32,
     pub(super) cluster_id: String,
+    pub(super) standing: Standing,
     pub(super) from: i32,
     /// Of the node that says it.
     pub(super) directory: DirectoryId,
@@ -47,6 +49,9 @@ pub(super) fn envelope(
     header.write(&mut frame);
     let mut writer = Writer::new(&mut frame, true);
     writer.string(&config.cluster_id);
+    let (generation, number) = config.standing.to_numbers();
+    writer.i32(generation.cast_signed());
+    writer.i64(number.cast_signed());
     writer.i32(config.node_id.0);
     writer.uuid(config.directory.0);
     writer.i32(to.0);
@@ -59,7 +64,14 @@ pub(super) fn envelope(
 pub(super) fn read_envelope(frame: &Bytes) -> Result<Envelope, String> {
     let (header, body) = RequestHeader::decode(frame).map_err(|error| error.to_string())?;
     let (api_key, version) = (header.api_key, header.api_version);
-    let mut kinds = [Kind::Ping, Kind::Raft, Kind::Request, Kind::Heartbeat].into_iter();
+    let mut kinds = [
+        Kind::Ping,
+        Kind::Hello,
+        Kind::Raft,
+        Kind::Request,
+        Kind::Heartbeat,
+    ]
+    .into_iter();
     let Some(kind) = kinds.find(|kind| (*kind as i16, 0) == (api_key, version)) else {
         return Err(format!(
             "request {api_key} version {version}, and this listener serves other nodes of the cluster only"
@@ -71,6 +83,10 @@ pub(super) fn read_envelope(frame: &Bytes) -> Result<Envelope, String> {
             kind,
             correlation_id: header.correlation_id,
             cluster_id: reader.string()?.to_owned(),
+            standing: Standing::from_numbers(
+                reader.i32()?.cast_unsigned(),
+                reader.i64()?.cast_unsigned(),
+            ),
             from: reader.i32()?,
             directory: DirectoryId(reader.uuid()?),
             to: reader.i32()?,
@@ -107,4 +123,21 @@ pub(super) fn encode_pong(correlation_id: i32) -> Bytes {
     Writer::new(&mut frame, true).i32(correlation_id);
     seal_frame(&mut frame, 0).expect("four bytes are far below 2 GiB");
     frame.freeze()
+}
+
+/// The answer to a greeting.
+pub(super) fn encode_hello(correlation_id: i32, hello: &Hello) -> Bytes {
+    let hello = hello.encode();
+    let mut frame = start_frame(hello.len() + 16);
+    let mut writer = Writer::new(&mut frame, true);
+    writer.i32(correlation_id);
+    writer.bytes(&hello);
+    seal_frame(&mut frame, 0).expect("a list of members is far below 2 GiB");
+    frame.freeze()
+}
+
+pub(super) fn read_hello(frame: &Bytes) -> Option<Hello> {
+    let mut reader = Reader::new(frame, true);
+    reader.i32().ok()?;
+    Hello::decode(&reader.bytes().ok()?).ok()
 }

@@ -20,7 +20,7 @@ fn peers(node_id: NodeId, cluster_id: &str) -> Peers {
     };
     let peer = |node_id| Peer {
         node_id,
-        brokers: address("wal.test", 9291),
+        brokers: Some(address("wal.test", 9291)),
         quorum: address("raft.test", 5001),
     };
     let others = [ONE, TWO].into_iter().filter(|other| *other != node_id);
@@ -28,6 +28,7 @@ fn peers(node_id: NodeId, cluster_id: &str) -> Peers {
         node_id,
         directory: DirectoryId([7; 16]),
         cluster_id: cluster_id.to_owned(),
+        standing: Standing::Founding(1),
         peers: others.map(peer).collect(),
     })
 }

@@ -31,6 +31,11 @@ pub(super) fn lines(
     let brokers =
         brokers.filter(|it| before.live_epoch(it.node_id) != image.live_epoch(it.node_id));
     let mut lines: Vec<_> = brokers.map(|it| of_broker(it.node_id, it.fenced)).collect();
+    lines.extend(
+        of_members(before, image)
+            .into_iter()
+            .map(|line| (Severity::Info, line)),
+    );
     let mut events = BTreeMap::new();
     for partition in &delta.partitions_changed {
         let states = before
@@ -52,6 +57,33 @@ pub(super) fn lines(
         }
     }));
     lines
+}
+
+fn of_members(before: &MetadataImage, image: &MetadataImage) -> Vec<String> {
+    let Some((old, new)) = before.members().zip(image.members()) else {
+        return Vec::new();
+    };
+    let left = old.nodes.iter().filter(|it| new.get(it.node_id).is_none());
+    let left = left.map(|it| (it, "has left the cluster"));
+    let changed = new.nodes.iter().filter_map(|member| {
+        let news = match old
+            .get(member.node_id)
+            .filter(|it| it.directory.is_some() || member.directory.is_none())
+        {
+            None => "has joined the cluster",
+            Some(was) if was.directory != member.directory => {
+                "has joined again with a new data directory"
+            }
+            Some(was) if was.is_voter == member.is_voter => return None,
+            Some(_) if member.is_voter => "votes from now on",
+            Some(_) => "no longer votes",
+        };
+        Some((member, news))
+    });
+    changed
+        .chain(left)
+        .map(|(member, news)| format!("node {} {news}", member.node_id.0))
+        .collect()
 }
 
 fn events_of(image: &MetadataImage, old: &PartitionImage, new: &PartitionImage) -> Vec<Event> {

@@ -6,8 +6,10 @@ use chronik_controller::{Cause, ControllerInput, DirectoryId, PartitionReport, P
 use chronik_model::{Mono, NodeId, Now};
 
 use super::Quorum;
+use super::membership::Membership;
 use super::session::Session;
 use crate::directory::DirectoryInput;
+use crate::formation::Formation;
 use crate::peers::PeersInput;
 use crate::wiring::{Message, Order, Severity};
 
@@ -20,6 +22,7 @@ const HAND_OVER_MS: i64 = 3_000;
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) session: Session,
+    pub(super) membership: Membership,
     /// When Raft is told that time has passed.
     pub(super) next_tick: Mono,
     /// Set while a stop waits for others to take over.
@@ -33,9 +36,10 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub(super) fn new(now: Mono) -> Self {
+    pub(super) fn new(now: Mono, formation: Formation) -> Self {
         Self {
             session: Session::default(),
+            membership: Membership::new(formation),
             next_tick: now.plus_ms(TICK_MS),
             hand_over_by: None,
             lingers: false,
@@ -57,8 +61,7 @@ impl Quorum {
             .expect("only a member of a cluster has peers")
     }
 
-    /// A node with a new data directory has forgotten its votes and entries. It counts again once a majority without it has
-    /// committed its registration: that majority then has every entry which the old directory had confirmed.
+    /// A node with a new data directory has forgotten its votes and entries. It is heard once it is bound as a learner.
     pub(super) fn hear_voter(
         &mut self,
         now: Now,
@@ -70,16 +73,16 @@ impl Quorum {
             from, self.node_id,
             "peers refuse messages in this node's name"
         );
-        let known = self
+        let is_bound = self
             .controller
-            .image()
-            .broker(from)
-            .and_then(|broker| broker.directory);
-        if known.is_none_or(|known| known == directory) || message.is_from_leader() {
+            .seats()
+            .iter()
+            .any(|it| it.node_id == from && it.directory.is_some());
+        if self.controller.hears(from, directory, &message) {
             self.tell(now, ControllerInput::Peer(message));
-        } else if self.member().strangers.insert(from, directory) != Some(directory) {
+        } else if is_bound && self.member().strangers.insert(from, directory) != Some(directory) {
             out.push(Message::Process(Order::Tell(Severity::Warning, format!(
-                "node {} comes with a new data directory, and has no vote until it is registered with it. If its disk was not replaced, two nodes have the same node_id: correct their cluster files",
+                "node {} comes with a new data directory, and has no vote until it has caught up. If its disk was not replaced, two nodes have the same node_id: correct their cluster files",
                 from.0
             ))));
         }
@@ -89,12 +92,14 @@ impl Quorum {
         if let Some(member) = self.member.as_mut().filter(|it| it.next_tick <= now.mono) {
             member.next_tick = now.mono.plus_ms(TICK_MS);
             self.tell(now, ControllerInput::Tick);
+            self.review_membership(now, out);
             self.register(now, out);
         }
     }
 
     /// What follows from any input in a cluster.
     pub(super) fn keep_session(&mut self, now: Now, out: &mut Vec<Message>) {
+        self.keep_membership(now, out);
         if let Some(leader) = self.leader() {
             let controller = (leader, self.term());
             if self.member().announced.replace(controller) != Some(controller) {

@@ -1,23 +1,84 @@
 //! The nodes that a cluster file lists, and what that means for this one.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use chronik_model::NodeId;
 use chronik_model::ids::base64_url;
 pub(super) use chronik_node::BROKER_LISTENER;
-use chronik_node::{Peer, PeerAddress};
+use chronik_node::{ClusterStart, FORMATION_TIMEOUT, Listed, MAX_MEMBERS, PeerAddress, Roles};
 
 use super::cluster_file::{Addresses, ListedNode, Parsed};
 use super::failure::ConfigFailure;
-use super::{HostPort, Listener};
+use super::settings::Settings;
+use super::{HostPort, Listener, kraft, parsed};
 
-/// A cluster as one of its nodes sees it.
+/// What makes a server a node of a cluster, from a cluster file or from Kafka's keys.
+#[derive(Debug, Clone)]
+pub(crate) struct ClusterConfig {
+    /// The nodes that the configuration names.
+    pub(crate) list: Vec<Listed>,
+    /// Where this node listens for the quorum.
+    pub(crate) bind: HostPort,
+    /// Where others reach that listener; port 0 until the socket is bound.
+    pub(crate) advertised: HostPort,
+    /// The listener through which other brokers fetch; a node that is no broker has none.
+    pub(crate) broker_listener: Option<usize>,
+    /// `process.roles`.
+    pub(crate) roles: Roles,
+    /// `formation.timeout.ms`.
+    pub(crate) timeout: Option<Duration>,
+    /// `--found`.
+    pub(crate) founds: bool,
+}
+
+impl ClusterConfig {
+    pub(super) fn new(
+        settings: &Settings,
+        list: Vec<Listed>,
+        (bind, advertised): (HostPort, HostPort),
+        broker_listener: Option<usize>,
+    ) -> Self {
+        let timeout = parsed(settings, "formation.timeout.ms")
+            .map(|ms: i64| u64::try_from(ms).ok().map(Duration::from_millis));
+        Self {
+            list,
+            bind,
+            advertised,
+            broker_listener,
+            roles: kraft::roles(settings),
+            timeout: timeout.unwrap_or(Some(FORMATION_TIMEOUT)),
+            founds: false,
+        }
+    }
+
+    /// The id of a cluster that is founded with this list, if nobody chose one.
+    pub(crate) fn default_id(&self) -> String {
+        cluster_id(&self.list)
+    }
+
+    /// What the node is started with, once its listeners are bound.
+    pub(crate) fn start(&self, listeners: &[Listener], is_id_chosen: bool) -> ClusterStart {
+        let brokers = self.broker_listener.and_then(|index| listeners.get(index));
+        ClusterStart {
+            list: self.list.clone(),
+            quorum: self.advertised.clone().into(),
+            brokers: brokers.map(|it| it.advertised.clone().into()),
+            roles: self.roles,
+            is_id_chosen,
+            timeout: self.timeout,
+            founds: self.founds,
+        }
+    }
+}
+
+/// What a cluster file says of the cluster.
 #[derive(Debug, Clone)]
 pub(super) struct Cluster {
-    /// The same for all of its nodes, where the file does not name another.
-    pub(super) id: String,
-    /// All other nodes.
-    pub(super) peers: Vec<Peer>,
+    /// All nodes, this one included.
+    pub(super) list: Vec<Listed>,
+    /// Where others reach this node's quorum.
+    pub(super) advertised: HostPort,
     /// Where this node listens for the quorum.
     pub(super) quorum: HostPort,
     /// Where it listens for brokers.
@@ -32,7 +93,7 @@ pub(super) struct Cluster {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct SharedHost {
     pub(super) node_id: i32,
-    /// How many of them have a lower id.
+    /// What is added to the default metrics port.
     pub(super) place: u16,
 }
 
@@ -55,6 +116,9 @@ pub(super) fn resolve(
     let nodes = listed.iter().map(|entry| node(file, entry, failure));
     let nodes: Vec<Option<Node>> = nodes.collect();
     check_distinct(file, listed, failure);
+    if listed.len() > MAX_MEMBERS {
+        failure.add(format!("{file}: a cluster has {MAX_MEMBERS} nodes at most"));
+    }
     check_ports(file, &parsed.bind, failure);
     let ids: Vec<String> = listed.iter().map(|entry| entry.id.to_string()).collect();
     let ids = ids.join(", ");
@@ -76,9 +140,9 @@ pub(super) fn resolve(
     let own_node = own_node.into_iter().next()?;
     let written = |address: &Option<String>| address.as_ref()?.parse::<HostPort>().ok();
     Some(Cluster {
-        id: cluster_id(&nodes),
         shared_host: shared_host(&own_node, &others),
-        peers: others.into_iter().map(Peer::from).collect(),
+        list: nodes.into_iter().map(Listed::from).collect(),
+        advertised: written(&parsed.advertise.raft).unwrap_or_else(|| own_node.quorum.clone()),
         quorum: written(&parsed.bind.raft).unwrap_or(own_node.quorum),
         brokers: Listener {
             name: BROKER_LISTENER.to_owned(),
@@ -104,14 +168,19 @@ fn shared_host(own: &Node, others: &[Node]) -> Option<SharedHost> {
     })
 }
 
-impl From<Node> for Peer {
+impl From<Node> for Listed {
     fn from(node: Node) -> Self {
-        let address = |HostPort { host, port }| PeerAddress { host, port };
         Self {
-            node_id: NodeId(node.id),
-            brokers: address(node.brokers),
-            quorum: address(node.quorum),
+            node_id: Some(NodeId(node.id)),
+            brokers: Some(node.brokers.into()),
+            quorum: node.quorum.into(),
         }
+    }
+}
+
+impl From<HostPort> for PeerAddress {
+    fn from(HostPort { host, port }: HostPort) -> Self {
+        Self { host, port }
     }
 }
 
@@ -191,13 +260,18 @@ fn check_ports(file: &str, bind: &Addresses, failure: &mut ConfigFailure) {
 }
 
 /// The id that all nodes arrive at: FNV-1a over the list of voters as Kafka writes it, `1@host:port,2@host:port`, in the
-/// order of the ids, in the form of Kafka's ids. Whoever changes the list later writes the id into the file.
-fn cluster_id(nodes: &[Node]) -> String {
+/// order of the ids, in the form of Kafka's ids.
+fn cluster_id(nodes: &[Listed]) -> String {
     const OFFSET: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
     const PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;
     let mut voters: Vec<(i32, String)> = nodes
         .iter()
-        .map(|node| (node.id, node.quorum.to_string().to_ascii_lowercase()))
+        .map(|node| {
+            (
+                node.node_id.map_or(-1, |id| id.0),
+                node.quorum.to_string().to_ascii_lowercase(),
+            )
+        })
         .collect();
     voters.sort();
     let voters = voters.iter().map(|(id, address)| format!("{id}@{address}"));

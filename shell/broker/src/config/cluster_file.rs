@@ -107,8 +107,7 @@ fn translate(
         settings.extend(value.map(|value| Setting::new(name, &value, origin.clone())));
     };
     set("node.id", parsed.node_id.map(|id| id.to_string()));
-    let derived = cluster.as_ref().map(|cluster| cluster.id.clone());
-    set("cluster.id", parsed.cluster_id.clone().or(derived));
+    set("cluster.id", parsed.cluster_id.clone());
     set("log.dirs", parsed.data_dir.clone());
     set("log.level", parsed.log_level.clone());
     set("broker.rack", parsed.rack.clone());

@@ -21,10 +21,13 @@ fn cluster(text: &str) -> Cluster {
 fn a_node_knows_the_others_and_where_to_listen() {
     let list = [1, 2, 3].map(listed).concat();
     let found = cluster(&format!("node_id = 2\n{list}"));
-    let others: Vec<_> = found.peers.iter().map(|peer| peer.node_id.0).collect();
-    assert_eq!(others, [1, 3]);
-    assert_eq!(found.peers[0].brokers.to_string(), "n1:9291");
-    assert_eq!(found.peers[0].quorum.to_string(), "n1:5001");
+    let ids: Vec<_> = found.list.iter().map(|it| it.node_id.unwrap().0).collect();
+    assert_eq!(ids, [1, 2, 3]);
+    assert_eq!(
+        found.list[0].brokers.as_ref().unwrap().to_string(),
+        "n1:9291"
+    );
+    assert_eq!(found.list[0].quorum.to_string(), "n1:5001");
     assert_eq!(found.quorum, HostPort::new("n2", 5001));
     assert_eq!(found.brokers.bind, HostPort::new("n2", 9291));
     let bind = "[bind]\nwal = \"0.0.0.0:9291\"\nraft = \"0.0.0.0:5001\"\n";
@@ -39,7 +42,7 @@ fn the_command_line_says_which_node_of_a_shared_file_this_is() {
     let list = [1, 2].map(listed).concat();
     let found = cluster_file::read("n.toml", &list, Some(2)).unwrap();
     let found = found.cluster.expect("several nodes");
-    assert_eq!(found.peers[0].node_id, NodeId(1));
+    assert_eq!(found.advertised, HostPort::new("n2", 5001));
 }
 
 #[test]
@@ -56,10 +59,16 @@ fn nodes_on_one_host_are_counted_by_id() {
 #[test]
 fn all_nodes_arrive_at_one_cluster_id() {
     let [one, two, three] = [1, 2, 3].map(listed);
-    let id = cluster(&format!("node_id = 1\n{one}{two}{three}")).id;
-    assert_eq!(id, cluster(&format!("node_id = 3\n{three}{one}{two}")).id);
-    assert_ne!(id, cluster(&format!("node_id = 1\n{one}{two}")).id);
-    // Directories have it: it must never change.
+    let id = cluster_id(&cluster(&format!("node_id = 1\n{one}{two}{three}")).list);
+    assert_eq!(
+        id,
+        cluster_id(&cluster(&format!("node_id = 3\n{three}{one}{two}")).list)
+    );
+    assert_ne!(
+        id,
+        cluster_id(&cluster(&format!("node_id = 1\n{one}{two}")).list)
+    );
+    // Founders of different versions have to agree on it.
     assert_eq!(id, "uHY4WgArfmKvAlH2C4ssdQ");
     let file = read(&format!(
         "node_id = 1\ncluster_id = \"own\"\n{one}{two}{three}"

@@ -29,6 +29,8 @@ pub(super) struct Overrides {
     pub(super) advertise: Option<Advertise>,
     /// Host to listen on where `listeners` is unset.
     pub(super) host: &'static str,
+    /// Whether Kafka's keys make this server a node of a cluster.
+    pub(super) has_quorum: bool,
 }
 
 /// The listeners for clients, at least one, in the order in which they are written.
@@ -60,6 +62,18 @@ pub(super) fn resolve(
         first.local_only = false;
     }
     failure.unless_any(listeners)
+}
+
+/// What the first listener for the quorum listens on, and what it advertises. [`resolve`] reports their mistakes.
+pub(super) fn of_controller(settings: &Settings) -> (Option<HostPort>, Option<HostPort>) {
+    let reported = &mut ConfigFailure::default();
+    let protocols = Protocols::of(settings, reported);
+    let mut find = |key| {
+        let mut all = endpoints(settings, key, "", reported).into_iter();
+        all.find(|it| protocols.controllers.first() == Some(&it.name))
+            .map(|it| it.address)
+    };
+    (find("listeners"), find(ADVERTISED))
 }
 
 /// `NAME://host:port`
@@ -107,6 +121,13 @@ fn bound(
         HostPort::new(overrides.host, DEFAULT_PORT)
     );
     for endpoint in endpoints(settings, "listeners", &default, failure) {
+        if protocols.is_controller(&endpoint.name) && overrides.has_quorum {
+            // As in Kafka, it is PLAINTEXT unless the map says otherwise.
+            if protocols.by_listener.contains_key(&endpoint.name) {
+                protocols.check(&endpoint.name, failure);
+            }
+            continue;
+        }
         if protocols.is_controller(&endpoint.name) {
             notes.push(format!(
                 "listener {} serves the controller quorum, which a single server does not need: \
@@ -125,6 +146,7 @@ fn bound(
     match (listeners.first_mut(), overrides.kafka_port) {
         (Some(first), Some(port)) => first.endpoint.address.port = port,
         (Some(_), None) => {}
+        (None, _) if super::kraft::roles(settings) == chronik_node::Roles::Controller => {}
         (None, _) => failure.add("listeners: no listener for clients is left"),
     }
     check_distinct(&listeners, failure);

@@ -23,6 +23,7 @@ fn resolved(
             kafka_port: port,
             advertise,
             host: "",
+            has_quorum: false,
         },
         &mut Vec::new(),
     )

@@ -6,6 +6,7 @@ mod cluster;
 mod cluster_file;
 mod environment;
 mod failure;
+mod kraft;
 mod limits;
 mod listeners;
 mod properties;
@@ -21,9 +22,10 @@ use std::time::Duration;
 
 use chronik_model::NodeId;
 use chronik_model::config::{BrokerConfig, Effect, Layers, broker_key, is_key_of_kafka_3};
-use chronik_node::Peer;
+use chronik_node::Roles;
 
 pub(crate) use address::{Advertise, HostPort};
+pub(crate) use cluster::ClusterConfig;
 pub(crate) use failure::{ConfigFailure, NotBuilt};
 pub(crate) use listeners::Listener;
 
@@ -46,12 +48,10 @@ pub(crate) struct ServerConfig {
     pub(crate) cluster_id: Option<String>,
     /// The one data directory.
     pub(crate) data_dir: PathBuf,
-    /// Where Kafka clients connect; never empty, the first is the one that flags speak of.
+    /// Where Kafka clients connect; empty on a node that is no broker. The first is the one that flags speak of.
     pub(crate) listeners: Vec<Listener>,
-    /// All other nodes of the cluster; none for a single server.
-    pub(crate) peers: Vec<Peer>,
-    /// Where a node of a cluster listens for the quorum.
-    pub(crate) quorum: Option<HostPort>,
+    /// `None` for a single server.
+    pub(crate) cluster: Option<ClusterConfig>,
     /// Where metrics and health are served over HTTP.
     pub(crate) metrics: HostPort,
     /// Values of the broker's keys, for [`Layers::of_static`] and DescribeConfigs.
@@ -89,9 +89,16 @@ pub(crate) struct MetricsView {
 pub(crate) const DEFAULT_NODE_ID: NodeId = NodeId(1);
 
 impl ServerConfig {
+    /// The id of a cluster that this node founds; `None` for a single server that may make one up.
+    pub(crate) fn first_cluster_id(&self) -> Option<String> {
+        self.cluster_id
+            .clone()
+            .or_else(|| self.cluster.as_ref().map(ClusterConfig::default_id))
+    }
+
     /// Which of `listeners` is for other brokers; a single server has none.
     pub(crate) fn broker_listener(&self) -> Option<usize> {
-        self.quorum.as_ref()?;
+        self.cluster.as_ref()?;
         self.listeners
             .iter()
             .position(|one| one.name == BROKER_LISTENER)
@@ -177,13 +184,30 @@ fn load_from(
     let mut failure = ConfigFailure::default();
     settings.check(&mut failure);
     check_built(&settings, &mut failure);
-    let shared_host = cluster.as_ref().and_then(|cluster| cluster.shared_host);
-    let mut config = resolve(&settings, flags, environment, shared_host, notes, failure)?;
+    let list = cluster
+        .is_none()
+        .then(|| kraft::list(&settings, flags.found, &mut failure))
+        .flatten();
+    let shared_host = match &list {
+        Some(list) => kraft::shared_host(list, node_id(&settings, &mut ConfigFailure::default())),
+        None => cluster.as_ref().and_then(|cluster| cluster.shared_host),
+    };
+    let mut config = resolve(
+        &settings,
+        flags,
+        environment,
+        (shared_host, list.is_some()),
+        notes,
+        failure,
+    )?;
     if let Some(cluster) = cluster {
-        join(&mut config, cluster)?;
+        join(&settings, &mut config, cluster)?;
+    } else if let Some(list) = list {
+        config.cluster = Some(kraft::resolve(&settings, &config, list)?);
     }
-    let nodes = config.peers.len() + 1;
-    let unreachable = unreachable_replicas(&config.static_broker, nodes);
+    take_roles(&mut config, flags.found)?;
+    let unreachable =
+        unreachable_replicas(&config.static_broker).filter(|_| config.cluster.is_none());
     config.warnings.extend(unreachable);
     routing::check(config)
 }
@@ -198,16 +222,49 @@ fn chosen_node(flags: &ServerFlags, environment: &Environment) -> Option<i32> {
 }
 
 /// Makes a server one of several.
-fn join(config: &mut ServerConfig, cluster: Cluster) -> Result<(), ConfigFailure> {
+fn join(
+    settings: &Settings,
+    config: &mut ServerConfig,
+    cluster: Cluster,
+) -> Result<(), ConfigFailure> {
     let name = &cluster.brokers.name;
     if config.listeners.iter().any(|one| one.name == *name) {
         return Err(ConfigFailure::invalid(format!(
             "listeners: {name} is the listener for other nodes, which bind.wal stands for: choose another name"
         )));
     }
+    let (quorum, brokers) = ((cluster.quorum, cluster.advertised), config.listeners.len());
     config.listeners.push(cluster.brokers);
-    config.peers = cluster.peers;
-    config.quorum = Some(cluster.quorum);
+    config.cluster = Some(ClusterConfig::new(
+        settings,
+        cluster.list,
+        quorum,
+        Some(brokers),
+    ));
+    Ok(())
+}
+
+/// Only a node that may vote founds a cluster, and only a broker serves clients.
+fn take_roles(config: &mut ServerConfig, founds: bool) -> Result<(), ConfigFailure> {
+    match config
+        .cluster
+        .as_mut()
+        .filter(|it| it.roles != Roles::Broker)
+    {
+        Some(cluster) => {
+            cluster.founds = founds;
+            if cluster.roles == Roles::Controller {
+                config.listeners.clear();
+                cluster.broker_listener = None;
+            }
+        }
+        None if founds => {
+            return Err(ConfigFailure::invalid(
+                "--found is for a node of a cluster that may vote: list the nodes in [[peers]] or controller.quorum.voters, and have controller in process.roles",
+            ));
+        }
+        None => {}
+    }
     Ok(())
 }
 
@@ -256,22 +313,6 @@ fn check_built(settings: &Settings, failure: &mut ConfigFailure) {
             failure.add_not_built(setting.problem(what));
         }
     };
-    let several = |value: &str| items(value).count() > 1;
-    refuse(
-        "controller.quorum.voters",
-        several,
-        "clusters are not built yet: name one voter",
-    );
-    refuse(
-        "controller.quorum.bootstrap.servers",
-        several,
-        "clusters are not built yet: name one server",
-    );
-    refuse(
-        "process.roles",
-        |value| !value.is_empty() && items(value).count() < 2,
-        "clusters are not built yet: a single server is broker,controller",
-    );
     refuse(
         "security.inter.broker.protocol",
         |value| value != "PLAINTEXT",
@@ -288,7 +329,7 @@ fn resolve(
     settings: &Settings,
     flags: &ServerFlags,
     environment: Environment,
-    shared_host: Option<SharedHost>,
+    (shared_host, has_quorum): (Option<SharedHost>, bool),
     mut notes: Vec<String>,
     mut failure: ConfigFailure,
 ) -> Result<ServerConfig, ConfigFailure> {
@@ -302,6 +343,7 @@ fn resolve(
         kafka_port: flags.kafka_port.or(environment.kafka_port),
         advertise,
         host,
+        has_quorum,
     };
     let listeners = listeners::resolve(settings, &overrides, &mut notes)
         .map_err(|problems| failure.absorb(problems))
@@ -326,8 +368,7 @@ fn resolve(
         cluster_id: settings.text("cluster.id").map(str::to_owned),
         data_dir,
         listeners,
-        peers: Vec::new(),
-        quorum: None,
+        cluster: None,
         metrics: metrics(
             settings,
             flags.metrics_port.or(environment.metrics_port),
@@ -439,16 +480,12 @@ fn listed(settings: &Settings, is_meant: impl Fn(&str) -> bool) -> Option<String
     (!names.is_empty()).then(|| names.join(", "))
 }
 
-/// Replicas that new topics ask for, and that there are not enough nodes for.
-fn unreachable_replicas(values: &BTreeMap<String, String>, nodes: usize) -> Option<String> {
+/// Replicas that new topics ask for, and that a single server does not have.
+fn unreachable_replicas(values: &BTreeMap<String, String>) -> Option<String> {
     const KEY: &str = "default.replication.factor";
     let count: usize = values.get(KEY)?.parse().ok()?;
-    let held = match nodes {
-        1 => "a single server holds one replica".to_owned(),
-        _ => format!("there are {nodes} nodes"),
-    };
-    (count > nodes).then(|| {
-        format!("{KEY} is {count}, but {held}: topics that rely on the default can not be created")
+    (count > 1).then(|| {
+        format!("{KEY} is {count}, but a single server holds one replica: topics that rely on the default can not be created")
     })
 }
 

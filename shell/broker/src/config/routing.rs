@@ -37,7 +37,7 @@ pub(super) fn check(mut config: ServerConfig) -> Result<ServerConfig, ConfigFail
                 "{FORWARDING}: there is no listener {name}: the listeners are {}",
                 names.join(", ")
             ));
-        } else if config.quorum.is_some() && name.eq_ignore_ascii_case(for_brokers) {
+        } else if config.cluster.is_some() && name.eq_ignore_ascii_case(for_brokers) {
             failure.add(format!(
                 "{FORWARDING}: brokers reach each other through {name}, so it can not forward: add a listener for these clients"
             ));

@@ -268,6 +268,16 @@ const LOCAL_KEYS: &[LocalKey] = &[
         check: check_cluster_id,
     },
     LocalKey {
+        name: "formation.timeout.ms",
+        check: |value| {
+            if value == "-1" {
+                Ok(())
+            } else {
+                parsed::<u32>(value)
+            }
+        },
+    },
+    LocalKey {
         name: "log.format",
         check: |value| parsed::<crate::logging::LogFormat>(value),
     },

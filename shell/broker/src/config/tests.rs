@@ -127,7 +127,7 @@ fn kafkas_own_file_works() {
     assert_eq!(config.notes.len(), 2, "{:?}", config.notes);
     assert_eq!(
         config.notes[1],
-        "accepted without effect: inter.broker.listener.name, num.io.threads, num.network.threads, \
+        "accepted without effect: num.io.threads, num.network.threads, \
          socket.send.buffer.bytes"
     );
     assert!(config.warnings.is_empty(), "{:?}", config.warnings);
@@ -355,11 +355,18 @@ fn mistakes_are_refused_together() {
         78,
         &["metadata.log.dir"],
     );
-    check("process.roles=broker", 2, &["clusters are not built yet"]);
+    check("process.roles=broker", 78, &["needs others"]);
+    check("controller.quorum.voters=1@a:1,b:1", 78, &["ID@HOST:PORT"]);
+    check("controller.quorum.voters=1@a:1,1@b:1", 78, &["of its own"]);
     check(
         "controller.quorum.voters=1@a:1,2@b:1",
-        2,
-        &["clusters are not built yet"],
+        78,
+        &["node.id is missing"],
+    );
+    check(
+        "node.id=1\ncontroller.quorum.voters=1@a:1,2@b:1",
+        78,
+        &["none for the quorum"],
     );
     check("security.inter.broker.protocol=SSL", 2, &["not built yet"]);
     check(

@@ -9,10 +9,10 @@ use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
 
 use chronik_model::Mono;
-use chronik_node::{ClusterView, Message, Quorum, QuorumInput, ShardId, ShardInput};
+use chronik_node::{ClusterView, Message, PeersInput, Quorum, QuorumInput, ShardId, ShardInput};
 use mio::Events;
 
-use super::{EVENTS_PER_TURN, Links, REPEAT_INTERVAL};
+use super::{EVENTS_PER_TURN, Links, LinksMessage, REPEAT_INTERVAL};
 use crate::hub::{Hub, lock};
 use crate::metrics::QuorumSample;
 
@@ -76,7 +76,10 @@ impl Control {
         }
         if self.next_report.take_if(|at| *at <= now).is_some() && !self.hub.is_registered() {
             self.next_report = Some(now + REPEAT_INTERVAL);
-            tracing::info!("{}", self.links.report());
+            let forming = self
+                .quorum
+                .waiting(&|address| self.links.troubles.last_reason(address));
+            tracing::info!("{}", forming.unwrap_or_else(|| self.links.report()));
         }
     }
 
@@ -93,6 +96,14 @@ impl Control {
         while let Some(message) = self.links.outbox.pop_front() {
             match message {
                 Message::Quorum(input) => self.step(input),
+                Message::Peers(PeersInput::Roster(roster)) => {
+                    for fetcher in self.hub.links().into_iter().flat_map(|it| &it.fetchers) {
+                        fetcher
+                            .inbox
+                            .send([LinksMessage::Peers(PeersInput::Roster(roster.clone()))]);
+                    }
+                    self.links.step(PeersInput::Roster(roster));
+                }
                 Message::Peers(input) => self.links.step(input),
                 // The directory must not hear that the controller has ended before shards have its last writes.
                 Message::Shard(..) | Message::Directory(_) => drop(self.to_apply.send(message)),

@@ -16,13 +16,9 @@ const MAX_LINES: usize = 4;
 #[derive(Debug)]
 pub(super) struct Troubles {
     nodes: Vec<Peer>,
-    absences: BTreeMap<NodeId, Absence>,
-}
-
-#[derive(Debug, Default)]
-struct Absence {
-    last_reason: String,
-    logged: Vec<String>,
+    /// The reasons that were logged of each node's absence.
+    absences: BTreeMap<NodeId, Vec<String>>,
+    last_reasons: BTreeMap<PeerAddress, String>,
 }
 
 impl Troubles {
@@ -31,7 +27,24 @@ impl Troubles {
         Self {
             nodes,
             absences: BTreeMap::new(),
+            last_reasons: BTreeMap::new(),
         }
+    }
+
+    /// The other nodes have changed.
+    pub(super) fn follow(&mut self, nodes: &[Peer]) {
+        nodes.clone_into(&mut self.nodes);
+        self.absences
+            .retain(|id, _| nodes.iter().any(|node| node.node_id == *id));
+        self.last_reasons.clear();
+    }
+
+    /// What became of the last connection to an address.
+    pub(super) fn last_reason(&self, address: &PeerAddress) -> String {
+        self.last_reasons
+            .get(address)
+            .map_or("not connected yet", String::as_str)
+            .to_owned()
     }
 
     /// Notes that a connection ended after `stood`, which is zero for a failed connect. Returns the line to log, if the
@@ -43,15 +56,15 @@ impl Troubles {
         stood: Duration,
         is_waiting: bool,
     ) -> Option<String> {
+        self.last_reasons.insert(address.clone(), reason.to_owned());
         let mut nodes = self.nodes.iter();
-        let node = nodes.find(|node| node.quorum == *address || node.brokers == *address)?;
-        let absence = self.absences.entry(node.node_id).or_default();
-        reason.clone_into(&mut absence.last_reason);
-        let logged = &mut absence.logged;
+        let node =
+            nodes.find(|node| node.quorum == *address || node.brokers.as_ref() == Some(address))?;
+        let logged = self.absences.entry(node.node_id).or_default();
         if stood >= HEALTHY_AFTER {
             logged.clear();
         }
-        if is_waiting || logged.len() >= MAX_LINES || logged.contains(&absence.last_reason) {
+        if is_waiting || logged.len() >= MAX_LINES || logged.iter().any(|it| it == reason) {
             return None;
         }
         logged.push(reason.to_owned());
@@ -64,13 +77,12 @@ impl Troubles {
         let missing = self.nodes.iter().filter(|node| !is_connected(&node.quorum));
         let missing: Vec<String> = missing
             .map(|node| {
-                let absence = self.absences.get(&node.node_id);
-                let reason = absence.map_or("not connected yet", |it| &it.last_reason);
+                let reason = self.last_reason(&node.quorum);
                 format!("node {} at {} ({reason})", node.node_id.0, node.quorum)
             })
             .collect();
         if missing.is_empty() {
-            return "all nodes are connected, and no controller has registered this one yet. If that lasts, check that the others reach this node at its raft address in [[peers]], and that no other node has the same node_id"
+            return "all nodes are connected, and no controller has registered this one yet. If that lasts, check that the others reach this node at its raft address in [[peers]], and that no other node has the same node_id. If most voters have lost their disks, see `cluster recover --help`"
                 .to_owned();
         }
         format!(
@@ -92,7 +104,7 @@ mod tests {
         };
         let mut troubles = Troubles::new(vec![Peer {
             node_id: NodeId(2),
-            brokers: at(9291),
+            brokers: Some(at(9291)),
             quorum: at(5001),
         }]);
         let mut is_logged = |reason, stood_s, is_waiting| {

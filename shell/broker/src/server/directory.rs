@@ -4,7 +4,7 @@ use std::path::Path;
 
 use chronik_model::Now;
 use chronik_model::ids::base64_url;
-use chronik_node::{Start, StartError, Started};
+use chronik_node::{Rescue, Start, StartError, Started, seed};
 use chronik_storage::checkpoint::CHECKPOINT_PATHS;
 use chronik_storage::disk::{Disk, DiskErrorKind, replace_file};
 use chronik_storage::journal::ring::{RING_DIRECTORY, ring_path};
@@ -78,7 +78,7 @@ impl DataDirectory {
     /// Recovers the directory and puts the machines of a broker together.
     pub(super) fn start(&mut self, start: Start, now: Now) -> Result<Started, Failure> {
         self.check_ring()?;
-        let remedy = if start.peers.is_empty() {
+        let remedy = if start.cluster.is_none() {
             ""
         } else {
             ". If the data is damaged and the other nodes run, move this directory away and start with an empty one: the node copies everything"
@@ -104,6 +104,13 @@ impl DataDirectory {
             );
         }
         Ok(started)
+    }
+
+    /// What `cluster recover` would do, or why it can not.
+    pub(super) fn plan_rescue(&mut self) -> Result<Result<Rescue, &'static str>, Failure> {
+        self.check_ring()?;
+        Rescue::plan(&mut self.disk, &self.meta, seed(self.incarnation))
+            .map_err(|error| disk_failure(&error))
     }
 
     /// Every ring file must be there: a new directory has them before it has `meta.properties`, and
@@ -137,6 +144,18 @@ impl DataDirectory {
     }
 }
 
+/// A new directory learns the id of its cluster only when its node has joined.
+pub(super) fn adopt_cluster_id(path: &Path, cluster_id: &str) -> Result<(), Failure> {
+    let mut disk = OsDisk::new(path.to_owned());
+    let Some(mut meta) = read_meta(&mut disk, path)?.filter(|it| it.cluster_id != cluster_id)
+    else {
+        return Ok(());
+    };
+    cluster_id.clone_into(&mut meta.cluster_id);
+    replace_file(&mut disk, META_PROPERTIES_PATH, meta.encode().as_bytes())
+        .map_err(|error| disk_failure(&error))
+}
+
 fn read_meta(disk: &mut OsDisk, path: &Path) -> Result<Option<MetaProperties>, Failure> {
     const MAX_BYTES: usize = 64 << 10;
     let bytes = match disk.read(META_PROPERTIES_PATH, 0, MAX_BYTES) {
@@ -166,8 +185,8 @@ fn create_meta(
     refuse_orphans(disk, path)?;
     let total = total_bytes(path).map_err(|error| disk_failure(&error))?;
     let (journal_files, journal_file_bytes) = size_ring(total, config.journal_bytes);
-    let cluster_id = match &config.cluster_id {
-        Some(cluster_id) => cluster_id.clone(),
+    let cluster_id = match config.first_cluster_id() {
+        Some(cluster_id) => cluster_id,
         None => base64_url(&random()?),
     };
     let meta = MetaProperties {

@@ -3,7 +3,7 @@
 use std::net::TcpListener as StdListener;
 
 use super::Failure;
-use crate::config::{HostPort, Listener, ServerConfig};
+use crate::config::{ClusterConfig, HostPort, Listener, ServerConfig};
 use crate::listen::{begin, listen};
 
 /// Connections that may wait to be accepted, whatever `socket.listen.backlog.size` says.
@@ -21,7 +21,7 @@ pub(super) struct Sockets {
 /// Binds every listener, and puts the ports that were bound into the configuration. A node of a cluster may have to wait
 /// for others before it can serve: until [`open`], its clients are refused, so that they try another node.
 pub(super) fn bind(config: &mut ServerConfig) -> Result<Sockets, Failure> {
-    let backlog = config.quorum.is_none().then(|| backlog(config));
+    let backlog = config.cluster.is_none().then(|| backlog(config));
     let quorum = bind_quorum(config)?;
     let mut bound = Vec::new();
     let mut ports = Vec::new();
@@ -56,14 +56,23 @@ pub(super) fn bind(config: &mut ServerConfig) -> Result<Sockets, Failure> {
     })
 }
 
-fn bind_quorum(config: &ServerConfig) -> Result<Vec<StdListener>, Failure> {
-    let Some(bind) = &config.quorum else {
+fn bind_quorum(config: &mut ServerConfig) -> Result<Vec<StdListener>, Failure> {
+    let Some(ClusterConfig {
+        bind, advertised, ..
+    }) = &mut config.cluster
+    else {
         return Ok(Vec::new());
     };
     // Refused during recovery: the others must not wait a whole session for a node that was restarted at once.
-    listen(bind, None, false).map_err(|error| {
+    let sockets = listen(bind, None, false).and_then(|sockets| {
+        if let Some(first) = sockets.first().filter(|_| advertised.port == 0) {
+            advertised.port = first.local_addr()?.port();
+        }
+        Ok(sockets)
+    });
+    sockets.map_err(|error| {
         let message = format!(
-            "E0107 cannot listen on {bind}: {error}. Stop what listens there, or choose another address with bind.raft."
+            "E0107 cannot listen on {bind}: {error}. Stop what listens there, or choose another address with bind.raft, or for the controller in listeners."
         );
         Failure::new(Failure::PORT_IN_USE, message)
     })
@@ -74,7 +83,7 @@ pub(super) fn open<'a>(
     config: &ServerConfig,
     sockets: impl IntoIterator<Item = &'a StdListener>,
 ) -> Result<(), Failure> {
-    if config.quorum.is_none() {
+    if config.cluster.is_none() {
         return Ok(());
     }
     let backlog = backlog(config);

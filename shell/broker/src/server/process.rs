@@ -239,6 +239,11 @@ impl Process {
                 end_at_last(self.shutdown_timeout);
                 self.stop();
             }
+            Order::Retire(line) => {
+                tracing::info!("{line}");
+                end_at_last(self.shutdown_timeout);
+                self.stop();
+            }
             Order::Write(write) => {
                 let written = write.carry_out(&mut self.disk);
                 let written = written.map_err(|error| {

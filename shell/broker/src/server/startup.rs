@@ -12,7 +12,7 @@ use chronik_node::{Endpoint, Frontend, FrontendConfig, FrontendId, Identity, Sta
 use chronik_storage::meta_properties::MetaProperties;
 use chronik_storage::store::StoreLimits;
 
-use super::directory::DataDirectory;
+use super::directory::{DataDirectory, adopt_cluster_id};
 use super::listeners::{self, Sockets};
 use super::open_files::OpenFiles;
 use super::process::{Process, spawn};
@@ -81,7 +81,7 @@ impl Startup<'_> {
         // Whoever finds the broker finds its metrics too, and a node that waits for its cluster says so.
         let loops = counters.clone();
         let metrics = serve_metrics(&hub, config, &meta, loops, journal_counters)?;
-        if config.quorum.is_some() {
+        if config.cluster.is_some() {
             let quorum = (started.quorum, started.messages);
             cluster::start(&hub, config, quorum, started.peers, self.sockets.quorum)?;
             if !process.join_cluster() {
@@ -97,7 +97,7 @@ impl Startup<'_> {
             config,
             self.sockets.listeners.iter().map(|(_, socket)| socket),
         )?;
-        let identity = Arc::new(identity);
+        let identity = Arc::new(joined(identity, &hub, config)?);
         let doors = Doors {
             listeners: self.sockets.listeners,
             broker_listener: config.broker_listener(),
@@ -131,7 +131,10 @@ fn start(config: &ServerConfig, data: &DataDirectory, identity: Identity, cores:
         },
         max_request_bytes: config.max_request_bytes,
         snapshots: None,
-        peers: config.peers.clone(),
+        cluster: config
+            .cluster
+            .as_ref()
+            .map(|it| it.start(&config.listeners, config.cluster_id.is_some())),
     }
 }
 
@@ -201,11 +204,23 @@ fn identity(config: &ServerConfig, directory: &DataDirectory) -> Identity {
     };
     Identity {
         node_id: chronik_model::NodeId(directory.meta.node_id),
-        cluster_id: directory.meta.cluster_id.clone(),
+        cluster_id: config
+            .first_cluster_id()
+            .unwrap_or_else(|| directory.meta.cluster_id.clone()),
         listeners: config.listeners.iter().map(endpoint).collect(),
         rack: broker.rack,
-        nodes: config.peers.len() + 1,
+        nodes: config.cluster.as_ref().map_or(1, |it| it.list.len().max(2)),
     }
+}
+
+/// Who the node is, now that it knows its cluster.
+fn joined(mut identity: Identity, hub: &Hub, config: &ServerConfig) -> Result<Identity, Failure> {
+    let view = hub.view().filter(|_| config.cluster.is_some());
+    if let Some(cluster_id) = view.as_ref().and_then(|view| view.image.cluster_id()) {
+        adopt_cluster_id(&config.data_dir, cluster_id)?;
+        cluster_id.clone_into(&mut identity.cluster_id);
+    }
+    Ok(identity)
 }
 
 /// What event loops need beside the hub.

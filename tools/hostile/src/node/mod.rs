@@ -196,7 +196,9 @@ impl Node {
             }
             Order::TrimJournal(start) => self.journal.trim(start),
             Order::Tell(..) => {}
-            Order::Halt(reason) => self.fail(format!("the broker stops: {reason}")),
+            Order::Halt(reason) | Order::Retire(reason) => {
+                self.fail(format!("the broker stops: {reason}"))
+            }
             Order::AbandonJournal(reason) => {
                 self.fail(format!("the directory went offline: {reason}"));
             }

@@ -72,7 +72,7 @@ impl Node {
                 bytes: 1 << 20,
                 interval_ms: None,
             }),
-            peers: Vec::new(),
+            cluster: None,
         };
         let started = start.run(&mut disk, Now::default());
         let started = started.map_err(|error| error.to_string())?;

@@ -6,9 +6,10 @@ use bytes::Bytes;
 use chronik_controller::{
     AllocateProducerIds, AlterConfigs, BrokerWish, Cause, ConfigChange, ConfigOp, ConfigResource,
     ControllerReply, ControllerRequest, CreatePartitions, CreateTopics, CreatedTopic, DecodeError,
-    DeleteTopics, DeletedTopic, DirectoryId, ElectLeaders, Endpoint, Heartbeat, IncarnationId,
-    LogEnd, NewPartitions, NewTopic, PartitionEpoch, PartitionNews, PartitionReport,
-    ProducerIdBlock, Reassign, RegisterBroker, RequestError, ResourceChanges, TopicRef,
+    DeleteTopics, DeletedTopic, DirectoryId, ElectLeaders, Endpoint, Heartbeat, Hello,
+    IncarnationId, LogEnd, Member, Members, NewPartitions, NewTopic, PartitionEpoch, PartitionNews,
+    PartitionReport, PeerAddress, ProducerIdBlock, Reassign, RegisterBroker, RequestError,
+    ResourceChanges, Standing, TopicRef,
 };
 use chronik_model::rng::Rng;
 use chronik_model::{
@@ -63,6 +64,42 @@ impl Forwarded<Heartbeat> {
             encode: Heartbeat::encode,
             decode: Heartbeat::decode,
             bytes_per_input_byte: 16,
+        }
+    }
+}
+
+impl Forwarded<Hello> {
+    pub(super) fn hellos() -> Self {
+        let address = PeerAddress {
+            host: "n1".to_owned(),
+            port: 5001,
+        };
+        let node = Member {
+            directory: Some(DirectoryId([1; 16])),
+            brokers: Some(address.clone()),
+            rack: Some("a".to_owned()),
+            ..Member::unseen(NodeId(1), address.clone())
+        };
+        let members = Members {
+            generation: 1,
+            origin: 7,
+            version: 3,
+            nodes: vec![node.voting(true), Member::unseen(NodeId(2), address)],
+            removed: vec![DirectoryId([2; 16])],
+        };
+        let hello = Hello {
+            node,
+            cluster_id: "c".to_owned(),
+            standing: Standing::of(&members),
+            list: 5,
+            members: Some(members),
+        };
+        Self {
+            name: "hellos",
+            samples: vec![hello.encode()],
+            encode: Hello::encode,
+            decode: Hello::decode,
+            bytes_per_input_byte: 32,
         }
     }
 }

@@ -52,7 +52,7 @@ impl Node {
             Order::Serve => self.registered = true,
             // Only a directory that is offline gives it a reason.
             Order::Halt(_) if self.directory.is_offline() => self.halted = true,
-            Order::Halt(reason) => panic!("the broker halts: {reason}"),
+            Order::Halt(reason) | Order::Retire(reason) => panic!("the broker halts: {reason}"),
             Order::Write(write) => {
                 self.writing = Some(write);
                 let at = self.delays.segment(stage.now);

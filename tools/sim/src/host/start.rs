@@ -3,7 +3,9 @@
 use chronik_model::ids::base64_url;
 use chronik_model::rng::Rng;
 use chronik_model::{NodeId, Now};
-use chronik_node::{Endpoint, Identity, Peer, PeerAddress, Start, Started};
+use chronik_node::{
+    ClusterStart, Endpoint, FORMATION_TIMEOUT, Identity, Listed, PeerAddress, Roles, Start, Started,
+};
 use chronik_storage::Disk;
 use chronik_storage::disk::{DiskErrorKind, replace_file};
 use chronik_storage::journal::ring::{RING_DIRECTORY, ring_path};
@@ -55,7 +57,7 @@ pub(super) fn start(
         },
         max_request_bytes: usize::MAX,
         snapshots: None,
-        peers: peers(setup, broker),
+        cluster: (setup.brokers > 1).then(|| cluster(setup, broker)),
     };
     start.run(disk, now).map_err(|error| error.to_string())
 }
@@ -87,23 +89,29 @@ fn host(broker: BrokerId) -> String {
     format!("broker-{}.sim", broker.0)
 }
 
-/// All other brokers.
-fn peers(setup: &Setup, broker: BrokerId) -> Vec<Peer> {
-    let others = (0..setup.brokers).map(BrokerId);
-    let others = others.filter(|other| *other != broker);
+/// Every broker lists all.
+fn cluster(setup: &Setup, broker: BrokerId) -> ClusterStart {
     let address = |broker, port| PeerAddress {
         host: host(broker),
         port,
     };
-    let peer = |other| Peer {
-        node_id: node_id(other),
-        brokers: address(other, CLIENT_PORT),
+    let listed = |other| Listed {
+        node_id: Some(node_id(other)),
+        brokers: None,
         quorum: address(other, QUORUM_PORT),
     };
-    others.map(peer).collect()
+    ClusterStart {
+        list: (0..setup.brokers).map(BrokerId).map(listed).collect(),
+        quorum: address(broker, QUORUM_PORT),
+        brokers: Some(address(broker, CLIENT_PORT)),
+        roles: Roles::Both,
+        is_id_chosen: true,
+        timeout: Some(FORMATION_TIMEOUT),
+        founds: false,
+    }
 }
 
-/// What an address of [`peers`] leads to.
+/// What an address of [`cluster`] leads to.
 pub(super) fn called(address: &PeerAddress) -> (BrokerId, Port) {
     let name = address.host.strip_prefix("broker-");
     let number = name.and_then(|name| name.strip_suffix(".sim")?.parse().ok());

@@ -60,7 +60,7 @@ config_keys! { NETWORK:
         "Listeners that open before the authorizer is ready.";
     "initial.broker.registration.timeout.ms" Int ["60000"] ANY, ReadOnly AcceptedNoEffect
         "Milliseconds that a starting broker tries to register before it gives up.";
-    "inter.broker.listener.name" String [] ANY, ReadOnly AcceptedNoEffect
+    "inter.broker.listener.name" String [] ANY, ReadOnly Honoured
         "Listener on which brokers talk to each other.";
     "listener.security.protocol.map" String ["SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"] ANY, ReadOnly Honoured
         "Security protocol of each listener name, as name:protocol pairs.";

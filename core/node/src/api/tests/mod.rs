@@ -93,6 +93,7 @@ impl Cluster {
         let config = ControllerConfig {
             node_id,
             voters: vec![node_id],
+            directory: None,
             cluster_id: "test-cluster".to_owned(),
             seed: 7,
             settings: ControllerSettings {

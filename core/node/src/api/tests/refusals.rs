@@ -57,6 +57,19 @@ fn access_rules_need_an_authorizer() {
 }
 
 #[test]
+fn neither_a_standalone_server_nor_a_stranger_is_unregistered() {
+    for (id, expected) in [
+        (1, ErrorCode::InvalidRequest),
+        (9, ErrorCode::BrokerIdNotRegistered),
+    ] {
+        let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(id));
+        let response: UnregisterBrokerResponse =
+            cluster().call(ApiKey::UnregisterBroker, 0, &request);
+        assert_eq!(response.error_code, expected.code());
+    }
+}
+
+#[test]
 fn quotas_are_none_for_filters_that_make_sense() {
     let component = |entity_type, match_type, value: Option<&'static str>| {
         ComponentData::default()

@@ -46,6 +46,7 @@ DescribeUserScramCredentials: Describe Cluster
 DescribeQuorum: Describe Cluster
 DescribeCluster: Describe Cluster
 DescribeProducers: Read Topic
+UnregisterBroker: Alter Cluster
 DescribeTransactions: Describe TransactionalId
 ListTransactions: Describe TransactionalId
 ConsumerGroupHeartbeat: Read Group

@@ -52,6 +52,7 @@ fn exercise(cluster: &mut Cluster, key: ApiKey, version: i16) {
         | ApiKey::AlterReplicaLogDirs
         | ApiKey::DescribeLogDirs
         | ApiKey::DescribeProducers
+        | ApiKey::UnregisterBroker
         | ApiKey::DescribeQuorum
         | ApiKey::ListConfigResources
         | ApiKey::DescribeAcls

@@ -212,7 +212,7 @@ impl Node {
         match order {
             Order::Serve => self.registered = true,
             Order::Tell(..) => {}
-            Order::Halt(reason) => panic!("{reason}"),
+            Order::Halt(reason) | Order::Retire(reason) => panic!("{reason}"),
             Order::Write(write) => {
                 write.carry_out(disk).unwrap();
                 self.step_directory(DirectoryInput::Written(Ok(())), now, disk);
@@ -286,7 +286,7 @@ fn start(options: &Options, life: u8) -> Start {
         },
         max_request_bytes: usize::MAX,
         snapshots: Some(options.snapshots),
-        peers: Vec::new(),
+        cluster: None,
     }
 }
 

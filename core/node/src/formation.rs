@@ -1,0 +1,308 @@
+//! Which cluster a node belongs to, decided from the answers of the nodes on its list.
+//!
+//! | Answers | The node |
+//! | --- | --- |
+//! | name one cluster | joins it |
+//! | name two | joins none |
+//! | of all, or after the timeout of a majority, have the same list and no cluster | takes part in the first election |
+//!
+//! The voters of that election are the whole list, absent nodes included. Nobody founds anything alone: a cluster begins with
+//! the first entry that a majority of the list commits, and Raft allows one such entry.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use chronik_controller::{Hello, Member, Members, PeerAddress, Roles, Standing};
+use chronik_model::rng::Rng;
+use chronik_model::{Mono, NodeId};
+
+/// The default of `formation.timeout.ms`.
+pub const FORMATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long an address that neither answers nor fails holds up a decision.
+const FIRST_ROUND_MS: i64 = 2_000;
+
+/// What a node of a cluster is started with.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClusterStart {
+    /// The nodes that the configuration names. This one may be among them.
+    pub list: Vec<Listed>,
+    /// Where others reach this node's quorum.
+    pub quorum: PeerAddress,
+    /// Where they fetch from it, if it is a broker.
+    pub brokers: Option<PeerAddress>,
+    /// `process.roles`.
+    pub roles: Roles,
+    /// The operator has chosen the cluster's id. Otherwise the node takes that of the cluster which it finds.
+    pub is_id_chosen: bool,
+    /// `formation.timeout.ms`; `None` waits for the whole list.
+    pub timeout: Option<Duration>,
+    /// `--found`.
+    pub founds: bool,
+}
+
+/// A node as the configuration names it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Listed {
+    /// Its id, which `controller.quorum.bootstrap.servers` does not say.
+    pub node_id: Option<NodeId>,
+    /// Where it serves the quorum.
+    pub quorum: PeerAddress,
+    /// Where it serves brokers, which only a cluster file says.
+    pub brokers: Option<PeerAddress>,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Formation {
+    start: ClusterStart,
+    since: Mono,
+    /// What this node says of itself.
+    hello: Hello,
+    /// The last answer of each listed address that was tried; `None` if the last attempt failed.
+    answers: BTreeMap<PeerAddress, Option<Hello>>,
+    /// By id. Empty unless the node is founding.
+    founders: Vec<Member>,
+}
+
+impl Formation {
+    pub(crate) fn new(now: Mono, start: ClusterStart, node: Member, cluster_id: String) -> Self {
+        let name = |it: &Listed| {
+            it.node_id.map_or_else(
+                || it.quorum.to_string().to_ascii_lowercase(),
+                |id| id.0.to_string(),
+            )
+        };
+        let names: BTreeSet<String> = start.list.iter().map(name).collect();
+        let list = hash(Vec::from_iter(names).join(",").as_bytes());
+        Self {
+            start,
+            since: now,
+            hello: Hello {
+                node,
+                cluster_id,
+                standing: Standing::Undecided,
+                list,
+                members: None,
+            },
+            answers: BTreeMap::new(),
+            founders: Vec::new(),
+        }
+    }
+
+    pub(crate) const fn hello(&self) -> &Hello {
+        &self.hello
+    }
+
+    pub(crate) fn list(&self) -> &[Listed] {
+        &self.start.list
+    }
+
+    pub(crate) fn founders(&self) -> &[Member] {
+        &self.founders
+    }
+
+    /// This list of the node's own cluster is committed.
+    pub(crate) fn learn(&mut self, members: &Members) {
+        let standing = Standing::of(members);
+        let known = self.hello.members.as_ref();
+        if standing != self.hello.standing || known.is_none_or(|it| it.version < members.version) {
+            (self.hello.standing, self.hello.members) = (standing, Some(members.clone()));
+            self.founders.clear();
+        }
+    }
+
+    pub(crate) fn answered(&mut self, address: PeerAddress, answer: Option<Hello>) {
+        if self.start.list.iter().any(|it| it.quorum == address) {
+            self.answers.insert(address, answer);
+        }
+    }
+
+    /// Joins or founds, if the answers allow it. `has_id`: the node's log names its cluster already.
+    pub(crate) fn decide(&mut self, now: Mono, has_id: bool) {
+        let is_tried = |it: &Listed| self.is_own(it) || self.answers.contains_key(&it.quorum);
+        let has_asked =
+            self.start.list.iter().all(is_tried) || self.since.plus_ms(FIRST_ROUND_MS) <= now;
+        if self.hello.members.is_some() || !has_asked {
+            return;
+        }
+        match self.clusters().as_slice() {
+            [] => self.found(now),
+            [(id, members)]
+                if *id == self.hello.cluster_id || !(has_id || self.start.is_id_chosen) =>
+            {
+                let (id, members) = ((*id).to_owned(), (*members).clone());
+                self.hello.cluster_id = id;
+                self.learn(&members);
+            }
+            _ => {}
+        }
+    }
+
+    /// Why the node is undecided, if it is. `trouble` knows what became of the last connection to an address.
+    pub(crate) fn waiting(&self, trouble: &dyn Fn(&PeerAddress) -> String) -> Option<String> {
+        if self.hello.standing != Standing::Undecided {
+            return None;
+        }
+        let clusters: Vec<&str> = self.clusters().into_iter().map(|(id, _)| id).collect();
+        match clusters.as_slice() {
+            [] => {}
+            [id] => {
+                return Some(format!(
+                    "the listed nodes belong to cluster {id}, and this node to {}: correct its cluster id, and start it with an empty data directory",
+                    self.hello.cluster_id
+                ));
+            }
+            _ => {
+                return Some(format!(
+                    "the listed nodes belong to different clusters ({}), so this node joins none: stop the nodes of the cluster that is not wanted, and empty their data directories",
+                    clusters.join(", ")
+                ));
+            }
+        }
+        let missing = self.start.list.iter().filter_map(|listed| {
+            let reason = match self.answer(listed) {
+                Some(hello) => self.objection(listed, hello)?,
+                None => trouble(&listed.quorum),
+            };
+            let name = listed.node_id.map(|id| format!("node {} at ", id.0));
+            Some(format!(
+                "{}{} ({reason})",
+                name.unwrap_or_default(),
+                listed.quorum
+            ))
+        });
+        let missing = missing.collect::<Vec<_>>().join(", ");
+        let has_ids = self.start.list.iter().all(|it| it.node_id.is_some());
+        Some(match self.start.timeout.filter(|_| has_ids) {
+            _ if missing.is_empty() => {
+                "waiting until the listed nodes have formed a cluster".to_owned()
+            }
+            Some(timeout) => format!(
+                "waiting for {missing}. After {} ms (formation.timeout.ms) more than half of the listed nodes form a cluster without the rest",
+                timeout.as_millis()
+            ),
+            None => format!(
+                "waiting for {missing}. A new cluster needs all listed nodes, or one that is started with --found"
+            ),
+        })
+    }
+
+    fn is_own(&self, listed: &Listed) -> bool {
+        let own = &self.hello.node;
+        listed
+            .node_id
+            .map_or_else(|| listed.quorum == own.quorum, |id| id == own.node_id)
+    }
+
+    fn answer(&self, listed: &Listed) -> Option<&Hello> {
+        if self.is_own(listed) {
+            return Some(&self.hello);
+        }
+        self.answers.get(&listed.quorum)?.as_ref()
+    }
+
+    /// The clusters that answers name, each once, without generations that have ended.
+    fn clusters(&self) -> Vec<(&str, &Members)> {
+        let answers = || self.answers.values().flatten();
+        let named =
+            || answers().filter_map(|it| Some((it.cluster_id.as_str(), it.members.as_ref()?)));
+        let mut clusters: Vec<_> = named()
+            .filter(|(id, members)| {
+                !named().any(|(other, later)| other == *id && later.generation > members.generation)
+            })
+            .collect();
+        clusters.sort_by_key(|(id, members)| (*id, members.origin));
+        clusters.dedup_by_key(|(id, members)| (*id, members.origin));
+        clusters
+    }
+
+    /// Why this node does not found a cluster together with that one.
+    fn objection(&self, listed: &Listed, other: &Hello) -> Option<String> {
+        let id = other.node.node_id;
+        let mut all = self
+            .start
+            .list
+            .iter()
+            .filter(|it| *it != listed)
+            .filter_map(|it| self.answer(it));
+        if listed.node_id.is_some_and(|expected| expected != id) {
+            Some(format!("node {} answers there: correct the list", id.0))
+        } else if listed.node_id.is_none() && all.any(|it| it.node.node_id == id) {
+            Some(format!(
+                "two addresses answer as node {}: give each node an id of its own",
+                id.0
+            ))
+        } else if other.list != self.hello.list || other.cluster_id != self.hello.cluster_id {
+            Some(
+                "it has another list of nodes or another cluster id: compare both configurations"
+                    .to_owned(),
+            )
+        } else if matches!(other.standing, Standing::Founding(list) if list != other.list) {
+            Some("it founds a cluster".to_owned())
+        } else {
+            None
+        }
+    }
+
+    fn found(&mut self, now: Mono) {
+        let together = Standing::Founding(self.hello.list);
+        let agreeing = |listed| {
+            self.answer(listed)
+                .filter(|it| self.objection(listed, it).is_none())
+        };
+        let present: Vec<Member> = self
+            .start
+            .list
+            .iter()
+            .filter_map(agreeing)
+            .map(|it| it.node.voting(true))
+            .collect();
+        if self.hello.standing == Standing::Undecided {
+            let (own, listed) = (&self.hello.node, self.start.list.len());
+            let seat =
+                |it: &Listed| Some(Member::unseen(it.node_id?, it.quorum.clone()).voting(true));
+            let seats: Option<Vec<Member>> = self.start.list.iter().map(seat).collect();
+            let is_late = self
+                .start
+                .timeout
+                .is_some_and(|timeout| self.since + timeout <= now);
+            let is_enough = present.len() == listed
+                || (is_late && seats.is_some() && present.len() * 2 > listed);
+            let is_first = self
+                .answers
+                .values()
+                .flatten()
+                .all(|it| it.standing == Standing::Undecided);
+            if is_enough && present.iter().any(|it| it.directory == own.directory) {
+                (self.hello.standing, self.founders) =
+                    (together, seats.unwrap_or_else(|| present.clone()));
+                self.founders.sort_by_key(|it| it.node_id);
+            } else if let Some(directory) = own.directory.filter(|_| self.start.founds && is_first)
+            {
+                self.founders = vec![own.voting(true)];
+                self.hello.standing = Standing::Founding(hash(&directory.0));
+            }
+        }
+        // A founder's vote counts once its directory is known.
+        for node in present {
+            if let Some(seat) = self
+                .founders
+                .iter_mut()
+                .find(|it| it.node_id == node.node_id)
+            {
+                *seat = node;
+            }
+        }
+    }
+}
+
+/// Never 0.
+fn hash(bytes: &[u8]) -> u64 {
+    bytes
+        .iter()
+        .fold(0, |hash, byte| Rng::new(hash ^ u64::from(*byte)).next_u64())
+        | 1
+}
+
+#[cfg(test)]
+mod tests;

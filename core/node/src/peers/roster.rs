@@ -1,0 +1,100 @@
+//! Whom the peers talk to, and whom they listen to.
+
+use chronik_controller::{PeerAddress, Standing};
+use chronik_model::{Mono, NodeId, Now};
+
+use super::envelope::Envelope;
+use super::watch::Watch;
+use super::{LinkId, Peers, PeersOutput};
+use crate::quorum::QuorumInput;
+use crate::wiring::Message;
+
+/// This node's cluster, as far as its quorum knows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Roster {
+    /// The cluster's id.
+    pub cluster_id: String,
+    /// Whether the node has a cluster.
+    pub standing: Standing,
+    /// All other nodes.
+    pub peers: Vec<Peer>,
+}
+
+/// Another node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Peer {
+    /// Its id.
+    pub node_id: NodeId,
+    /// Where it serves brokers, if it does.
+    pub brokers: Option<PeerAddress>,
+    /// Where it serves the quorum.
+    pub quorum: PeerAddress,
+}
+
+impl Peers {
+    pub(super) fn follow(&mut self, now: Now, roster: Roster, out: &mut Vec<PeersOutput>) {
+        let is_outdated = |(node_id, lane): &(NodeId, super::Lane)| {
+            lane.address(&self.config.peers, *node_id) != lane.address(&roster.peers, *node_id)
+        };
+        let outdated = self.links.iter().filter(|(key, _)| is_outdated(key));
+        for id in outdated.map(|(_, link)| link.id).collect::<Vec<LinkId>>() {
+            self.close(now, id, "the node has left, or moved".to_owned(), out);
+        }
+        self.watches.retain(|node_id, _| {
+            let stays = roster.peers.iter().any(|peer| peer.node_id == *node_id);
+            // A later node with this id begins without a verdict.
+            let forgotten = QuorumInput::Presence {
+                node_id: *node_id,
+                gone: None,
+            };
+            out.extend((!stays).then_some(PeersOutput::Message(Message::Quorum(forgotten))));
+            stays
+        });
+        self.config.cluster_id = roster.cluster_id;
+        self.config.standing = roster.standing;
+        self.config.peers = roster.peers;
+        if self.is_watching {
+            self.watch_all(now.mono);
+        }
+    }
+
+    pub(super) fn watch_all(&mut self, now: Mono) {
+        self.is_watching = true;
+        for peer in &self.config.peers {
+            self.watches
+                .entry(peer.node_id)
+                .or_insert_with(|| Watch::new(now));
+        }
+    }
+
+    /// Refuses nodes of other clusters. A sender need not be on the roster: this node may not have heard of it yet.
+    pub(super) fn check_sender(&self, envelope: &Envelope) -> Result<(), String> {
+        let Envelope {
+            cluster_id,
+            standing,
+            from,
+            to,
+            ..
+        } = envelope;
+        let own = &self.config;
+        let is_decided = own.standing != Standing::Undecided;
+        if is_decided && *cluster_id != own.cluster_id {
+            return Err(format!(
+                "node {from} belongs to cluster {cluster_id}, and this node to {}: compare the lists of nodes in both configurations",
+                own.cluster_id
+            ));
+        }
+        if is_decided && !own.standing.goes_with(*standing) {
+            return Err(format!(
+                "node {from} belongs to another cluster with the same id, or to another generation of this one"
+            ));
+        }
+        if *to != own.node_id.0 || from == to {
+            return Err(format!(
+                "node {from} took this node for node {to}, which is node {}: compare the lists of nodes in both configurations",
+                own.node_id.0
+            ));
+        }
+        Ok(())
+    }
+}

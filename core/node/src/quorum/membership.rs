@@ -1,0 +1,360 @@
+//! The quorum's side of membership: it greets other nodes, acts on what they say, and tells the peers who is there.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_controller::{ControllerInput, Hello, MAX_MEMBERS, Member, PeerAddress, Standing};
+use chronik_model::{Mono, NodeId, Now};
+
+use super::Quorum;
+use crate::formation::Formation;
+use crate::peers::{Peer, PeerTicket, PeersInput, Roster};
+use crate::wiring::{Message, Order, Severity};
+
+/// Between greetings of a node that has no controller, or is not admitted.
+const SEEKING_MS: i64 = 100;
+/// Between those of any other. They find a second cluster, or a later generation.
+const SETTLED_MS: i64 = 5_000;
+
+/// What [`crate::Peers`] tell the quorum of greetings.
+#[derive(Debug)]
+pub enum Greeting {
+    /// Another node introduces itself, and waits for [`PeersInput::GreetBack`].
+    Asked(PeerTicket, Hello),
+    /// The node at this address has answered, or will not.
+    Answered(PeerAddress, Option<Hello>),
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Membership {
+    formation: Formation,
+    /// What members last said of themselves. A new address is needed before it can be committed.
+    heard: BTreeMap<NodeId, Member>,
+    /// What the peers were told last.
+    roster: Option<Roster>,
+    /// The seats from which that was made.
+    seats: Vec<Member>,
+    /// What the controller was told last.
+    founders: Vec<Member>,
+    greeted_at: Option<Mono>,
+    /// Warnings that were given.
+    warned: BTreeSet<String>,
+    /// The process was told to end.
+    is_over: bool,
+}
+
+impl Membership {
+    pub(super) const fn new(formation: Formation) -> Self {
+        Self {
+            formation,
+            heard: BTreeMap::new(),
+            roster: None,
+            seats: Vec::new(),
+            founders: Vec::new(),
+            greeted_at: None,
+            warned: BTreeSet::new(),
+            is_over: false,
+        }
+    }
+
+    pub(super) const fn hello(&self) -> &Hello {
+        self.formation.hello()
+    }
+
+    /// The member with this node's id in the newest committed list. It may be bound to another directory.
+    fn seat(&self) -> Option<&Member> {
+        self.hello()
+            .members
+            .as_ref()?
+            .get(self.hello().node.node_id)
+    }
+
+    /// Whether the members know this node as it is.
+    fn is_admitted(&self) -> bool {
+        self.seat()
+            .is_some_and(|seat| seat.voting(false) == self.hello().node)
+    }
+
+    /// Every other node that Raft may talk to. This node's configuration knows best how it reaches them.
+    fn peers(&self) -> Vec<Peer> {
+        let committed = self.hello().members.iter().flat_map(|it| &it.nodes);
+        let mut nodes: BTreeMap<_, _> = self
+            .seats
+            .iter()
+            .chain(committed)
+            .map(|it| (it.node_id, it))
+            .collect();
+        nodes.remove(&self.hello().node.node_id);
+        let peer = |(node_id, member): (NodeId, &Member)| {
+            let heard = self
+                .heard
+                .get(&node_id)
+                .filter(|it| it.directory == member.directory);
+            let member = heard.unwrap_or(member);
+            let listed = self
+                .formation
+                .list()
+                .iter()
+                .find(|it| it.node_id == Some(node_id));
+            let quorum = listed.map_or(&member.quorum, |it| &it.quorum).clone();
+            let brokers = listed
+                .and_then(|it| it.brokers.clone())
+                .or_else(|| member.brokers.clone());
+            Peer {
+                node_id,
+                brokers,
+                quorum,
+            }
+        };
+        nodes.into_iter().map(peer).collect()
+    }
+
+    fn greet(&mut self, now: Mono, out: &mut Vec<Message>) {
+        self.greeted_at = Some(now);
+        let own = &self.hello().node;
+        let listed = self
+            .formation
+            .list()
+            .iter()
+            .filter(|it| it.node_id != Some(own.node_id));
+        let peers = self
+            .roster
+            .iter()
+            .flat_map(|it| &it.peers)
+            .map(|it| &it.quorum);
+        let others = listed
+            .map(|it| &it.quorum)
+            .chain(peers)
+            .filter(|it| **it != own.quorum);
+        // Is this node's id in use?
+        let rival = self
+            .seat()
+            .filter(|it| it.directory.is_some() && it.directory != own.directory);
+        let addresses = others.chain(rival.map(|it| &it.quorum)).cloned().collect();
+        out.push(Message::Peers(PeersInput::Greet(
+            addresses,
+            Box::new(self.hello().clone()),
+        )));
+    }
+
+    fn end(&mut self, order: Order, out: &mut Vec<Message>) {
+        if !std::mem::replace(&mut self.is_over, true) {
+            out.push(Message::Process(order));
+        }
+    }
+
+    /// Acts on what another node says. Returns whether that node belongs to this cluster, or wants to.
+    fn hear(&mut self, other: &Hello, out: &mut Vec<Message>) -> bool {
+        let own = self.hello();
+        let Some((ours, theirs)) = own.members.as_ref().zip(other.members.as_ref()) else {
+            return false;
+        };
+        let (id, address) = (other.node.node_id.0, &other.node.quorum);
+        if own.cluster_id == other.cluster_id && ours.generation < theirs.generation {
+            let reason = format!(
+                "the cluster was recovered without this node: node {id} is in generation {}, and this data directory in {}. Move the directory away and start with an empty one: the node then copies everything",
+                theirs.generation, ours.generation
+            );
+            self.end(Order::Halt(reason), out);
+            return false;
+        }
+        if own.cluster_id != other.cluster_id || own.standing != Standing::of(theirs) {
+            let line = format!(
+                "node {id} at {address} belongs to another cluster ({}, generation {}) than this node ({}, generation {}). Clusters never merge: stop the nodes of the one that is not wanted, and empty their data directories",
+                other.cluster_id, theirs.generation, own.cluster_id, ours.generation
+            );
+            if self.warned.len() < MAX_MEMBERS && self.warned.insert(line.clone()) {
+                out.push(Message::Process(Order::Tell(Severity::Warning, line)));
+            }
+            return false;
+        }
+        self.formation.learn(theirs);
+        let seat = self
+            .hello()
+            .members
+            .as_ref()
+            .and_then(|it| it.get(other.node.node_id));
+        if seat.is_some_and(|it| it.directory == other.node.directory) {
+            self.heard.insert(other.node.node_id, other.node.clone());
+        }
+        true
+    }
+
+    /// Ends this process if the node that has just answered is the member with its id.
+    fn yield_to(&mut self, other: &Member, out: &mut Vec<Message>) {
+        let is_member = self
+            .seat()
+            .is_some_and(|it| it.directory == other.directory);
+        if is_member && other.directory != self.hello().node.directory {
+            let reason = format!(
+                "node id {} is in use: the node at {} runs with the same node_id. Give this node an id of its own and an empty data directory, or stop the other one to replace it",
+                other.node_id.0, other.quorum
+            );
+            self.end(Order::Halt(reason), out);
+        }
+    }
+
+    /// Tells the peers and the operator what has changed.
+    fn announce(&mut self, out: &mut Vec<Message>) {
+        let Hello {
+            cluster_id,
+            standing,
+            ..
+        } = self.hello();
+        let roster = Roster {
+            cluster_id: cluster_id.clone(),
+            standing: *standing,
+            peers: self.peers(),
+        };
+        if self
+            .roster
+            .as_ref()
+            .is_some_and(|it| it.standing != roster.standing)
+        {
+            let (severity, line) = self.decision();
+            out.push(Message::Process(Order::Tell(severity, line)));
+            self.greeted_at = None;
+        }
+        if self.roster.as_ref() != Some(&roster) {
+            self.roster = Some(roster.clone());
+            out.push(Message::Peers(PeersInput::Roster(roster)));
+        }
+    }
+
+    fn decision(&self) -> (Severity, String) {
+        let id = &self.hello().cluster_id;
+        if self.founders.is_empty() {
+            return (Severity::Info, format!("this node's cluster is {id}"));
+        }
+        let present = || self.founders.iter().filter(|it| it.directory.is_some());
+        if present().count() >= self.formation.list().len() {
+            return (
+                Severity::Info,
+                format!("no listed node has a cluster: founding {id}"),
+            );
+        }
+        let absent = self.formation.list().iter().filter(|listed| {
+            !present().any(|it| Some(it.node_id) == listed.node_id || it.quorum == listed.quorum)
+        });
+        let absent: Vec<String> = absent.map(|it| it.quorum.to_string()).collect();
+        let line = format!(
+            "founding the new, empty cluster {id} without {}. A node that has data of an earlier cluster can not join it",
+            absent.join(", ")
+        );
+        (Severity::Warning, line)
+    }
+}
+
+impl Quorum {
+    /// Why this node has no cluster yet, if it has none. `trouble` knows what became of the last connection to an address.
+    #[must_use]
+    pub fn waiting(&self, trouble: &dyn Fn(&PeerAddress) -> String) -> Option<String> {
+        self.member.as_ref()?.membership.formation.waiting(trouble)
+    }
+
+    pub(super) fn greeting(&mut self, now: Now, greeting: Greeting, out: &mut Vec<Message>) {
+        let membership = &mut self.member().membership;
+        match greeting {
+            Greeting::Asked(ticket, hello) => {
+                let own = Box::new(membership.hello().clone());
+                out.push(Message::Peers(PeersInput::GreetBack(ticket, own)));
+                if membership.hear(&hello, out) {
+                    self.tell(now, ControllerInput::Introduced(hello.node));
+                }
+            }
+            Greeting::Answered(address, answer) => {
+                if let Some(hello) = answer.as_ref().filter(|it| membership.hear(it, out)) {
+                    membership.yield_to(&hello.node, out);
+                }
+                membership.formation.answered(address, answer);
+            }
+        }
+        self.review_membership(now, out);
+    }
+
+    /// What follows from any input in a cluster. It is cheap while the members stay the same.
+    pub(super) fn keep_membership(&mut self, now: Now, out: &mut Vec<Message>) {
+        let committed = self.controller.image().members().map(|it| it.version);
+        let is_outdated = |it: &Membership| {
+            it.seats != self.controller.seats()
+                || it.hello().members.as_ref().map(|it| it.version) < committed
+        };
+        if self
+            .member
+            .as_ref()
+            .is_some_and(|it| is_outdated(&it.membership))
+        {
+            self.review_membership(now, out);
+        }
+    }
+
+    /// After each tick, greeting and change of the members.
+    pub(super) fn review_membership(&mut self, now: Now, out: &mut Vec<Message>) {
+        let Some(membership) = self.member.as_mut().map(|it| &mut it.membership) else {
+            return;
+        };
+        let controller = &mut self.controller;
+        match controller.image().members() {
+            Some(members) => membership.formation.learn(members),
+            None => membership
+                .formation
+                .decide(now.mono, controller.has_members()),
+        }
+        self.registration
+            .cluster_id
+            .clone_from(&membership.hello().cluster_id);
+        if membership.founders != membership.formation.founders() {
+            membership.founders = membership.formation.founders().to_vec();
+            controller.step(
+                now,
+                ControllerInput::Found(membership.founders.clone()),
+                &mut self.outputs,
+            );
+        }
+        let own = membership.hello().node.clone();
+        if controller.is_active() && !membership.is_admitted() {
+            controller.step(
+                now,
+                ControllerInput::Introduced(own.clone()),
+                &mut self.outputs,
+            );
+        }
+        controller.seats().clone_into(&mut membership.seats);
+        membership.announce(out);
+
+        let is_settled = membership.is_admitted() && controller.leader().is_some();
+        if is_settled
+            && !own.is_broker()
+            && self.published.is_some()
+            && !std::mem::replace(&mut self.serves, true)
+        {
+            out.push(Message::Process(Order::Serve));
+        }
+        let pause_ms = if is_settled && self.serves {
+            SETTLED_MS
+        } else {
+            SEEKING_MS
+        };
+        if membership
+            .greeted_at
+            .is_none_or(|at| at.plus_ms(pause_ms) <= now.mono)
+        {
+            membership.greet(now.mono, out);
+        }
+        let known = membership.hello().members.as_ref().zip(own.directory);
+        if known.is_some_and(|(members, directory)| members.removed.contains(&directory)) {
+            let line = format!(
+                "node {} was removed from its cluster, and ends. To add it again, start it with an empty data directory",
+                own.node_id.0
+            );
+            membership.end(
+                if self.serves {
+                    Order::Retire(line)
+                } else {
+                    Order::Halt(line)
+                },
+                out,
+            );
+        }
+    }
+}

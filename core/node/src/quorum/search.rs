@@ -1,0 +1,190 @@
+//! Seeded schedules of formation, joins, removals, wiped disks, crashes and cuts. No term has two leaders, committed entries
+//! never differ, and once the faults end every node is a live member, with the right number of voters.
+//!
+//! A longer search: `MEMBERSHIP_SEEDS=5000 cargo test --release -p chronik-node --lib quorum::search`.
+
+mod world;
+
+use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+use chronik_controller::{AllocateProducerIds, ControllerRequest, DirectoryId};
+use chronik_model::NodeId;
+
+use crate::{Asker, FrontendId, Message, QuorumInput};
+use world::World;
+
+const NODES: i32 = 6;
+const EVENTS: usize = 150;
+
+#[test]
+fn any_schedule_ends_in_one_cluster() {
+    let seeds: u64 = option_env!("MEMBERSHIP_SEEDS").map_or(30, |it| it.parse().unwrap());
+    let (mut wipes, mut removals) = (0, 0);
+    let mut failures = Vec::new();
+    for seed in 0..seeds {
+        let mut search = Search {
+            world: World::new(seed),
+            leaving: BTreeSet::new(),
+            wipes: 0,
+        };
+        if catch_unwind(AssertUnwindSafe(|| search.run())).is_err() {
+            failures.push(format!("seed {seed}\n{}", search.world.story()));
+        }
+        wipes += search.wipes;
+        removals += search.leaving.len() as u64;
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+    assert!(
+        wipes > seeds / 2 && removals > seeds / 2,
+        "{wipes} wipes, {removals} removals"
+    );
+}
+
+struct Search {
+    world: World,
+    /// The directories of the nodes whose removal was asked for.
+    leaving: BTreeSet<DirectoryId>,
+    wipes: u64,
+}
+
+impl Search {
+    fn run(&mut self) {
+        let founders = 1 + self.any_node() % 5;
+        for id in 0..founders {
+            self.world
+                .install(id, founders, Some(Duration::from_secs(1)));
+        }
+        // Some clusters tend to grow, others to shrink.
+        let joins = self.world.rng.below(4);
+        for _ in 0..EVENTS {
+            self.event(joins);
+            self.ask();
+            let longest = 2 << self.world.rng.below(8);
+            let steps = self.world.rng.below(longest);
+            self.world.pass(steps);
+        }
+        self.world.trouble = 0;
+        for _ in 0..120 {
+            self.heal();
+            self.ask();
+            self.world.pass(50);
+            if self.has_converged() {
+                return;
+            }
+        }
+        panic!("no convergence: {:?}", self.world.members());
+    }
+
+    fn any_node(&mut self) -> i32 {
+        i32::try_from(self.world.rng.below(NODES.unsigned_abs().into())).unwrap()
+    }
+
+    fn heal(&mut self) {
+        self.world.island.clear();
+        for id in 0..NODES {
+            self.world.start(id);
+        }
+    }
+
+    fn event(&mut self, joins: u64) {
+        let id = self.any_node();
+        let directory = self.world.nodes.get(&id).map(|it| it.directory);
+        let voters = self.world.members().map_or(0, |it| it.voters().count());
+        let staying = self
+            .world
+            .nodes
+            .values()
+            .filter(|it| !self.leaving.contains(&it.directory))
+            .count();
+        match (self.world.rng.below(16), directory) {
+            (0 | 1, _) => self.heal(),
+            (2, _) => self.world.trouble = self.world.rng.below(3).pow(3),
+            (3, _) => {
+                self.world.island = [id, self.any_node()].into();
+                let line = format!("CUT {:?}", self.world.island);
+                self.world.note(id, &line);
+            }
+            (4 | 5, _) => self.world.crash(id),
+            (6, _) => {
+                self.world.crash(id);
+                self.world.start(id);
+            }
+            // No cluster survives the loss of half of its voters' disks.
+            (7 | 8, Some(_))
+                if self.is_whole() && voters >= 3 && staying == self.world.nodes.len() =>
+            {
+                self.wipes += 1;
+                self.join(id);
+            }
+            (9, Some(directory)) if self.is_whole() && staying > 1 => {
+                self.world.note(id, "REMOVE");
+                self.leaving.insert(directory);
+            }
+            (kind, None) if kind + joins >= 15 && voters > 0 => self.join(id),
+            _ => self.world.start(id),
+        }
+    }
+
+    /// The list has one node that never comes, so this node founds nothing.
+    fn join(&mut self, id: i32) {
+        self.world.install(id, NODES + 1, None);
+        self.world.start(id);
+    }
+
+    /// One node asks for the removals that are open, and for an entry.
+    fn ask(&mut self) {
+        let asker = self.any_node();
+        let leaving = self
+            .world
+            .nodes
+            .iter()
+            .filter(|(_, it)| self.leaving.contains(&it.directory));
+        let mut requests: Vec<_> = leaving
+            .map(|(id, _)| ControllerRequest::UnregisterBroker(NodeId(*id)))
+            .collect();
+        requests.push(ControllerRequest::AllocateProducerIds(
+            AllocateProducerIds {
+                node_id: NodeId(asker),
+                count: 1,
+            },
+        ));
+        let input = |request| {
+            Message::Quorum(QuorumInput::Request {
+                asker: Asker::Frontend(FrontendId(0)),
+                request,
+            })
+        };
+        self.world
+            .carry(asker, requests.into_iter().map(input).collect());
+    }
+
+    /// Every node is a member with the directory that it has, and that directory knows its cluster.
+    fn is_whole(&self) -> bool {
+        self.world.nodes.iter().all(|(id, node)| {
+            let member = self.world.members().and_then(|it| it.get(NodeId(*id)));
+            member.is_some_and(|it| it.directory == Some(node.directory))
+                && node.disk.hard_state.is_some_and(|it| it.commit > 5)
+        })
+    }
+
+    fn has_converged(&self) -> bool {
+        let (Some(image), Some(members)) = (self.world.image(), self.world.members()) else {
+            return false;
+        };
+        let handed_out = self.world.acknowledged.values().next_back();
+        let is_current = |node: &world::Node| {
+            let view = node
+                .process
+                .as_ref()
+                .and_then(|it| it.quorum.published.as_ref());
+            view.is_some_and(|it| it.is_live() && it.image == *image)
+                && !self.leaving.contains(&node.directory)
+        };
+        self.world.nodes.values().all(is_current)
+            && members.nodes.len() == self.world.nodes.len()
+            && members.voters().count() == [0, 1, 1, 3, 3, 5, 5][members.nodes.len()]
+            && handed_out.is_none_or(|end| *end <= image.next_producer_id().0)
+    }
+}

@@ -1,0 +1,97 @@
+//! `cluster recover`: a stopped survivor becomes the only voter of its cluster.
+
+use std::io::Write;
+use std::process::ExitCode;
+
+use chronik_node::Losses;
+
+use super::Failure;
+use super::directory::DataDirectory;
+use crate::args::ServerFlags;
+use crate::config::{self, ServerConfig};
+
+/// Lists what may be lost. Only if that `is_accepted` does the next generation begin.
+pub(crate) fn run(flags: &ServerFlags, is_accepted: bool) -> ExitCode {
+    let config = config::load(flags)
+        .map_err(|failure| Failure::new(failure.exit_status(), failure.to_string()));
+    match config.and_then(|config| recover(config, is_accepted)) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => {
+            crate::complain(&failure);
+            ExitCode::from(failure.status)
+        }
+    }
+}
+
+fn recover(mut config: ServerConfig, is_accepted: bool) -> Result<(), Failure> {
+    let path = config.data_dir.display().to_string();
+    let refused = |reason: &str| {
+        Failure::new(
+            Failure::RUNTIME,
+            format!("{path} can not be recovered: {reason}"),
+        )
+    };
+    if !config
+        .data_dir
+        .join(chronik_storage::meta_properties::META_PROPERTIES_PATH)
+        .is_file()
+    {
+        return Err(refused(
+            "it is no data directory. Name the survivor's with --config or --data-dir",
+        ));
+    }
+    let mut directory = DataDirectory::open(&mut config)?;
+    let node_id = directory.meta.node_id;
+    say(&format!(
+        "Reading {path}, the data directory of node {node_id}."
+    ));
+    let rescue = directory.plan_rescue()?.map_err(refused)?;
+    let Losses {
+        generation,
+        nodes,
+        in_sync,
+        behind,
+        lost,
+    } = rescue.losses();
+    if nodes.is_empty() {
+        return Err(refused(
+            "its node is the only member, and needs no majority. Start it as it is",
+        ));
+    }
+    let nodes = nodes
+        .iter()
+        .map(|node| node.0.to_string())
+        .collect::<Vec<_>>()
+        .join(" ");
+    say(&format!(
+        "Node {node_id} becomes the only voter. The data of these nodes is given up: {nodes}.\n\
+         Whatever the cluster did after node {node_id} last heard of it is lost: records, topics, settings and committed offsets.\n\
+         Partitions that were in sync then: {in_sync}"
+    ));
+    for (partitions, what) in [
+        (behind, "were behind, and lose their newest records"),
+        (lost, "have no replica here, and begin empty"),
+    ] {
+        say(&format!("Partitions that {what}: {}", partitions.len()));
+        for partition in partitions {
+            say(&format!("  {partition}"));
+        }
+    }
+    if !is_accepted {
+        let message = "Nothing was changed. If more than half of the voters can run again, start them instead. Otherwise stop all other nodes, and repeat this with --accept-data-loss.";
+        return Err(Failure::new(Failure::RUNTIME, message));
+    }
+    let (mut disk, _lock) = directory.into_parts();
+    rescue
+        .carry_out(&mut disk)
+        .map_err(|error| super::disk_failure(&error))?;
+    say(&format!(
+        "Generation {generation} has begun. Start node {node_id} as before. Then start the others with empty data directories, or remove them: chronik-server cluster remove {nodes} --accept-fewer-replicas"
+    ));
+    Ok(())
+}
+
+/// Nobody may be reading; that changes nothing.
+fn say(line: &str) {
+    drop(writeln!(std::io::stdout(), "{line}"));
+}

@@ -1,0 +1,106 @@
+"""Who belongs to a cluster and who votes, as DescribeQuorum and UnregisterBroker say it."""
+
+import re
+import struct
+import subprocess
+
+from nodes import HOST, PATIENCE_S, Node
+
+from clients import wire
+from clients.deadline import wait_until
+from clients.harness import ChronikBroker, server_binary
+
+DESCRIBE_QUORUM, UNREGISTER_BROKER = 55, 64
+TIMED_OUT, NOT_CONTROLLER, INVALID_REQUEST, NOT_REGISTERED = 7, 41, 42, 102
+METADATA_TOPIC = b"\x02\x13__cluster_metadata\x02"
+# Id, log end, no tags.
+REPLICA = struct.Struct(">iqx")
+IMPATIENT = {"formation.timeout.ms": "500"}
+
+
+def call(node: Node, api_key: int, body: bytes) -> bytes:
+    """Version 0 of an API whose headers end in tags."""
+    with wire.Connection(node.port, PATIENCE_S) as connection:
+        connection.send(api_key, 0, 1, b"\0" + body)
+        return connection.receive()[1][1:]
+
+
+def quorum(node: Node) -> list[dict[int, int]]:
+    """The log ends of the voters, and those of the observers."""
+    body = call(node, DESCRIBE_QUORUM, METADATA_TOPIC + bytes(7))
+    body = body.partition(METADATA_TOPIC)[2][struct.calcsize(">ihiiq") :]
+    groups = []
+    for _ in range(2):
+        end = 1 + (body[0] - 1) * REPLICA.size
+        groups.append(dict(REPLICA.iter_unpack(body[1:end])))
+        body = body[end:]
+    return groups
+
+
+def wait_for_quorum(asked: Node, members: list[Node], voters: int) -> None:
+    """Waits until exactly these nodes are members, all with the same log end, and so many of them vote."""
+
+    def holds() -> bool:
+        voting, observing = quorum(asked)
+        ends = voting | observing
+        return len(voting) == voters and set(ends) == {one.node_id for one in members} and len(set(ends.values())) == 1
+
+    wait_until(f"{len(members)} members, {voters} of them voters", PATIENCE_S, holds)
+
+
+def unregister(asked: Node, node_id: int) -> tuple[int, str]:
+    """Error code and message of the controller."""
+
+    def decided() -> tuple[int, str] | None:
+        body = call(asked, UNREGISTER_BROKER, struct.pack(">ix", node_id))
+        (code,) = struct.unpack_from(">h", body, 4)
+        return None if code in (TIMED_OUT, NOT_CONTROLLER) else (code, body[7:-1].decode(errors="replace"))
+
+    return wait_until("a controller to decide", PATIENCE_S, decided)
+
+
+def wait_retired(node: Node) -> None:
+    node.wait_for_line(f"node {node.node_id} was removed")
+    node.wait_stopped()
+
+
+def recover(node: Node, *flags: str) -> subprocess.CompletedProcess:
+    command = [server_binary(), "cluster", "recover", "--config", node.root / "node.toml", *flags]
+    return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
+
+
+def cluster_id(node: Node) -> str:
+    return re.search("cluster.id=(.*)", (node.data_dir / "meta.properties").read_text())[1]
+
+
+def start_standalone(node: Node) -> None:
+    """One life without the cluster file, with the same port and directory."""
+    node.command = lambda: ChronikBroker.command(node)
+    try:
+        node.start()
+    finally:
+        del node.command
+
+
+def configure_as_kafka(node: Node, controllers: list[Node], style: str, roles: str = "broker,controller") -> None:
+    """From now on the node starts from Kafka's keys: `voters` or `bootstrap` in a file, or voters in `environment`."""
+    listeners = {"broker": f"PLAINTEXT://{node.bootstrap}", "controller": f"CONTROLLER://{node.addresses['raft']}"}
+    keys = node.properties | {
+        "node.id": str(node.node_id),
+        "process.roles": roles,
+        "listeners": ",".join(listeners[role] for role in roles.split(",")),
+        "controller.listener.names": "CONTROLLER",
+        "log.dirs": str(node.data_dir),
+        "metrics.listener": f"{HOST}:{node.metrics_port}",
+    }
+    if style == "bootstrap":
+        keys["controller.quorum.bootstrap.servers"] = ",".join(one.addresses["raft"] for one in controllers)
+    else:
+        keys["controller.quorum.voters"] = ",".join(f"{one.node_id}@{one.addresses['raft']}" for one in controllers)
+    if style == "environment":
+        variables = [f"KAFKA_{key.upper().replace('.', '_')}={value}" for key, value in keys.items()]
+        node.command = lambda: ["env", "CLUSTER_ID=4L6g3nShT-eMCtK--X86sw", *variables, str(server_binary()), "start"]
+    else:
+        path = node.root / "server.properties"
+        path.write_text("".join(f"{key}={value}\n" for key, value in keys.items()))
+        node.command = lambda: [str(server_binary()), "start", "--config", str(path)]

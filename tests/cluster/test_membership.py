@@ -1,0 +1,170 @@
+"""Clusters grow, shrink and lose their majority."""
+
+import json
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+import stock
+from clusters import Cluster
+from confluent_kafka.admin import NewTopic
+from members import (
+    INVALID_REQUEST,
+    NOT_REGISTERED,
+    cluster_id,
+    recover,
+    start_standalone,
+    unregister,
+    wait_for_quorum,
+    wait_retired,
+)
+from nodes import PATIENCE_S, Node
+from writer import Writer
+
+from clients.reading import admin
+
+pytestmark = pytest.mark.chronik_only
+
+RELEASED = Path(stock.__file__).with_name("2026-12-24")
+
+
+def remove(cluster: Cluster, nodes: list[Node], *flags: str) -> None:
+    staying = next(node for node in cluster.running() if node not in nodes)
+    staying.run("cluster", "remove", *(str(node.node_id) for node in nodes), *flags)
+    for node in nodes:
+        wait_retired(node)
+
+
+def create_on(cluster: Cluster, topic: str, replicas: list[int]) -> None:
+    client = admin(cluster.bootstrap)
+    client.create_topics([NewTopic(topic, 1, replica_assignment=[replicas])])[topic].result(PATIENCE_S)
+
+
+def test_one_node_with_data_becomes_three_and_one_again_under_load(cluster: Cluster):
+    first, *others = cluster.nodes
+    alone = Cluster([first])
+    start_standalone(first)
+    own_id = cluster_id(first)
+    alone.create_topic("t")
+    with Writer(alone, "t", rate=200) as writer:
+        first.restart()
+        writer.wait_for_progress()
+        cluster.start()
+        wait_for_quorum(first, cluster.nodes, 3)
+        assert {cluster_id(node) for node in cluster.nodes} == {own_id}
+        cluster.wait_in_sync("t")
+
+        remove(cluster, others, "--accept-fewer-replicas")
+        wait_for_quorum(first, [first], 1)
+        writer.wait_for_progress()
+        first.stop()
+        start_standalone(first)
+        writer.wait_for_progress()
+    writer.check()
+
+
+@pytest.mark.parametrize("ended", ["clean", "killed"])
+def test_released_data_becomes_the_first_of_three(cluster: Cluster, ended: str):
+    first = cluster.node(1)
+    first.data_dir.mkdir()
+    subprocess.run(["tar", "xSf", RELEASED / f"{ended}.tar.xz", "-C", first.data_dir], check=True)
+    cluster.start({"log.retention.check.interval.ms": str(24 * 3_600_000), "formation.timeout.ms": "-1"})
+    wait_for_quorum(first, cluster.nodes, 3)
+    found = json.loads(json.dumps(stock.state(cluster.node(3).bootstrap)))
+    assert found == json.loads((RELEASED / "expected.json").read_text())
+
+
+def test_three_nodes_become_five_and_three_again_under_load(cluster: Cluster, add_node):
+    cluster.start()
+    cluster.create_topic("t")
+    with Writer(cluster, "t", rate=200) as writer:
+        fourth = add_node(4, cluster.node(3))
+        fifth = add_node(5, fourth)
+        fourth.start()
+        wait_for_quorum(fourth, cluster.running(), 3)
+        fifth.start()
+        wait_for_quorum(fifth, cluster.nodes, 5)
+        writer.wait_for_progress()
+
+        remove(cluster, [cluster.node(1), cluster.node(2)])
+        rest = cluster.running()
+        wait_for_quorum(rest[0], rest, 3)
+        cluster.controller().kill9()
+        writer.wait_for_progress()
+    writer.assert_stored(Cluster(cluster.running()).read("t", len(writer.sent)))
+
+
+def test_controllers_remove_themselves_and_return_only_with_empty_directories(cluster: Cluster):
+    cluster.start()
+    for _ in range(2):
+        removed = cluster.controller()
+        asked = next(node for node in cluster.running() if node is not removed)
+        # An election may swallow the first answer.
+        assert unregister(asked, removed.node_id)[0] in (0, NOT_REGISTERED)
+        wait_retired(removed)
+        wait_for_quorum(asked, cluster.running(), 1)
+    code, message = unregister(asked, asked.node_id)
+    assert code == INVALID_REQUEST and "the last broker" in message
+
+    assert removed.refused_start() > 0
+    assert "empty data directory" in removed.tail(1)
+    shutil.rmtree(removed.data_dir)
+    removed.start()
+    wait_for_quorum(removed, cluster.running(), 1)
+
+
+def test_a_node_with_replicas_is_not_unregistered(cluster: Cluster):
+    cluster.start()
+    create_on(cluster, "single", [3])
+    create_on(cluster, "double", [1, 2])
+    for node_id, expected, words in [
+        (3, INVALID_REQUEST, "the only complete copy of single-0"),
+        (2, INVALID_REQUEST, "cluster remove 2"),
+        (9, NOT_REGISTERED, "no member"),
+    ]:
+        code, message = unregister(cluster.node(1), node_id)
+        assert code == expected and words in message
+
+
+def test_a_replaced_disk_makes_no_majority_under_its_old_identity(cluster: Cluster):
+    cluster.start()
+    behind, wiped, keeper = cluster.nodes
+    behind.stop()
+    Cluster([wiped, keeper]).create_topic("t")
+    cluster.kill9()
+    shutil.rmtree(wiped.data_dir)
+
+    behind.spawn()
+    wiped.spawn()
+    behind.wait_for_line("node 2 comes with a new data directory, and has no vote")
+    cluster.start()
+    wait_for_quorum(behind, cluster.nodes, 3)
+    cluster.wait_healed("t")
+
+
+def test_a_survivor_is_recovered_refuses_old_members_and_serves_alone(cluster: Cluster):
+    cluster.start()
+    survivor, returning, lost = cluster.nodes
+    create_on(cluster, "elsewhere", [2, 3])
+    cluster.create_topic("t")
+    with Writer(cluster, "t", rate=200) as writer:
+        assert recover(survivor, "--accept-data-loss").returncode > 0, "it runs"
+    cluster.wait_in_sync("t")
+    cluster.kill9()
+
+    listed = recover(survivor)
+    assert listed.returncode == 1 and "elsewhere-0" in listed.stdout and "Nothing was changed" in listed.stderr
+    assert "Generation 2 has begun" in recover(survivor, "--accept-data-loss").stdout
+    survivor.start()
+    assert returning.refused_start() > 0
+    assert "recovered without this node" in returning.tail(1)
+
+    assert unregister(survivor, lost.node_id)[0] == 0
+    survivor.run("cluster", "remove", "2", "--accept-fewer-replicas")
+    wait_for_quorum(survivor, [survivor], 1)
+    writer.assert_stored(Cluster([survivor]).read("t", len(writer.sent)))
+    survivor.stop()
+    start_standalone(survivor)
+    for topic in ("t", "elsewhere"):
+        survivor.run("produce", topic, "--acks", "all", records=["alone"])
