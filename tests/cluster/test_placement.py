@@ -34,9 +34,9 @@ def create(cluster: Cluster, topic: str, *replicas: list[int]) -> None:
 
 
 def fill(node: Node, topic: str) -> int:
-    """Writes 1 MB in five batches or more. Returns the number of records."""
-    for _ in range(5):
-        node.run("produce", topic, records=["x" * 1_000] * 200)
+    """Writes 1 MB in ten batches or more. Returns the number of records."""
+    for _ in range(10):
+        node.run("produce", topic, records=["x" * 1_000] * 100)
     return 1_000
 
 

@@ -19,7 +19,7 @@ impl Bench {
             ControllerRequest::decode(&request.encode()).as_ref(),
             Ok(&request)
         );
-        self.node.send(request);
+        let ticket = self.node.send(request);
         self.node.flush();
         let live: Vec<_> = self
             .node
@@ -28,7 +28,8 @@ impl Bench {
             .map(|it| it.node_id.0)
             .collect();
         self.passes(100, &live);
-        let reply = self.node.replies.last().unwrap().1.clone();
+        let answered = self.node.replies.iter().find(|it| it.0 == ticket);
+        let reply = answered.unwrap().1.clone();
         assert_eq!(
             ControllerReply::decode(&reply.encode()).as_ref(),
             Ok(&reply)
@@ -129,6 +130,21 @@ fn a_new_target_drops_unfinished_copies_and_a_cancellation_returns_to_the_origin
     bench.moves(&[]).unwrap();
     assert_eq!(bench.state(), "[1] moved, isr [1], elr []");
     assert_eq!(bench.moves(&[]), Err(ErrorCode::NoReassignmentInProgress));
+}
+
+#[test]
+fn a_request_may_forbid_another_replication_factor() {
+    let mut bench = Bench::new();
+    let partition = bench.node.published.partitions().next().unwrap().0;
+    let request = Reassign {
+        partitions: vec![(partition, Some(vec![NodeId(1)]))],
+        may_change_factor: false,
+        throttle: None,
+    };
+    assert_eq!(
+        bench.asks(ControllerRequest::Reassign(request)),
+        Err(ErrorCode::InvalidReplicationFactor)
+    );
 }
 
 #[test]

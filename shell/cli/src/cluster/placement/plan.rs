@@ -1,6 +1,6 @@
 //! Which replicas go where. Racks count first, then the spread of each topic, then the number of replicas on each node.
 //!
-//! Plans start from the targets of the moves under way. So a plan that is made again after Ctrl-C is the same.
+//! Plans start from the targets of the moves under way. So a plan that is made again after Ctrl-C undoes nothing.
 
 use std::collections::BTreeMap;
 
