@@ -11,6 +11,7 @@ import pytest
 from clusters import Cluster, partitions_of
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import NewTopic
+from members import recover, start_standalone, wait_for_quorum, wait_retired
 from nodes import PATIENCE_S, Node
 from writer import Writer
 
@@ -141,7 +142,7 @@ def test_replicas_are_spread_over_racks(cluster: Cluster):
 
 def test_a_cluster_serves_without_its_third_node_and_grows_when_that_comes(cluster: Cluster):
     two_nodes = Cluster(cluster.nodes[:2])
-    properties = {"offsets.topic.num.partitions": "3"}
+    properties = {"offsets.topic.num.partitions": "3", "formation.timeout.ms": "500"}
     two_nodes.start(properties)
     client = admin(two_nodes.bootstrap)
     client.describe_consumer_groups(["g"], request_timeout=PATIENCE_S)["g"].result()
@@ -153,6 +154,42 @@ def test_a_cluster_serves_without_its_third_node_and_grows_when_that_comes(clust
         for topic in ("t", "automatic", OFFSETS):
             cluster.wait_in_sync(topic)
     writer.check()
+
+
+def test_a_new_node_takes_the_places_of_the_one_that_it_replaces(cluster: Cluster, add_node):
+    cluster.start()
+    one, _two, three = cluster.nodes
+    create(cluster, "t", [3, 1], [2, 3], [1, 2])
+    with Writer(cluster, "t", rate=300) as writer:
+        four = add_node(4, one)
+        four.spawn()
+        three.run("cluster", "replace", "3", "4")
+        wait_retired(three)
+        four.wait_ready()
+        writer.wait_for_progress()
+    assert [it.replicas for it in cluster.wait_healed("t")] == [[4, 1], [2, 4], [1, 2]]
+    writer.assert_stored(Cluster(cluster.running()).read("t", len(writer.sent)))
+
+
+def test_nodes_that_are_lost_while_a_topic_grows_to_them_are_removed_at_no_cost(cluster: Cluster):
+    one = cluster.node(1)
+    start_standalone(one)
+    one.run("topic", "create", "t", "--config", "leader.replication.throttled.replicas=*")
+    one.run("config", "set", "--broker", "1", "leader.replication.throttled.rate=1")
+    written = fill(one, "t")
+    one.restart()
+    cluster.start()
+    wait_for_quorum(one, cluster.nodes, 3)
+    cluster.wait_for("t", "growth", lambda it: len(it.replicas) == 3 and it.isr == {1})
+    one.run("produce", "t", "while it grows")
+    cluster.kill9()
+    assert recover(one, "--accept-data-loss").returncode == 0
+    one.start()
+    cluster.leader("t")
+    one.run("cluster", "remove", "2", "3")
+    one.run("produce", "t", "alone")
+    assert partitions_of(one, "t")[0].replicas == [1]
+    assert len(Cluster([one]).read("t", written + 2)[0]) == written + 2
 
 
 @pytest.mark.kafka_tools
