@@ -111,7 +111,9 @@ def _dotted(config: dict[str, str | int]) -> dict[str, str | int]:
 def assert_stored(sent: list[Sent], acks: list[tuple[int, int]], partitions: list[list[Entry]]) -> None:
     """Record i of `sent` is at (partition, offset) `acks[i]`, in order within its partition, and no other record is."""
     expected: list[dict[int, Sent]] = [{} for _ in partitions]
-    for record, (partition, offset) in zip(sent, acks):
+    for record, (partition, told) in zip(sent, acks):
+        # librdkafka has no offset for a batch that it counts as written because a later one was acknowledged.
+        offset = len(expected[partition]) if told is None else told
         there = expected[partition].setdefault(offset, record)
         assert there is record, f"{record.key!r} and {there.key!r} were both acknowledged at {partition}:{offset}"
     for number, (entries, records) in enumerate(zip(partitions, expected)):

@@ -8,6 +8,7 @@ import pytest
 from clusters import Cluster
 from members import IMPATIENT, cluster_id, configure_as_kafka, wait_for_quorum
 from nodes import PATIENCE_S, Node
+from statuses import reasons, row, wait_status
 from writer import Writer
 
 from clients import wire
@@ -122,6 +123,9 @@ def test_controllers_and_brokers_may_be_processes_of_their_own(cluster: Cluster)
     brokers.start()
     wait_for_quorum(rest[0], cluster.nodes, 1)
     brokers.create_topic("t")
+    status = wait_status(controller, "healing", lambda it: it["healed"]["ok"])
+    assert [[it["id"] for it in status["quorum"][kind]] for kind in ("voters", "learners")] == [[1], [2, 3]]
+    assert "no-spare" in reasons(row(status, 1)["safe_to_stop"])
     with Writer(brokers, "t") as writer:
         # It comes back with another port for the quorum.
         rest[0].restart()

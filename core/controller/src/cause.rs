@@ -20,7 +20,7 @@ pub enum Cause {
     Restarted = 4,
     /// The broker stops.
     Shutdown = 5,
-    /// The broker's journal does not move.
+    /// The broker's journal, or another of its threads, does not move.
     Stuck = 6,
     /// The first replica is in sync again.
     Preferred = 7,

@@ -6,7 +6,9 @@
 
 mod cluster;
 mod membership;
+mod witness;
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -35,6 +37,7 @@ use crate::request::{ConfigValidator, ControllerReply, ControllerRequest, Contro
 use crate::snapshot::{decode_with_delta, encode_snapshot};
 use crate::succession::Succession;
 use crate::{brokers, configs, producer_ids, topics, topics_create};
+use witness::Witness;
 
 /// The cluster's metadata and the right to change it, while this node leads.
 #[derive(Debug)]
@@ -58,6 +61,7 @@ pub struct Controller {
     /// The time of this step.
     now: Mono,
     wall_ms: i64,
+    witness: Witness,
     snapshots: SnapshotProgress,
     halted: bool,
 }
@@ -179,6 +183,7 @@ impl Controller {
             succession: None,
             now: Mono::default(),
             wall_ms: 0,
+            witness: Witness::default(),
             snapshots: SnapshotProgress::default(),
             halted: false,
         };
@@ -192,6 +197,7 @@ impl Controller {
             return;
         }
         (self.now, self.wall_ms) = (now.mono, now.wall_ms);
+        self.witness.see(now, &input, self.consensus.leader());
         match input {
             ControllerInput::Request { ticket, request } => self.request(ticket, request, out),
             ControllerInput::Persisted { sequence } => self.consensus.persisted(sequence),
@@ -263,6 +269,17 @@ impl Controller {
     #[must_use]
     pub fn deciding_term(&self) -> Option<u64> {
         self.active.as_ref().map(|active| active.term)
+    }
+
+    /// Index of the last entry of the log, committed or not.
+    #[must_use]
+    pub fn last_entry(&self) -> u64 {
+        self.consensus.last_index()
+    }
+
+    /// The nodes whose connections have ended.
+    pub fn unreachable(&self) -> impl Iterator<Item = NodeId> {
+        self.gone.keys().copied()
     }
 
     /// Whether this node decides requests now.
@@ -383,13 +400,19 @@ impl Controller {
     /// Appends one entry and makes its effects visible to later requests.
     fn propose(
         &mut self,
-        data: Bytes,
+        mut data: Bytes,
         records: &[MetadataRecord],
         out: &mut Vec<ControllerOutput>,
     ) {
         let Some(active) = &mut self.active else {
             return;
         };
+        let mut records = Cow::Borrowed(records);
+        let events = self.witness.events(&active.pending, &records);
+        if !events.is_empty() {
+            records.to_mut().extend(events);
+            data = encode_batch(&records);
+        }
         let expected = self.consensus.last_index() + 1;
         let Ok(proposal) = self.consensus.propose(data) else {
             return self.resign(out);
@@ -403,7 +426,7 @@ impl Controller {
         let replayed = active.pending.replay_entry(
             offset,
             proposal.term,
-            records,
+            &records,
             &mut MetadataDelta::default(),
         );
         if let Err(error) = replayed {
@@ -560,6 +583,13 @@ impl Controller {
         }
         if !records.is_empty() {
             self.propose(encode_batch(&records), &records, out);
+        }
+        if failover.is_some() {
+            let own = (self.config.node_id, term);
+            if let Some(record) = self.witness.elected(&self.image, own, &self.gone) {
+                let records = [record];
+                self.propose(encode_batch(&records), &records, out);
+            }
         }
         // The predecessor may have fenced a broker, and died before it had changed all partitions.
         self.supervise(out);

@@ -10,6 +10,7 @@ use chronik_model::{
 use imbl::OrdMap;
 
 use crate::cause::Cause;
+use crate::history::History;
 use crate::members::Members;
 use crate::moves::Move;
 use crate::record::{DirectoryId, Endpoint, IncarnationId};
@@ -37,6 +38,7 @@ pub struct MetadataImage {
     pub(crate) broker_configs: OrdMap<Option<NodeId>, ConfigMap>,
     /// By group id; only groups that have any.
     pub(crate) group_configs: OrdMap<String, ConfigMap>,
+    pub(crate) history: Arc<History>,
     pub(crate) next_producer_id: ProducerId,
     /// The highest leader epoch that a deleted topic had.
     pub(crate) retired_epoch: LeaderEpoch,
@@ -179,6 +181,7 @@ impl Default for MetadataImage {
             collisions: OrdMap::new(),
             broker_configs: OrdMap::new(),
             group_configs: OrdMap::new(),
+            history: Arc::default(),
             next_producer_id: ProducerId(0),
             retired_epoch: LeaderEpoch(0),
         }
@@ -318,6 +321,12 @@ impl MetadataImage {
     /// All groups that have overrides, by id, whether they exist or not.
     pub fn groups_with_configs(&self) -> impl Iterator<Item = (&String, &ConfigMap)> {
         self.group_configs.iter()
+    }
+
+    /// The last elections.
+    #[must_use]
+    pub fn history(&self) -> &History {
+        &self.history
     }
 
     /// The first producer id that no broker was given.

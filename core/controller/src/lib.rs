@@ -17,6 +17,7 @@ mod controller_io;
 mod delta;
 mod failover;
 mod heartbeat;
+mod history;
 mod image;
 mod members;
 mod moves;
@@ -51,6 +52,7 @@ pub use controller_io::{
 pub use delta::MetadataDelta;
 pub use failover::FailoverSettings;
 pub use heartbeat::{BrokerWish, Heartbeat, LogEnd, PartitionNews, PartitionReport};
+pub use history::{Election, Event, History, Office};
 pub use image::{
     BrokerImage, ConfigMap, MetadataImage, PartitionEpoch, PartitionImage, TopicImage,
 };

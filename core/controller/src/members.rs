@@ -98,6 +98,12 @@ impl Members {
         self.nodes.iter().filter(|member| member.is_voter)
     }
 
+    /// How many members should vote.
+    #[must_use]
+    pub fn voters_wanted(&self) -> usize {
+        steering::wanted_voters(self.nodes.iter().filter(|it| it.may_vote()).count())
+    }
+
     /// The next list, in which `member` is new or changed.
     pub(crate) fn with(&self, member: Member) -> Self {
         let mut next = self.clone();

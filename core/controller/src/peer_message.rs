@@ -36,6 +36,19 @@ impl PeerMessage {
         self.inner.msg_type == MessageType::MsgSnapshot
     }
 
+    /// Whether a leader asks the receiver to take over.
+    pub(crate) fn is_hand_over(&self) -> bool {
+        self.inner.msg_type == MessageType::MsgTimeoutNow
+    }
+
+    /// Whether it shows that its sender leads.
+    pub(crate) const fn is_from_leader(&self) -> bool {
+        matches!(
+            self.inner.msg_type,
+            MessageType::MsgAppend | MessageType::MsgHeartbeat
+        )
+    }
+
     /// Whether it names this node as its sender.
     pub(crate) fn is_of(&self, node_id: NodeId) -> bool {
         crate::raft_consensus::node_id(self.inner.from) == Some(node_id)

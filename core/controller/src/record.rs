@@ -16,6 +16,7 @@ use chronik_model::{
 
 use crate::cause::Cause;
 use crate::codec::{DecodeError, Reader, Writer};
+use crate::history::Event;
 use crate::image::{PartitionEpoch, PartitionImage};
 use crate::members::Members;
 use crate::moves::Move;
@@ -39,6 +40,8 @@ pub enum MetadataRecord {
     },
     /// The next partition of a topic.
     PartitionCreated(PartitionRecord),
+    /// Something for the history.
+    Happened(Event),
     /// A topic ends, with its partitions and configs.
     TopicDeleted {
         /// The topic.
@@ -233,6 +236,7 @@ const fn newest_version(kind: u8) -> Option<u8> {
         | TOPIC_DELETED
         | MEMBERS
         | BROKER_UNREGISTERED
+        | HAPPENED
         | CONFIG_SET
         | PRODUCER_IDS_RESERVED
         | BROKER_CHANGED
@@ -248,6 +252,7 @@ const fn kind_of(record: &MetadataRecord) -> u8 {
         MetadataRecord::BrokerRegistered(_) => BROKER_REGISTERED,
         MetadataRecord::TopicCreated { .. } => TOPIC_CREATED,
         MetadataRecord::PartitionCreated(_) => PARTITION_CREATED,
+        MetadataRecord::Happened(_) => HAPPENED,
         MetadataRecord::TopicDeleted { .. } => TOPIC_DELETED,
         MetadataRecord::Members(_) => MEMBERS,
         MetadataRecord::BrokerUnregistered { .. } => BROKER_UNREGISTERED,
@@ -276,6 +281,7 @@ fn encode_body(record: &MetadataRecord, out: &mut Writer) {
         | MetadataRecord::PartitionChanged(partition) => {
             encode_partition(partition, out);
         }
+        MetadataRecord::Happened(event) => event.encode(out),
         MetadataRecord::TopicDeleted { topic_id } => out.raw(&topic_id.0),
         MetadataRecord::ConfigSet(config) => {
             encode_target(&config.target, out);
@@ -393,6 +399,7 @@ fn decode_body(
             name: TopicName::new(body.string()?).or(Err(DecodeError::Invalid("topic name")))?,
         },
         PARTITION_CREATED => MetadataRecord::PartitionCreated(decode_partition(version, body)?),
+        HAPPENED => MetadataRecord::Happened(Event::decode(body)?),
         TOPIC_DELETED => MetadataRecord::TopicDeleted {
             topic_id: body.topic_id()?,
         },
@@ -522,6 +529,7 @@ const MEMBERS: u8 = 10;
 const BROKER_UNREGISTERED: u8 = 11;
 const GROUP_CONFIG_SET: u8 = IGNORABLE | 1;
 const EPOCH_RETIRED: u8 = IGNORABLE | 2;
+const HAPPENED: u8 = IGNORABLE | 25;
 
 const TARGET_TOPIC: u8 = 0;
 const TARGET_BROKER: u8 = 1;

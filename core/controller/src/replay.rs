@@ -80,6 +80,10 @@ impl MetadataImage {
                 self.create_topic(*topic_id, name, delta)
             }
             MetadataRecord::PartitionCreated(partition) => self.create_partition(partition, delta),
+            MetadataRecord::Happened(event) => {
+                Arc::make_mut(&mut self.history).replay(event);
+                Ok(())
+            }
             MetadataRecord::TopicDeleted { topic_id } => self.delete_topic(*topic_id, delta),
             MetadataRecord::ConfigSet(config) => self.set_config(config, delta),
             MetadataRecord::ProducerIdsReserved {

@@ -113,6 +113,9 @@ fn write_records(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
     for topic in image.topics() {
         write_topic(topic, &mut write);
     }
+    for event in image.history().events() {
+        write(MetadataRecord::Happened(event));
+    }
     if image.retired_epoch.0 > 0 {
         write(MetadataRecord::EpochRetired(image.retired_epoch));
     }

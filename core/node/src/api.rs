@@ -128,6 +128,8 @@ pub(crate) enum Outcome {
     Partitions(Vec<(TopicPartition, PartitionOp)>, AfterPartitions),
     /// The same, and how large the volume is that they are on: that is the last answer.
     PartitionsAndVolume(Vec<(TopicPartition, PartitionOp)>, AfterPartitions),
+    /// Ask the host for the cluster's status: that is the only answer.
+    Status(AfterPartitions),
     /// Ask the group coordinators of these partitions of `__consumer_offsets`.
     Groups(Vec<(TopicPartition, Box<GroupRequest>)>, AfterPartitions),
     /// Take an id from this node's block of producer ids; the function makes the reply of the id.

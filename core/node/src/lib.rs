@@ -22,6 +22,7 @@ mod peers;
 mod quorum;
 mod shard;
 mod start;
+mod status;
 mod view;
 mod wiring;
 

@@ -360,6 +360,8 @@ pub enum PartitionAnswer {
     Group(Box<GroupResponse>),
     /// No partition's, but the answer to [`crate::FrontendOutput::Volume`].
     Volume(VolumeBytes),
+    /// No partition's, but the answer to [`crate::FrontendOutput::Status`]: the status as JSON.
+    Status(Box<Bytes>),
     /// Refused.
     Failed(ErrorCode),
 }

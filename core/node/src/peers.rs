@@ -83,6 +83,8 @@ pub enum PeersInput {
     GreetBack(PeerTicket, Box<Hello>),
     /// A heartbeat for the controller on this node.
     Heartbeat(NodeId, Heartbeat),
+    /// A [`chronik_status::Note`] for this node.
+    Status(NodeId, Bytes),
     /// A message for another voter.
     Vote(PeerMessage),
     /// A question for the controller on another node; [`QuorumInput::Answered`] follows, with the same number.
@@ -233,6 +235,9 @@ impl Peers {
             }
             PeersInput::Heartbeat(to, heartbeat) => {
                 self.notify((to, Lane::Votes), Kind::Heartbeat, &heartbeat.encode(), out);
+            }
+            PeersInput::Status(to, note) => {
+                self.notify((to, Lane::Votes), Kind::Status, &note, out)
             }
             PeersInput::Ask {
                 to,
@@ -458,6 +463,10 @@ impl Peers {
             Kind::Hello => Hello::decode(&content)
                 .map(|hello| QuorumInput::Greeting(Box::new(Greeting::Asked(ticket, hello)))),
             Kind::Raft if self.config.standing == Standing::Undecided => return Ok(()),
+            Kind::Status => {
+                out.push(PeersOutput::Message(Message::Status(from, content)));
+                return Ok(());
+            }
             Kind::Raft => PeerMessage::decode(&content).map(|message| QuorumInput::Peer {
                 from,
                 directory,

@@ -6,6 +6,7 @@ mod member;
 mod membership;
 mod publications;
 mod relay;
+mod report;
 #[cfg(test)]
 mod search;
 mod session;
@@ -80,6 +81,8 @@ pub enum QuorumInput {
     Reports(Vec<PartitionReport>),
     /// The journal of a shard has stopped moving, or moves again.
     Stuck(ShardId, bool),
+    /// A thread without which the node can not serve stands still, or all of them move again.
+    Frozen(bool),
     /// The process stops, and other nodes are to take over. [`DirectoryInput::HandedOver`] or
     /// [`DirectoryInput::Deserted`] follows.
     Leave,
@@ -223,9 +226,11 @@ impl Quorum {
                 self.tell(now, gone.unwrap_or(ControllerInput::Back(node_id)));
             }
             // Damaged metadata may give a lone broker a partition without a leader, or with other replicas.
-            QuorumInput::Reports(_) | QuorumInput::Stuck(..) if self.member.is_none() => {}
+            QuorumInput::Reports(_) | QuorumInput::Stuck(..) | QuorumInput::Frozen(_)
+                if self.member.is_none() => {}
             QuorumInput::Reports(reports) => self.member().session.report(reports),
             QuorumInput::Stuck(shard, is_stuck) => self.member().session.set_stuck(shard, is_stuck),
+            QuorumInput::Frozen(is_frozen) => self.member().session.set_frozen(is_frozen),
             QuorumInput::Leave => self.member().leave(now.mono),
             QuorumInput::Asked(ticket, request) => self.relay_for_node(now, ticket, request, out),
             QuorumInput::Answered(number, answered) => {
@@ -450,6 +455,7 @@ fn refuse(input: QuorumInput, out: &mut Vec<Message>) {
         | QuorumInput::Presence { .. }
         | QuorumInput::Reports(_)
         | QuorumInput::Stuck(..)
+        | QuorumInput::Frozen(_)
         | QuorumInput::Leave
         | QuorumInput::Answered(..)
         | QuorumInput::Persisted(_)

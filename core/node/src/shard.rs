@@ -17,6 +17,7 @@ mod parked;
 mod partition;
 mod produce;
 mod pulse;
+mod report;
 mod throttle;
 mod traffic;
 mod wall_clock;

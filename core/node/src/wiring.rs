@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use chronik_model::NodeId;
 use chronik_storage::checkpoint::Checkpoint;
 use chronik_storage::disk::{Disk, DiskError, replace_file};
@@ -31,6 +32,8 @@ pub enum Message {
     Published(Arc<ClusterView>),
     /// The link to another node has just ended. Each frontend is handed [`FrontendInput::Suspect`].
     Suspect(NodeId),
+    /// A [`chronik_status::Note`] of another node, for the survey. A host without one drops it.
+    Status(NodeId, Bytes),
     /// For the controller.
     Quorum(QuorumInput),
     /// For the machine of the data directory.

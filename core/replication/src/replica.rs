@@ -260,6 +260,14 @@ impl Replica {
         })
     }
 
+    /// Each follower with its durable end, if it has fetched, and the time since it had all that the leader had.
+    pub fn arrears(&self, now: Mono) -> impl Iterator<Item = (Member, Option<Offset>, Duration)> {
+        self.followers.iter().map(move |it| {
+            let behind = it.lag(now);
+            (it.member, it.position.map(|position| position.end), behind)
+        })
+    }
+
     /// The followers that are in the ISR, or may be by now.
     fn electable(&self) -> impl Iterator<Item = &Follower> {
         self.followers.iter().filter(|Follower { member, .. }| {

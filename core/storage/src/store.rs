@@ -439,6 +439,12 @@ impl LogStore {
         self.space.set_low(full);
     }
 
+    /// Whether appends are refused for lack of space.
+    #[must_use]
+    pub const fn is_short_of_space(&self) -> bool {
+        self.space.is_short()
+    }
+
     /// Whether a segment write found no space, and none has succeeded since.
     #[must_use]
     pub const fn is_out_of_space(&self) -> bool {

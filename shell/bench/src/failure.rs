@@ -60,6 +60,7 @@ impl Failure {
                 | CliError::Malformed { .. }
                 | CliError::Refused { .. }
                 | CliError::Several { .. }
+                | CliError::No(_)
                 | CliError::Input(_)
                 | CliError::Output(_),
             )

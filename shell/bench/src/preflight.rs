@@ -284,6 +284,7 @@ fn reason(error: &CliError) -> String {
         | CliError::Malformed { .. }
         | CliError::Refused { .. }
         | CliError::Several { .. }
+        | CliError::No(_)
         | CliError::Input(_)
         | CliError::Output(_) => error.to_string(),
     }

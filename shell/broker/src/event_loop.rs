@@ -24,14 +24,17 @@ use chronik_node::{
     ConnectionId, FetchParts, Frontend, FrontendInput, FrontendOutput, Message, Notice,
     Observation, PartitionAnswer, ShardId, ShardInput, ShardReply, ShardRequest, VolumeBytes,
 };
+use chronik_status::Want;
 use mio::event::Event;
 use mio::net::TcpListener;
 use mio::{Events, Interest, Poll, Token};
 
 use crate::disk::filesystem::{free_bytes, total_bytes};
+use crate::freeze::Role;
 use crate::hub::{Hub, LoopHandle, LoopMessage};
 use crate::logging::{self, RepeatLimit};
 use crate::metrics::{AcksLabel, LoopCounters};
+use crate::status::Asker;
 use connection::{Connection, Flushed};
 use tunnels::{FIRST_TUNNEL, Tunnels};
 
@@ -187,9 +190,12 @@ impl EventLoop {
     /// Runs until it is told to stop.
     pub(crate) fn run(mut self) {
         let mut events = Events::with_capacity(1024);
+        let name = format!("loop-{}", self.config.index);
+        let beat = self.handle.beat.watch_as(name, Role::Vital);
         while !self.stopped {
             let timeout = self.timeout();
             self.counters.parking(self.last_turn);
+            beat.rest();
             if let Err(error) = self.poll.poll(&mut events, timeout)
                 && error.kind() != io::ErrorKind::Interrupted
             {
@@ -198,6 +204,7 @@ impl EventLoop {
             }
             let now = self.hub.clock.now();
             self.counters.woke(now.mono);
+            beat.work();
             self.turn(now, &events);
         }
     }
@@ -529,6 +536,9 @@ impl EventLoop {
                 }]));
             }
             FrontendOutput::Tunnel(id, order) => self.order_tunnel(id, order),
+            FrontendOutput::Status(ticket) => {
+                self.hub.status.ask(Want::Everything, Asker::Client(ticket))
+            }
             FrontendOutput::Notice(id, notice) => self.log_notice(id, &notice),
         }
     }

@@ -1,4 +1,4 @@
-//! Metrics and health over HTTP, on one thread that sleeps unless somebody asks.
+//! Metrics and health over HTTP, on one thread that sleeps unless somebody asks. A second one writes the page of metrics.
 //!
 //! No handler reads a body, so none is ever buffered. Connections are few and must get answers:
 //! whoever sends a request too slowly, or reads its answer too slowly, is dropped.
@@ -14,38 +14,34 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::Listener;
+use chronik_status::{ClusterStatus, Question, Want};
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::JoinSet;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, Sleep};
 
 use crate::config::HostPort;
 use crate::listen::listen;
-use crate::metrics::{Form, Metrics};
+use crate::metrics::{Form, Metrics, is_locked_up};
 
 /// Connections that may wait to be accepted.
 const BACKLOG: i32 = 128;
 
-/// The state of the server at this moment.
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Health {
-    /// Why the process should be killed and started again; empty while it is fine.
-    pub(crate) not_live: Vec<String>,
-    /// Why clients should go elsewhere; empty while it is ready.
-    pub(crate) not_ready: Vec<String>,
-    /// Facts for people, as one JSON object.
-    pub(crate) detail: Value,
-}
+/// The server, as the routes ask it. Neither call may block.
+pub(crate) trait Health: Send + Sync {
+    /// Has a status made and sent.
+    fn ask(&self, want: Want, answer: oneshot::Sender<Arc<ClusterStatus>>);
 
-/// Asks the server for its state; called on the HTTP thread, once per request.
-pub(crate) type HealthCheck = Arc<dyn Fn() -> Health + Send + Sync>;
+    /// Facts for people, as one JSON object.
+    fn detail(&self, status: &ClusterStatus) -> Value;
+}
 
 /// Starts to serve on `address` and returns the address that was bound. The thread lives as long as
 /// the process.
@@ -55,13 +51,16 @@ pub(crate) type HealthCheck = Arc<dyn Fn() -> Health + Send + Sync>;
 pub(crate) fn serve(
     address: &HostPort,
     metrics: Metrics,
-    health: HealthCheck,
+    health: Arc<dyn Health>,
 ) -> io::Result<SocketAddr> {
     let sockets = listen(address, Some(BACKLOG), false)?;
     let bound = sockets.first().map(StdListener::local_addr);
     let bound = bound.unwrap_or_else(|| Err(io::ErrorKind::AddrNotAvailable.into()))?;
     let runtime = runtime::Builder::new_current_thread()
         .enable_all()
+        .thread_name("scrape")
+        .max_blocking_threads(1)
+        .thread_keep_alive(Duration::MAX)
         .build()?;
     let app = router(Shared { metrics, health });
     let run = move || {
@@ -94,7 +93,15 @@ async fn serve_all(sockets: Vec<StdListener>, app: Router) -> io::Result<()> {
 #[derive(Clone)]
 struct Shared {
     metrics: Metrics,
-    health: HealthCheck,
+    health: Arc<dyn Health>,
+}
+
+impl Shared {
+    async fn status(&self, want: Want) -> Arc<ClusterStatus> {
+        let (sender, answer) = oneshot::channel();
+        self.health.ask(want, sender);
+        answer.await.expect("every question gets its status")
+    }
 }
 
 impl fmt::Debug for Shared {
@@ -110,12 +117,14 @@ fn router(shared: Shared) -> Router {
         .route("/livez", get(livez))
         .route("/readyz", get(readyz))
         .route("/healthz", get(healthz))
+        .route("/v1/cluster/status", get(cluster_status))
         .with_state(shared)
 }
 
 async fn index() -> &'static str {
     "/metrics  for Prometheus\n/livez    200 while the process works\n\
-     /readyz   200 while clients are served\n/healthz  state in detail\n"
+     /readyz   200 while clients are served\n/healthz  state in detail\n\
+     /v1/cluster/status  nodes, quorum, work and elections\n"
 }
 
 async fn metrics(State(shared): State<Shared>, headers: HeaderMap) -> Response {
@@ -126,25 +135,70 @@ async fn metrics(State(shared): State<Shared>, headers: HeaderMap) -> Response {
         (header::CONTENT_TYPE, form.content_type()),
         (header::VARY, "accept"),
     ];
-    (about, shared.metrics.render(form)).into_response()
+    let status = shared.status(Want::Everything).await;
+    if is_locked_up(&status) {
+        return (about, Metrics::status_page(form, &status)).into_response();
+    }
+    // A scrape waits for the locks of shards, and the other routes must not.
+    let page = spawn_blocking(move || shared.metrics.page(form, &status)).await;
+    (about, page.expect("a panic ends the process")).into_response()
 }
 
-async fn livez(State(shared): State<Shared>) -> Response {
-    verdict(&(shared.health)().not_live, None)
+async fn livez() -> Response {
+    verdict(&[], None)
 }
 
 async fn readyz(State(shared): State<Shared>) -> Response {
-    verdict(&(shared.health)().not_ready, None)
+    verdict(&not_ready(&*shared.status(Want::Readiness).await), None)
 }
 
 async fn healthz(State(shared): State<Shared>) -> Response {
-    let Health {
-        not_live,
-        not_ready,
-        detail,
-    } = (shared.health)();
-    let reasons = [not_live, not_ready].concat();
-    verdict(&reasons, Some(detail))
+    let status = shared.status(Want::Readiness).await;
+    verdict(&not_ready(&status), Some(shared.health.detail(&status)))
+}
+
+fn not_ready(status: &ClusterStatus) -> Vec<String> {
+    let own = status.own().expect("a status has the node that made it");
+    own.ready
+        .blocked_by
+        .iter()
+        .map(|it| it.message.clone())
+        .collect()
+}
+
+/// The whole status, or with a question its verdict: 200 for yes, 503 for no.
+async fn cluster_status(State(shared): State<Shared>, uri: Uri) -> Response {
+    let status = shared.status(Want::Everything).await;
+    let query = uri.query().filter(|query| !query.is_empty());
+    let asked = query.map(|query| Some(status.answer(question(query, status.answered_by)?)));
+    let (code, body) = match asked {
+        None => (StatusCode::OK, json!(*status)),
+        Some(Some(Ok(verdict))) if verdict.ok => (StatusCode::OK, json!(verdict)),
+        Some(Some(Ok(verdict))) => (StatusCode::SERVICE_UNAVAILABLE, json!(verdict)),
+        Some(Some(Err(unknown))) => (StatusCode::NOT_FOUND, json!({ "error": unknown })),
+        Some(None) => {
+            let error = "ask one of: ?safe_to_stop[=NODE], ?healed[=NODE], ?healed=all";
+            (StatusCode::BAD_REQUEST, json!({ "error": error }))
+        }
+    };
+    (
+        code,
+        [(header::CONTENT_TYPE, "application/json")],
+        format!("{body}\n"),
+    )
+        .into_response()
+}
+
+/// A question that names no node is about `own`.
+fn question(query: &str, own: i32) -> Option<Question> {
+    match query.split_once('=') {
+        None if query == "safe_to_stop" => Some(Question::SafeToStop(own)),
+        None if query == "healed" => Some(Question::Healed(Some(own))),
+        Some(("safe_to_stop", node)) => Some(Question::SafeToStop(node.parse().ok()?)),
+        Some(("healed", "all")) => Some(Question::Healed(None)),
+        Some(("healed", node)) => Some(Question::Healed(Some(node.parse().ok()?))),
+        Some(_) | None => None,
+    }
 }
 
 /// 200, or 503 with reasons.

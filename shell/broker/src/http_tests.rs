@@ -3,7 +3,8 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use chronik_model::Mono;
+use chronik_model::{Mono, Now};
+use chronik_status::{Layout, Report, Survey};
 
 use super::*;
 use crate::config::MetricsView;
@@ -25,7 +26,30 @@ impl GroupStats for Nothing {
     }
 }
 
-fn server(health: Health) -> SocketAddr {
+/// A single server.
+struct Alone {
+    serves: bool,
+}
+
+impl Health for Alone {
+    fn ask(&self, want: Want, answer: oneshot::Sender<Arc<ClusterStatus>>) {
+        let (mut layout, mut report) = (Layout::default(), Report::default());
+        layout.voters.push(1);
+        layout.nodes.entry(1).or_default().epoch = Some(2);
+        (report.epoch, report.serves) = (Some(2), self.serves);
+        (report.raft.leader, report.raft.decides) = (Some(1), true);
+        let mut survey = Survey::new(1, 0);
+        survey.begin(Now::default(), want, vec![()], report);
+        let (_, status) = survey.finish(Now::default(), &layout).remove(0);
+        answer.send(Arc::new(status)).unwrap();
+    }
+
+    fn detail(&self, status: &ClusterStatus) -> Value {
+        json!({ "node_id": status.answered_by })
+    }
+}
+
+fn server(health: Alone) -> SocketAddr {
     let sources = Sources {
         loops: Vec::new(),
         listeners: Vec::new(),
@@ -42,12 +66,7 @@ fn server(health: Health) -> SocketAddr {
             partitions: true,
         },
     );
-    serve(
-        &HostPort::new("127.0.0.1", 0),
-        metrics,
-        Arc::new(move || health.clone()),
-    )
-    .unwrap()
+    serve(&HostPort::new("127.0.0.1", 0), metrics, Arc::new(health)).unwrap()
 }
 
 /// Status line, headers and body of one answer.
@@ -69,16 +88,8 @@ fn ask_with(address: SocketAddr, request: &str, headers: &str) -> String {
 
 #[test]
 fn states_are_told_apart() {
-    let ready = server(Health {
-        not_live: Vec::new(),
-        not_ready: Vec::new(),
-        detail: json!({ "node_id": 1 }),
-    });
-    let starting = server(Health {
-        not_live: Vec::new(),
-        not_ready: vec!["recovering, 38 %".to_owned()],
-        detail: json!({}),
-    });
+    let ready = server(Alone { serves: true });
+    let starting = server(Alone { serves: false });
     let check = |address, method: &str, path: &str, status: &str, part: &str| {
         let answer = ask(address, method, path);
         assert!(
@@ -101,18 +112,30 @@ fn states_are_told_apart() {
         "GET",
         "/readyz",
         "503",
-        r#""reasons":["recovering, 38 %"]"#,
+        r#""reasons":["clients are about to be let in"]"#,
     );
-    check(starting, "GET", "/healthz", "503", "recovering");
+    check(starting, "GET", "/healthz", "503", "let in");
+    for (query, status, part) in [
+        ("", "200", r#""answered_by":1"#),
+        ("?healed", "200", r#""ok":true"#),
+        ("?healed=all", "200", r#""ok":true"#),
+        ("?safe_to_stop=1", "503", "no-spare"),
+        ("?safe_to_stop=2", "404", "there are: 1"),
+        ("?safe-to-stop=1", "400", "ask one of"),
+    ] {
+        check(
+            ready,
+            "GET",
+            &format!("/v1/cluster/status{query}"),
+            status,
+            part,
+        );
+    }
 }
 
 #[test]
 fn browsers_see_metrics_and_scrapers_get_the_form_they_name() {
-    let server = server(Health {
-        not_live: Vec::new(),
-        not_ready: Vec::new(),
-        detail: json!({}),
-    });
+    let server = server(Alone { serves: true });
     let check = |accept: &str, content_type: &str, is_open: bool| {
         let answer = ask_with(server, "GET /metrics", accept);
         let expected = format!("content-type: {content_type}\r\n");
@@ -150,11 +173,7 @@ fn a_taken_port_is_an_error() {
             partitions: false,
         },
     );
-    let health = || Health {
-        not_live: Vec::new(),
-        not_ready: Vec::new(),
-        detail: Value::Null,
-    };
+    let health = Alone { serves: true };
     let served = serve(&HostPort::new("127.0.0.1", port), metrics, Arc::new(health));
     assert_eq!(
         served.map_err(|error| error.kind()),

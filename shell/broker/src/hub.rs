@@ -28,6 +28,7 @@ use crate::journal::JournalHandle;
 use crate::links::{LinkThreads, LinksHandle, LinksMessage};
 use crate::memory::{ColdReads, Doors, Lease, Memory, ShardBytes};
 use crate::metrics::ClusterCounters;
+use crate::status::StatusHandle;
 
 /// What other threads hand to an event loop.
 #[derive(Debug)]
@@ -78,6 +79,7 @@ pub(crate) struct Hub {
     pub(crate) memory: Arc<Memory>,
     pub(crate) connections: Arc<OpenConnections>,
     pub(crate) cluster: ClusterCounters,
+    pub(crate) status: StatusHandle,
     cold_reads: ColdReads,
     quorum: Mutex<Option<Quorum>>,
     /// For the controller. Whoever steps it takes what others bring meanwhile.
@@ -165,6 +167,7 @@ impl Hub {
             memory,
             connections: Arc::default(),
             cluster: ClusterCounters::default(),
+            status: StatusHandle::default(),
             cold_reads: ColdReads::default(),
             quorum: Mutex::new(None),
             for_quorum: Mutex::default(),
@@ -220,6 +223,10 @@ impl Hub {
 
     pub(crate) fn shard(&self, index: usize) -> Option<MutexGuard<'_, Shard>> {
         self.shards.get(index).map(lock)
+    }
+
+    pub(crate) fn shard_if_free(&self, index: usize) -> Option<MutexGuard<'_, Shard>> {
+        self.shards.get(index).and_then(try_lock)
     }
 
     pub(crate) fn view(&self) -> Option<Arc<ClusterView>> {
@@ -428,6 +435,7 @@ impl Hub {
                         handle.send([LoopMessage::Frontend(FrontendInput::Suspect(node_id))]);
                     }
                 }
+                Message::Status(from, note) => self.status.hear(from, &note),
                 Message::Published(view) => self.publish(&view),
                 Message::Quorum(input) => self.step_quorum(input),
                 Message::Directory(input) => self.tell_directory(input),

@@ -3,6 +3,7 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use crate::freeze::Beat;
 use crate::hub::lock;
 
 /// The side of a polling thread that others see.
@@ -12,14 +13,16 @@ pub(crate) struct Inbox<M> {
     waker: mio::Waker,
     /// The thread is awake and will look here before it sleeps.
     awake: AtomicBool,
+    pub(crate) beat: Beat,
 }
 
 impl<M> Inbox<M> {
-    pub(crate) const fn new(waker: mio::Waker) -> Self {
+    pub(crate) fn new(waker: mio::Waker) -> Self {
         Self {
             messages: Mutex::new(Vec::new()),
             waker,
             awake: AtomicBool::new(true),
+            beat: Beat::default(),
         }
     }
 
@@ -31,9 +34,11 @@ impl<M> Inbox<M> {
 
     /// Has the thread look at what it waits for once more.
     pub(crate) fn wake(&self) {
-        if !self.awake.swap(true, Ordering::SeqCst)
-            && let Err(error) = self.waker.wake()
-        {
+        if self.awake.swap(true, Ordering::SeqCst) {
+            return;
+        }
+        self.beat.call();
+        if let Err(error) = self.waker.wake() {
             tracing::error!(%error, "a thread can not be woken");
         }
     }

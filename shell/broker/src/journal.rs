@@ -15,6 +15,7 @@ use chronik_storage::journal::{Commit, JournalStart, Ring, RingError, Waiting};
 
 use crate::disk::filesystem::free_bytes;
 use crate::disk::journal_files::JournalFiles;
+use crate::freeze::{Beat, Role};
 use crate::hub::{Hub, lock};
 use crate::memory::Kind;
 use crate::metrics::JournalCounters;
@@ -50,6 +51,7 @@ pub(crate) struct JournalHandle {
 struct Shared {
     wanted: Mutex<Wanted>,
     wake: Condvar,
+    beat: Beat,
     /// Mirrors `Wanted::commit`, so that most marks take no lock.
     marked: AtomicBool,
     used_files: AtomicU64,
@@ -66,6 +68,7 @@ impl JournalHandle {
     /// A shard has something to write.
     pub(crate) fn mark(&self) {
         if !self.shared.marked.swap(true, Ordering::AcqRel) {
+            self.shared.beat.call();
             lock(&self.shared.wanted).commit = true;
             self.shared.wake.notify_one();
         }
@@ -228,8 +231,11 @@ impl Journal {
         let place = &handle.shared.journal;
         *lock(place) = Some(self);
         let mut in_trouble = false;
+        let beat = handle.shared.beat.watch(Role::Vital);
         loop {
+            beat.rest();
             let wanted = handle.wait(in_trouble);
+            beat.work();
             let mut place = lock(place);
             let Some(mut journal) = place.take() else {
                 continue;
@@ -330,6 +336,8 @@ impl Journal {
     /// Places what there is room for; waits for a trim while there is none.
     fn place(&mut self, waiting: &mut Waiting) -> Result<Commit, DiskError> {
         loop {
+            // To wait for room on a full disk is not to stand still.
+            self.handle.shared.beat.progress();
             let placed = waiting.place(&mut self.ring);
             if let Some(commit) = placed.map_err(|error| misfit(&error))? {
                 return Ok(commit);

@@ -8,6 +8,7 @@ mod connection_limits;
 mod dev;
 mod disk;
 mod event_loop;
+mod freeze;
 mod http;
 mod hub;
 mod inbox;
@@ -19,6 +20,7 @@ mod memory;
 mod metrics;
 mod server;
 mod signals;
+mod status;
 
 use std::fmt::Display;
 use std::io::Write;

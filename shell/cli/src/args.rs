@@ -80,6 +80,8 @@ pub enum ClientCommand {
     /// Look after the nodes of a cluster.
     #[command(subcommand)]
     Cluster(ClusterCommand),
+    /// Check addresses, peers, quorum, replicas, disks, clocks and open files; exit with 3 on a problem.
+    Doctor,
 }
 
 /// What to do with topics.

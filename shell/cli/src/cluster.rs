@@ -1,18 +1,21 @@
 //! `cluster`: the nodes of a cluster, and what lives on them.
 
 mod placement;
+pub(crate) mod status;
 
 use std::io::Write;
 
 use clap::Subcommand;
 
-use crate::args::OutputFormat;
+use crate::args::GlobalArgs;
 use crate::client::Client;
 use crate::error::CliError;
 
 /// What to do with a cluster.
 #[derive(Debug, Clone, Subcommand)]
 pub enum ClusterCommand {
+    /// Show nodes, quorum, running work and elections, or say whether a node may be stopped.
+    Status(status::StatusArgs),
     /// Moves replicas and leaders between nodes.
     #[command(flatten)]
     Placement(placement::PlacementCommand),
@@ -21,10 +24,11 @@ pub enum ClusterCommand {
 pub(crate) fn run(
     command: &ClusterCommand,
     client: &mut Client,
-    format: OutputFormat,
+    globals: &GlobalArgs,
     out: &mut dyn Write,
 ) -> Result<(), CliError> {
     match command {
-        ClusterCommand::Placement(command) => placement::run(command, client, format, out),
+        ClusterCommand::Placement(command) => placement::run(command, client, globals.output, out),
+        ClusterCommand::Status(args) => status::run(args, globals, out),
     }
 }

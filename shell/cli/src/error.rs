@@ -14,6 +14,9 @@ pub enum CliError {
     /// The arguments contradict each other or the cluster.
     #[error("{0}")]
     Usage(String),
+    /// The command has worked, and its answer is "no".
+    #[error("{0}")]
+    No(String),
     /// No bootstrap address answered; nothing was sent.
     #[error(
         "cannot reach any of {brokers}: {reason}. Is the server running? Start one with: \
@@ -159,7 +162,13 @@ impl CliError {
 
     /// The exit status of the process.
     pub(crate) const fn exit_status(&self) -> u8 {
-        if matches!(self, Self::Usage(_)) { 2 } else { 1 }
+        if matches!(self, Self::Usage(_)) {
+            2
+        } else if matches!(self, Self::No(_)) {
+            3
+        } else {
+            1
+        }
     }
 }
 

@@ -10,6 +10,7 @@ mod cluster;
 mod config;
 mod connection;
 mod consume;
+mod doctor;
 mod error;
 mod group;
 mod member;

@@ -8,7 +8,7 @@ use clap::{Command, Subcommand};
 use crate::args::{ClientCommand, GlobalArgs};
 use crate::client::Client;
 use crate::error::CliError;
-use crate::{cluster, config, consume, group, produce, topic};
+use crate::{cluster, config, consume, doctor, group, produce, topic};
 
 /// The client commands as clap subcommands, for completions and manual pages.
 #[must_use]
@@ -23,7 +23,7 @@ pub fn commands() -> Vec<Command> {
 /// failure goes to `stderr`. `produce` without values reads the standard input of the process.
 ///
 /// The status is 0 when all went well or the reader of `stdout` went away, 1 when the command
-/// failed, 2 when its arguments do not fit the cluster.
+/// failed, 2 when its arguments do not fit the cluster, 3 when it asked a question and the answer is "no".
 pub fn run(
     command: &ClientCommand,
     globals: &GlobalArgs,
@@ -57,7 +57,8 @@ fn execute(
     match command {
         ClientCommand::Topic(command) => topic::run(command, &mut client, globals.output, out),
         ClientCommand::Config(command) => config::run(command, &mut client, globals.output, out),
-        ClientCommand::Cluster(command) => cluster::run(command, &mut client, globals.output, out),
+        ClientCommand::Cluster(command) => cluster::run(command, &mut client, globals, out),
+        ClientCommand::Doctor => doctor::run(globals, out),
         ClientCommand::Group(command) => group::run(command, &mut client, globals.output, out),
         ClientCommand::Produce(args) => {
             produce::run(args, &mut client, io::stdin().lock(), globals.output, out)

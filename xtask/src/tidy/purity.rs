@@ -18,6 +18,8 @@ const PURE_CRATES: &[&str] = &[
     "raft",
     "regex",
     "rustc-hash",
+    "serde",
+    "serde_json",
     "slog",
     "snap",
     "thiserror",

@@ -105,7 +105,7 @@ pub(crate) fn next_step(
         .map(|surplus| change(surplus, false))
 }
 
-const fn wanted_voters(eligible: usize) -> usize {
+pub(super) const fn wanted_voters(eligible: usize) -> usize {
     match eligible {
         0..=2 => 1,
         3 | 4 => 3,

@@ -4,13 +4,16 @@
 //!   clients could use, so those who ask a broker for them are sent away as Kafka does.
 //! - v2 also lists fenced brokers when asked (KIP-1073).
 //! - The controller is this broker: it hands requests on to the active one. A broker that stops names another.
+//! - A request with the tagged field 10004 gets the cluster's status in the same field, as JSON.
 
 use chronik_model::ErrorCode;
 use chronik_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use chronik_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
+use chronik_status::STATUS_TAG;
 
 use super::support::{ALL_CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED, ReplyTo, decode, text};
 use super::{Context, HandlerError, Outcome, Request};
+use crate::messages::PartitionAnswer;
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
@@ -20,7 +23,7 @@ pub(super) fn handle(
     request: &Request<'_>,
 ) -> Result<Outcome, HandlerError> {
     let body: DescribeClusterRequest = decode(request)?;
-    let response = match body.endpoint_type {
+    let mut response = match body.endpoint_type {
         BROKERS => describe(context, &body),
         CONTROLLERS => refuse(
             ErrorCode::MismatchedEndpointType,
@@ -31,7 +34,16 @@ pub(super) fn handle(
             format!("unknown endpoint type {unknown}"),
         ),
     };
-    Ok(Outcome::Reply(ReplyTo::new(request).encode(&response)?))
+    let reply_to = ReplyTo::new(request);
+    if !body.unknown_tagged_fields.contains_key(&STATUS_TAG) {
+        return Ok(Outcome::Reply(reply_to.encode(&response)?));
+    }
+    Ok(Outcome::Status(Box::new(move |_context, mut answers| {
+        if let Some(PartitionAnswer::Status(json)) = answers.pop() {
+            response.unknown_tagged_fields.insert(STATUS_TAG, *json);
+        }
+        reply_to.encode(&response)
+    })))
 }
 
 fn describe(context: &Context<'_>, body: &DescribeClusterRequest) -> DescribeClusterResponse {

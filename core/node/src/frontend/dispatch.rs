@@ -146,6 +146,9 @@ impl Frontend {
             Outcome::PartitionsAndVolume(operations, finish) => {
                 self.start_partitions_and_volume(id, operations, finish, out);
             }
+            Outcome::Status(finish) => {
+                out.push(FrontendOutput::Status(self.await_answers(id, 1, finish)))
+            }
             Outcome::Groups(requests, finish) => {
                 self.start_partitions(now, id, requests, finish, out);
             }

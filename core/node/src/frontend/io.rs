@@ -66,6 +66,8 @@ pub enum FrontendOutput {
     Volume(Ticket),
     /// Act on a tunnel of a forwarding listener.
     Tunnel(TunnelId, TunnelOrder),
+    /// Make the cluster's status, and answer with [`crate::PartitionAnswer::Status`].
+    Status(Ticket),
     /// Tell the operator what a client wanted.
     Notice(ConnectionId, Notice),
 }

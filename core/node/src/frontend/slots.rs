@@ -110,7 +110,12 @@ impl Frontend {
         self.ask_partitions(ticket, operations, out);
     }
 
-    fn await_answers(&mut self, id: ConnectionId, count: usize, finish: AfterPartitions) -> Ticket {
+    pub(super) fn await_answers(
+        &mut self,
+        id: ConnectionId,
+        count: usize,
+        finish: AfterPartitions,
+    ) -> Ticket {
         let slot = PartitionsSlot {
             answers: vec![None; count],
             missing: count,

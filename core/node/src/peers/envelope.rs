@@ -16,6 +16,7 @@ pub(super) enum Kind {
     Raft = 10_001,
     Request = 10_002,
     Heartbeat = 10_003,
+    Status = 10_004,
     Hello = 10_010,
 }
 
@@ -70,6 +71,7 @@ pub(super) fn read_envelope(frame: &Bytes) -> Result<Envelope, String> {
         Kind::Raft,
         Kind::Request,
         Kind::Heartbeat,
+        Kind::Status,
     ]
     .into_iter();
     let Some(kind) = kinds.find(|kind| (*kind as i16, 0) == (api_key, version)) else {

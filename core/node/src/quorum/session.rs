@@ -19,6 +19,8 @@ pub(super) struct Session {
     repeat_at: Mono,
     /// The shards whose journal does not move.
     stuck: BTreeSet<ShardId>,
+    /// A thread stands still.
+    is_frozen: bool,
     is_stopping: bool,
     /// The controller that got the last heartbeat, and its term.
     greeted: Option<(NodeId, u64)>,
@@ -49,6 +51,11 @@ impl Session {
         self.hurry();
     }
 
+    pub(super) const fn set_frozen(&mut self, is_frozen: bool) {
+        self.is_frozen = is_frozen;
+        self.hurry();
+    }
+
     pub(super) fn stop(&mut self) {
         assert!(!self.is_stopping, "a broker stops once");
         self.is_stopping = true;
@@ -62,7 +69,7 @@ impl Session {
 
     /// Why this broker wants others to take over, if it does.
     pub(super) fn leaving(&self) -> Option<Cause> {
-        let stuck = (!self.stuck.is_empty()).then_some(Cause::Stuck);
+        let stuck = (self.is_frozen || !self.stuck.is_empty()).then_some(Cause::Stuck);
         stuck.or_else(|| self.is_stopping.then_some(Cause::Shutdown))
     }
 

@@ -33,6 +33,7 @@ use chronik_storage::request::{DiskData, DiskDone, DiskOp, DiskRequest, Turn};
 use super::background::Background;
 use super::file_table::FileTable;
 use super::{locked, operations};
+use crate::freeze::{Beat, Role};
 
 /// Workers of a pool where nothing else is asked for.
 pub(crate) const DEFAULT_WORKERS: usize = 2;
@@ -203,7 +204,9 @@ impl Worker {
     /// Reads and writes, and hands over the rest, until the pool stops.
     fn run(&self, settling: &Sender<Job>) {
         let mut done = Completions::default();
-        while let Some(job) = self.take(&mut done) {
+        let beat = Beat::default().watch(Role::Background);
+        while let Some(job) = self.take(&mut done, &beat) {
+            beat.work();
             let quick = matches!(job.request.op, DiskOp::Write { .. });
             if !quick {
                 // Nobody hears of what came behind a write before they hear of the write.
@@ -234,7 +237,9 @@ impl Worker {
 
     /// Carries out what the worker hands over, in the same order, and closes all files behind the last of it.
     fn settle(&self, handed_over: &Receiver<Job>) {
+        let beat = Beat::default().watch(Role::Background);
         for Job { shard, request } in handed_over {
+            beat.work();
             let (log_id, turn) = (request.op.log_id(), request.op.turn());
             let done = DiskDone {
                 token: request.token,
@@ -244,6 +249,7 @@ impl Worker {
             if turn == Turn::Exclusive {
                 self.release(log_id);
             }
+            beat.rest();
         }
         if let Err(error) = locked(&self.files).close_all() {
             tracing::error!(%error, "segment files could not be synced at shutdown");
@@ -255,7 +261,7 @@ impl Worker {
     }
 
     /// The next operation, delivering what is done before waiting for one; `None` at the end.
-    fn take(&self, done: &mut Completions) -> Option<Job> {
+    fn take(&self, done: &mut Completions, beat: &Beat) -> Option<Job> {
         let mut queue = locked(&self.queue);
         loop {
             if let Some(job) = queue.next() {
@@ -267,6 +273,7 @@ impl Worker {
                 return None;
             }
             if done.count == 0 {
+                beat.rest();
                 queue = self
                     .changed
                     .wait(queue)

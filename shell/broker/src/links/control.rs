@@ -10,9 +10,11 @@ use std::time::Duration;
 
 use chronik_model::Mono;
 use chronik_node::{ClusterView, Message, PeersInput, Quorum, QuorumInput, ShardId, ShardInput};
+use chronik_status::Pace;
 use mio::Events;
 
 use super::{EVENTS_PER_TURN, Links, LinksMessage, REPEAT_INTERVAL};
+use crate::freeze::{Beat, Role};
 use crate::hub::{Hub, lock};
 use crate::metrics::QuorumSample;
 
@@ -54,6 +56,8 @@ impl Control {
     /// Runs until the process ends: the quorum has a part in a stop after the links are closed.
     pub(crate) fn run(mut self) -> ! {
         let mut events = Events::with_capacity(EVENTS_PER_TURN);
+        let _watched = self.links.handle.inbox.beat.watch(Role::Vital);
+        let mut pace = Pace::default();
         loop {
             let deadline = self.quorum.deadline().into_iter().chain(self.next_report);
             self.links.turn(&mut events, deadline.min());
@@ -61,6 +65,8 @@ impl Control {
             self.carry();
             self.timers();
             self.carry();
+            let report = self.quorum.report(self.hub.clock.mono(), &mut pace);
+            *lock(&self.hub.status.raft) = Some(report);
             self.links.flush();
             *lock(&self.hub.cluster.quorum) = QuorumSample {
                 leader: self.quorum.leader().filter(|_| !self.links.closed),
@@ -110,6 +116,7 @@ impl Control {
                 Message::Frontend(..)
                 | Message::Published(_)
                 | Message::Suspect(_)
+                | Message::Status(..)
                 | Message::Process(_) => {
                     self.hub.carry([message]);
                 }
@@ -121,12 +128,15 @@ impl Control {
 /// Steps shards with the quorum's entries and views, in order. A view of thousands of partitions takes long.
 pub(crate) fn apply(hub: &Hub, messages: Receiver<Message>) {
     let mut last: Option<Arc<ClusterView>> = None;
+    let beat = Beat::default().watch(Role::Vital);
     for message in messages {
+        beat.work();
         if let Message::Shard(ShardId::METADATA, ShardInput::View(view, delta)) = &message
             && let Some(before) = last.replace(Arc::clone(view))
         {
             hub.cluster.count(&before, view, delta);
         }
         hub.carry([message]);
+        beat.rest();
     }
 }

@@ -9,14 +9,20 @@ use chronik_node::Message;
 use mio::Events;
 
 use super::{EVENTS_PER_TURN, Links};
+use crate::freeze::Role;
 
 /// Shards that share a fetcher. Their batches share its commits, and it copies far more than they can store.
 pub(crate) const SHARDS_PER_FETCHER: usize = 4;
 
 /// Runs until the process ends.
-pub(crate) fn run(mut links: Links) -> ! {
+pub(crate) fn run(index: usize, mut links: Links) -> ! {
     let hub = Arc::clone(&links.hub);
     let mut events = Events::with_capacity(EVENTS_PER_TURN);
+    let _watched = links
+        .handle
+        .inbox
+        .beat
+        .watch_as(format!("fetcher-{index}"), Role::Vital);
     loop {
         links.turn(&mut events, None);
         let mut wants_commit = false;

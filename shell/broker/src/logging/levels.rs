@@ -140,6 +140,7 @@ const LOGGERS: &[&str] = &[
     "chronik_server::banner",
     "chronik_server::disk",
     "chronik_server::event_loop",
+    "chronik_server::freeze",
     "chronik_server::http",
     "chronik_server::hub",
     "chronik_server::inbox",

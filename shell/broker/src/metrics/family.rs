@@ -1,5 +1,7 @@
 //! A row of the table of metrics.
 
+use chronik_status::ClusterStatus;
+
 use super::histogram::HistogramSnapshot;
 use super::scrape::Scrape;
 use super::text::{Kind, Label, Page, Series};
@@ -30,6 +32,7 @@ pub(super) struct Family {
 enum Read {
     One(fn(&Scrape) -> u64),
     Many(fn(&Scrape, &mut Series<'_>)),
+    Status(fn(&ClusterStatus, &mut Series<'_>)),
     Partitions(fn(&PartitionSample) -> i64),
     Replicas(fn(&PartitionSample, Replicas) -> u64),
 }
@@ -59,11 +62,21 @@ impl Family {
         self
     }
 
-    /// Writes the family under all names that are wanted.
+    /// Writes the family if it is read from the status.
+    pub(super) fn write_status(&self, page: &mut Page, status: &ClusterStatus) {
+        if let Read::Status(read) = self.read {
+            read(
+                status,
+                &mut page.family(self.name, self.kind, self.help, self.labels),
+            );
+        }
+    }
+
+    /// Writes any other family, under all names that are wanted.
     pub(super) fn write(&self, page: &mut Page, scrape: &Scrape, view: MetricsView) {
         let is_apart =
             self.labels.contains(&"partition") && !matches!(self.read, Read::Replicas(_));
-        if is_apart && !view.partitions {
+        if (is_apart && !view.partitions) || matches!(self.read, Read::Status(_)) {
             return;
         }
         for name in [self.name].iter().chain(self.also) {
@@ -80,6 +93,7 @@ impl Read {
         match self {
             Self::One(read) => series.put(&[], read(scrape)),
             Self::Many(read) => read(scrape, series),
+            Self::Status(_) => unreachable!("a scrape has no status"),
             Self::Partitions(read) => {
                 for one in &scrape.partitions {
                     series.put(&labels(one), read(one));
@@ -107,6 +121,16 @@ impl Read {
 
 pub(super) fn labels(one: &PartitionSample) -> [Label<'_>; 2] {
     [one.topic.as_str().into(), one.partition.0.into()]
+}
+
+/// A gauge that is read from the status.
+pub(super) const fn of_status(
+    name: &'static str,
+    help: &'static str,
+    labels: &'static [&'static str],
+    read: fn(&ClusterStatus, &mut Series<'_>),
+) -> Family {
+    Family::new((name, help), labels, Kind::Gauge, Read::Status(read))
 }
 
 /// A counter without labels.

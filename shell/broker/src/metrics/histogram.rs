@@ -114,6 +114,22 @@ impl HistogramSnapshot {
             .fold(0, |sum, count| sum.wrapping_add(*count))
     }
 
+    /// The lowest bound that so many percent of the values stay within; the last bound if they exceed it.
+    pub(crate) fn percentile(&self, percent: u64) -> u64 {
+        let mut left = self.count().saturating_mul(percent).div_ceil(100);
+        let reached = self
+            .bounds
+            .iter()
+            .zip(&self.counts)
+            .find_map(|(bound, count)| {
+                left = left.saturating_sub(*count);
+                (left == 0).then_some(bound)
+            });
+        reached
+            .or_else(|| self.bounds.last())
+            .map_or(0, |bound| *bound)
+    }
+
     /// Sum of the values, each divided by `scale`.
     pub(crate) fn sum(&self, scale: f64) -> f64 {
         to_f64(self.sum) / scale

@@ -12,6 +12,7 @@ mod process;
 mod raft;
 mod requests;
 mod scrape;
+mod status;
 mod table;
 mod text;
 
@@ -20,6 +21,7 @@ use std::sync::{Arc, Mutex};
 
 use chronik_model::{Mono, Offset, PartitionIndex, TopicName};
 use chronik_node::ShardGauges;
+use chronik_status::ClusterStatus;
 use chronik_storage::compaction::CompactionStats;
 
 use crate::config::MetricsView;
@@ -33,6 +35,7 @@ pub(crate) use counters::{AcksLabel, JournalCounters, LoopCounters};
 pub(crate) use groups::{GroupLag, GroupOffset, GroupSample, GroupStats};
 pub(crate) use raft::RaftSample;
 use scrape::Scrape;
+pub(crate) use status::{is_locked_up, vitals};
 use table::TABLE;
 pub(crate) use text::Form;
 use text::Page;
@@ -158,8 +161,17 @@ impl Metrics {
         }))
     }
 
+    /// Only the values of the status, which take no lock.
+    pub(crate) fn status_page(form: Form, status: &ClusterStatus) -> String {
+        let mut page = Page::new(form);
+        for family in status::STATUS {
+            family.write_status(&mut page, status);
+        }
+        page.finish()
+    }
+
     /// All values of this moment.
-    pub(crate) fn render(&self, form: Form) -> String {
+    pub(crate) fn page(&self, form: Form, status: &ClusterStatus) -> String {
         let Shown {
             sources,
             view,
@@ -171,6 +183,7 @@ impl Metrics {
             page.comment(section.question);
             for family in section.families {
                 family.write(&mut page, &scrape, *view);
+                family.write_status(&mut page, status);
             }
         }
         page.finish()

@@ -16,6 +16,10 @@ pub(super) const TABLE: &[Section] = &[
         families: TROUBLE,
     },
     Section {
+        question: "What does the status say?",
+        families: super::status::STATUS,
+    },
+    Section {
         question: "How much comes and goes?",
         families: TRAFFIC,
     },

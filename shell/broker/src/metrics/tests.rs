@@ -130,6 +130,12 @@ fn check_lines(text: &str, expected: &[&str]) {
     }
 }
 
+impl Metrics {
+    fn render(&self, form: Form) -> String {
+        self.page(form, &ClusterStatus::default())
+    }
+}
+
 #[test]
 fn what_loops_count_is_summed() {
     let (metrics, loops, journal) = metrics(EVERYTHING);

@@ -36,8 +36,8 @@ pub(super) fn start(
         control: control.handle(),
         fetchers: fetchers.iter().map(Links::handle).collect(),
     });
-    for links in fetchers {
-        spawn("fetcher", move || fetcher::run(links))?;
+    for (index, links) in fetchers.into_iter().enumerate() {
+        spawn("fetcher", move || fetcher::run(index, links))?;
     }
     let (to_apply, messages) = channel();
     let hub = Arc::clone(hub);

@@ -2,20 +2,27 @@
 
 use std::sync::Arc;
 
-use chronik_model::PartitionIndex;
+use chronik_model::{NodeId, PartitionIndex};
 use chronik_node::ShardGauges;
+use chronik_status::{ClusterStatus, Want};
 use chronik_storage::compaction::CompactionStats;
 use chronik_storage::meta_properties::MetaProperties;
-use serde_json::json;
+use serde_json::{Value, json};
+use tokio::sync::oneshot;
 
+use super::Failure;
+use super::process::spawn;
 use crate::config::ServerConfig;
 use crate::disk::filesystem::{free_bytes, total_bytes};
-use crate::http::{Health, HealthCheck};
+use crate::freeze;
+use crate::http::Health;
 use crate::hub::{Hub, lock};
 use crate::memory::Kind;
 use crate::metrics::{
-    ClusterSample, PartitionSample, PartitionStats, QuorumSample, Replicas, StoreSample,
+    ClusterSample, JournalCounters, PartitionSample, PartitionStats, QuorumSample, Replicas,
+    StoreSample,
 };
+use crate::status::{Asker, StatusThread};
 
 /// Partitions of all shards.
 #[derive(Debug)]
@@ -120,35 +127,42 @@ fn quorum(hub: &Hub) -> QuorumSample {
     }
 }
 
-/// The state of now: the directory is online and the broker registered.
-pub(super) fn check(hub: &Arc<Hub>) -> HealthCheck {
+/// Starts the status thread and the freeze detector.
+pub(super) fn start(
+    hub: &Arc<Hub>,
+    config: &ServerConfig,
+    meta: &MetaProperties,
+    journal: &Arc<JournalCounters>,
+    seed: u64,
+) -> Result<(), Failure> {
+    let (node_id, data_dir) = (NodeId(meta.node_id), config.data_dir.clone());
+    let status = StatusThread::new(
+        Arc::clone(hub),
+        node_id,
+        data_dir,
+        Arc::clone(journal),
+        seed,
+    );
+    spawn("status", move || status.run())?;
     let hub = Arc::clone(hub);
-    Arc::new(move || {
-        let offline = (0..hub.shard_count()).find_map(|index| {
-            let shard = hub.shard(index)?;
-            shard
-                .offline()
-                .map(|reason| format!("data directory offline: {reason}"))
-        });
-        let mut not_ready: Vec<String> = offline.clone().into_iter().collect();
-        if !hub.is_registered() {
-            not_ready.push("waiting for the registration with the controller".to_owned());
-        } else if hub.loops().is_empty() {
-            not_ready.push("clients are about to be let in".to_owned());
-        }
-        let view = hub.view();
-        let quorum = quorum(&hub);
-        Health {
-            not_live: Vec::new(),
-            not_ready,
-            detail: json!({
-                "topics": view.as_ref().map_or(0, |view| view.image.topic_count()),
-                "metadata_offset": view.as_ref().map_or(0, |view| view.image.offset().0),
-                "unwritten_bytes": hub.memory.unwritten(),
-                "offline": offline,
-                "controller": quorum.leader.map(|leader| leader.0),
-                "term": quorum.term,
-            }),
-        }
-    })
+    spawn("freeze", move || freeze::detect(&hub)).map(drop)
+}
+
+impl Health for Hub {
+    fn ask(&self, want: Want, answer: oneshot::Sender<Arc<ClusterStatus>>) {
+        self.status.ask(want, Asker::Http(answer));
+    }
+
+    fn detail(&self, status: &ClusterStatus) -> Value {
+        let report = status.own_report();
+        json!({
+            "topics": self.view().map_or(0, |view| view.image.topic_count()),
+            "metadata_offset": report.map_or(0, |report| report.applied),
+            "unwritten_bytes": self.memory.unwritten(),
+            "offline": report.and_then(|report| report.shards.offline.as_ref())
+                .map(|reason| format!("data directory offline: {reason}")),
+            "controller": status.quorum.leader,
+            "term": status.quorum.term,
+        })
+    }
 }

@@ -11,6 +11,7 @@ use signal_hook::low_level;
 
 use super::{Failure, disk_failure};
 use crate::disk::os_disk::OsDisk;
+use crate::freeze::{Beat, Role, Watched};
 use crate::hub::{Hub, HubEvent, LoopMessage};
 use crate::journal::Journal;
 use crate::links::LinksMessage;
@@ -20,6 +21,7 @@ pub(super) struct Process {
     hub: Arc<Hub>,
     directory: Directory,
     disk: OsDisk,
+    beat: Watched,
     events: Receiver<HubEvent>,
     shutdown_timeout: Duration,
     /// Those that are waited for at the end.
@@ -65,6 +67,7 @@ impl Process {
             hub,
             directory,
             disk,
+            beat: Beat::default().watch(Role::Background),
             events,
             shutdown_timeout,
             threads: Vec::new(),
@@ -164,10 +167,12 @@ impl Process {
             return None;
         }
         let until = until.map(|until| until.saturating_duration_since(Instant::now()));
+        self.beat.rest();
         let received = match due.into_iter().chain(until).min() {
             Some(timeout) => self.events.recv_timeout(timeout),
             None => self.events.recv().map_err(RecvTimeoutError::from),
         };
+        self.beat.work();
         match received {
             Ok(event) => Some(event),
             Err(RecvTimeoutError::Timeout) => None,

@@ -78,6 +78,7 @@ impl Startup<'_> {
         let counters: Vec<_> = (0..self.cores)
             .map(|_| Arc::new(LoopCounters::new(self.config.listeners.len())))
             .collect();
+        health::start(&hub, config, &meta, &journal_counters, seed(incarnation))?;
         // Whoever finds the broker finds its metrics too, and a node that waits for its cluster says so.
         let loops = counters.clone();
         let metrics = serve_metrics(&hub, config, &meta, loops, journal_counters)?;
@@ -320,7 +321,7 @@ fn serve_metrics(
         clock: Arc::new(move || clock.mono()),
     };
     let metrics = Metrics::new(sources, config.metrics_view);
-    http::serve(&config.metrics, metrics, health::check(hub)).map_err(|error| {
+    http::serve(&config.metrics, metrics, Arc::<Hub>::clone(hub)).map_err(|error| {
         Failure::new(
             Failure::PORT_IN_USE,
             format!(

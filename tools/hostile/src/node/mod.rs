@@ -171,6 +171,7 @@ impl Node {
         match message {
             Message::Shard(shard, input) => self.step_shard(usize::from(shard.0), input),
             Message::Frontend(_, input) => self.step_frontend(input),
+            Message::Status(..) => {}
             Message::Suspect(node_id) => self.step_frontend(FrontendInput::Suspect(node_id)),
             Message::Published(view) => {
                 self.view = Some(Arc::clone(&view));
@@ -287,7 +288,7 @@ impl Node {
             FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
             FrontendOutput::Directory(_) => unreachable!("nobody asks for a stop"),
             FrontendOutput::Tunnel(..) => panic!("no listener forwards here"),
-            FrontendOutput::Volume(ticket) => {
+            FrontendOutput::Volume(ticket) | FrontendOutput::Status(ticket) => {
                 let answer = PartitionAnswer::Failed(ErrorCode::KafkaStorageError);
                 let reply = ShardReply::Partition { ticket, answer };
                 let input = FrontendInput::Shard(vec![reply]);

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use chronik_controller::{
-    BrokerRegistered, Cause, ConfigSet, ConfigTarget, DirectoryId, Endpoint, IncarnationId,
-    MetadataRecord, PartitionImage, PartitionRecord, decode_batch, decode_snapshot, encode_batch,
-    encode_snapshot,
+    BrokerRegistered, Cause, ConfigSet, ConfigTarget, DirectoryId, Election, Endpoint, Event,
+    IncarnationId, MetadataRecord, Office, PartitionImage, PartitionRecord, decode_batch,
+    decode_snapshot, encode_batch, encode_snapshot,
 };
 use chronik_model::rng::Rng;
 use chronik_model::{
@@ -83,6 +83,13 @@ fn one_of_each() -> Vec<MetadataRecord> {
         },
         MetadataRecord::PartitionChanged(without_leader(partition)),
         MetadataRecord::EpochRetired(LeaderEpoch(3)),
+        MetadataRecord::Happened(Event::Election(Election {
+            at_ms: 7,
+            office: Office::Controller(2),
+            from: None,
+            to: Some(NodeId(1)),
+            cause: Cause::Created,
+        })),
         MetadataRecord::TopicDeleted { topic_id },
     ];
     if let Ok(name) = TopicName::new("orders") {

@@ -62,6 +62,7 @@ impl Node {
                 Message::Frontend(frontend, input) => {
                     self.tell_frontend(stage, moment, (from, frontend.0), input);
                 }
+                Message::Status(..) => {}
                 Message::Suspect(node_id) => {
                     for frontend in 0..self.frontend_count {
                         let input = FrontendInput::Suspect(node_id);
@@ -224,7 +225,7 @@ impl Node {
             // Nothing is logged here.
             FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
             FrontendOutput::Tunnel(..) => panic!("no listener forwards here"),
-            FrontendOutput::Volume(ticket) => {
+            FrontendOutput::Volume(ticket) | FrontendOutput::Status(ticket) => {
                 let answer = PartitionAnswer::Failed(ErrorCode::KafkaStorageError);
                 inputs.push_back(FrontendInput::Shard(vec![ShardReply::Partition {
                     ticket,

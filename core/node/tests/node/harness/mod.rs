@@ -546,7 +546,7 @@ impl Sim {
             FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
             FrontendOutput::Directory(_) => unreachable!("nobody asks for a stop"),
             FrontendOutput::Tunnel(..) => panic!("no listener forwards here"),
-            FrontendOutput::Volume(ticket) => {
+            FrontendOutput::Volume(ticket) | FrontendOutput::Status(ticket) => {
                 let answer = PartitionAnswer::Volume(VOLUME);
                 let reply = ShardReply::Partition { ticket, answer };
                 self.step_frontend(frontend, FrontendInput::Shard(vec![reply]));

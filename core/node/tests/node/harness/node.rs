@@ -175,6 +175,7 @@ impl Node {
                 Message::Frontend(frontend, input) => {
                     self.push_to_frontend(from, frontend.0, input);
                 }
+                Message::Status(..) => {}
                 Message::Suspect(node_id) => {
                     for frontend in 0..u16::try_from(self.frontends.len()).unwrap() {
                         self.push_to_frontend(from, frontend, FrontendInput::Suspect(node_id));

@@ -1,0 +1,206 @@
+//! The last elections, and since when each broker is fenced or live. They are records of the metadata log and of its
+//! snapshots, so every node tells the same after any restart. No decision depends on them.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use chronik_model::{NodeId, PartitionIndex, TopicName};
+
+use crate::cause::Cause;
+use crate::codec::{DecodeError, Reader, Writer};
+
+/// So many elections are kept.
+const KEPT_ELECTIONS: usize = 100;
+/// Leaders that change alike within this time are one election: preferred leaders return in many steps.
+const SAME_ELECTION_MS: u64 = 10_000;
+
+/// See the module.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct History {
+    /// Oldest first.
+    elections: VecDeque<Election>,
+    controller: Option<Election>,
+    since_ms: BTreeMap<NodeId, i64>,
+}
+
+/// One record of the history.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Event {
+    /// A controller or leaders were elected.
+    Election(Election),
+    /// A broker was registered, fenced or unfenced at this time, in ms since 1970.
+    Broker(NodeId, i64),
+}
+
+/// A change of who leads.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Election {
+    /// The controller's wall clock, in ms since 1970.
+    pub at_ms: i64,
+    /// What is led.
+    pub office: Office,
+    /// Who led before.
+    pub from: Option<NodeId>,
+    /// Who leads afterwards.
+    pub to: Option<NodeId>,
+    /// Why.
+    pub cause: Cause,
+}
+
+/// See [`Election::office`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Office {
+    /// The metadata, in this term.
+    Controller(u64),
+    /// So many partitions, and the first of them.
+    Partitions(u32, TopicName, PartitionIndex),
+}
+
+impl History {
+    /// The last 100 elections, newest first.
+    pub fn elections(&self) -> impl Iterator<Item = &Election> {
+        self.elections.iter().rev()
+    }
+
+    /// The last election of a controller, however old it is.
+    #[must_use]
+    pub const fn controller(&self) -> Option<&Election> {
+        self.controller.as_ref()
+    }
+
+    /// When the broker was last registered, fenced or unfenced, in ms since 1970.
+    #[must_use]
+    pub fn since_ms(&self, node_id: NodeId) -> Option<i64> {
+        self.since_ms.get(&node_id).copied()
+    }
+
+    pub(crate) fn replay(&mut self, event: &Event) {
+        match event {
+            Event::Broker(node_id, at_ms) => drop(self.since_ms.insert(*node_id, *at_ms)),
+            Event::Election(election) => self.add(election),
+        }
+    }
+
+    fn add(&mut self, new: &Election) {
+        if let Office::Partitions(more, ..) = new.office {
+            let mut alike = self.elections.iter_mut().rev().take_while(|it| {
+                let apart_ms = it.at_ms.abs_diff(new.at_ms);
+                apart_ms == 0 || (it.cause == new.cause && apart_ms < SAME_ELECTION_MS)
+            });
+            let same = alike.find(|it| (it.from, it.to, it.cause) == (new.from, new.to, new.cause));
+            if let Some(Office::Partitions(count, ..)) = same.map(|it| &mut it.office) {
+                *count = count.saturating_add(more);
+                return;
+            }
+        } else {
+            self.controller = Some(new.clone());
+        }
+        if self.elections.len() == KEPT_ELECTIONS {
+            self.elections.pop_front();
+        }
+        self.elections.push_back(new.clone());
+    }
+
+    /// The events whose replay gives this history.
+    pub(crate) fn events(&self) -> impl Iterator<Item = Event> {
+        let older = self
+            .controller
+            .iter()
+            .filter(|it| !self.elections.contains(it));
+        let elections = older.chain(&self.elections).cloned().map(Event::Election);
+        let brokers = self.since_ms.iter();
+        elections.chain(brokers.map(|(node_id, at_ms)| Event::Broker(*node_id, *at_ms)))
+    }
+}
+
+impl Event {
+    /// `docs/formats/metadata-snapshot.md` has the bytes.
+    pub(crate) fn encode(&self, out: &mut Writer) {
+        let election = match self {
+            Self::Election(election) => election,
+            Self::Broker(node_id, at_ms) => {
+                out.i64(*at_ms);
+                out.u8(BROKER);
+                return out.i32(node_id.0);
+            }
+        };
+        out.i64(election.at_ms);
+        match &election.office {
+            Office::Controller(term) => {
+                out.u8(CONTROLLER);
+                out.u64(*term);
+            }
+            Office::Partitions(count, topic, index) => {
+                out.u8(PARTITIONS);
+                out.u32(*count);
+                out.string(topic.as_str());
+                out.i32(index.0);
+            }
+        }
+        for node in [election.from, election.to] {
+            out.i32(node.map_or(NOBODY, |node| node.0));
+        }
+        out.u8(election.cause as u8);
+    }
+
+    pub(crate) fn decode(body: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let at_ms = body.i64()?;
+        let office = match body.u8()? {
+            BROKER => return Ok(Self::Broker(NodeId(body.i32()?), at_ms)),
+            CONTROLLER => Office::Controller(body.u64()?),
+            PARTITIONS => Office::Partitions(
+                body.u32()?,
+                TopicName::new(body.string()?).or(Err(DecodeError::Invalid("topic name")))?,
+                PartitionIndex(body.i32()?),
+            ),
+            _ => return Err(DecodeError::Invalid("kind of event")),
+        };
+        let node = |id| (id != NOBODY).then_some(NodeId(id));
+        Ok(Self::Election(Election {
+            at_ms,
+            office,
+            from: node(body.i32()?),
+            to: node(body.i32()?),
+            cause: Cause::decode(body.u8()?)?,
+        }))
+    }
+}
+
+const BROKER: u8 = 0;
+const CONTROLLER: u8 = 1;
+const PARTITIONS: u8 = 2;
+const NOBODY: i32 = -1;
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::{MetadataImage, decode_snapshot, encode_snapshot};
+
+    #[test]
+    fn a_snapshot_keeps_the_last_hundred_elections_and_the_controller() {
+        let partitions =
+            |count| Office::Partitions(count, TopicName::new("t").unwrap(), PartitionIndex(0));
+        let election = |at_ms, office| Election {
+            at_ms,
+            office,
+            from: None,
+            to: Some(NodeId(2)),
+            cause: Cause::Preferred,
+        };
+        let mut image = MetadataImage::default();
+        let history = Arc::make_mut(&mut image.history);
+        history.replay(&Event::Broker(NodeId(2), 7));
+        history.add(&election(0, Office::Controller(4)));
+        for step in 0..300 {
+            Arc::make_mut(&mut image.history).add(&election(step * 5_000, partitions(3)));
+            assert_eq!(decode_snapshot(&encode_snapshot(&image)).unwrap(), image);
+        }
+        let offices: Vec<_> = image.history.elections().map(|it| &it.office).collect();
+        assert_eq!(offices, [&partitions(6); KEPT_ELECTIONS]);
+        assert_eq!(
+            image.history.controller().unwrap().office,
+            Office::Controller(4)
+        );
+    }
+}

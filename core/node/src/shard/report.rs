@@ -1,0 +1,58 @@
+//! A shard's part of a node's report for the status.
+
+use std::time::Duration;
+
+use chronik_model::{Mono, Offset};
+use chronik_status::{Backlog, ShardsReport};
+use chronik_storage::log::PartitionLog;
+
+use super::Shard;
+
+/// A member of the ISR that lacks records for this long is not counted on. The ISR keeps it for `replica.lag.time.max.ms`.
+const STALLED: Duration = Duration::from_secs(2);
+
+impl Shard {
+    /// Adds this shard's disk, logs and followers to the report.
+    pub fn add_to_report(&self, now: Mono, report: &mut ShardsReport) {
+        if report.offline.is_none() {
+            report.offline = self.offline().map(str::to_owned);
+        }
+        report.disk_full |= self.store.is_short_of_space();
+        for open in self.logs.values() {
+            let log = self.held_log(open.slot);
+            report.failed_logs += u64::from(log.failed.is_some());
+            let Some(led) = self.partition_of(open.slot) else {
+                continue;
+            };
+            let state = || self.view.as_ref()?.image.partition(led.partition);
+            let is_added = |node| state().is_some_and(|it| it.adding().any(|id| id == node));
+            for (member, end, behind) in led.replica.arrears(now) {
+                let kind = if !member.is_in_sync && is_added(member.node_id) {
+                    &mut report.moving
+                } else if !member.is_in_sync {
+                    &mut report.catching_up
+                } else if behind >= STALLED && end < Some(log.replicable_end()) {
+                    &mut report.stalled
+                } else {
+                    continue;
+                };
+                let sum = kind.entry(member.node_id.0).or_default();
+                *sum = sum.plus(backlog(log, end, behind));
+            }
+        }
+    }
+}
+
+/// A follower whose `end` is not known is taken to lack everything.
+fn backlog(log: &PartitionLog, end: Option<Offset>, behind: Duration) -> Backlog {
+    let bytes: u64 = log.segments.iter().map(|segment| segment.bytes).sum();
+    let records_from = |from: Offset| u128::from(log.log_end.0.abs_diff(from.min(log.log_end).0));
+    let lacks = records_from(end.map_or(log.log_start, |end| end.max(log.log_start)));
+    let left = u128::from(bytes) * lacks / records_from(log.log_start).max(1);
+    Backlog {
+        partitions: 1,
+        bytes,
+        bytes_left: u64::try_from(left).expect("it is a share of the bytes"),
+        behind_ms: u64::try_from(behind.as_millis()).unwrap_or(u64::MAX),
+    }
+}

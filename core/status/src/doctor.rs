@@ -1,0 +1,270 @@
+//! What `doctor` makes of a status: findings, each with what to do.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+
+use crate::report::Vitals;
+use crate::status::{Blocker, ClusterStatus, Node, Reason, list};
+
+const SLOW_SYNC_P50_US: u64 = 10_000;
+const SLOW_SYNC_P99_US: u64 = 100_000;
+/// With fewer syncs, the 99th percentile is the slowest one.
+const SYNCS_FOR_P99: u64 = 100;
+const MAX_CLOCK_SPREAD_MS: u64 = 1_000;
+/// A thousand partitions and their clients need about this many files.
+const FEW_FILES: u64 = 4_096;
+/// An unclean election is mentioned for a day.
+const RECENT_MS: i64 = 86_400_000;
+
+/// One line of `doctor`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    /// How much it matters.
+    pub level: Level,
+    /// What was looked at.
+    pub check: &'static str,
+    /// What was seen.
+    pub message: String,
+    /// What to do; `None` only for [`Level::Ok`].
+    pub advice: Option<&'static str>,
+}
+
+/// See [`Finding::level`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Level {
+    /// Nothing is to be done.
+    Ok,
+    /// The cluster works, with a risk.
+    Warning,
+    /// Clients are affected, or the next failure affects them.
+    Problem,
+}
+
+impl Finding {
+    /// Something that is as it should be.
+    pub fn ok(check: &'static str, message: impl Into<String>) -> Self {
+        Self {
+            level: Level::Ok,
+            check,
+            message: message.into(),
+            advice: None,
+        }
+    }
+
+    /// The same as a warning, if the condition holds.
+    #[must_use]
+    pub const fn warn_if(mut self, condition: bool, advice: &'static str) -> Self {
+        if condition {
+            (self.level, self.advice) = (Level::Warning, Some(advice));
+        }
+        self
+    }
+
+    /// A risk.
+    pub fn warning(check: &'static str, message: impl Into<String>, advice: &'static str) -> Self {
+        Self::ok(check, message).warn_if(true, advice)
+    }
+
+    /// Something that is broken.
+    pub fn problem(check: &'static str, message: impl Into<String>, advice: &'static str) -> Self {
+        Self {
+            level: Level::Problem,
+            ..Self::warning(check, message, advice)
+        }
+    }
+}
+
+/// The findings about peers, quorum, replicas, disks, clocks and open files.
+#[must_use]
+pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
+    let mut findings: Vec<Finding> = status.healed.blocked_by.iter().map(of_blocker).collect();
+    findings.extend(peers(status));
+    if let Some(leader) = status.quorum.leader.filter(|_| status.current.ok) {
+        let quorum = &status.quorum;
+        let (voters, term) = (quorum.voters.len(), quorum.term);
+        let present = voters.saturating_sub(quorum.missing.len());
+        let message = format!(
+            "node {leader} is the controller in term {term}; {present} of {voters} voters answer"
+        );
+        findings.push(Finding::ok("quorum", message).warn_if(
+            status.nodes.len() > 1 && 2 * present <= voters + 2,
+            "Bring back the missing voters, or add nodes: the loss of one more voter stops all elections.",
+        ));
+    }
+    findings.extend(replicas(status));
+    for node in &status.nodes {
+        findings.extend(
+            node.report
+                .iter()
+                .flat_map(|it| machine(node.id, it.vitals)),
+        );
+    }
+    findings.extend(clocks(status));
+    let order = [
+        "nodes", "peers", "quorum", "replicas", "sync", "disk", "clocks", "files",
+    ];
+    findings.sort_by_key(|finding| order.iter().position(|check| *check == finding.check));
+    findings
+}
+
+fn of_blocker(blocker: &Blocker) -> Finding {
+    let (check, advice) = match blocker.reason {
+        Reason::NoController | Reason::Quorum => (
+            "quorum",
+            "Start the missing voters, and check that their raft addresses reach each other.",
+        ),
+        Reason::QuorumStuck => (
+            "quorum",
+            "Check the disks of the voters: a majority must sync.",
+        ),
+        Reason::StaleMetadata => (
+            "quorum",
+            "Check the node's disk, and its connection to the controller.",
+        ),
+        Reason::Silent => (
+            "nodes",
+            "Start the node, or check its process and its raft address.",
+        ),
+        Reason::Starting | Reason::Leaving | Reason::Fenced | Reason::Busy | Reason::Other => {
+            ("nodes", "If this lasts, read the node's log.")
+        }
+        Reason::Frozen => (
+            "nodes",
+            "Check the node's disk; if that works, restart the node.",
+        ),
+        Reason::Offline => (
+            "disk",
+            "Read the node's log, repair or replace its disk, and restart it.",
+        ),
+        Reason::DiskFull => ("disk", FREE_SPACE),
+        Reason::Lagging | Reason::TooFewInSync => (
+            "replicas",
+            "Watch it catch up with `cluster status`; if it does not, check its disk and the leaders' wal addresses.",
+        ),
+        Reason::NoLeader => (
+            "replicas",
+            "Start the nodes that `cluster status` lists for recovery.",
+        ),
+        Reason::NoSpare => (
+            "replicas",
+            "Run three nodes or more, and give topics more replicas than min.insync.replicas.",
+        ),
+    };
+    Finding::problem(check, &blocker.message, advice)
+}
+
+/// Nodes that run and can not reach each other, and mixed versions.
+fn peers(status: &ClusterStatus) -> Vec<Finding> {
+    let reports = || (status.nodes.iter()).filter_map(|it| Some((it.id, it.report.as_ref()?)));
+    let mut findings = Vec::new();
+    for (id, report) in reports() {
+        let apart = reports().filter(|(other, _)| report.raft.unreachable.contains(other));
+        findings.extend(apart.map(|(other, _)| {
+            Finding::problem(
+                "peers",
+                format!("node {id} has no connection with node {other}, which runs"),
+                "Check the firewall between the two, and the raft addresses that they advertise.",
+            )
+        }));
+    }
+    if findings.is_empty() && reports().count() > 1 {
+        let nodes = list(reports().map(|(id, _)| id));
+        findings.push(Finding::ok(
+            "peers",
+            format!("nodes {nodes} reach each other"),
+        ));
+    }
+    let versions: BTreeSet<&str> = reports().map(|(_, it)| &*it.version).collect();
+    if versions.len() > 1 {
+        let message = format!(
+            "the nodes run versions {}",
+            Vec::from_iter(versions).join(", ")
+        );
+        findings.push(Finding::warning("peers", message, "Finish the upgrade."));
+    }
+    findings
+}
+
+fn replicas(status: &ClusterStatus) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if status.healed.ok {
+        findings.push(Finding::ok(
+            "replicas",
+            "every partition has a leader and its whole ISR",
+        ));
+    }
+    if status.nodes.len() > 1 {
+        let blockers = status
+            .nodes
+            .iter()
+            .flat_map(|it| &it.safe_to_stop.blocked_by);
+        let tight = blockers.filter(|it| it.reason == Reason::NoSpare);
+        findings.extend(tight.map(|it| Finding {
+            level: Level::Warning,
+            ..of_blocker(it)
+        }));
+    }
+    let elections = status.elections.iter();
+    let recent = elections.filter(|it| status.at_ms.saturating_sub(it.at_ms) < RECENT_MS);
+    let unclean = recent.filter(|it| it.cause == "unclean");
+    findings.extend(unclean.flat_map(|it| &it.partitions).map(|names| {
+        Finding::warning(
+            "replicas",
+            format!("{names} had an unclean election in the last 24 hours"),
+            "Acknowledged records may be lost: compare these partitions with their source.",
+        )
+    }));
+    findings
+}
+
+fn machine(id: Node, vitals: Vitals) -> [Finding; 3] {
+    let Vitals {
+        syncs,
+        sync_p50_us,
+        sync_p99_us,
+        disk_bytes,
+        disk_free_bytes,
+        open_files,
+        open_files_limit,
+    } = vitals;
+    let ms = |us: u64| format!("{}.{:02} ms", us / 1_000, us % 1_000 / 10);
+    let (p50, p99) = (ms(sync_p50_us), ms(sync_p99_us));
+    let sync =
+        format!("node {id}: p50 up to {p50}, p99 up to {p99}, of {syncs} syncs since its start");
+    let disk = format!(
+        "node {id}: {} of {} MiB are free",
+        disk_free_bytes >> 20,
+        disk_bytes >> 20
+    );
+    let files = format!("node {id}: {open_files} of {open_files_limit} files are open");
+    [
+        Finding::ok("sync", sync).warn_if(
+            sync_p50_us > SLOW_SYNC_P50_US || (syncs >= SYNCS_FOR_P99 && sync_p99_us > SLOW_SYNC_P99_US),
+            "Give the data directory a faster disk of its own: every acknowledgement waits for a sync.",
+        ),
+        Finding::ok("disk", disk).warn_if(disk_free_bytes < disk_bytes / 10, FREE_SPACE),
+        Finding::ok("files", files).warn_if(
+            open_files_limit < FEW_FILES || open_files > open_files_limit / 5 * 4,
+            "Raise the hard limit (LimitNOFILE, ulimit -Hn), and restart the node.",
+        ),
+    ]
+}
+
+fn clocks(status: &ClusterStatus) -> Option<Finding> {
+    let clocks = (status.nodes.iter()).filter_map(|it| Some((it.clock_ahead_ms?, it.id)));
+    let ((least, slow), (most, fast)) = (clocks.clone().min()?, clocks.max()?);
+    let spread_ms = most.abs_diff(least);
+    if spread_ms <= MAX_CLOCK_SPREAD_MS {
+        return (slow != fast).then(|| Finding::ok("clocks", "the nodes' clocks agree"));
+    }
+    Some(Finding::warning(
+        "clocks",
+        format!("the clock of node {fast} is {spread_ms} ms ahead of node {slow}"),
+        "Run NTP on every node: retention and timestamps follow the leader's clock.",
+    ))
+}
+
+const FREE_SPACE: &str =
+    "Enlarge the disk, lower retention.ms or retention.bytes, or delete topics.";

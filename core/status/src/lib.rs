@@ -1,0 +1,31 @@
+//! The state of a cluster as one structure. The command line, the HTTP routes and the metrics only print it.
+//!
+//! A [`Survey`] collects a [`Report`] from every node, and judges the reports together with the metadata ([`Layout`]).
+//!
+//! **Invariant:** a verdict is "yes" only on reports that were made after the question. What is not known counts as "no".
+
+mod doctor;
+mod evidence;
+mod freeze;
+mod layout;
+mod report;
+mod status;
+mod survey;
+mod verdicts;
+mod work;
+
+#[cfg(test)]
+mod tests;
+
+pub use doctor::{Finding, Level, examine};
+pub use freeze::{LOOK_INTERVAL, Stillness};
+pub use layout::{Layout, NodeLayout, PartitionLayout};
+pub use report::{Backlog, Frozen, Pace, RaftReport, Report, ShardsReport, Vitals};
+pub use status::{
+    Blocker, ClusterStatus, Election, Node, NodeState, NodeStatus, Partitions, Question,
+    QuorumMember, QuorumStatus, Reason, Verdict, Work,
+};
+pub use survey::{Note, Survey, Want};
+
+/// The tagged field of DescribeCluster that asks for the status, and that holds its JSON in the answer.
+pub const STATUS_TAG: i32 = 10_004;

@@ -1,0 +1,152 @@
+//! What a node says of itself. The size of a report does not depend on the number of partitions.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_model::Mono;
+use serde::{Deserialize, Serialize};
+
+use crate::status::Node;
+
+/// See the module.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    /// Of the program.
+    pub version: String,
+    /// The node's wall clock, in ms since 1970.
+    pub at_ms: i64,
+    /// How long the process has been running.
+    pub uptime_ms: u64,
+    /// Eight random hex digits, others with each start.
+    pub process: String,
+    /// The epoch that this process is registered with.
+    pub epoch: Option<i64>,
+    /// Clients are let in.
+    pub serves: bool,
+    /// The node has acted on the metadata log up to this offset.
+    pub applied: u64,
+    /// Its part in the quorum.
+    pub raft: RaftReport,
+    /// Its partitions.
+    pub shards: ShardsReport,
+    /// Its threads that stand still.
+    pub frozen: Vec<Frozen>,
+    /// Its disk and its files.
+    pub vitals: Vitals,
+}
+
+/// Raft, as one node sees it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RaftReport {
+    /// The leader that it follows, or itself.
+    pub leader: Option<Node>,
+    /// Its term.
+    pub term: u64,
+    /// It is the active controller.
+    pub decides: bool,
+    /// It has asked others to take over.
+    pub leaves: bool,
+    /// The last entry that it knows to be committed.
+    pub committed: u64,
+    /// Where its log ended a while ago, see [`Pace`].
+    pub due: u64,
+    /// The nodes with which it has no connection.
+    pub unreachable: Vec<Node>,
+}
+
+/// Remembers where the metadata log ended one to two seconds ago. In a sound cluster every node has acted on that much,
+/// however many entries are on their way.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Pace {
+    noted_at: Mono,
+    noted: u64,
+    due: u64,
+}
+
+impl Pace {
+    const INTERVAL: Duration = Duration::from_secs(1);
+
+    /// Takes the end of the log, and returns [`RaftReport::due`].
+    pub fn note(&mut self, now: Mono, log_end: u64) -> u64 {
+        if self.noted_at + Self::INTERVAL <= now {
+            (self.noted_at, self.noted, self.due) = (now, log_end, self.noted);
+        }
+        // The log may have been truncated.
+        self.due.min(log_end)
+    }
+}
+
+/// What the shards of a node say.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShardsReport {
+    /// A shard was not free in time, and is left out.
+    pub partial: bool,
+    /// Why the data directory is offline.
+    pub offline: Option<String>,
+    /// Appends are refused for lack of space.
+    pub disk_full: bool,
+    /// Logs that can not be read or written.
+    pub failed_logs: u64,
+    /// By follower: partitions led here in whose ISR it is, although it has stopped keeping up.
+    pub stalled: BTreeMap<Node, Backlog>,
+    /// By follower: partitions led here whose ISR misses it.
+    pub catching_up: BTreeMap<Node, Backlog>,
+    /// By follower: partitions led here that a move adds it to.
+    pub moving: BTreeMap<Node, Backlog>,
+}
+
+/// What a follower lacks of some partitions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backlog {
+    /// How many they are.
+    pub partitions: u64,
+    /// Their size at the leader.
+    pub bytes: u64,
+    /// The share of that behind the follower's offset.
+    pub bytes_left: u64,
+    /// The longest time since it had everything of one of them.
+    pub behind_ms: u64,
+}
+
+impl Backlog {
+    /// Both together.
+    #[must_use]
+    pub fn plus(self, other: Self) -> Self {
+        Self {
+            partitions: self.partitions.saturating_add(other.partitions),
+            bytes: self.bytes.saturating_add(other.bytes),
+            bytes_left: self.bytes_left.saturating_add(other.bytes_left),
+            behind_ms: self.behind_ms.max(other.behind_ms),
+        }
+    }
+}
+
+/// A thread that has work and stands still.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Frozen {
+    /// Its name.
+    pub thread: String,
+    /// For how long, without pauses of the whole process.
+    pub seconds: u64,
+    /// The node can not serve without it.
+    pub vital: bool,
+}
+
+/// See [`Report::vitals`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Vitals {
+    /// Synchronous writes of the journal since the start.
+    pub syncs: u64,
+    /// Half of them took at most this many microseconds.
+    pub sync_p50_us: u64,
+    /// The same for 99 in 100.
+    pub sync_p99_us: u64,
+    /// Size of the data directory's volume.
+    pub disk_bytes: u64,
+    /// What is left of it.
+    pub disk_free_bytes: u64,
+    /// Files and sockets that are open.
+    pub open_files: u64,
+    /// How many may be.
+    pub open_files_limit: u64,
+}

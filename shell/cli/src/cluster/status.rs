@@ -1,0 +1,187 @@
+//! `cluster status`: prints the status, or answers one question about it with the exit status.
+
+mod text;
+
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use chronik_protocol::messages::DescribeClusterRequest;
+use chronik_status::{ClusterStatus, Question, Reason, STATUS_TAG, Verdict};
+use clap::Args;
+use serde_json::json;
+
+use crate::args::{BrokerAddress, GlobalArgs, OutputFormat, parse_duration};
+use crate::connection::Connection;
+use crate::error::CliError;
+use crate::output::{plain, write_json};
+
+/// The time between two questions of a wait.
+const POLL: Duration = Duration::from_millis(200);
+/// A wait tells a change at most this often.
+const PROGRESS: Duration = Duration::from_secs(2);
+
+/// Arguments of `cluster status`.
+#[derive(Debug, Clone, Args)]
+pub struct StatusArgs {
+    /// Exit with 0 if this node may be stopped now, else with 3.
+    #[arg(long, value_name = "NODE", group = "question")]
+    pub safe_to_stop: Option<i32>,
+    /// Exit with 0 if this node, or without one the whole cluster, is healed, else with 3.
+    #[arg(long, value_name = "NODE", group = "question")]
+    pub healed: Option<Option<i32>>,
+    /// Ask again until the answer is yes, for at most this long (30s, 10m).
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, requires = "question")]
+    pub wait: Option<Duration>,
+    /// Accept that partitions without a spare replica, or a quorum without a spare voter, are unavailable while the node is stopped.
+    #[arg(long, requires = "safe_to_stop")]
+    pub accept_downtime: bool,
+    /// How many elections the text shows; JSON has the last 100.
+    #[arg(long, value_name = "COUNT", default_value_t = 10)]
+    pub elections: usize,
+}
+
+pub(crate) fn run(
+    args: &StatusArgs,
+    globals: &GlobalArgs,
+    out: &mut dyn Write,
+) -> Result<(), CliError> {
+    let mut nodes = Nodes {
+        addresses: globals.brokers.clone(),
+        timeout: globals.request_timeout(),
+    };
+    let healed = args.healed.map(Question::Healed);
+    let Some(question) = args.safe_to_stop.map(Question::SafeToStop).or(healed) else {
+        let status = nodes.status()?;
+        return Ok(match globals.output {
+            OutputFormat::Table => text::write(&status, args.elections, out),
+            OutputFormat::Json => write_json(&json!(status), out),
+        }?);
+    };
+    let verdict = decide(&mut nodes, question, args)?;
+    let written = match globals.output {
+        OutputFormat::Json => write_json(&json!(verdict), out),
+        OutputFormat::Table if verdict.ok => writeln!(out, "{}", sentence(question, &verdict)),
+        OutputFormat::Table => Ok(()),
+    };
+    // A closed pipe must not turn a "no" into a success.
+    if !verdict.ok {
+        return Err(CliError::No(sentence(question, &verdict)));
+    }
+    Ok(written?)
+}
+
+/// The status that the node at the other end makes; `None` from a broker that has none.
+pub(crate) fn ask(
+    connection: &mut Connection,
+    address: &BrokerAddress,
+    timeout: Duration,
+) -> Result<Option<ClusterStatus>, CliError> {
+    let mut request = DescribeClusterRequest::default();
+    request
+        .unknown_tagged_fields
+        .insert(STATUS_TAG, Bytes::new());
+    let answer = match connection.call(&request, timeout) {
+        Err(CliError::Unsupported { .. }) => return Ok(None),
+        answer => answer?,
+    };
+    let json = answer.unknown_tagged_fields.get(&STATUS_TAG);
+    let status = json.map(|json| serde_json::from_slice(json)).transpose();
+    status.map_err(|error| CliError::Malformed {
+        address: address.clone(),
+        api: "DescribeCluster",
+        reason: error.to_string(),
+    })
+}
+
+/// Asks until the answer is yes, or the wait is over. Meanwhile standard error says what blocks.
+fn decide(nodes: &mut Nodes, question: Question, args: &StatusArgs) -> Result<Verdict, CliError> {
+    let began = Instant::now();
+    let (mut told, mut next_line) = (String::new(), Duration::ZERO);
+    loop {
+        let mut progress = String::new();
+        let verdict = nodes.status().and_then(|status| {
+            progress = text::progress(&status);
+            let blockers = &status.answer(question).map_err(CliError::Usage)?.blocked_by;
+            let counts = |reason| !(args.accept_downtime && reason == Reason::NoSpare);
+            Ok(Verdict::from_iter(
+                blockers.iter().filter(|it| counts(it.reason)).cloned(),
+            ))
+        });
+        let line = match &verdict {
+            _ if args.wait.is_none_or(|wait| wait <= began.elapsed()) => return verdict,
+            Err(CliError::Usage(_)) => return verdict,
+            Ok(it) if it.ok || needs_downtime(it) => return verdict,
+            Ok(it) => format!("{it}{progress}"),
+            Err(error) => error.to_string(),
+        };
+        if line != told && next_line <= began.elapsed() {
+            drop(writeln!(std::io::stderr(), "waiting: {}", plain(&line)));
+            (told, next_line) = (line, began.elapsed() + PROGRESS);
+        }
+        std::thread::sleep(POLL);
+    }
+}
+
+/// Whether all that blocks is something that time does not change.
+fn needs_downtime(verdict: &Verdict) -> bool {
+    verdict
+        .blocked_by
+        .iter()
+        .all(|it| it.reason == Reason::NoSpare)
+}
+
+fn sentence(question: Question, verdict: &Verdict) -> String {
+    let (subject, state) = match question {
+        Question::SafeToStop(id) => (format!("node {id}"), "safe to stop"),
+        Question::Healed(Some(id)) => (format!("node {id}"), "healed"),
+        Question::Healed(None) => ("the cluster".to_owned(), "healed"),
+    };
+    if verdict.ok {
+        return format!("{subject} is {state}");
+    }
+    let advice = needs_downtime(verdict).then_some(". Add nodes or replicas, or --accept-downtime");
+    let why = verdict.to_string();
+    format!(
+        "{subject} is not {state}: {}{}",
+        plain(&why),
+        advice.unwrap_or_default()
+    )
+}
+
+/// The bootstrap addresses, the one that answered last in front.
+#[derive(Debug)]
+struct Nodes {
+    addresses: Vec<BrokerAddress>,
+    timeout: Duration,
+}
+
+impl Nodes {
+    /// The first status that is current, or else any: a node that is cut off knows least.
+    fn status(&mut self) -> Result<ClusterStatus, CliError> {
+        let timeout = self.timeout / u32::try_from(self.addresses.len()).unwrap_or(1).clamp(1, 3);
+        let (mut doubtful, mut reasons) = (None, Vec::new());
+        for address in self.addresses.clone() {
+            let connection = Connection::open(&address, timeout);
+            match connection.and_then(|mut it| ask(&mut it, &address, timeout)) {
+                Ok(Some(status)) if status.current.ok => return Ok(status),
+                Ok(Some(status)) => doubtful = Some(status),
+                Ok(None) => {
+                    return Err(CliError::Usage(format!(
+                        "{address} has no cluster status: it is another kind of broker, or an older Chronik. Use: topic describe"
+                    )));
+                }
+                Err(CliError::Connect { reason, .. }) => reasons.push(reason),
+                Err(error) if self.addresses.len() == 1 => return Err(error),
+                Err(error) => reasons.push(error.to_string()),
+            }
+            self.addresses.rotate_left(1);
+        }
+        reasons.dedup();
+        let brokers: Vec<String> = self.addresses.iter().map(ToString::to_string).collect();
+        doubtful.ok_or_else(|| CliError::Unreachable {
+            brokers: brokers.join(","),
+            reason: reasons.join("; "),
+        })
+    }
+}

@@ -1,0 +1,235 @@
+//! `doctor`: tries every address as a client would, then examines the status.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
+
+use chronik_protocol::messages::MetadataRequest;
+use chronik_status::{ClusterStatus, Finding, Level, examine};
+use serde_json::json;
+
+use crate::args::{BrokerAddress, GlobalArgs, OutputFormat};
+use crate::cluster::status;
+use crate::connection::Connection;
+use crate::error::CliError;
+use crate::output::{plain, write_json};
+use crate::time::now_ms;
+
+/// Addresses that are tried at the same time.
+const PARALLEL: usize = 32;
+const MAX_CLOCK_DISTANCE_MS: u64 = 1_000;
+const ADVERTISE: &str = "Set advertised.listeners, or kafka under [advertise], to an address that leads clients to this very node.";
+
+/// What a client finds at one address.
+#[derive(Debug)]
+struct Visit {
+    /// To connect and to get Metadata.
+    took: Duration,
+    cluster_id: String,
+    /// Node ids with their advertised hosts and ports.
+    brokers: Vec<(i32, String, i32)>,
+    status: Option<ClusterStatus>,
+    /// By how much its clock differs from this machine's at least.
+    clock_distance_ms: u64,
+}
+
+type Visited = (BrokerAddress, Result<Visit, CliError>);
+
+pub(crate) fn run(globals: &GlobalArgs, out: &mut dyn Write) -> Result<(), CliError> {
+    let findings = diagnose(&globals.brokers, globals.request_timeout());
+    let problems = findings
+        .iter()
+        .filter(|it| it.level == Level::Problem)
+        .count();
+    let written = match globals.output {
+        OutputFormat::Json => write_json(&json!(findings), out),
+        OutputFormat::Table => findings.iter().try_for_each(|it| write(it, out)),
+    };
+    if problems > 0 {
+        return Err(CliError::No(format!("problems found: {problems}")));
+    }
+    Ok(written?)
+}
+
+fn write(finding: &Finding, out: &mut dyn Write) -> io::Result<()> {
+    let level = match finding.level {
+        Level::Ok => "ok",
+        Level::Warning => "WARNING",
+        Level::Problem => "PROBLEM",
+    };
+    writeln!(
+        out,
+        "{level:<9}{:<12}{}",
+        finding.check,
+        plain(&finding.message)
+    )?;
+    finding
+        .advice
+        .map_or(Ok(()), |advice| writeln!(out, "{:>21}{advice}", "-> "))
+}
+
+fn diagnose(bootstrap: &[BrokerAddress], timeout: Duration) -> Vec<Finding> {
+    let seeds = visit_all(bootstrap, timeout);
+    let reached = seeds
+        .iter()
+        .filter_map(|(address, it)| Some((address, it.as_ref().ok()?)));
+    let cluster_id = reached.clone().next().map_or("", |(_, it)| &it.cluster_id);
+    let mut findings: Vec<Finding> = seeds.iter().map(|it| of_seed(it, cluster_id)).collect();
+    let reached = reached.filter(|(_, it)| it.cluster_id == cluster_id);
+    let is_remote = reached.clone().any(|(address, _)| !is_local(&address.host));
+    let told: BTreeSet<_> = reached.clone().flat_map(|(_, it)| &it.brokers).collect();
+    let addresses = told.iter().map(|(_, host, port)| BrokerAddress {
+        host: host.clone(),
+        port: u16::try_from(*port).unwrap_or(0),
+    });
+    for ((id, ..), visited) in told
+        .iter()
+        .zip(visit_all(&Vec::from_iter(addresses), timeout))
+    {
+        findings.push(of_advertised(*id, &visited, cluster_id, is_remote));
+    }
+    let visits = reached.map(|(_, visit)| visit);
+    let best = visits.max_by_key(|visit| visit.status.as_ref().map(|it| it.current.ok));
+    findings.extend(best.into_iter().flat_map(of_status));
+    findings
+}
+
+fn of_seed((address, visit): &Visited, cluster_id: &str) -> Finding {
+    const CHECK: &str = "bootstrap";
+    match visit {
+        Err(error) => Finding::problem(
+            CHECK,
+            format!("{address}: {}", why(error)),
+            "Check that this is the kafka address of a node that runs; a node opens it once it has found its cluster.",
+        ),
+        Ok(visit) if visit.cluster_id != cluster_id => Finding::problem(
+            CHECK,
+            format!(
+                "{address} belongs to cluster {}, the first address to {cluster_id}",
+                visit.cluster_id
+            ),
+            "Give clients the addresses of one cluster only.",
+        ),
+        Ok(visit) => {
+            let (took, brokers) = (visit.took.as_millis(), visit.brokers.len());
+            Finding::ok(
+                CHECK,
+                format!("{address} answers in {took} ms; brokers: {brokers}"),
+            )
+        }
+    }
+}
+
+/// `is_remote`: the cluster was reached by an address that other machines can use.
+fn of_advertised(
+    id: i32,
+    (address, visit): &Visited,
+    cluster_id: &str,
+    is_remote: bool,
+) -> Finding {
+    const CHECK: &str = "advertised";
+    let subject = format!("node {id} advertises {address}");
+    let problem = |what: String| Finding::problem(CHECK, format!("{subject}: {what}"), ADVERTISE);
+    let visit = match visit {
+        Ok(visit) => visit,
+        Err(error) => return problem(why(error)),
+    };
+    let found = visit.status.as_ref().map_or(id, |it| it.answered_by);
+    if visit.cluster_id != cluster_id {
+        problem(format!("cluster {} answers there", visit.cluster_id))
+    } else if found != id {
+        problem(format!("node {found} answers there"))
+    } else if is_remote && is_local(&address.host) {
+        Finding::warning(
+            CHECK,
+            format!("{subject}, which works on its own machine only"),
+            ADVERTISE,
+        )
+    } else {
+        Finding::ok(
+            CHECK,
+            format!("{subject}, and answers in {} ms", visit.took.as_millis()),
+        )
+    }
+}
+
+fn of_status(visit: &Visit) -> Vec<Finding> {
+    let Some(status) = &visit.status else {
+        return vec![Finding::warning(
+            "nodes",
+            "these brokers have no cluster status, so only addresses were checked",
+            "Look at quorum, replicas and disks with the brokers' own tools.",
+        )];
+    };
+    let mut findings = examine(status);
+    if visit.clock_distance_ms > MAX_CLOCK_DISTANCE_MS {
+        let (node, ms) = (status.answered_by, visit.clock_distance_ms);
+        findings.push(Finding::warning(
+            "clocks",
+            format!("the clocks of this machine and of node {node} are {ms} ms apart"),
+            "Run NTP on both: producers stamp records, and brokers delete by those stamps.",
+        ));
+    }
+    findings
+}
+
+/// Side by side, so that several silent addresses cost one timeout.
+fn visit_all(addresses: &[BrokerAddress], timeout: Duration) -> Vec<Visited> {
+    let visited = |address: &BrokerAddress| (address.clone(), visit(address, timeout));
+    let mut all = Vec::new();
+    for some in addresses.chunks(PARALLEL) {
+        std::thread::scope(|scope| {
+            let threads: Vec<_> = some
+                .iter()
+                .map(|it| scope.spawn(move || visited(it)))
+                .collect();
+            all.extend(
+                threads
+                    .into_iter()
+                    .map(|it| it.join().expect("a visit does not panic")),
+            );
+        });
+    }
+    all
+}
+
+fn visit(address: &BrokerAddress, timeout: Duration) -> Result<Visit, CliError> {
+    let began = Instant::now();
+    let mut connection = Connection::open(address, timeout)?;
+    let metadata = connection.call(
+        &MetadataRequest::default().with_topics(Some(Vec::new())),
+        timeout,
+    )?;
+    let (took, asked_ms) = (began.elapsed(), now_ms());
+    let status = status::ask(&mut connection, address, timeout)?;
+    let theirs = status.as_ref().map_or(asked_ms, |it| it.at_ms);
+    let brokers = metadata.brokers.iter();
+    Ok(Visit {
+        took,
+        cluster_id: metadata.cluster_id.unwrap_or_default().to_string(),
+        brokers: brokers
+            .map(|it| (it.node_id.0, it.host.to_string(), it.port))
+            .collect(),
+        status,
+        clock_distance_ms: theirs.abs_diff(theirs.max(asked_ms).min(now_ms())),
+    })
+}
+
+/// The failure without its own advice.
+fn why(error: &CliError) -> String {
+    if let CliError::Connect { reason, .. } | CliError::Lost { reason, .. } = error {
+        reason.clone()
+    } else if let CliError::TimedOut { api, seconds, .. } = error {
+        format!("it accepts connections, but does not answer {api} within {seconds} s")
+    } else if let CliError::Malformed { reason, .. } = error {
+        format!("the answer is not Kafka's protocol ({reason})")
+    } else {
+        error.to_string()
+    }
+}
+
+fn is_local(host: &str) -> bool {
+    let ip = host.parse::<IpAddr>();
+    host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback() || ip.is_unspecified())
+}

@@ -1,0 +1,57 @@
+"""The status of a cluster, by command line and over HTTP."""
+
+import json
+import subprocess
+import urllib.error
+import urllib.request
+from collections.abc import Callable
+from typing import Any
+
+from nodes import HOST, PATIENCE_S
+
+from clients.deadline import wait_until
+from clients.harness import ChronikBroker, server_binary
+
+# Exit status of a question whose answer is no.
+NO = 3
+WAIT = f"--wait={PATIENCE_S:.0f}s"
+
+
+def command(brokers: str, *arguments: str | int) -> subprocess.CompletedProcess:
+    line = [str(server_binary()), *map(str, arguments), "--brokers", brokers]
+    return subprocess.run(line, capture_output=True, text=True, timeout=2 * PATIENCE_S)
+
+
+def ask(brokers: str, *arguments: str | int, expect: int = 0) -> str:
+    """All that `cluster status` prints."""
+    done = command(brokers, "cluster", "status", *arguments)
+    assert done.returncode == expect, done
+    return done.stdout + done.stderr
+
+
+def get(node: ChronikBroker, path: str = "/v1/cluster/status") -> tuple[int, dict]:
+    try:
+        with urllib.request.urlopen(f"http://{HOST}:{node.metrics_port}{path}", timeout=PATIENCE_S) as answer:
+            return answer.status, json.load(answer)
+    except urllib.error.HTTPError as refused:
+        with refused:
+            return refused.code, json.load(refused)
+
+
+def wait_status(node: ChronikBroker, what: str, holds: Callable[[dict], Any]) -> dict:
+    """The first status of this node for which something holds."""
+    status = {}
+    try:
+        wait_until(what, PATIENCE_S, lambda: status.update(get(node)[1]) or holds(status))
+    except TimeoutError as error:
+        error.add_note(json.dumps(status))
+        raise
+    return status
+
+
+def row(status: dict, node_id: int) -> dict:
+    return next(node for node in status["nodes"] if node["id"] == node_id)
+
+
+def reasons(verdict: dict) -> set[str]:
+    return {blocker["reason"] for blocker in verdict["blocked_by"]}

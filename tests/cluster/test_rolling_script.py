@@ -1,0 +1,107 @@
+"""deploy/rolling-restart under load. CHRONIK_ROLLING_ROUNDS says how often all nodes are restarted."""
+
+import os
+import statistics
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from threading import Event
+
+import pytest
+from clusters import Cluster
+from confluent_kafka import Consumer, KafkaError, Message
+from nodes import PATIENCE_S
+from writer import UNHEARD, Writer
+
+from clients.deadline import wait_until
+from clients.harness import REPOSITORY, server_binary
+
+pytestmark = pytest.mark.chronik_only
+
+ROUNDS = int(os.environ.get("CHRONIK_ROLLING_ROUNDS", "1"))
+SCRIPT = REPOSITORY / "deploy/rolling-restart"
+
+
+class TimedWriter(Writer):
+    def __init__(self, cluster: Cluster, topic: str):
+        super().__init__(cluster, topic)
+        self.latencies_ms: list[float] = []
+
+    def _on_delivery(self, position: int, error: KafkaError | None, message: Message) -> None:
+        super()._on_delivery(position, error, message)
+        self.latencies_ms.append(message.latency() * 1_000)
+
+
+def consume(cluster: Cluster, seen: set[int], done: Event) -> None:
+    config = {"bootstrap.servers": cluster.bootstrap, "group.id": "g", "auto.offset.reset": "earliest"}
+    consumer = Consumer(config | {"logger": UNHEARD, "auto.commit.interval.ms": 200})
+    try:
+        consumer.subscribe(["t"])
+        while not done.is_set():
+            for message in consumer.consume(1_000, 0.1):
+                assert message.error() is None, message.error()
+                seen.add(int(message.value()))
+    finally:
+        consumer.close()
+
+
+def roll(cluster: Cluster, folder: Path, command: str, wait_s: float = PATIENCE_S) -> tuple[int, list[int]]:
+    """Runs the script, and starts nodes that end as a supervisor does. Returns its exit status and those nodes."""
+    for node in cluster.running():
+        (folder / f"{node.node_id}.pid").write_text(str(node.pid))
+    line = [SCRIPT, "--wait", f"{wait_s:.0f}", cluster.bootstrap, command]
+    script = subprocess.Popen(line, cwd=folder, env=os.environ | {"CHRONIK_SERVER": str(server_binary().resolve())})
+    restarted = []
+
+    def supervise() -> bool:
+        for node in cluster.running():
+            if node.process.poll() is not None:
+                node.wait_stopped()
+                node.spawn()
+                restarted.append(node.node_id)
+        return script.poll() is not None
+
+    try:
+        wait_until("the script", 3 * PATIENCE_S, supervise)
+    finally:
+        script.kill()
+    return script.wait(), sorted(restarted)
+
+
+def test_the_script_restarts_every_node_and_no_client_gets_an_error(cluster: Cluster, tmp_path: Path, record_property):
+    cluster.start()
+    cluster.create_topic("t", 6)
+    seen, done = set(), Event()
+    with ThreadPoolExecutor(1) as pool:
+        consuming = pool.submit(consume, cluster, seen, done)
+        try:
+            with TimedWriter(cluster, "t") as writer:
+                wait_until("the consumer", PATIENCE_S, lambda: seen or consuming.done())
+                writer.latencies_ms.clear()
+                for _ in range(ROUNDS):
+                    assert roll(cluster, tmp_path, 'kill "$(cat "$NODE.pid")"') == (0, [1, 2, 3])
+                writer.wait_for_progress()
+            wait_until("all records", PATIENCE_S, lambda: len(seen) == len(writer.sent) or consuming.done())
+        finally:
+            done.set()
+        consuming.result()
+    writer.check()
+
+    cuts, most = statistics.quantiles(writer.latencies_ms, n=100), max(writer.latencies_ms)
+    figures = f"p50 {cuts[49]:.1f} ms, p99 {cuts[98]:.0f} ms, max {most:.0f} ms"
+    record_property(f"{ROUNDS} rolling restarts", f"{len(writer.sent)} records, no error, {figures}")
+
+
+def test_the_script_ends_at_a_node_that_does_not_restart_or_is_missing(cluster: Cluster, tmp_path: Path):
+    cluster.start()
+    calls = tmp_path / "calls"
+
+    def is_called() -> bool:
+        assert roll(cluster, tmp_path, 'echo "$HOST" >> calls', 1) == (1, [])
+        return calls.exists()
+
+    wait_until("a call", PATIENCE_S, is_called)
+    assert calls.read_text() == "127.0.0.1\n"
+    calls.unlink()
+    cluster.nodes[2].kill9()
+    assert not is_called()
