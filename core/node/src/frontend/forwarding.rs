@@ -46,16 +46,16 @@ pub enum TunnelOrder {
 }
 
 /// The name of the listener that tunnels lead to, given the names of a node's listeners and its settings.
-pub fn tunnel_listener<'a, 'n>(
-    mut names: impl Iterator<Item = &'n str>,
-    settings: &'a BTreeMap<String, String>,
+pub fn tunnel_listener<'a>(
+    mut names: impl Iterator<Item = &'a str> + Clone,
+    settings: &BTreeMap<String, String>,
 ) -> &'a str {
-    if names.any(|name| name == BROKER_LISTENER) {
-        return BROKER_LISTENER;
-    }
-    settings
+    let named = settings
         .get("inter.broker.listener.name")
-        .map_or("PLAINTEXT", String::as_str)
+        .map_or("PLAINTEXT", String::as_str);
+    let find = |wanted| names.clone().find(|name| name.eq_ignore_ascii_case(wanted));
+    let found = [BROKER_LISTENER, named].into_iter().find_map(find);
+    found.or_else(|| names.next()).unwrap_or_default()
 }
 
 /// The tunnels of one frontend, and the requests in them.
