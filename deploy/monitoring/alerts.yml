@@ -101,6 +101,21 @@ groups:
           summary: "An event loop of {{ $labels.instance }} stood still for {{ $value | humanizeDuration }}"
           description: Its clients got no answer meanwhile. Check the CPU limit, swapping and the disk.
 
+      - alert: ChronikThreadFrozen
+        expr: chronik_frozen_threads > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A thread of {{ $labels.instance }} has work and stands still"
+          description: Its log names the thread. Check the disk, then restart the node.
+
+      - alert: ChronikWorkBlocked
+        expr: max by (job) (chronik_cluster_work{state="blocked"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A join, move, drain or recovery of {{ $labels.job }} is blocked"
+          description: Run "chronik cluster status", which says by what.
+
       - alert: ChronikMemoryBudgetFull
         expr: chronik_memory_used_bytes / chronik_memory_limit_bytes > 0.95
         for: 10m

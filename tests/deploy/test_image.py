@@ -91,6 +91,26 @@ def kafkas_compose(count: int) -> dict[str, dict[str, str]]:
     return {f"kafka-{n}": common | {"KAFKA_NODE_ID": str(n), "KAFKA_ADVERTISED_LISTENERS": advertised(n)} for n in ids}
 
 
+def kafkas_isolated_compose() -> dict[str, dict[str, str]]:
+    """Three controllers, and three brokers that do not vote."""
+    voters = {"KAFKA_CONTROLLER_QUORUM_VOTERS": ",".join(f"{n}@controller-{n}:9093" for n in (1, 2, 3))}
+    services = {}
+    for n, combined in enumerate(kafkas_compose(3).values(), 1):
+        services[f"kafka-{n}"] = (
+            combined
+            | voters
+            | {
+                "KAFKA_NODE_ID": str(n + 3),
+                "KAFKA_PROCESS_ROLES": "broker",
+                "KAFKA_LISTENERS": "PLAINTEXT://:19092,PLAINTEXT_HOST://:9092",
+            }
+        )
+        del combined["KAFKA_ADVERTISED_LISTENERS"], combined["KAFKA_LISTENER_SECURITY_PROTOCOL_MAP"]
+        controller = {"KAFKA_PROCESS_ROLES": "controller", "KAFKA_LISTENERS": "CONTROLLER://:9093"}
+        services[f"controller-{n}"] = combined | voters | controller
+    return services
+
+
 def own_compose() -> dict[str, dict[str, str]]:
     common, *services = re.split(r"^  (node-\d):$", (IMAGE / "compose.yml").read_text(), flags=re.MULTILINE)
     variables = lambda text: dict(re.findall(r"(KAFKA_\w+): (.*)", text))
@@ -141,7 +161,11 @@ def test_the_start_scripts_of_testcontainers_work(new_root, script):
     assert STARTED in root.log()
 
 
-@pytest.mark.parametrize("services", [kafkas_compose(1), kafkas_compose(3), own_compose()], ids=["one", "three", "own"])
+@pytest.mark.parametrize(
+    "services",
+    [kafkas_compose(1), kafkas_compose(3), kafkas_isolated_compose(), own_compose()],
+    ids=["single", "combined", "isolated", "own"],
+)
 def test_the_settings_of_compose_files_work(new_root, services):
     roots = [build(new_root(name)) for name in services]
     connect(roots)
@@ -150,7 +174,7 @@ def test_the_settings_of_compose_files_work(new_root, services):
     for root in roots:
         wait_healthy(root)
     # A published port leads to 9092, where clients have to be told the published ports.
-    published = {re.search(r"localhost:\d+", one["KAFKA_ADVERTISED_LISTENERS"])[0] for one in services.values()}
+    published = set(re.findall(r"localhost:\d+", str(services)))
     told = lambda: {one["name"] for one in json.loads(roots[0].run("kcat -b localhost:9092 -m 60 -LJ"))["brokers"]}
     wait_until(f"the brokers {published}", PATIENCE_S, lambda: told() == published)
     round_trip(roots[-1], f"{roots[0].name}:19092")
