@@ -10,6 +10,7 @@ import stock
 from clusters import Cluster
 from confluent_kafka.admin import NewTopic
 from members import (
+    IMPATIENT,
     INVALID_REQUEST,
     NOT_REGISTERED,
     cluster_id,
@@ -114,6 +115,13 @@ def test_controllers_remove_themselves_and_return_only_with_empty_directories(cl
     wait_for_quorum(removed, cluster.running(), 1)
 
 
+def test_a_listed_node_that_never_came_is_removed(cluster: Cluster):
+    present = cluster.nodes[:2]
+    Cluster(present).start(IMPATIENT)
+    present[0].run("cluster", "remove", "3")
+    wait_for_quorum(present[0], present, 1)
+
+
 def test_a_node_with_replicas_is_not_unregistered(cluster: Cluster):
     cluster.start()
     create_on(cluster, "single", [3])
@@ -160,11 +168,28 @@ def test_a_survivor_is_recovered_refuses_old_members_and_serves_alone(cluster: C
     assert returning.refused_start() > 0
     assert "recovered without this node" in returning.tail(1)
 
-    assert unregister(survivor, lost.node_id)[0] == 0
     survivor.run("cluster", "remove", "2", "--accept-fewer-replicas")
+    assert unregister(survivor, lost.node_id)[0] == 0
     wait_for_quorum(survivor, [survivor], 1)
     writer.assert_stored(Cluster([survivor]).read("t", len(writer.sent)))
     survivor.stop()
     start_standalone(survivor)
     for topic in ("t", "elsewhere"):
         survivor.run("produce", topic, "--acks", "all", records=["alone"])
+
+
+def test_emptied_nodes_copy_everything_from_a_recovered_survivor(cluster: Cluster):
+    cluster.start()
+    cluster.create_topic("t")
+    *lost, survivor = cluster.nodes
+    with Writer(cluster, "t", rate=200) as writer:
+        pass
+    cluster.wait_in_sync("t")
+    cluster.kill9()
+    for node in lost:
+        shutil.rmtree(node.data_dir)
+    assert recover(survivor, "--accept-data-loss").returncode == 0
+    survivor.start()
+    cluster.start()
+    wait_for_quorum(survivor, cluster.nodes, 3)
+    writer.check()

@@ -3,6 +3,7 @@
 use chronik_model::{ErrorCode, NodeId, TopicPartition};
 
 use super::Member;
+use crate::cause::Cause;
 use crate::controller::Outcome;
 use crate::image::{MetadataImage, PartitionImage};
 use crate::record::{MetadataRecord, PartitionRecord};
@@ -97,6 +98,8 @@ fn drop_replicas(
     let record = |(partition, state): (TopicPartition, &PartitionImage)| {
         let mut state = state.clone();
         state.replicas.retain(|node| *node != node_id);
+        // As at the end of a move, a new epoch makes the leader forget the follower.
+        state.set_leader(state.leader, Cause::Moved);
         state.partition_epoch = state.partition_epoch.next();
         MetadataRecord::PartitionChanged(PartitionRecord {
             topic_id: partition.topic_id,

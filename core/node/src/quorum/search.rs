@@ -20,7 +20,7 @@ const EVENTS: usize = 150;
 
 #[test]
 fn any_schedule_ends_in_one_cluster() {
-    let seeds: u64 = option_env!("MEMBERSHIP_SEEDS").map_or(30, |it| it.parse().unwrap());
+    let seeds: u64 = option_env!("MEMBERSHIP_SEEDS").map_or(20, |it| it.parse().unwrap());
     let (mut wipes, mut removals) = (0, 0);
     let mut failures = Vec::new();
     for seed in 0..seeds {

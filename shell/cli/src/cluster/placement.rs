@@ -143,22 +143,35 @@ impl Work<'_> {
     ) -> Result<Table, CliError> {
         let layout = self.admin.layout()?;
         // An earlier run may have removed some of them.
-        let (members, gone): (Vec<_>, Vec<_>) =
+        let (members, others): (Vec<NodeId>, Vec<NodeId>) =
             nodes.iter().partition(|it| layout.nodes.contains_key(it));
-        if members.is_empty() {
+        // A controller is no broker, and neither is a listed node that never came.
+        let (mut bare, mut gone) = (Vec::new(), Vec::new());
+        for node in others {
+            if self.admin.is_in_quorum(node)? {
+                bare.push(node);
+            } else {
+                gone.push(node);
+            }
+        }
+        if members.is_empty() && bare.is_empty() {
             layout.check_members(nodes)?;
         } else if !gone.is_empty() {
             self.progress
                 .say(format!("the cluster has no {}", name_nodes(&gone)));
         }
         self.welcome(heir.as_slice(), pace)?;
-        let table = self.drain(&members, heir, costs, pace)?;
+        let table = if members.is_empty() {
+            self.nodes()?
+        } else {
+            self.drain(&members, heir, costs, pace)?
+        };
         if pace.dry_run {
             return Ok(table);
         }
         // Dead nodes go first: the quorum may need the votes of the others for that.
         let (running, dead): (Vec<_>, Vec<_>) = members.iter().partition(|it| layout.is_live(**it));
-        for node in dead.into_iter().chain(running) {
+        for node in dead.into_iter().chain(bare).chain(running) {
             self.admin.unregister(node)?;
             while self.admin.is_in_quorum(node)? {
                 self.progress
