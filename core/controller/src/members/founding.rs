@@ -157,20 +157,20 @@ impl Heritage {
 
 /// Leaves the survivor as the only replica that may lead.
 fn inherit(state: &mut PartitionImage, survivor: NodeId, name: String, losses: &mut Losses) {
-    // A move ends, on the side that has the survivor.
-    let moved = state
-        .moving
-        .as_ref()
-        .filter(|it| it.target.contains(&survivor));
-    let mut replicas = moved.map_or_else(|| state.original().to_vec(), |it| it.target.clone());
+    // A move is undone, unless only its target has the survivor. Lost nodes that it added would raise the min ISR.
+    let sides = [state.original(), state.target()];
+    let side = sides.into_iter().find(|it| it.contains(&survivor));
+    let mut replicas = side.unwrap_or_else(|| state.original()).to_vec();
+    if side.is_none() {
+        replicas.pop();
+        replicas.insert(0, survivor);
+    }
     if state.is_eligible(survivor) {
         losses.in_sync += 1;
-    } else if replicas.contains(&survivor) {
+    } else if state.replicas.contains(&survivor) {
         losses.behind.push(name);
     } else {
         losses.lost.push(name);
-        replicas.pop();
-        replicas.insert(0, survivor);
     }
     let leader_epoch = LeaderEpoch(state.leader_epoch.0.saturating_add(LEADER_EPOCH_LEAP));
     *state = PartitionImage {
@@ -179,7 +179,7 @@ fn inherit(state: &mut PartitionImage, survivor: NodeId, name: String, losses: &
         elr: vec![survivor],
         partition_epoch: state.partition_epoch.next(),
         cause: Cause::Unclean,
-        is_short: state.is_short,
+        is_short: state.is_short || state.moving.as_ref().is_some_and(|it| it.is_growth),
         ..PartitionImage::new(replicas, leader_epoch)
     };
 }
