@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_model::Now;
-use chronik_protocol::ApiKey;
+use chronik_protocol::{ApiKey, RequestHeader};
 
 use super::{CloseReason, Frontend, FrontendOutput, Observation, Slot};
 use crate::api::{Context, HandlerError, Outcome, Request, Way};
@@ -44,23 +44,12 @@ impl Frontend {
         if !forwards && let Some(produced) = self.produce_familiar(now, id, frame, out) {
             return produced;
         }
-        let malformed = |error: &dyn std::fmt::Display| CloseReason::Malformed(error.to_string());
-        let (header, body) =
-            chronik_protocol::RequestHeader::decode(frame).map_err(|error| malformed(&error))?;
+        let (header, body) = RequestHeader::decode(frame).map_err(|error| malformed(&error))?;
         let row = crate::api::find(header.api_key);
         let known =
             row.filter(|row| (row.min_version..=row.max_version).contains(&header.api_version));
         let Some(row) = known else {
-            let refusal =
-                chronik_protocol::unsupported::unsupported_version_response(&header, &self.served);
-            let refusal = refusal.map_err(|error| malformed(&error))?;
-            let refusal = refusal.ok_or_else(|| {
-                let client = header.client_id.unwrap_or("unnamed client");
-                let (key, version) = (header.api_key, header.api_version);
-                CloseReason::Malformed(format!("{client} asked for api {key} version {version}"))
-            })?;
-            self.push(id, Slot::Ready(Pieces::One(refusal)));
-            return Ok(());
+            return self.refuse_version(id, &header);
         };
         if matches!(row.key, ApiKey::Metadata | ApiKey::FindCoordinator)
             && self.hold_metadata(id, frame)
@@ -107,6 +96,24 @@ impl Frontend {
             }
         };
         handled.map_err(failed)
+    }
+
+    /// Answers a request whose API or version is not served.
+    fn refuse_version(
+        &mut self,
+        id: ConnectionId,
+        header: &RequestHeader<'_>,
+    ) -> Result<(), CloseReason> {
+        let refusal =
+            chronik_protocol::unsupported::unsupported_version_response(header, &self.served);
+        let refusal = refusal.map_err(|error| malformed(&error))?;
+        let refusal = refusal.ok_or_else(|| {
+            let client = header.client_id.unwrap_or("unnamed client");
+            let (key, version) = (header.api_key, header.api_version);
+            CloseReason::Malformed(format!("{client} asked for api {key} version {version}"))
+        })?;
+        self.push(id, Slot::Ready(Pieces::One(refusal)));
+        Ok(())
     }
 
     /// Does what a handler decided.
@@ -182,4 +189,8 @@ impl Frontend {
             self.frame(now, id, frame, out);
         }
     }
+}
+
+fn malformed(error: &dyn std::fmt::Display) -> CloseReason {
+    CloseReason::Malformed(error.to_string())
 }
