@@ -24,7 +24,7 @@ SHORT = ["kill", "cut-from-peers", "cut-one-link", "failing-disk", "power-cut-of
 LASTS_S = {"short": (3.0, 4.0), "long": (0.5, 12.0)}
 ELECTED = re.compile(r"is the controller in term (\d+)")
 # No fault excuses these words in a log.
-ALARMS = ("panicked", "acknowledged records may be lost")
+ALARMS = ("panicked", "stands still", "acknowledged records may be lost")
 
 
 def main() -> None:
