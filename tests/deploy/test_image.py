@@ -106,6 +106,7 @@ def kafkas_isolated_compose() -> dict[str, dict[str, str]]:
             }
         )
         del combined["KAFKA_ADVERTISED_LISTENERS"], combined["KAFKA_LISTENER_SECURITY_PROTOCOL_MAP"]
+        del combined["KAFKA_INTER_BROKER_LISTENER_NAME"]
         controller = {"KAFKA_PROCESS_ROLES": "controller", "KAFKA_LISTENERS": "CONTROLLER://:9093"}
         services[f"controller-{n}"] = combined | voters | controller
     return services
