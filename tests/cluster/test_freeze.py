@@ -38,9 +38,9 @@ def threads(server: ChronikBroker, name: str) -> list[Path]:
 
 
 @contextmanager
-def frozen(server: ChronikBroker, name: str) -> Iterator[int]:
-    """Stops the last thread of that name, and gives its id."""
-    tid = int(threads(server, name)[-1].name)
+def frozen(server: ChronikBroker, name: str, place: int = -1) -> Iterator[int]:
+    """Stops one of the threads of that name, and gives its id."""
+    tid = int(threads(server, name)[place].name)
 
     def ptrace(request: int) -> None:
         assert LIBC.ptrace(request, tid, None, None) == 0, f"ptrace: {os.strerror(ctypes.get_errno())}"
@@ -88,12 +88,26 @@ def test_a_node_with_a_frozen_event_loop_names_it_and_hands_over(cluster: Cluste
     writer.assert_stored(cluster.read("t", len(writer.sent)))
 
 
+def test_a_follower_that_stops_fetching_is_not_counted_on_while_the_isr_has_it(cluster: Cluster):
+    cluster.start({"replica.lag.time.max.ms": "600000"})
+    cluster.create_topic("t", 1)
+    (partition,) = cluster.wait_healed("t")
+    leader, follower, last = map(cluster.node, partition.replicas)
+    with ExitStack() as stack:
+        for place in range(len(threads(last, "fetcher"))):
+            stack.enter_context(frozen(last, "fetcher", place))
+        leader.run("produce", "t", "record", "--acks", "1")
+        status = wait_status(leader, "the lag", lambda it: "lagging" in reasons(row(it, last.node_id)["healed"]))
+        assert "too-few-in-sync" in reasons(row(status, follower.node_id)["safe_to_stop"])
+    ask(cluster.bootstrap, "--safe-to-stop", follower.node_id, WAIT)
+
+
 def test_a_quorum_that_can_not_commit_is_not_ready(cluster: Cluster):
     cluster.start()
     ask(cluster.bootstrap, "--healed", WAIT)
     controller = cluster.controller()
     with ExitStack() as stack:
-        # Both still answer Raft's heartbeats, but write no entry.
+        # Both still answer questions for the status, but write no entry.
         for node in cluster.others(controller):
             stack.enter_context(frozen(node, "apply"))
         create = lambda: command(controller.bootstrap, "topic", "create", "t", "--timeout=1s")

@@ -113,7 +113,7 @@ fn of_blocker(blocker: &Blocker) -> Finding {
     let (check, advice) = match blocker.reason {
         Reason::NoController | Reason::Quorum => (
             "quorum",
-            "Start the missing voters, and check that their raft addresses reach each other.",
+            "Start the missing voters. If all run, check their disks and their raft addresses.",
         ),
         Reason::QuorumStuck => (
             "quorum",
