@@ -14,6 +14,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("replication", &["model"]),
     ("controller", &["model"]),
     ("coordinator", &["model"]),
+    ("status", &["model"]),
     (
         "node",
         &[
@@ -23,11 +24,15 @@ const EDGES: &[(&str, &[&str])] = &[
             "replication",
             "controller",
             "coordinator",
+            "status",
         ],
     ),
     // No `protocol`: the broker reads frames through `node`, and wire structs stop at its door.
-    ("broker", &["model", "storage", "controller", "node", "cli"]),
-    ("cli", &["model", "protocol"]),
+    (
+        "broker",
+        &["model", "storage", "controller", "status", "node", "cli"],
+    ),
+    ("cli", &["model", "protocol", "status"]),
     ("bench", &["cli", "protocol", "model"]),
     ("reference", &["model", "protocol"]),
     ("sim-disk", &["model", "storage"]),
