@@ -149,3 +149,6 @@ impl Shard {
 const fn key(ticket: Ticket) -> (FrontendId, ConnectionId) {
     (ticket.frontend, ticket.connection)
 }
+
+#[cfg(test)]
+mod tests;
