@@ -8,6 +8,9 @@ use chronik_model::{LogId, Offset};
 
 use crate::log::LogSlot;
 
+/// Logs that are written back at a time to free a buffer. Each finished write looks at all of them, and a frame may have thousands.
+const EVICTED_TOGETHER: usize = 128;
+
 /// A log with batches in a buffer, and the last offset of those.
 pub(super) type Share = (LogSlot, LogId, Offset);
 
@@ -39,22 +42,29 @@ impl Resident {
         self.buffers.push_back(Buffer { bytes, shares });
     }
 
-    /// The logs that use the oldest buffer.
+    /// The logs that are next to drop the oldest buffer.
     pub(super) fn oldest(&self) -> &[Share] {
-        &self
+        let buffer = self
             .buffers
             .front()
-            .expect("resident bytes lie in a buffer")
+            .expect("resident bytes lie in a buffer");
+        buffer
             .shares
+            .rchunks(EVICTED_TOGETHER)
+            .next()
+            .unwrap_or_default()
     }
 
-    /// The logs have dropped the oldest buffer.
+    /// Those logs have dropped the oldest buffer. It goes with its last log.
     pub(super) fn pop(&mut self) {
-        self.bytes -= self
-            .buffers
-            .pop_front()
-            .expect("a buffer is evicted once")
-            .bytes;
+        let buffer = self.buffers.front_mut().expect("a buffer is evicted once");
+        buffer
+            .shares
+            .truncate(buffer.shares.len().saturating_sub(EVICTED_TOGETHER));
+        if buffer.shares.is_empty() {
+            self.bytes -= buffer.bytes;
+            self.buffers.pop_front();
+        }
     }
 
     /// A log ends at `end` now.
@@ -73,5 +83,28 @@ impl Resident {
                 .iter()
                 .map(|buffer| buffer.bytes)
                 .sum::<usize>()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_buffer_counts_until_each_of_its_logs_has_dropped_it_once() {
+        for count in [0, 1, 128, 300] {
+            let shares: Vec<Share> = (0..count)
+                .map(|slot| (LogSlot(slot), LogId(1), Offset::ZERO))
+                .collect();
+            let (mut resident, mut dropped) = (Resident::default(), Vec::new());
+            resident.push(10, shares.clone());
+            while resident.bytes() > 0 {
+                assert!(resident.oldest().len() <= EVICTED_TOGETHER);
+                dropped.extend_from_slice(resident.oldest());
+                resident.pop();
+            }
+            dropped.sort_unstable();
+            assert_eq!(dropped, shares);
+        }
     }
 }

@@ -10,8 +10,10 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 const RESERVED: usize = 176;
 /// Those of an event loop: what it polls, and what wakes it.
 const OF_A_LOOP: usize = 2;
-/// Segments that each thread of the disk pool keeps open where there is plenty.
-const MOST_SEGMENTS: usize = 1_024;
+/// Segments that each thread of the disk pool keeps open under a limit of some thousands.
+const USUAL_SEGMENTS: usize = 1_024;
+/// The same where there is plenty. A written segment is synced before it is closed, so each partition should have one open.
+const MOST_SEGMENTS: usize = 16_384;
 
 /// The shares of the limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,10 +43,11 @@ impl OpenFiles {
         Self::share(free, disk_threads, event_loops)
     }
 
-    /// A quarter is for segments, up to what is of use; connections have the rest.
+    /// A quarter of a small limit is for segments, and a sixteenth of a large one; connections have the rest.
     fn share(limit: usize, disk_threads: usize, event_loops: usize) -> Self {
         let free = limit.saturating_sub(RESERVED + OF_A_LOOP * event_loops);
-        let segments = (free / 4 / disk_threads.max(1)).clamp(1, MOST_SEGMENTS);
+        let each = free / disk_threads.max(1);
+        let segments = (each / 16).clamp((each / 4).clamp(1, USUAL_SEGMENTS), MOST_SEGMENTS);
         let connections = free.saturating_sub(segments * disk_threads);
         Self {
             segments,
