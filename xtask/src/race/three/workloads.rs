@@ -78,8 +78,10 @@ const fn row(id: &'static str, shape: &'static str, partitions: u32, kind: Kind)
 
 use Kind::{Flat, Kill, Steady};
 
-/// Five requests in flight, as the Java client has. Without a limit each record is a request, which Kafka takes one by one.
+/// About five requests in flight for each partition: librdkafka puts one partition into a request. Without a limit each
+/// record is a request, which Kafka takes one by one.
 const STEADY: Kind = Steady("--rate 5000 -s 1000 -c 5000 --pipeline 5 --acks all");
+const STEADY_WIDE: Kind = Steady("--rate 5000 -s 1000 -c 5000 --pipeline 30 --acks all");
 
 /// Latencies come before large batches, which leave the disk busy. A killed JVM comes back cold, so kills are last.
 pub(super) const WORKLOADS: &[Workload] = &[
@@ -141,7 +143,7 @@ pub(super) const WORKLOADS: &[Workload] = &[
         "L1 16 partitions",
         "the same over 16 partitions",
         16,
-        STEADY,
+        STEADY_WIDE,
     ),
     row(
         "P3 16 KiB",
