@@ -87,6 +87,7 @@ impl Leader {
             parts: named.iter().map(position).collect(),
             max_bytes: 1,
             watch: true,
+            rack: None,
             replica: Some((NodeId(2), epoch.unwrap())),
             session: Some(SessionChange {
                 is_new: false,
