@@ -217,7 +217,7 @@ mod tests {
         check(
             &format!(
                 "```edges\n{}```\n",
-                lines.replace("cli -> model, protocol\n", "")
+                lines.replace("cli -> model, protocol, status\n", "")
             ),
             2,
         );
