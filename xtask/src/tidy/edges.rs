@@ -219,7 +219,7 @@ mod tests {
                 "```edges\n{}```\n",
                 lines.replace("cli -> model, protocol, status\n", "")
             ),
-            2,
+            3,
         );
         // Drawn as an import of the crate itself, an import of its tests is a lie.
         check(
