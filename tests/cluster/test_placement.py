@@ -51,6 +51,10 @@ def refusal(node: Node, *arguments: str) -> str:
     return done.stderr
 
 
+def dry_run(node: Node, *arguments: str) -> list[dict]:
+    return json.loads("".join(node.run("cluster", *arguments, "--dry-run", "--output", "json")))
+
+
 def wait_deleted(node: Node, topic: str) -> None:
     is_deleted = lambda: not any((node.data_dir / "topics").glob(f"{topic}-*"))
     wait_until(f"node {node.node_id} to delete its replicas", PATIENCE_S, is_deleted)
@@ -70,6 +74,7 @@ def test_replicas_leave_a_node_and_come_back_under_load(cluster: Cluster):
         with pytest.raises(KafkaException, match="cordoned"):
             create(cluster, "u", [3])
         writer.wait_for_progress()
+        assert any(3 in move["target"] for move in dry_run(one, "add", "3"))
         one.run("cluster", "add", "3")
         assert Counter(node for it in cluster.wait_healed("t") for node in it.replicas) == {1: 2, 2: 2, 3: 2}
         # The node that came back ends as the only replica, with min.insync.replicas still at 2.
@@ -77,6 +82,8 @@ def test_replicas_leave_a_node_and_come_back_under_load(cluster: Cluster):
         one.run("cluster", "drain", "1", "2", "--accept-fewer-replicas")
         writer.wait_for_progress()
     cluster.wait_for("t", "one replica", lambda it: it.replicas == [3])
+    with pytest.raises(AssertionError, match="2 cordoned"):
+        one.run("topic", "create", "on-one-disk")
     writer.assert_stored(cluster.read("t", len(writer.sent)))
 
 
@@ -133,7 +140,7 @@ def test_replicas_are_spread_over_racks(cluster: Cluster):
     create(cluster, "by-hand", [1, 2], [2, 1], [3, 1])
     one.run("topic", "create", "placed", "--partitions", "6", "--replicas", "2")
     assert all(3 in it.replicas for it in cluster.wait_healed("placed"))
-    planned = json.loads("".join(one.run("cluster", "balance", "--dry-run", "--output", "json")))
+    planned = dry_run(one, "balance")
     assert planned and all(3 in move["target"] for move in planned)
     assert partitions_of(one, "by-hand")[0].replicas == [1, 2]
     one.run("cluster", "balance")
@@ -169,6 +176,19 @@ def test_a_new_node_takes_the_places_of_the_one_that_it_replaces(cluster: Cluste
         writer.wait_for_progress()
     assert [it.replicas for it in cluster.wait_healed("t")] == [[4, 1], [2, 4], [1, 2]]
     writer.assert_stored(Cluster(cluster.running()).read("t", len(writer.sent)))
+
+
+def test_a_node_that_is_removed_while_it_is_paused_ends_without_a_panic(cluster: Cluster):
+    cluster.start()
+    one, _two, three = cluster.nodes
+    create(cluster, "t", [1, 3])
+    three.process.send_signal(signal.SIGSTOP)
+    cluster.wait_in_sync("t", [one])
+    one.run("cluster", "remove", "3")
+    three.process.send_signal(signal.SIGCONT)
+    three.process.wait(PATIENCE_S)
+    three.process = None
+    assert "panicked" not in three.stderr()
 
 
 def test_nodes_that_are_lost_while_a_topic_grows_to_them_are_removed_at_no_cost(cluster: Cluster):

@@ -6,7 +6,7 @@ use chronik_model::rng::Rng;
 use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
 
 use crate::controller::{Context, Outcome};
-use crate::image::{ConfigMap, collision_key};
+use crate::image::{ConfigMap, MIN_INSYNC_REPLICAS, collision_key};
 use crate::moves::growth::Factors;
 use crate::placement::{check_assignment, open_brokers, partition_records, place};
 use crate::record::{ConfigSet, ConfigTarget, MetadataRecord};
@@ -172,10 +172,25 @@ impl Batch<'_> {
         }
         self.check_limits(partitions)?;
         if may_be_short {
-            let brokers = open_brokers(self.context.image).count().max(1);
+            let brokers = open_brokers(self.context.image)
+                .count()
+                .max(self.least_replicas(topic));
             replication_factor = replication_factor.min(i16::try_from(brokers).unwrap_or(i16::MAX));
         }
         place(self.context.image, self.rng, partitions, replication_factor)
+    }
+
+    /// Cordons do not take a topic below its `min.insync.replicas`. Only a smaller cluster does.
+    fn least_replicas(&self, topic: &NewTopic) -> usize {
+        let image = self.context.image;
+        let own = topic
+            .configs
+            .iter()
+            .rfind(|(key, _)| key == MIN_INSYNC_REPLICAS);
+        let own = own.and_then(|(_, value)| value.as_ref());
+        let set = own.or_else(|| image.broker_configs(None)?.get(MIN_INSYNC_REPLICAS));
+        let min_isr: usize = set.and_then(|it| it.trim().parse().ok()).unwrap_or(1);
+        min_isr.min(image.brokers().count()).max(1)
     }
 
     fn check_limits(&self, partitions: i32) -> Result<(), RequestError> {

@@ -108,6 +108,9 @@ impl Shard {
             .zip(view.image.partition(partition));
         let (topic, state) = found.expect("a delta names only partitions of its image");
         if !state.replicas.contains(&view.node_id) {
+            // Also if the same view has unregistered this node.
+            self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
+            self.following.unfollow(partition);
             // A view from before the registration may be older than a move back to this node (rule P4).
             if view.is_current {
                 self.moved_away(partition, out);
@@ -210,7 +213,6 @@ impl Shard {
 
     /// Deletes the log of a partition that lives on other nodes now, also if it moved while this one was down.
     fn moved_away(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
-        self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
         self.drop_replica(partition, out);
         if let Some(log) = self.recovered.remove(&partition) {
             let slot = self.store.adopt(log);

@@ -85,7 +85,10 @@ impl Work<'_> {
                 .filter(|it| !layout.is_live(*it))
                 .collect();
             match (absent.is_empty(), pace.dry_run) {
-                (true, true) => return Ok(()),
+                (true, true) => {
+                    self.admin.assume_open(nodes);
+                    return Ok(());
+                }
                 (true, false) => return self.admin.set_cordon(nodes, false),
                 (false, _) => self.progress.pause(|| {
                     format!(

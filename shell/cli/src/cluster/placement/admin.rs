@@ -50,6 +50,8 @@ pub(super) struct Admin<'a> {
     asked: Option<NodeId>,
     /// Nodes that are asked only if there is no other.
     avoided: Vec<NodeId>,
+    /// Nodes that a dry run has not really uncordoned.
+    assumed_open: Vec<NodeId>,
 }
 
 /// Why an attempt failed.
@@ -75,6 +77,7 @@ impl<'a> Admin<'a> {
             client,
             asked: None,
             avoided: Vec::new(),
+            assumed_open: Vec::new(),
         })
     }
 
@@ -84,13 +87,20 @@ impl<'a> Admin<'a> {
         self.avoided = nodes.to_vec();
     }
 
+    /// Layouts show these nodes without a cordon from now on.
+    pub(super) fn assume_open(&mut self, nodes: &[NodeId]) {
+        self.assumed_open = nodes.to_vec();
+    }
+
     pub(super) fn layout(&mut self) -> Result<Layout, CliError> {
-        self.attempt(|client, to| {
-            Ok(Layout {
-                nodes: nodes(client, to)?,
-                partitions: partitions(client, to)?,
-            })
-        })
+        let (mut nodes, partitions) =
+            self.attempt(|client, to| Ok((nodes(client, to)?, partitions(client, to)?)))?;
+        for (id, node) in &mut nodes {
+            node.is_cordoned = node
+                .is_cordoned
+                .map(|it| it && !self.assumed_open.contains(id));
+        }
+        Ok(Layout { nodes, partitions })
     }
 
     /// The sizes that the nodes tell at the first attempt.
