@@ -43,7 +43,8 @@ def wait_for_quorum(asked: Node, members: list[Node], voters: int) -> None:
     def holds() -> bool:
         voting, observing = quorum(asked)
         ends = voting | observing
-        return len(voting) == voters and set(ends) == {one.node_id for one in members} and len(set(ends.values())) == 1
+        is_level = min(ends.values()) == max(ends.values()) > 0
+        return is_level and len(voting) == voters and set(ends) == {one.node_id for one in members}
 
     wait_until(f"{len(members)} members, {voters} of them voters", PATIENCE_S, holds)
 

@@ -229,11 +229,14 @@ impl RaftConsensus {
         out.entries
             .extend(taken.take_entries().into_iter().map(entry));
         let mut promises: Vec<_> = outgoing(taken.take_persisted_messages()).collect();
+        let spared = self.seats.losing_vote(self.node.raft.raft_log.committed);
+        let orders = outgoing(taken.take_messages())
+            .filter(|it| Some(it.to) != spared || it.inner.entries.is_empty());
         if self.term_written.1 <= self.durable {
-            out.messages.extend(outgoing(taken.take_messages()));
+            out.messages.extend(orders);
         } else {
             // An only voter leads before its term is durable. After a crash it would send other entries in the same term.
-            promises.extend(outgoing(taken.take_messages()));
+            promises.extend(orders);
         }
         if self.written <= self.durable {
             out.messages.extend(promises);

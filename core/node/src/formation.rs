@@ -18,8 +18,6 @@ use chronik_model::{Mono, NodeId};
 
 /// The default of `formation.timeout.ms`.
 pub const FORMATION_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long an address that neither answers nor fails holds up a decision.
-const FIRST_ROUND_MS: i64 = 2_000;
 
 /// What a node of a cluster is started with.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,7 +53,8 @@ pub struct Listed {
 #[derive(Debug)]
 pub(crate) struct Formation {
     start: ClusterStart,
-    since: Mono,
+    /// When every listed address had been tried. The timeout counts from here.
+    since: Option<Mono>,
     /// What this node says of itself.
     hello: Hello,
     /// The last answer of each listed address that was tried; `None` if the last attempt failed.
@@ -65,7 +64,7 @@ pub(crate) struct Formation {
 }
 
 impl Formation {
-    pub(crate) fn new(now: Mono, start: ClusterStart, node: Member, cluster_id: String) -> Self {
+    pub(crate) fn new(start: ClusterStart, node: Member, cluster_id: String) -> Self {
         let name = |it: &Listed| {
             it.node_id.map_or_else(
                 || it.quorum.to_string().to_ascii_lowercase(),
@@ -76,7 +75,7 @@ impl Formation {
         let list = hash(Vec::from_iter(names).join(",").as_bytes());
         Self {
             start,
-            since: now,
+            since: None,
             hello: Hello {
                 node,
                 cluster_id,
@@ -119,14 +118,18 @@ impl Formation {
 
     /// Joins or founds, if the answers allow it. `has_id`: the node's log names its cluster already.
     pub(crate) fn decide(&mut self, now: Mono, has_id: bool) {
-        let is_tried = |it: &Listed| self.is_own(it) || self.answers.contains_key(&it.quorum);
-        let has_asked =
-            self.start.list.iter().all(is_tried) || self.since.plus_ms(FIRST_ROUND_MS) <= now;
-        if self.hello.members.is_some() || !has_asked {
+        // A greeting has a deadline of its own.
+        let is_tried = |it: &Listed| {
+            self.is_own(it)
+                || it.quorum == self.start.quorum
+                || self.answers.contains_key(&it.quorum)
+        };
+        if self.hello.members.is_some() || !self.start.list.iter().all(is_tried) {
             return;
         }
+        let waited = now.since(*self.since.get_or_insert(now));
         match self.clusters().as_slice() {
-            [] => self.found(now),
+            [] => self.found(waited),
             [(id, members)]
                 if *id == self.hello.cluster_id || !(has_id || self.start.is_id_chosen) =>
             {
@@ -177,6 +180,9 @@ impl Formation {
             _ if missing.is_empty() => {
                 "waiting until the listed nodes have formed a cluster".to_owned()
             }
+            _ if self.start.list.len() == 1 => format!(
+                "waiting for {missing}. If that node has both roles and lists only itself, it is a standalone server unless it is started with --found"
+            ),
             Some(timeout) => format!(
                 "waiting for {missing}. After {} ms (formation.timeout.ms) more than half of the listed nodes form a cluster without the rest",
                 timeout.as_millis()
@@ -244,7 +250,7 @@ impl Formation {
         }
     }
 
-    fn found(&mut self, now: Mono) {
+    fn found(&mut self, waited: Duration) {
         let together = Standing::Founding(self.hello.list);
         let agreeing = |listed| {
             self.answer(listed)
@@ -262,10 +268,7 @@ impl Formation {
             let seat =
                 |it: &Listed| Some(Member::unseen(it.node_id?, it.quorum.clone()).voting(true));
             let seats: Option<Vec<Member>> = self.start.list.iter().map(seat).collect();
-            let is_late = self
-                .start
-                .timeout
-                .is_some_and(|timeout| self.since + timeout <= now);
+            let is_late = self.start.timeout.is_some_and(|timeout| timeout <= waited);
             let is_enough = present.len() == listed
                 || (is_late && seats.is_some() && present.len() * 2 > listed);
             let is_first = self

@@ -230,7 +230,7 @@ impl Start {
         let formation = self
             .cluster
             .zip(own)
-            .map(|(start, own)| Formation::new(now.mono, start, own, cluster_id.clone()));
+            .map(|(start, own)| Formation::new(start, own, cluster_id.clone()));
         let controller = ControllerConfig {
             node_id,
             voters: Vec::from_iter(formation.is_none().then_some(node_id)),

@@ -45,6 +45,15 @@ impl Seats {
         self.nodes().iter().any(|it| it.is_voter && is_it(it))
     }
 
+    /// The node whose vote an entry behind `committed` takes. It gets that entry only after the commit. If the leader died
+    /// before others had it, the node would neither campaign nor vote for their shorter logs, and they still need its vote.
+    pub(super) fn losing_vote(&self, committed: u64) -> Option<NodeId> {
+        let mut lists = self.lists.iter().rev();
+        let (_, next) = lists.next().filter(|(index, _)| **index > committed)?;
+        let mut voters = lists.next()?.1.voters().map(|it| it.node_id);
+        voters.find(|id| next.get(*id).is_none_or(|it| !it.is_voter))
+    }
+
     pub(super) fn found(&mut self, founders: Vec<Member>) {
         (self.founders, self.is_changed) = (founders, true);
     }

@@ -31,7 +31,7 @@ fn node(id: u8, change: fn(&mut ClusterStart)) -> Formation {
         directory: Some(DirectoryId([id; 16])),
         ..Member::unseen(NodeId(id.into()), address(id))
     };
-    Formation::new(Mono(0), start, own, "new".to_owned())
+    Formation::new(start, own, "new".to_owned())
 }
 
 fn blank(id: u8) -> Option<Hello> {
@@ -57,6 +57,7 @@ fn check(change: fn(&mut ClusterStart), answers: [Option<Hello>; 2], at_ms: i64,
     for (id, answer) in (2..).zip(answers) {
         node.answered(address(id), answer);
     }
+    node.decide(Mono(0), false);
     node.decide(Mono(0).plus_ms(at_ms), false);
     let bound = node
         .founders
@@ -137,4 +138,11 @@ fn the_flag_founds_alone_unless_somebody_has_a_cluster() {
         0,
         "joins old 7",
     );
+}
+
+#[test]
+fn a_slow_start_founds_nothing_before_it_has_asked() {
+    let mut node = node(1, |it| it.founds = true);
+    node.decide(Mono(0).plus_ms(99_000), false);
+    assert_eq!(node.hello.standing, Standing::Undecided);
 }

@@ -42,6 +42,26 @@ fn any_schedule_ends_in_one_cluster() {
     );
 }
 
+#[test]
+fn a_voter_learns_of_the_loss_of_its_vote_only_after_the_commit() {
+    let mut world = World::new(1);
+    for id in 0..4 {
+        world.install(id, 4, None);
+        world.start(id);
+    }
+    for _ in 0..1_000 {
+        world.pass(1);
+        if world.members().is_some_and(|it| it.voters().count() == 3) {
+            return;
+        }
+        for (id, node) in &world.nodes {
+            let seats = node.process.as_ref().unwrap().quorum.controller.seats();
+            assert!(seats.iter().all(|it| it.is_voter || it.node_id.0 != *id));
+        }
+    }
+    panic!("four founders keep four votes");
+}
+
 struct Search {
     world: World,
     /// The directories of the nodes whose removal was asked for.

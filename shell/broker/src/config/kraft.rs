@@ -62,6 +62,15 @@ pub(super) fn list(
     Some(list)
 }
 
+/// A warning for a single server whose only voter is another node: somebody may have meant it to join that node.
+pub(super) fn foreign_voter(settings: &Settings, config: &ServerConfig) -> Option<String> {
+    let voter = listed(settings.text(VOTERS)?, true).ok()?.node_id?;
+    (config.cluster.is_none() && config.node_id? != voter).then(|| format!(
+        "{VOTERS} names only node {}, so this is a standalone server. To join that node's cluster, list this node too, and start it with an empty data directory",
+        voter.0
+    ))
+}
+
 fn listed(item: &str, has_id: bool) -> Result<Listed, String> {
     let (node_id, address) = if has_id {
         let parts = item

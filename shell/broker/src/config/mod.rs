@@ -209,6 +209,8 @@ fn load_from(
     let unreachable =
         unreachable_replicas(&config.static_broker).filter(|_| config.cluster.is_none());
     config.warnings.extend(unreachable);
+    let foreign = kraft::foreign_voter(&settings, &config);
+    config.warnings.extend(foreign);
     routing::check(config)
 }
 
