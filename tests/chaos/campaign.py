@@ -36,6 +36,7 @@ def main() -> None:
         verdict, has_passed = play(options, root, cluster, outcomes), True
     except Exception:
         traceback.print_exc()
+        print(*(f"node {node.node_id}:\n{node.tail(20)}" for node in cluster.nodes), sep="\n", file=sys.stderr)
         verdict, has_passed = f"FAILED: logs and disks stay in {root}", False
     finally:
         cluster.kill9()

@@ -7,8 +7,8 @@ from clients.reading import Entry
 # A key is CLIENT-NUMBER. Its value is the key, so many times.
 REPEATS = 16
 
-# Key, partition and offset.
-Placed = tuple[str, int, int]
+# Key, partition and offset. librdkafka has no offset for a batch that a later acknowledgement vouches for.
+Placed = tuple[str, int, int | None]
 
 
 class Ledger:
@@ -22,7 +22,7 @@ class Ledger:
         """The number of records for each way to break the promise."""
         stored = {(one.key.decode(), index, one.offset) for index, log in enumerate(partitions) for one in log}
         return {
-            "lost": len(self.acked - stored),
+            "lost": len(self.acked - stored - {(key, partition, None) for key, partition, _ in stored}),
             "doubled": len(stored) - len({key for key, *_place in stored}),
             "changed": sum(one.value != one.key * REPEATS for log in partitions for one in log),
             "out of order": sum(map(_overtaken, partitions)),

@@ -79,7 +79,7 @@ class Load:
         for line in process.stdout:
             match line.split():
                 case ["acked", key, partition, offset]:
-                    self.ledger.acked.add((key, int(partition), int(offset)))
+                    self.ledger.acked.add((key, int(partition), int(offset) if offset.isdigit() else None))
                     lane, now = (name, int(partition)), time.monotonic()
                     self._stall_s = max(self._stall_s, now - self._last_ack[lane])
                     self._last_ack[lane] = now

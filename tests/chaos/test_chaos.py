@@ -15,6 +15,7 @@ from clients.tools import require_tool
 DEADLINE_S = 900
 
 
+@pytest.mark.alone
 @pytest.mark.root
 @pytest.mark.kafka_tools
 @pytest.mark.chronik_only

@@ -4,6 +4,7 @@ import signal
 from collections.abc import Callable
 from typing import NamedTuple
 
+from confluent_kafka import KafkaError
 from confluent_kafka.admin import NewTopic
 from nodes import PATIENCE_S, Node
 
@@ -82,10 +83,20 @@ class Cluster:
 
     def create_topic(self, topic: str, partitions: int = 3, config: dict[str, str] | None = None) -> None:
         """A topic with a replica on every node, all in sync."""
-        client = admin(self.bootstrap)
-        new = NewTopic(topic, partitions, len(self.nodes), config=config or {})
-        client.create_topics([new])[topic].result(PATIENCE_S)
+        self.create(NewTopic(topic, partitions, len(self.nodes), config=config or {}))
         self.wait_in_sync(topic)
+
+    def create(self, new: NewTopic) -> None:
+        """Asks again where an election leaves open whether the topic was created."""
+        client, deadline, is_repeated = admin(self.bootstrap), Deadline(PATIENCE_S), False
+        while error := client.create_topics([new])[new.topic].exception(PATIENCE_S):
+            code = error.args[0].code()
+            if is_repeated and code == KafkaError.TOPIC_ALREADY_EXISTS:
+                return
+            if code not in (KafkaError.REQUEST_TIMED_OUT, KafkaError.NOT_CONTROLLER):
+                raise error
+            deadline.check(f"the creation of {new.topic}")
+            is_repeated = True
 
     def wait_for(
         self, topic: str, what: str, holds: Callable[[Partition], bool], asked: list[Node] | None = None

@@ -20,10 +20,8 @@ from members import (
     wait_for_quorum,
     wait_retired,
 )
-from nodes import PATIENCE_S, Node
+from nodes import Node
 from writer import Writer
-
-from clients.reading import admin
 
 pytestmark = pytest.mark.chronik_only
 
@@ -38,8 +36,7 @@ def remove(cluster: Cluster, nodes: list[Node], *flags: str) -> None:
 
 
 def create_on(cluster: Cluster, topic: str, replicas: list[int]) -> None:
-    client = admin(cluster.bootstrap)
-    client.create_topics([NewTopic(topic, 1, replica_assignment=[replicas])])[topic].result(PATIENCE_S)
+    cluster.create(NewTopic(topic, 1, replica_assignment=[replicas]))
 
 
 def test_one_node_with_data_becomes_three_and_one_again_under_load(cluster: Cluster):

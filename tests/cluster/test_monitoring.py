@@ -14,7 +14,7 @@ from writer import Writer
 
 from clients.deadline import wait_until
 from clients.metrics import scrape
-from clients.reading import admin, consumer
+from clients.reading import consumer
 
 pytestmark = pytest.mark.chronik_only
 
@@ -66,8 +66,7 @@ def test_every_query_finds_numbers_and_outages_raise_their_alerts(cluster, tmp_p
         prometheus.wait_for("count(chronik_raft_term) == 3")
         cluster.create_topic("strict", config={"min.insync.replicas": "3"})
         cluster.create_topic("orders")
-        client = admin(cluster.bootstrap)
-        client.create_topics([NewTopic("lone", 3, replica_assignment=[[1], [2], [3]])])["lone"].result(PATIENCE_S)
+        cluster.create(NewTopic("lone", 3, replica_assignment=[[1], [2], [3]]))
         commit_start(cluster, "orders")
         commit_start(cluster, "lone")
         with Writer(cluster, "orders", rate=50) as orders, Writer(cluster, "lone", rate=50) as lone:

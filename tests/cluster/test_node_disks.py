@@ -14,8 +14,6 @@ from injecting import WRITES, FailingCalls
 from nodes import PATIENCE_S
 from writer import Writer
 
-from clients.reading import admin
-
 pytestmark = pytest.mark.chronik_only
 
 CUTS = int(os.environ.get("CHRONIK_CUTS", "2"))
@@ -132,8 +130,7 @@ def test_a_follower_with_a_full_disk_leaves_the_isr_and_returns_with_space(clust
     full = cluster.nodes[2]
     disk = own_disk(full)
     cluster.start({"replica.lag.time.max.ms": "2000"})
-    client = admin(cluster.bootstrap)
-    client.create_topics([NewTopic("t", 1, replica_assignment=[[1, 2, 3]])])["t"].result(PATIENCE_S)
+    cluster.create(NewTopic("t", 1, replica_assignment=[[1, 2, 3]]))
     cluster.wait_in_sync("t")
     ballast = disk.path / "ballast"
     with ballast.open("wb") as file:

@@ -28,9 +28,8 @@ OFFSETS = "__consumer_offsets"
 
 
 def create(cluster: Cluster, topic: str, *replicas: list[int]) -> None:
-    client = admin(cluster.bootstrap)
     new = NewTopic(topic, len(replicas), replica_assignment=list(replicas))
-    client.create_topics([new])[topic].result(PATIENCE_S)
+    cluster.create(new)
     cluster.wait_healed(topic)
 
 
