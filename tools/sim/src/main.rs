@@ -9,6 +9,10 @@ mod cli;
 
 use std::process::ExitCode;
 
+/// A run allocates for every message.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     cli::run()
 }
