@@ -1,6 +1,7 @@
 """Replicas move between nodes under load: by the cluster commands, by Kafka's tool, and by the controller itself."""
 
 import json
+import select
 import signal
 import subprocess
 import time
@@ -86,14 +87,15 @@ def test_replicas_leave_a_node_and_come_back_under_load(cluster: Cluster):
     writer.assert_stored(cluster.read("t", len(writer.sent)))
 
 
-def test_a_throttled_drain_outlasts_ctrl_c_and_a_kill_of_all_nodes(cluster: Cluster):
+def test_a_throttled_drain_outlasts_a_kill_of_the_command_and_of_all_nodes(cluster: Cluster):
     cluster.start()
     one = cluster.node(1)
     create(cluster, "t", [1])
     written = fill(one, "t")
     with subprocess.Popen(command(one, "drain", "1", "--throttle", "1"), stderr=subprocess.PIPE, text=True) as drain:
+        select.select([drain.stderr], [], [], PATIENCE_S)
+        drain.kill()
         line = drain.stderr.readline()
-        drain.send_signal(signal.SIGINT)
     assert line.startswith("moving t-0: ")
     cluster.kill9()
     cluster.start()
