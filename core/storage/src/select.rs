@@ -156,6 +156,24 @@ pub enum ReadFailure {
 /// # Errors
 /// The disk fails, or the first batch is damaged.
 pub fn read_batches(selection: &Selection, read: &mut ReadAt<'_>) -> Result<Selected, ReadFailure> {
+    confirming_damage(|| read_batches_once(selection, read))
+}
+
+/// Damage counts only if a second attempt finds damage too. A replica drops a damaged log (rule E5), and one reading that
+/// went astray must not cost a sound copy.
+fn confirming_damage<T>(
+    mut attempt: impl FnMut() -> Result<T, ReadFailure>,
+) -> Result<T, ReadFailure> {
+    match attempt() {
+        Err(ReadFailure::Corrupt { .. }) => attempt(),
+        result => result,
+    }
+}
+
+fn read_batches_once(
+    selection: &Selection,
+    read: &mut ReadAt<'_>,
+) -> Result<Selected, ReadFailure> {
     let Some((position, first)) = find_first(selection, read)? else {
         // One reading that went astray must not make a gap.
         return match find_first(selection, read)? {
@@ -247,6 +265,13 @@ fn find_first(
 /// # Errors
 /// The disk fails, or the batch that should hold the record is damaged.
 pub fn find_timestamp(
+    query: &TimestampQuery,
+    read: &mut ReadAt<'_>,
+) -> Result<Option<TimestampHit>, ReadFailure> {
+    confirming_damage(|| find_timestamp_once(query, read))
+}
+
+fn find_timestamp_once(
     query: &TimestampQuery,
     read: &mut ReadAt<'_>,
 ) -> Result<Option<TimestampHit>, ReadFailure> {
@@ -494,15 +519,16 @@ mod tests {
                 max_bytes: 10_000,
             };
             let found = read_batches(&selection, &mut read).map(|found| found.bytes);
-            assert_eq!(found.ok(), (astray == 2).then(|| own.clone()), "{astray}");
+            assert_eq!(found, Ok(own.clone()), "{astray}");
         }
     }
 
     #[test]
-    fn a_reading_that_went_astray_is_not_taken_and_makes_no_gap() {
+    fn a_reading_that_went_astray_is_not_taken_and_is_neither_gap_nor_damage() {
         let of = |last| Bytes::from(batch(0, last));
         one_reading_astray(&of(0), &of(1), 0);
         one_reading_astray(&of(5), &of(1), 3);
+        one_reading_astray(&of(0), &vec![0xcd; of(0).len()].into(), 0);
     }
 
     #[test]
