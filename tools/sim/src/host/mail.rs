@@ -69,6 +69,18 @@ impl<T> Mail<T> {
             .any(is_such)
     }
 
+    /// The message that a line delivers next.
+    pub(super) fn first(&self, number: u16) -> Option<&T> {
+        self.lines.get(usize::from(number))?.waiting.front()
+    }
+
+    /// All messages on their way to the receiver of a line.
+    pub(super) fn to_receiver_of(&self, number: u16) -> impl Iterator<Item = &T> {
+        let lines = &self.lines[usize::from(number - number % self.senders)..];
+        let lines = lines.iter().take(usize::from(self.senders));
+        lines.flat_map(|line| &line.waiting)
+    }
+
     /// Takes the first message of a line, and says whose it is.
     pub(super) fn take(&mut self, number: u16) -> Option<(u16, T)> {
         let line = self.lines.get_mut(usize::from(number))?;

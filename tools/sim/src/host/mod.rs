@@ -256,6 +256,9 @@ impl Host {
         };
         node.delays.disk_factor = self.disk_factor;
         match event {
+            HostEvent::Shard(line) if node.is_trim_early(line) => {
+                moment.at(stage, stage.now.plus_ms(1), event);
+            }
             HostEvent::Shard(line) => {
                 if let Some((shard, input)) = node.take_for_shard(line) {
                     node.step_shard(stage, &moment, shard, input);

@@ -285,6 +285,16 @@ impl Node {
             .holds(|input| matches!(input, FrontendInput::View(_)))
     }
 
+    /// Whether a line is about to deliver a trim ahead of a frame that the trim drops. A stall or a pause can hold that
+    /// frame back. In the server, the journal has stepped the shard with it before it asks for the trim.
+    pub(super) fn is_trim_early(&self, line: u16) -> bool {
+        let Some(ShardInput::Trim(sequence)) = self.to_shard.first(line) else {
+            return false;
+        };
+        let mut waiting = self.to_shard.to_receiver_of(line);
+        waiting.any(|it| matches!(it, ShardInput::Committed(frame) if frame.sequence < *sequence))
+    }
+
     pub(super) fn take_for_shard(&mut self, line: u16) -> Option<(u16, ShardInput)> {
         self.to_shard.take(line)
     }
