@@ -68,6 +68,8 @@ pub struct LogEnd {
     pub last_epoch: LeaderEpoch,
     /// Offset behind the last record.
     pub end: Offset,
+    /// The log start. It decides between logs with the same end.
+    pub start: Offset,
     /// Whether the replica synced records before it confirmed them. If not, a crash may have taken some.
     pub is_journaled: bool,
 }
@@ -130,6 +132,7 @@ fn encode_report(report: &PartitionReport, out: &mut Writer) {
             out.u8(LOG);
             out.i32(log.last_epoch.0);
             out.i64(log.end.0);
+            out.i64(log.start.0);
             out.bool(log.is_journaled);
         }
         PartitionNews::Damaged => out.u8(DAMAGED),
@@ -148,6 +151,7 @@ fn decode_report(reader: &mut Reader<'_>) -> Result<PartitionReport, DecodeError
             LOG => PartitionNews::Log(LogEnd {
                 last_epoch: LeaderEpoch(reader.i32()?),
                 end: Offset(reader.i64()?),
+                start: Offset(reader.i64()?),
                 is_journaled: reader.bool("journaled")?,
             }),
             DAMAGED => PartitionNews::Damaged,

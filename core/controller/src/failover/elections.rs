@@ -134,12 +134,12 @@ impl PartitionImage {
     }
 }
 
-/// The log whose last record has the highest epoch, then the longest, then the first. A longer log of an older epoch ends in
-/// records that were never committed.
+/// The log whose last record has the highest epoch, then the highest end, then the highest start, then the first. A longer
+/// log of an older epoch ends in records that were never committed. A log with a lower start may have lost a DeleteRecords.
 fn best(logs: &[(NodeId, LogEnd)]) -> Option<NodeId> {
     let best = logs
         .iter()
         .rev()
-        .max_by_key(|(_, log)| (log.last_epoch, log.end));
+        .max_by_key(|(_, log)| (log.last_epoch, log.end, log.start));
     best.map(|(node, _)| *node)
 }

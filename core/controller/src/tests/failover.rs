@@ -125,6 +125,7 @@ impl Bench {
             PartitionNews::Log(LogEnd {
                 last_epoch: LeaderEpoch(last_epoch),
                 end: Offset(end),
+                start: Offset::ZERO,
                 is_journaled: true,
             }),
         );
@@ -262,6 +263,22 @@ fn two_crashed_replicas_elect_the_log_with_the_highest_epoch() {
 }
 
 #[test]
+fn of_logs_with_the_same_end_the_one_that_has_deleted_most_leads() {
+    let mut bench = Bench::after_power_cut();
+    bench.starts(2, Past::Crashed).unwrap();
+    bench.starts(3, Past::Crashed).unwrap();
+    bench.has_log(2, 1, 20);
+    let log = LogEnd {
+        last_epoch: LeaderEpoch(1),
+        end: Offset(20),
+        start: Offset(9),
+        is_journaled: true,
+    };
+    bench.reports(3, PartitionNews::Log(log));
+    assert_eq!(bench.state(), "[3] best-log, isr [3], elr [1, 2]");
+}
+
+#[test]
 fn one_crashed_replica_leads_after_the_timeout_if_it_journals() {
     for (is_journaled, expected) in [
         (true, "[2] best-log, isr [2], elr [1, 3]"),
@@ -274,6 +291,7 @@ fn one_crashed_replica_leads_after_the_timeout_if_it_journals() {
             PartitionNews::Log(LogEnd {
                 last_epoch: LeaderEpoch(1),
                 end: Offset(9),
+                start: Offset::ZERO,
                 is_journaled,
             }),
         );

@@ -215,6 +215,7 @@ pub(super) fn log_end(log: &PartitionLog, was_journaled: bool) -> LogEnd {
     LogEnd {
         last_epoch: last_epoch(log),
         end: log.log_end,
+        start: log.log_start,
         is_journaled: was_journaled && log.mode == Mode::Journaled,
     }
 }

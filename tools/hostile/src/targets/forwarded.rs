@@ -250,6 +250,7 @@ fn heartbeats() -> [Heartbeat; 3] {
     let log = LogEnd {
         last_epoch: LeaderEpoch(2),
         end: Offset(70),
+        start: Offset(4),
         is_journaled: true,
     };
     let news = [
