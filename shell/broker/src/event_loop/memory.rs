@@ -75,6 +75,8 @@ impl EventLoop {
         connection.queued = false;
         connection.lease = Some(lease);
         connection.admitted = now.mono;
+        // It stood still because nothing was read. That must not count as stalled.
+        connection.last_active = now.mono;
         self.queued -= 1;
         self.unread.push_back(id);
     }
