@@ -184,6 +184,8 @@ fn all_done(world: &mut World) -> bool {
 fn look(world: &mut World, setup: &Setup, scanners: Vec<Box<dyn Actor>>) -> bool {
     if setup.ends_dark {
         hit_all(world, FaultKind::Power);
+    } else if setup.brokers > 1 {
+        finish_abandoned_requests(world);
     }
     if !all_serve(world) || !replicas::converge(world) {
         return false;
@@ -192,6 +194,16 @@ fn look(world: &mut World, setup: &Setup, scanners: Vec<Box<dyn Actor>>) -> bool
         world.enter(scanner);
     }
     all_done(world)
+}
+
+/// Brokers carry out what clients sent before they hung up. A move during the scan would take a partition from its scanner.
+fn finish_abandoned_requests(world: &mut World) {
+    /// A half-open connection does not end by itself.
+    const MOST_NS: u64 = 5_000_000_000;
+    if world.has_clients() {
+        let end = Mono(world.now().0 + MOST_NS);
+        world.run_until(end, |world| !world.has_clients());
+    }
 }
 
 /// Followers catch up, and a last start writes all that there is to the logs.

@@ -313,6 +313,11 @@ impl World {
         }
     }
 
+    /// Whether a broker still has a connection of an actor, which may have closed its own end.
+    pub(crate) fn has_clients(&self) -> bool {
+        self.stage.network.has_clients()
+    }
+
     fn happen(&mut self, event: Event) {
         match event {
             Event::Host(broker, life, what) => {

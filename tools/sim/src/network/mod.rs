@@ -231,6 +231,12 @@ impl Network {
         self.wire(id).and_then(|wire| wire.socket)
     }
 
+    /// Whether a broker still has a connection of an actor.
+    pub(crate) fn has_clients(&self) -> bool {
+        let is_served = |wire: &Wire| wire.socket.is_some() && wire.caller.broker().is_none();
+        self.wires.iter().any(is_served)
+    }
+
     /// Who opened a connection.
     pub(crate) fn caller(&self, id: WireId) -> Option<Caller> {
         self.wire(id).map(|wire| wire.caller)
