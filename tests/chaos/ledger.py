@@ -7,7 +7,7 @@ from clients.reading import Entry
 # A key is CLIENT-NUMBER. Its value is the key, so many times.
 REPEATS = 16
 
-# Key, partition and offset. librdkafka has no offset for a batch that a later acknowledgement vouches for.
+# Key, partition and offset. A repeated batch may be acknowledged without an offset.
 Placed = tuple[str, int, int | None]
 
 

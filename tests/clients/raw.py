@@ -21,11 +21,11 @@ BATCH_REST = struct.Struct(">hiqqqhii")
 LENGTH_COVERS_FROM = 12
 
 
-def record_batch(value: bytes) -> bytes:
-    """One uncompressed batch of one record without a key."""
+def record_batch(value: bytes, producer: tuple[int, int, int] = (-1, -1, -1)) -> bytes:
+    """One uncompressed batch of one record without a key. `producer` is id, epoch and sequence."""
     body = b"\0" + wire.varint(0) + wire.varint(0) + wire.varint(-1) + wire.varint(len(value)) + value + wire.varint(0)
     now_ms = int(time.time() * 1_000)
-    rest = BATCH_REST.pack(0, 0, now_ms, now_ms, -1, -1, -1, 1) + wire.varint(len(body)) + body
+    rest = BATCH_REST.pack(0, 0, now_ms, now_ms, *producer, 1) + wire.varint(len(body)) + body
     length = BATCH_PREFIX.size - LENGTH_COVERS_FROM + len(rest)
     return BATCH_PREFIX.pack(0, length, -1, 2, crc32c(rest)) + rest
 

@@ -13,6 +13,7 @@ from confluent_kafka import KafkaException, TopicPartition
 from nodes import PATIENCE_S
 from writer import Writer
 
+from clients import raw, wire
 from clients.deadline import Deadline, wait_until
 from clients.harness import server_binary
 from clients.metrics import scrape
@@ -23,6 +24,7 @@ from clients.reading import consumer
 pytestmark = pytest.mark.chronik_only
 
 ROUNDS = int(os.environ.get("CHRONIK_ROUNDS", "3"))
+OUT_OF_ORDER_SEQUENCE_NUMBER, DUPLICATE_SEQUENCE_NUMBER = 45, 46
 
 
 def test_the_package_index_goes_in_while_leaders_are_killed(cluster: Cluster, record_property):
@@ -156,3 +158,24 @@ def test_the_bench_follows_a_leader(cluster: Cluster, tmp_path):
     cluster.leader("t").kill9()
 
     run.wait().expect(OK)
+
+
+def test_the_next_leader_recognises_a_batch_that_is_repeated_behind_many_later_ones(cluster: Cluster):
+    def produce(sequence: int, expected: int = 0) -> None:
+        def is_answered() -> bool:
+            with wire.Connection(cluster.leader("t").port, PATIENCE_S) as connection:
+                connection.sock.sendall(raw.produce_request("t", 0, raw.record_batch(b"v", (7, 0, sequence))))
+                return raw.produce_error(connection.receive()[1]) == expected
+
+        wait_until(f"the code {expected} for sequence {sequence}", PATIENCE_S, is_answered)
+
+    cluster.start()
+    cluster.create_topic("t", 1)
+    produce(1)
+    cluster.leader("t").kill9()
+    for sequence in range(2, 21):
+        produce(sequence)
+
+    produce(1, DUPLICATE_SEQUENCE_NUMBER)
+    produce(0, OUT_OF_ORDER_SEQUENCE_NUMBER)
+    assert len(cluster.read("t", 20)[0]) == 20

@@ -3,7 +3,7 @@
 use chronik_model::{ErrorCode, Now, Offset, mutant};
 use chronik_storage::LogSlot;
 use chronik_storage::log::partition_log::sequenced;
-use chronik_storage::log::producers::SequenceCheck;
+use chronik_storage::log::producers::{SequenceCheck, SequenceError, Sequenced};
 use chronik_storage::store::Append;
 
 use super::parked::Parked;
@@ -75,7 +75,7 @@ impl Shard {
             let check = log
                 .producers
                 .check(&sequenced)
-                .map_err(|error| error_code::of_sequence(&error))?;
+                .map_err(|error| self.refusal(slot, &sequenced, error))?;
             if let SequenceCheck::Duplicate(known) = check {
                 let (base_offset, last_offset) = (known.base_offset, known.last_offset);
                 // The broker's clock stamped it then.
@@ -116,6 +116,20 @@ impl Shard {
             last_offset: placement.last_offset,
             append_time_ms: append_time_ms.unwrap_or(-1),
         })
+    }
+
+    /// Clients take `DUPLICATE_SEQUENCE_NUMBER` as an acknowledgement without an offset. Only a change of leader makes them
+    /// repeat so old a batch, so a partition without followers keeps Kafka's answer.
+    #[cold]
+    fn refusal(&self, slot: LogSlot, batch: &Sequenced, error: SequenceError) -> ErrorCode {
+        let (replica, producers) = (&self.led(slot).replica, &self.held_log(slot).producers);
+        let may_be_late =
+            matches!(error, SequenceError::OutOfOrder { .. }) && replica.has_followers();
+        if may_be_late && producers.has_written(batch, replica.high_watermark()) {
+            ErrorCode::DuplicateSequenceNumber
+        } else {
+            error_code::of_sequence(&error)
+        }
     }
 
     /// Keeps a reply until its records are safe, or returns it if they are already.

@@ -2,6 +2,8 @@
 //!
 //! State is a function of the log: the leader checks a batch before it appends, replay only records.
 
+mod forgotten;
+
 use std::collections::VecDeque;
 use std::ops::Range;
 
@@ -9,6 +11,7 @@ use bytes::{BufMut, BytesMut};
 use chronik_model::{Offset, ProducerEpoch, ProducerId, mutant};
 use rustc_hash::FxHashMap;
 
+use self::forgotten::Forgotten;
 use crate::codec::{Reader, Truncated, put_count};
 
 /// Batches remembered per producer, as many as a client may have in flight. Older ones stay until these are durable and
@@ -123,11 +126,20 @@ impl TransactionState {
     };
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Eq)]
 struct Producer {
     epoch: ProducerEpoch,
     transaction: TransactionState,
     batches: VecDeque<RememberedBatch>,
+    forgotten: Forgotten,
+}
+
+/// Compares what a checkpoint keeps.
+impl PartialEq for Producer {
+    fn eq(&self, other: &Self) -> bool {
+        (self.epoch, self.transaction, &self.batches)
+            == (other.epoch, other.transaction, &other.batches)
+    }
 }
 
 /// Producers of one partition.
@@ -144,7 +156,9 @@ impl Producer {
             newer.is_some_and(|newer| newer.last_offset < final_end)
         };
         while newer_are_final(&self.batches) || self.batches.len() > MAX_BATCHES {
-            self.batches.pop_front();
+            let gone = self.batches.pop_front().expect("there are too many");
+            self.forgotten
+                .add(&gone, self.batches.front().expect("the window stays"));
         }
     }
 }
@@ -242,6 +256,7 @@ impl ProducerTable {
                 epoch: batch.epoch,
                 transaction: TransactionState::NONE,
                 batches: VecDeque::new(),
+                forgotten: Forgotten::default(),
             });
         // Replay may meet batches behind others that a scan of the segments found first.
         let at = producer
@@ -253,6 +268,9 @@ impl ProducerTable {
             .is_some_and(|known| known.base_offset <= batch.last_offset)
         {
             return;
+        }
+        if at == 0 {
+            producer.forgotten = Forgotten::default();
         }
         producer.batches.insert(at, batch);
         producer.epoch = producer
@@ -431,6 +449,7 @@ impl ProducerTable {
                     epoch,
                     transaction,
                     batches,
+                    forgotten: Forgotten::default(),
                 };
                 table.producers.insert(id, producer);
             }
@@ -443,7 +462,7 @@ impl ProducerTable {
 mod tests {
     use super::*;
 
-    fn batch(epoch: i16, first: i32, last: i32) -> Sequenced {
+    pub(super) fn batch(epoch: i16, first: i32, last: i32) -> Sequenced {
         Sequenced {
             producer_id: ProducerId(7),
             epoch: ProducerEpoch(epoch),
