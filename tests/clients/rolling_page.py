@@ -24,6 +24,7 @@ The checks differ from those of a single broker in this:
 - Producers use `acks=all`. They are idempotent, except those of kafka-python 2.0, kafka-go and Sarama. With
   kafka-python 2.0 and in Go, `produce-*` looks for each record at its acknowledged offset, and allows copies between.
 - Java's members wait for their automatic commits before the next rebalance.
+- Sarama's members keep the default of automatic commits, as the library does not repeat an explicit one.
 - kcat is run again when its query for an offset meets a change of leader.
 - Sarama retries admin, metadata, commit and rebalance requests 20 times. Its admin client refreshes metadata every
   200 ms, as it does not leave a controller that refuses connections.

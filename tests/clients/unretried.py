@@ -58,6 +58,20 @@ UNRETRIED = (
         "PreferredLeaderNotAvailable",
         "`kafka-leader-election` fails while the preferred leader is away.",
     ),
+    Unretried(
+        "Kafka's tools",
+        "kafka_command_line",
+        "tools-reassign-partitions",
+        "Unknown broker id",
+        "`kafka-reassign-partitions` refuses a plan that names a node which is away.",
+    ),
+    Unretried(
+        "kafka-python",
+        "kafka_python.*",
+        "group-of-two",
+        "waiting for 1 members to share",
+        "LeaveGroup is sent once. If it misses the coordinator, the member stays until a whole session passes at one.",
+    ),
 )
 
 

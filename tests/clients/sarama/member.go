@@ -34,7 +34,8 @@ type delivery struct {
 func (lib library) Member(options suite.MemberOptions) (suite.Member, error) {
 	config := settings()
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
-	config.Consumer.Offsets.AutoCommit.Enable = false
+	// Commit makes one attempt and returns no error. Only automatic commits try again at the next coordinator.
+	config.Consumer.Offsets.AutoCommit.Enable = suite.Orders.Nodes > 1
 	config.Consumer.Group.InstanceId = options.Instance
 	config.Consumer.Group.Session.Timeout = suite.SessionTimeout
 	config.Consumer.Group.Heartbeat.Interval = suite.HeartbeatInterval

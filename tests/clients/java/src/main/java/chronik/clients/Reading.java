@@ -23,7 +23,8 @@ final class Reading {
 
     /** Everything in a topic, partition by partition in order of offsets. */
     static List<ConsumerRecord<String, String>> whole(Cluster cluster, String topic) throws Exception {
-        return whole(cluster, topic, Map.of("enable.auto.commit", "false"));
+        // Each poll is followed by a pause, and a topic may have a million records.
+        return whole(cluster, topic, Map.of("enable.auto.commit", "false", "max.poll.records", "20000"));
     }
 
     /** Everything that a consumer with these settings is shown of a topic. */
