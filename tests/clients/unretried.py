@@ -66,6 +66,13 @@ UNRETRIED = (
         "`kafka-reassign-partitions` refuses a plan that names a node which is away.",
     ),
     Unretried(
+        "Java 2.8",
+        "java_2_8",
+        ".*",
+        r"UnknownTopicOrPartitionException: .*\(at Cluster\.java",
+        "`listOffsets` fails at a node that does not know a new topic yet. CreateTopics waits for unfenced nodes only.",
+    ),
+    Unretried(
         "kafka-python",
         "kafka_python.*",
         "group-of-two",

@@ -6,11 +6,13 @@ from dataclasses import replace
 import pytest
 from clusters import Cluster
 from confluent_kafka import Consumer, Producer
+from confluent_kafka.admin import NewTopic
 from kafka import KafkaConsumer
 from nodes import HOST, PATIENCE_S
 from routes import CALM, add_forwarding_listener, call, partitions
 from writer import Writer
 
+from clients import raw, wire
 from clients.deadline import Deadline, wait_until
 from clients.metrics import scrape
 from clients.reading import admin
@@ -100,6 +102,7 @@ def test_forwarded_records_are_stored_once_and_in_order_while_leaders_fail(clust
     port = add_forwarding_listener(door)
     cluster.start()
     cluster.create_topic("t")
+    cluster.create(NewTopic("at-paused", 1, replica_assignment=[[paused.node_id]]))
     cluster.bootstrap = f"{HOST}:{port}"
 
     with Writer(cluster, "t") as writer:
@@ -110,6 +113,10 @@ def test_forwarded_records_are_stored_once_and_in_order_while_leaders_fail(clust
         failures = lambda: scrape(door)["chronik_forwarding_failures_total"]
         before = failures()
         paused.process.send_signal(signal.SIGSTOP)
+        # All requests that the writer may have in flight can be waiting at other leaders.
+        with wire.Connection(port, PATIENCE_S) as connection:
+            connection.sock.sendall(raw.produce_request("at-paused", 0, raw.record_batch(b"v")))
+            assert raw.produce_error(connection.receive()[1]) != 0
         wait_until("a request to be given up", PATIENCE_S, lambda: failures() > before)
         writer.wait_for_progress()
         paused.process.send_signal(signal.SIGCONT)

@@ -3,11 +3,13 @@
 import json
 import shutil
 import subprocess
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 import stock
 from clusters import Cluster
+from confluent_kafka import KafkaException
 from confluent_kafka.admin import NewTopic
 from members import (
     IMPATIENT,
@@ -20,8 +22,10 @@ from members import (
     wait_for_quorum,
     wait_retired,
 )
-from nodes import Node
+from nodes import PATIENCE_S, Node
 from writer import Writer
+
+from clients.deadline import wait_until
 
 pytestmark = pytest.mark.chronik_only
 
@@ -69,8 +73,17 @@ def test_released_data_becomes_the_first_of_three(cluster: Cluster, ended: str):
     subprocess.run(["tar", "xSf", RELEASED / f"{ended}.tar.xz", "-C", first.data_dir], check=True)
     cluster.start({"log.retention.check.interval.ms": str(24 * 3_600_000), "formation.timeout.ms": "-1"})
     wait_for_quorum(first, cluster.nodes, 3)
-    found = json.loads(json.dumps(stock.state(cluster.node(3).bootstrap)))
-    assert found == json.loads((RELEASED / "expected.json").read_text())
+    expected = json.loads((RELEASED / "expected.json").read_text())
+    # The reader does not ask again when a leader has moved.
+    for topic in [*expected["topics"], "__consumer_offsets"]:
+        cluster.wait_in_sync(topic)
+        cluster.wait_healed(topic)
+
+    def read() -> dict | None:
+        with suppress(KafkaException):
+            return stock.state(cluster.node(3).bootstrap)
+
+    assert json.loads(json.dumps(wait_until("a reading without an election", PATIENCE_S, read))) == expected
 
 
 def test_three_nodes_become_five_and_three_again_under_load(cluster: Cluster, add_node):
