@@ -44,7 +44,11 @@ def write(page: str, outcomes: list[Outcome]) -> str:
     """The page with these results in place of earlier ones."""
     section = INTRODUCTION + "".join(f"| {one.library} | {one.what} |\n" for one in UNRETRIED)
     incidents = "".join(line for one in outcomes for line in _incidents(one))
-    section += f"\nIn this run:\n\n{incidents}" if incidents else "\nIn this run no check failed or was repeated.\n"
+    section += (
+        f"\nIn the last run of each suite:\n\n{incidents}"
+        if incidents
+        else "\nIn the last run of each suite no check failed or was repeated.\n"
+    )
     return _put(page, {f"`{one.suite}`": _cell(one) for one in outcomes}, section)
 
 
