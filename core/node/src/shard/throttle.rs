@@ -176,6 +176,10 @@ impl Shard {
 
     /// Lets the fetches look again whose copies may go on.
     pub(super) fn release_copies(&mut self, now: Mono, out: &mut ShardOutputs) {
+        assert!(
+            self.throttles.held.is_empty() || self.throttles.due.is_some(),
+            "a copy that is held back is looked at again"
+        );
         if self.throttles.due.take_if(|due| *due <= now).is_none() {
             return;
         }

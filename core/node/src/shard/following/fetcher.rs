@@ -83,6 +83,10 @@ impl Fetcher {
 
     /// The Fetch on its way does not name the partition in this epoch, so a new one replaces it.
     pub(super) fn add(&mut self, partition: TopicPartition, followed: Followed) {
+        assert!(
+            followed.named_in.is_none(),
+            "no earlier answer counts for a new partition"
+        );
         let known = self.partitions.insert(partition, followed);
         assert!(known.is_none(), "{partition:?} is followed twice");
         self.changed.insert(partition);
@@ -104,6 +108,10 @@ impl Fetcher {
     pub(super) fn pass_time(&mut self, now: Mono) {
         self.resume_if_due(now);
         self.check_at.take_if(|due| *due <= now);
+        assert!(
+            self.paused.is_empty() || self.resume_at.is_some(),
+            "every pause has an end"
+        );
     }
 
     /// The next Fetch, if one is due. `durable` gives the position of a log that is all on disk.
@@ -131,6 +139,10 @@ impl Fetcher {
         let changed = std::mem::take(&mut self.changed).into_iter();
         let positions = changed.filter_map(|it| self.name(it, &durable)).collect();
         let session_epoch = self.session_epoch;
+        assert!(
+            session_epoch != 0 || self.forgotten.is_empty(),
+            "a new session has nothing to forget"
+        );
         self.session_epoch = next_session_epoch(session_epoch);
         Some(ReplicaFetch {
             number: self.number,
@@ -206,6 +218,10 @@ impl Fetcher {
     pub(super) fn pause(&mut self, now: Mono, partition: TopicPartition) {
         self.leave_session(partition);
         self.paused.insert(partition);
+        assert!(
+            self.paused.len() <= self.partitions.len(),
+            "only followed partitions are paused"
+        );
         if self.resume_at.is_none() {
             self.backoff_ms = (self.backoff_ms * 2).clamp(FIRST_BACKOFF_MS, LAST_BACKOFF_MS);
             self.resume_at = Some(now.plus_ms(self.backoff_ms));
@@ -244,6 +260,7 @@ impl Fetcher {
             self.partitions.len(),
             "a new session would lack a partition"
         );
+        assert!(self.late.is_empty(), "a paused partition is not late too");
         self.session_epoch = 0;
         self.forgotten.clear();
         self.syncing.clear();
