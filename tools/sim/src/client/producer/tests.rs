@@ -118,6 +118,7 @@ impl Bench {
 
     fn reply<T: Encodable>(&mut self, key: ApiKey, (version, id): RequestId, response: &T) {
         let header = response_header_version(key.code(), version);
+        let version = messages::generated_version(key.code(), version);
         let frame = encode_response(header, id, version, response).unwrap();
         let link = self.link.unwrap();
         self.step(ActorInput::Received(link, frame));
