@@ -138,7 +138,9 @@ impl Session {
     pub fn producer(&self, settings: &[(&str, &str)]) -> Outcome<FutureProducer> {
         let mut config = self.config(&[("linger.ms", "5"), ("message.timeout.ms", "30000")]);
         // Only an idempotent producer writes each record once when leaders change.
-        config.set("enable.idempotence", (self.nodes > 1).to_string());
+        if self.nodes > 1 {
+            config.set("enable.idempotence", "true");
+        }
         for (name, value) in settings {
             config.set(*name, *value);
         }
