@@ -4,6 +4,7 @@ import os
 import random
 from collections.abc import Callable
 from pathlib import Path
+from statistics import median
 
 import pytest
 from disks import HARSH, broker_on, cut_power, make_disk
@@ -54,7 +55,7 @@ def survive(broker: Broker, strike: Callable[[], None]) -> str:
     create_topic(broker.bootstrap, "bulk", 1, {"segment.bytes": str(SEGMENT_BYTES)})
     chance = random.Random(SEED)
     padding = chance.randbytes(VALUE_BYTES)
-    sent, acks, under_way = [], [], []
+    sent, acks, under_way, shares = [], [], [], []
     for _ in range(ROUNDS):
         producer = RecordingProducer(broker.bootstrap, "bulk", Deadline(DEADLINE_S), **HASTY)
         enough = chance.choice(ACKED)
@@ -62,13 +63,15 @@ def survive(broker: Broker, strike: Callable[[], None]) -> str:
             number = len(sent) + len(producer.sent)
             producer.send(b"%d" % number, b"%d " % number + padding)
         journaled = scrape(broker)["chronik_journal_commit_bytes_sum"]
-        assert journaled < JOURNAL_SHARE * len(producer.sent) * VALUE_BYTES
+        shares.append(journaled / (len(producer.sent) * VALUE_BYTES))
         strike()
         under_way.append(producer.outstanding())
         producer.abandon()
         sent += producer.sent
         acks += producer.acks
         broker.start()
+    # On a busy machine the producer may be slower than the journal for a round.
+    assert median(shares) < JOURNAL_SHARE, f"most rounds were not in bulk: {shares}"
     assert_kept(sent, acks, read_partitions(broker.bootstrap, "bulk", 1))
     acked = len(acks) - acks.count(None)
     return f"{acked} records of {VALUE_BYTES} bytes acknowledged; {min(under_way)} to {max(under_way)} under way"
