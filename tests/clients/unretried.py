@@ -74,7 +74,7 @@ UNRETRIED = (
     ),
     Unretried(
         "kafka-python",
-        "kafka_python.*",
+        "kafka_python",
         "group-of-two",
         "waiting for 1 members to share",
         "LeaveGroup is sent once. If it misses the coordinator, the member stays until a whole session passes at one.",
