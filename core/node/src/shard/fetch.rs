@@ -232,7 +232,11 @@ impl Shard {
             .replica
             .filter(|_| part.current_leader_epoch != LeaderEpoch::NONE);
         let follower = replica.filter(|(node, _)| self.led(slot).replica.is_followed_by(*node));
-        let bound = self.bounds(slot, part, follower.is_some(), &mut fetched);
+        let mut bound = self.bounds(slot, part, follower.is_some(), &mut fetched);
+        if replica.is_some() && follower.is_none() {
+            // The node has heard of a move before this one has. As a consumer it would escape the throttle.
+            bound = bound.and(Err(ErrorCode::UnknownLeaderEpoch));
+        }
         fetched.error = bound.err().unwrap_or(ErrorCode::None);
         let rack = fetch
             .rack

@@ -95,7 +95,8 @@ impl Shard {
             return;
         }
         let (mut copies, mut buckets) = (BTreeMap::new(), BTreeMap::new());
-        for (partition, limits, share) in shares(&throttled_copies(view)) {
+        let is_live = |node| view.image.live_epoch(node).is_some();
+        for (partition, limits, share) in shares(&throttled_copies(view), is_live) {
             let Some(slot) = self.slots.get(&partition) else {
                 continue;
             };
@@ -199,7 +200,7 @@ impl Shard {
     }
 }
 
-/// The copies of the whole cluster that can go on now. Kafka's settings come before the rate of the move.
+/// The copies of the whole cluster that have a leader. Kafka's settings come before the rate of the move.
 fn throttled_copies(view: &ClusterView) -> Vec<(TopicPartition, Limits)> {
     let image = &view.image;
     let mut copies = Vec::new();
@@ -220,10 +221,7 @@ fn throttled_copies(view: &ClusterView) -> Vec<(TopicPartition, Limits)> {
             &config.throttled_leaders,
             "leader.replication.throttled.rate",
         );
-        for node in state
-            .adding()
-            .filter(|it| !state.isr.contains(it) && image.live_epoch(*it).is_some())
-        {
+        for node in state.adding().filter(|it| !state.isr.contains(it)) {
             let receiver = end(
                 node,
                 &config.throttled_followers,
@@ -236,13 +234,23 @@ fn throttled_copies(view: &ClusterView) -> Vec<(TopicPartition, Limits)> {
 }
 
 /// The bytes per second of each copy that has a limit: an equal part of its sender's rate, or of its receiver's if that is less.
-fn shares<T: Copy>(copies: &[(T, Limits)]) -> Vec<(T, Limits, u64)> {
+///
+/// A receiver that is not live takes nothing from the shares of others. It gets the least rate, because a node that has
+/// just started fetches before it is unfenced.
+fn shares<T: Copy>(
+    copies: &[(T, Limits)],
+    is_live: impl Fn(NodeId) -> bool,
+) -> Vec<(T, Limits, u64)> {
     let (mut sent, mut received) = (BTreeMap::new(), BTreeMap::new());
-    for (_, limits) in copies {
+    for (_, limits) in copies.iter().filter(|it| is_live(it.1.receiver.0)) {
         *sent.entry(limits.sender).or_insert(0) += 1;
         *received.entry(limits.receiver).or_insert(0) += 1;
     }
     let share = |&(copy, limits): &(T, Limits)| {
+        if !is_live(limits.receiver.0) {
+            let rate = limits.sender.1.or(limits.receiver.1);
+            return rate.map(|_| (copy, limits, 1));
+        }
         let ends = [(limits.sender, &sent), (limits.receiver, &received)];
         let parts = ends
             .into_iter()
@@ -257,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_node_sends_or_receives_more_than_its_rate() {
+    fn no_node_sends_or_receives_more_than_its_rate_and_a_fenced_one_waits() {
         let copy = |from, to, rate| {
             (
                 (),
@@ -275,8 +283,12 @@ mod tests {
             copy(1, 5, rate),
             copy(1, 4, None),
         ];
-        let rates: Vec<u64> = shares(&copies).iter().map(|it| it.2).collect();
-        assert_eq!(rates, [200, 200, 200, 300]);
+        let rates = |fenced| {
+            let shares = shares(&copies, |node| node != NodeId(fenced));
+            shares.iter().map(|it| it.2).collect::<Vec<_>>()
+        };
+        assert_eq!(rates(9), [200, 200, 200, 300]);
+        assert_eq!(rates(4), [1, 1, 1, 600]);
     }
 
     #[test]
