@@ -2,6 +2,7 @@
 //! keys. Everything here is plain data without IO; every other crate speaks it.
 
 pub mod batch;
+pub mod calendar;
 pub mod codec;
 pub mod compression;
 pub mod config;

@@ -115,32 +115,6 @@ pub(crate) fn plain(text: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// Milliseconds since the epoch as an RFC 3339 time in UTC; a bare number outside years 0 to 9999.
-pub(crate) fn timestamp(epoch_ms: i64) -> String {
-    let days = epoch_ms.div_euclid(MS_PER_DAY);
-    let ms = epoch_ms.rem_euclid(MS_PER_DAY);
-    // Days since 0000-03-01, so that the leap day ends a year; 400 years are a full cycle.
-    let shifted = days + DAYS_TO_EPOCH;
-    let cycle = shifted.div_euclid(DAYS_PER_CYCLE);
-    let day = shifted.rem_euclid(DAYS_PER_CYCLE);
-    let year_of_cycle = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year_of_cycle + year_of_cycle / 4 - year_of_cycle / 100);
-    let month = (5 * day + 2) / 153;
-    let day_of_month = day - (153 * month + 2) / 5 + 1;
-    let (month, carry) = if month < 10 {
-        (month + 3, 0)
-    } else {
-        (month - 9, 1)
-    };
-    let year = cycle * 400 + year_of_cycle + carry;
-    if !(0..=9_999).contains(&year) {
-        return epoch_ms.to_string();
-    }
-    let (hours, minutes) = (ms / 3_600_000, ms / 60_000 % 60);
-    let (seconds, ms) = (ms / 1_000 % 60, ms % 1_000);
-    format!("{year:04}-{month:02}-{day_of_month:02}T{hours:02}:{minutes:02}:{seconds:02}.{ms:03}Z")
-}
-
 fn cell_text(cell: &Value) -> String {
     match cell {
         Value::Null => "-".to_owned(),
@@ -153,10 +127,6 @@ fn cell_text(cell: &Value) -> String {
         Value::Object(_) => cell.to_string(),
     }
 }
-
-const MS_PER_DAY: i64 = 86_400_000;
-const DAYS_PER_CYCLE: i64 = 146_097;
-const DAYS_TO_EPOCH: i64 = 719_468;
 
 /// What became of each thing: successes are printed even when others failed.
 #[derive(Debug)]
@@ -214,7 +184,7 @@ impl Outcomes {
 
 #[cfg(test)]
 mod tests {
-    use super::{Table, plain, timestamp};
+    use super::{Table, plain};
     use crate::args::OutputFormat;
     use serde_json::{Value, json};
 
@@ -253,19 +223,5 @@ mod tests {
     fn control_characters_are_escaped() {
         assert_eq!(plain("tab\there"), "tab\\there");
         assert_eq!(plain("no change"), "no change");
-    }
-
-    #[test]
-    fn timestamps_are_utc() {
-        let check = |epoch_ms: i64, expected: &str| assert_eq!(timestamp(epoch_ms), expected);
-        check(0, "1970-01-01T00:00:00.000Z");
-        check(-1, "1969-12-31T23:59:59.999Z");
-        check(951_782_400_000, "2000-02-29T00:00:00.000Z");
-        check(1_709_251_199_999, "2024-02-29T23:59:59.999Z");
-        check(1_709_251_200_000, "2024-03-01T00:00:00.000Z");
-        check(4_107_542_399_000, "2100-02-28T23:59:59.000Z");
-        check(4_107_542_400_000, "2100-03-01T00:00:00.000Z");
-        check(i64::MAX, "9223372036854775807");
-        check(i64::MIN, "-9223372036854775808");
     }
 }

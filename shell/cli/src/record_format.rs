@@ -3,11 +3,11 @@
 use std::io::{self, Write};
 
 use chronik_model::batch::RecordView;
-use chronik_model::{PartitionIndex, TopicName};
+use chronik_model::{PartitionIndex, TopicName, calendar};
 use serde_json::{Map, Value, json};
 
 use crate::args::RecordFormat;
-use crate::output::{plain, timestamp};
+use crate::output::plain;
 
 /// Writes a record and a line feed.
 pub(crate) fn write_record(
@@ -20,7 +20,7 @@ pub(crate) fn write_record(
     match format {
         RecordFormat::Simple => {
             let (partition, offset) = (partition.0, record.offset);
-            let time = timestamp(record.timestamp);
+            let time = calendar::format(record.timestamp);
             let (key, value) = (text(record.key), text(record.value));
             writeln!(
                 out,
@@ -41,7 +41,7 @@ fn record_json(topic: &TopicName, partition: PartitionIndex, record: &RecordView
     put("topic", json!(topic.as_str()));
     put("partition", json!(partition.0));
     put("offset", json!(record.offset.0));
-    put("timestamp", json!(timestamp(record.timestamp)));
+    put("timestamp", json!(calendar::format(record.timestamp)));
     let headers = record.headers.map(|header| {
         let mut fields = Map::new();
         put_bytes(&mut fields, "name", Some(header.key));

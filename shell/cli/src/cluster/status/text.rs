@@ -2,10 +2,11 @@
 
 use std::io::{self, Write};
 
+use chronik_model::calendar;
 use chronik_status::{ClusterStatus, NodeStatus, Verdict, Work};
 use serde_json::json;
 
-use crate::output::{Table, plain, timestamp};
+use crate::output::{Table, plain};
 
 pub(super) fn write(
     status: &ClusterStatus,
@@ -19,7 +20,7 @@ pub(super) fn write(
     } else {
         "not healed"
     };
-    let (node, at) = (status.answered_by, timestamp(status.at_ms));
+    let (node, at) = (status.answered_by, calendar::format(status.at_ms));
     writeln!(out, "Cluster {id} is {healed}, says node {node} at {at}.")?;
     match quorum.leader {
         Some(leader) => write!(
@@ -157,7 +158,7 @@ fn elections(status: &ClusterStatus, shown: usize) -> Table {
     for election in status.elections.iter().take(shown) {
         let controller = election.term.map(|term| format!("controller, term {term}"));
         table.push(vec![
-            json!(timestamp(election.at_ms)),
+            json!(calendar::format(election.at_ms)),
             json!(election.from),
             json!(election.to),
             json!(election.cause),

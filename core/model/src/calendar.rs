@@ -1,0 +1,153 @@
+//! Times as people write them, and as milliseconds since 1970.
+
+const MS_PER_DAY: i64 = 86_400_000;
+const DAYS_PER_CYCLE: i64 = 146_097;
+const DAYS_TO_EPOCH: i64 = 719_468;
+
+/// Milliseconds since the epoch as an RFC 3339 time in UTC; a bare number outside years 0 to 9999.
+#[must_use]
+pub fn format(epoch_ms: i64) -> String {
+    let days = epoch_ms.div_euclid(MS_PER_DAY);
+    let ms = epoch_ms.rem_euclid(MS_PER_DAY);
+    // Days since 0000-03-01, so that the leap day ends a year; 400 years are a full cycle.
+    let shifted = days + DAYS_TO_EPOCH;
+    let cycle = shifted.div_euclid(DAYS_PER_CYCLE);
+    let day = shifted.rem_euclid(DAYS_PER_CYCLE);
+    let year_of_cycle = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
+    let day = day - (365 * year_of_cycle + year_of_cycle / 4 - year_of_cycle / 100);
+    let month = (5 * day + 2) / 153;
+    let day_of_month = day - (153 * month + 2) / 5 + 1;
+    let (month, carry) = if month < 10 {
+        (month + 3, 0)
+    } else {
+        (month - 9, 1)
+    };
+    let year = cycle * 400 + year_of_cycle + carry;
+    if !(0..=9_999).contains(&year) {
+        return epoch_ms.to_string();
+    }
+    let (hours, minutes) = (ms / 3_600_000, ms / 60_000 % 60);
+    let (seconds, ms) = (ms / 1_000 % 60, ms % 1_000);
+    format!("{year:04}-{month:02}-{day_of_month:02}T{hours:02}:{minutes:02}:{seconds:02}.{ms:03}Z")
+}
+
+/// Milliseconds since 1970 of a time like `2026-03-01T12:30:00.000`, which is in UTC unless a zone follows: `Z`, `+02`,
+/// `+0200` or `+02:00`. The milliseconds can be left out.
+#[must_use]
+pub fn parse(text: &str) -> Option<i64> {
+    let (date, time) = text.split_once('T')?;
+    let mut date = date.splitn(3, '-').map(|part| digits(part, part.len()));
+    let (year, month, day) = (date.next()??, date.next()??, date.next()??);
+    let zone_at = time.find(['Z', '+', '-']).unwrap_or(time.len());
+    let (time, zone) = time.split_at_checked(zone_at)?;
+    let (time, ms) = match time.split_once('.') {
+        Some((time, ms)) => (time, digits(ms, 3)?),
+        None => (time, 0),
+    };
+    let mut time = time.splitn(3, ':').map(|part| digits(part, part.len()));
+    let (hour, minute, second) = (time.next()??, time.next()??, time.next()??);
+    let valid = (1..=9999).contains(&year)
+        && (1..=12).contains(&month)
+        && (1..=days_in(year, month)).contains(&day)
+        && hour < 24
+        && minute < 60
+        && second < 60;
+    if !valid {
+        return None;
+    }
+    let minutes = (days_since_1970(year, month, day) * 24 + hour) * 60 + minute;
+    Some(((minutes - zone_minutes(zone)?) * 60 + second) * 1000 + ms)
+}
+
+fn zone_minutes(zone: &str) -> Option<i64> {
+    if matches!(zone, "" | "Z") {
+        return Some(0);
+    }
+    let sign = if zone.starts_with('-') { -1 } else { 1 };
+    let (hours, minutes) = zone.get(1..)?.split_at_checked(2)?;
+    let minutes = match minutes.strip_prefix(':').unwrap_or(minutes) {
+        "" if minutes.is_empty() => 0,
+        minutes => digits(minutes, 2)?,
+    };
+    let hours = digits(hours, 2)?;
+    (hours < 24 && minutes < 60).then_some(sign * (hours * 60 + minutes))
+}
+
+/// A number of exactly `count` digits, and few enough not to be too large.
+fn digits(text: &str, count: usize) -> Option<i64> {
+    let valid = text.len() == count && count <= 9 && text.bytes().all(|byte| byte.is_ascii_digit());
+    text.parse().ok().filter(|_| valid)
+}
+
+const fn is_leap(year: i64) -> bool {
+    year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)
+}
+
+const fn days_in(year: i64, month: i64) -> i64 {
+    match month {
+        2 if is_leap(year) => 29,
+        2 => 28,
+        4 | 6 | 9 | 11 => 30,
+        _ => 31,
+    }
+}
+
+fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
+    // Leap days up to the end of a year.
+    let leap_days = |year: i64| year / 4 - year / 100 + year / 400;
+    let years = (year - 1970) * 365 + leap_days(year - 1) - leap_days(1969);
+    let months: i64 = (1..month).map(|month| days_in(year, month)).sum();
+    years + months + day - 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{format, parse};
+
+    #[test]
+    fn times_are_in_utc_unless_a_zone_follows() {
+        let check = |text: &str, expected: Option<i64>| {
+            assert_eq!(parse(text), expected, "{text}");
+        };
+        check("1970-01-01T00:00:00.000", Some(0));
+        check("2020-11-10T16:51:38.198", Some(1_605_027_098_198));
+        check("2020-11-10T16:51:38.198Z", Some(1_605_027_098_198));
+        for zone in ["+08", "+0800", "+08:00"] {
+            check(
+                &format!("2020-11-10T16:51:38.198{zone}"),
+                Some(1_604_998_298_198),
+            );
+        }
+        check("2024-02-29T23:59:59-01:30", Some(1_709_256_599_000));
+        check("1969-12-31T23:59:59.999", Some(-1));
+        for wrong in [
+            "",
+            "2020-11-10",
+            "2020-11-10 16:51:38",
+            "2023-02-29T00:00:00.000",
+            "2020-13-01T00:00:00.000",
+            "2020-11-10T24:00:00.000",
+            "2020-11-10T16:51",
+            "2020-11-10T16:51:38.1",
+            "2020-11-10T16:51:38.198+8",
+            "2020-11-10T16:51:38.198+08:",
+            "99999999999-11-10T16:51:38.198",
+        ] {
+            check(wrong, None);
+        }
+    }
+
+    #[test]
+    fn timestamps_are_utc() {
+        let check = |epoch_ms: i64, expected: &str| assert_eq!(format(epoch_ms), expected);
+        check(0, "1970-01-01T00:00:00.000Z");
+        check(-1, "1969-12-31T23:59:59.999Z");
+        check(951_782_400_000, "2000-02-29T00:00:00.000Z");
+        check(1_709_251_199_999, "2024-02-29T23:59:59.999Z");
+        check(1_709_251_200_000, "2024-03-01T00:00:00.000Z");
+        check(4_107_542_399_000, "2100-02-28T23:59:59.000Z");
+        check(4_107_542_400_000, "2100-03-01T00:00:00.000Z");
+        check(i64::MAX, "9223372036854775807");
+        check(i64::MIN, "-9223372036854775808");
+    }
+}
