@@ -18,7 +18,7 @@ pub(crate) struct Options {
     pub(super) binaries: Option<PathBuf>,
     pub(super) rounds: usize,
     seconds: f64,
-    quick: bool,
+    pub(super) quick: bool,
     /// Where single values go.
     pub(super) json: Option<PathBuf>,
     /// A race that was run before.

@@ -129,11 +129,21 @@ pub(super) struct Counters {
 impl Counters {
     /// Up to now.
     pub(super) fn of(pid: u32) -> Self {
+        Self::of_threads(pid, |_name| true)
+    }
+
+    /// Up to now, of the threads with which a JVM compiles.
+    pub(super) fn of_compilers(pid: u32) -> Self {
+        Self::of_threads(pid, |name| name.contains("CompilerThre"))
+    }
+
+    fn of_threads(pid: u32, is_meant: fn(&str) -> bool) -> Self {
         let entries = fs::read_dir(format!("/proc/{pid}/task"));
         let entries = entries.into_iter().flatten().flatten();
         // A thread may end between two reads.
         let threads = entries.filter_map(|entry| {
             let read = |file| fs::read_to_string(entry.path().join(file)).ok();
+            read("comm").filter(|name| is_meant(name))?;
             let nanos: f64 = read("schedstat")?.split_whitespace().next()?.parse().ok()?;
             let sleeps = field(&read("status")?, "voluntary_ctxt_switches")?;
             Some((entry.file_name(), (nanos / 1e9, sleeps)))

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::NODES;
 use super::cluster::{Cluster, Product};
@@ -28,6 +28,10 @@ const WARM_UP: [(&str, f64); 4] = [
     ("-c 16 --acks 1", 5.5),
     ("-c 100000 --linger-ms 5 --batch-size 1000000", 0.5),
 ];
+/// The warm-up is repeated until the compilers of all nodes together take less than this.
+const QUIET_COMPILER_CORES: f64 = 0.15;
+/// Most passes of the warm-up.
+const WARM_UP_PASSES: usize = 5;
 /// Chronik compiles nothing, and only prepares its journal.
 const CHRONIK_WARM_UP_SHARE: f64 = 0.2;
 /// A run at a fixed rate is so many measurements long.
@@ -121,14 +125,27 @@ impl Life<'_> {
         };
         // Every node leads a partition.
         let (topic, _) = new_topic(cluster, system, NODES.into(), None)?;
-        for (load, lengths) in WARM_UP {
-            let seconds = (self.options.seconds() * lengths * share).max(0.5);
-            eprintln!("  warming up for {seconds:.1} s: {load}");
-            self.bench(cluster).run(
-                &topic,
-                &format!("{load} -d {:.0}ms", seconds * 1e3),
-                RUN_DEADLINE,
-            )?;
+        let passes = if self.options.quick {
+            1
+        } else {
+            WARM_UP_PASSES
+        };
+        for pass in 1..=passes {
+            let (pids, began) = (cluster.pids(), Instant::now());
+            let before: Vec<_> = pids.iter().copied().map(Counters::of_compilers).collect();
+            for (load, lengths) in WARM_UP {
+                let ms = (self.options.seconds() * lengths * share).max(0.5) * 1e3;
+                let load = format!("{load} -d {ms:.0}ms");
+                self.bench(cluster).run(&topic, &load, RUN_DEADLINE)?;
+            }
+            let used = pids.iter().zip(&before);
+            let used = used.map(|(pid, before)| Counters::of_compilers(*pid).since(before).0);
+            let seconds = began.elapsed().as_secs_f64();
+            let cores = used.sum::<f64>() / seconds;
+            eprintln!("  warm-up {pass}: {seconds:.0} s, compilers took {cores:.2} cores");
+            if cores < QUIET_COMPILER_CORES {
+                break;
+            }
         }
         Ok(())
     }
