@@ -28,7 +28,7 @@ pub(crate) fn run(
     out: &mut dyn Write,
 ) -> Result<(), CliError> {
     match command {
-        ClusterCommand::Placement(command) => placement::run(command, client, globals.output, out),
+        ClusterCommand::Placement(command) => placement::run(command, client, globals, out),
         ClusterCommand::Status(args) => status::run(args, globals, out),
     }
 }

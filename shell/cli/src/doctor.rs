@@ -19,7 +19,7 @@ use crate::time::now_ms;
 /// Addresses that are tried at the same time.
 const PARALLEL: usize = 32;
 const MAX_CLOCK_DISTANCE_MS: u64 = 1_000;
-const ADVERTISE: &str = "Set advertised.listeners, or kafka under [advertise], to an address that leads clients to this very node.";
+const ADVERTISE: &str = "If the node runs and is not paused, set advertised.listeners, or kafka under [advertise], to an address that leads clients to this very node.";
 
 /// What a client finds at one address.
 #[derive(Debug)]

@@ -12,11 +12,12 @@ mod progress;
 mod tests;
 
 use std::io::Write;
+use std::time::{Duration, Instant};
 
 use chronik_model::NodeId;
 use serde_json::json;
 
-use crate::args::OutputFormat;
+use crate::args::GlobalArgs;
 use crate::client::Client;
 use crate::error::CliError;
 use crate::output::Table;
@@ -34,12 +35,13 @@ const LEAST_ELECTIONS_PER_STEP: usize = 16;
 pub(super) fn run(
     command: &PlacementCommand,
     client: &mut Client,
-    format: OutputFormat,
+    globals: &GlobalArgs,
     out: &mut dyn Write,
 ) -> Result<(), CliError> {
     let mut work = Work {
         admin: Admin::connect(client)?,
         progress: Progress::default(),
+        patience: globals.timeout,
     };
     let table = match command {
         PlacementCommand::Add { nodes, pace } => work.add(&nodes.ids, *pace),
@@ -54,13 +56,15 @@ pub(super) fn run(
         )),
         PlacementCommand::Replace { old, new, costs, pace } => work.remove(&[*old], Some(*new), *costs, *pace),
     };
-    Ok(table?.write(format, out)?)
+    Ok(table?.write(globals.output, out)?)
 }
 
 /// One command. Each ends with the table of the nodes, or after a dry run with that of the moves.
 struct Work<'a> {
     admin: Admin<'a>,
     progress: Progress,
+    /// How long a node that is to be added may stay away; for ever without `--timeout`.
+    patience: Option<Duration>,
 }
 
 impl Work<'_> {
@@ -77,6 +81,7 @@ impl Work<'_> {
 
     /// Waits until the nodes serve, and opens them for replicas.
     fn welcome(&mut self, nodes: &[NodeId], pace: Pace) -> Result<(), CliError> {
+        let began = Instant::now();
         loop {
             let layout = self.admin.layout()?;
             let absent: Vec<_> = nodes
@@ -90,6 +95,13 @@ impl Work<'_> {
                     return Ok(());
                 }
                 (true, false) => return self.admin.set_cordon(nodes, false),
+                (false, _) if self.patience.is_some_and(|it| began.elapsed() >= it) => {
+                    return Err(CliError::Refused {
+                        what: format!("add {}", name_nodes(&absent)),
+                        why: "--timeout has passed before it served".to_owned(),
+                        next: ". Start it with a cluster file that lists a member".into(),
+                    });
+                }
                 (false, _) => self.progress.pause(|| {
                     format!(
                         "waiting for {}: a new node joins when its cluster file lists a member",
