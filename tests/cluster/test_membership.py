@@ -3,6 +3,7 @@
 import json
 import shutil
 import subprocess
+from collections import Counter
 from contextlib import suppress
 from pathlib import Path
 
@@ -23,6 +24,7 @@ from members import (
     wait_retired,
 )
 from nodes import PATIENCE_S, Node
+from reader import Reader
 from writer import Writer
 
 from clients.deadline import wait_until
@@ -86,24 +88,39 @@ def test_released_data_becomes_the_first_of_three(cluster: Cluster, ended: str):
     assert json.loads(json.dumps(wait_until("a reading without an election", PATIENCE_S, read))) == expected
 
 
-def test_three_nodes_become_five_and_three_again_under_load(cluster: Cluster, add_node):
-    cluster.start()
-    cluster.create_topic("t")
-    with Writer(cluster, "t", rate=200) as writer:
-        fourth = add_node(4, cluster.node(3))
-        fifth = add_node(5, fourth)
-        fourth.start()
-        wait_for_quorum(fourth, cluster.running(), 3)
-        fifth.start()
-        wait_for_quorum(fifth, cluster.nodes, 5)
-        writer.wait_for_progress()
+def test_three_nodes_become_five_and_three_again_under_load(cluster: Cluster, add_node, record_property):
+    cluster.start({"offsets.topic.num.partitions": "5"})
+    cluster.create_topic("t", 5)
+    with Reader(cluster, "t") as reader:
+        with Writer(cluster, "t", rate=200) as writer:
+            reader.wait_for(1)
+            writer.take_gaps()
+            fourth = add_node(4, cluster.node(3))
+            fifth = add_node(5, fourth)
+            fourth.start()
+            wait_for_quorum(fourth, cluster.running(), 3)
+            fifth.start()
+            wait_for_quorum(fifth, cluster.nodes, 5)
+            fourth.run("cluster", "add", "4", "5")
+            held = Counter(node for it in cluster.wait_healed("t") for node in it.replicas)
+            assert held == dict.fromkeys(range(1, 6), 3)
+            writer.wait_for_progress()
 
-        remove(cluster, [cluster.node(1), cluster.node(2)])
-        rest = cluster.running()
-        wait_for_quorum(rest[0], rest, 3)
-        cluster.controller().kill9()
-        writer.wait_for_progress()
-    writer.assert_stored(Cluster(cluster.running()).read("t", len(writer.sent)))
+            remove(cluster, [cluster.node(1), cluster.node(2)])
+            rest = cluster.running()
+            wait_for_quorum(rest[0], rest, 3)
+            writer.wait_for_progress()
+            pause_s = max(writer.take_gaps())
+            # The three are a quorum of their own.
+            cluster.controller().kill9()
+            writer.wait_for_progress()
+        reader.wait_for(len(writer.sent))
+    rest = Cluster(rest)
+    rest.start()
+    rest.wait_healed("t")
+    writer.assert_stored(rest.read("t", len(writer.sent)))
+    rest.stop_and_compare("t")
+    record_property("3 to 5 to 3 nodes", f"{len(writer.sent)} records, no error, longest pause {pause_s:.2f} s")
 
 
 def test_controllers_remove_themselves_and_return_only_with_empty_directories(cluster: Cluster):

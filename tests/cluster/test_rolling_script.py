@@ -3,15 +3,14 @@
 import os
 import statistics
 import subprocess
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from threading import Event
 
 import pytest
 from clusters import Cluster
-from confluent_kafka import Consumer, KafkaError, Message
+from confluent_kafka import KafkaError, Message
 from nodes import PATIENCE_S
-from writer import UNHEARD, Writer
+from reader import Reader
+from writer import Writer
 
 from clients.deadline import wait_until
 from clients.harness import REPOSITORY, server_binary
@@ -30,19 +29,6 @@ class TimedWriter(Writer):
     def _on_delivery(self, position: int, error: KafkaError | None, message: Message) -> None:
         super()._on_delivery(position, error, message)
         self.latencies_ms.append(message.latency() * 1_000)
-
-
-def consume(cluster: Cluster, seen: set[int], done: Event) -> None:
-    config = {"bootstrap.servers": cluster.bootstrap, "group.id": "g", "auto.offset.reset": "earliest"}
-    consumer = Consumer(config | {"logger": UNHEARD, "auto.commit.interval.ms": 200})
-    try:
-        consumer.subscribe(["t"])
-        while not done.is_set():
-            for message in consumer.consume(1_000, 0.1):
-                assert message.error() is None, message.error()
-                seen.add(int(message.value()))
-    finally:
-        consumer.close()
 
 
 def roll(cluster: Cluster, folder: Path, command: str, wait_s: float = PATIENCE_S) -> tuple[int, list[int]]:
@@ -71,20 +57,14 @@ def roll(cluster: Cluster, folder: Path, command: str, wait_s: float = PATIENCE_
 def test_the_script_restarts_every_node_and_no_client_gets_an_error(cluster: Cluster, tmp_path: Path, record_property):
     cluster.start()
     cluster.create_topic("t", 6)
-    seen, done = set(), Event()
-    with ThreadPoolExecutor(1) as pool:
-        consuming = pool.submit(consume, cluster, seen, done)
-        try:
-            with TimedWriter(cluster, "t") as writer:
-                wait_until("the consumer", PATIENCE_S, lambda: seen or consuming.done())
-                writer.latencies_ms.clear()
-                for _ in range(ROUNDS):
-                    assert roll(cluster, tmp_path, 'kill "$(cat "$NODE.pid")"') == (0, [1, 2, 3])
-                writer.wait_for_progress()
-            wait_until("all records", PATIENCE_S, lambda: len(seen) == len(writer.sent) or consuming.done())
-        finally:
-            done.set()
-        consuming.result()
+    with Reader(cluster, "t") as reader:
+        with TimedWriter(cluster, "t") as writer:
+            reader.wait_for(1)
+            writer.latencies_ms.clear()
+            for _ in range(ROUNDS):
+                assert roll(cluster, tmp_path, 'kill "$(cat "$NODE.pid")"') == (0, [1, 2, 3])
+            writer.wait_for_progress()
+        reader.wait_for(len(writer.sent))
     writer.check()
 
     cuts, most = statistics.quantiles(writer.latencies_ms, n=100), max(writer.latencies_ms)
