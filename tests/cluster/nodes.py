@@ -14,6 +14,8 @@ KINDS = ("kafka", "wal", "raft")
 PATIENCE_S = 90.0
 # A preferred leader that is in sync again leads within a second, not within five minutes.
 QUICK_RETURN = {"leader.imbalance.check.interval.seconds": "1"}
+# What a creation ends with when the controller changes under it.
+LEFT_OPEN = ("REQUEST_TIMED_OUT", "NOT_CONTROLLER", "TOPIC_ALREADY_EXISTS")
 # Base offset and length, in front of each batch.
 BATCH_PREFIX = struct.Struct(">qi")
 
@@ -54,6 +56,15 @@ class Node(ChronikBroker):
         done = subprocess.run(command, input=given, capture_output=True, text=True, timeout=PATIENCE_S)
         assert done.returncode == 0, f"{command}: {done.stderr}"
         return done.stdout.splitlines()
+
+    def create_topic(self, *arguments: str) -> None:
+        """`topic create`, again where an election leaves open whether the topic was created."""
+        try:
+            self.run("topic", "create", *arguments)
+        except AssertionError as error:
+            if not any(code in str(error) for code in LEFT_OPEN):
+                raise
+            self.run("topic", "create", *arguments, "--if-not-exists")
 
     def wait_for_line(self, *parts: str) -> None:
         """Returns once one line of the log has all these parts."""

@@ -77,6 +77,7 @@ def test_flags_go_before_the_cluster_file(cluster: Cluster):
     assert "is the controller" in first.stderr() and "is the controller" not in last.stderr()
 
 
+@pytest.mark.alone
 def test_bench_for_a_time(cluster: Cluster, topic: str):
     """Side by side, as each takes its time whatever the speed."""
     loads = ("-c 2 -s 256 -d 5s", "-c 128 -s 256 -d 10s")
@@ -139,7 +140,7 @@ def test_kafka_python_creates_a_topic_by_sending(cluster: Cluster, bootstrap: st
 
 def test_kcat_creates_a_topic_by_sending(kcat: str, bootstrap: str, topic: str):
     def run(*arguments: str, lines: str = "") -> list[str]:
-        command = [kcat, "-b", bootstrap, *arguments]
+        command = [kcat, "-b", bootstrap, "-X", "broker.address.family=v4", *arguments]
         return subprocess.check_output(command, input=lines, text=True, timeout=PATIENCE_S).splitlines()
 
     run("-P", "-t", topic, "-K", "\t", lines=KEYED_LINES)

@@ -43,7 +43,7 @@ def test_each_start_order_forms_a_cluster_that_survives_a_death_at_once(cluster:
     cluster.start()
     record_property(f"start order {order}", f"all serve {time.monotonic() - began:.2f} s after the last start")
 
-    first.run("topic", "create", "t", "--replicas", "3")
+    first.create_topic("t", "--replicas", "3")
     first.kill9()
     cluster.wait_in_sync("t", [second, last])
     last.run("produce", "t", "--acks", "all", records=["record"])
@@ -84,7 +84,7 @@ def test_a_second_cluster_on_the_same_list_is_named_and_never_mixed_with_the_fir
     first, second, third = cluster.nodes
     first.extra_args = second.extra_args = ["--found"]
     first.start()
-    first.run("topic", "create", "kept", "--replicas", "1")
+    first.create_topic("kept", "--replicas", "1")
     first.stop()
     second.start()
     first.start()

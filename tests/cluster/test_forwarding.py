@@ -7,6 +7,7 @@ import pytest
 from clusters import Cluster
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import NewTopic
+from disks import stand_still
 from kafka import KafkaConsumer
 from nodes import HOST, PATIENCE_S
 from routes import CALM, add_forwarding_listener, call, partitions
@@ -112,7 +113,7 @@ def test_forwarded_records_are_stored_once_and_in_order_while_leaders_fail(clust
         cluster.wait_healed("t")
         failures = lambda: scrape(door)["chronik_forwarding_failures_total"]
         before = failures()
-        paused.process.send_signal(signal.SIGSTOP)
+        stand_still(paused)
         # All requests that the writer may have in flight can be waiting at other leaders.
         with wire.Connection(port, PATIENCE_S) as connection:
             connection.sock.sendall(raw.produce_request("at-paused", 0, raw.record_batch(b"v")))

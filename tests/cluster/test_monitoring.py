@@ -8,6 +8,7 @@ import pytest
 from clusters import Cluster
 from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import NewTopic
+from disks import stand_still
 from nodes import PATIENCE_S, Node
 from prometheus import MONITORING, Prometheus, scraping
 from writer import Writer
@@ -80,6 +81,8 @@ def test_every_query_finds_numbers_and_outages_raise_their_alerts(cluster, tmp_p
         prometheus.wait_for("min(chronik_raft_commit_index) == max(kafka_server_raftmetrics_log_end_offset) - 1")
         prometheus.wait_for(f'absent(ALERTS{{alertname=~"{OUTAGES}"}})')
 
+        # Only a partition with a new leader shows a dead follower as lagging.
+        cluster.wait_healed("orders")
         cluster.node(1).kill9()
         for alert in ("NodeDown", "UnderReplicated", "UnderMinIsr", "OfflinePartitions", "FollowerLags"):
             prometheus.wait_for(f'ALERTS{{alertname="Chronik{alert}"}}')
@@ -103,7 +106,7 @@ def test_the_leader_tells_what_a_paused_follower_lacks(cluster):
     paused, other = sorted(cluster.others(leader), key=Node.is_controller)
     lag = lambda node, unit="records": f'chronik_follower_lag_{unit}{{follower="{node.node_id}"}}'
     leader.run("produce", "orders", records=["on all three"])
-    paused.process.send_signal(signal.SIGSTOP)
+    stand_still(paused)
     leader.run("produce", "orders", "--acks", "1", records=["on two"] * 7)
     wait_for_series(
         leader, {lag(paused): 7, lag(other): 0, lag(other, "seconds"): 0, "chronik_partitions_in_flight": 1}

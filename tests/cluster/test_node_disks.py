@@ -75,7 +75,7 @@ def test_a_node_with_a_wiped_disk_fetches_everything_and_votes_again(cluster: Cl
 
 def test_a_wiped_node_that_had_the_only_copy_is_refused_until_its_disk_is_back(cluster: Cluster):
     cluster.start()
-    cluster.nodes[0].run("topic", "create", "t", "--partitions", "1", "--replicas", "1")
+    cluster.nodes[0].create_topic("t", "--partitions", "1", "--replicas", "1")
     owner = cluster.leader("t")
     owner.run("produce", "t", records=["only copy"])
     owner.stop()

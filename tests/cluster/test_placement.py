@@ -122,6 +122,7 @@ def test_the_only_copy_on_a_dead_node_is_given_up_only_on_request(cluster: Clust
     three.kill9()
     cluster.wait_for("lone", "the end of the leader", lambda it: it.leader == -1)
     assert "node 9 is not in the cluster" in refusal(one, "remove", "9")
+    assert "cannot add node 9: --timeout has passed" in refusal(one, "add", "9", "--timeout", "3s")
     said = refusal(one, "remove", "3")
     assert "lone-0" in said and "--accept-data-loss" in said and "kept" not in said
     one.run("cluster", "drain", "3", "--accept-data-loss")
@@ -139,7 +140,7 @@ def test_replicas_are_spread_over_racks(cluster: Cluster):
     cluster.start()
     one = cluster.node(1)
     create(cluster, "by-hand", [1, 2], [2, 1], [3, 1])
-    one.run("topic", "create", "placed", "--partitions", "6", "--replicas", "2")
+    one.create_topic("placed", "--partitions", "6", "--replicas", "2")
     assert all(3 in it.replicas for it in cluster.wait_healed("placed"))
     planned = dry_run(one, "balance")
     assert planned and all(3 in move["target"] for move in planned)
@@ -153,9 +154,11 @@ def test_a_cluster_serves_without_its_third_node_and_grows_when_that_comes(clust
     properties = {"offsets.topic.num.partitions": "3", "formation.timeout.ms": "500"}
     two_nodes.start(properties)
     client = admin(two_nodes.bootstrap)
-    client.describe_consumer_groups(["g"], request_timeout=PATIENCE_S)["g"].result()
+    # The question creates the topic of offsets, whatever its answer.
+    client.describe_consumer_groups(["g"], request_timeout=PATIENCE_S)["g"].exception()
+    two_nodes.wait_healed(OFFSETS)
     cluster.node(1).run("produce", "automatic", "first")
-    cluster.node(1).run("topic", "create", "t", "--partitions", "3")
+    cluster.node(1).create_topic("t", "--partitions", "3")
     assert [len(it.replicas) for it in two_nodes.wait_healed("t")] == [2, 2, 2]
     with Writer(cluster, "t", rate=300) as writer:
         cluster.start(properties)
@@ -195,7 +198,7 @@ def test_a_node_that_is_removed_while_it_is_paused_ends_without_a_panic(cluster:
 def test_nodes_that_are_lost_while_a_topic_grows_to_them_are_removed_at_no_cost(cluster: Cluster):
     one = cluster.node(1)
     start_standalone(one)
-    one.run("topic", "create", "t", "--config", "leader.replication.throttled.replicas=*")
+    one.create_topic("t", "--config", "leader.replication.throttled.replicas=*")
     one.run("config", "set", "--broker", "1", "leader.replication.throttled.rate=1")
     written = fill(one, "t")
     one.restart()

@@ -48,7 +48,7 @@ def test_nothing_is_safe_after_a_death_and_nothing_is_ready_without_a_majority(c
     paused.process.send_signal(signal.SIGCONT)
     killed.start()
     ask(cluster.bootstrap, "--healed", WAIT)
-    asked.run("topic", "create", "single", "--partitions", "3", "--replicas", "1")
+    asked.create_topic("single", "--partitions", "3", "--replicas", "1")
     owner = cluster.leader("single").node_id
     assert "single-0" in ask(cluster.bootstrap, "--safe-to-stop", owner, WAIT, expect=NO)
     ask(cluster.bootstrap, "--safe-to-stop", owner, "--accept-downtime", WAIT)
@@ -90,7 +90,7 @@ def test_all_nodes_tell_the_same_elections_after_a_restart_from_snapshots(cluste
 
 def test_a_drain_shows_its_progress_and_what_blocks_it(cluster: Cluster):
     cluster.start()
-    cluster.nodes[0].run("topic", "create", "t", "--partitions", "1", "--replicas", "2")
+    cluster.nodes[0].create_topic("t", "--partitions", "1", "--replicas", "2")
     (partition,) = cluster.wait_healed("t")
     asked, drained = map(cluster.node, partition.replicas)
     (target,) = (node for node in cluster.nodes if node.node_id not in partition.replicas)

@@ -27,7 +27,7 @@ READ_ALL = ("consume", "t", "--from-beginning", "-n", str(len(RECORDS)), "--form
 
 def test_every_node_serves_what_one_has_taken_also_after_a_restart_of_all(cluster: Cluster):
     cluster.start()
-    cluster.nodes[0].run("topic", "create", "t", "--partitions", "3", "--replicas", "3")
+    cluster.nodes[0].create_topic("t", "--partitions", "3", "--replicas", "3")
     cluster.nodes[1].run("produce", "t", "--acks", "all", records=RECORDS)
     assert sorted(cluster.nodes[2].run(*READ_ALL)) == sorted(RECORDS)
 
@@ -135,7 +135,7 @@ def test_metrics_follow_a_failover(cluster: Cluster):
     cluster.start()
     cluster.create_topic("t")
     cluster.create_topic("strict", 1, {"min.insync.replicas": "3"})
-    cluster.nodes[0].run("topic", "create", "single", "--partitions", "3", "--replicas", "1")
+    cluster.nodes[0].create_topic("single", "--partitions", "3", "--replicas", "1")
     with Writer(cluster, "t"):
         pass
     healthy = {"activecontrollercount": 1, "leadercount": 7, "insyncreplicascount": 15, "activebrokercount": 3 * 3}

@@ -36,6 +36,7 @@ def wait_for_state(manager: socket.socket, state: bytes) -> None:
 
 
 @pytest.mark.root
+@pytest.mark.alone
 def test_records_and_settings_outlive_an_upgrade_and_records_a_purge(new_root, kcat):
     root = new_root("debian")
     require_tool("systemd-analyze")

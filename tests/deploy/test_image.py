@@ -15,7 +15,7 @@ from scratch_root import PATIENCE_S, ScratchRoot, connect
 from clients.deadline import wait_until
 from clients.harness import REPOSITORY, server_binary
 
-pytestmark = [pytest.mark.chronik_only, pytest.mark.root, pytest.mark.usefixtures("kcat")]
+pytestmark = [pytest.mark.chronik_only, pytest.mark.root, pytest.mark.alone, pytest.mark.usefixtures("kcat")]
 
 IMAGE = REPOSITORY / "deploy/image"
 LAST_STAGE = (IMAGE / "Dockerfile").read_text().replace("\\\n", "").rpartition("\nFROM ")[2]
