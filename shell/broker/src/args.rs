@@ -10,7 +10,7 @@ use chronik_cli::{ClientCommand, GlobalArgs};
 use clap::error::ErrorKind;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::config::{Advertise, NotBuilt};
+use crate::config::Advertise;
 use crate::dev::DevFlags;
 
 /// A Kafka-compatible event log that acknowledges only what is on disk.
@@ -65,7 +65,7 @@ pub(crate) struct ServerFlags {
     /// Port for metrics and health over HTTP, 0 for any free one [default: 9990].
     #[arg(long, value_name = "PORT")]
     pub(crate) metrics_port: Option<u16>,
-    /// Port for full-text search.
+    /// Port for search over HTTP, with Elasticsearch's requests; 0 for any free one [default: none].
     #[arg(long, value_name = "PORT")]
     pub(crate) search_port: Option<u16>,
     /// Where everything is stored [default: ./chronik-data].
@@ -98,19 +98,6 @@ impl ServerFlags {
             advertise: self.advertise.or(earlier.advertise),
             log_level: self.log_level.or(earlier.log_level),
             found: self.found || earlier.found,
-        }
-    }
-
-    /// Refuses flags that ask for something this version can not do.
-    ///
-    /// # Errors
-    /// `--search-port` was given: the server would look as if it could search.
-    pub(crate) fn check_built(&self) -> Result<(), NotBuilt> {
-        match self.search_port {
-            Some(port) => Err(NotBuilt::new(format!(
-                "full-text search is not built yet: start without --search-port {port}"
-            ))),
-            None => Ok(()),
         }
     }
 }
@@ -264,8 +251,7 @@ mod tests {
             (wanted.kafka_port, wanted.metrics_port),
             (Some(9092), Some(9990))
         );
-        assert!(wanted.check_built().is_err());
-        assert!(flags("standalone").check_built().is_ok());
+        assert_eq!(wanted.search_port, Some(6080));
         let started = flags("start --config node1.toml --log-level debug --data-dir d --node-id 1");
         assert_eq!(started.config.as_deref(), Some(Path::new("node1.toml")));
         assert!(matches!(parsed("version"), Ok(Invocation::Version)));

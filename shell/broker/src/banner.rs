@@ -28,6 +28,8 @@ pub(crate) struct Banner<'a> {
     pub(crate) listeners: &'a [Listener],
     /// Address that metrics and health are served on.
     pub(crate) http: Option<SocketAddr>,
+    /// Address that search is served on.
+    pub(crate) search: Option<SocketAddr>,
     /// Time since the process was started.
     pub(crate) ready_after: Duration,
 }
@@ -47,6 +49,7 @@ impl Banner<'_> {
                 data_dir = %self.data_dir.display(),
                 listeners = %Joined(self.listeners),
                 http = self.http.map(tracing::field::display),
+                search = self.search.map(tracing::field::display),
                 ready_ms = u64::try_from(self.ready_after.as_millis()).unwrap_or(u64::MAX),
                 "ready"
             );
@@ -101,6 +104,13 @@ impl fmt::Display for Banner<'_> {
         if let Some(http) = self.http {
             let host = Reachable(http);
             writeln!(f, "  http    http://{host}   /metrics  /readyz")?;
+        }
+        if let Some(search) = self.search {
+            writeln!(
+                f,
+                "  search  http://{}   /TOPIC/_search?q=WORDS",
+                Reachable(search)
+            )?;
         }
         write!(f, "  ready in {} ms.", self.ready_after.as_millis())?;
         let Some(first) = self.listeners.first() else {
@@ -279,6 +289,7 @@ mod tests {
             }),
             listeners,
             http: http.parse().ok(),
+            search: None,
             ready_after: Duration::from_micros(41_900),
         }
     }

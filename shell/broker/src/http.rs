@@ -1,38 +1,27 @@
-//! Metrics and health over HTTP, on one thread that sleeps unless somebody asks. A second one writes the page of metrics.
+//! The routes of metrics and health. A thread of its own writes the page of metrics.
 //!
-//! No handler reads a body, so none is ever buffered. Connections are few and must get answers:
-//! whoever sends a request too slowly, or reads its answer too slowly, is dropped.
+//! No handler reads a body, so none is ever buffered.
+
+mod server;
 
 use std::fmt;
 use std::io;
-use std::net::{SocketAddr, TcpListener as StdListener};
-use std::pin::Pin;
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::task::{Context, Poll};
-use std::thread;
-use std::time::Duration;
 
 use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use axum::serve::Listener;
 use chronik_status::{ClusterStatus, Question, Want};
 use serde_json::{Value, json};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::runtime;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
-use tokio::task::{JoinSet, spawn_blocking};
-use tokio::time::{Instant, Sleep};
+use tokio::sync::oneshot;
+use tokio::task::spawn_blocking;
 
 use crate::config::HostPort;
-use crate::listen::listen;
 use crate::metrics::{Form, Metrics, is_locked_up};
-
-/// Connections that may wait to be accepted.
-const BACKLOG: i32 = 128;
+pub(crate) use server::{Threads, start};
 
 /// The server, as the routes ask it. Neither call may block.
 pub(crate) trait Health: Send + Sync {
@@ -53,41 +42,11 @@ pub(crate) fn serve(
     metrics: Metrics,
     health: Arc<dyn Health>,
 ) -> io::Result<SocketAddr> {
-    let sockets = listen(address, Some(BACKLOG), false)?;
-    let bound = sockets.first().map(StdListener::local_addr);
-    let bound = bound.unwrap_or_else(|| Err(io::ErrorKind::AddrNotAvailable.into()))?;
-    let runtime = runtime::Builder::new_current_thread()
-        .enable_all()
-        .thread_name("scrape")
-        .max_blocking_threads(1)
-        .thread_keep_alive(Duration::MAX)
-        .build()?;
-    let app = router(Shared { metrics, health });
-    let run = move || {
-        let served = runtime.block_on(serve_all(sockets, app));
-        if let Err(error) = served {
-            tracing::error!(%error, "metrics and health are no longer served");
-        }
+    let threads = Threads {
+        name: "http",
+        workers: ("scrape", 1),
     };
-    thread::Builder::new().name("http".to_owned()).spawn(run)?;
-    Ok(bound)
-}
-
-/// Serves on all sockets, which share the places for connections.
-async fn serve_all(sockets: Vec<StdListener>, app: Router) -> io::Result<()> {
-    let free = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    let mut served = JoinSet::new();
-    for socket in sockets {
-        let listener = Bounded {
-            listener: TcpListener::from_std(socket)?,
-            free: Arc::clone(&free),
-        };
-        served.spawn(axum::serve(listener, app.clone()).into_future());
-    }
-    while let Some(ended) = served.join_next().await {
-        ended??;
-    }
-    Ok(())
+    start(address, router(Shared { metrics, health }), threads)
 }
 
 #[derive(Clone)]
@@ -219,99 +178,6 @@ fn verdict(reasons: &[String], detail: Option<Value>) -> Response {
     )
         .into_response()
 }
-
-/// Accepts no more than [`MAX_CONNECTIONS`] at a time; others wait in the backlog.
-#[derive(Debug)]
-struct Bounded {
-    listener: TcpListener,
-    free: Arc<Semaphore>,
-}
-
-impl Listener for Bounded {
-    type Io = Connection;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> (Self::Io, Self::Addr) {
-        // The semaphore is never closed; without a permit the connection would only go uncounted.
-        let permit = Arc::clone(&self.free).acquire_owned().await.ok();
-        let (stream, address) = Listener::accept(&mut self.listener).await;
-        let deadline = Box::pin(tokio::time::sleep(ANSWER_TIMEOUT));
-        (
-            Connection {
-                stream,
-                deadline,
-                _permit: permit,
-            },
-            address,
-        )
-    }
-
-    fn local_addr(&self) -> io::Result<Self::Addr> {
-        self.listener.local_addr()
-    }
-}
-
-/// A connection that ends when no byte of an answer could be written for [`ANSWER_TIMEOUT`]. Bytes
-/// read do not count: a request that trickles in has to end as well.
-#[derive(Debug)]
-struct Connection {
-    stream: TcpStream,
-    deadline: Pin<Box<Sleep>>,
-    _permit: Option<OwnedSemaphorePermit>,
-}
-
-impl Connection {
-    fn in_time<T>(
-        &mut self,
-        context: &mut Context<'_>,
-        polled: Poll<io::Result<T>>,
-    ) -> Poll<io::Result<T>> {
-        if polled.is_pending() && self.deadline.as_mut().poll(context).is_ready() {
-            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
-        }
-        polled
-    }
-}
-
-impl AsyncRead for Connection {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let polled = Pin::new(&mut self.stream).poll_read(context, buffer);
-        self.in_time(context, polled)
-    }
-}
-
-impl AsyncWrite for Connection {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        let polled = Pin::new(&mut self.stream).poll_write(context, bytes);
-        if polled.is_ready() {
-            self.deadline
-                .as_mut()
-                .reset(Instant::now() + ANSWER_TIMEOUT);
-        }
-        self.in_time(context, polled)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
-    }
-}
-
-/// Scrapers, probes and a few people.
-const MAX_CONNECTIONS: usize = 64;
-/// Longer than the usual interval of scrapers, so that they can keep their connection.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(90);
 
 #[cfg(test)]
 #[path = "http_tests.rs"]

@@ -18,6 +18,7 @@ mod listen;
 mod logging;
 mod memory;
 mod metrics;
+mod search;
 mod server;
 mod signals;
 mod status;

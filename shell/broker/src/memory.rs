@@ -144,6 +144,7 @@ impl Memory {
         self.requests()
             + self.held(Kind::SetAside)
             + self.held(Kind::Forwarded)
+            + self.held(Kind::Searches)
             + self.open()
             + self.held(Kind::Journal)
             + self.held(Kind::Batches).max(self.resident())
@@ -214,7 +215,7 @@ impl Memory {
     /// Bytes that one shard may keep in its tail.
     pub(crate) fn tail_bytes(&self) -> usize {
         let appended = self.open() + self.held(Kind::Journal);
-        let others = self.requests() + appended + self.replying();
+        let others = self.requests() + appended + self.replying() + self.held(Kind::Searches);
         let all = (self.data / 8 * 7)
             .saturating_sub(others)
             .min(self.data / 4);

@@ -126,6 +126,7 @@ struct Running {
     process: Process,
     identity: Arc<Identity>,
     metrics: std::net::SocketAddr,
+    search: Option<std::net::SocketAddr>,
     /// Held until the end: one instance per directory.
     _lock: crate::disk::lock::DirectoryLock,
 }
@@ -139,6 +140,7 @@ impl Running {
             disk: Disk::of(&config.data_dir).ok(),
             listeners: &config.listeners,
             http: Some(self.metrics),
+            search: self.search,
             ready_after: started.elapsed(),
         };
         banner.announce(to_people);

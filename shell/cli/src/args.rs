@@ -8,6 +8,7 @@ use chronik_model::{NodeId, Offset, PartitionIndex, TopicName};
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::cluster::ClusterCommand;
+use crate::search::SearchArgs;
 use crate::time::{parse_datetime, parse_iso_duration};
 
 /// Options of every client command.
@@ -35,7 +36,7 @@ pub struct GlobalArgs {
     )]
     pub output: OutputFormat,
     /// How long to wait for the cluster (500ms, 10s, 2m) [default: 10s]; when given, `consume` also
-    /// ends after this long without a record.
+    /// ends after this long without a record, and `search` after this long.
     #[arg(long, global = true, value_parser = parse_duration, value_name = "DURATION")]
     pub timeout: Option<Duration>,
 }
@@ -71,6 +72,8 @@ pub enum ClientCommand {
     Produce(ProduceArgs),
     /// Read records and print them.
     Consume(ConsumeArgs),
+    /// Find records by words, fields, keys and times, newest first.
+    Search(SearchArgs),
     /// List, describe, move and delete consumer groups.
     #[command(subcommand)]
     Group(GroupCommand),

@@ -322,26 +322,9 @@ impl Consumer<'_> {
     }
 
     fn fetch_request(&self, indexes: &[PartitionIndex], wait: Duration) -> FetchRequest {
-        let mut topic = FetchTopic::default();
-        topic.topic = wire_name(&self.args.topic);
-        for index in indexes {
-            let Some(position) = self.positions.get(index) else {
-                continue;
-            };
-            let mut partition = FetchPartition::default();
-            partition.partition = index.0;
-            partition.fetch_offset = position.next.0;
-            partition.partition_max_bytes = PARTITION_MAX_BYTES;
-            topic.partitions.push(partition);
-        }
-        let mut request = FetchRequest::default();
-        request.replica_id = BrokerId(-1);
-        request.max_wait_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
-        request.min_bytes = 1;
-        request.max_bytes = FETCH_MAX_BYTES;
-        request.session_epoch = NO_SESSION;
-        request.topics = vec![topic];
-        request
+        let from = |index: &PartitionIndex| Some((*index, self.positions.get(index)?.next));
+        let from = indexes.iter().filter_map(from);
+        fetch_request(&self.args.topic, from, PARTITION_MAX_BYTES, wait)
     }
 
     /// Prints what a partition sent and moves its position; whether there were records.
@@ -460,6 +443,32 @@ impl Consumer<'_> {
     fn is_interrupted(&self) -> bool {
         self.is_done() || self.member.as_ref().is_some_and(Member::has_to_rejoin)
     }
+}
+
+/// A Fetch of these partitions from these offsets, without a session.
+pub(crate) fn fetch_request(
+    name: &TopicName,
+    from: impl IntoIterator<Item = (PartitionIndex, Offset)>,
+    partition_max_bytes: i32,
+    wait: Duration,
+) -> FetchRequest {
+    let mut topic = FetchTopic::default();
+    topic.topic = wire_name(name);
+    for (index, offset) in from {
+        let mut partition = FetchPartition::default();
+        partition.partition = index.0;
+        partition.fetch_offset = offset.0;
+        partition.partition_max_bytes = partition_max_bytes;
+        topic.partitions.push(partition);
+    }
+    let mut request = FetchRequest::default();
+    request.replica_id = BrokerId(-1);
+    request.max_wait_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
+    request.min_bytes = 1;
+    request.max_bytes = FETCH_MAX_BYTES;
+    request.session_epoch = NO_SESSION;
+    request.topics = vec![topic];
+    request
 }
 
 /// Makes errors about bytes that are no batches.

@@ -1,7 +1,7 @@
-//! Client commands of `chronik-server`: topics, configuration, producing and consuming, against any
+//! Client commands of `chronik-server`: topics, configuration, producing, consuming and searching, against any
 //! Kafka-compatible cluster. Blocking sockets with deadlines; no state outlives a command.
 //!
-//! The [`Client`] under the commands also serves `chronik-bench`, before and after its measurements.
+//! The [`Client`] under the commands also serves `chronik-bench`, before and after its measurements, and the search port.
 
 mod api;
 mod args;
@@ -21,6 +21,7 @@ mod produce;
 mod record_format;
 mod retry;
 mod run;
+mod search;
 mod time;
 mod topic;
 
@@ -38,3 +39,4 @@ pub use error::{CliError, is_transient, is_unknown_topic};
 pub use offsets::{EARLIEST, LATEST, list_offset};
 pub use retry::Retry;
 pub use run::{commands, run};
+pub use search::{ClusterLogs, Route, SearchArgs};

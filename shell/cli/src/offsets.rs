@@ -23,16 +23,7 @@ pub fn list_offset(
     index: PartitionIndex,
     timestamp: i64,
 ) -> Result<Offset, CliError> {
-    let mut partition = ListOffsetsPartition::default();
-    partition.partition_index = index.0;
-    partition.timestamp = timestamp;
-    let mut wanted = ListOffsetsTopic::default();
-    wanted.name = wire_name(topic);
-    wanted.partitions = vec![partition];
-    let mut request = ListOffsetsRequest::default();
-    request.replica_id = BrokerId(-1);
-    request.topics = vec![wanted];
-
+    let request = list_offsets_request(topic, &[index], timestamp);
     let mut retry = Retry::within(client.timeout());
     loop {
         let leader = client.leader(topic, index)?;
@@ -66,4 +57,24 @@ pub fn list_offset(
         }
         client.forget_topic(topic);
     }
+}
+
+/// Asks for the same time in these partitions.
+pub(crate) fn list_offsets_request(
+    topic: &TopicName,
+    indexes: &[PartitionIndex],
+    timestamp: i64,
+) -> ListOffsetsRequest {
+    let mut wanted = ListOffsetsTopic::default();
+    wanted.name = wire_name(topic);
+    for index in indexes {
+        let mut partition = ListOffsetsPartition::default();
+        partition.partition_index = index.0;
+        partition.timestamp = timestamp;
+        wanted.partitions.push(partition);
+    }
+    let mut request = ListOffsetsRequest::default();
+    request.replica_id = BrokerId(-1);
+    request.topics = vec![wanted];
+    request
 }

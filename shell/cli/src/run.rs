@@ -8,7 +8,7 @@ use clap::{Command, Subcommand};
 use crate::args::{ClientCommand, GlobalArgs};
 use crate::client::Client;
 use crate::error::CliError;
-use crate::{cluster, config, consume, doctor, group, produce, topic};
+use crate::{cluster, config, consume, doctor, group, produce, search, topic};
 
 /// The client commands as clap subcommands, for completions and manual pages.
 #[must_use]
@@ -63,6 +63,7 @@ fn execute(
         ClientCommand::Produce(args) => {
             produce::run(args, &mut client, io::stdin().lock(), globals.output, out)
         }
+        ClientCommand::Search(args) => search::run(args, &mut client, globals, out),
         ClientCommand::Consume(args) => consume::run(args, &mut client, globals, out),
     }
 }

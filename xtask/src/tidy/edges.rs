@@ -15,6 +15,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("controller", &["model"]),
     ("coordinator", &["model"]),
     ("status", &["model"]),
+    ("search", &["model"]),
     (
         "node",
         &[
@@ -30,9 +31,17 @@ const EDGES: &[(&str, &[&str])] = &[
     // No `protocol`: the broker reads frames through `node`, and wire structs stop at its door.
     (
         "broker",
-        &["model", "storage", "controller", "status", "node", "cli"],
+        &[
+            "model",
+            "storage",
+            "controller",
+            "status",
+            "search",
+            "node",
+            "cli",
+        ],
     ),
-    ("cli", &["model", "protocol", "status"]),
+    ("cli", &["model", "protocol", "status", "search"]),
     ("bench", &["cli", "protocol", "model"]),
     ("reference", &["model", "protocol"]),
     ("sim-disk", &["model", "storage"]),
@@ -217,9 +226,9 @@ mod tests {
         check(
             &format!(
                 "```edges\n{}```\n",
-                lines.replace("cli -> model, protocol, status\n", "")
+                lines.replace("cli -> model, protocol, status, search\n", "")
             ),
-            3,
+            4,
         );
         // Drawn as an import of the crate itself, an import of its tests is a lie.
         check(

@@ -7,6 +7,7 @@ use super::workspace::{Kind, Package, Workspace};
 
 /// External crates that `core/` may link: they compute and do no IO.
 const PURE_CRATES: &[&str] = &[
+    "base64",
     "bytes",
     "crc32c",
     "flate2",

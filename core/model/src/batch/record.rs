@@ -28,6 +28,55 @@ pub struct RecordView<'a> {
     pub headers: Headers<'a>,
 }
 
+/// A record that outlives its batch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OwnedRecord {
+    offset: Offset,
+    timestamp: i64,
+    key: Option<Box<[u8]>>,
+    value: Option<Box<[u8]>>,
+    header_count: i32,
+    /// As they are encoded.
+    headers: Box<[u8]>,
+}
+
+impl OwnedRecord {
+    /// The record as it was read.
+    #[must_use]
+    pub fn view(&self) -> RecordView<'_> {
+        RecordView {
+            offset: self.offset,
+            timestamp: self.timestamp,
+            key: self.key.as_deref(),
+            value: self.value.as_deref(),
+            headers: Headers {
+                count: self.header_count,
+                rest: &self.headers,
+            },
+        }
+    }
+
+    /// The memory that it takes.
+    #[must_use]
+    pub fn size_bytes(&self) -> usize {
+        let parts = self.key.iter().chain(&self.value).chain([&self.headers]);
+        size_of::<Self>() + parts.map(|it| it.len()).sum::<usize>()
+    }
+}
+
+impl From<&RecordView<'_>> for OwnedRecord {
+    fn from(record: &RecordView<'_>) -> Self {
+        Self {
+            offset: record.offset,
+            timestamp: record.timestamp,
+            key: record.key.map(Box::from),
+            value: record.value.map(Box::from),
+            header_count: record.headers.count,
+            headers: record.headers.rest.into(),
+        }
+    }
+}
+
 /// One header of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header<'a> {

@@ -120,6 +120,7 @@ fn translate(
         parsed.min_insync_replicas.map(|count| count.to_string()),
     );
     set("metrics.listener", parsed.bind.metrics.clone());
+    set("search.listener", parsed.bind.search.clone());
     set("listeners", parsed.bind.kafka.as_deref().map(plaintext));
     let listed = match &cluster {
         Some(cluster) => cluster.kafka.as_deref(),
@@ -178,11 +179,6 @@ fn check_addresses(file: &str, parsed: &Parsed, failure: &mut ConfigFailure) {
                 failure.add(format!("{file}: {table}.{name}: {reason}"));
             }
         }
-    }
-    if parsed.bind.search.is_some() {
-        failure.add_not_built(format!(
-            "{file}: full-text search is not built yet: remove bind.search"
-        ));
     }
 }
 
@@ -413,11 +409,7 @@ mod tests {
             assert!(message.contains(part), "{message}");
             assert_eq!(failure.exit_status(), status, "{message}");
         };
-        check(
-            "[bind]\nsearch = \"0.0.0.0:6080\"",
-            2,
-            "search is not built yet",
-        );
+        check("[bind]\nsearch = \"6080\"", 78, "bind.search");
         check(&format!("node_id = 2\n{PEER}"), 78, "node_id is 2");
         check("nod_id = 1", 78, "did you mean node_id?");
         check("[bind]\nkafak = \"a:1\"", 78, "did you mean bind.kafka?");

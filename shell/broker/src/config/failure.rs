@@ -8,25 +8,6 @@ pub(crate) const EXIT_USAGE: u8 = 2;
 /// Status of a process whose configuration is wrong (`EX_CONFIG` of sysexits).
 pub(crate) const EXIT_CONFIG: u8 = 78;
 
-/// A capability that was asked for and does not exist in this version.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct NotBuilt(String);
-
-impl NotBuilt {
-    /// `message` says what is missing and what to do instead, in one line.
-    pub(crate) const fn new(message: String) -> Self {
-        Self(message)
-    }
-}
-
-impl fmt::Display for NotBuilt {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl Error for NotBuilt {}
-
 /// Everything that is wrong with a configuration, one line each, so that it can be mended at once.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ConfigFailure {
@@ -78,15 +59,6 @@ impl ConfigFailure {
             EXIT_USAGE
         } else {
             EXIT_CONFIG
-        }
-    }
-}
-
-impl From<NotBuilt> for ConfigFailure {
-    fn from(missing: NotBuilt) -> Self {
-        Self {
-            invalid: Vec::new(),
-            not_built: vec![missing.0],
         }
     }
 }

@@ -26,7 +26,7 @@ use chronik_node::Roles;
 
 pub(crate) use address::{Advertise, HostPort};
 pub(crate) use cluster::ClusterConfig;
-pub(crate) use failure::{ConfigFailure, NotBuilt};
+pub(crate) use failure::ConfigFailure;
 pub(crate) use listeners::Listener;
 
 use crate::args::ServerFlags;
@@ -54,6 +54,8 @@ pub(crate) struct ServerConfig {
     pub(crate) cluster: Option<ClusterConfig>,
     /// Where metrics and health are served over HTTP.
     pub(crate) metrics: HostPort,
+    /// Where search is served over HTTP, if at all.
+    pub(crate) search: Option<HostPort>,
     /// Values of the broker's keys, for [`Layers::of_static`] and DescribeConfigs.
     pub(crate) static_broker: BTreeMap<String, String>,
     /// Memory budget of the process, `chronik.memory.bytes`.
@@ -154,13 +156,7 @@ fn load_from(
     variables: &[(String, String)],
     read_file: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
 ) -> Result<ServerConfig, ConfigFailure> {
-    flags.check_built()?;
     let mut environment = environment::read(variables, read_file)?;
-    let with_search = environment.search_port.map(|port| ServerFlags {
-        search_port: Some(port),
-        ..ServerFlags::default()
-    });
-    with_search.map_or(Ok(()), |flags| flags.check_built())?;
     let mut settings = Settings::default();
     let mut notes = Vec::new();
     let mut cluster = None;
@@ -256,6 +252,11 @@ fn take_roles(config: &mut ServerConfig, founds: bool) -> Result<(), ConfigFailu
         Some(cluster) => {
             cluster.founds = founds;
             if cluster.roles == Roles::Controller {
+                if config.search.is_some() {
+                    return Err(ConfigFailure::invalid(
+                        "a node that is only a controller does not search: open the search port on a broker",
+                    ));
+                }
                 config.listeners.clear();
                 cluster.broker_listener = None;
             }
@@ -365,10 +366,12 @@ fn resolve(
     notes.extend(without_effect(settings));
     let mut warnings = environment.warnings;
     warnings.extend(of_others(settings));
+    let search_port = flags.search_port.or(environment.search_port);
     Ok(ServerConfig {
         node_id,
         cluster_id: settings.text("cluster.id").map(str::to_owned),
         data_dir,
+        search: search(settings, search_port, &listeners),
         listeners,
         cluster: None,
         metrics: metrics(
@@ -443,6 +446,21 @@ fn metrics(settings: &Settings, port: Option<u16>, default: HostPort) -> HostPor
         address.port = port;
     }
     address
+}
+
+/// With only a port, search is open to those who reach the first listener: both give out the same records.
+fn search(settings: &Settings, port: Option<u16>, listeners: &[Listener]) -> Option<HostPort> {
+    let named: Option<HostPort> = parsed(settings, "search.listener");
+    let Some(port) = port else {
+        return named;
+    };
+    let address = named
+        .as_ref()
+        .or_else(|| listeners.first().map(|it| &it.bind));
+    Some(HostPort::new(
+        address.map_or(LOCALHOST, |it| &it.host),
+        port,
+    ))
 }
 
 /// A value that [`Settings::check`] has let through.

@@ -298,6 +298,10 @@ const LOCAL_KEYS: &[LocalKey] = &[
         check: check_boolean,
     },
     LocalKey {
+        name: "search.listener",
+        check: |value| parsed::<super::HostPort>(value),
+    },
+    LocalKey {
         name: "shutdown.timeout.ms",
         check: |value| parsed::<u32>(value),
     },

@@ -387,12 +387,27 @@ fn mistakes_are_refused_together() {
             .to_string()
             .contains("/none")
     );
-    let search = loaded(
-        None,
-        &[("CHRONIK_SEARCH_PORT", "1")],
-        ServerFlags::default(),
-    );
-    assert_eq!(search.expect_err("no search").exit_status(), 2);
+}
+
+#[test]
+fn search_is_off_until_it_has_a_port_and_no_more_open_than_the_first_listener() {
+    let check = |file, variables: &[(&str, &str)], search_port, expected: Option<&str>| {
+        let flags = ServerFlags {
+            search_port,
+            ..ServerFlags::default()
+        };
+        let search = loaded(file, variables, flags).expect("valid").search;
+        assert_eq!(search.map(|it| it.to_string()).as_deref(), expected);
+    };
+    let port = [("CHRONIK_SEARCH_PORT", "1")];
+    let listeners = ("KAFKA_LISTENERS", "PLAINTEXT://127.0.0.2:9092");
+    let named = ("KAFKA_SEARCH_LISTENER", "127.0.0.3:3");
+    check(None, &[], None, None);
+    check(None, &port, None, Some("localhost:1"));
+    check(None, &port, Some(2), Some("localhost:2"));
+    check(None, &[listeners], Some(2), Some("127.0.0.2:2"));
+    check(None, &[listeners, named], None, Some("127.0.0.3:3"));
+    check(None, &[listeners, named], Some(2), Some("127.0.0.3:2"));
 }
 
 #[test]

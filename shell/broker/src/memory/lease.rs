@@ -28,10 +28,12 @@ pub(crate) enum Kind {
     Replies,
     /// Requests that wait in tunnels.
     Forwarded,
+    /// What running queries of the search port may hold.
+    Searches,
 }
 
 impl Kind {
-    pub(crate) const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::Requests,
         Self::LargeRequests,
         Self::SetAside,
@@ -40,6 +42,7 @@ impl Kind {
         Self::ColdReads,
         Self::Replies,
         Self::Forwarded,
+        Self::Searches,
     ];
 
     /// The label of metrics.
@@ -53,6 +56,7 @@ impl Kind {
             Self::ColdReads => "cold_reads",
             Self::Replies => "replies",
             Self::Forwarded => "forwarded",
+            Self::Searches => "searches",
         }
     }
 

@@ -283,6 +283,11 @@ impl JournalCounters {
         self.commit_duration.observe(nanos(took));
     }
 
+    /// Bytes of all commits so far.
+    pub(crate) fn committed_bytes(&self) -> u64 {
+        self.commit_bytes.sum()
+    }
+
     /// A commit could not be written.
     pub(crate) fn failed(&self) {
         self.failures.add(1);

@@ -55,6 +55,11 @@ impl Histogram {
         self.sum.add(value);
     }
 
+    /// The sum of those values.
+    pub(crate) fn sum(&self) -> u64 {
+        self.sum.get()
+    }
+
     /// The values counted so far.
     pub(crate) fn snapshot(&self) -> HistogramSnapshot {
         HistogramSnapshot {

@@ -27,7 +27,7 @@ use crate::hub::{Hub, HubEvent, LoopHandle};
 use crate::journal::{Journal, JournalHandle};
 use crate::memory::Memory;
 use crate::metrics::{JournalCounters, LoopCounters, Metrics, Sources};
-use crate::{http, logging};
+use crate::{http, logging, search};
 
 /// Requests of one connection that may wait for their replies.
 const MAX_PIPELINED: usize = 256;
@@ -81,7 +81,7 @@ impl Startup<'_> {
         health::start(&hub, config, &meta, &journal_counters, seed(incarnation))?;
         // Whoever finds the broker finds its metrics too, and a node that waits for its cluster says so.
         let loops = counters.clone();
-        let metrics = serve_metrics(&hub, config, &meta, loops, journal_counters)?;
+        let metrics = serve_metrics(&hub, config, &meta, loops, Arc::clone(&journal_counters))?;
         if config.cluster.is_some() {
             let quorum = (started.quorum, started.messages);
             cluster::start(&hub, config, quorum, started.peers, self.sockets.quorum)?;
@@ -99,6 +99,7 @@ impl Startup<'_> {
             self.sockets.listeners.iter().map(|(_, socket)| socket),
         )?;
         let identity = Arc::new(joined(identity, &hub, config)?);
+        let search = serve_search(&hub, config, &identity, journal_counters)?;
         let doors = Doors {
             listeners: self.sockets.listeners,
             broker_listener: config.broker_listener(),
@@ -113,6 +114,7 @@ impl Startup<'_> {
             process,
             identity,
             metrics,
+            search,
             _lock: lock,
         }))
     }
@@ -330,4 +332,22 @@ fn serve_metrics(
             ),
         )
     })
+}
+
+fn serve_search(
+    hub: &Hub,
+    config: &ServerConfig,
+    identity: &Identity,
+    journal: Arc<JournalCounters>,
+) -> Result<Option<std::net::SocketAddr>, Failure> {
+    let serve = |address| {
+        let queries = search::Queries::new(config, hub.clock, Arc::clone(&hub.memory), journal);
+        search::serve(address, identity, queries).map_err(|error| {
+            let message = format!(
+                "E0108 cannot serve search on {address}: {error}. Stop what listens there, or choose another port with --search-port."
+            );
+            Failure::new(Failure::PORT_IN_USE, message)
+        })
+    };
+    config.search.as_ref().map(serve).transpose()
 }

@@ -1,0 +1,29 @@
+//! Finds records in topics, and says for which offsets the answer is complete.
+//!
+//! A [`Query`] comes from a query string ([`Syntax`]) or from a request in Elasticsearch's form ([`elastic`]). A [`Walk`]
+//! reads the partitions that [`Logs`] hands it, and yields the records that match. Its [`Cursor`] holds all that is needed
+//! to go on, so no server keeps any state.
+
+#![cfg_attr(not(test), warn(clippy::indexing_slicing))]
+
+mod clause;
+mod cursor;
+pub mod elastic;
+mod json;
+mod logs;
+mod matcher;
+mod number;
+mod query;
+mod syntax;
+#[cfg(test)]
+mod tests;
+mod time;
+mod walk;
+mod words;
+
+pub use cursor::{Cursor, Order};
+pub use logs::{Aborted, Extent, Logs, Read, Topic, select};
+pub use query::{Query, QueryError};
+pub use syntax::{Operator, Syntax};
+pub use time::parse_time;
+pub use walk::{Coverage, Covered, Hit, Step, Walk};

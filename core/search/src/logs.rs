@@ -1,0 +1,116 @@
+//! What a search asks of a cluster, and which topics a list of names means.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use chronik_model::{Offset, PartitionIndex, ProducerId, TopicId, TopicName};
+
+/// The partitions of a cluster. An error is a sentence for the person who searches, and comes after all retries.
+pub trait Logs {
+    /// Every topic.
+    ///
+    /// # Errors
+    /// No node has answered.
+    fn topics(&mut self) -> Result<Vec<Topic>, String>;
+
+    /// The offsets of these partitions of a topic, in the same order. `since_ms` is for [`Extent::since`].
+    fn extents(
+        &mut self,
+        topic: &TopicName,
+        partitions: &[PartitionIndex],
+        since_ms: Option<i64>,
+    ) -> Vec<Result<Extent, String>>;
+
+    /// Batches from an offset before the stable end: at least one, and about `max_bytes` at most.
+    ///
+    /// # Errors
+    /// The leader has not answered with records.
+    fn read(
+        &mut self,
+        topic: &TopicName,
+        partition: PartitionIndex,
+        from: Offset,
+        max_bytes: usize,
+    ) -> Result<Read, String>;
+}
+
+/// A topic of the cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Topic {
+    /// Its name.
+    pub name: TopicName,
+    /// Tells it from an earlier topic of this name.
+    pub id: TopicId,
+    /// How many partitions it has.
+    pub partitions: usize,
+    /// Whether the cluster keeps it for itself.
+    pub is_internal: bool,
+}
+
+/// The offsets of a partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Extent {
+    /// From the log start to the last stable offset.
+    pub log: Range<Offset>,
+    /// All records before this offset are older than the time that was asked for.
+    pub since: Offset,
+}
+
+/// What a partition has at an offset.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Read {
+    /// Batches as they are stored, and the aborted transactions that have records in them.
+    Batches(Bytes, Vec<Aborted>),
+    /// The offset is not in the log, which starts here now.
+    StartsAt(Offset),
+}
+
+/// A transaction whose records do not count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Aborted {
+    /// Whose it was.
+    pub producer_id: ProducerId,
+    /// Where it began. It ends at the producer's next marker.
+    pub first_offset: Offset,
+}
+
+/// The topics that a list like `orders,logs-*,-logs-old` names. `*` and `_all` leave internal topics out.
+///
+/// # Errors
+/// The first name without a `*` that no topic has, unless `may_be_missing`.
+pub fn select(
+    mut topics: Vec<Topic>,
+    list: &str,
+    may_be_missing: bool,
+) -> Result<Vec<Topic>, String> {
+    let is_topic = |name: &str| topics.iter().any(|it| it.name.as_str() == name);
+    let mut rules = Vec::new();
+    for name in list.split(',') {
+        let name = if name == "_all" { "*" } else { name };
+        // A topic's name may begin with a minus.
+        let excluded = name.strip_prefix('-').filter(|_| !is_topic(name));
+        if excluded.is_none() && !name.contains('*') && !is_topic(name) && !may_be_missing {
+            return Err(name.to_owned());
+        }
+        rules.push((excluded.unwrap_or(name), excluded.is_none()));
+    }
+    topics.retain(|topic| {
+        let name = topic.name.as_str();
+        let names = |pattern: &str| pattern == name || (!topic.is_internal && fits(pattern, name));
+        let last = rules.iter().rfind(|(pattern, _)| names(pattern));
+        last.is_some_and(|(_, includes)| *includes)
+    });
+    Ok(topics)
+}
+
+/// Whether a name fits a pattern with at least one `*`.
+fn fits(pattern: &str, name: &str) -> bool {
+    let fitted = || {
+        let (first, others) = pattern.split_once('*')?;
+        let (middle, last) = others.rsplit_once('*').unwrap_or(("", others));
+        let inner = name.strip_prefix(first)?.strip_suffix(last)?;
+        let mut parts = middle.split('*');
+        parts.try_fold(inner, |rest, part| Some(rest.split_once(part)?.1))
+    };
+    fitted().is_some()
+}

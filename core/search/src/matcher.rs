@@ -1,0 +1,225 @@
+//! Says whether a record matches a query. Nothing else decides that.
+
+use std::cell::OnceCell;
+use std::cmp::Ordering;
+use std::ops::{Bound, RangeInclusive};
+
+use chronik_model::PartitionIndex;
+use chronik_model::batch::RecordView;
+use regex::bytes::Regex;
+
+use crate::json::{Json, Leaf};
+use crate::number::{compare, without_trailing_zeros};
+use crate::query::{
+    Clause, Field, Limit, MAX_CLAUSES, MAX_PHRASE_WORDS, Position, Query, QueryError, Test,
+};
+use crate::time::date;
+use crate::words::{has_phrase, words};
+
+/// A needle of this length is rare enough.
+const NEEDLE_BYTES: usize = 16;
+/// Most clauses of a query that get a needle. Each takes time to make, and memory.
+const MAX_NEEDLES: usize = 64;
+
+/// A query that is ready for many records.
+#[derive(Debug)]
+pub(crate) enum Matcher {
+    AtLeast(usize, Vec<Self>),
+    Not(Box<Self>),
+    Within(Position, RangeInclusive<i64>),
+    Has(Box<Probe>),
+}
+
+/// A test of one field.
+#[derive(Debug)]
+pub(crate) struct Probe {
+    field: Field,
+    test: Test,
+    phrase: Vec<String>,
+    /// Is found in the raw bytes of every value that passes. Most values are neither parsed nor split into words.
+    needle: Option<Regex>,
+}
+
+/// A record while it is matched. Its value is parsed once at most.
+struct Candidate<'a> {
+    partition: PartitionIndex,
+    record: &'a RecordView<'a>,
+    json: OnceCell<Option<Json<'a>>>,
+}
+
+impl Matcher {
+    /// # Errors
+    /// The query has too many clauses, or too long a phrase.
+    pub(crate) fn new(query: &Query) -> Result<Self, QueryError> {
+        Self::compile(query, &mut 0)
+    }
+
+    /// The same answers the slow way.
+    #[cfg(test)]
+    pub(crate) fn without_needles(query: &Query) -> Result<Self, QueryError> {
+        let mut clauses = MAX_NEEDLES;
+        Self::compile(query, &mut clauses)
+    }
+
+    pub(crate) fn matches(&self, partition: PartitionIndex, record: &RecordView<'_>) -> bool {
+        self.holds(&Candidate {
+            partition,
+            record,
+            json: OnceCell::new(),
+        })
+    }
+
+    fn compile(query: &Query, clauses: &mut usize) -> Result<Self, QueryError> {
+        if *clauses >= MAX_CLAUSES {
+            return Err(QueryError::too_many_clauses());
+        }
+        let mut at_least = |count, parts: &[Query]| {
+            *clauses += usize::from(parts.is_empty());
+            let parts = parts.iter().map(|it| Self::compile(it, clauses));
+            Ok(Self::AtLeast(count, parts.collect::<Result<_, _>>()?))
+        };
+        match query {
+            Query::All(parts) => at_least(parts.len(), parts),
+            Query::AtLeast(count, parts) => at_least(*count, parts),
+            Query::Not(part) => Ok(Self::Not(Box::new(Self::compile(part, clauses)?))),
+            Query::Is(clause) => {
+                *clauses += 1;
+                Ok(match clause {
+                    Clause::Within(position, range) => Self::Within(*position, range.clone()),
+                    Clause::Has(field, test) => {
+                        Self::Has(Box::new(Probe::new(field, test, *clauses <= MAX_NEEDLES)?))
+                    }
+                })
+            }
+        }
+    }
+
+    fn holds(&self, candidate: &Candidate<'_>) -> bool {
+        match self {
+            Self::AtLeast(count, parts) if *count == parts.len() => {
+                parts.iter().all(|it| it.holds(candidate))
+            }
+            Self::AtLeast(count, parts) => {
+                let holding = parts.iter().filter(|it| it.holds(candidate));
+                holding.take(*count).count() == *count
+            }
+            Self::Not(part) => !part.holds(candidate),
+            Self::Within(position, range) => range.contains(&match position {
+                Position::Timestamp => candidate.record.timestamp,
+                Position::Partition => candidate.partition.0.into(),
+                Position::Offset => candidate.record.offset.0,
+            }),
+            Self::Has(probe) => probe.holds(candidate),
+        }
+    }
+}
+
+impl Probe {
+    fn new(field: &Field, test: &Test, has_needle: bool) -> Result<Self, QueryError> {
+        let (text, is_phrase) = match test {
+            Test::Phrase(text) | Test::PhrasePrefix(text) => (text.as_str(), true),
+            Test::Equals(text) | Test::StartsWith(text) => (text.as_str(), false),
+            Test::Between(..) | Test::Exists => ("", false),
+        };
+        let phrase = words(text.as_bytes()).filter(|_| is_phrase);
+        let phrase: Vec<_> = phrase.map(str::to_owned).collect();
+        if phrase.len() > MAX_PHRASE_WORDS {
+            let what = format!("has more than {MAX_PHRASE_WORDS} words: search for fewer");
+            return Err(QueryError::about(text, &what));
+        }
+        Ok(Self {
+            field: field.clone(),
+            test: test.clone(),
+            phrase,
+            needle: has_needle.then(|| needle(text)).flatten(),
+        })
+    }
+
+    fn holds(&self, candidate: &Candidate<'_>) -> bool {
+        let record = candidate.record;
+        let passes = |bytes: Option<&[u8]>| bytes.is_some_and(|it| self.passes(Leaf::Text(it)));
+        let mut headers = record.headers;
+        match &self.field {
+            Field::Any => {
+                self.in_value(candidate, |_| true)
+                    || passes(record.key)
+                    || headers.any(|it| passes(it.value))
+            }
+            Field::Value => self.in_value(candidate, |_| true),
+            Field::Path(wanted) => self.in_value(candidate, |path| self.is_at(path, wanted)),
+            Field::Keyword(wanted) => self.in_value(candidate, |path| {
+                self.is_at(path, wanted) || path.strip_suffix(".keyword") == Some(wanted.as_str())
+            }),
+            Field::Key => passes(record.key),
+            Field::Header(name) => headers.any(|it| it.key == name.as_bytes() && passes(it.value)),
+        }
+    }
+
+    /// An object exists if any leaf under it does.
+    fn is_at(&self, path: &str, wanted: &str) -> bool {
+        let below = path.strip_prefix(wanted);
+        below.is_some_and(|it| it.is_empty() || (self.test == Test::Exists && it.starts_with('.')))
+    }
+
+    fn in_value(&self, candidate: &Candidate<'_>, is_meant: impl Fn(&str) -> bool) -> bool {
+        let Some(value) = candidate.record.value else {
+            return false;
+        };
+        if self.needle.as_ref().is_some_and(|it| !it.is_match(value)) {
+            return false;
+        }
+        match candidate.json.get_or_init(|| Json::parse(value)) {
+            Some(json) => json.any_leaf(|path, leaf| is_meant(path) && self.passes(leaf)),
+            None => is_meant("") && self.passes(Leaf::Text(value)),
+        }
+    }
+
+    fn passes(&self, leaf: Leaf<'_>) -> bool {
+        match (&self.test, leaf) {
+            (Test::Phrase(text) | Test::Equals(text), Leaf::Number(number)) => {
+                without_trailing_zeros(number) == without_trailing_zeros(text)
+            }
+            (Test::PhrasePrefix(text) | Test::StartsWith(text), Leaf::Number(number)) => {
+                number.starts_with(text.as_str())
+            }
+            (Test::Phrase(_), Leaf::Text(bytes)) => has_phrase(bytes, &self.phrase, false),
+            (Test::PhrasePrefix(_), Leaf::Text(bytes)) => has_phrase(bytes, &self.phrase, true),
+            (Test::Equals(text), Leaf::Text(bytes)) => bytes == text.as_bytes(),
+            (Test::StartsWith(text), Leaf::Text(bytes)) => bytes.starts_with(text.as_bytes()),
+            (Test::Between(lower, upper), _) => {
+                is_inside(leaf, lower, Ordering::Greater) && is_inside(leaf, upper, Ordering::Less)
+            }
+            (Test::Exists, _) => true,
+        }
+    }
+}
+
+/// The longest run of ASCII letters and digits in the text, in any case. JSON may hide any character behind `\u`.
+fn needle(text: &str) -> Option<Regex> {
+    let runs = without_trailing_zeros(text).split(|it: char| !it.is_ascii_alphanumeric());
+    let run = runs.max_by_key(|it| it.len()).filter(|it| !it.is_empty())?;
+    let pattern = format!(r"(?i-u:{run:.NEEDLE_BYTES$})|\\u");
+    Some(Regex::new(&pattern).expect("letters and digits are a pattern"))
+}
+
+/// Whether the leaf lies on the inner side of a limit. A leaf that can not be compared with it does not.
+fn is_inside(leaf: Leaf<'_>, limit: &Bound<Limit>, inner: Ordering) -> bool {
+    match limit {
+        Bound::Included(limit) => order(leaf, limit).is_some_and(|it| it != inner.reverse()),
+        Bound::Excluded(limit) => order(leaf, limit) == Some(inner),
+        Bound::Unbounded => true,
+    }
+}
+
+fn order(leaf: Leaf<'_>, limit: &Limit) -> Option<Ordering> {
+    match (leaf, limit) {
+        (Leaf::Number(number), Limit::Number(limit)) => compare(number, limit),
+        (Leaf::Number(number), Limit::Time(ms)) => Some(number.parse::<i64>().ok()?.cmp(ms)),
+        (Leaf::Number(_), Limit::Text(_)) => None,
+        (Leaf::Text(text), Limit::Number(limit)) => compare(str::from_utf8(text).ok()?, limit),
+        (Leaf::Text(text), Limit::Time(ms)) => {
+            Some(date(str::from_utf8(text).ok()?)?.start().cmp(ms))
+        }
+        (Leaf::Text(text), Limit::Text(limit)) => Some(text.cmp(limit.as_bytes())),
+    }
+}

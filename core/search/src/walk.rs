@@ -1,0 +1,324 @@
+//! The walk over the partitions of a search: one hit or one read at a time, so that the caller decides when it ends.
+//!
+//! Each partition is a lane. The lane whose next record comes first has the turn: it gives a hit if it holds one, and
+//! reads otherwise. A partition's place moves only over records that were given or did not match, so a walk may end
+//! after any step, and another goes on from its cursor without a gap or a repeat.
+
+mod coverage;
+mod window;
+
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, VecDeque};
+
+use chronik_model::batch::{OwnedRecord, RecordView};
+use chronik_model::compression::Decompressor;
+use chronik_model::{Offset, PartitionIndex, TopicName};
+
+use crate::cursor::{Cursor, Order, Place};
+use crate::logs::{Extent, Logs, Read};
+use crate::matcher::Matcher;
+use crate::query::{Position, Query, QueryError};
+pub use coverage::{Coverage, Covered};
+use window::{Stride, Window};
+
+/// Hits that wait for their turn take about this much, shared among the lanes.
+const HELD_BYTES: usize = 2 << 20;
+
+const NOTHING: Extent = Extent {
+    log: Offset::ZERO..Offset::ZERO,
+    since: Offset::ZERO,
+};
+
+/// See the module.
+#[derive(Debug)]
+pub struct Walk {
+    /// Without its places, which are in the lanes.
+    cursor: Cursor,
+    matcher: Matcher,
+    lanes: Vec<Lane>,
+    /// The lanes that are neither done nor being read.
+    turns: BinaryHeap<Turn>,
+    reading: Option<(usize, Window)>,
+    may_read: bool,
+    has_moved: bool,
+    held_bytes: usize,
+    /// What the hits of one lane may take, though it always holds one.
+    share_bytes: usize,
+    read_bytes: u64,
+    scratch: Decompressor,
+}
+
+/// What one step has done.
+#[derive(Debug)]
+pub enum Step {
+    /// It has found the next hit.
+    Hit(Hit),
+    /// It has read and matched some batches.
+    Read,
+    /// Nothing more can be done. [`Walk::coverage`] says whether that is everything.
+    Ended,
+}
+
+/// A record that matches.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Hit {
+    /// Its topic.
+    pub topic: TopicName,
+    /// Its partition.
+    pub partition: PartitionIndex,
+    /// The record.
+    pub record: OwnedRecord,
+}
+
+#[derive(Debug)]
+struct Lane {
+    topic: TopicName,
+    partition: PartitionIndex,
+    place: Option<Place>,
+    /// In the order in which they are given.
+    hits: VecDeque<OwnedRecord>,
+    /// The place moves here with the last of those hits.
+    searched_to: Offset,
+    /// The time of the farthest record that was searched.
+    last_ms: Option<i64>,
+    stride: Stride,
+    failure: Option<String>,
+}
+
+/// The greatest has the turn: by rank, then who holds a hit, then the first lane.
+type Turn = (i64, bool, Reverse<usize>);
+
+impl Walk {
+    /// Asks for the offsets of the partitions that the cursor does not know yet.
+    ///
+    /// # Errors
+    /// The query is beyond a limit.
+    pub fn open(mut cursor: Cursor, logs: &mut dyn Logs) -> Result<Self, QueryError> {
+        let matcher = Matcher::new(&cursor.query)?;
+        let since_ms = Some(*cursor.query.bounds(Position::Timestamp).start()).filter(|ms| *ms > 0);
+        let mut lanes = Vec::new();
+        for topic in &mut cursor.topics {
+            let places = (0..).map(PartitionIndex).zip(topic.partitions.drain(..));
+            let mut own: Vec<_> = places.map(|it| Lane::new(&topic.name, it)).collect();
+            let mut new: Vec<_> = own.iter_mut().filter(|it| it.place.is_none()).collect();
+            let indexes: Vec<_> = new.iter().map(|it| it.partition).collect();
+            let extents = logs.extents(&topic.name, &indexes, since_ms);
+            assert_eq!(extents.len(), new.len(), "each partition has an answer");
+            for (lane, extent) in new.iter_mut().zip(extents) {
+                match extent {
+                    Ok(extent) => lane.begin(&extent, &cursor.query),
+                    // No record of it could match, so its offsets do not matter.
+                    Err(_) if !lane.can_match(&cursor.query) => lane.begin(&NOTHING, &cursor.query),
+                    Err(failure) => lane.failure = Some(failure),
+                }
+            }
+            lanes.append(&mut own);
+        }
+        let open = (0..).zip(&lanes).filter(|(_, lane)| lane.has_rest());
+        let turns: BinaryHeap<_> = open.map(|it| (i64::MAX, false, Reverse(it.0))).collect();
+        Ok(Self {
+            share_bytes: HELD_BYTES / turns.len().max(1),
+            cursor,
+            matcher,
+            lanes,
+            turns,
+            reading: None,
+            may_read: true,
+            has_moved: false,
+            held_bytes: 0,
+            read_bytes: 0,
+            scratch: Decompressor::new(),
+        })
+    }
+
+    /// Gives one hit, or makes one read.
+    pub fn step(&mut self, logs: &mut dyn Logs) -> Step {
+        while self.reading.is_none() {
+            let Some((_, _, Reverse(index))) = self.turns.pop() else {
+                return Step::Ended;
+            };
+            if let Some(hit) = self.give(index) {
+                return Step::Hit(hit);
+            }
+            if self.may_read {
+                let (order, share_bytes) = (self.cursor.order, self.share_bytes);
+                let lane = self.lane(index);
+                let (rest, stride) = (lane.place().rest.clone(), lane.stride);
+                self.reading = Some((index, Window::new(rest, order, stride, share_bytes)));
+            }
+        }
+        self.read(logs);
+        Step::Read
+    }
+
+    /// From now on the steps give the hits that are held, and end. A partition that was not read that far may have hits
+    /// that belong before them.
+    pub fn stop_reading(&mut self) {
+        (self.may_read, self.reading) = (false, None);
+    }
+
+    /// Whether this walk has searched anything. One that ends before would leave the next where it began itself.
+    #[must_use]
+    pub const fn has_moved(&self) -> bool {
+        self.has_moved
+    }
+
+    /// Bytes of batches that this walk has read.
+    #[must_use]
+    pub const fn read_bytes(&self) -> u64 {
+        self.read_bytes
+    }
+
+    /// Hits that were given, by this walk and by those before it.
+    #[must_use]
+    pub const fn found(&self) -> u64 {
+        self.cursor.found
+    }
+
+    /// Where another walk goes on.
+    #[must_use]
+    pub fn cursor(&self) -> Cursor {
+        let mut cursor = self.cursor.clone();
+        let mut lanes = self.lanes.iter().peekable();
+        for topic in &mut cursor.topics {
+            while let Some(lane) = lanes.next_if(|it| it.topic == topic.name) {
+                topic.partitions.push(lane.place.clone());
+            }
+        }
+        cursor
+    }
+
+    fn give(&mut self, index: usize) -> Option<Hit> {
+        let lane = self.lane(index);
+        let hit = Hit {
+            record: lane.hits.pop_front()?,
+            topic: lane.topic.clone(),
+            partition: lane.partition,
+        };
+        self.held_bytes -= hit.record.size_bytes();
+        self.cursor.found = self.cursor.found.saturating_add(1);
+        self.line_up(index);
+        Some(hit)
+    }
+
+    fn read(&mut self, logs: &mut dyn Logs) {
+        let (index, mut window) = self.reading.take().expect("a lane is being read");
+        let lane = self.lanes.get_mut(index).expect("a turn names a lane");
+        let (from, max_bytes) = window.next_read();
+        let taken = match logs.read(&lane.topic, lane.partition, from, max_bytes) {
+            Ok(Read::Batches(bytes, aborted)) => {
+                self.read_bytes += bytes.len() as u64;
+                let matches =
+                    |record: &RecordView<'_>| self.matcher.matches(lane.partition, record);
+                window.take(&bytes, aborted, &mut self.scratch, matches)
+            }
+            Ok(Read::StartsAt(start)) if start > from => {
+                lane.start_at(start);
+                let turn = lane.has_rest().then_some((i64::MAX, false, Reverse(index)));
+                return self.turns.extend(turn);
+            }
+            Ok(Read::StartsAt(_)) => Err(format!("the log no longer reaches offset {from}")),
+            Err(failure) => Err(failure),
+        };
+        match taken {
+            Ok(()) if window.is_done() => self.close(index, window),
+            Ok(()) => self.reading = Some((index, window)),
+            Err(failure) => lane.failure = Some(failure),
+        }
+    }
+
+    fn close(&mut self, index: usize, window: Window) {
+        let found = window.finish();
+        // Single hits are larger than their shares. The other lanes read theirs again when they have the turn.
+        if self.held_bytes > HELD_BYTES {
+            self.lanes.iter_mut().for_each(|lane| lane.hits.clear());
+            self.held_bytes = 0;
+        }
+        self.held_bytes += found.hits_bytes;
+        self.has_moved = true;
+        let lane = self.lane(index);
+        (lane.hits, lane.searched_to, lane.stride) = (found.hits, found.searched_to, found.stride);
+        lane.last_ms = found.last_ms.or(lane.last_ms);
+        self.line_up(index);
+    }
+
+    /// Moves the lane's place to its next hit, and gives it its next turn.
+    fn line_up(&mut self, index: usize) {
+        let order = self.cursor.order;
+        let lane = self.lane(index);
+        let next = lane.hits.front().map(|it| it.view());
+        let (next, searched_to) = (next.map(|it| (it.offset, it.timestamp)), lane.searched_to);
+        let ms = next.map(|(_, ms)| ms).or(lane.last_ms);
+        let rest = &mut lane.place().rest;
+        match order {
+            Order::NewestFirst => rest.end = next.map_or(searched_to, |it| it.0.next()),
+            Order::OldestFirst | Order::AsStored => {
+                rest.start = next.map_or(searched_to, |it| it.0);
+            }
+        }
+        assert!(rest.start <= rest.end, "a window lies within the rest");
+        let rank = match (order, ms) {
+            (Order::NewestFirst, Some(ms)) => ms,
+            (Order::OldestFirst, Some(ms)) => !ms,
+            (Order::AsStored, _) | (_, None) => i64::MAX,
+        };
+        if !rest.is_empty() {
+            self.turns.push((rank, next.is_some(), Reverse(index)));
+        }
+    }
+
+    fn lane(&mut self, index: usize) -> &mut Lane {
+        self.lanes.get_mut(index).expect("a turn names a lane")
+    }
+}
+
+impl Lane {
+    fn new(topic: &TopicName, (partition, place): (PartitionIndex, Option<Place>)) -> Self {
+        Self {
+            topic: topic.clone(),
+            partition,
+            place,
+            hits: VecDeque::new(),
+            searched_to: Offset::ZERO,
+            last_ms: None,
+            stride: Stride::FIRST,
+            failure: None,
+        }
+    }
+
+    /// Takes the part of the log in which the query can match.
+    fn begin(&mut self, extent: &Extent, query: &Query) {
+        let start = extent.log.start.max(Offset::ZERO);
+        let end = extent.log.end.max(start);
+        let (first, last) = query.bounds(Position::Offset).into_inner();
+        let from = Offset(first).max(extent.since).clamp(start, end);
+        let to = match self.can_match(query) {
+            true => Offset(last).next().clamp(from, end),
+            false => from,
+        };
+        self.place = Some(Place {
+            log: start..end,
+            rest: from..to,
+        });
+    }
+
+    fn can_match(&self, query: &Query) -> bool {
+        let partitions = query.bounds(Position::Partition);
+        partitions.contains(&self.partition.0.into())
+    }
+
+    /// Records were deleted before they were searched.
+    fn start_at(&mut self, start: Offset) {
+        let Place { log, rest } = self.place();
+        log.start = start.min(log.end);
+        *rest = log.start..rest.end.max(log.start);
+    }
+
+    fn has_rest(&self) -> bool {
+        self.place.as_ref().is_some_and(|it| !it.rest.is_empty())
+    }
+
+    fn place(&mut self) -> &mut Place {
+        self.place.as_mut().expect("a lane with a turn has a place")
+    }
+}

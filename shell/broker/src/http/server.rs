@@ -1,0 +1,181 @@
+//! A port for HTTP, on one thread that sleeps unless somebody asks.
+//!
+//! Connections are few and must get answers: whoever sends a request too slowly, or reads its answer too slowly, is dropped.
+
+use std::io;
+use std::net::{SocketAddr, TcpListener as StdListener};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::thread;
+use std::time::Duration;
+
+use axum::Router;
+use axum::serve::Listener;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, Sleep};
+
+use crate::config::HostPort;
+use crate::listen::listen;
+
+/// Connections that may wait to be accepted.
+const BACKLOG: i32 = 128;
+
+/// The threads of a port. They live as long as the process.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Threads {
+    /// The name of the one that has the connections.
+    pub(crate) name: &'static str,
+    /// The name and the number of those that handlers may block.
+    pub(crate) workers: (&'static str, usize),
+}
+
+/// Starts to serve on `address` and returns the address that was bound.
+///
+/// # Errors
+/// The address can not be bound, or there is no thread to be had.
+pub(crate) fn start(address: &HostPort, app: Router, threads: Threads) -> io::Result<SocketAddr> {
+    let sockets = listen(address, Some(BACKLOG), false)?;
+    let bound = sockets.first().map(StdListener::local_addr);
+    let bound = bound.unwrap_or_else(|| Err(io::ErrorKind::AddrNotAvailable.into()))?;
+    let runtime = runtime::Builder::new_current_thread()
+        .enable_all()
+        .thread_name(threads.workers.0)
+        .max_blocking_threads(threads.workers.1)
+        .thread_keep_alive(Duration::MAX)
+        .build()?;
+    let run = move || {
+        let served = runtime.block_on(serve_all(sockets, app));
+        if let Err(error) = served {
+            tracing::error!(%error, "HTTP is no longer served on {bound}");
+        }
+    };
+    thread::Builder::new()
+        .name(threads.name.to_owned())
+        .spawn(run)?;
+    Ok(bound)
+}
+
+/// Serves on all sockets, which share the places for connections.
+async fn serve_all(sockets: Vec<StdListener>, app: Router) -> io::Result<()> {
+    let free = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let mut served = JoinSet::new();
+    for socket in sockets {
+        let listener = Bounded {
+            listener: TcpListener::from_std(socket)?,
+            free: Arc::clone(&free),
+        };
+        served.spawn(axum::serve(listener, app.clone()).into_future());
+    }
+    while let Some(ended) = served.join_next().await {
+        ended??;
+    }
+    Ok(())
+}
+
+/// Accepts no more than [`MAX_CONNECTIONS`] at a time; others wait in the backlog.
+#[derive(Debug)]
+struct Bounded {
+    listener: TcpListener,
+    free: Arc<Semaphore>,
+}
+
+impl Listener for Bounded {
+    type Io = Connection;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (Self::Io, Self::Addr) {
+        // The semaphore is never closed; without a permit the connection would only go uncounted.
+        let permit = Arc::clone(&self.free).acquire_owned().await.ok();
+        let (stream, address) = Listener::accept(&mut self.listener).await;
+        let deadline = Box::pin(tokio::time::sleep(ANSWER_TIMEOUT));
+        (
+            Connection {
+                stream,
+                deadline,
+                is_idle: true,
+                _permit: permit,
+            },
+            address,
+        )
+    }
+
+    fn local_addr(&self) -> io::Result<Self::Addr> {
+        self.listener.local_addr()
+    }
+}
+
+/// A connection that ends when no byte of an answer could be written for [`ANSWER_TIMEOUT`]. Of the bytes that are
+/// read only the first of a request counts: a request that trickles in has to end as well.
+#[derive(Debug)]
+struct Connection {
+    stream: TcpStream,
+    deadline: Pin<Box<Sleep>>,
+    /// Nothing was read since the last answer.
+    is_idle: bool,
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Connection {
+    fn prolong(&mut self) {
+        let end = Instant::now() + ANSWER_TIMEOUT;
+        self.deadline.as_mut().reset(end);
+    }
+
+    fn in_time<T>(
+        &mut self,
+        context: &mut Context<'_>,
+        polled: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        if polled.is_pending() && self.deadline.as_mut().poll(context).is_ready() {
+            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+        }
+        polled
+    }
+}
+
+impl AsyncRead for Connection {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let polled = Pin::new(&mut self.stream).poll_read(context, buffer);
+        if polled.is_ready() && std::mem::take(&mut self.is_idle) {
+            self.prolong();
+        }
+        self.in_time(context, polled)
+    }
+}
+
+impl AsyncWrite for Connection {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let polled = Pin::new(&mut self.stream).poll_write(context, bytes);
+        if polled.is_ready() {
+            self.is_idle = true;
+            self.prolong();
+        }
+        self.in_time(context, polled)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+/// Scrapers, probes and a few people.
+const MAX_CONNECTIONS: usize = 64;
+/// Longer than the usual interval of scrapers, so that they can keep their connection.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(90);

@@ -1,0 +1,134 @@
+//! The search port: who may ask, and how many at once. `chronik_search::elastic` says what the answers are.
+
+mod queries;
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::to_bytes;
+use axum::extract::{Request, State};
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, HeaderName, Method, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use chronik_node::Identity;
+use chronik_search::elastic::{self, Answer};
+use percent_encoding::percent_decode_str;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::task::spawn_blocking;
+
+use crate::config::HostPort;
+use crate::http::{Threads, start};
+pub(crate) use queries::Queries;
+
+/// Queries that run at once.
+const RUNNING: usize = 2;
+/// Queries that wait for those. Further ones are refused.
+const WAITING: usize = 8;
+/// Largest body.
+const MAX_BODY_BYTES: usize = 1 << 20;
+/// Elasticsearch's clients refuse a server whose answers lack this header.
+const PRODUCT: (HeaderName, &str) = (
+    HeaderName::from_static("x-elastic-product"),
+    "Elasticsearch",
+);
+
+#[derive(Debug)]
+struct Port {
+    about: Answer,
+    is_loopback: bool,
+    places: Arc<Semaphore>,
+    queries: Queries,
+}
+
+/// Starts to serve on `address` and returns the address that was bound.
+///
+/// # Errors
+/// The address can not be bound, or there is no thread to be had.
+pub(crate) fn serve(
+    address: &HostPort,
+    identity: &Identity,
+    queries: Queries,
+) -> io::Result<SocketAddr> {
+    let node = format!("node-{}", identity.node_id.0);
+    let port = Port {
+        about: elastic::about(&node, &identity.cluster_id, env!("CARGO_PKG_VERSION")),
+        is_loopback: address.is_loopback(),
+        places: Arc::new(Semaphore::new(RUNNING + WAITING)),
+        queries,
+    };
+    let threads = Threads {
+        name: "search-http",
+        workers: ("search", RUNNING),
+    };
+    let app = Router::new().fallback(handle).with_state(Arc::new(port));
+    start(address, app, threads)
+}
+
+async fn handle(State(port): State<Arc<Port>>, request: Request) -> Response {
+    let answer = answer(port, request).await;
+    let status = StatusCode::from_u16(answer.status).expect("search has statuses of HTTP");
+    let headers = [(header::CONTENT_TYPE, answer.content_type), PRODUCT];
+    (status, headers, answer.body).into_response()
+}
+
+async fn answer(port: Arc<Port>, request: Request) -> Answer {
+    let (head, body) = request.into_parts();
+    if is_from_web_page(&head.headers, port.is_loopback) {
+        let reason = "web pages may not search: send no Origin, and call a port on loopback by localhost or by its address";
+        return Answer::error(403, "security_exception", reason);
+    }
+    if head.uri.path() == "/" && matches!(head.method, Method::GET | Method::HEAD) {
+        return port.about.clone();
+    }
+    if head.headers.contains_key(header::CONTENT_ENCODING) {
+        let reason = "compressed bodies are not served: turn the client's compression off";
+        return Answer::error(415, "illegal_argument_exception", reason);
+    }
+    // The place is taken first, so that few bodies are in memory.
+    let Ok(place) = Arc::clone(&port.places).try_acquire_owned() else {
+        let reason = format!("{RUNNING} searches run and {WAITING} wait: try again");
+        return Answer::error(429, "es_rejected_execution_exception", &reason);
+    };
+    let Ok(body) = to_bytes(body, MAX_BODY_BYTES).await else {
+        let reason = format!("the body has more than {MAX_BODY_BYTES} bytes, or was cut off");
+        return Answer::error(413, "illegal_argument_exception", &reason);
+    };
+    let request = decoded(&head.method, &head.uri, body);
+    // When the client goes, this future is dropped, and the query sees that the channel is closed.
+    let (sender, answered) = oneshot::channel();
+    spawn_blocking(move || {
+        let answer = port.queries.answer(&request, &|| !sender.is_closed());
+        drop((place, sender.send(answer)));
+    });
+    answered.await.expect("a panic ends the process")
+}
+
+/// Browsers send an Origin with requests of foreign pages. They send none if a page's own name was made to resolve to
+/// loopback, but then that name is the Host.
+fn is_from_web_page(headers: &HeaderMap, is_loopback: bool) -> bool {
+    let is_local = |host: &str| {
+        let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+        host.eq_ignore_ascii_case("localhost") || address.is_ok()
+    };
+    let host = headers.get(header::HOST);
+    let host = host.map(|it| Authority::try_from(it.as_bytes()));
+    let has_foreign_name = host.is_some_and(|it| !it.is_ok_and(|it| is_local(it.host())));
+    headers.contains_key(header::ORIGIN) || (is_loopback && has_foreign_name)
+}
+
+fn decoded(method: &Method, uri: &Uri, body: Bytes) -> elastic::Request {
+    let text = |encoded: &str| percent_decode_str(encoded).decode_utf8_lossy().into_owned();
+    let parameters = uri.query().unwrap_or_default().replace('+', " ");
+    let parameters = parameters.split('&').filter(|it| !it.is_empty());
+    let parameters = parameters.map(|it| it.split_once('=').unwrap_or((it, "")));
+    let path = uri.path().split('/').filter(|it| !it.is_empty());
+    elastic::Request {
+        method: method.to_string(),
+        path: path.map(text).collect(),
+        parameters: parameters.map(|it| (text(it.0), text(it.1))).collect(),
+        body,
+    }
+}

@@ -1,0 +1,112 @@
+//! Runs the queries of the search port. Each is a client of its own cluster, and makes way for producers.
+
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use chronik_cli::{BrokerAddress, Client, ClusterLogs, Route};
+use chronik_search::elastic::{self, Answer, Host, Request};
+
+use crate::clock::Clock;
+use crate::config::ServerConfig;
+use crate::memory::{Kind, Memory};
+use crate::metrics::JournalCounters;
+
+/// A node that takes longer for one request counts as silent.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// What a query holds with records of a usual size: a read, hits that wait, and a page.
+const QUERY_BYTES: usize = 8 << 20;
+/// A query never rests during this time.
+const FREE_RUN: Duration = Duration::from_millis(100);
+/// While this node writes, a query rests so many times as long as it has worked.
+const REST_FACTOR: u32 = 3;
+/// A read that took longer has waited, not worked.
+const LONGEST_REST: Duration = Duration::from_millis(200);
+
+/// What every query needs.
+#[derive(Debug)]
+pub(crate) struct Queries {
+    /// Where this node reaches itself.
+    own: BrokerAddress,
+    route: Route,
+    clock: Clock,
+    memory: Arc<Memory>,
+    journal: Arc<JournalCounters>,
+}
+
+/// The time of one query.
+struct Pace<'a> {
+    queries: &'a Queries,
+    is_wanted: &'a dyn Fn() -> bool,
+    began: Instant,
+    rested_at: Instant,
+    /// What the journal had written before that rest.
+    committed_bytes: u64,
+}
+
+impl Queries {
+    /// In a cluster the queries use the listener for brokers, whose addresses every node reaches.
+    pub(crate) fn new(
+        config: &ServerConfig,
+        clock: Clock,
+        memory: Arc<Memory>,
+        journal: Arc<JournalCounters>,
+    ) -> Self {
+        let (index, route) = match &config.cluster {
+            Some(cluster) => (cluster.broker_listener.unwrap_or(0), Route::Leader),
+            None => (0, Route::Bootstrap),
+        };
+        let listener = config.listeners.get(index);
+        let bind = &listener.expect("a node that searches is a broker").bind;
+        let host = if bind.is_wildcard() {
+            "localhost"
+        } else {
+            &bind.host
+        };
+        Self {
+            own: BrokerAddress {
+                host: host.to_owned(),
+                port: bind.port,
+            },
+            route,
+            clock,
+            memory,
+            journal,
+        }
+    }
+
+    /// Blocks until the request is answered, or until `is_wanted` is false.
+    pub(super) fn answer(&self, request: &Request, is_wanted: &dyn Fn() -> bool) -> Answer {
+        let _lease = self.memory.take(Kind::Searches, QUERY_BYTES);
+        let mut client = Client::for_brokers(vec![self.own.clone()], REQUEST_TIMEOUT);
+        let mut logs = ClusterLogs::new(&mut client, self.route);
+        let mut pace = Pace {
+            queries: self,
+            is_wanted,
+            began: Instant::now(),
+            rested_at: Instant::now(),
+            committed_bytes: self.journal.committed_bytes(),
+        };
+        elastic::answer(request, &mut logs, &mut pace)
+    }
+}
+
+impl Host for Pace<'_> {
+    fn now_ms(&self) -> i64 {
+        self.queries.clock.now().wall_ms
+    }
+
+    fn elapsed(&self) -> Duration {
+        self.began.elapsed()
+    }
+
+    fn pace(&mut self) -> bool {
+        let committed_bytes = self.queries.journal.committed_bytes();
+        let before = std::mem::replace(&mut self.committed_bytes, committed_bytes);
+        if committed_bytes != before && self.elapsed() > FREE_RUN {
+            thread::sleep((self.rested_at.elapsed() * REST_FACTOR).min(LONGEST_REST));
+        }
+        self.rested_at = Instant::now();
+        (self.is_wanted)()
+    }
+}

@@ -1,0 +1,219 @@
+//! `search`: prints the records that match a query, and says for which offsets that is all.
+
+mod logs;
+
+use std::io::{self, Write};
+use std::ops::{Range, RangeInclusive};
+use std::time::{Duration, Instant};
+
+use chronik_model::{Offset, calendar};
+use chronik_search::{
+    Covered, Cursor, Operator, Order, Query, QueryError, Step, Syntax, Topic, Walk, parse_time,
+    select,
+};
+use clap::Args;
+use serde_json::json;
+
+use crate::args::{GlobalArgs, OutputFormat, RecordFormat};
+use crate::client::Client;
+use crate::error::CliError;
+use crate::output::plain;
+use crate::record_format::write_record;
+use crate::time::now_ms;
+pub use logs::{ClusterLogs, Route};
+
+/// How often a long search says how far it is.
+const PROGRESS_EVERY: Duration = Duration::from_secs(2);
+/// Most partitions that the summary names one by one. `-o json` has all.
+const NAMED_PARTITIONS: usize = 12;
+
+/// Arguments of `search`.
+#[derive(Debug, Clone, Args)]
+pub struct SearchArgs {
+    /// Topics to search, with commas between them; * stands for any characters.
+    #[arg(required_unless_present = "next")]
+    pub topics: Option<String>,
+    /// Words that must all be there, "a phrase", field:value, field:>10, _key:KEY, word*, with AND, OR and NOT; '*' finds all.
+    #[arg(required_unless_present = "next")]
+    pub query: Vec<String>,
+    /// Only records from this time on: 2h, 7d, 2026-03-01, 2026-03-01T12:30+02:00.
+    #[arg(long, value_name = "TIME", value_parser = parse_when)]
+    pub since: Option<RangeInclusive<i64>>,
+    /// Only records up to this time.
+    #[arg(long, value_name = "TIME", value_parser = parse_when)]
+    pub until: Option<RangeInclusive<i64>>,
+    /// Begin with the oldest record.
+    #[arg(long)]
+    pub oldest_first: bool,
+    /// End after this many records.
+    #[arg(short = 'n', long, value_parser = clap::value_parser!(u64).range(1..))]
+    pub count: Option<u64>,
+    /// Go on with a search that has printed this token.
+    #[arg(long, value_name = "TOKEN", conflicts_with_all = ["topics", "query", "since", "until", "oldest_first"])]
+    pub next: Option<String>,
+    /// How a record is printed; `-o json` implies `json`, and adds a last line about what was searched.
+    #[arg(short, long, value_enum, default_value_t)]
+    pub format: RecordFormat,
+}
+
+/// Runs `search`. It fails if it ends before its count and is not complete.
+pub(crate) fn run(
+    args: &SearchArgs,
+    client: &mut Client,
+    globals: &GlobalArgs,
+    out: &mut dyn Write,
+) -> Result<(), CliError> {
+    let began = Instant::now();
+    let query = args.query()?;
+    let mut logs = ClusterLogs::new(client, Route::Leader);
+    let cursor = args.cursor(query, logs.learn_topics()?)?;
+    let mut walk = Walk::open(cursor, &mut logs)?;
+    let format = match globals.output {
+        OutputFormat::Json => RecordFormat::Json,
+        OutputFormat::Table => args.format,
+    };
+    let (mut printed, mut next_progress) = (0, PROGRESS_EVERY);
+    while args.count != Some(printed) {
+        match walk.step(&mut logs) {
+            Step::Hit(hit) => {
+                write_record(&hit.topic, hit.partition, &hit.record.view(), format, out)?;
+                printed += 1;
+            }
+            Step::Read => {
+                out.flush()?;
+                let elapsed = began.elapsed();
+                if walk.has_moved() && globals.timeout.is_some_and(|limit| elapsed >= limit) {
+                    walk.stop_reading();
+                } else if elapsed >= next_progress {
+                    next_progress = elapsed + PROGRESS_EVERY;
+                    tell(&progress(&walk));
+                }
+            }
+            Step::Ended => break,
+        }
+    }
+    if globals.output == OutputFormat::Json {
+        writeln!(out, "{}", json!({ "search": walk.coverage_json() }))?;
+    } else {
+        out.flush()?;
+        tell(&summary(&walk, printed, args));
+    }
+    verdict(&walk, args.count == Some(printed))
+}
+
+impl SearchArgs {
+    /// `None` for a search that goes on.
+    fn query(&self) -> Result<Option<Query>, QueryError> {
+        if self.next.is_some() {
+            return Ok(None);
+        }
+        let syntax = Syntax {
+            operator: Operator::And,
+            fields: &["*"],
+            now_ms: now_ms(),
+        };
+        let first = self.since.as_ref().map_or(i64::MIN, |it| *it.start());
+        let last = self.until.as_ref().map_or(i64::MAX, |it| *it.end());
+        let words = syntax.parse(&self.query.join(" "))?;
+        Ok(Some(Query::All(vec![Query::during(first..=last), words])))
+    }
+
+    fn cursor(&self, query: Option<Query>, all: Vec<Topic>) -> Result<Cursor, CliError> {
+        let (Some(query), Some(list)) = (query, &self.topics) else {
+            let token = self
+                .next
+                .as_deref()
+                .expect("clap asks for a query or a token");
+            return Ok(Cursor::from_token(token, &all)?);
+        };
+        let missing = |name: &str| CliError::Refused {
+            what: format!("search {}", plain(name)),
+            why: "there is no such topic".to_owned(),
+            next: ". See what is there with: topic list".into(),
+        };
+        let topics = select(all, list, false).map_err(|name| missing(&name))?;
+        if topics.is_empty() {
+            return Err(missing(list));
+        }
+        let order = match self.oldest_first {
+            true => Order::OldestFirst,
+            false => Order::NewestFirst,
+        };
+        Ok(Cursor::new(query, order, &topics))
+    }
+}
+
+impl From<QueryError> for CliError {
+    fn from(error: QueryError) -> Self {
+        Self::Usage(plain(&error.0).into_owned())
+    }
+}
+
+fn progress(walk: &Walk) -> String {
+    let partitions = walk.coverage().partitions;
+    let offsets = |of: fn(&Covered) -> &Option<Range<Offset>>| {
+        let ranges = partitions.iter().filter_map(|it| of(it).as_ref());
+        ranges
+            .map(|it| i128::from(it.end.since(it.start)))
+            .sum::<i128>()
+    };
+    let percent = 100 * offsets(|it| &it.searched) / offsets(|it| &it.log).max(1);
+    let (megabytes, found) = (walk.read_bytes() / 1_000_000, walk.found());
+    format!("searched {percent} %, {megabytes} MB read, {found} found")
+}
+
+fn summary(walk: &Walk, printed: u64, args: &SearchArgs) -> String {
+    let partitions = walk.coverage().partitions;
+    let open: Vec<_> = partitions.iter().filter(|it| !it.is_complete()).collect();
+    let records = if printed == 1 { "record" } else { "records" };
+    let (done, all) = (partitions.len() - open.len(), partitions.len());
+    if open.is_empty() {
+        let since = args.since.as_ref().map(|it| calendar::format(*it.start()));
+        let since = since.map_or_else(String::new, |time| format!(", back to {time}"));
+        return format!("{printed} {records}. Complete: {done} of {all} partitions{since}");
+    }
+    let mut lines = vec![format!(
+        "{printed} {records}. Not complete: {done} of {all} partitions"
+    )];
+    lines.extend(open.iter().take(NAMED_PARTITIONS).map(|it| {
+        let (topic, index) = (&it.topic, it.partition.0);
+        match it.searched.as_ref().zip(it.log.as_ref()) {
+            Some((searched, log)) => format!(
+                "  {topic} [{index}] searched {}..{} of {}..{}",
+                searched.start, searched.end, log.start, log.end
+            ),
+            None => format!("  {topic} [{index}] not searched"),
+        }
+    }));
+    if open.len() > NAMED_PARTITIONS {
+        lines.push(format!("  and {} more", open.len() - NAMED_PARTITIONS));
+    }
+    lines.push(format!(
+        "Go on with: search --next {}",
+        walk.cursor().token()
+    ));
+    lines.join("\n")
+}
+
+fn verdict(walk: &Walk, has_count: bool) -> Result<(), CliError> {
+    let coverage = walk.coverage();
+    let (what, why) = match coverage.failures().next() {
+        Some((covered, failure)) => (format!("search {}", covered.name()), failure.to_owned()),
+        None if has_count || coverage.is_complete() => return Ok(()),
+        None => ("search all".to_owned(), "--timeout has passed".to_owned()),
+    };
+    let next = "".into();
+    Err(CliError::Refused { what, why, next })
+}
+
+/// Standard output is for the records alone. Nobody may be reading this.
+fn tell(text: &str) {
+    drop(writeln!(io::stderr(), "{text}"));
+}
+
+/// A time, or how long ago.
+fn parse_when(text: &str) -> Result<RangeInclusive<i64>, String> {
+    let ago = parse_time(&format!("now-{text}"), now_ms());
+    ago.or_else(|_| parse_time(text, now_ms()))
+        .map_err(|error| error.0)
+}

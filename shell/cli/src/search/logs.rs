@@ -1,0 +1,309 @@
+//! The partitions of any Kafka cluster for a search, read as a `read_committed` consumer reads them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, ProducerId, TopicName};
+use chronik_search::{Aborted, Extent, Logs, Read, Topic};
+
+use crate::api::Api;
+use crate::client::{Client, IfMissing, Target};
+use crate::consume::fetch_request;
+use crate::error::{CliError, is_transient};
+use crate::offsets::{EARLIEST, LATEST, list_offsets_request};
+use crate::retry::Retry;
+
+/// How long a search waits for new leaders: a broker's session, and the election of a controller.
+const PATIENCE: Duration = Duration::from_secs(6);
+/// A new leader may lack the high watermark for a moment.
+const FETCH_WAIT: Duration = Duration::from_millis(100);
+/// Most partitions of one ListOffsets.
+const PARTITIONS_AT_ONCE: usize = 1_000;
+const READ_COMMITTED: i8 = 1;
+
+/// Where requests for a partition go.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Route {
+    /// To its leader, at the address that the cluster gives out.
+    Leader,
+    /// To the bootstrap address. A single server may advertise an address that it can not reach itself.
+    Bootstrap,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct ClusterLogs<'a> {
+    client: &'a mut Client,
+    route: Route,
+    leaders: BTreeMap<TopicName, Vec<Option<NodeId>>>,
+    /// The attempts of the request that is under way.
+    retry: Option<Retry>,
+    /// Patience has run out once. Each later request gets one more attempt, without a pause.
+    is_impatient: bool,
+    /// That attempt is under way.
+    is_last_attempt: bool,
+    /// Nodes that have not answered such an attempt. They are not asked again.
+    silent: BTreeMap<NodeId, String>,
+}
+
+/// Why a leader has not answered as it should.
+#[derive(Debug, Clone)]
+enum Trouble {
+    /// New metadata or time may help.
+    Passing(String),
+    Lasting(String),
+}
+
+impl<'a> ClusterLogs<'a> {
+    /// The logs of the client's cluster, for one search.
+    pub const fn new(client: &'a mut Client, route: Route) -> Self {
+        Self {
+            client,
+            route,
+            leaders: BTreeMap::new(),
+            retry: None,
+            is_impatient: false,
+            is_last_attempt: false,
+            silent: BTreeMap::new(),
+        }
+    }
+
+    /// Every topic; their leaders are noted.
+    pub(super) fn learn_topics(&mut self) -> Result<Vec<Topic>, CliError> {
+        let topics = self.client.all_topics()?;
+        let learn = |topic: crate::client::Topic| {
+            self.learn_leaders(&topic);
+            Topic {
+                partitions: topic.partitions.len(),
+                name: topic.name,
+                id: topic.id,
+                is_internal: topic.internal,
+            }
+        };
+        Ok(topics.into_iter().map(learn).collect())
+    }
+
+    fn learn_leaders(&mut self, topic: &crate::client::Topic) {
+        let leaders = topic.partitions.iter().map(|it| it.leader);
+        self.leaders.insert(topic.name.clone(), leaders.collect());
+    }
+
+    fn leader(&self, topic: &TopicName, partition: PartitionIndex) -> Option<NodeId> {
+        let index = usize::try_from(partition.0).ok()?;
+        *self.leaders.get(topic)?.get(index)?
+    }
+
+    fn call<A: Api>(
+        &mut self,
+        leader: Option<NodeId>,
+        request: &A,
+    ) -> Result<A::Response, Trouble> {
+        let leader = leader.ok_or_else(|| Trouble::Passing("it has no leader".to_owned()))?;
+        if let Some(why) = self.silent.get(&leader) {
+            return Err(Trouble::Lasting(why.clone()));
+        }
+        let target = match self.route {
+            Route::Leader => Target::Broker(leader),
+            Route::Bootstrap => Target::Any,
+        };
+        self.client.call(target, request).map_err(|error| {
+            let why = format!("its leader, node {}, does not answer: {error}", leader.0);
+            if self.is_last_attempt {
+                self.silent.insert(leader, why.clone());
+            }
+            Trouble::Passing(why)
+        })
+    }
+
+    const fn begin_attempts(&mut self) {
+        (self.retry, self.is_last_attempt) = (None, false);
+    }
+
+    /// Pauses and asks for the leaders anew. `false` when patience has run out.
+    fn again(&mut self, topic: &TopicName) -> bool {
+        let retry = self.retry.get_or_insert_with(|| Retry::within(PATIENCE));
+        if self.is_last_attempt {
+            return false;
+        }
+        self.is_impatient = self.is_impatient || !retry.again();
+        self.is_last_attempt = self.is_impatient;
+        self.client.forget_topic(topic);
+        // Without an answer the old leaders are tried again.
+        if let Ok(topic) = self.client.topic(topic, IfMissing::Fail) {
+            self.learn_leaders(&topic);
+        }
+        true
+    }
+
+    /// The offset of a time, or of [`EARLIEST`] or [`LATEST`], in each of the partitions.
+    fn offsets(
+        &mut self,
+        topic: &TopicName,
+        partitions: &[PartitionIndex],
+        timestamp: i64,
+    ) -> Vec<Result<Offset, String>> {
+        let unanswered = Err(Trouble::Passing("its leader has left it out".to_owned()));
+        let mut found: BTreeMap<_, _> = partitions
+            .iter()
+            .map(|it| (*it, unanswered.clone()))
+            .collect();
+        let is_open = |it: &Result<Offset, Trouble>| matches!(it, Err(Trouble::Passing(_)));
+        self.begin_attempts();
+        loop {
+            let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
+            for (index, _) in found.iter().filter(|it| is_open(it.1)) {
+                by_leader
+                    .entry(self.leader(topic, *index))
+                    .or_default()
+                    .push(*index);
+            }
+            for (leader, indexes) in by_leader {
+                for indexes in indexes.chunks(PARTITIONS_AT_ONCE) {
+                    found.extend(self.ask_offsets(leader, topic, indexes, timestamp));
+                }
+            }
+            if !found.values().any(is_open) || !self.again(topic) {
+                break;
+            }
+        }
+        let told = |index| found.get(index).unwrap_or(&unanswered).clone();
+        let told = partitions.iter().map(told);
+        told.map(|it| it.map_err(Trouble::into_text)).collect()
+    }
+
+    fn ask_offsets(
+        &mut self,
+        leader: Option<NodeId>,
+        topic: &TopicName,
+        indexes: &[PartitionIndex],
+        timestamp: i64,
+    ) -> Vec<(PartitionIndex, Result<Offset, Trouble>)> {
+        let mut request = list_offsets_request(topic, indexes, timestamp);
+        request.isolation_level = READ_COMMITTED;
+        let answer = match self.call(leader, &request) {
+            Ok(answer) => answer,
+            Err(trouble) => {
+                return indexes
+                    .iter()
+                    .map(|it| (*it, Err(trouble.clone())))
+                    .collect();
+            }
+        };
+        let answered = answer.topics.iter().flat_map(|it| &it.partitions);
+        let answered = answered.map(|it| {
+            let offset = check(it.error_code).map(|()| Offset(it.offset));
+            (PartitionIndex(it.partition_index), offset)
+        });
+        answered.collect()
+    }
+
+    /// `None` if the offset is out of range.
+    fn fetch(
+        &mut self,
+        topic: &TopicName,
+        from: (PartitionIndex, Offset),
+        max_bytes: usize,
+    ) -> Result<Option<Read>, Trouble> {
+        let max_bytes = i32::try_from(max_bytes).unwrap_or(i32::MAX);
+        let mut request = fetch_request(topic, [from], max_bytes, FETCH_WAIT);
+        request.isolation_level = READ_COMMITTED;
+        let answer = self.call(self.leader(topic, from.0), &request)?;
+        check(answer.error_code)?;
+        let empty = || Trouble::Passing(format!("its leader has no records at offset {}", from.1));
+        let mut answered = answer.responses.into_iter().flat_map(|it| it.partitions);
+        let data = answered.next().ok_or_else(empty)?;
+        if data.error_code == ErrorCode::OffsetOutOfRange.code() {
+            return Ok(None);
+        }
+        check(data.error_code)?;
+        let batches = data.records.filter(|it| !it.is_empty()).ok_or_else(empty)?;
+        let aborted = data
+            .aborted_transactions
+            .iter()
+            .flatten()
+            .map(|it| Aborted {
+                producer_id: ProducerId(it.producer_id.0),
+                first_offset: Offset(it.first_offset),
+            });
+        Ok(Some(Read::Batches(batches, aborted.collect())))
+    }
+}
+
+impl Logs for ClusterLogs<'_> {
+    fn topics(&mut self) -> Result<Vec<Topic>, String> {
+        let mut retry = Retry::within(PATIENCE);
+        loop {
+            match self.learn_topics() {
+                Err(_) if retry.again() => {}
+                learned => return learned.map_err(|error| error.to_string()),
+            }
+        }
+    }
+
+    fn extents(
+        &mut self,
+        topic: &TopicName,
+        partitions: &[PartitionIndex],
+        since_ms: Option<i64>,
+    ) -> Vec<Result<Extent, String>> {
+        let starts = self.offsets(topic, partitions, EARLIEST);
+        let ends = self.offsets(topic, partitions, LATEST);
+        // Asked last: if no record is that young now, none before the end was.
+        let since =
+            since_ms.map_or_else(|| starts.clone(), |ms| self.offsets(topic, partitions, ms));
+        let extent = |((start, end), since): ((Result<_, _>, Result<_, _>), Result<Offset, _>)| {
+            let (start, end, since) = (start?, end?, since?);
+            Ok(Extent {
+                log: start..end,
+                since: if since < Offset::ZERO { end } else { since },
+            })
+        };
+        starts
+            .into_iter()
+            .zip(ends)
+            .zip(since)
+            .map(extent)
+            .collect()
+    }
+
+    fn read(
+        &mut self,
+        topic: &TopicName,
+        partition: PartitionIndex,
+        from: Offset,
+        max_bytes: usize,
+    ) -> Result<Read, String> {
+        self.begin_attempts();
+        loop {
+            match self.fetch(topic, (partition, from), max_bytes) {
+                Ok(Some(read)) => return Ok(read),
+                Ok(None) => {
+                    let start = self.offsets(topic, &[partition], EARLIEST).pop();
+                    return start
+                        .expect("one partition was asked for")
+                        .map(Read::StartsAt);
+                }
+                Err(Trouble::Passing(_)) if self.again(topic) => {}
+                Err(trouble) => return Err(trouble.into_text()),
+            }
+        }
+    }
+}
+
+impl Trouble {
+    fn into_text(self) -> String {
+        let (Self::Passing(text) | Self::Lasting(text)) = self;
+        text
+    }
+}
+
+fn check(code: i16) -> Result<(), Trouble> {
+    if code == ErrorCode::None.code() {
+        return Ok(());
+    }
+    let why = CliError::refused("read it", code, None).to_string();
+    Err(match is_transient(code) {
+        true => Trouble::Passing(why),
+        false => Trouble::Lasting(why),
+    })
+}
