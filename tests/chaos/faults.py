@@ -4,6 +4,7 @@ import os
 import random
 import shutil
 import signal
+import subprocess
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -155,6 +156,8 @@ def full_disk(strike: Strike) -> None:
     wait_until("the node to notice its full disk", PATIENCE_S, lambda: warnings() > before)
     strike.last()
     ballast.unlink()
+    # A power cut that follows at once would bring the ballast back.
+    subprocess.run(["sync", ballast.parent], check=True)
 
 
 @fault
