@@ -689,6 +689,10 @@ fn handle(
         ControllerRequest::CreateTopics(request) => {
             topics_create::create_topics(context, rng, request)
         }
+        ControllerRequest::BeginRestore(request, restore) => {
+            crate::restore::begin(context, rng, request, *restore)
+        }
+        ControllerRequest::FinishRestore(topics) => crate::restore::finish(context, topics),
         ControllerRequest::Reassign(request) => reassign(context, request),
         ControllerRequest::ElectLeaders(request) => elect_leaders(context, request),
         ControllerRequest::DeleteTopics(request) => topics::delete_topics(context, request),

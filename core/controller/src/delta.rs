@@ -25,7 +25,7 @@ pub struct MetadataDelta {
     pub partitions_created: BTreeSet<TopicPartition>,
     /// Partitions that existed before and have another leader, epoch, ISR or replica set.
     pub partitions_changed: BTreeSet<TopicPartition>,
-    /// Topics whose overrides changed, new topics included.
+    /// Topics whose overrides or restore changed, new topics included.
     pub topic_configs_changed: BTreeSet<TopicId>,
     /// Brokers whose dynamic overrides changed; `None` for those of all brokers.
     pub broker_configs_changed: BTreeSet<Option<NodeId>>,

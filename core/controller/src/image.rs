@@ -14,6 +14,7 @@ use crate::history::History;
 use crate::members::Members;
 use crate::moves::Move;
 use crate::record::{DirectoryId, Endpoint, IncarnationId};
+use crate::restore::Restore;
 
 /// In a cluster the metadata always sets this key for all brokers, so that leaders and controller agree on it.
 pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
@@ -40,7 +41,7 @@ pub struct MetadataImage {
     pub(crate) group_configs: OrdMap<String, ConfigMap>,
     pub(crate) history: Arc<History>,
     pub(crate) next_producer_id: ProducerId,
-    /// The highest leader epoch that a deleted topic had.
+    /// The highest leader epoch that a deleted topic had, or that a restored one began with.
     pub(crate) retired_epoch: LeaderEpoch,
 }
 
@@ -87,9 +88,17 @@ pub struct TopicImage {
     pub partitions: Vec<PartitionImage>,
     /// The topic's own overrides.
     pub configs: ConfigMap,
+    /// Set if the topic came from a backup.
+    pub restore: Option<Restore>,
 }
 
 impl TopicImage {
+    /// Whether a restore is filling the topic. Clients can not use it meanwhile.
+    #[must_use]
+    pub fn is_restoring(&self) -> bool {
+        self.restore.is_some_and(|restore| !restore.is_finished)
+    }
+
     /// The identity of each partition, by index.
     pub fn identities(&self) -> impl Iterator<Item = TopicPartition> + use<> {
         let topic_id = self.id;

@@ -31,6 +31,7 @@ mod replay;
 mod reply_codec;
 mod request;
 mod request_codec;
+mod restore;
 mod snapshot;
 mod succession;
 mod topics;
@@ -74,6 +75,7 @@ pub use request::{
     CreateTopics, CreatedTopic, DeleteTopics, DeletedTopic, NewPartitions, NewTopic,
     ProducerIdBlock, RegisterBroker, RequestError, ResourceChanges, TopicRef,
 };
+pub use restore::Restore;
 pub use snapshot::{
     METADATA_SNAPSHOT_FORMAT_VERSION, SnapshotError, decode_snapshot, encode_snapshot,
     members_of_snapshot,

@@ -20,6 +20,7 @@ use crate::history::Event;
 use crate::image::{PartitionEpoch, PartitionImage};
 use crate::members::Members;
 use crate::moves::Move;
+use crate::restore::Restore;
 
 /// One change of cluster metadata. The records of one log entry are applied together or not at all.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,8 +73,15 @@ pub enum MetadataRecord {
         /// The broker.
         node_id: NodeId,
     },
-    /// In snapshots: the highest leader epoch that a deleted topic had.
+    /// New partitions begin with this leader epoch at least: a deleted topic had it, or a restored one began with it.
     EpochRetired(LeaderEpoch),
+    /// The restore of a topic begins or finishes.
+    TopicRestored {
+        /// The topic.
+        topic_id: TopicId,
+        /// The whole new state.
+        restore: Restore,
+    },
 }
 
 /// A broker's registration. Replaying it also starts a new leader epoch in every partition that the
@@ -234,6 +242,7 @@ const fn newest_version(kind: u8) -> Option<u8> {
         CLUSTER_CREATED
         | TOPIC_CREATED
         | TOPIC_DELETED
+        | TOPIC_RESTORED
         | MEMBERS
         | BROKER_UNREGISTERED
         | HAPPENED
@@ -254,6 +263,7 @@ const fn kind_of(record: &MetadataRecord) -> u8 {
         MetadataRecord::PartitionCreated(_) => PARTITION_CREATED,
         MetadataRecord::Happened(_) => HAPPENED,
         MetadataRecord::TopicDeleted { .. } => TOPIC_DELETED,
+        MetadataRecord::TopicRestored { .. } => TOPIC_RESTORED,
         MetadataRecord::Members(_) => MEMBERS,
         MetadataRecord::BrokerUnregistered { .. } => BROKER_UNREGISTERED,
         MetadataRecord::ConfigSet(config) => match config.target {
@@ -283,6 +293,10 @@ fn encode_body(record: &MetadataRecord, out: &mut Writer) {
         }
         MetadataRecord::Happened(event) => event.encode(out),
         MetadataRecord::TopicDeleted { topic_id } => out.raw(&topic_id.0),
+        MetadataRecord::TopicRestored { topic_id, restore } => {
+            out.raw(&topic_id.0);
+            restore.encode(out);
+        }
         MetadataRecord::ConfigSet(config) => {
             encode_target(&config.target, out);
             out.string(&config.key);
@@ -402,6 +416,10 @@ fn decode_body(
         HAPPENED => MetadataRecord::Happened(Event::decode(body)?),
         TOPIC_DELETED => MetadataRecord::TopicDeleted {
             topic_id: body.topic_id()?,
+        },
+        TOPIC_RESTORED => MetadataRecord::TopicRestored {
+            topic_id: body.topic_id()?,
+            restore: Restore::decode(body)?,
         },
         CONFIG_SET => decode_config(decode_target(body)?, body)?,
         GROUP_CONFIG_SET => decode_config(ConfigTarget::Group(body.string()?.into()), body)?,
@@ -527,6 +545,7 @@ const PARTITION_CHANGED: u8 = 8;
 const BROKER_CHANGED: u8 = 9;
 const MEMBERS: u8 = 10;
 const BROKER_UNREGISTERED: u8 = 11;
+const TOPIC_RESTORED: u8 = 12;
 const GROUP_CONFIG_SET: u8 = IGNORABLE | 1;
 const EPOCH_RETIRED: u8 = IGNORABLE | 2;
 const HAPPENED: u8 = IGNORABLE | 25;

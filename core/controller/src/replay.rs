@@ -85,6 +85,11 @@ impl MetadataImage {
                 Ok(())
             }
             MetadataRecord::TopicDeleted { topic_id } => self.delete_topic(*topic_id, delta),
+            MetadataRecord::TopicRestored { topic_id, restore } => {
+                self.topic_mut(*topic_id)?.restore = Some(*restore);
+                delta.topic_configs_changed.insert(*topic_id);
+                Ok(())
+            }
             MetadataRecord::ConfigSet(config) => self.set_config(config, delta),
             MetadataRecord::ProducerIdsReserved {
                 node_id: _,
@@ -192,6 +197,7 @@ impl MetadataImage {
             id: topic_id,
             partitions: Vec::new(),
             configs: std::collections::BTreeMap::new(),
+            restore: None,
         };
         self.topics.insert(topic_id, Arc::new(topic));
         self.topic_ids.insert(name.clone(), topic_id);

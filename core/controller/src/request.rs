@@ -9,6 +9,7 @@ use crate::failover::FailoverSettings;
 use crate::image::ConfigMap;
 use crate::moves::requests::{ElectLeaders, Reassign};
 use crate::record::{DirectoryId, Endpoint, IncarnationId};
+use crate::restore::Restore;
 
 /// What the controller decides.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,6 +22,10 @@ pub enum ControllerRequest {
     DescribeQuorum,
     /// CreateTopics.
     CreateTopics(CreateTopics),
+    /// Creates topics for a restore; the reply is that of `CreateTopics`.
+    BeginRestore(CreateTopics, Restore),
+    /// Opens restored topics; the reply is `Partitions`, with one result per topic.
+    FinishRestore(Vec<TopicId>),
     /// DeleteTopics.
     DeleteTopics(DeleteTopics),
     /// CreatePartitions.

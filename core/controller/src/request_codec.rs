@@ -20,6 +20,7 @@ use crate::request::{
     CreatePartitions, CreateTopics, DeleteTopics, NewPartitions, NewTopic, RegisterBroker,
     ResourceChanges, TopicRef,
 };
+use crate::restore::Restore;
 
 impl ControllerRequest {
     /// The bytes from which [`ControllerRequest::decode`] makes an equal request.
@@ -39,8 +40,16 @@ impl ControllerRequest {
             Self::DescribeQuorum => out.u8(DESCRIBE_QUORUM),
             Self::CreateTopics(request) => {
                 out.u8(CREATE_TOPICS);
-                out.list(&request.topics, encode_new_topic);
-                out.bool(request.validate_only);
+                encode_create_topics(request, &mut out);
+            }
+            Self::BeginRestore(request, restore) => {
+                out.u8(BEGIN_RESTORE);
+                encode_create_topics(request, &mut out);
+                restore.encode(&mut out);
+            }
+            Self::FinishRestore(topics) => {
+                out.u8(FINISH_RESTORE);
+                out.list(topics, |topic_id, out| out.raw(&topic_id.0));
             }
             Self::DeleteTopics(request) => {
                 out.u8(DELETE_TOPICS);
@@ -100,10 +109,11 @@ fn decode_request(reader: &mut Reader<'_>) -> Result<ControllerRequest, DecodeEr
         REGISTER_BROKER => ControllerRequest::RegisterBroker(decode_register_broker(reader)?),
         UNREGISTER_BROKER => ControllerRequest::UnregisterBroker(NodeId(reader.i32()?)),
         DESCRIBE_QUORUM => ControllerRequest::DescribeQuorum,
-        CREATE_TOPICS => ControllerRequest::CreateTopics(CreateTopics {
-            topics: reader.list(decode_new_topic)?,
-            validate_only: reader.bool("validate only")?,
-        }),
+        CREATE_TOPICS => ControllerRequest::CreateTopics(decode_create_topics(reader)?),
+        BEGIN_RESTORE => {
+            ControllerRequest::BeginRestore(decode_create_topics(reader)?, Restore::decode(reader)?)
+        }
+        FINISH_RESTORE => ControllerRequest::FinishRestore(reader.list(|it| it.topic_id())?),
         DELETE_TOPICS => ControllerRequest::DeleteTopics(DeleteTopics {
             topics: reader.list(decode_topic_ref)?,
         }),
@@ -151,6 +161,18 @@ fn decode_register_broker(reader: &mut Reader<'_>) -> Result<RegisterBroker, Dec
             false => None,
         },
         stopped_epoch: Some(BrokerEpoch(reader.i64()?)).filter(|epoch| epoch.0 != -1),
+    })
+}
+
+fn encode_create_topics(request: &CreateTopics, out: &mut Writer) {
+    out.list(&request.topics, encode_new_topic);
+    out.bool(request.validate_only);
+}
+
+fn decode_create_topics(reader: &mut Reader<'_>) -> Result<CreateTopics, DecodeError> {
+    Ok(CreateTopics {
+        topics: reader.list(decode_new_topic)?,
+        validate_only: reader.bool("validate only")?,
     })
 }
 
@@ -305,6 +327,8 @@ pub(crate) const ALTER_CONFIGS: u8 = 5;
 pub(crate) const ALLOCATE_PRODUCER_IDS: u8 = 6;
 const REASSIGN: u8 = 15;
 const ELECT_LEADERS: u8 = 16;
+const BEGIN_RESTORE: u8 = 20;
+const FINISH_RESTORE: u8 = 21;
 pub(crate) const UNREGISTER_BROKER: u8 = 10;
 pub(crate) const DESCRIBE_QUORUM: u8 = 11;
 

@@ -148,6 +148,10 @@ fn write_topic(topic: &TopicImage, write: &mut impl FnMut(MetadataRecord)) {
             state: state.clone(),
         }));
     }
+    if let Some(restore) = topic.restore {
+        let topic_id = topic.id;
+        write(MetadataRecord::TopicRestored { topic_id, restore });
+    }
     write_configs(&ConfigTarget::Topic(topic.id), &topic.configs, write);
 }
 

@@ -66,6 +66,7 @@ mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod partitions;
+mod restore;
 pub(crate) mod support;
 mod sync_group;
 mod unregister_broker;
@@ -288,6 +289,7 @@ pub(crate) const TABLE: &[Row] = &[
         &[Describe.on(Group), Describe.on(Topic)]),
     row(ApiKey::ListConfigResources, 0, 1, &[Clients], list_config_resources::handle, &[DescribeConfigs.on(Cluster)]),
     row(ApiKey::DescribeTopicPartitions, 0, 0, &[Clients], describe_topic_partitions::handle, &[Describe.on(Topic)]),
+    row(ApiKey::Restore, 0, 0, &[Clients], restore::handle, &[Alter.on(Cluster), Create.on(Topic)]),
 ];
 
 /// The row of an API.
@@ -304,12 +306,16 @@ pub fn rights(key: ApiKey) -> Option<&'static [Right]> {
 /// The version ranges that ApiVersions advertises to clients.
 #[must_use]
 pub fn served_versions() -> Vec<ApiVersionRange> {
-    let rows = TABLE.iter();
-    let for_clients = rows.filter(|row| row.served_to.contains(&Clients));
-    let ranges = for_clients.map(|row| ApiVersionRange {
+    let of_kafka = all_versions().filter(|range| !range.api_key.is_own());
+    of_kafka.collect()
+}
+
+/// The same with Chronik's own requests.
+fn all_versions() -> impl Iterator<Item = ApiVersionRange> {
+    let for_clients = TABLE.iter().filter(|row| row.served_to.contains(&Clients));
+    for_clients.map(|row| ApiVersionRange {
         api_key: row.key,
         min_version: row.min_version,
         max_version: row.max_version,
-    });
-    ranges.collect()
+    })
 }

@@ -46,7 +46,8 @@ pub use loggers::{LogLevel, LoggerChange, Loggers, ROOT_LOGGER};
 pub use messages::{
     Acks, ActiveProducer, Asker, Client, ConnectionId, FetchPart, FetchParts, FetchedPart,
     FrontendId, Noted, NotedTraffic, PartitionAnswer, PartitionOp, Piece, Pieces, ProducePart,
-    ProduceRun, Produced, SessionChange, ShardId, ShardReply, ShardRequest, Ticket, VolumeBytes,
+    ProduceRun, Produced, RestoredBatches, SessionChange, ShardId, ShardReply, ShardRequest,
+    Ticket, VolumeBytes,
 };
 pub use metadata_snapshot::{MetadataTrim, SnapshotId, Snapshots};
 pub use peers::{LinkId, Peer, PeerTicket, Peers, PeersConfig, PeersInput, PeersOutput, Roster};

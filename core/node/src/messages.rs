@@ -334,6 +334,19 @@ pub enum PartitionOp {
     Size,
     /// DescribeProducers: who writes with sequences.
     Producers,
+    /// Restore: batches of a backup.
+    Restore(Box<RestoredBatches>),
+}
+
+/// See [`chronik_protocol::own::restore::RestoreRequest::Append`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RestoredBatches {
+    /// An empty log that ends before this offset begins anew here.
+    pub begin: Offset,
+    /// The batches are appended only if the log ends here.
+    pub at: Offset,
+    /// Whole batches, checked.
+    pub records: Bytes,
 }
 
 /// The answer to a [`PartitionOp`], or to a [`GroupRequest`].
@@ -350,6 +363,8 @@ pub enum PartitionAnswer {
     },
     /// DeleteRecords is durable.
     LogStart(Offset),
+    /// Restored batches are committed up to here.
+    LogEnd(Offset),
     /// An epoch and the offset behind its last record; none for an epoch that is yet to come.
     EpochEnd(Option<(LeaderEpoch, Offset)>),
     /// Bytes of all segments.

@@ -18,6 +18,7 @@ mod partition;
 mod produce;
 mod pulse;
 mod report;
+mod restore;
 mod throttle;
 mod traffic;
 mod wall_clock;

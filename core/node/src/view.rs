@@ -181,8 +181,7 @@ impl ViewBuilder {
         if everything {
             self.topics.clear();
             for topic in view.image.topics() {
-                let config = TopicConfig::resolve(&topic.configs, &view.layers());
-                self.topics.insert(topic.id, Arc::new(config));
+                self.topics.insert(topic.id, resolve(topic, &view));
             }
         }
         for topic_id in delta
@@ -191,8 +190,7 @@ impl ViewBuilder {
             .chain(&delta.topic_configs_changed)
         {
             if let Some(topic) = view.image.topic(*topic_id).filter(|_| !everything) {
-                let config = TopicConfig::resolve(&topic.configs, &view.layers());
-                self.topics.insert(*topic_id, Arc::new(config));
+                self.topics.insert(*topic_id, resolve(topic, &view));
             }
         }
         assert_eq!(
@@ -203,6 +201,15 @@ impl ViewBuilder {
         view.topics = self.topics.clone();
         Arc::new(view)
     }
+}
+
+/// The effective settings of a topic. Retention and compaction wait for the end of a restore.
+fn resolve(topic: &TopicImage, view: &ClusterView) -> Arc<TopicConfig> {
+    let mut config = TopicConfig::resolve(&topic.configs, &view.layers());
+    if topic.is_restoring() {
+        (config.cleanup_delete, config.cleanup_compact) = (false, false);
+    }
+    Arc::new(config)
 }
 
 /// The topics of a view, as group coordinators see them.

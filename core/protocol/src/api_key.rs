@@ -5,7 +5,7 @@ const NEVER: i16 = i16::MAX;
 
 macro_rules! api_keys {
     ($($variant:ident = $key:literal flexible $flexible:expr,)*) => {
-        /// An API of Kafka 4. The APIs that Kafka 4 removed (4 to 7) are not here.
+        /// An API of Kafka 4, or [one of Chronik's own](crate::own). The APIs that Kafka 4 removed (4 to 7) are not here.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
         pub enum ApiKey {
@@ -140,6 +140,7 @@ api_keys! {
     DescribeShareGroupOffsets = 90 flexible 0,
     AlterShareGroupOffsets = 91 flexible 0,
     DeleteShareGroupOffsets = 92 flexible 0,
+    Restore = 10_006 flexible NEVER,
 }
 
 impl ApiKey {
@@ -147,6 +148,12 @@ impl ApiKey {
     #[must_use]
     pub const fn is_flexible(self, version: i16) -> bool {
         version >= self.flexible_from()
+    }
+
+    /// Whether it is [one of Chronik's own](crate::own).
+    #[must_use]
+    pub const fn is_own(self) -> bool {
+        self.code() >= 10_000
     }
 }
 

@@ -14,6 +14,7 @@ pub mod frame;
 pub mod header;
 pub mod messages;
 pub mod offsets;
+pub mod own;
 pub mod produce;
 pub mod topic;
 pub mod unsupported;

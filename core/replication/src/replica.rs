@@ -172,6 +172,12 @@ impl Replica {
         self.raise_high_watermark()
     }
 
+    /// The leader's log is empty, and begins anew at `start`. There is nothing to commit before that.
+    pub fn begin_at(&mut self, start: Offset) {
+        assert!(start >= self.high_watermark, "a leader's log only grows");
+        (self.high_watermark, self.stable_end) = (start, start);
+    }
+
     /// The leader's own log is durable up to `stable_end`. Returns whether the high watermark moved.
     pub fn advance(&mut self, stable_end: Offset) -> bool {
         self.stable_end = stable_end + i64::from(mutant!(HighWatermarkOffByOne));

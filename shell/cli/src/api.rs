@@ -16,9 +16,11 @@ use chronik_protocol::messages::{
     JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest,
     ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse, ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsResponse, MetadataRequest, MetadataResponse, OffsetCommitRequest,
-    OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, ProduceRequest, ProduceResponse,
-    SyncGroupRequest, SyncGroupResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
+    OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, OffsetForLeaderEpochRequest,
+    OffsetForLeaderEpochResponse, ProduceRequest, ProduceResponse, SyncGroupRequest,
+    SyncGroupResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
+use chronik_protocol::own::{OwnRequest, OwnResponse};
 
 /// A request together with its answer.
 pub trait Api: Encodable + HeaderVersion {
@@ -81,6 +83,7 @@ apis! {
     ProduceRequest => ProduceResponse, changes Produce 3..=12;
     FetchRequest => FetchResponse, reads Fetch 4..=12;
     ListOffsetsRequest => ListOffsetsResponse, reads ListOffsets 1..=9;
+    OffsetForLeaderEpochRequest => OffsetForLeaderEpochResponse, reads OffsetForLeaderEpoch 2..=4;
     CreateTopicsRequest => CreateTopicsResponse, changes CreateTopics 4..=7;
     DeleteTopicsRequest => DeleteTopicsResponse, changes DeleteTopics 1..=5;
     DescribeClusterRequest => DescribeClusterResponse, reads DescribeCluster 2..=2;
@@ -103,6 +106,17 @@ apis! {
     DescribeLogDirsRequest => DescribeLogDirsResponse, reads DescribeLogDirs 1..=4;
     DescribeConfigsRequest => DescribeConfigsResponse, reads DescribeConfigs 1..=4;
     IncrementalAlterConfigsRequest => IncrementalAlterConfigsResponse, changes IncrementalAlterConfigs 0..=1;
+}
+
+/// Chronik's own requests may all be repeated. A broker that lacks one gives [`crate::CliError::Unsupported`].
+impl<const KEY: i16> Api for OwnRequest<KEY> {
+    type Response = OwnResponse;
+    const KEY: i16 = KEY;
+    const NAME: &'static str = chronik_protocol::ApiKey::from_i16(KEY)
+        .expect("the key is in the table")
+        .name();
+    const CHANGES: bool = false;
+    const VERSIONS: Versions = Versions { min: 0, max: 0 };
 }
 
 #[cfg(test)]

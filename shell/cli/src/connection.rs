@@ -11,6 +11,7 @@ use chronik_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, Decodable, Encodable, HeaderVersion, RequestHeader,
     ResponseHeader, StrBytes,
 };
+use chronik_protocol::own::OWN_CLIENT;
 
 use crate::api::{Api, Versions};
 use crate::args::BrokerAddress;
@@ -146,7 +147,7 @@ impl Connection {
     ) -> Result<ApiVersionsResponse, CliError> {
         let mut request = ApiVersionsRequest::default();
         if version >= 3 {
-            request.client_software_name = StrBytes::from_static_str(CLIENT_ID);
+            request.client_software_name = StrBytes::from_static_str(OWN_CLIENT);
             request.client_software_version = StrBytes::from_static_str(env!("CARGO_PKG_VERSION"));
         }
         let deadline = Instant::now() + timeout;

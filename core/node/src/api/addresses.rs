@@ -2,7 +2,7 @@
 //!
 //! A forwarding listener shows this node as the only broker, and as the leader of every partition that has one.
 
-use chronik_controller::{Cause, PartitionImage};
+use chronik_controller::{Cause, PartitionImage, TopicImage};
 use chronik_model::{ErrorCode, NodeId, TopicPartition};
 use chronik_protocol::{CurrentLeader, NodeEndpoint};
 
@@ -65,6 +65,21 @@ impl<'a> Addresses<'a> {
         self.endpoint(leader).ok_or(ErrorCode::ListenerNotFound)
     }
 
+    /// The leader that metadata shows. A topic that is being restored has none, so its clients wait.
+    ///
+    /// # Errors
+    /// Those of [`Self::leader`].
+    pub(crate) fn shown_leader(
+        self,
+        topic: &TopicImage,
+        partition: &PartitionImage,
+    ) -> Result<NodeEndpoint<'a>, ErrorCode> {
+        if topic.is_restoring() {
+            return Err(ErrorCode::LeaderNotAvailable);
+        }
+        self.leader(partition)
+    }
+
     /// The replicas of a partition whose brokers are fenced or lack the listener.
     pub(crate) fn offline_replicas(self, partition: &PartitionImage) -> Vec<NodeId> {
         let is_offline = |id: &NodeId| !self.is_live(*id) || self.endpoint(*id).is_none();
@@ -90,8 +105,9 @@ impl<'a> Addresses<'a> {
         if !is_elsewhere && error != ErrorCode::FencedLeaderEpoch {
             return None;
         }
-        let state = self.view.image.partition(partition)?;
-        let leader = self.leader(state).ok()?;
+        let topic = self.view.image.topic(partition.topic_id)?;
+        let state = topic.partition(partition.partition)?;
+        let leader = self.shown_leader(topic, state).ok()?;
         if is_elsewhere && leader.node_id == self.identity.node_id {
             return None;
         }

@@ -1,6 +1,7 @@
 //! ApiVersions (API 18), v0 to v5: what this broker serves.
 //!
-//! - The ranges are those of the table, so that nothing is advertised without a handler.
+//! - The ranges are those of the table, so that nothing is advertised without a handler. Only Chronik's own client
+//!   is told of Chronik's own requests.
 //! - v3 brings the client's software name and version (KIP-511), which must look like such, and the
 //!   levels of features (KIP-584). `metadata.version` is that of Kafka 4.3, which clients and tools
 //!   ask for, and `group.version` says that there are consumer groups of KIP-848; `transaction.version` is not there,
@@ -16,10 +17,11 @@ use chronik_protocol::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
 use chronik_protocol::messages::{ApiVersionsResponse, StrBytes};
+use chronik_protocol::own::OWN_CLIENT;
 use chronik_protocol::{Reader, WireError};
 
 use super::support::ReplyTo;
-use super::{Context, HandlerError, Outcome, Request, served_versions};
+use super::{Context, HandlerError, Outcome, Request, all_versions};
 
 /// 3.3-IV3, the oldest level of Kafka 4.
 const OLDEST_METADATA_VERSION: i16 = 7;
@@ -44,13 +46,16 @@ pub(super) fn handle(
     let response = if let Some(error) = refusal(context, request)? {
         ApiVersionsResponse::default().with_error_code(error.code())
     } else {
-        response(context, reply.version)
+        let is_own =
+            request.version >= 3 && Reader::new(request.body, true).string()? == OWN_CLIENT;
+        response(context, reply.version, is_own)
     };
     Ok(Outcome::Reply(reply.encode(&response)?))
 }
 
-fn response(context: &Context<'_>, version: i16) -> ApiVersionsResponse {
-    let ranges = served_versions().into_iter().map(|range| {
+fn response(context: &Context<'_>, version: i16, is_own_client: bool) -> ApiVersionsResponse {
+    let told = all_versions().filter(|range| is_own_client || !range.api_key.is_own());
+    let ranges = told.map(|range| {
         ApiVersion::default()
             .with_api_key(range.api_key.code())
             .with_min_version(range.min_version)

@@ -137,7 +137,7 @@ fn describe(
 ) -> DescribeTopicPartitionsResponseTopic {
     let indexed = (0..).zip(&topic.partitions).skip(first).take(most);
     let partitions =
-        indexed.map(|(index, partition)| describe_partition(addresses, index, partition));
+        indexed.map(|(index, partition)| describe_partition(addresses, topic, index, partition));
     DescribeTopicPartitionsResponseTopic::default()
         .with_name(Some(wire::TopicName(text(topic.name.as_str()))))
         .with_topic_id(uuid(topic.id))
@@ -148,10 +148,11 @@ fn describe(
 
 fn describe_partition(
     addresses: Addresses<'_>,
+    topic: &TopicImage,
     index: i32,
     partition: &PartitionImage,
 ) -> DescribeTopicPartitionsResponsePartition {
-    let leader = addresses.leader(partition);
+    let leader = addresses.shown_leader(topic, partition);
     DescribeTopicPartitionsResponsePartition::default()
         .with_partition_index(index)
         .with_leader_id(leader.map_or(NO_LEADER, |leader| BrokerId(leader.node_id.0)))

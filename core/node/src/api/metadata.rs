@@ -9,6 +9,7 @@
 //!   the client asks again.
 //! - Fenced brokers are left out. A partition without a live leader is LEADER_NOT_AVAILABLE. One whose leader lacks
 //!   the client's listener is LISTENER_NOT_FOUND from v6.
+//! - A topic that is being restored has no leaders.
 //! - v5 lists offline replicas; v7 has leader epochs (KIP-320); v8 has
 //!   authorized operations on request (KIP-430), those of the cluster up to v10 only.
 //! - The controller is this broker: it hands requests on to the active one. A broker that stops names another.
@@ -209,7 +210,7 @@ impl Question {
     fn describe(&self, context: &Context<'_>, topic: &TopicImage) -> MetadataResponseTopic {
         let partitions = (0..).zip(&topic.partitions);
         let partitions = partitions.map(|(index, partition)| {
-            describe_partition(context, self.reply.version, index, partition)
+            describe_partition(context, self.reply.version, topic, index, partition)
         });
         MetadataResponseTopic::default()
             .with_name(Some(wire::TopicName(text(topic.name.as_str()))))
@@ -296,11 +297,12 @@ fn missing_topic(
 fn describe_partition(
     context: &Context<'_>,
     version: i16,
+    topic: &TopicImage,
     index: i32,
     partition: &PartitionImage,
 ) -> MetadataResponsePartition {
     let addresses = context.addresses();
-    let (error, leader) = match addresses.leader(partition) {
+    let (error, leader) = match addresses.shown_leader(topic, partition) {
         Ok(leader) => (ErrorCode::None, BrokerId(leader.node_id.0)),
         Err(error) if version >= FIRST_VERSION_WITH_LISTENER_NOT_FOUND => (error, NO_LEADER),
         Err(_) => (ErrorCode::LeaderNotAvailable, NO_LEADER),

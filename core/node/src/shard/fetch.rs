@@ -267,7 +267,11 @@ impl Shard {
         is_follower: bool,
         fetched: &mut FetchedPart,
     ) -> Result<Offset, ErrorCode> {
-        let (replica, log) = (&self.led(slot).replica, self.held_log(slot));
+        let (led, log) = (self.led(slot), self.held_log(slot));
+        if led.is_restoring && !is_follower {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        let replica = &led.replica;
         let current = replica.leader_epoch();
         let is_old =
             mutant!(OldPositionCounts) && is_follower && part.current_leader_epoch < current;

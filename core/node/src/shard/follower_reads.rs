@@ -15,7 +15,10 @@ impl Shard {
             return Some((slot, self.led(slot).replica.leader_epoch()));
         }
         let view = self.view.as_ref().filter(|view| view.is_live())?;
-        let state = view.image.partition(partition)?;
+        let topic = view.image.topic(partition.topic_id);
+        let state = topic
+            .filter(|it| !it.is_restoring())?
+            .partition(partition.partition)?;
         let slot = self.logs.get(&partition)?.slot;
         let is_in_sync = state.leader.is_some() && state.isr.contains(&view.node_id);
         let is_sound = self.store.offline().is_none() && self.held_log(slot).failed.is_none();

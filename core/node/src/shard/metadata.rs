@@ -135,6 +135,7 @@ impl Shard {
         let is_damaged = self.damage_of(log.slot, state).is_some();
         if leader == Some(view.node_id) {
             self.lead(now, view, (topic, state), log.slot, out);
+            self.note_restore(topic, log.slot);
         } else {
             self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
             match leader.filter(|_| !is_damaged) {

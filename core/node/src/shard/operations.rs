@@ -50,6 +50,11 @@ impl Shard {
         } else {
             self.slots.get(&partition).copied()
         };
+        let is_of_consumer = matches!(
+            op,
+            PartitionOp::ListOffset { .. } | PartitionOp::EpochEnd { .. }
+        );
+        let slot = slot.filter(|slot| !(is_of_consumer && self.led(*slot).is_restoring));
         let slot = slot.ok_or(ErrorCode::NotLeaderOrFollower);
         let answer = slot.and_then(|slot| match op {
             PartitionOp::ListOffset {
@@ -63,6 +68,7 @@ impl Shard {
             } => self.epoch_end(slot, epoch, current_leader_epoch),
             PartitionOp::Size => self.size(slot),
             PartitionOp::Producers => self.producers(slot),
+            PartitionOp::Restore(batches) => self.restore(asker, slot, &batches),
         });
         let answer = match answer {
             Ok(Some(answer)) => answer,

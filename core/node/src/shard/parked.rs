@@ -71,7 +71,7 @@ pub(super) enum Parked {
     Answer(ParkedAnswer),
 }
 
-/// What a coordinator answers.
+/// What a coordinator or a restore answers.
 #[derive(Debug)]
 pub(super) struct ParkedAnswer {
     pub(super) asker: Asker,

@@ -24,6 +24,8 @@ pub(super) struct Partition {
     /// DeleteRecords that wait for the followers, each with its log start.
     pub(super) deletions: Vec<(Asker, Offset)>,
     pub(super) traffic: Traffic,
+    /// A restore is filling the log. Clients with old metadata are refused as by a follower.
+    pub(super) is_restoring: bool,
 }
 
 /// A lookup of the newest record, which may not be durable yet.
@@ -45,6 +47,7 @@ impl Partition {
             lookups: Vec::new(),
             deletions: Vec::new(),
             traffic: Traffic::default(),
+            is_restoring: false,
         }
     }
 

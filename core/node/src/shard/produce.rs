@@ -62,7 +62,11 @@ impl Shard {
             .slots
             .get(&part.partition)
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let replica = &self.led(slot).replica;
+        let led = self.led(slot);
+        if led.is_restoring {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        let replica = &led.replica;
         if part.acks == Acks::All && !replica.has_min_isr() {
             return Err(ErrorCode::NotEnoughReplicas);
         }

@@ -300,6 +300,20 @@ impl ProducerTable {
         }
     }
 
+    /// Forgets the batches below `start`, and the producers that have no others.
+    pub(crate) fn forget_before(&mut self, start: Offset) {
+        self.producers.retain(|_, producer| {
+            let gone = producer
+                .batches
+                .partition_point(|it| it.last_offset < start);
+            if gone > 0 {
+                producer.batches.drain(..gone);
+                producer.forgotten = Forgotten::default();
+            }
+            !producer.batches.is_empty()
+        });
+    }
+
     /// Whether all batches that are known lie below `end`.
     #[must_use]
     pub fn lie_below(&self, end: Offset) -> bool {

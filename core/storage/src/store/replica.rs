@@ -31,6 +31,11 @@ impl LogStore {
         self.copy_in((slot, log_id), placement, batch, past_journal);
     }
 
+    /// Forgets what producers have written below `start`. Nothing is written: a start may know it again.
+    pub fn forget_producers(&mut self, slot: LogSlot, start: Offset) {
+        self.held_mut(slot).producers.forget_before(start);
+    }
+
     /// Sets the high watermark of a log that has other replicas. Producer state is kept for any truncation above it.
     /// Nothing is written: the next checkpoint has the value.
     pub fn set_high_watermark(&mut self, slot: LogSlot, high_watermark: Offset) {

@@ -357,6 +357,7 @@ fn partition_answer(op: PartitionOp) -> PartitionAnswer {
             let end = Offset(10 * i64::from(epoch.0));
             PartitionAnswer::EpochEnd(Some((epoch, end)))
         }
+        PartitionOp::Restore(batches) => PartitionAnswer::LogEnd(batches.at),
         PartitionOp::Size => PartitionAnswer::Size(1000),
         PartitionOp::Producers => PartitionAnswer::Producers(vec![ActiveProducer {
             producer_id: ProducerId(77),

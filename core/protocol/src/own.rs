@@ -1,0 +1,50 @@
+//! Requests of Chronik's own, from API key 10005 on. They have version 0 and Kafka's headers without tagged fields.
+//!
+//! ApiVersions names them only to [`OWN_CLIENT`], so Kafka's tools never meet a key that they do not know.
+
+pub mod restore;
+
+use bytes::Bytes;
+use proto_kafka::protocol::buf::{ByteBuf, ByteBufMut};
+
+use crate::messages::{Decodable, Encodable, HeaderVersion, ProtoError};
+
+/// The software name with which a client asks ApiVersions for these requests, too.
+pub const OWN_CLIENT: &str = "chronik-cli";
+
+/// The encoded body of a request with this API key, for a client that sends generated messages.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OwnRequest<const KEY: i16>(pub Bytes);
+
+/// The encoded body of the answer to an [`OwnRequest`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OwnResponse(pub Bytes);
+
+impl<const KEY: i16> Encodable for OwnRequest<KEY> {
+    fn encode<B: ByteBufMut>(&self, buffer: &mut B, _version: i16) -> Result<(), ProtoError> {
+        buffer.put_slice(&self.0);
+        Ok(())
+    }
+
+    fn compute_size(&self, _version: i16) -> Result<usize, ProtoError> {
+        Ok(self.0.len())
+    }
+}
+
+impl<const KEY: i16> HeaderVersion for OwnRequest<KEY> {
+    fn header_version(_version: i16) -> i16 {
+        1
+    }
+}
+
+impl Decodable for OwnResponse {
+    fn decode<B: ByteBuf>(buffer: &mut B, _version: i16) -> Result<Self, ProtoError> {
+        Ok(Self(buffer.get_bytes(buffer.remaining())))
+    }
+}
+
+impl HeaderVersion for OwnResponse {
+    fn header_version(_version: i16) -> i16 {
+        0
+    }
+}
