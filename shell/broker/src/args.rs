@@ -6,6 +6,7 @@
 
 use std::path::PathBuf;
 
+use chronik_backup::BackupCommand;
 use chronik_cli::{ClientCommand, GlobalArgs};
 use clap::error::ErrorKind;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -42,13 +43,15 @@ enum Command {
     Start(ServerFlags),
     /// Run a cluster on this machine, for trying out and for tests.
     Dev(DevFlags),
-    /// What `dev` runs for each node.
+    /// What `dev` runs for each node, and `backup drill` for its broker.
     #[command(hide = true)]
     DevNode(ServerFlags),
     /// Print the version.
     Version,
     #[command(flatten)]
     Client(ClientCommand),
+    #[command(subcommand)]
+    Backup(BackupCommand),
 }
 
 /// Flags of `standalone` and `start`. What is not given comes from the environment, the
@@ -115,6 +118,8 @@ pub(crate) enum Invocation {
     Recover(ServerFlags, bool),
     /// Run a client command.
     Client(ClientCommand, GlobalArgs),
+    /// Run a command of `backup`.
+    Backup(BackupCommand, GlobalArgs),
     /// Print [`VERSION_LINE`] behind the name of the program.
     Version,
 }
@@ -185,12 +190,13 @@ fn invocation(cli: Cli) -> Result<Invocation, clap::Error> {
         Command::Dev(flags) => Ok(Invocation::Dev(flags)),
         Command::DevNode(flags) => Ok(Invocation::DevNode(flags)),
         Command::Version => Ok(Invocation::Version),
-        Command::Client(_) if cli.server != ServerFlags::default() => Err(Cli::command().error(
+        Command::Client(_) | Command::Backup(_) if cli.server != ServerFlags::default() => Err(Cli::command().error(
             ErrorKind::ArgumentConflict,
             "server flags such as --kafka-port go with `standalone` or `start`; client commands \
              find their cluster with --brokers",
         )),
         Command::Client(command) => Ok(Invocation::Client(command, cli.client)),
+        Command::Backup(command) => Ok(Invocation::Backup(command, cli.client)),
     }
 }
 

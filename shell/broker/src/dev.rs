@@ -2,6 +2,7 @@
 
 mod layout;
 mod node;
+pub(crate) mod throwaway;
 
 use std::fs::{self, File};
 use std::io::{self, Write};

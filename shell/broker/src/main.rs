@@ -51,6 +51,9 @@ fn main() -> ExitCode {
             &mut std::io::stdout(),
             &mut std::io::stderr(),
         ),
+        Invocation::Backup(command, globals) => {
+            chronik_backup::run(&command, &globals, dev::throwaway::start)
+        }
         Invocation::Version => {
             let written = writeln!(std::io::stdout(), "chronik-server {}", args::VERSION_LINE);
             if written.is_ok() {

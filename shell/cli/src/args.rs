@@ -649,6 +649,21 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     Ok(duration)
 }
 
+/// Bytes per second, with K, M or G for powers of 1,024.
+///
+/// # Errors
+/// What was expected.
+pub fn parse_rate(text: &str) -> Result<u64, String> {
+    let number = text.trim_end_matches(char::is_alphabetic);
+    let unit = ["", "K", "M", "G"]
+        .iter()
+        .position(|unit| text[number.len()..].eq_ignore_ascii_case(unit));
+    let rate = number.parse::<u64>().ok().zip(unit);
+    let rate = rate.and_then(|(number, unit)| number.checked_mul(1 << (10 * unit)));
+    rate.filter(|rate| *rate > 0)
+        .ok_or_else(|| "expected bytes per second above zero, such as 500K, 50M or 1G".to_owned())
+}
+
 /// Keeps every duration within the `i32` milliseconds of the protocol.
 const MAX_DURATION: Duration = Duration::from_secs(24 * 3600);
 

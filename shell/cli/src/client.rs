@@ -164,7 +164,7 @@ impl Client {
     }
 
     /// Every topic of the cluster.
-    pub(crate) fn all_topics(&mut self) -> Result<Vec<Topic>, CliError> {
+    pub fn all_topics(&mut self) -> Result<Vec<Topic>, CliError> {
         let answer = self.metadata(None, IfMissing::Fail)?;
         let mut topics = Vec::with_capacity(answer.topics.len());
         for topic in &answer.topics {

@@ -446,7 +446,7 @@ impl Consumer<'_> {
 }
 
 /// A Fetch of these partitions from these offsets, without a session.
-pub(crate) fn fetch_request(
+pub fn fetch_request(
     name: &TopicName,
     from: impl IntoIterator<Item = (PartitionIndex, Offset)>,
     partition_max_bytes: i32,

@@ -93,7 +93,7 @@ fn delete(
 }
 
 /// A group's name as the generated structs want it.
-pub(crate) fn wire_group(group: &str) -> GroupId {
+pub fn wire_group(group: &str) -> GroupId {
     GroupId(StrBytes::from_string(group.to_owned()))
 }
 
@@ -117,7 +117,7 @@ pub(crate) fn find_coordinator(client: &mut Client, group: &str) -> Result<NodeI
 
 /// Asks the group's coordinator, and again while it is moving or loading; `codes` are those of the
 /// answer.
-pub(crate) fn call_coordinator<A: Api>(
+pub fn call_coordinator<A: Api>(
     client: &mut Client,
     group: &str,
     request: &A,

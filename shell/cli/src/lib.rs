@@ -1,7 +1,7 @@
 //! Client commands of `chronik-server`: topics, configuration, producing, consuming and searching, against any
 //! Kafka-compatible cluster. Blocking sockets with deadlines; no state outlives a command.
 //!
-//! The [`Client`] under the commands also serves `chronik-bench`, before and after its measurements, and the search port.
+//! The [`Client`] under the commands also serves `chronik-bench`, before and after its measurements, the search port, and `backup`.
 
 mod api;
 mod args;
@@ -30,13 +30,17 @@ pub use args::{
     Acks, BrokerAddress, ClientCommand, CompressionArg, ConfigCommand, ConfigResource, ConsumeArgs,
     GlobalArgs, GroupCommand, GroupResetArgs, KeyValue, OutputFormat, ProduceArgs, RecordFormat,
     ResetTo, ResourceArgs, StartOffset, TopicCommand, TopicCreateArgs, TopicDeleteArgs,
-    TopicSelection, parse_duration, parse_topic,
+    TopicSelection, parse_duration, parse_rate, parse_topic,
 };
 pub use client::{Client, IfMissing, Partition, Target, Topic, wire_name};
 pub use cluster::ClusterCommand;
 pub use connection::Connection;
+pub use consume::fetch_request;
 pub use error::{CliError, is_transient, is_unknown_topic};
-pub use offsets::{EARLIEST, LATEST, list_offset};
+pub use group::{call_coordinator, wire_group};
+pub use offsets::{EARLIEST, LATEST, list_offset, list_offsets_request};
+pub use output::{Table, plain};
 pub use retry::Retry;
 pub use run::{commands, run};
 pub use search::{ClusterLogs, Route, SearchArgs};
+pub use time::now_ms;

@@ -60,7 +60,7 @@ pub fn list_offset(
 }
 
 /// Asks for the same time in these partitions.
-pub(crate) fn list_offsets_request(
+pub fn list_offsets_request(
     topic: &TopicName,
     indexes: &[PartitionIndex],
     timestamp: i64,

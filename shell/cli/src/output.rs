@@ -11,14 +11,14 @@ use crate::error::CliError;
 
 /// Rows under column names; written as text for people, as a list of objects for programs.
 #[derive(Debug)]
-pub(crate) struct Table {
+pub struct Table {
     columns: Vec<&'static str>,
     rows: Vec<Vec<Value>>,
 }
 
 impl Table {
     /// An empty table. The names are the keys in JSON; in text they are in capitals.
-    pub(crate) fn new(columns: impl Into<Vec<&'static str>>) -> Self {
+    pub fn new(columns: impl Into<Vec<&'static str>>) -> Self {
         Self {
             columns: columns.into(),
             rows: Vec::new(),
@@ -26,7 +26,7 @@ impl Table {
     }
 
     /// Appends a row with one cell per column.
-    pub(crate) fn push(&mut self, row: Vec<Value>) {
+    pub fn push(&mut self, row: Vec<Value>) {
         debug_assert_eq!(row.len(), self.columns.len());
         self.rows.push(row);
     }
@@ -50,7 +50,7 @@ impl Table {
     }
 
     /// Writes the table in the wanted form.
-    pub(crate) fn write(&self, format: OutputFormat, out: &mut dyn Write) -> io::Result<()> {
+    pub fn write(&self, format: OutputFormat, out: &mut dyn Write) -> io::Result<()> {
         match format {
             OutputFormat::Table => self.write_text(out),
             OutputFormat::Json => write_json(&self.to_json(), out),
@@ -100,7 +100,7 @@ pub(crate) fn object<const N: usize>(fields: [(&str, Value); N]) -> Value {
 }
 
 /// Text without control characters, which could rewrite the reader's terminal.
-pub(crate) fn plain(text: &str) -> Cow<'_, str> {
+pub fn plain(text: &str) -> Cow<'_, str> {
     if !text.contains(char::is_control) {
         return Cow::Borrowed(text);
     }

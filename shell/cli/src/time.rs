@@ -19,7 +19,7 @@ pub(crate) fn parse_iso_duration(text: &str) -> Result<i64, String> {
 }
 
 /// The time, in milliseconds since 1970.
-pub(crate) fn now_ms() -> i64 {
+pub fn now_ms() -> i64 {
     let since = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();

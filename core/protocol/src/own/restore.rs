@@ -7,6 +7,9 @@ use chronik_model::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicP
 
 use crate::wire::{Reader, WireError, Writer};
 
+/// Of one list: as many as a topic may have partitions.
+const MAX_ELEMENTS: usize = 100_000;
+
 const DESCRIBE: i8 = 0;
 const BEGIN: i8 = 1;
 const APPEND: i8 = 2;
@@ -265,9 +268,12 @@ fn read_list<T>(
     min_element_bytes: usize,
     read: impl Fn(&mut Reader<'_>) -> Result<T, WireError>,
 ) -> Result<Vec<T>, WireError> {
-    (0..it.array_len(min_element_bytes)?)
-        .map(|_| read(it))
-        .collect()
+    let count = it.array_len(min_element_bytes)?;
+    if count > MAX_ELEMENTS {
+        let limit = MAX_ELEMENTS;
+        return Err(WireError::TooManyElements { count, limit });
+    }
+    (0..count).map(|_| read(it)).collect()
 }
 
 #[cfg(test)]

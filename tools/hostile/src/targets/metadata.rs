@@ -83,6 +83,14 @@ fn one_of_each() -> Vec<MetadataRecord> {
         },
         MetadataRecord::PartitionChanged(without_leader(partition)),
         MetadataRecord::EpochRetired(LeaderEpoch(3)),
+        MetadataRecord::TopicRestored {
+            topic_id,
+            restore: chronik_controller::Restore {
+                origin: [5; 16],
+                newest_epoch: LeaderEpoch(2),
+                is_finished: true,
+            },
+        },
         MetadataRecord::Happened(Event::Election(Election {
             at_ms: 7,
             office: Office::Controller(2),

@@ -89,20 +89,9 @@ pub struct Costs {
 #[derive(Debug, Clone, Copy, Args)]
 pub struct Pace {
     /// Bytes per second that a node sends or receives for the moves (500K, 50M, 1G); without it there is no limit.
-    #[arg(long, value_name = "RATE", value_parser = parse_rate)]
+    #[arg(long, value_name = "RATE", value_parser = crate::args::parse_rate)]
     pub(super) throttle: Option<u64>,
     /// Print the moves, and change nothing.
     #[arg(long)]
     pub(super) dry_run: bool,
-}
-
-pub(super) fn parse_rate(text: &str) -> Result<u64, String> {
-    let number = text.trim_end_matches(char::is_alphabetic);
-    let unit = ["", "K", "M", "G"]
-        .iter()
-        .position(|unit| text[number.len()..].eq_ignore_ascii_case(unit));
-    let rate = number.parse::<u64>().ok().zip(unit);
-    let rate = rate.and_then(|(number, unit)| number.checked_mul(1 << (10 * unit)));
-    rate.filter(|rate| *rate > 0)
-        .ok_or_else(|| "expected bytes per second above zero, such as 500K, 50M or 1G".to_owned())
 }

@@ -1,8 +1,8 @@
 //! Plans and their costs.
 
-use super::args::parse_rate;
 use super::layout::Node;
 use super::*;
+use crate::args::parse_rate;
 
 fn ids(nodes: &[i32]) -> Vec<NodeId> {
     nodes.iter().copied().map(NodeId).collect()

@@ -1,0 +1,218 @@
+//! The command line of `backup`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use chronik_cli::{KeyValue, now_ms, parse_duration, parse_rate, parse_topic};
+use chronik_model::TopicName;
+use clap::{Args, Subcommand};
+
+/// Copy a cluster to a directory or to S3, and bring it back with its offsets.
+#[derive(Debug, Clone, Subcommand)]
+pub enum BackupCommand {
+    /// Write a snapshot of topics, settings and group offsets. Only what is new is copied.
+    Create(CreateArgs),
+    /// Show the snapshots, their sizes, and what each leaves out.
+    List {
+        /// A directory, or s3://BUCKET/PREFIX.
+        place: String,
+    },
+    /// Read everything back and check it. The status is 3 if a file is damaged or missing.
+    Verify {
+        /// A directory, or s3://BUCKET/PREFIX.
+        place: String,
+    },
+    /// Bring the topics of a snapshot back. A second run continues the first.
+    Restore(RestoreArgs),
+    /// Restore into a throwaway broker and compare every batch. The status is 3 if they differ.
+    Drill(DrillArgs),
+    /// Remove old snapshots, and the files that no snapshot needs. The newest snapshot always stays.
+    Prune(PruneArgs),
+}
+
+impl BackupCommand {
+    pub(crate) fn place(&self) -> &str {
+        match self {
+            Self::Create(CreateArgs { place, .. })
+            | Self::List { place }
+            | Self::Verify { place }
+            | Self::Restore(RestoreArgs { place, .. })
+            | Self::Drill(DrillArgs { place, .. })
+            | Self::Prune(PruneArgs { place, .. }) => place,
+        }
+    }
+}
+
+/// Arguments of `backup create`.
+#[derive(Debug, Clone, Args)]
+pub struct CreateArgs {
+    /// A directory, or s3://BUCKET/PREFIX.
+    pub(crate) place: String,
+    #[command(flatten)]
+    pub(crate) topics: Selection,
+    /// Write a snapshot this often (10m, 1h), until the process is ended.
+    #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
+    pub(crate) every: Option<Duration>,
+    /// Most bytes per second to read from the cluster (500K, 50M).
+    #[arg(long, value_parser = parse_rate, value_name = "BYTES")]
+    pub(crate) rate: Option<u64>,
+    /// Write the snapshot although a partition can not be read, and name that partition in it.
+    #[arg(long)]
+    pub(crate) allow_missing: bool,
+    /// Copy everything anew, and rely on no stored file.
+    #[arg(long)]
+    pub(crate) full: bool,
+}
+
+/// Arguments of `backup restore`.
+#[derive(Debug, Clone, Args)]
+pub struct RestoreArgs {
+    /// A directory, or s3://BUCKET/PREFIX.
+    pub(crate) place: String,
+    #[command(flatten)]
+    pub(crate) which: Which,
+    #[command(flatten)]
+    pub(crate) options: RestoreOptions,
+}
+
+/// What is restored, and how.
+#[derive(Debug, Clone, Default, Args)]
+pub(crate) struct RestoreOptions {
+    #[command(flatten)]
+    pub(crate) topics: Selection,
+    /// Another name for the one topic that is selected.
+    #[arg(long = "as", value_parser = parse_topic, value_name = "TOPIC")]
+    pub(crate) rename: Option<TopicName>,
+    /// Groups whose offsets are restored, with * for any characters, or `none` [default: all; with --as none].
+    #[arg(long, value_delimiter = ',', value_name = "GROUP")]
+    pub(crate) groups: Vec<String>,
+    /// Replicas of each partition [default: as many as it had].
+    #[arg(long, value_parser = clap::value_parser!(i16).range(1..), value_name = "N")]
+    pub(crate) replicas: Option<i16>,
+    /// A setting for every restored topic, in place of its own.
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub(crate) set: Vec<KeyValue>,
+    /// A setting of the topics that is not restored.
+    #[arg(long, value_name = "KEY")]
+    pub(crate) unset: Vec<String>,
+    /// Most bytes per second to write to the cluster (500K, 50M).
+    #[arg(long, value_parser = parse_rate, value_name = "BYTES")]
+    pub(crate) rate: Option<u64>,
+    /// The cluster's own defaults stay as they are.
+    #[arg(skip)]
+    pub(crate) keeps_defaults: bool,
+}
+
+/// Arguments of `backup drill`.
+#[derive(Debug, Clone, Args)]
+pub struct DrillArgs {
+    /// A directory, or s3://BUCKET/PREFIX.
+    pub(crate) place: String,
+    #[command(flatten)]
+    pub(crate) which: Which,
+    #[command(flatten)]
+    pub(crate) topics: Selection,
+    /// A setting of the topics that is not restored.
+    #[arg(long, value_name = "KEY")]
+    pub(crate) unset: Vec<String>,
+    /// Where the broker keeps its data meanwhile. It needs room for the snapshot [default: $TMPDIR].
+    #[arg(long, value_name = "DIR")]
+    pub(crate) work_dir: Option<PathBuf>,
+}
+
+/// Arguments of `backup prune`.
+#[derive(Debug, Clone, Args)]
+pub struct PruneArgs {
+    /// A directory, or s3://BUCKET/PREFIX.
+    pub(crate) place: String,
+    /// Snapshots of this age or younger stay (12h, 30d, 4w).
+    #[arg(long = "keep", value_parser = parse_age, value_name = "DURATION")]
+    pub(crate) keep_since_ms: i64,
+    /// Only say what would be removed.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
+/// One snapshot of a backup; the newest unless it is said.
+#[derive(Debug, Clone, Copy, Args)]
+pub(crate) struct Which {
+    /// The newest snapshot up to this time (2026-12-24T09:50Z, now-2h).
+    #[arg(long = "at", value_parser = parse_time, value_name = "TIME")]
+    pub(crate) at_ms: Option<i64>,
+    /// The snapshot with this number.
+    #[arg(long = "snapshot", conflicts_with = "at_ms", value_name = "NUMBER")]
+    pub(crate) number: Option<u64>,
+}
+
+/// Some of the topics.
+#[derive(Debug, Clone, Default, Args)]
+pub(crate) struct Selection {
+    /// Only these topics, with * for any characters [default: all].
+    #[arg(long = "topic", value_delimiter = ',', value_name = "TOPIC")]
+    included: Vec<String>,
+    /// Not these topics, with * for any characters.
+    #[arg(long = "exclude", value_delimiter = ',', value_name = "TOPIC")]
+    excluded: Vec<String>,
+}
+
+impl Selection {
+    pub(crate) fn has(&self, name: &str) -> bool {
+        let is_among = |patterns: &[String]| patterns.iter().any(|it| matches(it, name));
+        (self.included.is_empty() || is_among(&self.included)) && !is_among(&self.excluded)
+    }
+
+    pub(crate) const fn is_everything(&self) -> bool {
+        self.included.is_empty() && self.excluded.is_empty()
+    }
+
+    /// The first `--topic` that matches none of these names. It may be mistyped.
+    pub(crate) fn unmatched<'a>(
+        &self,
+        names: impl Iterator<Item = &'a str> + Clone,
+    ) -> Option<&str> {
+        let mut patterns = self.included.iter().map(String::as_str);
+        patterns.find(|pattern| !names.clone().any(|name| matches(pattern, name)))
+    }
+}
+
+/// Whether `name` is `pattern`, with any characters for each `*`.
+pub(crate) fn matches(pattern: &str, name: &str) -> bool {
+    let Some((front, last)) = pattern.rsplit_once('*') else {
+        return pattern == name;
+    };
+    let mut parts = front.split('*');
+    let first = parts.next().unwrap_or_default();
+    let inside = name
+        .strip_prefix(first)
+        .and_then(|it| it.strip_suffix(last));
+    let rest = inside.and_then(|it| parts.try_fold(it, |it, part| Some(it.split_once(part)?.1)));
+    rest.is_some()
+}
+
+/// The last millisecond that a time stands for.
+fn parse_time(text: &str) -> Result<i64, String> {
+    let span = chronik_search::parse_time(text, now_ms());
+    span.map(|it| *it.end()).map_err(|error| error.to_string())
+}
+
+/// The time in ms that lies so long ago.
+fn parse_age(text: &str) -> Result<i64, String> {
+    let is_plain = text.bytes().all(|it| it.is_ascii_alphanumeric());
+    let time = parse_time(&format!("now-{text}")).ok().filter(|_| is_plain);
+    time.ok_or_else(|| "expected a number and a unit: 90s, 10m, 12h, 30d, 4w".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::matches;
+
+    #[test]
+    fn a_star_stands_for_any_characters() {
+        for pattern in ["orders", "*", "o*", "*s", "o*d*s", "**", "orders*"] {
+            assert!(matches(pattern, "orders"), "{pattern}");
+        }
+        for pattern in ["order", "", "*r", "orders*s", "o*e*d*", "x*"] {
+            assert!(!matches(pattern, "orders"), "{pattern}");
+        }
+    }
+}

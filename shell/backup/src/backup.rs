@@ -1,0 +1,158 @@
+//! The snapshots and data files in one store. Whatever is read here is checked.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_model::calendar;
+
+use crate::args::Which;
+use crate::data_file::DataFile;
+use crate::error::BackupError;
+use crate::snapshot::Snapshot;
+use crate::store::{self, Store};
+
+const SNAPSHOTS: &str = "snapshots";
+const DATA: &str = "data";
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Backup {
+    /// As it was given, without a slash at the end.
+    pub(crate) place: String,
+    store: Box<dyn Store>,
+}
+
+impl Backup {
+    /// Nothing is read or written yet. `timeout` is for connecting to S3.
+    pub(crate) fn at(place: &str, timeout: Duration) -> Result<Self, BackupError> {
+        Ok(Self {
+            store: store::open(place, timeout).map_err(BackupError::Usage)?,
+            place: place.trim_end_matches('/').to_owned(),
+        })
+    }
+
+    /// The numbers of all snapshots, in order.
+    pub(crate) fn numbers(&self) -> Result<Vec<u64>, BackupError> {
+        let keys = self.list(SNAPSHOTS)?.into_keys();
+        let number = |key: String| {
+            let name = key.rsplit('/').next()?;
+            let number = name.strip_suffix(".json")?.parse().ok()?;
+            (snapshot_key(number) == key && number < u64::MAX).then_some(number)
+        };
+        Ok(keys.filter_map(number).collect())
+    }
+
+    /// The same, for a command that has nothing to do without any.
+    pub(crate) fn existing_numbers(&self) -> Result<Vec<u64>, BackupError> {
+        let (numbers, place) = (self.numbers()?, &self.place);
+        if numbers.is_empty() {
+            let advice = format!("{place} has no snapshot. Write one with: backup create {place}");
+            return Err(BackupError::Usage(advice));
+        }
+        Ok(numbers)
+    }
+
+    pub(crate) fn snapshot(&self, number: u64) -> Result<Snapshot, BackupError> {
+        let key = snapshot_key(number);
+        let snapshot = Snapshot::decode(&self.get(&key)?).map_err(|why| self.damaged(&key, why))?;
+        if snapshot.number != number {
+            return Err(self.damaged(&key, format!("is a copy of snapshot {}", snapshot.number)));
+        }
+        Ok(snapshot)
+    }
+
+    /// The snapshot that the command line means. A damaged one is never passed over: it may be the one.
+    pub(crate) fn choose(&self, which: Which) -> Result<Snapshot, BackupError> {
+        let numbers = self.existing_numbers()?.into_iter().rev();
+        for number in numbers.filter(|it| which.number.is_none_or(|wanted| *it == wanted)) {
+            let snapshot = self.snapshot(number).map_err(|error| {
+                BackupError::Failed(format!("{error}. Choose another snapshot with --snapshot"))
+            })?;
+            if which.at_ms.is_none_or(|at_ms| snapshot.time_ms <= at_ms) {
+                return Ok(snapshot);
+            }
+        }
+        let wanted = which.at_ms.map_or_else(
+            || "with that number".to_owned(),
+            |at_ms| format!("from before {}", calendar::format(at_ms)),
+        );
+        let place = &self.place;
+        let advice =
+            format!("{place} has no snapshot {wanted}. See them with: backup list {place}");
+        Err(BackupError::Usage(advice))
+    }
+
+    /// Stores a snapshot, unless another run has taken its number.
+    pub(crate) fn publish(&self, snapshot: &Snapshot) -> Result<(), BackupError> {
+        let key = snapshot_key(snapshot.number);
+        // The other run's snapshot may be pruned already.
+        let is_newest = self.numbers()?.last() <= Some(&snapshot.number);
+        let stored = is_newest.then(|| self.store.put_new(&key, &snapshot.encode()));
+        if stored.transpose().map_err(self.failure("write", &key))? == Some(true) {
+            return Ok(());
+        }
+        Err(BackupError::Failed(format!(
+            "another run has written snapshot {} to {} meanwhile, so this one writes none. Let one run at a time",
+            snapshot.number, self.place
+        )))
+    }
+
+    pub(crate) fn remove_snapshot(&self, number: u64) -> Result<(), BackupError> {
+        self.remove(&snapshot_key(number))
+    }
+
+    /// Keys and sizes of all data files, those of unfinished runs included.
+    pub(crate) fn data_files(&self) -> Result<BTreeMap<String, u64>, BackupError> {
+        self.list(DATA)
+    }
+
+    /// The bytes of a data file, if they are what the snapshot says.
+    pub(crate) fn read(&self, key: &str, file: &DataFile) -> Result<Vec<u8>, BackupError> {
+        let bytes = self.get(key)?;
+        match DataFile::of(&bytes, file.snapshot) {
+            Ok(found) if found == *file => Ok(bytes),
+            Ok(_) => Err(self.damaged(key, "is damaged: its checksum does not match")),
+            Err(why) => Err(self.damaged(key, format!("is damaged: {why}"))),
+        }
+    }
+
+    /// Stores a data file for good.
+    pub(crate) fn write(&self, key: &str, bytes: &[u8]) -> Result<(), BackupError> {
+        self.store
+            .put(key, bytes)
+            .map_err(self.failure("write", key))
+    }
+
+    pub(crate) fn remove(&self, key: &str) -> Result<(), BackupError> {
+        self.store.remove(key).map_err(self.failure("remove", key))
+    }
+
+    pub(crate) fn damaged(&self, key: &str, why: impl Into<String>) -> BackupError {
+        BackupError::Damaged {
+            file: format!("{}/{key}", self.place),
+            why: why.into(),
+        }
+    }
+
+    fn get(&self, key: &str) -> Result<Vec<u8>, BackupError> {
+        let found = self.store.get(key).map_err(self.failure("read", key))?;
+        found.ok_or_else(|| self.damaged(key, "is missing"))
+    }
+
+    fn list(&self, directory: &str) -> Result<BTreeMap<String, u64>, BackupError> {
+        self.store
+            .list(directory)
+            .map_err(self.failure("list", directory))
+    }
+
+    fn failure(&self, verb: &str, key: &str) -> impl FnOnce(std::io::Error) -> BackupError {
+        move |error| BackupError::Storage {
+            what: format!("{verb} {}/{key}", self.place),
+            why: error.to_string(),
+        }
+    }
+}
+
+fn snapshot_key(number: u64) -> String {
+    format!("{SNAPSHOTS}/{number:010}.json")
+}

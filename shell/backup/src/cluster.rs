@@ -1,0 +1,135 @@
+//! A cluster as backup and restore use it. Each request is repeated while leaders move and nodes restart.
+
+mod groups;
+mod logs;
+mod restoring;
+mod settings;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_cli::{BrokerAddress, CliError, Client, Retry, Target, Topic, is_transient};
+use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
+use chronik_protocol::messages::MetadataRequest;
+
+pub(crate) use logs::{Aborted, Read};
+pub(crate) use settings::Owner;
+
+/// Where a cluster keeps its groups.
+const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Cluster {
+    client: Client,
+    bootstrap: Vec<BrokerAddress>,
+    /// The leaders of topics that are being restored.
+    hidden_leaders: BTreeMap<TopicId, Vec<Option<NodeId>>>,
+}
+
+/// Why one attempt has failed.
+#[derive(Debug)]
+enum Trouble {
+    /// Time or new metadata may help.
+    Passing(CliError),
+    Lasting(CliError),
+}
+
+impl From<CliError> for Trouble {
+    fn from(error: CliError) -> Self {
+        if matches!(
+            error,
+            CliError::Unsupported { .. } | CliError::Malformed { .. }
+        ) {
+            Self::Lasting(error)
+        } else {
+            Self::Passing(error)
+        }
+    }
+}
+
+impl Cluster {
+    /// `timeout` is for one request. An operation is repeated for three times as long.
+    pub(crate) fn new(bootstrap: Vec<BrokerAddress>, timeout: Duration) -> Self {
+        Self {
+            client: Client::for_brokers(bootstrap.clone(), timeout),
+            bootstrap,
+            hidden_leaders: BTreeMap::new(),
+        }
+    }
+
+    /// Makes more clients of the cluster, one for each thread. They also know the brokers that this one was told of.
+    pub(crate) fn others(&mut self) -> Result<impl Fn() -> Self + Sync + use<>, CliError> {
+        let told = self.patiently(None, |it| Ok(it.client.brokers()?))?;
+        let told = told.into_values().filter(|it| !self.bootstrap.contains(it));
+        let addresses: Vec<_> = self.bootstrap.iter().cloned().chain(told).collect();
+        let timeout = self.client.timeout();
+        Ok(move || Self::new(addresses.clone(), timeout))
+    }
+
+    /// The cluster's id, and how many brokers serve. It is asked once only: a wrong address should fail at once.
+    pub(crate) fn introduce(&mut self) -> Result<(String, usize), CliError> {
+        let request = MetadataRequest::default()
+            .with_topics(Some(Vec::new()))
+            .with_allow_auto_topic_creation(false);
+        let answer = self.client.call(Target::Any, &request)?;
+        let id = answer.cluster_id.unwrap_or_default().to_string();
+        Ok((id, answer.brokers.len()))
+    }
+
+    /// Every topic, by name.
+    pub(crate) fn topics(&mut self) -> Result<Vec<Topic>, CliError> {
+        self.patiently(None, |it| Ok(it.client.all_topics()?))
+    }
+
+    fn retry(&self) -> Retry {
+        Retry::within(3 * self.client.timeout())
+    }
+
+    /// Repeats `attempt` while its trouble may pass, each time with new leaders of `topic`.
+    fn patiently<T>(
+        &mut self,
+        topic: Option<&TopicName>,
+        mut attempt: impl FnMut(&mut Self) -> Result<T, Trouble>,
+    ) -> Result<T, CliError> {
+        let mut retry = self.retry();
+        loop {
+            match attempt(self) {
+                Ok(done) => return Ok(done),
+                Err(Trouble::Passing(_)) if retry.again() => {}
+                Err(Trouble::Passing(error) | Trouble::Lasting(error)) => return Err(error),
+            }
+            self.hidden_leaders.clear();
+            self.client.forget_controller();
+            topic
+                .into_iter()
+                .for_each(|it| self.client.forget_topic(it));
+        }
+    }
+}
+
+/// Turns an error code into trouble. `what` ends the words "cannot".
+fn check(code: i16, message: Option<&str>, what: impl FnOnce() -> String) -> Result<(), Trouble> {
+    const UNDECIDED: [ErrorCode; 2] = [
+        ErrorCode::RequestTimedOut,
+        ErrorCode::NotEnoughReplicasAfterAppend,
+    ];
+    if code == ErrorCode::None.code() {
+        return Ok(());
+    }
+    let error = CliError::refused(what(), code, message);
+    if is_transient(code) || UNDECIDED.iter().any(|it| it.code() == code) {
+        Err(Trouble::Passing(error))
+    } else {
+        Err(Trouble::Lasting(error))
+    }
+}
+
+/// Trouble that no error code tells.
+fn passing(what: String, why: &str) -> Trouble {
+    Trouble::Passing(CliError::Refused {
+        what,
+        why: why.to_owned(),
+        next: "".into(),
+    })
+}

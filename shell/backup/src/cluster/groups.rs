@@ -1,0 +1,150 @@
+//! Groups and their committed offsets.
+
+use std::collections::BTreeMap;
+
+use chronik_cli::{CliError, LATEST, Target, call_coordinator, wire_group};
+use chronik_model::ErrorCode;
+use chronik_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use chronik_protocol::messages::{
+    self, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest, StrBytes,
+};
+
+use super::{Cluster, OFFSETS_TOPIC, Trouble, check, passing};
+use crate::snapshot::Committed;
+
+/// Most offsets of one commit, which becomes one batch.
+const OFFSETS_AT_ONCE: usize = 200;
+
+impl Cluster {
+    /// Every group, and whether it has members.
+    ///
+    /// A broker lists the groups that it coordinates, and says nothing of those that have no coordinator at the moment.
+    /// So the list counts only if every partition of the offsets had the same leader before and after.
+    pub(crate) fn groups(&mut self) -> Result<BTreeMap<String, bool>, CliError> {
+        self.patiently(None, |it| {
+            let before = it.coordinators()?;
+            let groups = it.listed_groups()?;
+            if before == it.coordinators()? {
+                Ok(groups)
+            } else {
+                Err(passing(
+                    "list the groups".to_owned(),
+                    "their coordinators keep moving",
+                ))
+            }
+        })
+    }
+
+    /// The groups of the brokers that answer.
+    pub(crate) fn some_groups(&mut self) -> BTreeMap<String, bool> {
+        let mut groups = BTreeMap::new();
+        for node in self.client.nodes().unwrap_or_default() {
+            groups.extend(self.groups_of(Target::Broker(node)).unwrap_or_default());
+        }
+        groups
+    }
+
+    /// The leader epochs of the offsets' partitions, if each has a leader that answers.
+    fn coordinators(&mut self) -> Result<Vec<i32>, Trouble> {
+        let topics = self.client.all_topics()?;
+        let Some(topic) = topics.iter().find(|it| it.name.as_str() == OFFSETS_TOPIC) else {
+            return Ok(Vec::new());
+        };
+        let mut ends = vec![Err("it has no leader".to_owned()); topic.partitions.len()];
+        self.ask_offsets(topic, LATEST, &mut ends);
+        for (index, end) in ends.iter().enumerate() {
+            let what = || format!("list the groups of {} [{index}]", topic.name);
+            end.as_ref().map_err(|why| passing(what(), why))?;
+        }
+        Ok(topic
+            .partitions
+            .iter()
+            .map(|it| it.leader_epoch.0)
+            .collect())
+    }
+
+    fn listed_groups(&mut self) -> Result<BTreeMap<String, bool>, Trouble> {
+        let mut groups = BTreeMap::new();
+        for node in self.client.nodes()? {
+            groups.extend(self.groups_of(Target::Broker(node))?);
+        }
+        Ok(groups)
+    }
+
+    fn groups_of(&mut self, broker: Target) -> Result<Vec<(String, bool)>, Trouble> {
+        let answer = self.client.call(broker, &ListGroupsRequest::default())?;
+        check(answer.error_code, None, || "list the groups".to_owned())?;
+        let groups = answer.groups.into_iter().map(|group| {
+            let is_idle = matches!(&*group.group_state, "Empty" | "Dead");
+            (group.group_id.to_string(), !is_idle)
+        });
+        Ok(groups.collect())
+    }
+
+    /// Everything that a group has committed, by topic and partition.
+    pub(crate) fn committed(&mut self, group: &str) -> Result<Vec<Committed>, CliError> {
+        let what = || format!("read the offsets of group {group}");
+        let request = OffsetFetchRequest::default()
+            .with_group_id(wire_group(group))
+            .with_topics(None);
+        self.patiently(None, |it| {
+            let answer = call_coordinator(&mut it.client, group, &request, |_| Vec::new())?;
+            // Share groups have no offsets of this kind.
+            if answer.error_code != ErrorCode::GroupIdNotFound.code() {
+                check(answer.error_code, None, what)?;
+            }
+            let mut found = Vec::new();
+            for topic in &answer.topics {
+                for partition in &topic.partitions {
+                    check(partition.error_code, None, what)?;
+                    found.extend((partition.committed_offset >= 0).then(|| Committed {
+                        topic: topic.name.to_string(),
+                        partition: partition.partition_index,
+                        offset: partition.committed_offset,
+                        metadata: partition.metadata.as_deref().unwrap_or_default().to_owned(),
+                    }));
+                }
+            }
+            found.sort();
+            Ok(found)
+        })
+    }
+
+    /// Commits for a group without members. The offsets have no leader epoch: it would be another cluster's.
+    pub(crate) fn commit(&mut self, group: &str, offsets: &[Committed]) -> Result<(), CliError> {
+        let partition = |it: &Committed| {
+            OffsetCommitRequestPartition::default()
+                .with_partition_index(it.partition)
+                .with_committed_offset(it.offset)
+                .with_committed_leader_epoch(-1)
+                .with_committed_metadata(Some(StrBytes::from_string(it.metadata.clone())))
+        };
+        let topic = |of_topic: &[Committed]| {
+            let name = StrBytes::from_string(of_topic[0].topic.clone());
+            OffsetCommitRequestTopic::default()
+                .with_name(messages::TopicName(name))
+                .with_partitions(of_topic.iter().map(partition).collect())
+        };
+        for offsets in offsets.chunks(OFFSETS_AT_ONCE) {
+            let request = OffsetCommitRequest::default()
+                .with_group_id(wire_group(group))
+                .with_generation_id_or_member_epoch(-1)
+                .with_retention_time_ms(-1)
+                .with_topics(
+                    offsets
+                        .chunk_by(|a, b| a.topic == b.topic)
+                        .map(topic)
+                        .collect(),
+                );
+            self.patiently(None, |it| {
+                let answer = call_coordinator(&mut it.client, group, &request, |_| Vec::new())?;
+                let mut partitions = answer.topics.iter().flat_map(|it| &it.partitions);
+                let what = || format!("restore the offsets of group {group}");
+                partitions.try_for_each(|it| check(it.error_code, None, what))
+            })?;
+        }
+        Ok(())
+    }
+}

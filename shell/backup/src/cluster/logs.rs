@@ -1,0 +1,214 @@
+//! Partitions, read as a `read_committed` consumer reads them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_cli::{
+    CliError, IfMissing, Target, Topic, fetch_request, list_offsets_request, wire_name,
+};
+use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
+use chronik_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use chronik_protocol::messages::{BrokerId, OffsetForLeaderEpochRequest};
+
+use super::{Cluster, Trouble, check, passing};
+
+const READ_COMMITTED: i8 = 1;
+/// As much as a consumer asks of one partition by default.
+const FETCH_BYTES: i32 = 1 << 20;
+const FETCH_WAIT: Duration = Duration::from_millis(500);
+/// Most partitions of one ListOffsets.
+const PARTITIONS_AT_ONCE: usize = 1_000;
+
+/// A partition by the name of its topic.
+pub(crate) type Named<'a> = (&'a TopicName, i32);
+
+/// What a Fetch has found.
+#[derive(Debug)]
+pub(crate) enum Read {
+    /// Batches, of which the last may be cut off, and the transactions among them that were aborted.
+    Batches(Bytes, Vec<Aborted>),
+    /// The leader has the offsets, but no batch at or behind them.
+    Nothing,
+    OutOfRange,
+}
+
+/// A transaction whose records no `read_committed` consumer sees.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Aborted {
+    pub(crate) producer_id: i64,
+    pub(crate) first_offset: i64,
+}
+
+impl Cluster {
+    /// The offset for `timestamp` in every partition of the topics, or why it is not known. All share one patience.
+    pub(crate) fn offsets(
+        &mut self,
+        topics: &[Topic],
+        timestamp: i64,
+    ) -> Vec<Vec<Result<i64, String>>> {
+        let unanswered = |it: &Topic| vec![Err("it has no leader".to_owned()); it.partitions.len()];
+        let mut found: Vec<_> = topics.iter().map(unanswered).collect();
+        let mut retry = self.retry();
+        let mut current = topics.to_vec();
+        loop {
+            for (topic, found) in current.iter().zip(&mut found) {
+                self.ask_offsets(topic, timestamp, found);
+            }
+            if found.iter().flatten().all(Result::is_ok) || !retry.again() {
+                return found;
+            }
+            // Without an answer the old leaders are tried again.
+            for topic in self.client.all_topics().unwrap_or_default() {
+                if let Ok(at) = current.binary_search_by(|it| it.name.cmp(&topic.name)) {
+                    current[at] = topic;
+                }
+            }
+        }
+    }
+
+    /// Asks once for the offsets that are not known yet.
+    pub(super) fn ask_offsets(
+        &mut self,
+        topic: &Topic,
+        timestamp: i64,
+        found: &mut [Result<i64, String>],
+    ) {
+        let mut by_leader: BTreeMap<NodeId, Vec<PartitionIndex>> = BTreeMap::new();
+        for (partition, _) in topic
+            .partitions
+            .iter()
+            .zip(&*found)
+            .filter(|it| it.1.is_err())
+        {
+            if let Some(leader) = partition.leader {
+                by_leader.entry(leader).or_default().push(partition.index);
+            }
+        }
+        let mut note = |index: i32, result| {
+            if let Some(found) = usize::try_from(index).ok().and_then(|it| found.get_mut(it)) {
+                *found = result;
+            }
+        };
+        for (leader, indexes) in &by_leader {
+            for indexes in indexes.chunks(PARTITIONS_AT_ONCE) {
+                let mut request = list_offsets_request(&topic.name, indexes, timestamp);
+                request.isolation_level = READ_COMMITTED;
+                let answer = self.client.call(Target::Broker(*leader), &request);
+                if let Err(error) = &answer {
+                    indexes
+                        .iter()
+                        .for_each(|it| note(it.0, Err(error.to_string())));
+                }
+                for it in answer
+                    .iter()
+                    .flat_map(|it| &it.topics)
+                    .flat_map(|it| &it.partitions)
+                {
+                    let refused =
+                        || CliError::refused("read its offsets", it.error_code, None).to_string();
+                    let offset = (it.error_code == 0 && it.offset >= 0).then_some(it.offset);
+                    note(it.partition_index, offset.ok_or_else(refused));
+                }
+            }
+        }
+    }
+
+    /// The offset for `timestamp` in one partition.
+    pub(crate) fn offset(
+        &mut self,
+        (topic, index): Named<'_>,
+        timestamp: i64,
+    ) -> Result<i64, CliError> {
+        let what = || format!("read the offsets of {topic} [{index}]");
+        let mut request = list_offsets_request(topic, &[PartitionIndex(index)], timestamp);
+        request.isolation_level = READ_COMMITTED;
+        self.patiently(Some(topic), |it| {
+            let leader = it.leader((topic, index))?;
+            let answer = it.client.call(leader, &request)?;
+            let found = answer.topics.iter().flat_map(|it| &it.partitions).next();
+            let found = found.ok_or_else(|| passing(what(), "its leader leaves it out"))?;
+            check(found.error_code, None, what).map(|()| found.offset)
+        })
+    }
+
+    /// Reads from an offset that lies below the stable end. An answer without batches is repeated, unless `may_be_empty`.
+    pub(crate) fn fetch(
+        &mut self,
+        (topic, index): Named<'_>,
+        from: i64,
+        may_be_empty: bool,
+    ) -> Result<Read, CliError> {
+        let what = || format!("read {topic} [{index}] from offset {from}");
+        let wanted = [(PartitionIndex(index), Offset(from))];
+        let mut request = fetch_request(topic, wanted, FETCH_BYTES, FETCH_WAIT);
+        request.isolation_level = READ_COMMITTED;
+        self.patiently(Some(topic), |it| {
+            let leader = it.leader((topic, index))?;
+            let answer = it.client.call(leader, &request)?;
+            check(answer.error_code, None, what)?;
+            // A client above its quota gets an answer without partitions.
+            let data = answer
+                .responses
+                .into_iter()
+                .flat_map(|it| it.partitions)
+                .next();
+            let data = data.ok_or_else(|| passing(what(), "its leader leaves it out"))?;
+            if data.error_code == ErrorCode::OffsetOutOfRange.code() {
+                return Ok(Read::OutOfRange);
+            }
+            check(data.error_code, None, what)?;
+            let aborted = data
+                .aborted_transactions
+                .iter()
+                .flatten()
+                .map(|it| Aborted {
+                    producer_id: it.producer_id.0,
+                    first_offset: it.first_offset,
+                });
+            match data.records.filter(|it| !it.is_empty()) {
+                Some(batches) => Ok(Read::Batches(batches, aborted.collect())),
+                None if may_be_empty && from < data.last_stable_offset => Ok(Read::Nothing),
+                None => Err(passing(what(), "its leader sends no records")),
+            }
+        })
+    }
+
+    /// Whether the partition still has the history in which a batch of `epoch` ended at `end`.
+    pub(crate) fn has_history(
+        &mut self,
+        (topic, index): Named<'_>,
+        (epoch, end): (i32, i64),
+    ) -> Result<bool, CliError> {
+        let what = || format!("compare {topic} [{index}] with its backup");
+        let partition = OffsetForLeaderPartition::default()
+            .with_partition(index)
+            .with_current_leader_epoch(-1)
+            .with_leader_epoch(epoch);
+        let wanted = OffsetForLeaderTopic::default()
+            .with_topic(wire_name(topic))
+            .with_partitions(vec![partition]);
+        let request = OffsetForLeaderEpochRequest::default()
+            .with_replica_id(BrokerId(-1))
+            .with_topics(vec![wanted]);
+        self.patiently(Some(topic), |it| {
+            let leader = it.leader((topic, index))?;
+            let answer = it.client.call(leader, &request)?;
+            let found = answer.topics.iter().flat_map(|it| &it.partitions).next();
+            let found = found.ok_or_else(|| passing(what(), "its leader leaves it out"))?;
+            check(found.error_code, None, what)?;
+            Ok(found.leader_epoch == epoch && found.end_offset >= end)
+        })
+    }
+
+    fn leader(&mut self, (topic, index): Named<'_>) -> Result<Target, Trouble> {
+        let known = self.client.topic(topic, IfMissing::Fail)?;
+        let partition = usize::try_from(index)
+            .ok()
+            .and_then(|it| known.partitions.get(it));
+        let leader = partition.and_then(|it| it.leader).map(Target::Broker);
+        leader.ok_or_else(|| passing(format!("read {topic} [{index}]"), "it has no leader"))
+    }
+}

@@ -1,0 +1,152 @@
+//! The steps of Chronik's Restore request.
+
+use bytes::Bytes;
+use chronik_cli::{CliError, Target};
+use chronik_model::{ErrorCode, Offset, TopicId, TopicName, TopicPartition};
+use chronik_protocol::ApiKey;
+use chronik_protocol::own::OwnRequest;
+use chronik_protocol::own::restore::{
+    BeginRestore, DescribedTopic, RestoreRequest, RestoreResponse,
+};
+
+use super::{Cluster, OFFSETS_TOPIC, Trouble, check, passing};
+
+/// A partition that is being restored, with the name of its topic.
+pub(crate) type Closed<'a> = (&'a TopicName, TopicPartition);
+
+impl Cluster {
+    /// Whether the cluster is one of Chronik that can restore.
+    pub(crate) fn can_restore(&mut self) -> Result<bool, CliError> {
+        match self.describe(OFFSETS_TOPIC) {
+            Err(CliError::Unsupported { .. }) => Ok(false),
+            answer => answer.map(|_| true),
+        }
+    }
+
+    /// The topic with this name, if there is one.
+    pub(crate) fn describe(&mut self, name: &str) -> Result<Option<DescribedTopic>, CliError> {
+        self.patiently(None, |it| it.describe_once(name))
+    }
+
+    /// Creates a topic for a restore, or only asks whether that could be done. Returns it unless the request only asks.
+    pub(crate) fn begin(
+        &mut self,
+        begin: &BeginRestore,
+    ) -> Result<Option<DescribedTopic>, CliError> {
+        let what = || format!("restore topic {}", begin.topic);
+        let request = RestoreRequest::Begin(begin.clone());
+        self.patiently(None, |it| {
+            let answer = it.ask(Target::Any, &request)?;
+            if answer.error_code == ErrorCode::TopicAlreadyExists.code() {
+                // An attempt whose answer was lost may have made it.
+                match it.describe_once(&begin.topic)? {
+                    Some(topic) if topic.origin == Some(begin.origin) => return Ok(Some(topic)),
+                    Some(_) => {}
+                    None => return Err(passing(what(), "it comes and goes")),
+                }
+            }
+            check(answer.error_code, answer.message.as_deref(), what)?;
+            Ok(answer.topic)
+        })
+    }
+
+    /// Appends batches if the log ends `at` that offset. Returns its end, which is committed. An empty log starts at `begin`.
+    pub(crate) fn append(
+        &mut self,
+        closed: Closed<'_>,
+        (begin, at): (i64, i64),
+        records: Bytes,
+    ) -> Result<i64, CliError> {
+        let request = RestoreRequest::Append {
+            partition: closed.1,
+            begin: Offset(begin),
+            at: Offset(at),
+            records,
+        };
+        self.patiently(None, |it| {
+            let answer = it.ask_leader(closed, &request)?;
+            check(answer.error_code, answer.message.as_deref(), || {
+                restoring(closed)
+            })?;
+            Ok(answer.offset.0)
+        })
+    }
+
+    /// Moves the log start on all replicas in sync. `false` if the leader's log ends before that.
+    pub(crate) fn trim(&mut self, closed: Closed<'_>, start: i64) -> Result<bool, CliError> {
+        let request = RestoreRequest::Trim {
+            partition: closed.1,
+            start: Offset(start),
+        };
+        self.patiently(None, |it| {
+            let answer = it.ask_leader(closed, &request)?;
+            if answer.error_code == ErrorCode::OffsetOutOfRange.code() {
+                return Ok(false);
+            }
+            check(answer.error_code, answer.message.as_deref(), || {
+                restoring(closed)
+            })
+            .map(|()| true)
+        })
+    }
+
+    /// Opens the topics to clients.
+    pub(crate) fn finish(&mut self, topics: Vec<TopicId>) -> Result<(), CliError> {
+        let request = RestoreRequest::Finish(topics);
+        self.patiently(None, |it| {
+            let answer = it.ask(Target::Any, &request)?;
+            let what = || "open the restored topics".to_owned();
+            check(answer.error_code, answer.message.as_deref(), what)
+        })
+    }
+
+    fn describe_once(&mut self, name: &str) -> Result<Option<DescribedTopic>, Trouble> {
+        let answer = self.ask(Target::Any, &RestoreRequest::Describe(name.to_owned()))?;
+        check(answer.error_code, answer.message.as_deref(), || {
+            format!("find topic {name}")
+        })?;
+        Ok(answer.topic)
+    }
+
+    fn ask_leader(
+        &mut self,
+        closed: Closed<'_>,
+        request: &RestoreRequest,
+    ) -> Result<RestoreResponse, Trouble> {
+        let (
+            name,
+            TopicPartition {
+                topic_id,
+                partition,
+            },
+        ) = closed;
+        if !self.hidden_leaders.contains_key(&topic_id) {
+            let topic = self
+                .describe_once(name.as_str())?
+                .filter(|it| it.id == topic_id);
+            let topic = topic.ok_or_else(|| passing(restoring(closed), "its topic is gone"))?;
+            self.hidden_leaders.insert(topic_id, topic.leaders);
+        }
+        let leaders = self
+            .hidden_leaders
+            .get(&topic_id)
+            .zip(usize::try_from(partition.0).ok());
+        let leader = leaders.and_then(|(leaders, index)| *leaders.get(index)?);
+        let leader = leader.ok_or_else(|| passing(restoring(closed), "it has no leader"))?;
+        self.ask(Target::Broker(leader), request)
+    }
+
+    fn ask(
+        &mut self,
+        target: Target,
+        request: &RestoreRequest,
+    ) -> Result<RestoreResponse, Trouble> {
+        let request = OwnRequest::<{ ApiKey::Restore.code() }>(request.encode());
+        let answer = RestoreResponse::decode(&self.client.call(target, &request)?.0);
+        answer.map_err(|error| passing("read the answer to Restore".to_owned(), &error.to_string()))
+    }
+}
+
+fn restoring((name, partition): Closed<'_>) -> String {
+    format!("restore {name} [{}]", partition.partition.0)
+}

@@ -1,0 +1,91 @@
+//! Settings of topics, and those for all brokers.
+
+use chronik_cli::{CliError, Target};
+use chronik_model::TopicName;
+use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use chronik_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use chronik_protocol::messages::{
+    DescribeConfigsRequest, IncrementalAlterConfigsRequest, StrBytes,
+};
+
+use super::{Cluster, check, passing};
+use crate::snapshot::Settings;
+
+/// Whose settings.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Owner<'a> {
+    Topic(&'a TopicName),
+    AllBrokers,
+}
+
+impl Owner<'_> {
+    /// Kafka's type and name of the resource, and its number for values that are set on it.
+    fn on_wire(self) -> (i8, StrBytes, i8) {
+        match self {
+            Self::Topic(name) => (2, StrBytes::from_string(name.to_string()), 1),
+            Self::AllBrokers => (4, StrBytes::default(), 3),
+        }
+    }
+
+    fn title(self) -> String {
+        match self {
+            Self::Topic(name) => format!("topic {name}"),
+            Self::AllBrokers => "the cluster".to_owned(),
+        }
+    }
+}
+
+impl Cluster {
+    /// The values that are set on the owner, and those that it has from elsewhere. Brokers tell no secrets.
+    pub(crate) fn settings(&mut self, owner: Owner<'_>) -> Result<(Settings, Settings), CliError> {
+        let what = || format!("read the settings of {}", owner.title());
+        let (kind, name, own_source) = owner.on_wire();
+        let resource = DescribeConfigsResource::default()
+            .with_resource_type(kind)
+            .with_resource_name(name)
+            .with_configuration_keys(None);
+        let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+        self.patiently(None, |it| {
+            let result = it.client.call(Target::Any, &request)?.results.pop();
+            let result = result.ok_or_else(|| passing(what(), "the broker leaves them out"))?;
+            check(result.error_code, result.error_message.as_deref(), what)?;
+            let (mut own, mut others) = (Settings::new(), Settings::new());
+            for config in result.configs {
+                let to = if config.config_source == own_source {
+                    &mut own
+                } else {
+                    &mut others
+                };
+                to.extend(
+                    config
+                        .value
+                        .map(|value| (config.name.to_string(), value.to_string())),
+                );
+            }
+            Ok((own, others))
+        })
+    }
+
+    /// Sets all of the values, or none.
+    pub(crate) fn set(&mut self, owner: Owner<'_>, settings: &Settings) -> Result<(), CliError> {
+        let what = || format!("change the settings of {}", owner.title());
+        let (kind, name, _) = owner.on_wire();
+        let configs = settings.iter().map(|(key, value)| {
+            AlterableConfig::default()
+                .with_name(StrBytes::from_string(key.clone()))
+                .with_value(Some(StrBytes::from_string(value.clone())))
+        });
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(kind)
+            .with_resource_name(name)
+            .with_configs(configs.collect());
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        self.patiently(None, |it| {
+            let result = it.client.call(Target::Any, &request)?.responses.pop();
+            let result = result.ok_or_else(|| passing(what(), "the broker does not say"))?;
+            check(result.error_code, result.error_message.as_deref(), what)
+        })
+    }
+}

@@ -1,0 +1,264 @@
+//! `backup create`: group offsets first, then the ends of the partitions, then their records, and the snapshot last.
+//!
+//! In that order every committed offset lies within the records, and a run that is interrupted leaves no snapshot.
+
+mod copy;
+mod reuse;
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use chronik_cli::{EARLIEST, LATEST, now_ms};
+use chronik_model::{TopicId, calendar};
+use serde_json::json;
+
+use crate::args::CreateArgs;
+use crate::backup::Backup;
+use crate::cluster::{Cluster, Owner};
+use crate::error::BackupError;
+use crate::report::{Report, count, size};
+use crate::snapshot::{BACKUP_FORMAT_VERSION, Committed, Group, Partition, Snapshot, Topic};
+use crate::work::Work;
+use copy::{Copied, Copier, Job};
+
+/// Keys that decide which records a topic takes and keeps. A restored topic has these values, whatever its new brokers say.
+const INHERITED_KEYS: [&str; 7] = [
+    "cleanup.policy",
+    "delete.retention.ms",
+    "max.message.bytes",
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
+
+pub(crate) fn run(
+    args: &CreateArgs,
+    backup: &Backup,
+    cluster: &mut Cluster,
+) -> Result<Report, BackupError> {
+    let began = Instant::now();
+    let (cluster_id, _) = cluster.introduce()?;
+    let mut notes = Vec::new();
+    let (number, previous) = newest(backup, &cluster_id, &mut notes)?;
+    let (groups, groups_missing) = read_groups(cluster, args.allow_missing)?;
+    let (found, unselected) = select(args, cluster)?;
+    let time_ms = now_ms();
+    let extents = extents(cluster, &found);
+    let topics = found.iter().map(|topic| describe(cluster, topic));
+    let mut snapshot = Snapshot {
+        format: BACKUP_FORMAT_VERSION,
+        number,
+        time_ms,
+        cluster_id,
+        topics: topics.collect::<Result<_, _>>()?,
+        cluster_settings: cluster.settings(Owner::AllBrokers)?.0,
+        groups: Vec::new(),
+        unselected,
+        groups_missing,
+    };
+
+    let earlier = previous.iter().flat_map(|it| &it.topics);
+    let earlier: BTreeMap<_, _> = earlier.map(|it| ((&it.name, &it.id), it)).collect();
+    let mut jobs = Vec::new();
+    for ((topic, found), extents) in snapshot.topics.iter().zip(&found).zip(extents) {
+        // Without an id nothing tells a topic from an earlier one of its name.
+        let earlier = earlier
+            .get(&(&topic.name, &topic.id))
+            .filter(|_| found.id != TopicId::ZERO);
+        let partitions = found.partitions.iter().zip(extents).enumerate();
+        jobs.extend(partitions.map(|(at, (partition, extent))| Job {
+            topic,
+            index: partition.index.0,
+            leader_epoch: partition.leader_epoch.0,
+            extent,
+            previous: earlier.and_then(|it| it.partitions.get(at)),
+        }));
+    }
+    let work = Work::new(("copied", "partitions"), args.rate);
+    let copier = Copier {
+        args,
+        backup,
+        work: &work,
+        stored: backup.data_files()?,
+        snapshot: (number, time_ms),
+        keeps_last_batch: cluster.can_restore()?,
+    };
+    let copied = work.run(&jobs, cluster.others()?, |cluster, job| {
+        copier.copy(cluster, job)
+    })?;
+    check_same_topics(cluster, &found)?;
+
+    let partitions = snapshot.topics.iter_mut().flat_map(|it| &mut it.partitions);
+    for (place, Copied { partition, note }) in partitions.zip(copied) {
+        *place = partition;
+        notes.extend(note);
+    }
+    snapshot.groups = within(groups, &snapshot);
+    backup.publish(&snapshot)?;
+    notes.extend(snapshot.missing());
+    Ok(report(&snapshot, notes, began))
+}
+
+/// The number of the next snapshot, and the newest one that can be read.
+fn newest(
+    backup: &Backup,
+    cluster_id: &str,
+    notes: &mut Vec<String>,
+) -> Result<(u64, Option<Snapshot>), BackupError> {
+    let numbers = backup.numbers()?;
+    let next = numbers.last().map_or(1, |last| last + 1);
+    for number in numbers.into_iter().rev() {
+        match backup.snapshot(number) {
+            Ok(snapshot) if snapshot.cluster_id == cluster_id => return Ok((next, Some(snapshot))),
+            Ok(snapshot) => {
+                return Err(BackupError::Usage(format!(
+                    "{} is a backup of cluster {}, and this is cluster {cluster_id}. Give each cluster a place of its own",
+                    backup.place, snapshot.cluster_id
+                )));
+            }
+            Err(error @ BackupError::Damaged { .. }) => notes.push(error.to_string()),
+            Err(error) => return Err(error),
+        }
+    }
+    Ok((next, None))
+}
+
+/// All groups, and why some may be missing if that is allowed.
+fn read_groups(
+    cluster: &mut Cluster,
+    allow_missing: bool,
+) -> Result<(Vec<Group>, Option<String>), BackupError> {
+    let (names, missing) = match cluster.groups() {
+        Ok(names) => (names, None),
+        Err(error) if allow_missing => (cluster.some_groups(), Some(error.to_string())),
+        Err(error) => return Err(copy::without_snapshot(&error)),
+    };
+    let read = |name: String| {
+        Ok(Group {
+            offsets: cluster.committed(&name)?,
+            name,
+        })
+    };
+    let groups: Result<_, BackupError> = names.into_keys().map(read).collect();
+    Ok((groups?, missing))
+}
+
+/// The topics that are copied, and the names of the others. The cluster's own are neither.
+fn select(
+    args: &CreateArgs,
+    cluster: &mut Cluster,
+) -> Result<(Vec<chronik_cli::Topic>, Vec<String>), BackupError> {
+    let mut topics = cluster.topics()?;
+    topics.retain(|it| !it.internal && !it.name.is_internal());
+    if let Some(pattern) = args
+        .topics
+        .unmatched(topics.iter().map(|it| it.name.as_str()))
+    {
+        let advice =
+            format!("the cluster has no topic {pattern}. See what is there with: topic list");
+        return Err(BackupError::Usage(advice));
+    }
+    let others = topics.extract_if(.., |it| !args.topics.has(it.name.as_str()));
+    let others = others.map(|it| it.name.to_string()).collect();
+    Ok((topics, others))
+}
+
+/// Start and stable end of each partition of each topic.
+fn extents(
+    cluster: &mut Cluster,
+    topics: &[chronik_cli::Topic],
+) -> Vec<Vec<Result<(i64, i64), String>>> {
+    let (ends, starts) = (
+        cluster.offsets(topics, LATEST),
+        cluster.offsets(topics, EARLIEST),
+    );
+    let extent = |(start, end): (Result<i64, _>, Result<i64, _>)| {
+        let (end, start) = (end?, start?);
+        Ok((start, end.max(start)))
+    };
+    let of_topic =
+        |(starts, ends): (Vec<_>, Vec<_>)| starts.into_iter().zip(ends).map(extent).collect();
+    starts.into_iter().zip(ends).map(of_topic).collect()
+}
+
+/// A topic with its settings, and with partitions that are empty as yet.
+fn describe(cluster: &mut Cluster, topic: &chronik_cli::Topic) -> Result<Topic, BackupError> {
+    let (settings, mut inherited) = cluster.settings(Owner::Topic(&topic.name))?;
+    inherited.retain(|key, _| INHERITED_KEYS.contains(&key.as_str()));
+    // A partition has more replicas while it is moved.
+    let replicas = topic.partitions.iter().map(|it| it.replicas.len()).min();
+    Ok(Topic {
+        name: topic.name.to_string(),
+        id: topic.id.to_string(),
+        replicas: replicas.and_then(|it| it.try_into().ok()).unwrap_or(1),
+        settings,
+        inherited,
+        partitions: vec![Partition::default(); topic.partitions.len()],
+    })
+}
+
+/// Records are fetched by the name of their topic, which another topic may have taken meanwhile.
+fn check_same_topics(
+    cluster: &mut Cluster,
+    before: &[chronik_cli::Topic],
+) -> Result<(), BackupError> {
+    let now: BTreeMap<_, _> = cluster
+        .topics()?
+        .into_iter()
+        .map(|it| (it.name, it.id))
+        .collect();
+    match before
+        .iter()
+        .find(|it| now.get(&it.name).is_some_and(|id| *id != it.id))
+    {
+        Some(topic) => Err(BackupError::Failed(format!(
+            "topic {} was created anew during the backup, so no snapshot was written. Run it again",
+            topic.name
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// The offsets in the snapshot's partitions. A consumer of uncommitted records may be ahead of the stable end.
+fn within(mut groups: Vec<Group>, snapshot: &Snapshot) -> Vec<Group> {
+    let topics: BTreeMap<_, _> = snapshot.topics.iter().map(|it| (&it.name, it)).collect();
+    let end = |it: &Committed| {
+        let partitions = &topics.get(&it.topic)?.partitions;
+        Some(partitions.get(usize::try_from(it.partition).ok()?)?.end)
+    };
+    for group in &mut groups {
+        group
+            .offsets
+            .retain_mut(|it| end(it).map(|end| it.offset = it.offset.min(end)).is_some());
+    }
+    groups.retain(|group| !group.offsets.is_empty());
+    groups
+}
+
+fn report(snapshot: &Snapshot, notes: Vec<String>, began: Instant) -> Report {
+    let new_bytes = snapshot.new_bytes();
+    let (time, partitions) = (
+        calendar::format(snapshot.time_ms),
+        snapshot.partitions().count(),
+    );
+    let seconds = began.elapsed().as_secs_f64();
+    Report {
+        summary: format!(
+            "snapshot {} of {time}: {}, {}, {}, {}, of which {} new, {seconds:.1} s",
+            snapshot.number,
+            count(snapshot.topics.len(), "topic"),
+            count(partitions, "partition"),
+            count(snapshot.groups.len(), "group"),
+            size(snapshot.bytes()),
+            size(new_bytes),
+        ),
+        figures: json!({
+            "snapshot": snapshot.number, "time": time, "topics": snapshot.topics.len(), "partitions": partitions,
+            "groups": snapshot.groups.len(), "bytes": snapshot.bytes(), "new_bytes": new_bytes, "seconds": seconds,
+            "complete": snapshot.missing().is_empty(),
+        }),
+        notes,
+        fault: None,
+    }
+}

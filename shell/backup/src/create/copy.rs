@@ -1,0 +1,325 @@
+//! Copies one partition: keeps the stored files that still hold, and stores the batches behind them.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use chronik_cli::{EARLIEST, now_ms};
+use chronik_model::TopicName;
+use chronik_model::batch::{BatchHeader, batches};
+
+use super::reuse::{is_compacted, is_outdated};
+use crate::args::CreateArgs;
+use crate::backup::Backup;
+use crate::cluster::{Aborted, Cluster, Read};
+use crate::data_file::{DataFile, FILE_BYTES, join_from};
+use crate::error::BackupError;
+use crate::snapshot::{Partition, Topic};
+use crate::work::Work;
+
+/// One partition to copy.
+#[derive(Debug)]
+pub(super) struct Job<'a> {
+    pub(super) topic: &'a Topic,
+    pub(super) index: i32,
+    pub(super) leader_epoch: i32,
+    /// Its start and stable end, or why they are not known.
+    pub(super) extent: Result<(i64, i64), String>,
+    /// What the snapshot before has of it.
+    pub(super) previous: Option<&'a Partition>,
+}
+
+/// A partition as the new snapshot has it.
+#[derive(Debug)]
+pub(super) struct Copied {
+    pub(super) partition: Partition,
+    /// What the operator should know.
+    pub(super) note: Option<String>,
+}
+
+/// What all partitions of a run share.
+#[derive(Debug)]
+pub(super) struct Copier<'a> {
+    pub(super) args: &'a CreateArgs,
+    pub(super) backup: &'a Backup,
+    pub(super) work: &'a Work,
+    /// Sizes of the data files that were there when the run began, by key.
+    pub(super) stored: BTreeMap<String, u64>,
+    /// Number and time in ms of the new snapshot.
+    pub(super) snapshot: (u64, i64),
+    /// Whether a log always ends with a batch. Older Kafka's compaction may remove the last one.
+    pub(super) keeps_last_batch: bool,
+}
+
+/// A partition while it is copied.
+struct Copy<'a> {
+    copier: &'a Copier<'a>,
+    job: &'a Job<'a>,
+    name: TopicName,
+    directory: String,
+    partition: Partition,
+    /// Batches that are in no file yet.
+    open: Vec<u8>,
+    /// Leader epoch and end of the last batch that was read.
+    last: Option<(i32, i64)>,
+}
+
+/// How a pass over a partition has ended.
+#[derive(PartialEq, Eq)]
+enum Pass {
+    Done,
+    /// The log no longer has the batches that the copy ends with.
+    HistoryCut,
+}
+
+impl Copier<'_> {
+    pub(super) fn copy(&self, cluster: &mut Cluster, job: &Job<'_>) -> Result<Copied, BackupError> {
+        let why = match &job.extent {
+            Ok(extent) => match self.copy_extent(cluster, job, *extent) {
+                Err(BackupError::Cluster(error)) => error.to_string(),
+                copied => return copied,
+            },
+            Err(why) => why.clone(),
+        };
+        if !self.args.allow_missing {
+            let (name, index) = (&job.topic.name, job.index);
+            return Err(without_snapshot(&format_args!(
+                "cannot copy {name} [{index}]: {why}"
+            )));
+        }
+        let partition = Partition {
+            missing: Some(why),
+            ..job.previous.cloned().unwrap_or_default()
+        };
+        Ok(Copied {
+            partition,
+            note: None,
+        })
+    }
+
+    fn copy_extent(
+        &self,
+        cluster: &mut Cluster,
+        job: &Job<'_>,
+        (start, end): (i64, i64),
+    ) -> Result<Copied, BackupError> {
+        let mut copy = Copy {
+            copier: self,
+            job,
+            name: job.topic.topic_name(),
+            directory: job.topic.directory(job.index),
+            partition: Partition {
+                start,
+                end,
+                leader_epoch: job.leader_epoch,
+                read_ms: self.snapshot.1,
+                ..Partition::default()
+            },
+            open: Vec::new(),
+            last: None,
+        };
+        let mut note = copy.reuse(cluster)?;
+        let mut is_full = copy.partition.files.is_empty();
+        if copy.pass(cluster)? == Pass::HistoryCut {
+            (note, is_full) = (Some(CUT.to_owned()), true);
+            (copy.partition.files, copy.open, copy.last) = (Vec::new(), Vec::new(), None);
+            if copy.pass(cluster)? == Pass::HistoryCut {
+                return Err(copy.unreadable("its history keeps changing"));
+            }
+        }
+        copy.close_file()?;
+        note = copy.join_small_files()?.or(note);
+        let mut partition = copy.partition;
+        partition.files.retain(|file| file.end > partition.start);
+        if is_full {
+            partition.full_copy_bytes = partition.bytes();
+        }
+        let note = note.map(|note| format!("{} [{}] {note}", job.topic.name, job.index));
+        Ok(Copied { partition, note })
+    }
+}
+
+const CUT: &str = "is copied anew: the cluster has lost records that the snapshot before has";
+
+impl Copy<'_> {
+    /// Takes over the files of the snapshot before, unless something speaks against them. Returns what is worth a note.
+    fn reuse(&mut self, cluster: &mut Cluster) -> Result<Option<String>, BackupError> {
+        let Partition { start, end, .. } = self.partition;
+        let Some(previous) = self.job.previous.filter(|_| !self.copier.args.full) else {
+            return Ok(None);
+        };
+        if previous.end < start {
+            let from = previous.end;
+            return Ok(Some(format!(
+                "has lost the offsets {from} to {} before a snapshot had them",
+                start - 1
+            )));
+        }
+        let files: Vec<_> = previous
+            .files
+            .iter()
+            .filter(|it| it.end > start)
+            .cloned()
+            .collect();
+        let Some(last) = files.last().map(|it| (it.last_epoch, it.end)) else {
+            return Ok(None);
+        };
+        let size_of = |it: &DataFile| self.copier.stored.get(&it.key(&self.directory));
+        if let Some(file) = files.iter().find(|it| size_of(it) != Some(&it.bytes)) {
+            return Ok(Some(format!(
+                "is copied anew: {} is missing or cut",
+                file.key(&self.directory)
+            )));
+        }
+        if is_outdated(self.job.topic, previous, now_ms()) {
+            return Ok(None);
+        }
+        if end < last.1
+            || start < previous.start
+            || !cluster.has_history((&self.name, self.job.index), last)?
+        {
+            return Ok(Some(CUT.to_owned()));
+        }
+        (self.partition.files, self.last) = (files, Some(last));
+        self.partition.full_copy_bytes = previous.full_copy_bytes;
+        Ok(None)
+    }
+
+    /// Reads up to the end. It goes by the headers of batches, because compaction leaves some without records.
+    fn pass(&mut self, cluster: &mut Cluster) -> Result<Pass, BackupError> {
+        let may_be_empty = is_compacted(self.job.topic) && !self.copier.keeps_last_batch;
+        loop {
+            let from = self
+                .last
+                .map_or(0, |(_, end)| end)
+                .max(self.partition.start);
+            if from >= self.partition.end {
+                return Ok(Pass::Done);
+            }
+            let named = (&self.name, self.job.index);
+            match cluster.fetch(named, from, may_be_empty)? {
+                Read::Batches(bytes, aborted) => {
+                    self.copier.work.spend(bytes.len())?;
+                    if let Some(pass) = self.take(cluster, (from, &bytes), aborted)? {
+                        return Ok(pass);
+                    }
+                }
+                Read::Nothing => return Ok(Pass::Done),
+                // Retention has overtaken the copy.
+                Read::OutOfRange => match cluster.offset(named, EARLIEST)? {
+                    start if start > from => {
+                        self.partition.start = start.min(self.partition.end);
+                        (self.open, self.last) = (Vec::new(), None);
+                    }
+                    _ => return Ok(Pass::HistoryCut),
+                },
+            }
+        }
+    }
+
+    /// Takes the batches of one Fetch from offset `from`. Returns how the pass ends, if it does.
+    fn take(
+        &mut self,
+        cluster: &mut Cluster,
+        (from, bytes): (i64, &[u8]),
+        mut aborted: Vec<Aborted>,
+    ) -> Result<Option<Pass>, BackupError> {
+        let mut has_advanced = false;
+        for batch in batches(bytes) {
+            let batch = batch.map_err(|error| self.unreadable(error))?;
+            let header = batch.header();
+            let (base, epoch) = (header.base_offset().0, header.leader_epoch().0);
+            if base >= self.partition.end {
+                return Ok(Some(Pass::Done));
+            }
+            if header.next_offset().0 <= from {
+                continue;
+            }
+            if let Some(last) = self.last {
+                // Only a new leader takes records back. Batches from before leader epochs have none.
+                let is_of_new_leader = epoch != last.0 && last.0 >= 0;
+                if base < last.1
+                    || (is_of_new_leader
+                        && !cluster.has_history((&self.name, self.job.index), last)?)
+                {
+                    return Ok(Some(Pass::HistoryCut));
+                }
+            }
+            if !is_aborted(header, &mut aborted) {
+                if self.open.len() + batch.bytes().len() > FILE_BYTES {
+                    self.close_file()?;
+                }
+                self.open.extend_from_slice(batch.bytes());
+            }
+            self.partition.end = self.partition.end.max(header.next_offset().0);
+            (self.last, has_advanced) = (Some((epoch, header.next_offset().0)), true);
+        }
+        if has_advanced {
+            Ok(None)
+        } else {
+            Err(self.unreadable(format_args!(
+                "its leader sends no whole batch for offset {from}"
+            )))
+        }
+    }
+
+    /// Stores the open batches, if there are any.
+    fn close_file(&mut self) -> Result<(), BackupError> {
+        if self.open.is_empty() {
+            return Ok(());
+        }
+        let file = DataFile::of(&self.open, self.copier.snapshot.0);
+        let file = file.map_err(|why| self.unreadable(why))?;
+        self.copier
+            .backup
+            .write(&file.key(&self.directory), &self.open)?;
+        self.partition.files.push(file);
+        self.open.clear();
+        Ok(())
+    }
+
+    /// A partition with little traffic would gain a file with every snapshot. Returns a note if one of them is damaged.
+    fn join_small_files(&mut self) -> Result<Option<String>, BackupError> {
+        let Some(from) = join_from(&self.partition.files) else {
+            return Ok(None);
+        };
+        for file in self.partition.files.iter().skip(from) {
+            match self.copier.backup.read(&file.key(&self.directory), file) {
+                Ok(bytes) => self.open.extend(bytes),
+                Err(error @ BackupError::Damaged { .. }) => {
+                    return Ok(Some(format!(
+                        "can not be restored: {error}. Copy it anew with --full"
+                    )));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        self.partition.files.truncate(from);
+        self.close_file().map(|()| None)
+    }
+
+    fn unreadable(&self, why: impl Display) -> BackupError {
+        BackupError::Cluster(chronik_cli::CliError::Refused {
+            what: "read it".to_owned(),
+            why: why.to_string(),
+            next: "".into(),
+        })
+    }
+}
+
+/// Whether a batch is of an aborted transaction. A marker ends the transaction that its producer has open.
+fn is_aborted(header: &BatchHeader, aborted: &mut Vec<Aborted>) -> bool {
+    let is_own = |it: &Aborted| {
+        it.producer_id == header.producer_id().0 && it.first_offset <= header.last_offset().0
+    };
+    if header.is_control() {
+        aborted.retain(|it| !is_own(it));
+    }
+    header.is_transactional() && aborted.iter().any(is_own)
+}
+
+/// The error of a run that can not read all of the cluster.
+pub(super) fn without_snapshot(why: &dyn Display) -> BackupError {
+    BackupError::Failed(format!(
+        "{why}. No snapshot was written; --allow-missing writes one of the rest"
+    ))
+}

@@ -1,0 +1,134 @@
+//! `backup list` and `backup verify`.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use chronik_cli::{OutputFormat, Table};
+use chronik_model::calendar;
+use serde_json::{Value, json};
+
+use crate::backup::Backup;
+use crate::data_file::{DataFile, snapshot_of};
+use crate::error::BackupError;
+use crate::report::{Report, count, size};
+use crate::snapshot::Snapshot;
+use crate::work::Work;
+
+pub(crate) fn list(backup: &Backup, format: OutputFormat) -> Result<(), BackupError> {
+    let columns = [
+        "snapshot",
+        "time",
+        "topics",
+        "partitions",
+        "groups",
+        "bytes",
+        "new_bytes",
+        "leaves_out",
+    ];
+    let mut table = Table::new(columns);
+    for number in backup.existing_numbers()? {
+        let mut row = vec![json!(number)];
+        match backup.snapshot(number) {
+            Ok(snapshot) => row.extend(cells(&snapshot, format)),
+            Err(error @ BackupError::Damaged { .. }) => {
+                row.resize(columns.len() - 1, Value::Null);
+                row.push(json!([format!("everything: {error}")]));
+            }
+            Err(error) => return Err(error),
+        }
+        table.push(row);
+    }
+    Ok(table.write(format, &mut io::stdout().lock())?)
+}
+
+fn cells(snapshot: &Snapshot, format: OutputFormat) -> [Value; 7] {
+    let bytes = |bytes| match format {
+        OutputFormat::Table => json!(size(bytes)),
+        OutputFormat::Json => json!(bytes),
+    };
+    let unselected = Some(snapshot.unselected.len()).filter(|it| *it > 0);
+    let unselected = unselected.map(|it| format!("{} not selected", count(it, "topic")));
+    [
+        json!(calendar::format(snapshot.time_ms)),
+        json!(snapshot.topics.len()),
+        json!(snapshot.partitions().count()),
+        json!(snapshot.groups.len()),
+        bytes(snapshot.bytes()),
+        bytes(snapshot.new_bytes()),
+        unselected.into_iter().chain(snapshot.missing()).collect(),
+    ]
+}
+
+/// A data file with the first and the last snapshot that need it.
+type Needed = (DataFile, u64, u64);
+
+/// Reads every snapshot, and every file that one of them needs.
+pub(crate) fn verify(backup: &Backup) -> Result<Report, BackupError> {
+    let numbers = backup.existing_numbers()?;
+    let mut problems = Vec::new();
+    let mut needed: BTreeMap<String, Needed> = BTreeMap::new();
+    for pair in numbers.windows(2).filter(|pair| pair[0] + 1 != pair[1]) {
+        problems.push(format!(
+            "a snapshot between {} and {} is missing",
+            pair[0], pair[1]
+        ));
+    }
+    for number in &numbers {
+        match backup.snapshot(*number) {
+            Ok(snapshot) => {
+                for (key, file) in snapshot.files() {
+                    needed
+                        .entry(key)
+                        .or_insert_with(|| (file.clone(), *number, 0))
+                        .2 = *number;
+                }
+            }
+            Err(error @ BackupError::Damaged { .. }) => problems.push(error.to_string()),
+            Err(error) => return Err(error),
+        }
+    }
+    let needed: Vec<_> = needed.into_iter().collect();
+    let work = Work::new(("read", "files"), None);
+    let check =
+        |(): &mut (), (key, (file, first, last)): &(String, Needed)| match backup.read(key, file) {
+            Ok(bytes) => work.spend(bytes.len()).map(|()| None),
+            Err(error @ BackupError::Damaged { .. }) => Ok(Some(format!(
+                "{error}; snapshots {first} to {last} need it"
+            ))),
+            Err(error) => Err(error),
+        };
+    problems.extend(work.run(&needed, || (), check)?.into_iter().flatten());
+
+    let is_sound = problems.is_empty();
+    let fault = (!is_sound).then(|| {
+        let problems = count(problems.len(), "problem");
+        format!(
+            "{} has {problems}. Write a snapshot that needs no old file with: backup create --full",
+            backup.place
+        )
+    });
+    let later = backup
+        .data_files()?
+        .into_keys()
+        .filter_map(|key| snapshot_of(&key))
+        .max();
+    let later = later.filter(|it| Some(it) > numbers.last());
+    let mut notes = problems;
+    notes.extend(later.map(|it| format!("there are files for snapshot {it}, but no such snapshot: it is being written, was interrupted, or is lost")));
+    Ok(Report {
+        summary: format!(
+            "{}, {}, {}: {}",
+            count(numbers.len(), "snapshot"),
+            count(needed.len(), "data file"),
+            size(work.bytes()),
+            if is_sound {
+                "all as written"
+            } else {
+                "NOT as written"
+            }
+        ),
+        figures: json!({"sound": is_sound, "snapshots": numbers.len(), "files": needed.len(), "bytes": work.bytes()}),
+        notes,
+        fault,
+    })
+}

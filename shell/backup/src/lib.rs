@@ -1,0 +1,97 @@
+//! `chronik-server backup`: copies a cluster to a directory or to S3, and brings it back with its offsets.
+//!
+//! A backup is a set of snapshots. Each names the data files that it needs, and shares them with the others. Creating
+//! one takes Kafka's own requests only, so any Kafka can be the source. `docs/formats/backup.md` has the format.
+
+mod args;
+mod backup;
+mod cluster;
+mod create;
+mod data_file;
+mod digest;
+mod drill;
+mod error;
+mod inspect;
+mod prune;
+mod report;
+mod restore;
+mod snapshot;
+mod store;
+mod work;
+
+use std::io::{self, Write};
+use std::process::ExitCode;
+use std::time::Instant;
+
+use chronik_cli::GlobalArgs;
+
+pub use args::BackupCommand;
+pub use drill::{StartThrowaway, Throwaway};
+
+use args::CreateArgs;
+use backup::Backup;
+use cluster::Cluster;
+use error::BackupError;
+
+/// Runs a command. Results go to standard output; progress and one line about a failure go to standard error.
+///
+/// The status is 0 when all went well, 1 when the command failed, 2 when its arguments do not fit the backup or the
+/// cluster, and 3 when `verify` or `drill` has found the backup faulty.
+pub fn run(command: &BackupCommand, globals: &GlobalArgs, throwaway: StartThrowaway) -> ExitCode {
+    match execute(command, globals, throwaway) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            tell(&error);
+            ExitCode::from(error.exit_status())
+        }
+    }
+}
+
+fn execute(
+    command: &BackupCommand,
+    globals: &GlobalArgs,
+    throwaway: StartThrowaway,
+) -> Result<(), BackupError> {
+    let backup = Backup::at(command.place(), globals.request_timeout())?;
+    let mut cluster = Cluster::new(globals.brokers.clone(), globals.request_timeout());
+    let report = match command {
+        BackupCommand::Create(args) if args.every.is_some() => {
+            return create_in_turns(args, &backup, globals);
+        }
+        BackupCommand::Create(args) => create::run(args, &backup, &mut cluster)?,
+        BackupCommand::List { .. } => return inspect::list(&backup, globals.output),
+        BackupCommand::Verify { .. } => inspect::verify(&backup)?,
+        BackupCommand::Restore(args) => {
+            let snapshot = backup.choose(args.which)?;
+            restore::run(&args.options, (&backup, &snapshot), &mut cluster)?
+        }
+        BackupCommand::Drill(args) => {
+            drill::run(args, &backup, globals.request_timeout(), throwaway)?
+        }
+        BackupCommand::Prune(args) => prune::run(args, &backup)?,
+    };
+    report.print(globals.output)
+}
+
+/// Goes on until the process is ended. After a run that fails, the next one tries again.
+fn create_in_turns(
+    args: &CreateArgs,
+    backup: &Backup,
+    globals: &GlobalArgs,
+) -> Result<(), BackupError> {
+    loop {
+        let next = Instant::now() + args.every.unwrap_or_default();
+        let mut cluster = Cluster::new(globals.brokers.clone(), globals.request_timeout());
+        match create::run(args, backup, &mut cluster) {
+            Ok(report) => report.print(globals.output)?,
+            Err(error @ BackupError::Usage(_)) => return Err(error),
+            Err(error) => tell(&error),
+        }
+        std::thread::sleep(next.saturating_duration_since(Instant::now()));
+    }
+}
+
+/// One line on standard error. Nobody may be reading it; that changes nothing.
+fn tell(line: &dyn std::fmt::Display) {
+    drop(writeln!(io::stderr(), "{line}"));
+}

@@ -1,0 +1,57 @@
+//! What a command has done, for people and for programs.
+
+use std::io::{self, Write};
+
+use chronik_cli::{OutputFormat, plain};
+use serde_json::{Value, json};
+
+use crate::error::BackupError;
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Report {
+    /// One line for people.
+    pub(crate) summary: String,
+    /// The same as a JSON object.
+    pub(crate) figures: Value,
+    /// What was left out or changed, one line each.
+    pub(crate) notes: Vec<String>,
+    /// Ends the command with status 3, once the report is printed.
+    pub(crate) fault: Option<String>,
+}
+
+impl Report {
+    pub(crate) fn print(mut self, format: OutputFormat) -> Result<(), BackupError> {
+        let mut out = io::stdout().lock();
+        match format {
+            OutputFormat::Json => {
+                self.figures["notes"] = json!(self.notes);
+                writeln!(out, "{:#}", self.figures)?;
+            }
+            OutputFormat::Table => {
+                writeln!(out, "{}", self.summary)?;
+                for note in &self.notes {
+                    writeln!(out, "  {}", plain(note))?;
+                }
+            }
+        }
+        self.fault.map(BackupError::Faulty).map_or(Ok(()), Err)
+    }
+}
+
+/// Bytes in decimal units, with one digit behind the point.
+pub(crate) fn size(bytes: u64) -> String {
+    let units = [("TB", 12), ("GB", 9), ("MB", 6), ("kB", 3)];
+    let mut units = units
+        .into_iter()
+        .map(|(name, power)| (name, 10u64.pow(power)));
+    match units.find(|(_, unit)| bytes >= *unit) {
+        Some((name, unit)) => format!("{}.{} {name}", bytes / unit, bytes % unit * 10 / unit),
+        None => format!("{bytes} bytes"),
+    }
+}
+
+/// `1 topic`, `2 topics`.
+pub(crate) fn count(number: usize, what: &str) -> String {
+    format!("{number} {what}{}", if number == 1 { "" } else { "s" })
+}

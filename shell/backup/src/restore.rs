@@ -1,0 +1,118 @@
+//! `backup restore`: checks everything, creates the topics closed, commits the group offsets, fills the logs, and opens
+//! the topics.
+//!
+//! The offsets come before the records, so a consumer that connects meanwhile finds its place and waits there.
+
+mod fill;
+mod plan;
+mod settings;
+
+use std::time::Instant;
+
+use chronik_model::{PartitionIndex, TopicPartition, calendar};
+use serde_json::json;
+
+use crate::args::RestoreOptions;
+use crate::backup::Backup;
+use crate::cluster::Cluster;
+use crate::error::BackupError;
+use crate::report::{Report, count, size};
+use crate::snapshot::{Group, Snapshot};
+use crate::work::Work;
+use fill::Filling;
+use plan::Plan;
+
+pub(crate) fn run(
+    options: &RestoreOptions,
+    (backup, snapshot): (&Backup, &Snapshot),
+    cluster: &mut Cluster,
+) -> Result<Report, BackupError> {
+    let began = Instant::now();
+    let plan = Plan::checked(options, (backup, snapshot), cluster)?;
+    let mut notes = plan.notes.clone();
+    let work = Work::new(("restored", "partitions"), options.rate);
+    carry_out(&plan, backup, cluster, &work, &mut notes).map_err(|cause| {
+        BackupError::Unfinished {
+            cause: cause.into(),
+            snapshot: snapshot.number,
+        }
+    })?;
+
+    let partitions = || plan.topics.iter().flat_map(|it| &it.source.partitions);
+    let bytes = partitions().map(|it| it.bytes()).sum();
+    let offsets = plan.groups.iter().map(|it| it.offsets.len()).sum();
+    let (time, seconds) = (
+        calendar::format(snapshot.time_ms),
+        began.elapsed().as_secs_f64(),
+    );
+    Ok(Report {
+        summary: format!(
+            "restored snapshot {} of {time}: {}, {}, {}, {} of {}, {seconds:.1} s",
+            snapshot.number,
+            count(plan.topics.len(), "topic"),
+            count(partitions().count(), "partition"),
+            size(bytes),
+            count(offsets, "offset"),
+            count(plan.groups.len(), "group"),
+        ),
+        figures: json!({
+            "snapshot": snapshot.number, "time": time, "topics": plan.topics.len(), "partitions": partitions().count(),
+            "bytes": bytes, "sent_bytes": work.bytes(), "groups": plan.groups.len(), "group_offsets": offsets,
+            "seconds": seconds,
+        }),
+        notes,
+        fault: None,
+    })
+}
+
+fn carry_out(
+    plan: &Plan<'_>,
+    backup: &Backup,
+    cluster: &mut Cluster,
+    work: &Work,
+    notes: &mut Vec<String>,
+) -> Result<(), BackupError> {
+    if plan.topics.is_empty() {
+        return Ok(());
+    }
+    notes.extend(settings::restore_defaults(plan, cluster)?);
+    let (mut ids, mut fillings) = (Vec::new(), Vec::new());
+    for topic in &plan.topics {
+        let gone = || BackupError::Failed(format!("topic {} was deleted", topic.name));
+        let topic_id = cluster.begin(&topic.begin)?.ok_or_else(gone)?.id;
+        notes.extend(settings::settle(plan, topic, cluster)?);
+        ids.push(topic_id);
+        fillings.extend(topic.source.indexed().map(|(index, source)| Filling {
+            name: &topic.name,
+            partition: TopicPartition {
+                topic_id,
+                partition: PartitionIndex(index),
+            },
+            directory: topic.source.directory(index),
+            source,
+        }));
+    }
+    for group in &plan.groups {
+        commit(group, cluster)?;
+    }
+    work.run(&fillings, cluster.others()?, |cluster, it| {
+        it.fill(backup, cluster, work)
+    })?;
+    Ok(cluster.finish(ids)?)
+}
+
+/// Commits the offsets that a group lacks, and reads them back. Members may have joined since an earlier run did so.
+fn commit(group: &Group, cluster: &mut Cluster) -> Result<(), BackupError> {
+    let lacking = plan::lacking(group, cluster)?;
+    if lacking.is_empty() {
+        return Ok(());
+    }
+    cluster.commit(&group.name, &lacking)?;
+    match plan::lacking(group, cluster)?.first() {
+        Some(it) => Err(BackupError::Failed(format!(
+            "group {} has not kept its offset of {} [{}]",
+            group.name, it.topic, it.partition
+        ))),
+        None => Ok(()),
+    }
+}

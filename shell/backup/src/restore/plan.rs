@@ -1,0 +1,268 @@
+//! What a restore will do. Whatever speaks against it is found here, before anything is changed.
+
+use std::collections::BTreeMap;
+
+use chronik_cli::CliError;
+use chronik_model::{LeaderEpoch, TopicName};
+use chronik_protocol::own::restore::{BeginRestore, Origin};
+
+use crate::args::{RestoreOptions, matches};
+use crate::backup::Backup;
+use crate::cluster::Cluster;
+use crate::digest::sha256;
+use crate::error::BackupError::{self, Usage};
+use crate::report::count;
+use crate::snapshot::{Committed, Group, Snapshot, Topic};
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Plan<'a> {
+    pub(super) options: &'a RestoreOptions,
+    pub(super) snapshot: &'a Snapshot,
+    /// Those that are absent, or that an earlier run has begun.
+    pub(super) topics: Vec<Planned<'a>>,
+    /// With their offsets in these topics, under the new names.
+    pub(super) groups: Vec<Group>,
+    pub(super) notes: Vec<String>,
+}
+
+/// One topic to restore.
+#[derive(Debug)]
+pub(super) struct Planned<'a> {
+    pub(super) source: &'a Topic,
+    /// What it will be called.
+    pub(super) name: TopicName,
+    pub(super) begin: BeginRestore,
+}
+
+impl<'a> Plan<'a> {
+    pub(super) fn checked(
+        options: &'a RestoreOptions,
+        (backup, snapshot): (&Backup, &'a Snapshot),
+        cluster: &mut Cluster,
+    ) -> Result<Self, BackupError> {
+        let selected = select(options, snapshot)?;
+        let (_, brokers) = cluster.introduce()?;
+        if !cluster.can_restore()? {
+            let why = "only a cluster of Chronik takes records with their offsets: check --brokers, or upgrade it";
+            return Err(Usage(why.to_owned()));
+        }
+        let mut plan = Self {
+            options,
+            snapshot,
+            topics: Vec::new(),
+            groups: Vec::new(),
+            notes: Vec::new(),
+        };
+        for source in selected {
+            plan.add_topic(source, cluster, brokers)?;
+        }
+        let stored = backup.data_files()?;
+        let mut files = plan.topics.iter().flat_map(|it| it.source.files());
+        if let Some((key, _)) = files.find(|(key, _)| !stored.contains_key(key)) {
+            let why = "is missing. Nothing was restored: choose another --snapshot, or --exclude that topic";
+            return Err(backup.damaged(&key, why));
+        }
+        drop(files);
+        plan.add_groups(cluster)?;
+        Ok(plan)
+    }
+
+    fn add_topic(
+        &mut self,
+        source: &'a Topic,
+        cluster: &mut Cluster,
+        brokers: usize,
+    ) -> Result<(), BackupError> {
+        let name = self
+            .options
+            .rename
+            .clone()
+            .unwrap_or_else(|| source.topic_name());
+        let begin = self.begin(source, &name);
+        match cluster.describe(name.as_str())? {
+            None => check_creation(&begin, cluster, brokers)?,
+            Some(topic) if topic.origin == Some(begin.origin) && topic.is_restoring => {}
+            Some(topic) if topic.origin == Some(begin.origin) => {
+                self.notes.push(format!(
+                    "topic {name} was restored from this snapshot before, and stays as it is"
+                ));
+                return Ok(());
+            }
+            Some(topic) if topic.is_restoring => {
+                return Err(Usage(format!(
+                    "topic {name} is being restored from another snapshot. Continue with that --snapshot, or delete the topic"
+                )));
+            }
+            Some(_) => {
+                return Err(Usage(format!(
+                    "topic {name} exists, and a restore overwrites nothing. Give it another name with --topic {} --as NAME, leave it out with --exclude, or delete it",
+                    source.name
+                )));
+            }
+        }
+        self.notes.extend(source.missing());
+        self.topics.push(Planned {
+            source,
+            name,
+            begin,
+        });
+        Ok(())
+    }
+
+    fn begin(&self, source: &Topic, name: &TopicName) -> BeginRestore {
+        let mut configs = source.settings.clone();
+        configs.retain(|key, _| !self.options.unset.contains(key));
+        configs.extend(
+            self.options
+                .set
+                .iter()
+                .map(|it| (it.key.clone(), it.value.clone())),
+        );
+        // Clients that have seen the leader of the old cluster believe no lower epoch.
+        let epochs = source.partitions.iter().flat_map(|partition| {
+            let of_files = partition.files.iter().map(|file| file.last_epoch);
+            of_files.chain([partition.leader_epoch])
+        });
+        BeginRestore {
+            topic: name.to_string(),
+            origin: origin(self.snapshot, source),
+            newest_epoch: LeaderEpoch(epochs.fold(0, i32::max)),
+            partitions: source.partitions.len().try_into().unwrap_or(i32::MAX),
+            replication_factor: self.options.replicas.unwrap_or(source.replicas),
+            configs: configs.into_iter().collect(),
+            validate_only: false,
+        }
+    }
+
+    fn add_groups(&mut self, cluster: &mut Cluster) -> Result<(), BackupError> {
+        let patterns = &self.options.groups;
+        if *patterns == ["none"] || (patterns.is_empty() && self.options.rename.is_some()) {
+            return Ok(());
+        }
+        let groups = &self.snapshot.groups;
+        if let Some(pattern) = patterns
+            .iter()
+            .find(|it| !groups.iter().any(|group| matches(it, &group.name)))
+        {
+            return Err(Usage(format!(
+                "snapshot {} has no group {pattern}",
+                self.snapshot.number
+            )));
+        }
+        let names: BTreeMap<_, _> = self
+            .topics
+            .iter()
+            .map(|it| (&it.source.name, &it.name))
+            .collect();
+        let renamed = |it: &Committed| {
+            Some(Committed {
+                topic: names.get(&it.topic)?.to_string(),
+                ..it.clone()
+            })
+        };
+        let is_wanted = |group: &&Group| {
+            patterns.is_empty() || patterns.iter().any(|it| matches(it, &group.name))
+        };
+        let groups = groups.iter().filter(is_wanted).map(|group| Group {
+            name: group.name.clone(),
+            offsets: group.offsets.iter().filter_map(renamed).collect(),
+        });
+        self.groups = groups.filter(|group| !group.offsets.is_empty()).collect();
+        let existing = cluster.groups()?;
+        for group in self
+            .groups
+            .iter()
+            .filter(|it| existing.get(&it.name) == Some(&true))
+        {
+            if !lacking(group, cluster)?.is_empty() {
+                return Err(Usage(format!(
+                    "group {} has members. Stop its consumers first, or choose with --groups NAMES or --groups none",
+                    group.name
+                )));
+            }
+        }
+        let missing = self.snapshot.groups_missing.iter();
+        self.notes
+            .extend(missing.map(|why| format!("some groups may be missing: {why}")));
+        Ok(())
+    }
+}
+
+/// The offsets of a group that the cluster does not have.
+pub(super) fn lacking(group: &Group, cluster: &mut Cluster) -> Result<Vec<Committed>, CliError> {
+    let present = cluster.committed(&group.name)?;
+    let lacking = group
+        .offsets
+        .iter()
+        .filter(|it| present.binary_search(it).is_err());
+    Ok(lacking.cloned().collect())
+}
+
+fn select<'a>(
+    options: &RestoreOptions,
+    snapshot: &'a Snapshot,
+) -> Result<Vec<&'a Topic>, BackupError> {
+    let names = snapshot.topics.iter().map(|it| it.name.as_str());
+    if let Some(pattern) = options.topics.unmatched(names) {
+        return Err(Usage(format!(
+            "snapshot {} has no topic {pattern}",
+            snapshot.number
+        )));
+    }
+    let selected: Vec<_> = snapshot
+        .topics
+        .iter()
+        .filter(|it| options.topics.has(&it.name))
+        .collect();
+    if options.rename.is_some() && selected.len() != 1 {
+        let topics = count(selected.len(), "topic");
+        return Err(Usage(format!(
+            "--as is one name for {topics}: choose one with --topic"
+        )));
+    }
+    Ok(selected)
+}
+
+fn check_creation(
+    begin: &BeginRestore,
+    cluster: &mut Cluster,
+    brokers: usize,
+) -> Result<(), BackupError> {
+    let (name, replicas) = (&begin.topic, begin.replication_factor);
+    if usize::try_from(replicas).is_ok_and(|replicas| replicas > brokers) {
+        return Err(Usage(format!(
+            "topic {name} would have {replicas} replicas, and the cluster has {}. Accept fewer with --replicas {brokers}",
+            count(brokers, "broker")
+        )));
+    }
+    let question = BeginRestore {
+        validate_only: true,
+        ..begin.clone()
+    };
+    match cluster.begin(&question) {
+        Err(CliError::Refused { what, why, .. }) if why.contains("INVALID_CONFIG") => {
+            Err(Usage(format!(
+                "cannot {what}: {why}. Change that setting with --set KEY=VALUE, or leave it out with --unset KEY"
+            )))
+        }
+        answer => Ok(answer.map(drop)?),
+    }
+}
+
+fn origin(snapshot: &Snapshot, topic: &Topic) -> Origin {
+    let Snapshot {
+        cluster_id,
+        number,
+        time_ms,
+        ..
+    } = snapshot;
+    let hash = sha256(
+        format!(
+            "{cluster_id} {number} {time_ms} {} {}",
+            topic.name, topic.id
+        )
+        .as_bytes(),
+    );
+    *hash.first_chunk().expect("a hash is longer than an origin")
+}

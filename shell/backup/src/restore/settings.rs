@@ -1,0 +1,90 @@
+//! Settings at a restore: a topic keeps its records as it did before, whatever the new brokers would do.
+
+use chronik_cli::now_ms;
+
+use super::plan::{Plan, Planned};
+use crate::cluster::{Cluster, Owner};
+use crate::error::BackupError;
+use crate::snapshot::{Settings, Topic};
+
+const RETENTION: &str = "retention.ms";
+/// What retention deletes of a younger snapshot, the old cluster would have deleted as well.
+const FRESH_MS: i64 = 3_600_000;
+
+/// Sets the old cluster's defaults, where they can touch no other topic and replace no value. Returns notes.
+pub(super) fn restore_defaults(
+    plan: &Plan<'_>,
+    cluster: &mut Cluster,
+) -> Result<Vec<String>, BackupError> {
+    if plan.options.keeps_defaults || !plan.options.topics.is_everything() {
+        return Ok(Vec::new());
+    }
+    let is_ours = |it: &chronik_cli::Topic| {
+        it.internal || plan.topics.iter().any(|ours| ours.name == it.name)
+    };
+    let is_alone = cluster.topics()?.iter().all(is_ours);
+    let (present, _) = cluster.settings(Owner::AllBrokers)?;
+    let mut notes = Vec::new();
+    for (key, value) in &plan.snapshot.cluster_settings {
+        let refusal = match present.get(key) {
+            Some(own) if own == value => None,
+            Some(own) => Some(format!("this cluster has {own}")),
+            None if !is_alone => Some("this cluster has other topics".to_owned()),
+            None => {
+                let set = cluster.set(Owner::AllBrokers, &[(key.clone(), value.clone())].into());
+                set.err().map(|error| error.to_string())
+            }
+        };
+        notes
+            .extend(refusal.map(|why| format!("the default {key}={value} is not restored: {why}")));
+    }
+    Ok(notes)
+}
+
+/// Gives a closed topic the values that it should have and has not. Returns notes.
+pub(super) fn settle(
+    plan: &Plan<'_>,
+    topic: &Planned<'_>,
+    cluster: &mut Cluster,
+) -> Result<Vec<String>, BackupError> {
+    let (name, options) = (&topic.name, plan.options);
+    let (own, inherited) = cluster.settings(Owner::Topic(name))?;
+    let mut wanted: Settings = topic.begin.configs.iter().cloned().collect();
+    let mut notes = Vec::new();
+    for (key, value) in &topic.source.inherited {
+        let is_decided = wanted.contains_key(key) || options.unset.contains(key);
+        if !is_decided && inherited.get(key) != Some(value) {
+            wanted.insert(key.clone(), value.clone());
+            notes.push(format!(
+                "topic {name} has {key}={value}, which was the default of the old cluster"
+            ));
+        }
+    }
+    let effective = |key: &str| wanted.get(key).or_else(|| inherited.get(key));
+    let deletes = effective("cleanup.policy").is_some_and(|it| it.contains("delete"));
+    let retention_ms = effective(RETENTION)
+        .and_then(|it| it.parse().ok())
+        .filter(|_| deletes);
+    let is_given = options.set.iter().any(|it| it.key == RETENTION);
+    let loses =
+        |ms: &i64| !is_given && would_lose(topic.source, *ms, plan.snapshot.time_ms, now_ms());
+    if let Some(retention_ms) = retention_ms.filter(loses) {
+        wanted.insert(RETENTION.to_owned(), "-1".to_owned());
+        notes.push(format!(
+            "topic {name} has {RETENTION}=-1, or its old records would be deleted at once. Undo that with: config set --topic {name} {RETENTION}={retention_ms}"
+        ));
+    }
+    wanted.retain(|key, value| own.get(key) != Some(value));
+    if !wanted.is_empty() {
+        cluster.set(Owner::Topic(name), &wanted)?;
+    }
+    Ok(notes)
+}
+
+/// Whether retention would delete records only because the snapshot of `snapshot_ms` is restored as late as `now_ms`.
+fn would_lose(topic: &Topic, retention_ms: i64, snapshot_ms: i64, now_ms: i64) -> bool {
+    let files = topic.partitions.iter().flat_map(|it| &it.files);
+    let oldest_ms = files.filter_map(|it| it.oldest_ms).min();
+    let is_due = |oldest_ms| (0..now_ms.saturating_sub(oldest_ms)).contains(&retention_ms);
+    now_ms.saturating_sub(snapshot_ms) > FRESH_MS && oldest_ms.is_some_and(is_due)
+}

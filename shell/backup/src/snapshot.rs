@@ -1,0 +1,283 @@
+//! A snapshot: what a cluster had at one time, and the data files that hold its records.
+
+use std::collections::BTreeMap;
+
+use chronik_model::TopicName;
+use serde::{Deserialize, Serialize};
+
+use crate::data_file::DataFile;
+use crate::digest::{SHA256_CHARACTERS, sha256_hex};
+
+/// Version of a backup's files. Every later version of Chronik reads it.
+pub(crate) const BACKUP_FORMAT_VERSION: u32 = 1;
+
+/// The stored file is these three around the hash and the snapshot, so the hash covers bytes that need no parser.
+const ENVELOPE: [&str; 3] = ["{\"sha256\":\"", "\",\"snapshot\":", "}\n"];
+/// Characters of a topic's name in the name of its directory, which may have 255.
+const NAME_CHARACTERS: usize = 180;
+
+/// Values by key.
+pub(crate) type Settings = BTreeMap<String, String>;
+
+/// See the module.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Snapshot {
+    pub(crate) format: u32,
+    /// Counts the snapshots of a backup from 1.
+    pub(crate) number: u64,
+    /// When the ends of the partitions were read, in ms since 1970.
+    pub(crate) time_ms: i64,
+    pub(crate) cluster_id: String,
+    /// What was set at run time for all brokers.
+    pub(crate) cluster_settings: Settings,
+    /// By name.
+    pub(crate) topics: Vec<Topic>,
+    /// By name.
+    pub(crate) groups: Vec<Group>,
+    /// Topics of the cluster that were not selected.
+    pub(crate) unselected: Vec<String>,
+    /// Why some groups may be absent, if so.
+    pub(crate) groups_missing: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Topic {
+    pub(crate) name: String,
+    /// In Kafka's form.
+    pub(crate) id: String,
+    pub(crate) replicas: i16,
+    /// What was set on the topic.
+    pub(crate) settings: Settings,
+    /// Values from its brokers, for the keys that decide which records a topic takes and keeps.
+    pub(crate) inherited: Settings,
+    /// By index.
+    pub(crate) partitions: Vec<Partition>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Partition {
+    /// The log start. It may lie inside the first file.
+    pub(crate) start: i64,
+    /// The last stable offset.
+    pub(crate) end: i64,
+    pub(crate) leader_epoch: i32,
+    /// Bytes of the files after the last time that it was copied from its start.
+    pub(crate) full_copy_bytes: u64,
+    /// When its end was last read, in ms since 1970.
+    pub(crate) read_ms: i64,
+    /// Why it could not be read this time. The other fields are those of the snapshot before.
+    pub(crate) missing: Option<String>,
+    /// By offset.
+    pub(crate) files: Vec<DataFile>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Group {
+    pub(crate) name: String,
+    pub(crate) offsets: Vec<Committed>,
+}
+
+/// The offset of a group in one partition.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Committed {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) metadata: String,
+}
+
+impl Snapshot {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let body = serde_json::to_string(self).expect("all keys are strings");
+        let [open, between, close] = ENVELOPE;
+        format!(
+            "{open}{}{between}{body}{close}",
+            sha256_hex(body.as_bytes())
+        )
+        .into_bytes()
+    }
+
+    /// # Errors
+    /// What is wrong with the file, as the end of a sentence that begins with its name.
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
+        #[derive(Deserialize)]
+        struct Version {
+            format: u32,
+        }
+        let body = unwrap(bytes).ok_or("is damaged: its checksum does not match")?;
+        let unreadable = |error| format!("is no snapshot: {error}");
+        let Version { format } = serde_json::from_slice(body).map_err(unreadable)?;
+        if format != BACKUP_FORMAT_VERSION {
+            return Err(format!(
+                "has the format {format}: use a newer chronik-server"
+            ));
+        }
+        let snapshot: Self = serde_json::from_slice(body).map_err(unreadable)?;
+        match snapshot.topics.iter().find(|topic| !topic.is_possible()) {
+            Some(topic) => Err(format!(
+                "is no snapshot: topic {:?} is impossible",
+                topic.name
+            )),
+            None => Ok(snapshot),
+        }
+    }
+
+    /// Every data file with its key in the store.
+    pub(crate) fn files(&self) -> impl Iterator<Item = (String, &DataFile)> {
+        self.topics.iter().flat_map(Topic::files)
+    }
+
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = &Partition> {
+        self.topics.iter().flat_map(|topic| &topic.partitions)
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.partitions().map(Partition::bytes).sum()
+    }
+
+    /// Bytes of the files that were written for this snapshot.
+    pub(crate) fn new_bytes(&self) -> u64 {
+        let files = self.partitions().flat_map(|it| &it.files);
+        files
+            .filter(|it| it.snapshot == self.number)
+            .map(|it| it.bytes)
+            .sum()
+    }
+
+    /// What the snapshot should have and has not, one line each.
+    pub(crate) fn missing(&self) -> Vec<String> {
+        let groups = self.groups_missing.iter();
+        let groups = groups.map(|why| format!("some groups may be missing: {why}"));
+        let partitions = self.topics.iter().flat_map(Topic::missing);
+        partitions.chain(groups).collect()
+    }
+}
+
+impl Topic {
+    pub(crate) fn topic_name(&self) -> TopicName {
+        TopicName::new(&self.name).expect("names are checked when a snapshot is read")
+    }
+
+    /// The key of a partition's directory in the store.
+    pub(crate) fn directory(&self, index: i32) -> String {
+        let name: String = self.name.chars().take(NAME_CHARACTERS).collect();
+        format!("data/{name}-{}/{index}", self.id)
+    }
+
+    pub(crate) fn indexed(&self) -> impl Iterator<Item = (i32, &Partition)> {
+        (0..).zip(&self.partitions)
+    }
+
+    pub(crate) fn files(&self) -> impl Iterator<Item = (String, &DataFile)> {
+        self.indexed().flat_map(|(index, partition)| {
+            let directory = self.directory(index);
+            let files = partition.files.iter();
+            files.map(move |file| (file.key(&directory), file))
+        })
+    }
+
+    /// The value that counted for a key of its own settings or the inherited ones.
+    pub(crate) fn effective(&self, key: &str) -> Option<&str> {
+        let own = self.settings.get(key);
+        own.or_else(|| self.inherited.get(key)).map(String::as_str)
+    }
+
+    pub(crate) fn missing(&self) -> impl Iterator<Item = String> {
+        self.indexed().filter_map(|(index, partition)| {
+            let (name, end, why) = (&self.name, partition.end, partition.missing.as_ref()?);
+            Some(format!(
+                "{name} [{index}] is missing from offset {end} on: {why}"
+            ))
+        })
+    }
+
+    /// Whether its names make keys inside the backup, and its numbers are in order.
+    fn is_possible(&self) -> bool {
+        let is_of_id = |it: u8| it.is_ascii_alphanumeric() || matches!(it, b'-' | b'_');
+        TopicName::new(&self.name).is_ok()
+            && self.id.bytes().all(is_of_id)
+            && self.partitions.iter().all(Partition::is_possible)
+    }
+}
+
+impl Partition {
+    pub(crate) fn bytes(&self) -> u64 {
+        self.files.iter().map(|file| file.bytes).sum()
+    }
+
+    fn is_possible(&self) -> bool {
+        let follows = |end: i64, file: &DataFile| {
+            (file.is_possible() && end <= file.first && self.start < file.end).then_some(file.end)
+        };
+        let files_end = self.files.iter().try_fold(0, follows);
+        (0..=self.end).contains(&self.start) && files_end.is_some_and(|end| end <= self.end)
+    }
+}
+
+/// The snapshot inside a stored file, if the hash is its own.
+fn unwrap(bytes: &[u8]) -> Option<&[u8]> {
+    let [open, between, close] = ENVELOPE.map(str::as_bytes);
+    let (hash, rest) = bytes
+        .strip_prefix(open)?
+        .split_at_checked(SHA256_CHARACTERS)?;
+    let body = rest.strip_prefix(between)?.strip_suffix(close)?;
+    (sha256_hex(body).as_bytes() == hash).then_some(body)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// As version 1 writes it.
+    const STORED: &str = concat!(
+        r#"{"format":1,"number":2,"time_ms":1798106400000,"cluster_id":"c","cluster_settings":{},"#,
+        r#""topics":[{"name":"orders","id":"AQEBAQEBAQEBAQEBAQEBAQ","replicas":3,"settings":{"retention.ms":"-1"},"#,
+        r#""inherited":{"cleanup.policy":"delete"},"partitions":[{"start":3,"end":9,"leader_epoch":4,"#,
+        r#""full_copy_bytes":200,"read_ms":1798106400000,"missing":null,"files":[{"first":0,"end":9,"bytes":200,"#,
+        r#""records":9,"oldest_ms":5,"last_epoch":4,"snapshot":1,"#,
+        r#""sha256":"e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"}]}]}],"#,
+        r#""groups":[{"name":"g","offsets":[{"topic":"orders","partition":0,"offset":7,"metadata":""}]}],"#,
+        r#""unselected":[],"groups_missing":null}"#
+    );
+
+    fn stored(body: &str) -> Vec<u8> {
+        let hash = sha256_hex(body.as_bytes());
+        format!("{{\"sha256\":\"{hash}\",\"snapshot\":{body}}}\n").into_bytes()
+    }
+
+    #[test]
+    fn the_format_is_that_of_version_1() {
+        let snapshot = Snapshot::decode(&stored(STORED)).unwrap();
+        assert_eq!(snapshot.encode(), stored(STORED));
+        assert_eq!(
+            snapshot.files().next().unwrap().0,
+            "data/orders-AQEBAQEBAQEBAQEBAQEBAQ/0/00000000000000000000.00000000000000000009.1.e3b0c44298fc1c14.log"
+        );
+    }
+
+    #[test]
+    fn every_changed_or_lost_byte_is_noticed() {
+        let whole = stored(STORED);
+        for at in 0..whole.len() {
+            let mut changed = whole.clone();
+            changed[at] ^= 1;
+            assert!(Snapshot::decode(&changed).is_err(), "byte {at}");
+            assert!(Snapshot::decode(&whole[..at]).is_err(), "{at} bytes");
+        }
+    }
+
+    #[test]
+    fn a_snapshot_with_a_right_checksum_is_still_not_believed() {
+        for (old, new, why) in [
+            (r#""format":1"#, r#""format":2"#, "use a newer"),
+            (r#""name":"orders""#, r#""name":"../x""#, "impossible"),
+            (r#""id":"AQ"#, r#""id":"/../AQ"#, "impossible"),
+            (r#""sha256":"e3"#, r#""sha256":"/."#, "impossible"),
+            (r#""start":3,"end":9"#, r#""start":3,"end":8"#, "impossible"),
+            (r#""start":3"#, r#""start":-3"#, "impossible"),
+        ] {
+            let error = Snapshot::decode(&stored(&STORED.replace(old, new))).unwrap_err();
+            assert!(error.contains(why), "{new}: {error}");
+        }
+    }
+}

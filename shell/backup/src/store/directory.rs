@@ -1,0 +1,109 @@
+//! A backup in a directory. A file is written and synced under another name, and then renamed.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read, Write};
+use std::path::{Path, PathBuf};
+
+use tempfile::NamedTempFile;
+
+use super::{MAX_FILE_BYTES, Store};
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Directory(pub(super) PathBuf);
+
+impl Store for Directory {
+    fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>> {
+        let Some(file) = present(File::open(self.0.join(key)))? else {
+            return Ok(None);
+        };
+        let mut bytes = Vec::new();
+        file.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
+        Ok(Some(bytes))
+    }
+
+    fn put(&self, key: &str, bytes: &[u8]) -> io::Result<()> {
+        let path = std::path::absolute(self.0.join(key))?;
+        written_beside(&path, bytes)?.persist(&path)?;
+        sync_parent(&path)
+    }
+
+    fn put_new(&self, key: &str, bytes: &[u8]) -> io::Result<bool> {
+        let path = std::path::absolute(self.0.join(key))?;
+        match written_beside(&path, bytes)?.persist_noclobber(&path) {
+            Ok(_) => sync_parent(&path).map(|()| true),
+            Err(failure) if failure.error.kind() == ErrorKind::AlreadyExists => Ok(false),
+            Err(failure) => Err(failure.error),
+        }
+    }
+
+    fn list(&self, directory: &str) -> io::Result<BTreeMap<String, u64>> {
+        let mut found = BTreeMap::new();
+        let mut unread = vec![directory.to_owned()];
+        while let Some(directory) = unread.pop() {
+            for entry in present(fs::read_dir(self.0.join(&directory)))?
+                .into_iter()
+                .flatten()
+            {
+                let entry = entry?;
+                let key = format!("{directory}/{}", entry.file_name().to_string_lossy());
+                // Another run may rename or remove it meanwhile.
+                match present(entry.metadata())? {
+                    Some(about) if about.is_dir() => unread.push(key),
+                    Some(about) => drop(found.insert(key, about.len())),
+                    None => {}
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    fn remove(&self, key: &str) -> io::Result<()> {
+        let path = self.0.join(key);
+        if present(fs::remove_file(&path))?.is_some() {
+            sync_parent(&path)?;
+        }
+        Ok(())
+    }
+}
+
+fn present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// A synced file whose name begins with that of `path`, so that `prune` knows it if it is left behind.
+fn written_beside(path: &Path, bytes: &[u8]) -> io::Result<NamedTempFile> {
+    let (directory, name) = path
+        .parent()
+        .zip(path.file_name())
+        .expect("a key names a file");
+    make_directory(directory)?;
+    let prefix = format!("{}.part-", name.to_string_lossy());
+    let mut file = tempfile::Builder::new()
+        .prefix(&prefix)
+        .tempfile_in(directory)?;
+    file.as_file_mut().write_all(bytes)?;
+    file.as_file().sync_all()?;
+    Ok(file)
+}
+
+/// Makes a directory and those above it, so that they survive a power cut.
+fn make_directory(directory: &Path) -> io::Result<()> {
+    if directory.try_exists()? {
+        return Ok(());
+    }
+    directory.parent().map_or(Ok(()), make_directory)?;
+    match fs::create_dir(directory) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
+        Ok(()) | Err(_) => sync_parent(directory),
+    }
+}
+
+fn sync_parent(path: &Path) -> io::Result<()> {
+    path.parent()
+        .map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+}

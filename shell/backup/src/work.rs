@@ -1,0 +1,122 @@
+//! Long work: a few threads, a limit of bytes per second, and a line of progress now and then.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Mutex, PoisonError, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::error::BackupError;
+use crate::report::size;
+
+/// Each holds one data file in memory, or two while it joins small ones.
+const THREADS: usize = 4;
+const PROGRESS_EVERY: Duration = Duration::from_secs(5);
+
+/// One pass over many items.
+#[derive(Debug)]
+pub(crate) struct Work {
+    /// What happens to bytes, and what the items are: `copied`, `partitions`.
+    words: (&'static str, &'static str),
+    /// Bytes per second.
+    rate: Option<u64>,
+    /// When the bytes so far are paid for.
+    paid_at: Mutex<Instant>,
+    bytes: AtomicU64,
+    has_failed: AtomicBool,
+}
+
+impl Work {
+    pub(crate) fn new(words: (&'static str, &'static str), rate: Option<u64>) -> Self {
+        Self {
+            words,
+            rate,
+            paid_at: Mutex::new(Instant::now()),
+            bytes: AtomicU64::new(0),
+            has_failed: AtomicBool::new(false),
+        }
+    }
+
+    /// Bytes that were counted.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes.load(Relaxed)
+    }
+
+    /// Counts bytes, and waits as long as the rate asks.
+    ///
+    /// # Errors
+    /// Another item has failed, so this one can stop.
+    pub(crate) fn spend(&self, bytes: usize) -> Result<(), BackupError> {
+        let bytes = bytes as u64;
+        self.bytes.fetch_add(bytes, Relaxed);
+        if let Some(rate) = self.rate {
+            let cost = Duration::from_micros(bytes.saturating_mul(1_000_000) / rate);
+            let mut paid_at = self.paid_at.lock().unwrap_or_else(PoisonError::into_inner);
+            let now = Instant::now();
+            *paid_at = now.max(*paid_at) + cost;
+            let wait = paid_at.saturating_duration_since(now);
+            drop(paid_at);
+            thread::sleep(wait);
+        }
+        if self.has_failed.load(Relaxed) {
+            return Err(BackupError::Failed("the run has ended".to_owned()));
+        }
+        Ok(())
+    }
+
+    /// The result of `each` for every item, in their order. Each thread has a `state` of its own.
+    ///
+    /// # Errors
+    /// The first failure. No item is begun after it.
+    pub(crate) fn run<I: Sync, S, T: Send>(
+        &self,
+        items: &[I],
+        state: impl Fn() -> S + Sync,
+        each: impl Fn(&mut S, &I) -> Result<T, BackupError> + Sync,
+    ) -> Result<Vec<T>, BackupError> {
+        let next = AtomicUsize::new(0);
+        let (results, received) = mpsc::sync_channel(THREADS);
+        let serve = |results: mpsc::SyncSender<_>| {
+            let mut state = state();
+            while !self.has_failed.load(Relaxed) {
+                let index = next.fetch_add(1, Relaxed);
+                let Some(item) = items.get(index) else { break };
+                let result = each(&mut state, item);
+                let is_failure = result.is_err();
+                drop(results.send(result.map(|done| (index, done))));
+                // Only now, so that the cause arrives before the failures that follow from it.
+                self.has_failed.fetch_or(is_failure, Relaxed);
+            }
+        };
+        thread::scope(|scope| {
+            for results in std::iter::repeat_n(results, THREADS) {
+                scope.spawn(|| serve(results));
+            }
+            self.collect(received, items.len())
+        })
+    }
+
+    fn collect<T>(
+        &self,
+        received: mpsc::Receiver<Result<(usize, T), BackupError>>,
+        total: usize,
+    ) -> Result<Vec<T>, BackupError> {
+        let mut done = Vec::with_capacity(total);
+        let mut tell_at = Instant::now() + PROGRESS_EVERY;
+        loop {
+            match received.recv_timeout(tell_at.saturating_duration_since(Instant::now())) {
+                Ok(result) => done.push(result?),
+                Err(mpsc::RecvTimeoutError::Disconnected) => break,
+                Err(mpsc::RecvTimeoutError::Timeout) => {}
+            }
+            if Instant::now() >= tell_at {
+                let ((verb, items), bytes, count) = (self.words, size(self.bytes()), done.len());
+                crate::tell(&format_args!(
+                    "{bytes} {verb}, {count} of {total} {items} done"
+                ));
+                tell_at = Instant::now() + PROGRESS_EVERY;
+            }
+        }
+        done.sort_by_key(|(index, _)| *index);
+        Ok(done.into_iter().map(|(_, result)| result).collect())
+    }
+}

@@ -1,0 +1,63 @@
+"""SeaweedFS as an S3 server on loopback, with TLS on a second port. It checks signatures and `If-None-Match`."""
+
+import json
+import subprocess
+from pathlib import Path
+
+from nodes import PATIENCE_S
+
+from clients.deadline import wait_until
+from clients.harness import REPOSITORY, die_with_parent, free_port
+
+PROGRAM = REPOSITORY / "target/s3/bin/weed"
+KEY_ID, SECRET = "chronik", "a secret/of+the tests"
+HOST = "127.0.0.1"
+
+
+class Seaweed:
+    """Not started."""
+
+    def __init__(self, root: Path):
+        self.root = root
+        self.port, self.tls_port = free_port(), free_port()
+        self.certificate = root / "certificate.pem"
+        self.process: subprocess.Popen | None = None
+
+    def environment(self) -> dict[str, str]:
+        keys = {"AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_REGION": "us-east-1"}
+        return keys | {"AWS_ENDPOINT_URL_S3": f"http://{HOST}:{self.port}", "NO_PROXY": "*"}
+
+    def start(self, bucket: str) -> None:
+        """Returns once the new bucket takes an object."""
+        identity = {"name": "tests", "credentials": [{"accessKey": KEY_ID, "secretKey": SECRET}], "actions": ["Admin"]}
+        (self.root / "s3.json").write_text(json.dumps({"identities": [identity]}))
+        request = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc"]
+        request += ["-subj", "/CN=tests", "-addext", f"subjectAltName=IP:{HOST}"]
+        request += ["-addext", "basicConstraints=critical,CA:FALSE", "-keyout", "key.pem", "-out", self.certificate]
+        subprocess.run(request, cwd=self.root, check=True, capture_output=True)
+        flags = {
+            f"{part}.{port}": free_port() for part in ("master", "volume", "filer") for port in ("port", "port.grpc")
+        }
+        flags |= {"s3.port": self.port, "s3.port.https": self.tls_port, "s3.port.grpc": free_port()}
+        flags |= {"s3.port.iceberg": 0, "s3.config": "s3.json", "s3.cert.file": self.certificate.name}
+        flags |= {"s3.key.file": "key.pem", "s3.localSocket": "s3.sock", "filer.localSocket": "filer.sock"}
+        flags |= {"ip": HOST, "dir": self.root, "master.volumeSizeLimitMB": 64, "volume.max": 50}
+        flags |= {"volume.minFreeSpace": "100MiB", "master.telemetry": "false", "master.electionTimeout": "1s"}
+        command = [PROGRAM, "server", "-s3", *(f"-{name}={value}" for name, value in flags.items())]
+        with (self.root / "weed.log").open("wb") as log:
+            self.process = subprocess.Popen(command, cwd=self.root, stdout=log, stderr=log, preexec_fn=die_with_parent)
+        wait_until("a bucket", PATIENCE_S, lambda: self.put(bucket, "") in ("200", "409"))
+        wait_until("an object", PATIENCE_S, lambda: self.put(f"{bucket}/ready", "x" * 10_000) == "200")
+
+    def put(self, path: str, content: str) -> str:
+        """The HTTP status. curl signs the request."""
+        assert self.process.poll() is None, (self.root / "weed.log").read_text()[-4_000:]
+        command = ["curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", "--noproxy", "*", "-m", "30", "-X", "PUT"]
+        command += ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{KEY_ID}:{SECRET}", "--data-binary", content]
+        command += ["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "-H", "content-type: application/octet-stream"]
+        return subprocess.run([*command, f"http://{HOST}:{self.port}/{path}"], capture_output=True, text=True).stdout
+
+    def kill9(self) -> None:
+        if self.process is not None:
+            self.process.kill()
+            self.process.wait(PATIENCE_S)

@@ -1,0 +1,221 @@
+"""A cluster under load is backed up in steps and restored to one node and to three. So is Apache Kafka."""
+
+from collections.abc import Iterator
+
+import pytest
+from backups import (
+    CODECS,
+    SMALL,
+    Log,
+    assert_equal,
+    backup,
+    base_offset,
+    begin,
+    committed,
+    logs_of,
+    orders,
+    own_settings,
+    produce,
+    refusal,
+)
+from clusters import Cluster
+from confluent_kafka import Producer, TopicPartition
+from confluent_kafka.admin import NewTopic
+from libraries import LIBRARIES, assert_all_go_on, read_first
+from nodes import PATIENCE_S, make_nodes
+from writer import Writer
+
+from clients.deadline import wait_until
+from clients.harness import KafkaBroker
+from clients.reading import admin, create_topic, messages, read_partitions
+from clients.serving import RUNNING, scratch
+from clients.tools import require_tool
+
+pytestmark = pytest.mark.chronik_only
+
+PROPERTIES = SMALL | {"group.initial.rebalance.delay.ms": "0"}
+KAFKA = {"transaction.state.log.num.partitions": "1", "offsets.topic.num.partitions": "3"}
+
+
+@pytest.fixture
+def second(request, tmp_path_factory) -> Iterator[Cluster]:
+    """Three more nodes, not started."""
+    with scratch(request.session, tmp_path_factory, "second") as root:
+        made = Cluster(make_nodes(root, PROPERTIES))
+        request.config.stash[RUNNING].extend(made.nodes)
+        try:
+            yield made
+        finally:
+            made.kill9()
+            for node in made.nodes:
+                request.config.stash[RUNNING].remove(node)
+
+
+def places_in(bootstrap: str, topic: str) -> list[tuple[int, int]]:
+    """Partition and offset of every committed record."""
+    starts = [TopicPartition(topic, partition, -2) for partition in range(3)]
+    return [(it.partition(), it.offset()) for it in messages(bootstrap, starts)]
+
+
+def delete_records(bootstrap: str, partition: TopicPartition) -> None:
+    client = admin(bootstrap)
+    for done in client.delete_records([partition]).values():
+        done.result(PATIENCE_S)
+
+
+@pytest.mark.kafka_tools
+def test_five_snapshots_under_load_restore_to_one_node_and_to_three(cluster, second, new_broker, tmp_path):
+    require_tool("java")
+    cluster.start(PROPERTIES)
+    cluster.create_topic("t", 3, {"retention.bytes": "9000000000"})
+    create = lambda: backup("create", tmp_path, "--timeout", "30s", brokers=cluster.bootstrap)
+    with Writer(cluster, "t", rate=500, compression_type="lz4") as writer:
+        steps = [create()]
+        before = read_first(cluster.bootstrap, "t", 150)
+        steps.append(create())
+        victim = cluster.leader("t")
+        victim.kill9()
+        steps.append(create())
+        victim.start()
+        writer.wait_for_progress()
+        steps.append(create())
+        writer.wait_for_progress()
+        steps.append(create())
+        writer.wait_for_progress()
+    assert all(step["new_bytes"] > 0 and step["complete"] and not step["notes"] for step in steps)
+    assert sum(step["new_bytes"] for step in steps) == steps[-1]["bytes"]
+    original = logs_of(cluster.nodes, "t")
+    offsets = {group: committed(cluster.bootstrap, group) for group in LIBRARIES}
+    cluster.stop()
+
+    one = new_broker(properties=PROPERTIES)
+    one.start()
+    assert "Accept fewer with --replicas 1" in refusal(2, "restore", tmp_path, brokers=one.bootstrap)
+    backup("restore", tmp_path, "--replicas", "1", brokers=one.bootstrap)
+    second.start()
+    wait_until("three brokers", PATIENCE_S, lambda: len(admin(second.bootstrap).list_topics().brokers) == 3)
+    backup("restore", tmp_path, "--timeout", "30s", brokers=second.bootstrap)
+    for brokers, bootstrap in [([one], one.bootstrap), (second.nodes, second.bootstrap)]:
+        restored = logs_of(brokers, "t")
+        assert sum(len(batch) for log in restored for batch in log.batches) == steps[-1]["bytes"]
+        # The source was written to after the last snapshot.
+        until = lambda log, end: Log(log.start, end, [it for it in log.batches if base_offset(it) < end])
+        assert_equal(restored, [until(log, mine.end) for log, mine in zip(original, restored)])
+        assert {group: committed(bootstrap, group) for group in LIBRARIES} == offsets
+        assert own_settings(bootstrap, "t") == {"retention.bytes": "9000000000"}
+        produce(bootstrap, "t", orders(0, 30))
+        everything = places_in(bootstrap, "t")
+        assert len(everything) == sum(log.end for log in restored) + 30
+        assert_all_go_on(bootstrap, "t", before, everything)
+    second.stop_and_compare("t")
+    assert backup("drill", tmp_path)["records"] == sum(log.end for log in restored)
+
+
+@pytest.mark.kafka_tools
+def test_apache_kafka_moves_here_with_its_offsets(second, new_broker, tmp_path):
+    require_tool("java")
+    place, kafka = tmp_path / "backup", KafkaBroker(tmp_path / "kafka", KAFKA)
+    try:
+        kafka.start()
+        create_topic(kafka.bootstrap, "t", 3, {"segment.bytes": "2000000"})
+        config = {"bootstrap.servers": kafka.bootstrap, "transactional.id": "t", "transaction.timeout.ms": 600_000}
+        producer = Producer(config)
+        producer.init_transactions(PATIENCE_S)
+        commit, abort = producer.commit_transaction, producer.abort_transaction
+        for step, (codec, end) in enumerate(zip(CODECS, [commit, abort, commit, abort, None])):
+            produce(kafka.bootstrap, "t", orders(200 * step, 200), compression_type=codec)
+            if step == 0:
+                delete_records(kafka.bootstrap, TopicPartition("t", 1, 7))
+            if step == 2:
+                before = read_first(kafka.bootstrap, "t", 150)
+            producer.begin_transaction()
+            for partition in range(3):
+                producer.produce("t", "committed" if end == commit else "never seen", partition=partition)
+            assert producer.flush(PATIENCE_S) == 0
+            backup("create", place, "--timeout", "30s", brokers=kafka.bootstrap)
+            if end:
+                end(PATIENCE_S)
+        expected = read_partitions(kafka.bootstrap, "t", 3)
+        original = logs_of([kafka], "t")
+        offsets = {group: committed(kafka.bootstrap, group) for group in LIBRARIES}
+        assert "only a cluster of Chronik" in refusal(2, "restore", place, "--as", "u", brokers=kafka.bootstrap)
+    finally:
+        if kafka.process is not None:
+            kafka.kill9()
+    assert sum(map(len, expected)) == 1_000 - 7 + 6
+    # Each log ends with the batch of the open transaction.
+    visible = [Log(log.start, log.end - 1, [it for it in log.batches if b"never seen" not in it]) for log in original]
+
+    one = new_broker(properties=PROPERTIES)
+    one.start()
+    second.start()
+    wait_until("three brokers", PATIENCE_S, lambda: len(admin(second.bootstrap).list_topics().brokers) == 3)
+    for brokers, bootstrap in [([one], one.bootstrap), (second.nodes, second.bootstrap)]:
+        backup("restore", place, "--replicas", len(brokers), "--timeout", "30s", brokers=bootstrap)
+        assert_equal(logs_of(brokers, "t"), visible)
+        assert read_partitions(bootstrap, "t", 3) == expected
+        assert {group: committed(bootstrap, group) for group in LIBRARIES} == offsets
+        assert own_settings(bootstrap, "t") == {"segment.bytes": "2000000"}
+        produce(bootstrap, "t", orders(0, 30))
+        assert_all_go_on(bootstrap, "t", before, places_in(bootstrap, "t"))
+    second.stop_and_compare("t")
+
+
+def test_a_restore_outlasts_its_leaders(cluster, new_broker, tmp_path):
+    source = new_broker(properties=PROPERTIES)
+    source.start()
+    create_topic(source.bootstrap, "t", 3)
+    for step in range(3):
+        produce(source.bootstrap, "t", orders(3_000 * step, 3_000, 1_000))
+        # Each life has a leader epoch of its own.
+        source.restart()
+    delete_records(source.bootstrap, TopicPartition("t", 0, 333))
+    backup("create", tmp_path, brokers=source.bootstrap)
+
+    cluster.start(PROPERTIES)
+    wait_until("three brokers", PATIENCE_S, lambda: len(admin(cluster.bootstrap).list_topics().brokers) == 3)
+    run = begin("restore", tmp_path, "--replicas", "3", "--rate", "1M", "--timeout", "30s", brokers=cluster.bootstrap)
+    for node in cluster.nodes:
+        written = lambda node=node: sum(it.stat().st_size for it in node.data_dir.glob("topics/t-*/*.log"))
+        at_least = node.node_id << 20
+        wait_until("restored batches", PATIENCE_S, lambda: written() >= at_least or run.poll())  # noqa: B023
+        node.kill9()
+        node.start()
+    assert run.wait(2 * PATIENCE_S) == 0, run.stderr.read()
+    assert_equal(logs_of(cluster.nodes, "t"), logs_of([source], "t"))
+
+    # Producers of this cluster have the ids of the restored ones, also for a leader that was a follower then.
+    cluster.wait_in_sync("t")
+    victim = cluster.leader("t")
+    victim.kill9()
+    produce(cluster.bootstrap, "t", orders(0, 300, 1_000))
+    victim.start()
+    assert sum(log.end for log in logs_of(cluster.nodes, "t")) == 9_300
+    cluster.wait_in_sync("t")
+    for node in cluster.nodes:
+        node.stop()
+    first, *others = ([node.stored_batches("t", index) for index in (1, 2)] for node in cluster.nodes)
+    assert all(other == first for other in others)
+
+
+def test_a_partition_that_can_not_be_read_fails_the_run_or_is_named(cluster, tmp_path):
+    cluster.start(PROPERTIES)
+    cluster.create(NewTopic("t", 2, replica_assignment=[[1], [3]]))
+    cluster.wait_healed("t")
+    produce(cluster.bootstrap, "t", orders(0, 100))
+    ends = [log.end for log in logs_of(cluster.nodes, "t")]
+    backup("create", tmp_path, brokers=cluster.bootstrap)
+    produce(cluster.bootstrap, "t", orders(0, 100))
+    cluster.node(3).kill9()
+    cluster.wait_for("t", "no leader", lambda one: one.leader != 3)
+
+    hasty = ("create", tmp_path, "--timeout", "1s")
+    said = refusal(1, *hasty, brokers=cluster.node(1).bootstrap)
+    assert "cannot copy t [1]" in said and "--allow-missing" in said
+    report = backup(*hasty, "--allow-missing", brokers=cluster.node(1).bootstrap)
+    named = f"t [1] is missing from offset {ends[1]} on: it has no leader"
+    assert (report["snapshot"], report["complete"], report["notes"]) == (2, False, [named])
+    assert backup("list", tmp_path)[1]["leaves_out"] == [named]
+    assert named in refusal(3, "drill", tmp_path)
+    assert backup("restore", tmp_path, "--as", "u", brokers=cluster.node(1).bootstrap)["notes"] == [named]
+    assert [log.end for log in logs_of(cluster.nodes, "u")] == [2 * ends[0], ends[1]]
