@@ -60,6 +60,11 @@ def begin(*arguments: object, brokers: str) -> subprocess.Popen:
     return subprocess.Popen(command(*arguments, brokers=brokers), preexec_fn=die_with_parent, **pipes)
 
 
+def wait_for_threads(run: subprocess.Popen) -> None:
+    """Returns once `create` has read the ends, and copies."""
+    wait_until("its threads", PATIENCE_S, lambda: len(list(Path(f"/proc/{run.pid}/task").iterdir())) > 1)
+
+
 def snapshot_path(place: Path, number: int) -> Path:
     return place / f"snapshots/{number:010}.json"
 

@@ -19,6 +19,7 @@ from backups import (
     read_snapshot,
     refusal,
     snapshot_path,
+    wait_for_threads,
     write_snapshot,
 )
 from confluent_kafka import TopicPartition
@@ -147,7 +148,7 @@ def test_a_run_that_is_killed_leaves_no_snapshot_and_of_two_runs_one_writes(sour
 def test_a_run_outlasts_a_kill_of_its_broker(source, started, tmp_path):
     produce(source.bootstrap, "orders", orders(200, 6_000, 1_000))
     run = begin("create", tmp_path, "--rate", "2M", "--timeout", "30s", brokers=source.bootstrap)
-    wait_until("its threads", PATIENCE_S, lambda: len(list(Path(f"/proc/{run.pid}/task").iterdir())) > 1)
+    wait_for_threads(run)
     source.kill9()
     source.start()
     assert run.wait(PATIENCE_S) == 0, run.stderr.read()
@@ -213,6 +214,40 @@ def test_a_key_that_was_deleted_between_two_runs_does_not_come_back(started, tmp
     target = started()
     backup("restore", tmp_path, brokers=target.bootstrap)
     assert keys(target) == {b"kept", b"other"}
+
+
+def test_a_key_that_is_replaced_during_a_run_is_not_lost(started, tmp_path):
+    source = started({"log.cleaner.backoff.ms": "50"})
+    config = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "segment.ms": "1"}
+    create_topic(source.bootstrap, "state", config=config)
+    produce(source.bootstrap, "state", [*orders(0, 150, 10_000), ("late", "old")])
+    run = begin("create", tmp_path, "--rate", "300K", "--timeout", "60s", brokers=source.bootstrap)
+    wait_for_threads(run)
+    run.send_signal(signal.SIGSTOP)
+    produce(source.bootstrap, "state", [("late", "new")])
+    values = lambda broker: [it.value for it in read_partitions(broker.bootstrap, "state", 1)[0] if it.key == b"late"]
+
+    def is_replaced() -> bool:
+        produce(source.bootstrap, "state", [("other", "closes the segment")])
+        return values(source) == [b"new"]
+
+    wait_until("compaction", PATIENCE_S, is_replaced)
+    run.send_signal(signal.SIGCONT)
+    assert run.wait(PATIENCE_S) == 0, run.stderr.read()
+    target = started()
+    backup("restore", tmp_path, brokers=target.bootstrap)
+    assert values(target)[-1:] == [b"new"]
+
+
+def test_a_damaged_file_is_not_joined(source, tmp_path):
+    for step in range(16):
+        if step == 15:
+            damaged = data_files(tmp_path)[3]
+            damaged.write_bytes(damaged.read_bytes()[:-1] + b"!")
+        subprocess.run([server_binary(), "produce", "few", f"{step:02}", "-X", source.bootstrap], check=True)
+        report = create(tmp_path, source, "--topic", "few")
+    assert "is copied anew" in report["notes"][0] and damaged.name in report["notes"][0]
+    assert backup("drill", tmp_path)["records"] == 16
 
 
 def test_small_files_are_joined_and_prune_keeps_what_is_needed(source, tmp_path):

@@ -3,16 +3,14 @@
 import os
 import signal
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 import seaweed
-from backups import assert_equal, backup, begin, logs_of, orders, produce, refusal
+from backups import assert_equal, backup, begin, logs_of, orders, produce, refusal, wait_for_threads
 from nodes import PATIENCE_S
 from seaweed import Seaweed
 
 from clients import raw, wire
-from clients.deadline import wait_until
 from clients.harness import free_port
 from clients.reading import create_topic
 from clients.serving import scratch
@@ -80,7 +78,7 @@ def test_of_two_runs_at_once_one_writes(started):
     create_topic(source.bootstrap, "orders")
     produce(source.bootstrap, "orders", orders(0, 100, 10_000))
     slow = begin("create", place, "--rate", "200K", "--timeout", "60s", brokers=source.bootstrap)
-    wait_until("its threads", PATIENCE_S, lambda: len(list(Path(f"/proc/{slow.pid}/task").iterdir())) > 1)
+    wait_for_threads(slow)
     slow.send_signal(signal.SIGSTOP)
     assert backup("create", place, brokers=source.bootstrap)["snapshot"] == 1
     slow.send_signal(signal.SIGCONT)

@@ -132,9 +132,10 @@ def test_apache_kafka_moves_here_with_its_offsets(second, new_broker, tmp_path):
             for partition in range(3):
                 producer.produce("t", "committed" if end == commit else "never seen", partition=partition)
             assert producer.flush(PATIENCE_S) == 0
-            backup("create", place, "--timeout", "30s", brokers=kafka.bootstrap)
+            report = backup("create", place, "--timeout", "30s", brokers=kafka.bootstrap)
             if end:
                 end(PATIENCE_S)
+        assert report["held_back_offsets"] == 3 and "open transactions keep the end of 3" in report["notes"][0]
         expected = read_partitions(kafka.bootstrap, "t", 3)
         original = logs_of([kafka], "t")
         offsets = {group: committed(kafka.bootstrap, group) for group in LIBRARIES}

@@ -12,7 +12,7 @@ use chronik_cli::{BrokerAddress, CliError, Client, Retry, Target, Topic, is_tran
 use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
 use chronik_protocol::messages::MetadataRequest;
 
-pub(crate) use logs::{Aborted, Read};
+pub(crate) use logs::{Aborted, Mark, Read};
 pub(crate) use settings::Owner;
 
 /// Where a cluster keeps its groups.

@@ -8,18 +8,18 @@ mod reuse;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use chronik_cli::{EARLIEST, LATEST, now_ms};
+use chronik_cli::now_ms;
 use chronik_model::{TopicId, calendar};
 use serde_json::json;
 
 use crate::args::CreateArgs;
 use crate::backup::Backup;
-use crate::cluster::{Cluster, Owner};
+use crate::cluster::{Cluster, Mark, Owner};
 use crate::error::BackupError;
 use crate::report::{Report, count, size};
 use crate::snapshot::{BACKUP_FORMAT_VERSION, Committed, Group, Partition, Snapshot, Topic};
 use crate::work::Work;
-use copy::{Copied, Copier, Job};
+use copy::{Copier, Job};
 
 /// Keys that decide which records a topic takes and keeps. A restored topic has these values, whatever its new brokers say.
 const INHERITED_KEYS: [&str; 7] = [
@@ -44,6 +44,8 @@ pub(crate) fn run(
     let (groups, groups_missing) = read_groups(cluster, args.allow_missing)?;
     let (found, unselected) = select(args, cluster)?;
     let time_ms = now_ms();
+    // Asked first, so that only an open transaction makes a high watermark lie behind a stable end.
+    let high_watermarks = cluster.offsets(&found, Mark::HighWatermark, false);
     let extents = extents(cluster, &found);
     let topics = found.iter().map(|topic| describe(cluster, topic));
     let mut snapshot = Snapshot {
@@ -90,13 +92,20 @@ pub(crate) fn run(
     check_same_topics(cluster, &found)?;
 
     let partitions = snapshot.topics.iter_mut().flat_map(|it| &mut it.partitions);
-    for (place, Copied { partition, note }) in partitions.zip(copied) {
-        *place = partition;
-        notes.extend(note);
+    for (place, copied) in partitions.zip(copied) {
+        *place = copied.partition;
+        notes.extend(copied.notes);
+    }
+    for (topic, marks) in snapshot.topics.iter_mut().zip(high_watermarks) {
+        for (partition, mark) in topic.partitions.iter_mut().zip(marks) {
+            let behind = mark.ok().filter(|_| partition.missing.is_none());
+            partition.held_back = behind.map_or(0, |it| it - partition.end).max(0);
+        }
     }
     snapshot.groups = within(groups, &snapshot);
     backup.publish(&snapshot)?;
     notes.extend(snapshot.missing());
+    notes.extend(snapshot.held_back());
     Ok(report(&snapshot, notes, began))
 }
 
@@ -170,8 +179,8 @@ fn extents(
     topics: &[chronik_cli::Topic],
 ) -> Vec<Vec<Result<(i64, i64), String>>> {
     let (ends, starts) = (
-        cluster.offsets(topics, LATEST),
-        cluster.offsets(topics, EARLIEST),
+        cluster.offsets(topics, Mark::StableEnd, true),
+        cluster.offsets(topics, Mark::Start, true),
     );
     let extent = |(start, end): (Result<i64, _>, Result<i64, _>)| {
         let (end, start) = (end?, start?);
@@ -257,6 +266,7 @@ fn report(snapshot: &Snapshot, notes: Vec<String>, began: Instant) -> Report {
             "snapshot": snapshot.number, "time": time, "topics": snapshot.topics.len(), "partitions": partitions,
             "groups": snapshot.groups.len(), "bytes": snapshot.bytes(), "new_bytes": new_bytes, "seconds": seconds,
             "complete": snapshot.missing().is_empty(),
+            "held_back_offsets": snapshot.partitions().map(|it| it.held_back).sum::<i64>(),
         }),
         notes,
         fault: None,

@@ -92,6 +92,7 @@ pub(crate) fn run(
         .notes
         .first()
         .map(|_| format!("snapshot {} is not complete", snapshot.number));
+    report.notes.extend(snapshot.held_back());
     Ok(report)
 }
 

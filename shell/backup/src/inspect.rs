@@ -55,7 +55,11 @@ fn cells(snapshot: &Snapshot, format: OutputFormat) -> [Value; 7] {
         json!(snapshot.groups.len()),
         bytes(snapshot.bytes()),
         bytes(snapshot.new_bytes()),
-        unselected.into_iter().chain(snapshot.missing()).collect(),
+        unselected
+            .into_iter()
+            .chain(snapshot.missing())
+            .chain(snapshot.held_back())
+            .collect(),
     ]
 }
 

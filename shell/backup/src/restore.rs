@@ -30,6 +30,7 @@ pub(crate) fn run(
     let began = Instant::now();
     let plan = Plan::checked(options, (backup, snapshot), cluster)?;
     let mut notes = plan.notes.clone();
+    notes.extend(snapshot.held_back());
     let work = Work::new(("restored", "partitions"), options.rate);
     carry_out(&plan, backup, cluster, &work, &mut notes).map_err(|cause| {
         BackupError::Unfinished {
@@ -95,9 +96,13 @@ fn carry_out(
     for group in &plan.groups {
         commit(group, cluster)?;
     }
-    work.run(&fillings, cluster.others()?, |cluster, it| {
-        it.fill(backup, cluster, work)
-    })?;
+    let others = cluster.others()?;
+    // The second pass checks every end, and mends a log that has lost records while the others were filled.
+    for _pass in 0..2 {
+        work.run(&fillings, &others, |cluster, it| {
+            it.fill(backup, cluster, work)
+        })?;
+    }
     Ok(cluster.finish(ids)?)
 }
 

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::data_file::DataFile;
 use crate::digest::{SHA256_CHARACTERS, sha256_hex};
+use crate::report::count;
 
 /// Version of a backup's files. Every later version of Chronik reads it.
 pub(crate) const BACKUP_FORMAT_VERSION: u32 = 1;
@@ -60,6 +61,8 @@ pub(crate) struct Partition {
     pub(crate) start: i64,
     /// The last stable offset.
     pub(crate) end: i64,
+    /// Offsets behind the end that an open transaction has kept out of the snapshot.
+    pub(crate) held_back: i64,
     pub(crate) leader_epoch: i32,
     /// Bytes of the files after the last time that it was copied from its start.
     pub(crate) full_copy_bytes: u64,
@@ -142,6 +145,22 @@ impl Snapshot {
             .filter(|it| it.snapshot == self.number)
             .map(|it| it.bytes)
             .sum()
+    }
+
+    /// One line about the records behind open transactions, if there are any.
+    pub(crate) fn held_back(&self) -> Option<String> {
+        let named = self
+            .topics
+            .iter()
+            .flat_map(|topic| topic.indexed().map(|it| (&topic.name, it)));
+        let held: Vec<_> = named.filter(|(_, (_, it))| it.held_back > 0).collect();
+        let (name, (index, most)) = held.iter().max_by_key(|(_, (_, it))| it.held_back)?;
+        Some(format!(
+            "open transactions keep the end of {} out; {name} [{index}] lacks most, {} from offset {} on",
+            count(held.len(), "partition"),
+            most.held_back,
+            most.end
+        ))
     }
 
     /// What the snapshot should have and has not, one line each.
@@ -232,7 +251,7 @@ mod tests {
     const STORED: &str = concat!(
         r#"{"format":1,"number":2,"time_ms":1798106400000,"cluster_id":"c","cluster_settings":{},"#,
         r#""topics":[{"name":"orders","id":"AQEBAQEBAQEBAQEBAQEBAQ","replicas":3,"settings":{"retention.ms":"-1"},"#,
-        r#""inherited":{"cleanup.policy":"delete"},"partitions":[{"start":3,"end":9,"leader_epoch":4,"#,
+        r#""inherited":{"cleanup.policy":"delete"},"partitions":[{"start":3,"end":9,"held_back":0,"leader_epoch":4,"#,
         r#""full_copy_bytes":200,"read_ms":1798106400000,"missing":null,"files":[{"first":0,"end":9,"bytes":200,"#,
         r#""records":9,"oldest_ms":5,"last_epoch":4,"snapshot":1,"#,
         r#""sha256":"e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"}]}]}],"#,

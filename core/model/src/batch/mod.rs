@@ -45,7 +45,7 @@ pub use builder::{BatchBuilder, BatchSpec, BuildError, ProducerState};
 pub use control::{ControlKind, EndTxnMarker, end_txn_marker};
 pub use error::{BatchError, RecordError};
 pub use header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, NO_TIMESTAMP, TimestampType};
-pub use partitioner::{murmur2, partition_for_key};
+pub use partitioner::{murmur2, partition_for_group, partition_for_key};
 pub use patch::BatchMut;
 pub use recompress::recompress;
 pub use record::{Header, Headers, OwnedRecord, RecordView, Records, records};

@@ -1,4 +1,4 @@
-//! Which partition a key belongs to, as Kafka's clients decide it.
+//! Which partition a key or a group belongs to, as Kafka decides it.
 
 use crate::PartitionIndex;
 
@@ -12,6 +12,16 @@ pub fn partition_for_key(key: &[u8], partition_count: i32) -> Option<PartitionIn
     } else {
         None
     }
+}
+
+/// The partition of `__consumer_offsets` that has a group, by `java.lang.String.hashCode` of its id.
+#[must_use]
+pub fn partition_for_group(group_id: &str, partitions: usize) -> PartitionIndex {
+    let hash = group_id.encode_utf16().fold(0, |hash: i32, unit| {
+        hash.wrapping_mul(31).wrapping_add(i32::from(unit))
+    });
+    let count = i32::try_from(partitions).unwrap_or(i32::MAX).max(1);
+    PartitionIndex(hash.checked_abs().unwrap_or(0) % count)
 }
 
 /// `MurmurHash2` of 32 bits with the seed of Kafka's clients.

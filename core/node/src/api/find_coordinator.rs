@@ -11,6 +11,7 @@
 
 use chronik_controller::{ControllerReply, ControllerRequest, CreateTopics, NewTopic};
 use chronik_model::ErrorCode;
+use chronik_model::batch::partition_for_group;
 use chronik_protocol::NodeEndpoint;
 use chronik_protocol::messages::find_coordinator_response::Coordinator;
 use chronik_protocol::messages::{
@@ -18,7 +19,7 @@ use chronik_protocol::messages::{
 };
 
 use super::support::{NO_TRANSACTIONS, ReplyTo, decode, no_transactions, results, text};
-use super::{Context, HandlerError, Outcome, Request, groups};
+use super::{Context, HandlerError, Outcome, Request};
 use crate::shard::OFFSETS_TOPIC;
 
 const GROUP: i8 = 0;
@@ -175,7 +176,7 @@ fn leader_of_group<'a>(
         .image
         .topic_by_name(OFFSETS_TOPIC)
         .ok_or_else(|| unavailable("the topic of groups can not be created at the moment"))?;
-    let index = groups::partition_of(group_id, topic.partitions.len());
+    let index = partition_for_group(group_id, topic.partitions.len());
     let partition = topic.partition(index);
     partition
         .and_then(|partition| context.addresses().leader(partition).ok())

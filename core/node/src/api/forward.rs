@@ -9,6 +9,7 @@ mod records;
 use std::collections::BTreeSet;
 
 use bytes::{BufMut, Bytes};
+use chronik_model::batch::partition_for_group;
 use chronik_model::{ErrorCode, NodeId, PartitionIndex};
 use chronik_protocol::api_key::is_flexible;
 use chronik_protocol::frame::{seal_frame, start_frame};
@@ -22,7 +23,7 @@ use chronik_protocol::{ApiKey, Reader, TopicRef};
 
 use super::offset_fetch::MANY_GROUPS;
 use super::support::{ReplyTo, find_topic};
-use super::{Context, HandlerError, Outcome, Request, Way, groups};
+use super::{Context, HandlerError, Outcome, Request, Way};
 use crate::shard::OFFSETS_TOPIC;
 use crate::view::ClusterView;
 use entries::{Entries, OffsetsById};
@@ -244,7 +245,7 @@ fn leaders<'a>(
 fn coordinator(view: &ClusterView, group_id: &str) -> Option<NodeId> {
     let topic = view.image.topic_by_name(OFFSETS_TOPIC)?;
     topic
-        .partition(groups::partition_of(group_id, topic.partitions.len()))?
+        .partition(partition_for_group(group_id, topic.partitions.len()))?
         .leader
 }
 

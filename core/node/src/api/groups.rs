@@ -10,7 +10,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use chronik_coordinator::{GroupRequest, GroupResponse};
-use chronik_model::{ErrorCode, PartitionIndex, TopicPartition};
+use chronik_model::batch::partition_for_group;
+use chronik_model::{ErrorCode, TopicPartition};
 use chronik_protocol::TopicRef;
 use chronik_protocol::messages::{GroupId, StrBytes};
 
@@ -27,24 +28,10 @@ use crate::view::ClusterView;
 pub(super) fn owner(view: &ClusterView, group_id: &str) -> Result<TopicPartition, ErrorCode> {
     let led = || {
         let topic = support::find_topic(view, TopicRef::Name(OFFSETS_TOPIC))?;
-        let index = partition_of(group_id, topic.partitions.len());
+        let index = partition_for_group(group_id, topic.partitions.len());
         support::led_partition(view, topic, index)
     };
     led().map_err(error_code::of_coordinator)
-}
-
-/// Where Kafka puts a group, so that tools which compute it themselves agree.
-pub(super) fn partition_of(group_id: &str, partitions: usize) -> PartitionIndex {
-    let hash = java_hash(group_id).checked_abs().unwrap_or(0);
-    let count = i32::try_from(partitions).unwrap_or(i32::MAX).max(1);
-    PartitionIndex(hash % count)
-}
-
-/// `java.lang.String.hashCode`.
-fn java_hash(text: &str) -> i32 {
-    text.encode_utf16().fold(0, |hash: i32, unit| {
-        hash.wrapping_mul(31).wrapping_add(i32::from(unit))
-    })
 }
 
 /// Takes the response that fits a request.

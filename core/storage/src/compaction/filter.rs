@@ -96,10 +96,10 @@ fn records_within_memory<'a>(
     }
 }
 
-/// Batches of transactions: whether their records count is not known here, so they neither outdate
-/// other records nor are they touched. Markers of control batches are no records at all.
+/// Markers of control batches are no records at all. Batches of transactions are like any other: only a restore brings
+/// them here, and a backup has committed ones only.
 const fn has_own_rules(header: &BatchHeader) -> bool {
-    header.is_control() || header.is_transactional()
+    header.is_control()
 }
 
 impl Rules {
@@ -433,9 +433,19 @@ mod tests {
     }
 
     #[test]
-    fn transactions_and_markers_are_left_alone() {
+    fn a_restored_transaction_gives_way_to_a_newer_record() {
+        let spec = BatchSpec {
+            transactional: true,
+            ..BatchSpec::default()
+        };
+        let left = filter(&map(&[("a", 50)]), &batch(spec, &["a=1"]), false);
+        assert_eq!(left, Remainder::Nothing);
+    }
+
+    #[test]
+    fn markers_are_left_alone() {
         let outdated = map(&[("a", 50)]);
-        for (transactional, control) in [(true, false), (true, true), (false, true)] {
+        for (transactional, control) in [(true, true), (false, true)] {
             let spec = BatchSpec {
                 transactional,
                 control,

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use chronik_cli::{CliError, LATEST, Target, call_coordinator, wire_group};
-use chronik_model::ErrorCode;
+use chronik_cli::{CliError, Target, call_coordinator, wire_group};
+use chronik_model::batch::partition_for_group;
+use chronik_model::{ErrorCode, PartitionIndex};
 use chronik_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -46,17 +47,22 @@ impl Cluster {
         groups
     }
 
-    /// The leader epochs of the offsets' partitions, if each has a leader that answers.
+    /// The leader epochs of the offsets' partitions, if the coordinator of each answers.
     fn coordinators(&mut self) -> Result<Vec<i32>, Trouble> {
         let topics = self.client.all_topics()?;
         let Some(topic) = topics.iter().find(|it| it.name.as_str() == OFFSETS_TOPIC) else {
             return Ok(Vec::new());
         };
-        let mut ends = vec![Err("it has no leader".to_owned()); topic.partitions.len()];
-        self.ask_offsets(topic, LATEST, &mut ends);
-        for (index, end) in ends.iter().enumerate() {
-            let what = || format!("list the groups of {} [{index}]", topic.name);
-            end.as_ref().map_err(|why| passing(what(), why))?;
+        let groups = group_of_each(topic.partitions.len());
+        for (partition, group) in topic.partitions.iter().zip(groups.values()) {
+            let what = || format!("list the groups of {OFFSETS_TOPIC} [{}]", partition.index.0);
+            let leader = partition
+                .leader
+                .ok_or_else(|| passing(what(), "it has no leader"))?;
+            let answer = self
+                .client
+                .call(Target::Broker(leader), &all_offsets_of(group))?;
+            check(answer.error_code, None, what)?;
         }
         Ok(topic
             .partitions
@@ -86,9 +92,7 @@ impl Cluster {
     /// Everything that a group has committed, by topic and partition.
     pub(crate) fn committed(&mut self, group: &str) -> Result<Vec<Committed>, CliError> {
         let what = || format!("read the offsets of group {group}");
-        let request = OffsetFetchRequest::default()
-            .with_group_id(wire_group(group))
-            .with_topics(None);
+        let request = all_offsets_of(group);
         self.patiently(None, |it| {
             let answer = call_coordinator(&mut it.client, group, &request, |_| Vec::new())?;
             // Share groups have no offsets of this kind.
@@ -147,4 +151,25 @@ impl Cluster {
         }
         Ok(())
     }
+}
+
+fn all_offsets_of(group: &str) -> OffsetFetchRequest {
+    OffsetFetchRequest::default()
+        .with_group_id(wire_group(group))
+        .with_topics(None)
+}
+
+/// For each of so many partitions of the offsets, the name of a group that belongs to it.
+fn group_of_each(partitions: usize) -> BTreeMap<PartitionIndex, String> {
+    let mut groups = BTreeMap::new();
+    for number in 0.. {
+        if groups.len() == partitions {
+            break;
+        }
+        let group = format!("chronik-backup-{number}");
+        groups
+            .entry(partition_for_group(&group, partitions))
+            .or_insert(group);
+    }
+    groups
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_cli::{
-    CliError, IfMissing, Target, Topic, fetch_request, list_offsets_request, wire_name,
+    CliError, EARLIEST, IfMissing, LATEST, Target, Topic, fetch_request, list_offsets_request,
+    wire_name,
 };
 use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
 use chronik_protocol::messages::offset_for_leader_epoch_request::{
@@ -15,6 +16,7 @@ use chronik_protocol::messages::{BrokerId, OffsetForLeaderEpochRequest};
 
 use super::{Cluster, Trouble, check, passing};
 
+const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
 /// As much as a consumer asks of one partition by default.
 const FETCH_BYTES: i32 = 1 << 20;
@@ -24,6 +26,15 @@ const PARTITIONS_AT_ONCE: usize = 1_000;
 
 /// A partition by the name of its topic.
 pub(crate) type Named<'a> = (&'a TopicName, i32);
+
+/// A place in a log.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Mark {
+    Start,
+    /// Where the first open transaction begins; without one, the high watermark.
+    StableEnd,
+    HighWatermark,
+}
 
 /// What a Fetch has found.
 #[derive(Debug)]
@@ -43,11 +54,12 @@ pub(crate) struct Aborted {
 }
 
 impl Cluster {
-    /// The offset for `timestamp` in every partition of the topics, or why it is not known. All share one patience.
+    /// A mark of every partition of the topics, or why it is not known. If `is_patient`, all share one patience.
     pub(crate) fn offsets(
         &mut self,
         topics: &[Topic],
-        timestamp: i64,
+        mark: Mark,
+        is_patient: bool,
     ) -> Vec<Vec<Result<i64, String>>> {
         let unanswered = |it: &Topic| vec![Err("it has no leader".to_owned()); it.partitions.len()];
         let mut found: Vec<_> = topics.iter().map(unanswered).collect();
@@ -55,9 +67,9 @@ impl Cluster {
         let mut current = topics.to_vec();
         loop {
             for (topic, found) in current.iter().zip(&mut found) {
-                self.ask_offsets(topic, timestamp, found);
+                self.ask_offsets(topic, mark, found);
             }
-            if found.iter().flatten().all(Result::is_ok) || !retry.again() {
+            if found.iter().flatten().all(Result::is_ok) || !is_patient || !retry.again() {
                 return found;
             }
             // Without an answer the old leaders are tried again.
@@ -70,12 +82,12 @@ impl Cluster {
     }
 
     /// Asks once for the offsets that are not known yet.
-    pub(super) fn ask_offsets(
-        &mut self,
-        topic: &Topic,
-        timestamp: i64,
-        found: &mut [Result<i64, String>],
-    ) {
+    fn ask_offsets(&mut self, topic: &Topic, mark: Mark, found: &mut [Result<i64, String>]) {
+        let (timestamp, isolation_level) = match mark {
+            Mark::Start => (EARLIEST, READ_COMMITTED),
+            Mark::StableEnd => (LATEST, READ_COMMITTED),
+            Mark::HighWatermark => (LATEST, READ_UNCOMMITTED),
+        };
         let mut by_leader: BTreeMap<NodeId, Vec<PartitionIndex>> = BTreeMap::new();
         for (partition, _) in topic
             .partitions
@@ -95,7 +107,7 @@ impl Cluster {
         for (leader, indexes) in &by_leader {
             for indexes in indexes.chunks(PARTITIONS_AT_ONCE) {
                 let mut request = list_offsets_request(&topic.name, indexes, timestamp);
-                request.isolation_level = READ_COMMITTED;
+                request.isolation_level = isolation_level;
                 let answer = self.client.call(Target::Broker(*leader), &request);
                 if let Err(error) = &answer {
                     indexes

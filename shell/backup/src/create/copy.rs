@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use chronik_cli::{EARLIEST, now_ms};
+use chronik_cli::{EARLIEST, LATEST, now_ms};
 use chronik_model::TopicName;
 use chronik_model::batch::{BatchHeader, batches};
 
@@ -33,7 +33,7 @@ pub(super) struct Job<'a> {
 pub(super) struct Copied {
     pub(super) partition: Partition,
     /// What the operator should know.
-    pub(super) note: Option<String>,
+    pub(super) notes: Vec<String>,
 }
 
 /// What all partitions of a run share.
@@ -61,6 +61,7 @@ struct Copy<'a> {
     open: Vec<u8>,
     /// Leader epoch and end of the last batch that was read.
     last: Option<(i32, i64)>,
+    notes: Vec<String>,
 }
 
 /// How a pass over a partition has ended.
@@ -92,7 +93,7 @@ impl Copier<'_> {
         };
         Ok(Copied {
             partition,
-            note: None,
+            notes: Vec::new(),
         })
     }
 
@@ -116,29 +117,38 @@ impl Copier<'_> {
             },
             open: Vec::new(),
             last: None,
+            notes: Vec::new(),
         };
-        let mut note = copy.reuse(cluster)?;
+        let note = copy.reuse(cluster)?;
+        copy.notes.extend(note);
         let mut is_full = copy.partition.files.is_empty();
-        if copy.pass(cluster)? == Pass::HistoryCut {
-            (note, is_full) = (Some(CUT.to_owned()), true);
+        if let Some(why) = copy.complete(cluster)? {
+            copy.notes.push(why);
+            is_full = true;
             (copy.partition.files, copy.open, copy.last) = (Vec::new(), Vec::new(), None);
-            if copy.pass(cluster)? == Pass::HistoryCut {
-                return Err(copy.unreadable("its history keeps changing"));
+            if copy.complete(cluster)?.is_some() {
+                return Err(copy.unreadable("it has changed under two copies in a row"));
             }
         }
-        copy.close_file()?;
-        note = copy.join_small_files()?.or(note);
         let mut partition = copy.partition;
         partition.files.retain(|file| file.end > partition.start);
         if is_full {
             partition.full_copy_bytes = partition.bytes();
         }
-        let note = note.map(|note| format!("{} [{}] {note}", job.topic.name, job.index));
-        Ok(Copied { partition, note })
+        let notes = copy
+            .notes
+            .iter()
+            .map(|note| format!("{} [{}] {note}", job.topic.name, job.index));
+        Ok(Copied {
+            partition,
+            notes: notes.collect(),
+        })
     }
 }
 
 const CUT: &str = "is copied anew: the cluster has lost records that the snapshot before has";
+/// How often the copy of a compacted partition goes on to a newer end.
+const CATCH_UPS: usize = 3;
 
 impl Copy<'_> {
     /// Takes over the files of the snapshot before, unless something speaks against them. Returns what is worth a note.
@@ -148,11 +158,7 @@ impl Copy<'_> {
             return Ok(None);
         };
         if previous.end < start {
-            let from = previous.end;
-            return Ok(Some(format!(
-                "has lost the offsets {from} to {} before a snapshot had them",
-                start - 1
-            )));
+            return Ok(Some(lost(previous.end, start)));
         }
         let files: Vec<_> = previous
             .files
@@ -184,6 +190,30 @@ impl Copy<'_> {
         Ok(None)
     }
 
+    /// Stores all batches up to the end. Returns a note if the copy must begin anew.
+    fn complete(&mut self, cluster: &mut Cluster) -> Result<Option<String>, BackupError> {
+        // Compaction may have removed a record before it was read, for a newer one behind the end. Its key would be lost.
+        let catch_ups = if is_compacted(self.job.topic) {
+            CATCH_UPS
+        } else {
+            0
+        };
+        for round in 0..=catch_ups {
+            if round > 0 {
+                let end = cluster.offset((&self.name, self.job.index), LATEST)?;
+                if end <= self.partition.end {
+                    break;
+                }
+                self.partition.end = end;
+            }
+            if self.pass(cluster)? == Pass::HistoryCut {
+                return Ok(Some(CUT.to_owned()));
+            }
+        }
+        self.close_file()?;
+        self.join_small_files()
+    }
+
     /// Reads up to the end. It goes by the headers of batches, because compaction leaves some without records.
     fn pass(&mut self, cluster: &mut Cluster) -> Result<Pass, BackupError> {
         let may_be_empty = is_compacted(self.job.topic) && !self.copier.keeps_last_batch;
@@ -207,6 +237,7 @@ impl Copy<'_> {
                 // Retention has overtaken the copy.
                 Read::OutOfRange => match cluster.offset(named, EARLIEST)? {
                     start if start > from => {
+                        self.notes.push(lost(from, start));
                         self.partition.start = start.min(self.partition.end);
                         (self.open, self.last) = (Vec::new(), None);
                     }
@@ -286,9 +317,7 @@ impl Copy<'_> {
             match self.copier.backup.read(&file.key(&self.directory), file) {
                 Ok(bytes) => self.open.extend(bytes),
                 Err(error @ BackupError::Damaged { .. }) => {
-                    return Ok(Some(format!(
-                        "can not be restored: {error}. Copy it anew with --full"
-                    )));
+                    return Ok(Some(format!("is copied anew: {error}")));
                 }
                 Err(error) => return Err(error),
             }
@@ -304,6 +333,14 @@ impl Copy<'_> {
             next: "".into(),
         })
     }
+}
+
+/// The note for offsets that were deleted before they were read.
+fn lost(from: i64, end: i64) -> String {
+    format!(
+        "has lost the offsets {from} to {} before a snapshot had them",
+        end - 1
+    )
 }
 
 /// Whether a batch is of an aborted transaction. A marker ends the transaction that its producer has open.

@@ -12,7 +12,6 @@ use chronik_protocol::messages::*;
 
 use super::{Cluster, NONE, coordinator, encode_body, handle, name, versions};
 use crate::api::Outcome;
-use crate::api::groups::partition_of;
 use crate::messages::PartitionAnswer;
 
 pub(super) const NOT_COORDINATOR: i16 = ErrorCode::NotCoordinator.code();
@@ -55,7 +54,7 @@ fn join(group_id: &'static str) -> JoinGroupRequest {
 #[test]
 fn groups_are_where_kafka_puts_them() {
     let check = |group_id: &str, partitions: usize, expected: i32| {
-        let found = partition_of(group_id, partitions);
+        let found = chronik_model::batch::partition_for_group(group_id, partitions);
         assert_eq!(found.0, expected, "{group_id} of {partitions}");
     };
     // The empty string hashes to 0, "a" to 97, "ab" to 97 * 31 + 98.

@@ -2,12 +2,14 @@
 
 use std::fmt;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use chronik_model::calendar;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ring::hmac;
 use ureq::http::Method;
 
-use crate::digest::{hex, sha256_hex};
+use crate::digest::{hex, sha256, sha256_hex};
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
@@ -55,13 +57,17 @@ impl Credentials {
     ) -> Vec<(&'static str, String)> {
         let time = calendar::format(now_ms).replace(['-', ':'], "");
         let (day, time) = (format!("{time:.8}"), format!("{time:.15}Z"));
-        let body_hash = sha256_hex(request.body);
+        let digest = sha256(request.body);
+        let body_hash = hex(&digest);
         let mut headers = vec![("host", request.host.to_owned())];
         headers.extend(
             request
                 .is_conditional
                 .then(|| ("if-none-match", "*".to_owned())),
         );
+        // A bucket with Object Lock takes no object without it.
+        let checksum = || ("x-amz-checksum-sha256", STANDARD.encode(digest));
+        headers.extend((request.method == Method::PUT).then(checksum));
         headers.push(("x-amz-content-sha256", body_hash.clone()));
         headers.push(("x-amz-date", time.clone()));
         headers.extend(self.token.clone().map(|it| ("x-amz-security-token", it)));
