@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use chronik_model::{ErrorCode, NodeId};
+use chronik_model::{ErrorCode, NodeId, Principal};
 
+use crate::config_history::{ChangedKey, KEYS_PER_CHANGE, topic_id_of};
 use crate::controller::{Context, Outcome};
 use crate::image::{ConfigMap, MIN_INSYNC_REPLICAS};
 use crate::record::{ConfigSet, ConfigTarget, MetadataRecord};
@@ -19,6 +20,7 @@ pub(crate) fn alter_configs(context: &Context<'_>, request: &AlterConfigs) -> Ou
     let mut records = Vec::new();
     let mut results = Vec::with_capacity(request.resources.len());
     let mut seen = BTreeSet::new();
+    let mut last_change = context.image.config_history().last_change();
     for changes in request
         .resources
         .iter()
@@ -28,7 +30,7 @@ pub(crate) fn alter_configs(context: &Context<'_>, request: &AlterConfigs) -> Ou
             let message = "the resource is named more than once";
             Err(RequestError::new(ErrorCode::InvalidRequest, message))
         } else {
-            alter(context, changes, request.incremental)
+            alter(context, request, changes, &mut last_change)
         };
         let result = altered.map(|altered| records.extend(altered));
         results.push((changes.resource.clone(), result));
@@ -44,17 +46,29 @@ pub(crate) fn alter_configs(context: &Context<'_>, request: &AlterConfigs) -> Ou
     }
 }
 
+/// The records for one resource, and those of the history behind them. `last_change` counts the changes.
 fn alter(
     context: &Context<'_>,
+    AlterConfigs {
+        incremental,
+        origin,
+        ..
+    }: &AlterConfigs,
     request: &ResourceChanges,
-    incremental: bool,
+    last_change: &mut u64,
 ) -> Result<Vec<MetadataRecord>, RequestError> {
     let (target, current) = find(context, &request.resource)?;
+    if let Some(change) = origin.reverts {
+        check_unchanged(context, change, (&request.resource, &target), current).map_err(|why| {
+            let message = format!("{why}; --force sets the old values all the same");
+            RequestError::new(ErrorCode::InvalidRequest, message)
+        })?;
+    }
     if let Some(key) = repeated(request.changes.iter().map(|change| &change.key)).first() {
         let message = format!("{key} is changed more than once");
         return Err(RequestError::new(ErrorCode::InvalidRequest, message));
     }
-    let mut altered = if incremental {
+    let mut altered = if *incremental {
         current.clone()
     } else {
         ConfigMap::new()
@@ -64,11 +78,82 @@ fn alter(
     }
     let together = match target {
         ConfigTarget::Topic(_) => context.validator.topic_as_a_whole(&altered),
-        ConfigTarget::Broker(node_id) => keep_min_isr_shared(context, node_id, &mut altered),
+        ConfigTarget::Broker(node_id) => keep_min_isr_shared(context, node_id, &mut altered)
+            .and_then(|()| {
+                context
+                    .validator
+                    .broker_as_a_whole(context.image, node_id, &altered)
+            }),
         ConfigTarget::Group(_) => context.validator.group(&altered),
     };
     together.map_err(|message| RequestError::new(ErrorCode::InvalidConfig, message))?;
-    Ok(difference(&target, current, &altered))
+    let sets = difference(&target, current, &altered);
+    let anonymous = || Principal::ANONYMOUS.to_string();
+    let mut history = Vec::with_capacity(sets.len());
+    for keys in sets.chunks(KEYS_PER_CHANGE) {
+        *last_change = last_change.saturating_add(1);
+        history.extend(keys.iter().map(|set| {
+            let changed = ChangedKey {
+                change: *last_change,
+                at_ms: context.now.wall_ms,
+                user: origin.user.clone().unwrap_or_else(anonymous),
+                resource: request.resource.clone(),
+                topic_id: topic_id_of(&target),
+                key: set.key.clone(),
+                values: Some((current.get(&set.key).cloned(), set.value.clone())),
+            };
+            MetadataRecord::ConfigChanged(changed.discreet())
+        }));
+    }
+    Ok(sets
+        .into_iter()
+        .map(MetadataRecord::ConfigSet)
+        .chain(history)
+        .collect())
+}
+
+/// Whether the keys of a change of the history still are as it left them.
+fn check_unchanged(
+    context: &Context<'_>,
+    change: u64,
+    (resource, target): (&ConfigResource, &ConfigTarget),
+    current: &ConfigMap,
+) -> Result<(), String> {
+    let history = context.image.config_history();
+    let of_resource = || history.keys().filter(|it| it.resource == *resource);
+    let mut reverted = of_resource().filter(|it| it.change == change).peekable();
+    if reverted.peek().is_none() {
+        return Err(format!(
+            "the history has no change {change} of this resource"
+        ));
+    }
+    for ChangedKey {
+        key,
+        values,
+        topic_id,
+        ..
+    } in reverted
+    {
+        if *topic_id != topic_id_of(target) {
+            return Err(format!(
+                "change {change} was made to an earlier topic of this name"
+            ));
+        }
+        if let Some(later) = of_resource().rfind(|it| it.change > change && it.key == *key) {
+            return Err(format!(
+                "{key} has changed since, by change {}",
+                later.change
+            ));
+        }
+        // A controller of an earlier version writes no history.
+        if values
+            .as_ref()
+            .is_some_and(|(_, new)| new.as_ref() != current.get(key))
+        {
+            return Err(format!("{key} has changed since"));
+        }
+    }
+    Ok(())
 }
 
 /// In a cluster `min.insync.replicas` is one value for all brokers. Removing it brings back that of the controller's file.
@@ -193,11 +278,7 @@ fn subtract(mut list: Vec<String>, removed: &[String]) -> String {
 }
 
 /// The records that turn `current` into `altered`.
-fn difference(
-    target: &ConfigTarget,
-    current: &ConfigMap,
-    altered: &ConfigMap,
-) -> Vec<MetadataRecord> {
+fn difference(target: &ConfigTarget, current: &ConfigMap, altered: &ConfigMap) -> Vec<ConfigSet> {
     let removed = current
         .keys()
         .filter(|key| !altered.contains_key(*key))
@@ -208,12 +289,10 @@ fn difference(
         .map(|(key, value)| (key, Some(value.clone())));
     removed
         .chain(set)
-        .map(|(key, value)| {
-            MetadataRecord::ConfigSet(ConfigSet {
-                target: target.clone(),
-                key: key.clone(),
-                value,
-            })
+        .map(|(key, value)| ConfigSet {
+            target: target.clone(),
+            key: key.clone(),
+            value,
         })
         .collect()
 }
@@ -226,4 +305,4 @@ const fn scope_of(target: &ConfigTarget) -> ConfigScope {
     }
 }
 
-static NO_CONFIGS: &ConfigMap = &ConfigMap::new();
+pub(crate) static NO_CONFIGS: &ConfigMap = &ConfigMap::new();

@@ -5,6 +5,7 @@
 //! ```
 
 mod cluster;
+mod live_settings;
 mod membership;
 mod witness;
 
@@ -19,7 +20,9 @@ use chronik_model::{Mono, NodeId, Now, Offset, mutant};
 use crate::cause::Cause;
 use crate::codec::DecodeError;
 use crate::consensus::{Consensus, ConsensusSnapshot, Entry, Recovered};
-use crate::controller_io::{ControllerConfig, ControllerInput, ControllerOutput, OpenError};
+use crate::controller_io::{
+    ControllerConfig, ControllerInput, ControllerOutput, OpenError, SnapshotPolicy,
+};
 use crate::delta::MetadataDelta;
 use crate::failover::Failover;
 use crate::heartbeat::Heartbeat;
@@ -43,6 +46,8 @@ use witness::Witness;
 #[derive(Debug)]
 pub struct Controller {
     config: ControllerConfig,
+    /// The settings in `config` as they are without overrides.
+    started: (ControllerSettings, SnapshotPolicy),
     consensus: Box<dyn Consensus>,
     /// All committed entries, replayed.
     image: Arc<MetadataImage>,
@@ -172,6 +177,7 @@ impl Controller {
             config.seed,
         )?;
         let mut controller = Self {
+            started: (config.settings.clone(), config.snapshots),
             config,
             consensus: Box::new(consensus),
             image: Arc::new(image),
@@ -187,6 +193,7 @@ impl Controller {
             snapshots: SnapshotProgress::default(),
             halted: false,
         };
+        controller.follow_overrides();
         controller.run(out);
         Ok(controller)
     }
@@ -356,12 +363,8 @@ impl Controller {
         };
         let next_offset = offset_of(self.consensus.last_index()).next();
         let Outcome { records, reply } = handle(&context, &mut active.rng, request, next_offset);
-        let data = encode_batch(&records);
-        if data.len() > self.config.settings.max_entry_bytes {
+        if !self.propose_decided(records, out) {
             return out.push(refused(ControllerReply::TooLarge));
-        }
-        if !records.is_empty() {
-            self.propose(data, &records, out);
         }
         if let (ControllerRequest::AlterConfigs(_), Some((failover, _))) =
             (request, self.failover())
@@ -395,6 +398,31 @@ impl Controller {
                 reply,
             });
         }
+    }
+
+    /// Proposes the records of a request as one entry; whether they fit into one. The history never makes a request too
+    /// large: where it does not fit, it follows in entries of its own.
+    fn propose_decided(
+        &mut self,
+        mut records: Vec<MetadataRecord>,
+        out: &mut Vec<ControllerOutput>,
+    ) -> bool {
+        let most = self.config.settings.max_entry_bytes;
+        let (mut data, mut history) = (encode_batch(&records), Vec::new());
+        if data.len() > most {
+            let is_history =
+                |record: &MetadataRecord| matches!(record, MetadataRecord::ConfigChanged(_));
+            (history, records) = records.into_iter().partition(is_history);
+            data = encode_batch(&records);
+        }
+        if data.len() > most {
+            return false;
+        }
+        if !records.is_empty() {
+            self.propose(data, &records, out);
+        }
+        self.propose_all(&history, out);
+        true
     }
 
     /// Appends one entry and makes its effects visible to later requests.
@@ -478,6 +506,9 @@ impl Controller {
 
     fn publish(&mut self, out: &mut Vec<ControllerOutput>) {
         let delta = Arc::new(std::mem::take(&mut self.delta));
+        if delta.reset || !delta.broker_configs_changed.is_empty() {
+            self.follow_overrides();
+        }
         out.push(ControllerOutput::Publish {
             image: Arc::clone(&self.image),
             delta,

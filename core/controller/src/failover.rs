@@ -94,6 +94,15 @@ impl Failover {
         }
     }
 
+    /// Takes new settings.
+    pub(crate) fn configure(&mut self, now: Mono, settings: FailoverSettings, factors: Factors) {
+        if settings.rebalance_interval != self.settings.rebalance_interval {
+            self.rebalance_at = settings.rebalance_interval.map(|interval| now + interval);
+        }
+        self.sessions.set_timeout(settings.session_timeout);
+        (self.settings, self.factors) = (settings, factors);
+    }
+
     /// Whether every live broker has acted on the metadata log up to `offset`.
     pub(crate) fn is_known_to_all(&self, image: &MetadataImage, offset: Offset) -> bool {
         let mut brokers = image.live_brokers();

@@ -10,6 +10,7 @@ use chronik_model::{
 use imbl::OrdMap;
 
 use crate::cause::Cause;
+use crate::config_history::ConfigHistory;
 use crate::history::History;
 use crate::members::Members;
 use crate::moves::Move;
@@ -40,6 +41,7 @@ pub struct MetadataImage {
     /// By group id; only groups that have any.
     pub(crate) group_configs: OrdMap<String, ConfigMap>,
     pub(crate) history: Arc<History>,
+    pub(crate) config_history: ConfigHistory,
     pub(crate) next_producer_id: ProducerId,
     /// The highest leader epoch that a deleted topic had, or that a restored one began with.
     pub(crate) retired_epoch: LeaderEpoch,
@@ -159,6 +161,12 @@ impl PartitionImage {
         }
     }
 
+    /// [`MetadataImage::min_isr`] where `min.insync.replicas` is `wanted`.
+    #[must_use]
+    pub fn min_isr(&self, wanted: usize) -> usize {
+        self.original().len().min(wanted).max(1)
+    }
+
     /// Whether the replica counts as having every committed record.
     #[must_use]
     pub fn is_eligible(&self, node_id: NodeId) -> bool {
@@ -191,6 +199,7 @@ impl Default for MetadataImage {
             broker_configs: OrdMap::new(),
             group_configs: OrdMap::new(),
             history: Arc::default(),
+            config_history: ConfigHistory::default(),
             next_producer_id: ProducerId(0),
             retired_epoch: LeaderEpoch(0),
         }
@@ -288,7 +297,7 @@ impl MetadataImage {
     /// Replicas that a move adds do not raise it (rule P1).
     #[must_use]
     pub fn min_isr(&self, topic: &TopicImage, partition: &PartitionImage) -> usize {
-        partition.original().len().clamp(1, self.wanted_isr(topic))
+        partition.min_isr(self.wanted_isr(topic))
     }
 
     /// The topic's `min.insync.replicas`.
@@ -336,6 +345,12 @@ impl MetadataImage {
     #[must_use]
     pub fn history(&self) -> &History {
         &self.history
+    }
+
+    /// The newest changes of configuration.
+    #[must_use]
+    pub const fn config_history(&self) -> &ConfigHistory {
+        &self.config_history
     }
 
     /// The first producer id that no broker was given.

@@ -10,6 +10,7 @@
 mod brokers;
 mod cause;
 mod codec;
+mod config_history;
 mod configs;
 mod consensus;
 mod controller;
@@ -42,6 +43,7 @@ mod tests;
 
 pub use cause::Cause;
 pub use codec::DecodeError;
+pub use config_history::{ChangedKey, ConfigHistory, KEPT_CONFIG_CHANGES};
 pub use consensus::{
     Consensus, ConsensusSnapshot, Entry, HardState, LogPosition, NotLeader, Proposal, Ready,
     Recovered, RecoveryError,
@@ -70,10 +72,10 @@ pub use record::{
 };
 pub use replay::ReplayError;
 pub use request::{
-    AllocateProducerIds, AlterConfigs, ConfigChange, ConfigOp, ConfigResource, ConfigScope,
-    ConfigValidator, ControllerReply, ControllerRequest, ControllerSettings, CreatePartitions,
-    CreateTopics, CreatedTopic, DeleteTopics, DeletedTopic, NewPartitions, NewTopic,
-    ProducerIdBlock, RegisterBroker, RequestError, ResourceChanges, TopicRef,
+    AllocateProducerIds, AlterConfigs, ChangeOrigin, ConfigChange, ConfigOp, ConfigResource,
+    ConfigScope, ConfigValidator, ControllerReply, ControllerRequest, ControllerSettings,
+    CreatePartitions, CreateTopics, CreatedTopic, DeleteTopics, DeletedTopic, NewPartitions,
+    NewTopic, ProducerIdBlock, RegisterBroker, RequestError, ResourceChanges, TopicRef,
 };
 pub use restore::Restore;
 pub use snapshot::{

@@ -16,6 +16,7 @@ use chronik_model::{
 
 use crate::cause::Cause;
 use crate::codec::{DecodeError, Reader, Writer};
+use crate::config_history::ChangedKey;
 use crate::history::Event;
 use crate::image::{PartitionEpoch, PartitionImage};
 use crate::members::Members;
@@ -50,6 +51,8 @@ pub enum MetadataRecord {
     },
     /// One config key is set or removed. Those of groups have a kind of their own, which may be skipped.
     ConfigSet(ConfigSet),
+    /// For the history of configuration. It follows the change, and may be skipped.
+    ConfigChanged(ChangedKey),
     /// All producer ids below `next_producer_id` are handed out.
     ProducerIdsReserved {
         /// The broker that asked.
@@ -250,6 +253,7 @@ const fn newest_version(kind: u8) -> Option<u8> {
         | PRODUCER_IDS_RESERVED
         | BROKER_CHANGED
         | GROUP_CONFIG_SET
+        | CONFIG_CHANGED
         | EPOCH_RETIRED => Some(VERSION),
         _ => None,
     }
@@ -262,6 +266,7 @@ const fn kind_of(record: &MetadataRecord) -> u8 {
         MetadataRecord::TopicCreated { .. } => TOPIC_CREATED,
         MetadataRecord::PartitionCreated(_) => PARTITION_CREATED,
         MetadataRecord::Happened(_) => HAPPENED,
+        MetadataRecord::ConfigChanged(_) => CONFIG_CHANGED,
         MetadataRecord::TopicDeleted { .. } => TOPIC_DELETED,
         MetadataRecord::TopicRestored { .. } => TOPIC_RESTORED,
         MetadataRecord::Members(_) => MEMBERS,
@@ -292,6 +297,7 @@ fn encode_body(record: &MetadataRecord, out: &mut Writer) {
             encode_partition(partition, out);
         }
         MetadataRecord::Happened(event) => event.encode(out),
+        MetadataRecord::ConfigChanged(changed) => changed.encode(out),
         MetadataRecord::TopicDeleted { topic_id } => out.raw(&topic_id.0),
         MetadataRecord::TopicRestored { topic_id, restore } => {
             out.raw(&topic_id.0);
@@ -414,6 +420,7 @@ fn decode_body(
         },
         PARTITION_CREATED => MetadataRecord::PartitionCreated(decode_partition(version, body)?),
         HAPPENED => MetadataRecord::Happened(Event::decode(body)?),
+        CONFIG_CHANGED => MetadataRecord::ConfigChanged(ChangedKey::decode(body)?),
         TOPIC_DELETED => MetadataRecord::TopicDeleted {
             topic_id: body.topic_id()?,
         },
@@ -548,6 +555,7 @@ const BROKER_UNREGISTERED: u8 = 11;
 const TOPIC_RESTORED: u8 = 12;
 const GROUP_CONFIG_SET: u8 = IGNORABLE | 1;
 const EPOCH_RETIRED: u8 = IGNORABLE | 2;
+const CONFIG_CHANGED: u8 = IGNORABLE | 3;
 const HAPPENED: u8 = IGNORABLE | 25;
 
 const TARGET_TOPIC: u8 = 0;

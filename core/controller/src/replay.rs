@@ -84,6 +84,10 @@ impl MetadataImage {
                 Arc::make_mut(&mut self.history).replay(event);
                 Ok(())
             }
+            MetadataRecord::ConfigChanged(changed) => {
+                self.config_history.replay(changed);
+                Ok(())
+            }
             MetadataRecord::TopicDeleted { topic_id } => self.delete_topic(*topic_id, delta),
             MetadataRecord::TopicRestored { topic_id, restore } => {
                 self.topic_mut(*topic_id)?.restore = Some(*restore);

@@ -5,8 +5,9 @@ use std::fmt;
 use chronik_model::{BrokerEpoch, ErrorCode, NodeId, PartitionIndex, ProducerId, TopicId};
 
 use crate::consensus::LogPosition;
+use crate::controller_io::SnapshotPolicy;
 use crate::failover::FailoverSettings;
-use crate::image::ConfigMap;
+use crate::image::{ConfigMap, MetadataImage};
 use crate::moves::requests::{ElectLeaders, Reassign};
 use crate::record::{DirectoryId, Endpoint, IncarnationId};
 use crate::restore::Restore;
@@ -199,6 +200,17 @@ pub struct AlterConfigs {
     pub incremental: bool,
     /// Answer only.
     pub validate_only: bool,
+    /// Who asks, and on what condition.
+    pub origin: ChangeOrigin,
+}
+
+/// Where a change of configuration comes from.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ChangeOrigin {
+    /// The principal, as `User:name`; `None` for the anonymous one.
+    pub user: Option<String>,
+    /// The change of the history that this one takes back. It is refused if one of its keys has changed since.
+    pub reverts: Option<u64>,
 }
 
 /// Changes of one resource.
@@ -326,6 +338,29 @@ pub trait ConfigValidator: fmt::Debug + Send {
     /// # Errors
     /// What is wrong with the key or the value.
     fn broker(&self, node: Option<NodeId>, key: &str, value: &str) -> Result<(), String>;
+
+    /// Whether a broker, or with `None` all of them, can work with `altered` in place of the overrides in `image`.
+    ///
+    /// # Errors
+    /// Which values contradict each other.
+    fn broker_as_a_whole(
+        &self,
+        _image: &MetadataImage,
+        _node: Option<NodeId>,
+        _altered: &ConfigMap,
+    ) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Takes the overrides of this node and of all brokers, for later verdicts. `settings` and `snapshots` are those of the
+    /// start; what the overrides change is written into them.
+    fn follow(
+        &mut self,
+        _overrides: (&ConfigMap, &ConfigMap),
+        _settings: &mut ControllerSettings,
+        _snapshots: &mut SnapshotPolicy,
+    ) {
+    }
 
     /// Whether a group may have these overrides.
     ///

@@ -16,9 +16,9 @@ use crate::codec::{DecodeError, Reader, Writer};
 use crate::moves::requests::{ElectLeaders, Reassign};
 use crate::record::{DirectoryId, IncarnationId, decode_endpoint, encode_endpoint};
 use crate::request::{
-    AllocateProducerIds, AlterConfigs, ConfigChange, ConfigOp, ConfigResource, ControllerRequest,
-    CreatePartitions, CreateTopics, DeleteTopics, NewPartitions, NewTopic, RegisterBroker,
-    ResourceChanges, TopicRef,
+    AllocateProducerIds, AlterConfigs, ChangeOrigin, ConfigChange, ConfigOp, ConfigResource,
+    ControllerRequest, CreatePartitions, CreateTopics, DeleteTopics, NewPartitions, NewTopic,
+    RegisterBroker, ResourceChanges, TopicRef,
 };
 use crate::restore::Restore;
 
@@ -69,10 +69,7 @@ impl ControllerRequest {
                 request.encode(&mut out);
             }
             Self::AlterConfigs(request) => {
-                out.u8(ALTER_CONFIGS);
-                out.list(&request.resources, encode_resource_changes);
-                out.bool(request.incremental);
-                out.bool(request.validate_only);
+                encode_alter_configs(request, &mut out);
             }
             Self::AllocateProducerIds(request) => {
                 out.u8(ALLOCATE_PRODUCER_IDS);
@@ -123,11 +120,14 @@ fn decode_request(reader: &mut Reader<'_>) -> Result<ControllerRequest, DecodeEr
         }),
         REASSIGN => ControllerRequest::Reassign(Reassign::decode(reader)?),
         ELECT_LEADERS => ControllerRequest::ElectLeaders(ElectLeaders::decode(reader)?),
-        ALTER_CONFIGS => ControllerRequest::AlterConfigs(AlterConfigs {
-            resources: reader.list(decode_resource_changes)?,
-            incremental: reader.bool("incremental")?,
-            validate_only: reader.bool("validate only")?,
-        }),
+        ALTER_CONFIGS => decode_alter_configs(ChangeOrigin::default(), reader)?,
+        ALTER_CONFIGS_FROM => {
+            let origin = ChangeOrigin {
+                user: reader.optional_string("user")?.map(Into::into),
+                reverts: reader.bool("reverts")?.then(|| reader.u64()).transpose()?,
+            };
+            decode_alter_configs(origin, reader)?
+        }
         ALLOCATE_PRODUCER_IDS => ControllerRequest::AllocateProducerIds(AllocateProducerIds {
             node_id: NodeId(reader.i32()?),
             count: reader.i32()?,
@@ -245,6 +245,35 @@ fn decode_new_partitions(reader: &mut Reader<'_>) -> Result<NewPartitions, Decod
     })
 }
 
+/// A request without an origin has the kind that controllers of earlier versions know.
+fn encode_alter_configs(request: &AlterConfigs, out: &mut Writer) {
+    if request.origin == ChangeOrigin::default() {
+        out.u8(ALTER_CONFIGS);
+    } else {
+        out.u8(ALTER_CONFIGS_FROM);
+        out.optional_string(request.origin.user.as_deref());
+        out.bool(request.origin.reverts.is_some());
+        if let Some(change) = request.origin.reverts {
+            out.u64(change);
+        }
+    }
+    out.list(&request.resources, encode_resource_changes);
+    out.bool(request.incremental);
+    out.bool(request.validate_only);
+}
+
+fn decode_alter_configs(
+    origin: ChangeOrigin,
+    reader: &mut Reader<'_>,
+) -> Result<ControllerRequest, DecodeError> {
+    Ok(ControllerRequest::AlterConfigs(AlterConfigs {
+        resources: reader.list(decode_resource_changes)?,
+        incremental: reader.bool("incremental")?,
+        validate_only: reader.bool("validate only")?,
+        origin,
+    }))
+}
+
 fn encode_resource_changes(changes: &ResourceChanges, out: &mut Writer) {
     encode_resource(&changes.resource, out);
     out.list(&changes.changes, |change, out| {
@@ -325,6 +354,8 @@ pub(crate) const DELETE_TOPICS: u8 = 3;
 pub(crate) const CREATE_PARTITIONS: u8 = 4;
 pub(crate) const ALTER_CONFIGS: u8 = 5;
 pub(crate) const ALLOCATE_PRODUCER_IDS: u8 = 6;
+/// The origin, then the fields of [`ALTER_CONFIGS`], whose reply it gets.
+const ALTER_CONFIGS_FROM: u8 = 30;
 const REASSIGN: u8 = 15;
 const ELECT_LEADERS: u8 = 16;
 const BEGIN_RESTORE: u8 = 20;

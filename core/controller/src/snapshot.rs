@@ -116,6 +116,9 @@ fn write_records(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
     for event in image.history().events() {
         write(MetadataRecord::Happened(event));
     }
+    for changed in image.config_history().keys() {
+        write(MetadataRecord::ConfigChanged(changed.clone()));
+    }
     if image.retired_epoch.0 > 0 {
         write(MetadataRecord::EpochRetired(image.retired_epoch));
     }

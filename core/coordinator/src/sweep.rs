@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_model::{ErrorCode, TopicId};
+use chronik_model::{ErrorCode, Mono, TopicId};
 
 use crate::coordinator::GroupCoordinator;
 use crate::group::Group;
@@ -65,6 +65,13 @@ impl GroupCoordinator {
         let interval_ms = self.config.offsets_retention_check_interval_ms.max(1);
         let due = step.now.mono.plus_ms(interval_ms);
         self.timers.set(TimerKey::Retention, due);
+    }
+
+    /// A shorter `offsets.retention.check.interval.ms` does not wait for the look that the former one has set.
+    pub fn hasten_retention(&mut self, now: Mono) {
+        let interval_ms = self.config.offsets_retention_check_interval_ms.max(1);
+        self.timers
+            .hasten(TimerKey::Retention, now.plus_ms(interval_ms));
     }
 
     /// Starts work behind that which is on its way.

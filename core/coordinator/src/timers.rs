@@ -61,6 +61,13 @@ impl Timers {
         self.enqueue(key, due);
     }
 
+    /// Moves the deadline of `key` to `due`, if it has a later one.
+    pub(crate) fn hasten(&mut self, key: TimerKey, due: Mono) {
+        if self.by_key.get(&key).is_some_and(|timer| timer.due > due) {
+            self.set(key, due);
+        }
+    }
+
     /// Whether `key` has a deadline.
     pub(crate) fn is_set(&self, key: &TimerKey) -> bool {
         self.by_key.contains_key(key)

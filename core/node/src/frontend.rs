@@ -457,6 +457,7 @@ impl Frontend {
             "views come in the order of the metadata log"
         );
         self.note_departed(now, &view);
+        self.sessions.set_slots(session_slots(&view));
         self.view = view;
         self.familiar = None;
         self.review_forwarded(now);

@@ -27,9 +27,9 @@ mod view;
 mod wiring;
 
 pub use chronik_controller::{
-    Cause, ControllerConfig, Endpoint, IncarnationId, Losses, MAX_MEMBERS, MetadataDelta,
-    MetadataImage, PartitionImage, PeerAddress, Recovered as RecoveredMetadata, RegisterBroker,
-    Roles, SnapshotPolicy,
+    Cause, ConfigResource, ControllerConfig, Endpoint, IncarnationId, Losses, MAX_MEMBERS,
+    MetadataDelta, MetadataImage, PartitionImage, PeerAddress, Recovered as RecoveredMetadata,
+    RegisterBroker, Roles, SnapshotPolicy,
 };
 pub use chronik_coordinator::{CommittedOffset, GroupStatus};
 pub use chronik_protocol::ApiKey;
@@ -46,8 +46,8 @@ pub use loggers::{LogLevel, LoggerChange, Loggers, ROOT_LOGGER};
 pub use messages::{
     Acks, ActiveProducer, Asker, Client, ConnectionId, FetchPart, FetchParts, FetchedPart,
     FrontendId, Noted, NotedTraffic, PartitionAnswer, PartitionOp, Piece, Pieces, ProducePart,
-    ProduceRun, Produced, RestoredBatches, SessionChange, ShardId, ShardReply, ShardRequest,
-    Ticket, VolumeBytes,
+    ProduceRun, Produced, RestoredBatches, RetentionPreview, SessionChange, ShardId, ShardReply,
+    ShardRequest, Ticket, VolumeBytes,
 };
 pub use metadata_snapshot::{MetadataTrim, SnapshotId, Snapshots};
 pub use peers::{LinkId, Peer, PeerTicket, Peers, PeersConfig, PeersInput, PeersOutput, Roster};
@@ -56,6 +56,6 @@ pub use shard::{
     Ahead, GroupCursor, PartitionStatus, Shard, ShardConfig, ShardGauges, ShardInput, ShardOutputs,
     Traffic, TrimAnswer,
 };
-pub use start::{Start, StartError, Started, seed};
+pub use start::{Start, StartError, Started, index_bytes, seed};
 pub use view::{ClusterView, Identity, ViewBuilder};
 pub use wiring::{DirectoryWrite, Message, Order, Severity};

@@ -9,6 +9,7 @@ use chronik_model::{
     BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, Principal, ProducerEpoch, ProducerId,
     TopicPartition,
 };
+use chronik_storage::log::{Expired, Retention};
 use chronik_storage::request::FileRange;
 
 use crate::peers::PeerTicket;
@@ -336,6 +337,8 @@ pub enum PartitionOp {
     Producers,
     /// Restore: batches of a backup.
     Restore(Box<RestoredBatches>),
+    /// A dry run: what retention would delete with these settings.
+    PreviewRetention(Box<Retention>),
 }
 
 /// See [`chronik_protocol::own::restore::RestoreRequest::Append`].
@@ -347,6 +350,17 @@ pub struct RestoredBatches {
     pub at: Offset,
     /// Whole batches, checked.
     pub records: Bytes,
+}
+
+/// What the next check of retention would delete of one log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RetentionPreview {
+    /// With the settings that were asked about.
+    pub expired: Option<Expired>,
+    /// Bytes that go with the present settings.
+    pub bytes_expired_now: u64,
+    /// Bytes of all segments.
+    pub log_bytes: u64,
 }
 
 /// The answer to a [`PartitionOp`], or to a [`GroupRequest`].
@@ -371,6 +385,8 @@ pub enum PartitionAnswer {
     Size(u64),
     /// Idempotent producers, by id.
     Producers(Vec<ActiveProducer>),
+    /// The figures of a dry run.
+    Retention(Box<RetentionPreview>),
     /// What the group coordinator says.
     Group(Box<GroupResponse>),
     /// No partition's, but the answer to [`crate::FrontendOutput::Volume`].

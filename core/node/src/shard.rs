@@ -57,6 +57,7 @@ use gauges::ForScrapes;
 pub use gauges::ShardGauges;
 use leading::Leading;
 use metadata::OpenLog;
+pub(crate) use metadata::log_config;
 use operations::Lookups;
 use partition::Partition;
 pub use partition::PartitionStatus;
@@ -436,7 +437,7 @@ impl Shard {
                 asker,
                 partition,
                 op,
-            } => self.operate(asker, partition, op, out),
+            } => self.operate(now, asker, partition, op, out),
             ShardRequest::Group {
                 asker,
                 partition,

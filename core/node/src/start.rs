@@ -103,6 +103,13 @@ pub fn seed(incarnation: [u8; 16]) -> u64 {
     Rng::new(u64::from_le_bytes([a, b, c, d, e, f, g, h])).next_u64()
 }
 
+/// What indexes of closed segments may take in each shard, of a memory budget of so many bytes.
+#[must_use]
+pub fn index_bytes(memory_bytes: u64, shards: usize) -> usize {
+    const INDEX_SHARE: u64 = 16;
+    usize::try_from(memory_bytes / INDEX_SHARE).unwrap_or(usize::MAX) / shards.max(1)
+}
+
 impl Start {
     /// Recovers what is on the disk and puts the machines together.
     ///

@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use chronik_controller::{Endpoint, IncarnationId, MetadataDelta, MetadataImage, TopicImage};
 use chronik_coordinator::{TopicInfo, Topics};
-use chronik_model::config::{BrokerConfig, Layers, TopicConfig};
+use chronik_model::config::{BrokerConfig, Layers, TopicConfig, max_request_bytes};
 use chronik_model::{BrokerEpoch, NodeId, PartitionIndex, TopicId, TopicPartition};
 use imbl::OrdMap;
 
@@ -89,6 +89,12 @@ impl ClusterView {
             dynamic_default: self.image.broker_configs(None).unwrap_or(&NO_OVERRIDES),
             static_broker: &self.static_broker,
         }
+    }
+
+    /// The largest request that this broker takes, in bytes.
+    #[must_use]
+    pub fn max_request_bytes(&self) -> usize {
+        max_request_bytes(&self.broker, &self.layers())
     }
 
     /// The epoch that this process is registered with, if it is.

@@ -4,6 +4,7 @@
 //!
 //! **Invariant:** a verdict is "yes" only on reports that were made after the question. What is not known counts as "no".
 
+pub mod config;
 mod doctor;
 mod evidence;
 mod freeze;

@@ -480,6 +480,11 @@ impl LogStore {
         self.limits.tail_bytes = bytes;
     }
 
+    /// Changes how much the indexes of closed segments may take; what is above that goes when the next one is loaded.
+    pub const fn set_index_bytes(&mut self, bytes: usize) {
+        self.limits.index_bytes = bytes;
+    }
+
     /// Bytes that the hot tail keeps in memory.
     #[must_use]
     pub const fn resident_bytes(&self) -> usize {

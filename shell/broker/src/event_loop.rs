@@ -421,6 +421,7 @@ impl EventLoop {
             && let Some(view) = self.hub.view()
         {
             self.view = newest;
+            self.follow_settings(now, &view);
             self.step(now, FrontendInput::View(view));
         }
     }

@@ -93,6 +93,8 @@ pub(crate) struct Hub {
     view: Mutex<Option<Arc<ClusterView>>>,
     /// How many views there were.
     views: AtomicU64,
+    /// The largest request in bytes that any of them allowed.
+    largest_request: AtomicU64,
     registered: AtomicBool,
     events: Sender<HubEvent>,
 }
@@ -177,6 +179,7 @@ impl Hub {
             pool: OnceLock::new(),
             view: Mutex::new(None),
             views: AtomicU64::new(0),
+            largest_request: AtomicU64::new(0),
             registered: AtomicBool::new(false),
             events,
         }
@@ -603,11 +606,19 @@ impl Hub {
     /// Tells every loop that there is new metadata. A loop that reads a request first looks itself, by
     /// [`Hub::views`]: the client may know from another loop what has changed.
     fn publish(&self, view: &Arc<ClusterView>) {
+        self.memory.set_limit(view.broker.memory_bytes);
+        let most = view.broker.network.socket_request_max_bytes as u64;
+        self.largest_request.fetch_max(most, Ordering::Relaxed);
         *lock(&self.view) = Some(Arc::clone(view));
         self.views.fetch_add(1, Ordering::Release);
         for handle in self.loops() {
             handle.send([LoopMessage::NewView]);
         }
+    }
+
+    /// The largest `socket.request.max.bytes` since the start: a leader may have a batch of that size.
+    pub(crate) fn largest_request(&self) -> u32 {
+        u32::try_from(self.largest_request.load(Ordering::Relaxed)).unwrap_or(u32::MAX)
     }
 
     /// How many views were published: [`Hub::view`] is at least as new as the last of them.

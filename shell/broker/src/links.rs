@@ -392,6 +392,8 @@ impl Links {
             self.scratch.clear();
             self.scratch.reserve(READ_BYTES);
             let mut frames = Vec::new();
+            let most = MAX_FRAME_BYTES.saturating_add(self.hub.largest_request());
+            connection.allow_answers(most.max(self.max_answer_bytes));
             let read = connection.read(&mut self.scratch, &mut frames);
             if !frames.is_empty() {
                 connection.last_read = self.hub.clock.mono();

@@ -47,8 +47,7 @@ const MAX_REPLY_BYTES: u64 = 4 << 20;
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct Memory {
-    limit: u64,
-    data: u64,
+    limit: AtomicU64,
     held: [AtomicU64; Kind::ALL.len()],
     shards: Vec<ShardGauge>,
     line: Mutex<Line>,
@@ -95,8 +94,7 @@ impl Memory {
     /// A budget of `limit` bytes for a process with this many shards.
     pub(crate) fn new(limit: u64, shards: usize) -> Arc<Self> {
         Arc::new(Self {
-            limit,
-            data: limit.saturating_sub(PROCESS_BYTES).max(limit / 4),
+            limit: AtomicU64::new(limit),
             held: Default::default(),
             shards: (0..shards).map(|_| ShardGauge::default()).collect(),
             line: Mutex::default(),
@@ -113,8 +111,19 @@ impl Memory {
     }
 
     /// The whole budget.
-    pub(crate) const fn limit(&self) -> u64 {
-        self.limit
+    pub(crate) fn limit(&self) -> u64 {
+        self.limit.load(Ordering::Relaxed)
+    }
+
+    /// Changes the budget. Leases above a smaller one run out by themselves. [`Memory::settle`] has to follow.
+    pub(crate) fn set_limit(&self, limit: u64) {
+        self.limit.store(limit, Ordering::Relaxed);
+    }
+
+    /// The part of the budget that is for data.
+    fn data(&self) -> u64 {
+        let limit = self.limit();
+        limit.saturating_sub(PROCESS_BYTES).max(limit / 4)
     }
 
     /// Bytes of one kind.
@@ -175,12 +184,12 @@ impl Memory {
         let_go + self.held(Kind::ColdReads) + self.held(Kind::Replies)
     }
 
-    const fn produce_share(&self) -> u64 {
-        self.data / 2
+    fn produce_share(&self) -> u64 {
+        self.data() / 2
     }
 
-    const fn reply_share(&self) -> u64 {
-        self.data / 8 * 3
+    fn reply_share(&self) -> u64 {
+        self.data() / 8 * 3
     }
 
     /// Whether no more requests should be read. Large ones have a line of their own: while one is on its way in, which
@@ -200,7 +209,7 @@ impl Memory {
 
     /// Whether clients of forwarding listeners may be read. Their unsent requests may fill the slack.
     pub(crate) fn has_room_to_forward(&self) -> bool {
-        self.held(Kind::Forwarded) < self.data / 8
+        self.held(Kind::Forwarded) < self.data() / 8
     }
 
     /// Most bytes of a fetch that is read now; `None` when it has to wait. The more is taken, the
@@ -216,9 +225,9 @@ impl Memory {
     pub(crate) fn tail_bytes(&self) -> usize {
         let appended = self.open() + self.held(Kind::Journal);
         let others = self.requests() + appended + self.replying() + self.held(Kind::Searches);
-        let all = (self.data / 8 * 7)
+        let all = (self.data() / 8 * 7)
             .saturating_sub(others)
-            .min(self.data / 4);
+            .min(self.data() / 4);
         usize::try_from(all).unwrap_or(usize::MAX) / self.shards.len().max(1)
     }
 

@@ -6,6 +6,7 @@ mod groups;
 mod health;
 mod listeners;
 mod open_files;
+mod overruled;
 mod process;
 pub(crate) mod recover;
 mod service;

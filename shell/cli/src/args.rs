@@ -8,6 +8,7 @@ use chronik_model::{NodeId, Offset, PartitionIndex, TopicName};
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::cluster::ClusterCommand;
+use crate::config::{ChangeArgs, RevertArgs};
 use crate::search::SearchArgs;
 use crate::time::{parse_datetime, parse_iso_duration};
 
@@ -425,7 +426,7 @@ impl FromStr for TopicSelection {
 /// What to do with configuration.
 #[derive(Debug, Clone, Subcommand)]
 pub enum ConfigCommand {
-    /// Show values and where they come from.
+    /// Show values, where they come from, and when a change counts.
     Get {
         /// Whose configuration.
         #[command(flatten)]
@@ -445,6 +446,9 @@ pub enum ConfigCommand {
         /// Keys with their new values.
         #[arg(required = true, value_name = "KEY=VALUE")]
         entries: Vec<KeyValue>,
+        /// How to go about it.
+        #[command(flatten)]
+        manner: ChangeArgs,
     },
     /// Return keys to their default.
     Delete {
@@ -454,7 +458,19 @@ pub enum ConfigCommand {
         /// Keys to return.
         #[arg(required = true, value_name = "KEY")]
         keys: Vec<String>,
+        /// How to go about it.
+        #[command(flatten)]
+        manner: ChangeArgs,
     },
+    /// Show the newest changes, oldest first; without an option, those of all topics, brokers and groups.
+    #[command(mut_group("ResourceArgs", |group| group.required(false)))]
+    History {
+        /// Whose changes.
+        #[command(flatten)]
+        resource: Option<ResourceArgs>,
+    },
+    /// Take a change back, by a new change. Deleted records do not come back.
+    Revert(RevertArgs),
 }
 
 /// Whose configuration a `config` command is about; exactly one is given.

@@ -1,5 +1,12 @@
-//! `config get|set|delete`: KIP-133 and KIP-339.
+//! `config get|set|delete|history|revert`: KIP-133 and KIP-339, and the questions of [`chronik_status::config`].
 
+mod args;
+mod confirm;
+mod dry_run;
+mod history;
+mod words;
+
+use std::collections::BTreeMap;
 use std::io::Write;
 
 use chronik_model::ErrorCode;
@@ -9,15 +16,28 @@ use chronik_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use chronik_protocol::messages::{
-    DescribeConfigsRequest, IncrementalAlterConfigsRequest, StrBytes,
+    DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest, StrBytes,
 };
+use chronik_status::config::{Answer, CONFIG_TAG, Question};
 use serde_json::json;
 
-use crate::args::{ConfigCommand, ConfigResource, OutputFormat, ResourceArgs};
+use crate::args::{ConfigCommand, ConfigResource, OutputFormat};
 use crate::client::{Client, Target};
 use crate::error::CliError;
 use crate::output::{Table, plain};
 use crate::retry::Retry;
+pub use args::{ChangeArgs, RevertArgs};
+use dry_run::Forecast;
+
+/// A change of one resource.
+#[derive(Debug)]
+struct Alteration {
+    resource: ConfigResource,
+    /// Keys with their new overrides; `None` returns a key to its default.
+    values: Vec<(String, Option<String>)>,
+    /// The change of the history that it takes back, on the condition that its keys have not changed since.
+    reverts: Option<u64>,
+}
 
 /// One key of a resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,6 +48,8 @@ pub(crate) struct ConfigEntry {
     source: i8,
     sensitive: bool,
     read_only: bool,
+    /// When a change counts; `None` where the broker does not say.
+    counts: Option<String>,
 }
 
 impl ConfigEntry {
@@ -77,16 +99,39 @@ pub(crate) fn run(
             entries.retain(|entry| !changed || entry.is_changed());
             Ok(entry_table(&entries).write(format, out)?)
         }
-        ConfigCommand::Set { resource, entries } => {
+        ConfigCommand::Set {
+            resource,
+            entries,
+            manner,
+        } => {
             let values = entries
                 .iter()
-                .map(|entry| (entry.key.as_str(), Some(entry.value.as_str())));
-            alter(resource, &values.collect::<Vec<_>>(), client, format, out)
+                .map(|entry| (entry.key.clone(), Some(entry.value.clone())));
+            let alteration = Alteration {
+                resource: resource.resource(),
+                values: values.collect(),
+                reverts: None,
+            };
+            alter(&alteration, *manner, client, format, out)
         }
-        ConfigCommand::Delete { resource, keys } => {
-            let values = keys.iter().map(|key| (key.as_str(), None));
-            alter(resource, &values.collect::<Vec<_>>(), client, format, out)
+        ConfigCommand::Delete {
+            resource,
+            keys,
+            manner,
+        } => {
+            let values = keys.iter().map(|key| (key.clone(), None));
+            let alteration = Alteration {
+                resource: resource.resource(),
+                values: values.collect(),
+                reverts: None,
+            };
+            alter(&alteration, *manner, client, format, out)
         }
+        ConfigCommand::History { resource } => {
+            let resource = resource.as_ref().map(|it| it.resource());
+            history::show(resource.as_ref(), client, format, out)
+        }
+        ConfigCommand::Revert(args) => history::revert(args, client, format, out),
     }
 }
 
@@ -96,14 +141,7 @@ pub(crate) fn entries(
     keys: &[String],
     client: &mut Client,
 ) -> Result<Vec<ConfigEntry>, CliError> {
-    let mut wanted = DescribeConfigsResource::default();
-    wanted.resource_type = resource_type(resource);
-    wanted.resource_name = resource_name(resource);
-    let names = keys.iter().map(|key| StrBytes::from_string(key.clone()));
-    wanted.configuration_keys = (!keys.is_empty()).then(|| names.collect());
-    let mut request = DescribeConfigsRequest::default();
-    request.resources = vec![wanted];
-
+    let request = question_about(resource, keys, &Question::Counts);
     let what = || format!("read the configuration of {}", title(resource));
     let answer = client.call(target(resource), &request)?;
     let Some(result) = answer.results.first() else {
@@ -117,7 +155,15 @@ pub(crate) fn entries(
         let message = result.error_message.as_deref();
         return Err(CliError::refused(what(), result.error_code, message));
     }
-    let mut entries: Vec<_> = result.configs.iter().map(entry_of).collect();
+    let counts = match answer_in(&answer) {
+        Some(Answer::Counts(counts)) => counts,
+        Some(Answer::History(_) | Answer::DryRun(_)) | None => BTreeMap::new(),
+    };
+    let mut entries: Vec<_> = result
+        .configs
+        .iter()
+        .map(|config| entry_of(config, &counts))
+        .collect();
     entries.sort_by(|a, b| a.name.cmp(&b.name));
     match keys
         .iter()
@@ -132,38 +178,86 @@ pub(crate) fn entries(
     }
 }
 
+/// A request for these keys of a resource, or for all, with a question that only Chronik answers.
+fn question_about(
+    resource: &ConfigResource,
+    keys: &[String],
+    question: &Question,
+) -> DescribeConfigsRequest {
+    let mut wanted = DescribeConfigsResource::default();
+    wanted.resource_type = resource_type(resource);
+    wanted.resource_name = resource_name(resource);
+    let names = keys.iter().map(|key| StrBytes::from_string(key.clone()));
+    wanted.configuration_keys = (!keys.is_empty()).then(|| names.collect());
+    asking(question).with_resources(vec![wanted])
+}
+
+fn asking(question: &Question) -> DescribeConfigsRequest {
+    DescribeConfigsRequest::default()
+        .with_unknown_tagged_field(CONFIG_TAG, question.encode().into())
+}
+
+/// `None` from a broker that does not know the question.
+fn answer_in(response: &DescribeConfigsResponse) -> Option<Answer> {
+    serde_json::from_slice(response.unknown_tagged_fields.get(&CONFIG_TAG)?).ok()
+}
+
 /// Sets the keys with a value, returns those without one to their default, and says so.
 fn alter(
-    resource: &ResourceArgs,
-    values: &[(&str, Option<&str>)],
+    alteration: &Alteration,
+    manner: ChangeArgs,
     client: &mut Client,
     format: OutputFormat,
     out: &mut dyn Write,
 ) -> Result<(), CliError> {
-    let resource = resource.resource();
-    let mut altered = AlterConfigsResource::default();
-    altered.resource_type = resource_type(&resource);
-    altered.resource_name = resource_name(&resource);
-    let mut table = Table::new(["key", "result"]);
-    for (key, value) in values {
-        let mut config = AlterableConfig::default();
-        config.name = StrBytes::from_string((*key).to_owned());
-        config.config_operation = if value.is_some() {
-            OPERATION_SET
-        } else {
-            OPERATION_DELETE
-        };
-        config.value = value.map(|value| StrBytes::from_string(value.to_owned()));
-        altered.configs.push(config);
-        table.push(vec![
-            json!(key),
-            json!(if value.is_some() { "set" } else { "at default" }),
-        ]);
+    let asks = !manner.yes && format == OutputFormat::Table && confirm::is_typed();
+    if manner.dry_run || asks {
+        send_alteration(
+            &alteration.resource,
+            &alteration.request().with_validate_only(true),
+            client,
+        )?;
+        let forecast = Forecast::gather(alteration, client)?;
+        if manner.dry_run {
+            return Ok(forecast.write(format, out)?);
+        }
+        if forecast.may_lose_records() {
+            confirm::ask(&forecast.lines(), out)?;
+        }
     }
-    let mut request = IncrementalAlterConfigsRequest::default();
-    request.resources = vec![altered];
-    send_alteration(&resource, &request, client)?;
+    send_alteration(&alteration.resource, &alteration.request(), client)?;
+    let mut table = Table::new(["key", "result"]);
+    for (key, value) in &alteration.values {
+        let result = if value.is_some() { "set" } else { "at default" };
+        table.push(vec![json!(key), json!(result)]);
+    }
     Ok(table.write(format, out)?)
+}
+
+impl Alteration {
+    fn request(&self) -> IncrementalAlterConfigsRequest {
+        let mut altered = AlterConfigsResource::default();
+        altered.resource_type = resource_type(&self.resource);
+        altered.resource_name = resource_name(&self.resource);
+        for (key, value) in &self.values {
+            let mut config = AlterableConfig::default();
+            config.name = StrBytes::from_string(key.clone());
+            config.config_operation = if value.is_some() {
+                OPERATION_SET
+            } else {
+                OPERATION_DELETE
+            };
+            config.value = value.clone().map(StrBytes::from_string);
+            altered.configs.push(config);
+        }
+        let mut request = IncrementalAlterConfigsRequest::default();
+        request.resources = vec![altered];
+        let condition = self
+            .reverts
+            .map(|change| (CONFIG_TAG, change.to_be_bytes().to_vec().into()));
+        request.unknown_tagged_fields.extend(condition);
+        request
+    }
 }
 
 /// Sends to the controller, or the broker concerned, and again while the controller is moving.
@@ -196,25 +290,30 @@ fn send_alteration(
 }
 
 fn entry_table(entries: &[ConfigEntry]) -> Table {
-    let mut table = Table::new(["key", "value", "source", "read_only"]);
+    let mut table = Table::new(["key", "value", "source", "read_only", "counts"]);
     for entry in entries {
         table.push(vec![
             json!(entry.name),
             json!(entry.shown()),
             json!(source_name(entry.source)),
             json!(entry.read_only),
+            json!(entry.counts),
         ]);
     }
     table
 }
 
-fn entry_of(config: &DescribeConfigsResourceResult) -> ConfigEntry {
+fn entry_of(
+    config: &DescribeConfigsResourceResult,
+    counts: &BTreeMap<String, String>,
+) -> ConfigEntry {
     ConfigEntry {
         name: config.name.to_string(),
         value: config.value.as_ref().map(ToString::to_string),
         source: config.config_source,
         sensitive: config.is_sensitive,
         read_only: config.read_only,
+        counts: counts.get(config.name.as_str()).cloned(),
     }
 }
 

@@ -34,6 +34,7 @@ pub use args::{
 };
 pub use client::{Client, IfMissing, Partition, Target, Topic, wire_name};
 pub use cluster::ClusterCommand;
+pub use config::{ChangeArgs, RevertArgs};
 pub use connection::Connection;
 pub use consume::fetch_request;
 pub use error::{CliError, is_transient, is_unknown_topic};

@@ -128,7 +128,11 @@ impl Controller {
     }
 
     /// Proposes records as one entry, or as several where they do not fit.
-    fn propose_all(&mut self, records: &[MetadataRecord], out: &mut Vec<ControllerOutput>) {
+    pub(super) fn propose_all(
+        &mut self,
+        records: &[MetadataRecord],
+        out: &mut Vec<ControllerOutput>,
+    ) {
         let data = encode_batch(records);
         if data.len() > self.config.settings.max_entry_bytes && records.len() > 1 {
             let (first, second) = records.split_at(records.len() / 2);

@@ -47,6 +47,17 @@ impl Sessions {
         self.now = now;
     }
 
+    /// With a shorter timeout every broker gets a full session: its last heartbeat kept to the former interval.
+    pub(super) fn set_timeout(&mut self, timeout: Duration) {
+        if timeout < std::mem::replace(&mut self.timeout, timeout) {
+            for session in self.sessions.values_mut() {
+                if let Session::Heard { at, .. } = session {
+                    *at = self.listened;
+                }
+            }
+        }
+    }
+
     pub(super) fn heard(&mut self, node_id: NodeId, applied: Offset) {
         let at = self.listened;
         self.sessions

@@ -21,6 +21,7 @@ fn alter(
     let changes = changes.iter().map(change).collect();
     let resources = vec![ResourceChanges { resource, changes }];
     ControllerRequest::AlterConfigs(AlterConfigs {
+        origin: crate::ChangeOrigin::default(),
         resources,
         incremental,
         validate_only: false,
@@ -173,6 +174,7 @@ fn a_resource_may_be_named_once() {
     };
     let resources = vec![changes.clone(), changes];
     let request = AlterConfigs {
+        origin: crate::ChangeOrigin::default(),
         resources,
         incremental: true,
         validate_only: false,

@@ -186,6 +186,7 @@ impl Bench {
         let resource = ConfigResource::Topic("t".into());
         self.node
             .send(ControllerRequest::AlterConfigs(AlterConfigs {
+                origin: crate::ChangeOrigin::default(),
                 resources: vec![ResourceChanges { resource, changes }],
                 incremental: true,
                 validate_only: false,

@@ -81,6 +81,10 @@ fn alter_configs(incremental: bool, validate_only: bool) -> ControllerRequest {
         changes: changes.clone(),
     });
     ControllerRequest::AlterConfigs(AlterConfigs {
+        origin: crate::ChangeOrigin {
+            user: incremental.then(|| "User:anna".into()),
+            reverts: incremental.then_some(7),
+        },
         resources: resources.collect(),
         incremental,
         validate_only,

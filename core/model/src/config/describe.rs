@@ -137,7 +137,9 @@ fn described_key(
     });
     let chain: Vec<&str> = key.synonyms.iter().map(|synonym| synonym.name).collect();
     let start = key.synonym().unwrap_or_default();
-    let inherited = broker_synonyms(&chain, start, key, layers);
+    let inherited = broker_synonyms(&chain, key, layers).into_iter();
+    // As in Kafka, `retention.ms` does not list the `log.retention.hours` of a file until `log.retention.ms` is set.
+    let inherited = inherited.skip_while(|it| it.name != start && !it.source.is_live());
     let synonyms = own.into_iter().chain(inherited).collect();
     described(Cow::Borrowed(key.name), key, value, synonyms)
 }
@@ -161,7 +163,8 @@ fn described_broker_key(
         (true, true) => &own[..],
         (true, false) => &family[..],
     };
-    let synonyms = broker_synonyms(chain, &name, key, layers);
+    let synonyms = broker_synonyms(chain, key, layers).into_iter();
+    let synonyms = synonyms.skip_while(|it| it.name != name).collect();
     described(name, key, value, synonyms)
 }
 
@@ -184,15 +187,8 @@ fn described(
     }
 }
 
-/// The settings of a chain of broker keys, source by source. As in Kafka the list starts with a
-/// setting of the name `start` and is empty without one: `retention.ms` does not list
-/// `log.retention.hours` until `log.retention.ms` is set somewhere.
-fn broker_synonyms(
-    chain: &[&str],
-    start: &str,
-    key: &ConfigKey,
-    layers: &Layers<'_>,
-) -> Vec<DescribedSynonym> {
+/// The settings of a chain of broker keys, source by source.
+fn broker_synonyms(chain: &[&str], key: &ConfigKey, layers: &Layers<'_>) -> Vec<DescribedSynonym> {
     let synonym = |name: &str, value: &str, source| DescribedSynonym {
         name: name.to_owned(),
         value: (!key.sensitive()).then(|| value.to_owned()),
@@ -209,9 +205,7 @@ fn broker_synonyms(
         let default = broker_key(name).filter(|key| key.name == *name)?.default?;
         Some(synonym(name, default, ConfigSource::Default))
     }));
-    all.into_iter()
-        .skip_while(|synonym| synonym.name != start)
-        .collect()
+    all
 }
 
 fn shown(key: &ConfigKey, value: &str) -> Option<String> {
@@ -329,7 +323,7 @@ mod tests {
         check("no.such.key", "null Static [Static:no.such.key=null]");
         assert!(all.is_sorted_by(|left, right| left.name < right.name));
         let read_only = |name: &str| all.iter().find(|one| one.name == name).unwrap().read_only;
-        assert!(read_only("log.retention.hours") && !read_only("log.retention.ms"));
+        assert!(read_only("node.id") && !read_only("log.retention.ms"));
     }
 
     #[test]

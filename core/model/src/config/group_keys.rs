@@ -171,13 +171,13 @@ static BY_NAME: LazyLock<BTreeMap<&'static str, &'static ConfigKey>> =
 const ISOLATION_LEVELS: &[&str] = &["read_committed", "read_uncommitted"];
 
 config_keys! { KEYS:
-    "consumer.assignment.interval.ms" Int ["1000"] at_least(0), PerTopic Honoured
+    "consumer.assignment.interval.ms" Int ["1000"] at_least(0), PerTopic Honoured(NextHeartbeat)
         "Milliseconds between two assignments of the group."
         <- "group.consumer.assignment.interval.ms" Same;
-    "consumer.heartbeat.interval.ms" Int ["5000"] at_least(1), PerTopic Honoured
+    "consumer.heartbeat.interval.ms" Int ["5000"] at_least(1), PerTopic Honoured(NextHeartbeat)
         "Milliseconds between heartbeats that members of the group are told to keep."
         <- "group.consumer.heartbeat.interval.ms" Same;
-    "consumer.session.timeout.ms" Int ["45000"] at_least(1), PerTopic Honoured
+    "consumer.session.timeout.ms" Int ["45000"] at_least(1), PerTopic Honoured(NextHeartbeat)
         "Milliseconds without heartbeat after which a member of the group is dropped."
         <- "group.consumer.session.timeout.ms" Same;
     "share.assignment.interval.ms" Int ["1000"] at_least(0), PerTopic AcceptedNoEffect

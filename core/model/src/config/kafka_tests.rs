@@ -65,7 +65,10 @@ fn keys_are_those_of_kafka() {
                 internal,
             ),
         ] {
-            if ours != kafkas {
+            // Keys that have an effect here change live also where Kafka needs a restart.
+            let is_live_here = (aspect, ours, kafkas) == ("update", "cluster-wide", "read-only")
+                && key.effect == Effect::Honoured;
+            if ours != kafkas && !is_live_here {
                 found.insert((name, aspect));
             }
         }

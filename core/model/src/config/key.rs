@@ -17,6 +17,8 @@ pub struct ConfigKey {
     pub update: UpdateMode,
     /// Whether the value changes anything here.
     pub effect: Effect,
+    /// When a change counts.
+    pub counts: Counts,
     /// A key for Kafka's own developers, shown only where it is set.
     pub internal: bool,
     /// Broker keys that stand in for this key, the winning one first. For a topic key these are its
@@ -165,6 +167,63 @@ pub enum Effect {
     AcceptedNoEffect,
 }
 
+/// When a change of a key counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Counts {
+    /// When the change is answered.
+    AtOnce,
+    /// For records that are appended afterwards.
+    NewRecords,
+    /// For connections that are opened afterwards.
+    NewConnections,
+    /// For topics that are created afterwards.
+    NewTopics,
+    /// For replicas that are placed afterwards.
+    NewPartitions,
+    /// For members that join a group afterwards.
+    NextJoin,
+    /// For each member of a group from its next heartbeat on.
+    NextHeartbeat,
+    /// When retention next looks at the logs, or at the committed offsets.
+    NextCheck,
+    /// For compactions that begin afterwards.
+    NextCompaction,
+    /// The key is read at the start only.
+    Restart,
+    /// A value that is set while the broker runs changes nothing.
+    Never,
+}
+
+impl Counts {
+    /// The words of `config get`. Programs read them.
+    #[must_use]
+    pub const fn words(self) -> &'static str {
+        match self {
+            Self::AtOnce => "at once",
+            Self::NewRecords => "for new records",
+            Self::NewConnections => "for new connections",
+            Self::NewTopics => "for new topics",
+            Self::NewPartitions => "for new partitions",
+            Self::NextJoin => "at the next join",
+            Self::NextHeartbeat => "at the next heartbeat",
+            Self::NextCheck => "at the next retention check",
+            Self::NextCompaction => "at the next compaction",
+            Self::Restart => "after a restart",
+            Self::Never => "never",
+        }
+    }
+
+    /// Of a table row. `stated` is what stands in brackets behind its effect.
+    pub(super) const fn of_row(update: UpdateMode, effect: Effect, stated: &[Self]) -> Self {
+        match (effect, update, stated) {
+            (Effect::AcceptedNoEffect, ..) => Self::Never,
+            (Effect::Honoured, UpdateMode::ReadOnly, _) => Self::Restart,
+            (Effect::Honoured, _, [stated, ..]) => *stated,
+            (Effect::Honoured, _, []) => Self::AtOnce,
+        }
+    }
+}
+
 /// A broker key that stands in for another key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Synonym {
@@ -222,11 +281,11 @@ pub(super) const fn optional(values: &[&'static str]) -> Option<&'static str> {
 }
 
 /// Declares a table of keys. One row reads: name, type, `[default]`, validator, update mode, effect,
-/// `Internal` where it is, documentation, and after `<-` the synonyms with their units.
+/// in brackets when a change counts unless that is at once, `Internal` where it is, documentation, and after `<-` the synonyms with their units.
 macro_rules! config_keys {
     ($(#[$meta:meta])* $table:ident: $(
         $name:literal $kind:ident [$($default:literal)?] $validator:expr,
-            $update:ident $effect:ident $($internal:ident)? $doc:literal $(<- $($synonym:literal $unit:ident),+)?;
+            $update:ident $effect:ident $(($counts:ident))? $($internal:ident)? $doc:literal $(<- $($synonym:literal $unit:ident),+)?;
     )*) => {
         $(#[$meta])*
         pub(super) static $table: &[$crate::config::ConfigKey] = &[$(
@@ -238,6 +297,11 @@ macro_rules! config_keys {
                 doc: $doc,
                 update: $crate::config::UpdateMode::$update,
                 effect: $crate::config::Effect::$effect,
+                counts: $crate::config::Counts::of_row(
+                    $crate::config::UpdateMode::$update,
+                    $crate::config::Effect::$effect,
+                    &[$($crate::config::Counts::$counts)?],
+                ),
                 internal: $crate::config::key::optional(&[$(stringify!($internal))?]).is_some(),
                 synonyms: &[$($($crate::config::Synonym {
                     name: $synonym,

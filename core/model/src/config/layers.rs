@@ -27,6 +27,12 @@ pub enum ConfigSource {
 }
 
 impl ConfigSource {
+    /// Whether it is one of the two for broker values that are set while brokers run.
+    #[must_use]
+    pub const fn is_live(self) -> bool {
+        matches!(self, Self::DynamicBroker | Self::DynamicDefault)
+    }
+
     /// The code on the wire.
     #[must_use]
     pub const fn code(self) -> i8 {
@@ -83,17 +89,21 @@ impl<'a> Layers<'a> {
         ]
     }
 
-    /// The value that the first set synonym gives a key, in the unit of that key. Values that do
-    /// not validate are passed over.
+    /// Whether a broker key has a value that was set while the broker runs.
+    #[must_use]
+    pub fn is_live(&self, name: &str) -> bool {
+        self.get(name).is_some_and(|(_, source)| source.is_live())
+    }
+
+    /// The value that the synonyms give a key, in the unit of that key. The strongest source wins, and within it the
+    /// first synonym: live hours overrule the milliseconds of a file. Values that do not validate are passed over.
     pub(super) fn set_by_synonym(&self, synonyms: &[Synonym]) -> Option<String> {
-        synonyms.iter().find_map(|synonym| {
-            let key = broker_key(synonym.name)?;
-            let mut values = self
-                .sources()
-                .into_iter()
-                .filter_map(|(map, _)| lookup(map, synonym.name));
-            let value = values.find(|value| validate(key, value).is_ok())?;
-            Some(convert(value, synonym.unit))
+        self.sources().into_iter().find_map(|(map, _source)| {
+            synonyms.iter().find_map(|synonym| {
+                let value = lookup(map, synonym.name)?;
+                validate(broker_key(synonym.name)?, value).ok()?;
+                Some(convert(value, synonym.unit))
+            })
         })
     }
 }

@@ -11,6 +11,7 @@ mod describe;
 mod group_keys;
 mod key;
 mod layers;
+mod live;
 mod topic_config;
 mod topic_keys;
 mod validate;
@@ -21,14 +22,17 @@ mod kafka_tests;
 pub use broker_config::{
     BrokerConfig, ClusterSettings, ConsumerTimes, GroupSettings, MigrationPolicy, NetworkSettings,
 };
-pub use broker_keys::{begins_like_a_broker_key, broker_key, broker_keys, is_key_of_kafka_3};
+pub use broker_keys::{
+    begins_like_a_broker_key, broker_key, broker_key_or_other, broker_keys, is_key_of_kafka_3,
+};
 pub use describe::{
     DescribedConfig, DescribedSynonym, describe_broker, describe_cluster_default, describe_group,
     describe_new_topic, describe_topic,
 };
 pub use group_keys::{group_key, group_keys, validate_group};
-pub use key::{ConfigKey, ConfigType, Effect, Synonym, Unit, UpdateMode, Validator};
+pub use key::{ConfigKey, ConfigType, Counts, Effect, Synonym, Unit, UpdateMode, Validator};
 pub use layers::{ConfigSource, Layers};
+pub use live::{Overruled, check_live_values, is_one_for_a_cluster, max_request_bytes, overruled};
 pub use topic_config::{TimestampType, TopicCompression, TopicConfig};
 pub use topic_keys::{topic_key, topic_keys};
 pub use validate::{

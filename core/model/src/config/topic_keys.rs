@@ -26,28 +26,28 @@ static BY_NAME: LazyLock<BTreeMap<&'static str, &'static ConfigKey>> =
 config_keys! { TOPIC:
     "chronik.search.enable" Boolean ["false"] ANY, PerTopic AcceptedNoEffect
         "Keeps a full-text index of the topic's records.";
-    "cleanup.policy" List ["delete"] Validator::ListOf(CLEANUP_POLICIES), PerTopic Honoured
+    "cleanup.policy" List ["delete"] Validator::ListOf(CLEANUP_POLICIES), PerTopic Honoured(NextCheck)
         "How old records leave: delete drops whole segments, compact keeps the newest record of each key, empty keeps everything."
         <- "log.cleanup.policy" Same;
-    "compression.gzip.level" Int ["-1"] GZIP_LEVELS, PerTopic Honoured
+    "compression.gzip.level" Int ["-1"] GZIP_LEVELS, PerTopic Honoured(NewRecords)
         "Effort of gzip where compression.type is gzip; -1 leaves it to the library."
         <- "compression.gzip.level" Same;
     "compression.lz4.level" Int ["9"] LZ4_LEVELS, PerTopic AcceptedNoEffect
         "Effort of lz4 where compression.type is lz4."
         <- "compression.lz4.level" Same;
-    "compression.type" String ["producer"] Validator::OneOf(COMPRESSION_TYPES), PerTopic Honoured
+    "compression.type" String ["producer"] Validator::OneOf(COMPRESSION_TYPES), PerTopic Honoured(NewRecords)
         "Codec of stored batches; producer keeps the bytes as they came."
         <- "compression.type" Same;
-    "compression.zstd.level" Int ["3"] ZSTD_LEVELS, PerTopic Honoured
+    "compression.zstd.level" Int ["3"] ZSTD_LEVELS, PerTopic Honoured(NewRecords)
         "Effort of zstd where compression.type is zstd."
         <- "compression.zstd.level" Same;
-    "delete.retention.ms" Long ["86400000"] at_least(0), PerTopic Honoured
+    "delete.retention.ms" Long ["86400000"] at_least(0), PerTopic Honoured(NextCompaction)
         "Milliseconds that a compacted topic keeps tombstones, so that slow readers still see them."
         <- "log.cleaner.delete.retention.ms" Same;
     "file.delete.delay.ms" Long ["60000"] at_least(0), PerTopic AcceptedNoEffect
         "Milliseconds between dropping a segment from the log and deleting its file."
         <- "log.segment.delete.delay.ms" Same;
-    "flush.messages" Long ["1"] at_least(1), PerTopic Honoured
+    "flush.messages" Long ["1"] at_least(1), PerTopic Honoured(NewRecords)
         "Records between two syncs to disk; the default of 1 means that a batch is synced before it is acknowledged, where Kafka leaves syncing to the operating system."
         <- "log.flush.interval.messages" Same;
     "flush.ms" Long ["9223372036854775807"] at_least(0), PerTopic Honoured
@@ -55,7 +55,7 @@ config_keys! { TOPIC:
         <- "log.flush.interval.ms" Same, "log.flush.scheduler.interval.ms" Same;
     "follower.replication.throttled.replicas" List [""] Validator::ThrottledReplicas, PerTopic Honoured
         "Replicas whose fetching counts against the follower throttle, as partition:broker pairs or * for all.";
-    "index.interval.bytes" Int ["4096"] at_least(0), PerTopic Honoured
+    "index.interval.bytes" Int ["4096"] at_least(0), PerTopic Honoured(NewRecords)
         "Bytes of records between two entries of the offset index, of which a segment has 16,384 at most."
         <- "log.index.interval.bytes" Same;
     "internal.segment.bytes" Int [] ANY, PerTopic AcceptedNoEffect Internal
@@ -68,25 +68,25 @@ config_keys! { TOPIC:
     "local.retention.ms" Long ["-2"] at_least(-2), PerTopic AcceptedNoEffect
         "Milliseconds kept locally on a tiered topic; there is no tiered storage here."
         <- "log.local.retention.ms" Same;
-    "max.compaction.lag.ms" Long ["9223372036854775807"] at_least(1), PerTopic Honoured
+    "max.compaction.lag.ms" Long ["9223372036854775807"] at_least(1), PerTopic Honoured(NextCompaction)
         "Milliseconds after which a record must have been looked at by compaction."
         <- "log.cleaner.max.compaction.lag.ms" Same;
-    "max.message.bytes" Int ["1048588"] at_least(0), PerTopic Honoured
+    "max.message.bytes" Int ["1048588"] at_least(0), PerTopic Honoured(NewRecords)
         "Largest record batch that is accepted, in bytes as sent."
         <- "message.max.bytes" Same;
-    "message.timestamp.after.max.ms" Long ["3600000"] at_least(0), PerTopic Honoured
+    "message.timestamp.after.max.ms" Long ["3600000"] at_least(0), PerTopic Honoured(NewRecords)
         "How far in milliseconds a producer's timestamp may lie ahead of the broker's clock."
         <- "log.message.timestamp.after.max.ms" Same;
-    "message.timestamp.before.max.ms" Long ["9223372036854775807"] at_least(0), PerTopic Honoured
+    "message.timestamp.before.max.ms" Long ["9223372036854775807"] at_least(0), PerTopic Honoured(NewRecords)
         "How far in milliseconds a producer's timestamp may lie behind the broker's clock."
         <- "log.message.timestamp.before.max.ms" Same;
-    "message.timestamp.type" String ["CreateTime"] Validator::OneOf(TIMESTAMP_TYPES), PerTopic Honoured
+    "message.timestamp.type" String ["CreateTime"] Validator::OneOf(TIMESTAMP_TYPES), PerTopic Honoured(NewRecords)
         "Whether records carry the producer's time or that of their append."
         <- "log.message.timestamp.type" Same;
-    "min.cleanable.dirty.ratio" Double ["0.5"] Validator::Fraction { min: 0.0, max: 1.0 }, PerTopic Honoured
+    "min.cleanable.dirty.ratio" Double ["0.5"] Validator::Fraction { min: 0.0, max: 1.0 }, PerTopic Honoured(NextCompaction)
         "Share of a log that must be uncompacted before compaction takes it up."
         <- "log.cleaner.min.cleanable.ratio" Same;
-    "min.compaction.lag.ms" Long ["0"] at_least(0), PerTopic Honoured
+    "min.compaction.lag.ms" Long ["0"] at_least(0), PerTopic Honoured(NextCompaction)
         "Milliseconds that a record stays out of compaction's reach."
         <- "log.cleaner.min.compaction.lag.ms" Same;
     "min.insync.replicas" Int ["1"] at_least(1), PerTopic Honoured
@@ -101,13 +101,13 @@ config_keys! { TOPIC:
         "Deletes remote segments when tiering is turned off; there is no tiered storage here.";
     "remote.storage.enable" Boolean ["false"] ANY, PerTopic AcceptedNoEffect
         "Moves old segments to remote storage; there is no tiered storage here.";
-    "retention.bytes" Long ["-1"] ANY, PerTopic Honoured
+    "retention.bytes" Long ["-1"] ANY, PerTopic Honoured(NextCheck)
         "Bytes that each partition keeps before old segments are deleted; negative for no limit."
         <- "log.retention.bytes" Same;
-    "retention.ms" Long ["604800000"] at_least(-1), PerTopic Honoured
+    "retention.ms" Long ["604800000"] at_least(-1), PerTopic Honoured(NextCheck)
         "Milliseconds that records are kept before their segment is deleted; -1 for no limit."
         <- "log.retention.ms" Milliseconds, "log.retention.minutes" Minutes, "log.retention.hours" Hours;
-    "segment.bytes" Int ["1073741824"] at_least(MIN_SEGMENT_BYTES), PerTopic Honoured
+    "segment.bytes" Int ["1073741824"] at_least(MIN_SEGMENT_BYTES), PerTopic Honoured(NewRecords)
         "Size in bytes at which a segment is closed and the next one opened; accepted from 1 KiB, where Kafka asks for 1 MiB."
         <- "log.segment.bytes" Same;
     "segment.index.bytes" Int ["10485760"] at_least(4), PerTopic AcceptedNoEffect
@@ -116,7 +116,7 @@ config_keys! { TOPIC:
     "segment.jitter.ms" Long ["0"] at_least(0), PerTopic AcceptedNoEffect
         "Random milliseconds taken off segment.ms, so that segments do not all close at once."
         <- "log.roll.jitter.ms" Same, "log.roll.jitter.hours" Hours;
-    "segment.ms" Long ["604800000"] at_least(1), PerTopic Honoured
+    "segment.ms" Long ["604800000"] at_least(1), PerTopic Honoured(NewRecords)
         "Milliseconds after which a segment is closed even if it is not full."
         <- "log.roll.ms" Same, "log.roll.hours" Hours;
     "unclean.leader.election.enable" Boolean ["false"] ANY, PerTopic Honoured

@@ -567,7 +567,8 @@ mod tests {
         check("log.retention.ms", "1", Broker, true);
         check("log.retention.ms", "1", ClusterDefault, true);
         check("log.retention.ms", "x", ClusterDefault, false);
-        check("num.partitions", "1", Broker, false);
+        check("num.partitions", "1", Broker, true);
+        check("broker.rack", "a", Broker, false);
         check(
             "listener.name.external.ssl.keystore.location",
             "/k",

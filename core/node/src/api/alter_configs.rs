@@ -21,6 +21,7 @@ pub(super) fn handle(
     let mode = Mode {
         incremental: false,
         validate_only: body.validate_only,
+        reverts: None,
     };
     let resources = body.resources.into_iter().map(alteration).collect();
     Ok(alter(context, mode, resources, move |altered| {

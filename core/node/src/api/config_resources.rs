@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use chronik_controller::{
-    AlterConfigs, ConfigChange, ConfigOp, ConfigResource, ControllerReply, ControllerRequest,
-    RequestError, ResourceChanges,
+    AlterConfigs, ChangeOrigin, ConfigChange, ConfigOp, ConfigResource, ControllerReply,
+    ControllerRequest, RequestError, ResourceChanges,
 };
-use chronik_model::{ErrorCode, NodeId, TopicName};
+use chronik_model::{ErrorCode, NodeId, Principal, TopicName};
 use chronik_protocol::messages::StrBytes;
 
 use super::support::results;
@@ -91,6 +91,8 @@ pub(super) struct Mode {
     pub(super) incremental: bool,
     /// Answer only.
     pub(super) validate_only: bool,
+    /// The change of the history that the request takes back.
+    pub(super) reverts: Option<u64>,
 }
 
 /// Asks the controller for the changes; `finish` gets one result for each resource, in the
@@ -139,6 +141,7 @@ pub(super) fn alter(
         resources: asked,
         incremental: mode.incremental,
         validate_only: mode.validate_only,
+        origin: origin(context, mode),
     };
     let outcome = Outcome::Controller(
         ControllerRequest::AlterConfigs(request),
@@ -168,6 +171,14 @@ pub(super) fn alter(
         return outcome;
     }
     Outcome::Loggers(levels, Box::new(outcome))
+}
+
+fn origin(context: &Context<'_>, mode: Mode) -> ChangeOrigin {
+    let principal = &context.client.principal;
+    ChangeOrigin {
+        user: (*principal != Principal::ANONYMOUS).then(|| principal.to_string()),
+        reverts: mode.reverts,
+    }
 }
 
 /// Refuses names that no topic can have. Kafka has another code for the one that is missing.

@@ -8,9 +8,14 @@
 //! - A group need not exist. Client metrics (KIP-714) have no configs here.
 //! - Where documentation is asked for, it says which keys have no effect here.
 //! - A resource that is named twice is answered once.
+//! - The tagged field [`CONFIG_TAG`] asks when changes count, for the history, or for a dry run.
+
+mod dry_run;
+mod history;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use chronik_controller::{ConfigResource, RequestError};
 use chronik_model::config::{
     ConfigKey, ConfigSource, DescribedConfig, DescribedSynonym, Effect, describe_broker,
@@ -22,6 +27,7 @@ use chronik_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use chronik_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use chronik_status::config::{Answer, CONFIG_TAG, Question};
 
 use super::config_resources::{BROKER_LOGGER, check_loggers_are_here, is_bare, parse};
 use super::support::{ReplyTo, decode, text, verdict};
@@ -45,7 +51,45 @@ pub(super) fn handle(
         .filter(|resource| seen.insert((resource.resource_type, resource.resource_name.clone())));
     let results = resources.map(|resource| describe(context, shown, resource));
     let response = DescribeConfigsResponse::default().with_results(results.collect());
-    Ok(Outcome::Reply(ReplyTo::new(request).encode(&response)?))
+    let question = body.unknown_tagged_fields.get(&CONFIG_TAG);
+    let question = question.and_then(|field| Question::decode(field));
+    let reply = Reply {
+        to: ReplyTo::new(request),
+        response,
+    };
+    let first = reply.response.results.first();
+    let first = first.map(|it| parse(it.resource_type, &it.resource_name, context.view.node_id));
+    let answer = match (question, first) {
+        (Some(Question::Counts), Some(Ok(resource))) => Some(counts(context, &resource)),
+        (Some(Question::History), _) => Some(history::of(context.view)),
+        (Some(Question::DryRun(values)), Some(Ok(resource))) => {
+            return dry_run::start(context, &resource, &values, reply);
+        }
+        (None, _) | (_, None | Some(Err(_))) => None,
+    };
+    reply.encode(answer.as_ref()).map(Outcome::Reply)
+}
+
+/// The response, before the answer to a [`Question`] is added.
+struct Reply {
+    to: ReplyTo,
+    response: DescribeConfigsResponse,
+}
+
+impl Reply {
+    fn encode(mut self, answer: Option<&Answer>) -> Result<Bytes, HandlerError> {
+        let field = answer.map(|answer| (CONFIG_TAG, answer.encode().into()));
+        self.response.unknown_tagged_fields.extend(field);
+        self.to.encode(&self.response)
+    }
+}
+
+fn counts(context: &Context<'_>, resource: &ConfigResource) -> Answer {
+    let configs = configs_of(context, resource)
+        .unwrap_or_default()
+        .into_iter();
+    let words = configs.map(|it| (it.name.into_owned(), it.key.counts.words().to_owned()));
+    Answer::Counts(words.collect())
 }
 
 /// What the client wants to see beside the values.

@@ -2,6 +2,7 @@
 //! brokers, and levels of this broker's loggers (KIP-412).
 //!
 //! Set, delete, and for lists append and subtract. Each resource succeeds or fails as a whole.
+//! With the tagged field [`CONFIG_TAG`] the request is a revert: it is refused if a key has changed since that change.
 
 use chronik_controller::{ConfigChange, ConfigOp, RequestError};
 use chronik_model::ErrorCode;
@@ -10,6 +11,7 @@ use chronik_protocol::messages::incremental_alter_configs_request::{
 };
 use chronik_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use chronik_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
+use chronik_status::config::CONFIG_TAG;
 
 use super::config_resources::{Alteration, Altered, BROKER, Mode, alter};
 use super::support::{ReplyTo, decode, verdict};
@@ -25,12 +27,21 @@ pub(super) fn handle(
     let mode = Mode {
         incremental: true,
         validate_only: body.validate_only,
+        reverts: body
+            .unknown_tagged_fields
+            .get(&CONFIG_TAG)
+            .map(|field| change_number(field)),
     };
     let resources = body.resources.into_iter().map(alteration).collect();
     Ok(alter(context, mode, resources, move |altered| {
         let responses = altered.into_iter().map(respond).collect();
         reply.encode(&IncrementalAlterConfigsResponse::default().with_responses(responses))
     }))
+}
+
+/// A field of another size names change 0, which there never is.
+fn change_number(field: &[u8]) -> u64 {
+    field.try_into().map_or(0, u64::from_be_bytes)
 }
 
 fn alteration(resource: AlterConfigsResource) -> Alteration {

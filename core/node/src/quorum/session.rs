@@ -86,6 +86,8 @@ impl Session {
             return None;
         }
         let next = now + view.broker.cluster.heartbeat_interval;
+        // The interval may have become shorter.
+        self.repeat_at = self.repeat_at.min(next);
         if self.greeted.replace(controller) != Some(controller) || self.repeat_at <= now {
             self.repeat_at = next;
             self.reports.retain(|_, report| !is_outdated(report));

@@ -6,10 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_model::{Mono, Now};
 use chronik_storage::LogSlot;
 use chronik_storage::compaction::CompactionSettings;
-use chronik_storage::log::PartitionLog;
+use chronik_storage::log::{PartitionLog, Retention};
 
 use super::wall_clock::WallClock;
 use super::{Shard, ShardOutputs};
+use crate::messages::{PartitionAnswer, RetentionPreview};
+use crate::start::index_bytes;
+use crate::view::ClusterView;
 
 /// When to look next.
 #[derive(Debug, Default)]
@@ -72,6 +75,40 @@ impl Shard {
         if is_due && self.maintenance.retention.is_none() {
             self.maintenance.retention = Some(now.mono.plus_ms(self.check_interval_ms()));
         }
+    }
+
+    /// Acts on new settings of the broker. A shorter interval does not wait for the look that the former one has set.
+    pub(super) fn follow_settings(&mut self, now: Mono, view: &ClusterView) {
+        let check = now.plus_ms(self.check_interval_ms());
+        let backoff = now.plus_ms(view.broker.log_cleaner_backoff_ms.max(1));
+        let deadlines = &mut self.maintenance;
+        deadlines.retention = deadlines.retention.map(|due| due.min(check));
+        deadlines.compaction = deadlines.compaction.map(|due| due.min(backoff));
+        self.store
+            .set_index_bytes(if view.layers().is_live("chronik.memory.bytes") {
+                index_bytes(view.broker.memory_bytes, usize::from(self.config.count))
+            } else {
+                self.config.limits.index_bytes
+            });
+    }
+
+    /// What the next check would delete of a log under other settings, and under its own.
+    pub(super) fn preview_retention(
+        &mut self,
+        now: Now,
+        slot: LogSlot,
+        retention: Retention,
+        out: &mut ShardOutputs,
+    ) -> PartitionAnswer {
+        let (wall_ms, leapt) = self.maintenance.clock.read(now);
+        out.warnings.extend(leapt);
+        let log = self.held_log(slot);
+        let present = log.config.retention().preview(log, wall_ms);
+        PartitionAnswer::Retention(Box::new(RetentionPreview {
+            expired: retention.preview(log, wall_ms),
+            bytes_expired_now: present.map_or(0, |it| it.bytes),
+            log_bytes: log.segments.iter().map(|segment| segment.bytes).sum(),
+        }))
     }
 
     /// Only a log that has something to compact arms the check.

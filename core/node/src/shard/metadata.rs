@@ -74,6 +74,9 @@ impl Shard {
                 self.take_role(now, &view, partition, out);
             }
         }
+        if all_configs {
+            self.follow_settings(now.mono, &view);
+        }
         self.review_throttles(now.mono, &view);
         self.load_coordinators::<GroupCoordinator>(now, out);
         self.groups_see(now, &view, delta, out);
@@ -257,7 +260,7 @@ fn affected(view: &ClusterView, delta: &MetadataDelta) -> BTreeSet<TopicPartitio
 }
 
 /// What the storage engine needs of a topic's settings.
-pub(super) fn log_config(config: &TopicConfig) -> LogConfig {
+pub(crate) fn log_config(config: &TopicConfig) -> LogConfig {
     LogConfig {
         segment_bytes: config.segment_bytes,
         segment_ms: config.segment_ms,

@@ -1,7 +1,7 @@
 //! What is asked of one partition beside produce and fetch: its offsets, epochs, size and producers,
 //! and to forget records.
 
-use chronik_model::{ErrorCode, LeaderEpoch, Offset, TopicPartition, mutant};
+use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, TopicPartition, mutant};
 use chronik_storage::disk::DiskError;
 use chronik_storage::log::PartitionLog;
 use chronik_storage::select::TimestampHit;
@@ -39,6 +39,7 @@ const NOTHING: PartitionAnswer = PartitionAnswer::Offset {
 impl Shard {
     pub(super) fn operate(
         &mut self,
+        now: Now,
         asker: Asker,
         partition: TopicPartition,
         op: PartitionOp,
@@ -69,6 +70,9 @@ impl Shard {
             PartitionOp::Size => self.size(slot),
             PartitionOp::Producers => self.producers(slot),
             PartitionOp::Restore(batches) => self.restore(asker, slot, &batches),
+            PartitionOp::PreviewRetention(retention) => {
+                Ok(Some(self.preview_retention(now, slot, *retention, out)))
+            }
         });
         let answer = match answer {
             Ok(Some(answer)) => answer,

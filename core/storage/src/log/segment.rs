@@ -141,12 +141,20 @@ impl Segment {
     }
 
     /// Time in ms that none of its records is younger than, as seen at `now_ms`; `None` for one that holds none.
-    pub fn newest_ms(&mut self, now_ms: i64) -> Option<i64> {
+    #[must_use]
+    pub fn newest_ms(&self, now_ms: i64) -> Option<i64> {
         match self.max_timestamp_ms {
             i64::MIN => None,
             stated if stated >= 0 => Some(stated),
             // Producers need not say when their records were made.
-            _ => Some(*self.seen_ms.get_or_insert(now_ms)),
+            _ => Some(self.seen_ms.unwrap_or(now_ms)),
+        }
+    }
+
+    /// Retention looks at it. One without timestamps ages from the first look.
+    pub(crate) fn note_seen(&mut self, now_ms: i64) {
+        if self.max_timestamp_ms < 0 {
+            self.seen_ms = self.newest_ms(now_ms);
         }
     }
 

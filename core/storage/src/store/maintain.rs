@@ -1,13 +1,13 @@
 //! Retention, deletion, flushing and the journal's wish to trim.
 
-use chronik_model::{LogId, Now, Offset, mutant};
+use chronik_model::{LogId, Now, Offset};
 
 use super::removals::Doomed;
 use super::{LogStore, Pending, Token};
 use crate::checkpoint::LogCheckpoint;
 use crate::journal::Operation;
 
-use crate::log::{LogSlot, Mode, PartitionLog, Segment};
+use crate::log::{Expired, LogSlot, Mode, PartitionLog};
 use crate::request::DiskOp;
 
 /// The failure of a recovered log whose deletion was cut short by a crash. The caller deletes it again.
@@ -230,47 +230,22 @@ impl LogStore {
         if !log.config.cleanup_delete || log.failed.is_some() {
             return;
         }
-        let retention_ms = log.config.retention_ms;
-        // Every segment is checked: one without timestamps ages from its first check.
-        let is_old = |segment: &mut Segment| {
-            let newest_ms = segment.newest_ms(now.wall_ms);
-            retention_ms.is_some_and(|retention_ms| match newest_ms {
-                Some(newest_ms) => now.wall_ms.saturating_sub(newest_ms) > retention_ms,
-                // Where compaction has left no record there is nothing to keep.
-                None => segment.bytes > 0 || segment.id().is_compacted(),
-            })
-        };
+        for segment in &mut log.segments {
+            segment.note_seen(now.wall_ms);
+        }
+        let retention = log.config.retention();
         let stable = log.stable_end().min(visible_end);
-        let old: Vec<bool> = log.segments.iter_mut().map(is_old).collect();
-        // With `retention.bytes=0` not even the newest segment is within the limit.
-        let takes_all = log.config.retention_bytes == Some(0) && log.active().bytes > 0;
-        let active_expired = old.last() == Some(&true) || takes_all;
+        let active_expired = retention.closes_active(log, now.wall_ms);
         // An expired tail is written first; a later look finds it closed.
         let unwritten = log.written_end() < log.log_end;
         if active_expired && !unwritten && stable == log.log_end {
             log.roll();
         }
-        let mut total: u64 = log.segments.iter().map(|segment| segment.bytes).sum();
-        let mut start = None;
-        let closed = log.segments.iter().zip(log.segments.iter().skip(1));
-        for ((segment, next), old) in closed.zip(old) {
-            let old = old || retention_ms.is_none() && mutant!(RetentionTakesAll);
-            let excess = log
-                .config
-                .retention_bytes
-                .is_some_and(|most| total.saturating_sub(segment.bytes) >= most);
-            // One that was not closed or written yet when its records were deleted.
-            let is_left_over = next.base_offset <= log.log_start;
-            if !(old || excess || is_left_over) || next.base_offset > stable {
-                break;
-            }
-            total -= segment.bytes;
-            start = Some(next.base_offset.max(log.log_start));
-        }
+        let expired = retention.choose(log, now.wall_ms, stable, None);
         if active_expired && unwritten {
             self.write_back(slot, false);
         }
-        if let Some(start) = start {
+        if let Some(Expired { start, .. }) = expired {
             assert!(
                 start <= self.held(slot).log_end,
                 "retention ends inside the log"

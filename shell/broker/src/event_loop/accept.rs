@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use chronik_model::{Mono, Now};
-use chronik_node::{Client, ConnectionId, FrontendInput};
+use chronik_node::{Client, ClusterView, ConnectionId, FrontendInput};
 use mio::net::TcpStream;
 use mio::{Interest, Token};
 
@@ -63,6 +63,8 @@ impl EventLoop {
 
     /// Serves a connection from here on.
     pub(super) fn adopt(&mut self, now: Now, mut stream: TcpStream, client: Client, pass: Pass) {
+        // The client may know of a new limit from another loop.
+        self.catch_up(now);
         let index = self.free.pop().unwrap_or_else(|| {
             self.connections.push(None);
             u32::try_from(self.connections.len() - 1).unwrap_or(u32::MAX)
@@ -110,6 +112,18 @@ impl EventLoop {
         self.queued -= usize::from(connection.queued);
         self.counters.connection_closed(connection.listener);
         self.step(now, FrontendInput::Closed(id));
+    }
+
+    /// Takes the limits of connections from a view.
+    pub(super) fn follow_settings(&mut self, now: Now, view: &ClusterView) {
+        self.config.max_frame_bytes = u32::try_from(view.max_request_bytes()).unwrap_or(u32::MAX);
+        let idle_ms = view.broker.network.connections_max_idle_ms;
+        let idle = idle_ms.map(|ms| Duration::from_millis(ms.unsigned_abs()));
+        if std::mem::replace(&mut self.config.idle, idle) != idle {
+            self.next_sweep = now.mono;
+        }
+        // The memory budget may have grown.
+        self.hub.memory.settle();
     }
 
     /// Closes connections that have been idle for too long, and says when to look again.

@@ -170,6 +170,13 @@ impl Connection {
         }
     }
 
+    /// Sets the largest frame in bytes, if this node has opened the connection.
+    pub(crate) fn allow_answers(&mut self, max_frame_bytes: u32) {
+        if self.address.is_some() {
+            self.reader.set_limits(FrameLimits { max_frame_bytes });
+        }
+    }
+
     /// Reads once, and adds the frames that are whole. The rest of a large answer goes straight into the frame's own
     /// buffer. Callers get no memory on the word of a length prefix.
     pub(crate) fn read(&mut self, scratch: &mut BytesMut, frames: &mut Vec<Bytes>) -> Read {

@@ -218,6 +218,6 @@ fn the_tail_yields_to_everything_else() {
 #[test]
 fn a_small_budget_is_not_all_for_the_process() {
     let (memory, _told) = memory(1000);
-    assert_eq!(memory.data, 250);
+    assert_eq!(memory.data(), 250);
     assert!(memory.reserve(0, id(1), MIB).is_some(), "alone");
 }

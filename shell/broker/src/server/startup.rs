@@ -8,7 +8,9 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use chronik_model::config::{BrokerConfig, Layers};
-use chronik_node::{Endpoint, Frontend, FrontendConfig, FrontendId, Identity, Start, seed};
+use chronik_node::{
+    Endpoint, Frontend, FrontendConfig, FrontendId, Identity, Start, index_bytes, seed,
+};
 use chronik_storage::meta_properties::MetaProperties;
 use chronik_storage::store::StoreLimits;
 
@@ -16,7 +18,7 @@ use super::directory::{DataDirectory, adopt_cluster_id};
 use super::listeners::{self, Sockets};
 use super::open_files::OpenFiles;
 use super::process::{Process, spawn};
-use super::{Failure, Running, cluster, disk_failure, groups, health};
+use super::{Failure, Running, cluster, disk_failure, groups, health, overruled};
 use crate::clock::Clock;
 use crate::config::{Listener, ServerConfig};
 use crate::disk::filesystem::FilesystemKind;
@@ -106,10 +108,10 @@ impl Startup<'_> {
             connections: open_files.connections,
             seed: seed(incarnation),
             data_dir: self.config.data_dir.clone(),
-            max_frame_bytes: u32::try_from(self.config.max_request_bytes).unwrap_or(u32::MAX),
         };
         process.set_loops(start_loops(&hub, &identity, doors, &counters)?);
         warn_of_unclaimed(&hub);
+        overruled::warn(&hub, config);
         Ok(Some(Running {
             process,
             identity,
@@ -171,12 +173,6 @@ fn warn_of_unclaimed(hub: &Hub) {
     }
 }
 
-/// What indexes of closed segments may take in each shard.
-fn index_bytes(memory_bytes: u64, shards: usize) -> usize {
-    const INDEX_SHARE: u64 = 16;
-    usize::try_from(memory_bytes / INDEX_SHARE).unwrap_or(usize::MAX) / shards.max(1)
-}
-
 /// Largest batch that the journal gets. A larger one would keep all other partitions waiting, and waste the end of a file.
 fn journaled_batch_bytes(journal_file_bytes: u64) -> usize {
     usize::try_from(journal_file_bytes / 4).unwrap_or(usize::MAX)
@@ -235,8 +231,6 @@ struct Doors {
     /// Another number with every start.
     seed: u64,
     data_dir: PathBuf,
-    /// Largest request.
-    max_frame_bytes: u32,
 }
 
 fn start_loops(
@@ -267,7 +261,7 @@ fn start_loops(
             index,
             loop_count: counters.len(),
             broker_listener: doors.broker_listener,
-            max_frame_bytes: doors.max_frame_bytes,
+            max_frame_bytes: u32::try_from(view.max_request_bytes()).unwrap_or(u32::MAX),
             max_connections: doors.connections.saturating_mul(counters.len()),
             data_dir: doors.data_dir.clone(),
             idle: network

@@ -189,6 +189,7 @@ fn requests() -> Vec<ControllerRequest> {
             validate_only: false,
         }),
         ControllerRequest::AlterConfigs(AlterConfigs {
+            origin: chronik_controller::ChangeOrigin::default(),
             resources: resources().map(changes).into(),
             incremental: true,
             validate_only: false,

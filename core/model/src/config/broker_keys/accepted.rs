@@ -9,8 +9,8 @@ config_keys! { ACCEPTED:
         "Threads for background work.";
     "client.quota.callback.class" Class [] ANY, ReadOnly AcceptedNoEffect
         "Java class that sets client quotas.";
-    "config.providers" List [""] ANY, ClusterWide Honoured
-        "Names of those who look up values elsewhere when a broker starts.";
+    "config.providers" List [""] ANY, ClusterWide Honoured(Never)
+        "Names of those who look up values elsewhere when a broker starts. Only the value of the start counts.";
     "control.plane.listener.name" String [] ANY, ReadOnly AcceptedNoEffect
         "Listener for the controller in ZooKeeper mode.";
     "controlled.shutdown.enable" Boolean ["true"] ANY, ReadOnly AcceptedNoEffect

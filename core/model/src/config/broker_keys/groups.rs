@@ -17,31 +17,31 @@ config_keys! { GROUPS:
         "Longest wait in milliseconds before a partition is added to a transaction again.";
     "add.partitions.to.txn.retry.backoff.ms" Int ["20"] at_least(1), ReadOnly AcceptedNoEffect
         "First wait in milliseconds before a partition is added to a transaction again.";
-    "group.consumer.assignment.interval.ms" Int ["1000"] at_least(0), ClusterWide Honoured
+    "group.consumer.assignment.interval.ms" Int ["1000"] at_least(0), ClusterWide Honoured(NextHeartbeat)
         "Milliseconds between two assignments of a group of the new protocol (KIP-1263).";
-    "group.consumer.assignors" List ["uniform,range"] Validator::ListOf(CONSUMER_ASSIGNORS), ReadOnly Honoured
+    "group.consumer.assignors" List ["uniform,range"] Validator::ListOf(CONSUMER_ASSIGNORS), ClusterWide Honoured(NextHeartbeat)
         "Assignors that the broker offers to groups of the new protocol, the default first (KIP-848).";
-    "group.consumer.heartbeat.interval.ms" Int ["5000"] at_least(1), ReadOnly Honoured
+    "group.consumer.heartbeat.interval.ms" Int ["5000"] at_least(1), ClusterWide Honoured(NextHeartbeat)
         "Milliseconds between heartbeats that members of the new protocol are told to keep.";
-    "group.consumer.max.assignment.interval.ms" Int ["15000"] at_least(0), ReadOnly Honoured
+    "group.consumer.max.assignment.interval.ms" Int ["15000"] at_least(0), ClusterWide Honoured(NextHeartbeat)
         "Largest interval between two assignments that a group may set for itself, in milliseconds.";
-    "group.consumer.max.heartbeat.interval.ms" Int ["15000"] at_least(1), ReadOnly Honoured
+    "group.consumer.max.heartbeat.interval.ms" Int ["15000"] at_least(1), ClusterWide Honoured(NextHeartbeat)
         "Largest heartbeat interval that a group may set for itself, in milliseconds.";
-    "group.consumer.max.session.timeout.ms" Int ["60000"] at_least(1), ReadOnly Honoured
+    "group.consumer.max.session.timeout.ms" Int ["60000"] at_least(1), ClusterWide Honoured(NextHeartbeat)
         "Largest session timeout that a group may set for itself, in milliseconds.";
-    "group.consumer.max.size" Int ["2147483647"] at_least(1), ReadOnly Honoured
+    "group.consumer.max.size" Int ["2147483647"] at_least(1), ClusterWide Honoured(NextJoin)
         "Members that a group of the new protocol may have.";
-    "group.consumer.migration.policy" String ["bidirectional"] Validator::OneOfIgnoreCase(MIGRATION_POLICIES), ReadOnly Honoured
+    "group.consumer.migration.policy" String ["bidirectional"] Validator::OneOfIgnoreCase(MIGRATION_POLICIES), ClusterWide Honoured(NextJoin)
         "Which way a group with members may change between the classic and the new protocol.";
-    "group.consumer.min.assignment.interval.ms" Int ["0"] at_least(0), ReadOnly Honoured
+    "group.consumer.min.assignment.interval.ms" Int ["0"] at_least(0), ClusterWide Honoured(NextHeartbeat)
         "Smallest interval between two assignments that a group may set for itself, in milliseconds.";
-    "group.consumer.min.heartbeat.interval.ms" Int ["5000"] at_least(1), ReadOnly Honoured
+    "group.consumer.min.heartbeat.interval.ms" Int ["5000"] at_least(1), ClusterWide Honoured(NextHeartbeat)
         "Smallest heartbeat interval that a group may set for itself, in milliseconds.";
-    "group.consumer.min.session.timeout.ms" Int ["45000"] at_least(1), ReadOnly Honoured
+    "group.consumer.min.session.timeout.ms" Int ["45000"] at_least(1), ClusterWide Honoured(NextHeartbeat)
         "Smallest session timeout that a group may set for itself, in milliseconds.";
     "group.consumer.regex.refresh.interval.ms" Int ["600000"] at_least(10_000), ReadOnly Honoured Internal
         "Milliseconds between two matchings of subscribed patterns against the topics.";
-    "group.consumer.session.timeout.ms" Int ["45000"] at_least(1), ReadOnly Honoured
+    "group.consumer.session.timeout.ms" Int ["45000"] at_least(1), ClusterWide Honoured(NextHeartbeat)
         "Milliseconds without heartbeat after which a member of the new protocol is dropped.";
     "group.coordinator.append.linger.ms" Int ["-1"] at_least(-1), ReadOnly AcceptedNoEffect
         "Milliseconds that the coordinator gathers writes; the journal gathers them here.";
@@ -55,35 +55,35 @@ config_keys! { GROUPS:
         "Group protocols that the coordinator speaks.";
     "group.coordinator.threads" Int ["4"] at_least(1), ReadOnly AcceptedNoEffect
         "Threads of the coordinator; it runs on the shards here.";
-    "group.initial.rebalance.delay.ms" Int ["3000"] ANY, ReadOnly Honoured
+    "group.initial.rebalance.delay.ms" Int ["3000"] ANY, ClusterWide Honoured(NextJoin)
         "Milliseconds that a new classic group waits for more members before its first assignment.";
-    "group.max.session.timeout.ms" Int ["1800000"] ANY, ReadOnly Honoured
+    "group.max.session.timeout.ms" Int ["1800000"] ANY, ClusterWide Honoured(NextJoin)
         "Largest session timeout that a classic member may ask for, in milliseconds.";
-    "group.max.size" Int ["2147483647"] at_least(1), ReadOnly Honoured
+    "group.max.size" Int ["2147483647"] at_least(1), ClusterWide Honoured(NextJoin)
         "Members that a classic group may have.";
-    "group.min.session.timeout.ms" Int ["6000"] ANY, ReadOnly Honoured
+    "group.min.session.timeout.ms" Int ["6000"] ANY, ClusterWide Honoured(NextJoin)
         "Smallest session timeout that a classic member may ask for, in milliseconds.";
-    "offset.metadata.max.bytes" Int ["4096"] ANY, ReadOnly Honoured
+    "offset.metadata.max.bytes" Int ["4096"] ANY, ClusterWide Honoured
         "Characters of metadata that may come with a committed offset.";
-    "offsets.commit.timeout.ms" Int ["5000"] at_least(1), ReadOnly Honoured
+    "offsets.commit.timeout.ms" Int ["5000"] at_least(1), ClusterWide Honoured
         "Milliseconds that a commit may wait for its replicas.";
     "offsets.load.buffer.size" Int ["5242880"] at_least(1), ReadOnly AcceptedNoEffect
         "Bytes read at once when the coordinator loads a partition.";
-    "offsets.retention.check.interval.ms" Long ["600000"] at_least(1), ReadOnly Honoured
+    "offsets.retention.check.interval.ms" Long ["600000"] at_least(1), ClusterWide Honoured
         "Milliseconds between two looks for expired offsets.";
-    "offsets.retention.minutes" Int ["10080"] at_least(1), ReadOnly Honoured
+    "offsets.retention.minutes" Int ["10080"] at_least(1), ClusterWide Honoured(NextCheck)
         "Minutes that offsets outlive the last member of their group.";
     "offsets.topic.compression.codec" Int ["0"] ANY, ReadOnly AcceptedNoEffect
         "Codec number of the offsets topic.";
-    "offsets.topic.num.partitions" Int ["50"] at_least(1), ReadOnly Honoured
+    "offsets.topic.num.partitions" Int ["50"] at_least(1), ClusterWide Honoured(NewTopics)
         "Partitions of the offsets topic.";
-    "offsets.topic.replication.factor" Short ["3"] at_least(1), ReadOnly Honoured
+    "offsets.topic.replication.factor" Short ["3"] at_least(1), ClusterWide Honoured(NewTopics)
         "Replicas of the offsets topic.";
-    "offsets.topic.segment.bytes" Int ["104857600"] at_least(1), ReadOnly Honoured
+    "offsets.topic.segment.bytes" Int ["104857600"] at_least(1), ClusterWide Honoured(NewTopics)
         "Size in bytes at which a segment of the offsets topic is closed.";
     "producer.id.expiration.check.interval.ms" Int ["600000"] at_least(1), ReadOnly AcceptedNoEffect Internal
         "Milliseconds between two looks for idle producers.";
-    "producer.id.expiration.ms" Int ["86400000"] at_least(1), ClusterWide Honoured
+    "producer.id.expiration.ms" Int ["86400000"] at_least(1), ClusterWide Honoured(NextCheck)
         "Milliseconds after which a partition forgets an idle idempotent producer.";
     "transaction.abort.timed.out.transaction.cleanup.interval.ms" Int ["10000"] at_least(1), ReadOnly AcceptedNoEffect
         "Milliseconds between two looks for transactions to abort.";

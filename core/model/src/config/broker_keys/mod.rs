@@ -14,7 +14,7 @@ use std::sync::LazyLock;
 
 pub use kafka_3::is_key_of_kafka_3;
 
-use super::{ConfigKey, ConfigType, Effect, UpdateMode, Validator};
+use super::{ConfigKey, ConfigType, Counts, Effect, UpdateMode, Validator};
 
 /// The broker key with this name. Names with a listener prefix (`listener.name.<listener>.` and,
 /// for SASL, a mechanism after it) find the key behind the prefix; names of a family that is
@@ -28,7 +28,8 @@ pub fn broker_key(name: &str) -> Option<&'static ConfigKey> {
 }
 
 /// The key with this name, or what stands for all keys that only a plug-in of Kafka would know.
-pub(super) fn broker_key_or_other(name: &str) -> &'static ConfigKey {
+#[must_use]
+pub fn broker_key_or_other(name: &str) -> &'static ConfigKey {
     broker_key(name).unwrap_or(&OTHERS)
 }
 
@@ -80,6 +81,7 @@ static OTHERS: ConfigKey = ConfigKey {
     doc: "A key that only a plug-in of Kafka would know.",
     update: UpdateMode::ReadOnly,
     effect: Effect::AcceptedNoEffect,
+    counts: Counts::Never,
     internal: false,
     synonyms: &[],
 };
@@ -167,11 +169,11 @@ mod tests {
     }
 
     #[test]
-    fn update_modes_are_those_of_kafka() {
+    fn keys_have_update_modes() {
         use crate::config::UpdateMode::{ClusterWide, PerBroker, ReadOnly};
         for (name, expected) in [
-            ("num.partitions", ReadOnly),
-            ("log.retention.hours", ReadOnly),
+            ("log.dirs", ReadOnly),
+            ("log.retention.hours", ClusterWide),
             ("log.retention.ms", ClusterWide),
             ("message.max.bytes", ClusterWide),
             ("num.io.threads", ClusterWide),

@@ -8,7 +8,7 @@ const ROLES: &[&str] = &["broker", "controller"];
 config_keys! { NETWORK:
     "advertised.listeners" List [] ANY, ReadOnly Honoured
         "Addresses that clients are told to connect to; the listeners themselves when unset.";
-    "broker.heartbeat.interval.ms" Int ["2000"] ANY, ReadOnly Honoured
+    "broker.heartbeat.interval.ms" Int ["2000"] ANY, ClusterWide Honoured
         "Milliseconds between a broker's signs of life to the controller.";
     "broker.id" Int ["-1"] ANY, ReadOnly Honoured
         "Older name of node.id.";
@@ -16,15 +16,15 @@ config_keys! { NETWORK:
         "Let ZooKeeper hand out broker ids.";
     "broker.rack" String [] ANY, ReadOnly Honoured
         "Rack or zone of this broker, for placing replicas and for reading from the nearest one.";
-    "broker.session.timeout.ms" Int ["9000"] ANY, ReadOnly Honoured
+    "broker.session.timeout.ms" Int ["9000"] ANY, ClusterWide Honoured
         "Milliseconds without a sign of life after which the controller takes a broker for dead.";
     "chronik.forwarding.listeners" List [""] ANY, ReadOnly Honoured
         "Listeners whose clients reach this node only; it forwards their requests to leaders and coordinators.";
-    "chronik.memory.bytes" Long ["100663296"] at_least(33554432), ReadOnly Honoured
+    "chronik.memory.bytes" Long ["100663296"] at_least(33554432), ClusterWide Honoured
         "Memory budget of the whole process in bytes, shared by caches, buffers and indexes. A request that is larger than its share is served alone, and takes up to twice its size on top.";
     "connection.failed.authentication.delay.ms" Int ["100"] at_least(0), ReadOnly AcceptedNoEffect
         "Milliseconds before a connection that failed to authenticate is closed.";
-    "connections.max.idle.ms" Long ["600000"] ANY, ReadOnly Honoured
+    "connections.max.idle.ms" Long ["600000"] ANY, ClusterWide Honoured
         "Milliseconds without a request after which a connection is closed; negative for never.";
     "controller.listener.names" List [] ANY, ReadOnly Honoured
         "Listeners that serve the controller quorum.";
@@ -68,9 +68,9 @@ config_keys! { NETWORK:
         "Addresses on which the broker accepts connections, as name://host:port.";
     "max.connection.creation.rate" Int ["2147483647"] at_least(0), ClusterWide AcceptedNoEffect
         "New connections per second that the broker accepts.";
-    "max.connections" Int ["2147483647"] at_least(0), ClusterWide Honoured
+    "max.connections" Int ["2147483647"] at_least(0), ClusterWide Honoured(NewConnections)
         "Connections that the broker holds open.";
-    "max.connections.per.ip" Int ["2147483647"] at_least(0), ClusterWide Honoured
+    "max.connections.per.ip" Int ["2147483647"] at_least(0), ClusterWide Honoured(NewConnections)
         "Connections that one client address may hold open.";
     "max.connections.per.ip.overrides" String [""] ANY, ClusterWide AcceptedNoEffect
         "Exceptions from max.connections.per.ip, as host:count pairs.";
@@ -98,7 +98,7 @@ config_keys! { NETWORK:
         "Connections that may wait to be accepted.";
     "socket.receive.buffer.bytes" Int ["102400"] ANY, ReadOnly AcceptedNoEffect
         "Receive buffer of each socket in bytes; -1 leaves it to the operating system.";
-    "socket.request.max.bytes" Int ["104857600"] at_least(1), ReadOnly Honoured
+    "socket.request.max.bytes" Int ["104857600"] at_least(1), ClusterWide Honoured(NewConnections)
         "Largest request in bytes.";
     "socket.send.buffer.bytes" Int ["102400"] ANY, ReadOnly AcceptedNoEffect
         "Send buffer of each socket in bytes; -1 leaves it to the operating system.";

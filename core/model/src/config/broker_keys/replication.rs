@@ -7,23 +7,23 @@ config_keys! { REPLICATION:
         "Windows over which moves between data directories are measured.";
     "alter.log.dirs.replication.quota.window.size.seconds" Int ["1"] at_least(1), ReadOnly AcceptedNoEffect
         "Seconds in one window of that quota.";
-    "auto.leader.rebalance.enable" Boolean ["true"] ANY, ReadOnly Honoured
+    "auto.leader.rebalance.enable" Boolean ["true"] ANY, ClusterWide Honoured
         "Moves leadership back to the preferred replicas from time to time.";
-    "default.replication.factor" Int ["1"] at_least(1), ReadOnly Honoured
+    "default.replication.factor" Int ["1"] at_least(1), ClusterWide Honoured(NewTopics)
         "Replicas of a new topic that does not say how many.";
-    "fetch.max.bytes" Int ["57671680"] at_least(1024), ReadOnly Honoured
+    "fetch.max.bytes" Int ["57671680"] at_least(1024), ClusterWide Honoured
         "Largest answer to a fetch in bytes, whatever the client asks for.";
     "follower.replication.throttled.rate" Long ["9223372036854775807"] at_least(0), ClusterWide Honoured
         "Bytes per second that throttled replicas fetch together.";
-    "leader.imbalance.check.interval.seconds" Long ["300"] at_least(1), ReadOnly Honoured
+    "leader.imbalance.check.interval.seconds" Long ["300"] at_least(1), ClusterWide Honoured
         "Seconds between two looks for leaders that are not the preferred replica.";
     "leader.imbalance.per.broker.percentage" Int ["10"] ANY, ReadOnly AcceptedNoEffect
         "Share of displaced leaders that ZooKeeper-era controllers put up with.";
     "leader.replication.throttled.rate" Long ["9223372036854775807"] at_least(0), ClusterWide Honoured
         "Bytes per second that throttled replicas are served together.";
-    "max.incremental.fetch.session.cache.slots" Int ["1000"] at_least(0), ReadOnly Honoured
+    "max.incremental.fetch.session.cache.slots" Int ["1000"] at_least(0), ClusterWide Honoured
         "Incremental fetch sessions that the broker remembers (KIP-227).";
-    "max.request.partition.size.limit" Int ["2000"] at_least(1), ReadOnly Honoured
+    "max.request.partition.size.limit" Int ["2000"] at_least(1), ClusterWide Honoured
         "Partitions in one answer to DescribeTopicPartitions (KIP-966).";
     "min.insync.replicas" Int ["1"] at_least(1), ClusterWide Honoured
         "Replicas in sync that an append with acks=all asks for.";
@@ -47,9 +47,9 @@ config_keys! { REPLICATION:
         "Milliseconds that a leader may keep a replica waiting for new records.";
     "replica.high.watermark.checkpoint.interval.ms" Long ["5000"] ANY, ReadOnly AcceptedNoEffect
         "Milliseconds between two writes of the high watermark checkpoint.";
-    "replica.lag.time.max.ms" Long ["30000"] ANY, ReadOnly Honoured
+    "replica.lag.time.max.ms" Long ["30000"] ANY, ClusterWide Honoured
         "Milliseconds that a replica may lag before it leaves the set in sync.";
-    "replica.selector.class" String [] ANY, ReadOnly Honoured
+    "replica.selector.class" String [] ANY, ClusterWide Honoured
         "Where consumers read: the rack-aware selector lets them read from a replica in their rack.";
     "replica.socket.receive.buffer.bytes" Int ["65536"] ANY, ReadOnly AcceptedNoEffect
         "Receive buffer of replication sockets in bytes.";
@@ -63,6 +63,6 @@ config_keys! { REPLICATION:
         "Lets a replica that is not in sync lead when no other is left, at the price of lost records.";
     "unclean.leader.election.interval.ms" Long ["300000"] at_least(1), ReadOnly AcceptedNoEffect Internal
         "Milliseconds between two looks for partitions that need an unclean leader.";
-    "unclean.recovery.timeout.ms" Long ["300000"] at_least(0), ReadOnly Honoured Internal
+    "unclean.recovery.timeout.ms" Long ["300000"] at_least(0), ClusterWide Honoured Internal
         "Milliseconds that a crashed replica waits for a second one to compare logs with, before it leads alone.";
 }

@@ -358,6 +358,7 @@ fn partition_answer(op: PartitionOp) -> PartitionAnswer {
             PartitionAnswer::EpochEnd(Some((epoch, end)))
         }
         PartitionOp::Restore(batches) => PartitionAnswer::LogEnd(batches.at),
+        PartitionOp::PreviewRetention(_) => PartitionAnswer::Failed(ErrorCode::NotLeaderOrFollower),
         PartitionOp::Size => PartitionAnswer::Size(1000),
         PartitionOp::Producers => PartitionAnswer::Producers(vec![ActiveProducer {
             producer_id: ProducerId(77),

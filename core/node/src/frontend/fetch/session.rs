@@ -184,6 +184,23 @@ impl FetchSessions {
         }
     }
 
+    /// Changes how many sessions are kept. Those that were not used for longest go; their clients fetch without one.
+    pub(crate) fn set_slots(&mut self, most: usize) {
+        self.most = most;
+        let excess = self.sessions.len().saturating_sub(most);
+        if excess > 0 {
+            let mut by_use: Vec<_> = self
+                .sessions
+                .iter()
+                .map(|(id, it)| (it.last_used, *id))
+                .collect();
+            by_use.sort_unstable();
+            for (_, id) in by_use.into_iter().take(excess) {
+                self.sessions.remove(&id);
+            }
+        }
+    }
+
     /// An id that is not in use. It is drawn, so that a client with one of another frontend, or of a life before, does
     /// not come upon somebody else's session and go on where that one is.
     fn new_id(&mut self) -> i32 {

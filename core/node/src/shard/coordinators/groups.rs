@@ -59,6 +59,7 @@ impl Shard {
             let config = config(view);
             for hosted in self.groups.hosted.values_mut() {
                 hosted.machine.configure(config.clone());
+                hosted.machine.hasten_retention(now.mono);
             }
         }
         // A snapshot does not say which topics are gone.

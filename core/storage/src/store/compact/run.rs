@@ -41,6 +41,8 @@ pub(super) struct Run {
     /// Bytes read and written that were not paid for in time yet.
     pub(super) owed_bytes: u64,
     pub(super) not_before: Mono,
+    /// The rate in bytes per second by which that was reckoned.
+    rate: Option<f64>,
     pub(super) started: Mono,
     pub(super) report: CompactionReport,
 }
@@ -98,6 +100,7 @@ impl Run {
             output: None,
             owed_bytes: 0,
             not_before: now.mono,
+            rate: settings.bytes_per_second,
             started: now.mono,
             report: CompactionReport {
                 directory: log.directory.to_string(),
@@ -166,6 +169,10 @@ impl Run {
 
     /// Pays in time for what was read and written.
     pub(super) fn settle_up(&mut self, now: Mono, bytes_per_second: Option<f64>) {
+        if std::mem::replace(&mut self.rate, bytes_per_second) != bytes_per_second {
+            // A new limit counts at once: the rest that the former one asked for can be an hour.
+            self.not_before = now;
+        }
         let owed = std::mem::take(&mut self.owed_bytes);
         if let Some(rate) = bytes_per_second.filter(|rate| *rate > 0.0 && owed > 0) {
             self.not_before = self.not_before.max(now).plus_ms(delay_ms(owed, rate));

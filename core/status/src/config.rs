@@ -1,0 +1,169 @@
+//! What the `config` commands ask beyond Kafka's requests, as JSON in the tagged field [`CONFIG_TAG`]. Other brokers and
+//! other clients skip that field.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// In a DescribeConfigs request a [`Question`], and in its response an [`Answer`]. In an IncrementalAlterConfigs request the
+/// number of the change that it takes back, as a big-endian u64.
+pub const CONFIG_TAG: i32 = 10_007;
+
+/// What is asked about the first resource of a request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Question {
+    /// When changes of its keys count.
+    Counts,
+    /// The changes of all resources. The request need not name any.
+    History,
+    /// What these overrides would do. `None` removes one.
+    DryRun(BTreeMap<String, Option<String>>),
+}
+
+/// The answer to the [`Question`] of the same name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Answer {
+    /// Words by key.
+    Counts(BTreeMap<String, String>),
+    /// Oldest first.
+    History(Vec<Change>),
+    /// What one broker says.
+    DryRun(DryRun),
+}
+
+/// What one request did to one key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    /// The keys that one request changed of one resource share this number.
+    pub change: u64,
+    /// When, in ms since 1970.
+    pub at_ms: i64,
+    /// Who asked.
+    pub user: String,
+    /// Whose key.
+    pub resource: Resource,
+    /// The key.
+    pub key: String,
+    /// The override before and after, `None` for no override. Both are left out of secrets and of long values.
+    pub values: Option<(Option<String>, Option<String>)>,
+}
+
+/// Something that has configuration.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Resource {
+    /// A topic.
+    Topic(String),
+    /// One broker, or with `None` all of them.
+    Broker(Option<i32>),
+    /// A group.
+    Group(String),
+}
+
+/// What a change would do, as one broker sees it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DryRun {
+    /// The broker that says it.
+    pub broker: i32,
+    /// The keys of the change.
+    pub keys: Vec<KeyChange>,
+    /// How many partitions would get another retention, cleanup policy or `min.insync.replicas`.
+    pub partitions: u64,
+    /// The brokers to ask, by id, each with the number of these partitions that it leads.
+    pub leaders: BTreeMap<i32, u64>,
+    /// Whether retention or cleanup policy is among what changes.
+    pub may_delete: bool,
+    /// Time between two checks of retention after the change, in ms.
+    pub check_interval_ms: i64,
+    /// The effect on the partitions that this broker leads.
+    pub effect: DataEffect,
+}
+
+/// One key of a dry run. Values are those that count, wherever they are set.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyChange {
+    /// The key.
+    pub key: String,
+    /// The value before; `None` for none, and for a secret.
+    pub old: Option<String>,
+    /// The value after, likewise.
+    pub new: Option<String>,
+    /// When the change counts; `None` if the broker does not say.
+    pub counts: Option<String>,
+}
+
+/// What a change would do to some partitions. Bytes are those of one replica.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataEffect {
+    /// Partitions that the figures are about.
+    pub examined_partitions: u64,
+    /// Partitions of which retention would delete something.
+    pub deleting_partitions: u64,
+    /// Bytes of the segments that it would delete.
+    pub deleted_bytes: u64,
+    /// Offsets by which it would move log starts. A compacted log has fewer records than offsets.
+    pub deleted_records: u64,
+    /// The largest timestamp in these segments, in ms since 1970.
+    pub newest_deleted_ms: Option<i64>,
+    /// The part of `deleted_bytes` that the present settings delete as well.
+    pub expired_bytes: u64,
+    /// Partitions with records that would be compacted, and are not now.
+    pub compacted_partitions: u64,
+    /// Their bytes.
+    pub compacted_bytes: u64,
+    /// Partitions with too few replicas in sync for `acks=all`.
+    pub refusing_partitions: u64,
+}
+
+impl DataEffect {
+    /// Adds the figures of other partitions.
+    pub fn add(&mut self, other: &Self) {
+        for (sum, more) in [
+            (&mut self.examined_partitions, other.examined_partitions),
+            (&mut self.deleting_partitions, other.deleting_partitions),
+            (&mut self.deleted_bytes, other.deleted_bytes),
+            (&mut self.deleted_records, other.deleted_records),
+            (&mut self.expired_bytes, other.expired_bytes),
+            (&mut self.compacted_partitions, other.compacted_partitions),
+            (&mut self.compacted_bytes, other.compacted_bytes),
+            (&mut self.refusing_partitions, other.refusing_partitions),
+        ] {
+            *sum = sum.saturating_add(more);
+        }
+        self.newest_deleted_ms = self.newest_deleted_ms.max(other.newest_deleted_ms);
+    }
+
+    /// Whether records may go that would stay without the change.
+    #[must_use]
+    pub const fn loses_records(&self) -> bool {
+        self.deleted_bytes > self.expired_bytes || self.compacted_partitions > 0
+    }
+}
+
+impl Question {
+    /// The content of the tagged field.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("it has only texts")
+    }
+
+    /// `None` for bytes that are no question of this version.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let is_bounded = bytes.len() <= MAX_QUESTION_BYTES;
+        is_bounded.then(|| serde_json::from_slice(bytes).ok())?
+    }
+}
+
+impl Answer {
+    /// The content of the tagged field.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("it has only texts and integers")
+    }
+}
+
+/// More than a command line holds.
+const MAX_QUESTION_BYTES: usize = 256 << 10;

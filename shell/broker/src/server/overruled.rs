@@ -1,0 +1,50 @@
+//! Tells at the start which of its settings do not count, because a value was set while brokers ran.
+
+use chronik_model::calendar;
+use chronik_model::config::{ConfigSource, Layers, Overruled, overruled};
+use chronik_node::{ClusterView, ConfigResource};
+
+use crate::config::ServerConfig;
+use crate::hub::Hub;
+
+/// One warning for each overruled key.
+pub(super) fn warn(hub: &Hub, config: &ServerConfig) {
+    let Some(view) = hub.view() else { return };
+    // The view also has defaults of clusters that nobody wrote.
+    let layers = Layers {
+        static_broker: &config.static_broker,
+        ..view.layers()
+    };
+    for one in overruled(&layers) {
+        tracing::warn!("{}", line(&view, one));
+    }
+}
+
+fn line(
+    view: &ClusterView,
+    Overruled {
+        key,
+        by,
+        value,
+        source,
+    }: Overruled<'_>,
+) -> String {
+    let node = (source == ConfigSource::DynamicBroker).then_some(view.node_id);
+    let flag = node.map_or_else(
+        || "--broker-default".to_owned(),
+        |node| format!("--broker {}", node.0),
+    );
+    let mut history = view.image.config_history().keys();
+    let change = history.rfind(|it| it.resource == ConfigResource::Broker(node) && it.key == by);
+    let change = change.map_or_else(String::new, |it| {
+        format!(
+            " (change {} of {} at {})",
+            it.change,
+            it.user,
+            calendar::format(it.at_ms)
+        )
+    });
+    format!(
+        "{key} of the start is overruled by the live value {by}={value}{change}. To go back: config delete {flag} {by}"
+    )
+}
