@@ -63,6 +63,29 @@ EARLIER = (
     r"super\.users",
     r"zookeeper\..*",
 )
+# They change while a broker runs, where Kafka needs a restart.
+LIVE = (
+    r"auto\.(create\.topics|leader\.rebalance)\.enable",
+    r"broker\.(heartbeat\.interval|session\.timeout)\.ms",
+    r"connections\.max\.idle\.ms",
+    r"default\.replication\.factor",
+    r"delete\.topic\.enable",
+    r"fetch\.max\.bytes",
+    r"group\.(consumer\.)?(min\.|max\.)?(heartbeat\.interval\.ms|session\.timeout\.ms|size)",
+    r"group\.consumer\.((min|max)\.assignment\.interval\.ms|assignors|migration\.policy)",
+    r"group\.initial\.rebalance\.delay\.ms",
+    r"leader\.imbalance\.check\.interval\.seconds",
+    r"log\.(cleaner\.enable|flush\.scheduler\.interval\.ms|roll\.hours)",
+    r"log\.retention\.(check\.interval\.ms|hours|minutes)",
+    r"max\.(incremental\.fetch\.session\.cache\.slots|request\.partition\.size\.limit)",
+    r"metadata\.log\.max\.(record\.bytes\.between\.snapshots|snapshot\.interval\.ms)",
+    r"num\.partitions",
+    r"offset\.metadata\.max\.bytes",
+    r"offsets\.(commit\.timeout\.ms|retention\.(check\.interval\.ms|minutes))",
+    r"offsets\.topic\.(num\.partitions|replication\.factor|segment\.bytes)",
+    r"replica\.(lag\.time\.max\.ms|selector\.class)",
+    r"socket\.request\.max\.bytes",
+)
 
 MEANT: tuple[Difference, ...] = (
     Difference(
@@ -143,13 +166,16 @@ MEANT: tuple[Difference, ...] = (
         (r", the largest time of what is gone: ", r", the first again: .*logAppendTimeMs$"),
     ),
     Difference(
-        "A value is held to the rule of its setting alone, not to other settings or to what the broker does just now; "
-        "but a batch can not be allowed to be larger than a request. Settings of earlier versions are known. "
-        "`listeners` are read once, and so is what config providers have: a value that is set later is taken as it is "
-        "written. They are the three that come with Kafka, and a start is refused when one has no value for a "
-        "variable.",
-        "A file made for Kafka 3 keeps working, and what could never work is refused when it is set.",
+        "Most broker settings that have an effect change [without a restart](configuration.md), and are not read-only "
+        "as in Kafka. Other values are held to the rule of their setting alone, not to other settings or to what the "
+        "broker does just now; but a batch can not be allowed to be larger than a request. Settings of earlier "
+        "versions are known. `listeners` are read once, and so is what config providers have: a value that is set "
+        "later is taken as it is written. They are the three that come with Kafka, and a start is refused when one "
+        "has no value for a variable.",
+        "A setting costs no restart, a file made for Kafka 3 keeps working, and what could never work is refused when "
+        "it is set.",
         (
+            rf"^keys of brokers: .*, ({'|'.join(LIVE)}): (changes|takes)",
             r", (message\.max|max\.message)\.bytes: takes",
             rf"^keys of brokers: .*, ({'|'.join(LOOSE)}): takes",
             rf"^keys of brokers: .*, ({'|'.join(EARLIER)}): ",

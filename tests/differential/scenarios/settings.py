@@ -105,7 +105,7 @@ SCENARIOS = {
         alter("of one broker, deleted", BROKER, "1", change("log.cleaner.backoff.ms", None, DELETE)),
         alter("of all brokers, deleted", BROKER, "", change("log.cleaner.backoff.ms", None, DELETE)),
         alter("a key that needs a restart", BROKER, "1", change("process.roles", "broker")),
-        alter("a key that needs a restart, of all", BROKER, "", change("num.partitions", "7")),
+        alter("a key that needs a restart, of all", BROKER, "", change("broker.rack", "7")),
         alter("an unknown key", BROKER, "1", change("no.such.key", "1")),
         alter("an unknown key, deleted", BROKER, "1", change("no.such.key", None, DELETE)),
         alter("a wrong value", BROKER, "", change("log.cleaner.threads", "many")),

@@ -82,6 +82,15 @@ fn one_of_each() -> Vec<MetadataRecord> {
             fenced: Some(Cause::Silent),
         },
         MetadataRecord::PartitionChanged(without_leader(partition)),
+        MetadataRecord::ConfigChanged(chronik_controller::ChangedKey {
+            change: 1,
+            at_ms: 7,
+            user: "User:anna".to_owned(),
+            resource: chronik_controller::ConfigResource::Broker(None),
+            topic_id: chronik_model::TopicId::ZERO,
+            key: "num.partitions".to_owned(),
+            values: Some((None, Some("3".to_owned()))),
+        }),
         MetadataRecord::EpochRetired(LeaderEpoch(3)),
         MetadataRecord::TopicRestored {
             topic_id,

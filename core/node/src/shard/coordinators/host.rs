@@ -289,7 +289,8 @@ impl Shard {
                     PartitionAnswer::Failed(ErrorCode::NotEnoughReplicasAfterAppend),
                 );
             } else {
-                hosted.expire_at = hosted.expire_at.or(deadline);
+                // `offsets.commit.timeout.ms` may have become shorter.
+                hosted.expire_at = hosted.expire_at.into_iter().chain(deadline).min();
                 parked.push(Parked::Answer(ParkedAnswer {
                     asker,
                     answer: response,

@@ -1,0 +1,1 @@
+"""Configuration that changes while brokers run."""

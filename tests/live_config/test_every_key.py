@@ -1,0 +1,142 @@
+"""Every broker key that is called live is changed while a producer writes, and its effect is seen from outside."""
+
+import re
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+from clusters import Cluster
+from confluent_kafka.admin import NewTopic
+from nodes import make_nodes
+from writer import Writer
+
+from clients import kafka_tools
+from clients.harness import REPOSITORY, ChronikBroker
+from clients.serving import RUNNING, scratch
+from differential.scenarios.settings import BROKER, change, resource
+from live_config import probes_of_clusters, probes_of_groups, probes_of_logs, probes_of_requests  # noqa: F401
+from live_config.lab import HOUR_MS, Lab, config
+from live_config.probes import ONE, PROBES, THREE, Probe
+
+pytestmark = [
+    pytest.mark.chronik_only,
+    pytest.mark.kafka_tools,
+    pytest.mark.skipif(not kafka_tools.installed(), reason="requests are written by the definitions in Kafka's jars"),
+]
+
+LOAD = "load"
+# The topic of the producer has a value of its own wherever a probe's default would refuse or delete its records.
+LOAD_CONFIG = {
+    "cleanup.policy": "delete",
+    "max.message.bytes": "1000000",
+    "message.timestamp.before.max.ms": str(HOUR_MS),
+    "retention.bytes": "-1",
+    "retention.ms": "-1",
+    "unclean.leader.election.enable": "false",
+}
+# It has offsets that were committed long ago, which no request can make.
+STORED = min((REPOSITORY / "tests/stored").glob("*/clean.tar.xz"))
+FILE_OF_ONE = {
+    "group.consumer.session.timeout.ms": str(HOUR_MS),
+    "group.initial.rebalance.delay.ms": "0",
+    "log.cleaner.backoff.ms": str(HOUR_MS),
+    # At this level the log tells of each compaction.
+    "log.level": "debug",
+    "offsets.retention.minutes": str(2**31 - 1),
+}
+FILE_OF_THREE = {
+    "broker.heartbeat.interval.ms": "30000",
+    "broker.session.timeout.ms": str(HOUR_MS),
+    "chronik.journal.bytes": str(32 << 20),
+    "leader.imbalance.check.interval.seconds": "3600",
+    "offsets.commit.timeout.ms": str(HOUR_MS),
+    "replica.lag.time.max.ms": str(HOUR_MS),
+    "socket.request.max.bytes": str(2 << 20),
+}
+NOT_LIVE = ("after a restart", "never")
+Loaded = tuple[Cluster, Writer]
+
+
+@contextmanager
+def under_load(request: pytest.FixtureRequest, cluster: Cluster) -> Iterator[Loaded]:
+    """At the end the topic has every record of the producer, once and in order."""
+    running = request.config.stash[RUNNING]
+    running.extend(cluster.nodes)
+    try:
+        cluster.start()
+        cluster.create(NewTopic(LOAD, 2, len(cluster.nodes), config=LOAD_CONFIG))
+        with Writer(cluster, LOAD, rate=200) as writer:
+            yield cluster, writer
+        writer.assert_stored(cluster.read(LOAD, len(writer.sent)))
+    finally:
+        cluster.kill9()
+        for node in cluster.nodes:
+            running.remove(node)
+
+
+@pytest.fixture(scope="module")
+def one(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Loaded]:
+    with scratch(request.session, tmp_path_factory, ONE) as root:
+        broker = ChronikBroker(root, FILE_OF_ONE)
+        broker.data_dir.mkdir()
+        subprocess.run(["tar", "xSf", STORED, "-C", broker.data_dir], check=True)
+        with under_load(request, Cluster([broker])) as loaded:
+            yield loaded
+
+
+@pytest.fixture(scope="module")
+def three(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Loaded]:
+    with scratch(request.session, tmp_path_factory, THREE) as root:
+        nodes = make_nodes(root, FILE_OF_THREE)
+        for node in nodes:
+            node.properties["broker.rack"] = f"rack-{node.node_id}"
+        with under_load(request, Cluster(nodes)) as loaded:
+            yield loaded
+
+
+def live_keys(broker: ChronikBroker) -> list[dict]:
+    return [key for key in config(broker, "get", "--broker", "1") if key["counts"] not in NOT_LIVE]
+
+
+def test_every_live_key_has_a_probe(one: Loaded):
+    called_live = {key["key"] for key in live_keys(one[0].nodes[0])}
+    # Brokers do not list internal keys.
+    tables = "".join(map(Path.read_text, (REPOSITORY / "core/model/src/config/broker_keys").glob("*.rs")))
+    called_live |= set(
+        re.findall(r'^ +"(\S+)" .* (?:ClusterWide|PerBroker) Honoured\S* Internal$', tables, re.MULTILINE)
+    )
+    assert called_live == {key for probe in PROBES for key in probe.keys}
+
+
+@pytest.mark.parametrize("api", ["AlterConfigs", "IncrementalAlterConfigs"])
+def test_kafkas_requests_set_every_live_key(one: Loaded, api: str):
+    lab = Lab(one[0])
+    values = {key["key"]: key["value"] or "" for key in live_keys(lab.node)}
+    values |= {key: "604800000" for key, value in values.items() if not value and key.endswith((".ms", ".minutes"))}
+    changes = [change(key, value) if "Inc" in api else {"name": key, "value": value} for key, value in values.items()]
+    lab.changed["1"] = set(values)
+    try:
+        (answer,) = lab.ask(api, resources=[resource(BROKER, "1", configs=changes)])["responses"]
+        assert answer["errorCode"] == 0, answer
+        assert {key["key"]: key["value"] for key in live_keys(lab.node)} == values
+    finally:
+        lab.undo()
+
+
+@pytest.mark.parametrize("probe", sorted(PROBES, key=lambda it: it.nodes), ids=lambda it: "+".join(it.keys))
+def test_a_change_under_load_has_its_effect(request: pytest.FixtureRequest, probe: Probe):
+    cluster, writer = request.getfixturevalue(probe.nodes)
+    lab = Lab(cluster)
+    try:
+        probe.run(lab)
+        assert set(probe.keys) <= set().union(*lab.changed.values()), "the probe has not changed its keys"
+        # With the new values still in place.
+        writer.wait_for_progress()
+    finally:
+        if len(cluster.running()) < len(cluster.nodes):
+            cluster.start()
+        lab.undo()
+    if probe.nodes == THREE:
+        cluster.wait_in_sync(LOAD)
