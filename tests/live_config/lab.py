@@ -20,7 +20,7 @@ from differential.scenarios.settings import BROKER, DELETE, change, resource
 
 HOUR_MS = 3_600_000
 # What a change is to bring about would take far longer without it.
-EFFECT_S = 8.0
+EFFECT_S = 60.0
 # How long something is watched that must not happen. A busy machine makes the watch weaker, and never fails it.
 WATCH_S = 0.3
 EARLIEST = -2

@@ -118,7 +118,7 @@ def test_a_dry_run_speaks_to_people(lab: Lab):
 
 
 def on_terminal(command: list[str], answer: bytes) -> tuple[int, str]:
-    """Runs a command as an interactive shell does, and answers its question. Returns its status and all that it showed."""
+    """Runs a command as an interactive shell does, and answers its question. Returns its status and output."""
     terminal, its_end = pty.openpty()
     process = subprocess.Popen(command, stdin=its_end, stdout=its_end, stderr=its_end, process_group=0)
     os.close(its_end)

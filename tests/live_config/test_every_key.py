@@ -12,9 +12,10 @@ from confluent_kafka.admin import NewTopic
 from nodes import make_nodes
 from writer import Writer
 
-from clients import kafka_tools
+from clients import kafka_tools, wire
 from clients.harness import REPOSITORY, ChronikBroker
 from clients.serving import RUNNING, scratch
+from differential.keys import TYPES
 from differential.scenarios.settings import BROKER, change, resource
 from live_config import probes_of_clusters, probes_of_groups, probes_of_logs, probes_of_requests  # noqa: F401
 from live_config.lab import HOUR_MS, Lab, config
@@ -140,3 +141,21 @@ def test_a_change_under_load_has_its_effect(request: pytest.FixtureRequest, prob
         lab.undo()
     if probe.nodes == THREE:
         cluster.wait_in_sync(LOAD)
+
+
+def test_the_largest_values_stop_no_node(three: Loaded):
+    """A live value is replayed at every start, so one that ends a process would end it for good."""
+    cluster, writer = three
+    lab = Lab(cluster)
+    described = lab.ask("DescribeConfigs", resources=[resource(BROKER, "1", configurationKeys=None)])["results"][0]
+    kinds = {key["name"]: TYPES[key["configType"]] for key in described["configs"]}
+    largest = {"SHORT": 2**15 - 1, "INT": 2**31 - 1, "LONG": 2**63 - 1}
+    values = {key["key"]: largest.get(kinds[key["key"]]) for key in live_keys(lab.node)}
+    # These are held to other values, or would rightly refuse the producer.
+    left_out = ("heartbeat.interval.ms", ".level", "min.insync.replicas", "message.max.bytes")
+    try:
+        lab.set({key: value for key, value in values.items() if value and not key.endswith(left_out)})
+        writer.wait_for_progress()
+        assert all(wire.api_versions(node.port) for node in cluster.nodes)
+    finally:
+        lab.undo()

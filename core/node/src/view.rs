@@ -209,13 +209,21 @@ impl ViewBuilder {
     }
 }
 
-/// The effective settings of a topic. Retention and compaction wait for the end of a restore.
 fn resolve(topic: &TopicImage, view: &ClusterView) -> Arc<TopicConfig> {
-    let mut config = TopicConfig::resolve(&topic.configs, &view.layers());
+    Arc::new(topic_settings(topic, &topic.configs, &view.layers()))
+}
+
+/// The effective settings of a topic with these overrides. Retention and compaction wait for the end of a restore.
+pub(crate) fn topic_settings(
+    topic: &TopicImage,
+    overrides: &BTreeMap<String, String>,
+    layers: &Layers<'_>,
+) -> TopicConfig {
+    let mut config = TopicConfig::resolve(overrides, layers);
     if topic.is_restoring() {
         (config.cleanup_delete, config.cleanup_compact) = (false, false);
     }
-    Arc::new(config)
+    config
 }
 
 /// The topics of a view, as group coordinators see them.

@@ -18,7 +18,7 @@ use super::Reply;
 use crate::api::{Context, HandlerError, Outcome};
 use crate::messages::{PartitionAnswer, PartitionOp, RetentionPreview};
 use crate::shard::log_config;
-use crate::view::ClusterView;
+use crate::view::{ClusterView, topic_settings};
 
 /// New overrides by key; `None` removes one.
 type Values = BTreeMap<String, Option<String>>;
@@ -161,7 +161,7 @@ impl<'a> Proposal<'a> {
             ConfigResource::Broker(_) => &topic.configs,
             ConfigResource::Topic(_) | ConfigResource::Group(_) => return None,
         };
-        Some(TopicConfig::resolve(overrides, &self.layers()))
+        Some(topic_settings(topic, overrides, &self.layers()))
     }
 
     /// Counts the partitions of a topic whose data the change concerns, and adds a question for each that is led here.
