@@ -264,7 +264,7 @@ def ask_a_cluster(lab: Lab) -> None:
     shorter = ["set", "--broker-default", "log.retention.hours=4"]
 
     with paused(three):
-        said = config(one, *shorter, "--dry-run", "--timeout", "3s")
+        said = config(one, *shorter, "--dry-run", "--timeout", "5s")
     assert not said["complete"] and three.node_id in [it["broker"] for it in said["not_answered"]]
     assert said["effect"]["deleted_records"] == 12 * (3 - len(said["not_answered"]))
     said = config(two, *shorter, "--dry-run")

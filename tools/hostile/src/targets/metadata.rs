@@ -87,7 +87,7 @@ fn one_of_each() -> Vec<MetadataRecord> {
             at_ms: 7,
             user: "User:anna".to_owned(),
             resource: chronik_controller::ConfigResource::Broker(None),
-            topic_id: chronik_model::TopicId::ZERO,
+            topic_id: TopicId::ZERO,
             key: "num.partitions".to_owned(),
             values: Some((None, Some("3".to_owned()))),
         }),
