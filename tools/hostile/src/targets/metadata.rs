@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use chronik_controller::{
-    BrokerRegistered, Cause, ConfigSet, ConfigTarget, DirectoryId, Election, Endpoint, Event,
-    IncarnationId, MetadataRecord, Office, PartitionImage, PartitionRecord, decode_batch,
-    decode_snapshot, encode_batch, encode_snapshot,
+    BrokerRegistered, Cause, ChangedKey, ConfigResource, ConfigSet, ConfigTarget, DirectoryId,
+    Election, Endpoint, Event, IncarnationId, MetadataRecord, Office, PartitionImage,
+    PartitionRecord, decode_batch, decode_snapshot, encode_batch, encode_snapshot,
 };
 use chronik_model::rng::Rng;
 use chronik_model::{
@@ -82,15 +82,7 @@ fn one_of_each() -> Vec<MetadataRecord> {
             fenced: Some(Cause::Silent),
         },
         MetadataRecord::PartitionChanged(without_leader(partition)),
-        MetadataRecord::ConfigChanged(chronik_controller::ChangedKey {
-            change: 1,
-            at_ms: 7,
-            user: "User:anna".to_owned(),
-            resource: chronik_controller::ConfigResource::Broker(None),
-            topic_id: TopicId::ZERO,
-            key: "num.partitions".to_owned(),
-            values: Some((None, Some("3".to_owned()))),
-        }),
+        MetadataRecord::ConfigChanged(changed_key()),
         MetadataRecord::EpochRetired(LeaderEpoch(3)),
         MetadataRecord::TopicRestored {
             topic_id,
@@ -113,6 +105,18 @@ fn one_of_each() -> Vec<MetadataRecord> {
         records.insert(2, MetadataRecord::TopicCreated { topic_id, name });
     }
     records
+}
+
+fn changed_key() -> ChangedKey {
+    ChangedKey {
+        change: 1,
+        at_ms: 7,
+        user: "User:anna".to_owned(),
+        resource: ConfigResource::Broker(None),
+        topic_id: TopicId::ZERO,
+        key: "num.partitions".to_owned(),
+        values: Some((None, Some("3".to_owned()))),
+    }
 }
 
 fn without_leader(mut record: PartitionRecord) -> PartitionRecord {
