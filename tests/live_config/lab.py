@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from clusters import Cluster, partitions_of
+from disks import stand_still
 from nodes import PATIENCE_S, Node
 
 from clients.deadline import Deadline, wait_until
@@ -175,7 +176,7 @@ class Lab:
 
 @contextmanager
 def paused(node: Node) -> Iterator[None]:
-    node.process.send_signal(signal.SIGSTOP)
+    stand_still(node)
     try:
         yield
     finally:

@@ -129,8 +129,9 @@ def on_terminal(command: list[str], answer: bytes) -> tuple[int, str]:
                 shown += os.read(terminal, 4_096)
             except OSError:
                 return process.wait(PATIENCE_S), shown.decode().replace("\r\n", "\n")
-            if shown.rstrip().endswith(QUESTION):
+            if answer and shown.rstrip().endswith(QUESTION):
                 os.write(terminal, answer)
+                answer = b""
         raise TimeoutError(f"{command} has not ended: {shown}")
     finally:
         process.kill()
@@ -273,8 +274,17 @@ def ask_a_cluster(lab: Lab) -> None:
     expected = [(12, (size - said["effect"]["deleted_bytes"]) // 3)] * 3
     wait_until(f"log starts and sizes {expected}", EFFECT_S, lambda: sizes() == expected)
 
+    # A broker's own value also counts for the partitions that it will lead one day.
+    assert not config(one, "set", "--broker", str(two.node_id), "log.retention.ms=1", "--dry-run")["complete"]
+    # Only another leader than the one that is asked has a shorter default than the topic's value.
+    config(one, "set", "--topic", topic, f"retention.ms={4 * HOUR_MS}")
+    config(two, "set", "--broker", str(two.node_id), "log.retention.ms=1")
+    said = config(one, "delete", "--topic", topic, "retention.ms", "--dry-run")
+    assert (said["complete"], said["effect"]["deleting_partitions"]) == (True, 1)
+    config(two, "delete", "--broker", str(two.node_id), "log.retention.ms")
+
     # A revert that is asked of another node than the controller keeps its condition.
-    number = str(config(two, "history")[-1]["change"])
+    number = str(config(two, "history", "--broker-default")[-1]["change"])
     config(three, "set", "--broker-default", "log.retention.hours=5")
     assert "has changed since" in run(three, "config", "revert", number).stderr
     assert "set it for all brokers" in run(two, "config", "set", "--broker", "2", "num.partitions=2").stderr

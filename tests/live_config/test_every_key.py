@@ -153,8 +153,13 @@ def test_the_largest_values_stop_no_node(three: Loaded):
     values = {key["key"]: largest.get(kinds[key["key"]]) for key in live_keys(lab.node)}
     # These are held to other values, or would rightly refuse the producer.
     left_out = ("heartbeat.interval.ms", ".level", "min.insync.replicas", "message.max.bytes")
+    values |= {"default.replication.factor": 2**15 - 1, "num.partitions": 100_000}
     try:
         lab.set({key: value for key, value in values.items() if value and not key.endswith(left_out)})
+        writer.wait_for_progress()
+        restarted = cluster.others(cluster.controller())[0]
+        restarted.kill9()
+        restarted.start()
         writer.wait_for_progress()
         assert all(wire.api_versions(node.port) for node in cluster.nodes)
     finally:

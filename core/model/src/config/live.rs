@@ -71,7 +71,7 @@ pub fn is_one_for_a_cluster(name: &str) -> bool {
 /// Checks whether a broker can work with `layers`, as far as the keys in `changed` have a part in it.
 ///
 /// # Errors
-/// [`ConfigError::Invalid`] with the value that is too small, and what it has to be.
+/// [`ConfigError::Invalid`] with the value that is too small or too large, and what it has to be.
 pub fn check_live_values(layers: &Layers<'_>, changed: &[&str]) -> Result<(), ConfigError> {
     let number = |name: &str| {
         let value = layers.get(name).map(|(value, _source)| value);
@@ -97,6 +97,14 @@ pub fn check_live_values(layers: &Layers<'_>, changed: &[&str]) -> Result<(), Co
                 value,
                 format!("a live value must be at least {least}"),
             );
+        }
+    }
+    for (name, most) in CEILINGS {
+        if changed.contains(&name)
+            && layers.is_live(name)
+            && let Some(value) = number(name).filter(|it| *it > most)
+        {
+            return refuse(name, value, format!("a live value must be at most {most}"));
         }
     }
     for (low, factor, high) in ORDERS {
@@ -135,6 +143,12 @@ const FLOORS: [(&str, i64); 6] = [
     ("offsets.topic.segment.bytes", super::key::MIN_SEGMENT_BYTES),
     ("replica.lag.time.max.ms", 1_000),
     ("socket.request.max.bytes", 64 << 10),
+];
+
+/// The largest live values: no topic could be created with more.
+const CEILINGS: [(&str, i64); 2] = [
+    ("default.replication.factor", 32_767),
+    ("num.partitions", 100_000),
 ];
 
 /// The value of the first key, times 1 or 2, is at most that of the second.
@@ -201,6 +215,7 @@ mod tests {
             );
         };
         check("connections.max.idle.ms=0", false);
+        check("default.replication.factor=40000", false);
         check("connections.max.idle.ms=-1", true);
         check("socket.request.max.bytes=100", false);
         check("broker.session.timeout.ms=3000", false);

@@ -7,7 +7,7 @@ use chronik_status::config::{Answer, DataEffect, DryRun, KeyChange, Question};
 use serde_json::{Value, json};
 
 use super::{Alteration, answer_in, question_about, target, words};
-use crate::args::{ConfigResource, OutputFormat};
+use crate::args::OutputFormat;
 use crate::client::{Client, Target};
 use crate::error::CliError;
 use crate::output::{plain, write_json};
@@ -82,12 +82,10 @@ impl Forecast {
                 Ok(Some(Answer::DryRun(theirs))) => {
                     // Brokers can have other defaults, so each knows best which of its partitions are concerned.
                     let own = theirs.leaders.get(&broker).copied().unwrap_or(0);
-                    if *resource == ConfigResource::BrokerDefault {
-                        plan.partitions = plan
-                            .partitions
-                            .saturating_sub(partitions)
-                            .saturating_add(own);
-                    }
+                    plan.partitions = plan
+                        .partitions
+                        .saturating_sub(partitions)
+                        .saturating_add(own);
                     plan.may_delete |= theirs.may_delete;
                     plan.effect.add(&theirs.effect);
                     continue;
@@ -214,7 +212,7 @@ impl Forecast {
             .filter(|rest| *rest > 0);
         let rest = rest.map(|rest| {
             format!(
-                "not counted: {} without a leader",
+                "not counted: {} without a leader, or with another one",
                 words::count(rest, "partition")
             )
         });

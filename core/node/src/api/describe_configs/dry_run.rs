@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use chronik_controller::{ConfigMap, ConfigResource, TopicImage};
 use chronik_model::TopicPartition;
@@ -57,13 +58,17 @@ pub(super) fn start(
         check_interval_ms: broker.log_retention_check_interval_ms,
         ..DryRun::default()
     };
-    if *resource == ConfigResource::Broker(None) && values.keys().any(|key| is_about_data(key)) {
-        // A default can change something for another broker where this one has a value of its own.
-        let leaders = context
-            .view
-            .image
-            .partitions()
-            .filter_map(|(_, state)| state.leader);
+    if values.keys().any(|key| is_about_data(key)) {
+        // Another leader has other values of its own, so the change may concern it although it does not concern this one.
+        let is_shared = |topic: &&Arc<TopicImage>| match resource {
+            ConfigResource::Topic(name) => name == topic.name.as_str(),
+            ConfigResource::Broker(node_id) => node_id.is_none(),
+            ConfigResource::Group(_) => false,
+        };
+        let topics = context.view.image.topics().filter(is_shared);
+        let leaders = topics
+            .flat_map(|topic| &topic.partitions)
+            .filter_map(|state| state.leader);
         dry_run.leaders = leaders.map(|leader| (leader.0, 0)).collect();
     }
     let mut asked = Vec::new();
@@ -187,6 +192,8 @@ impl<'a> Proposal<'a> {
         for (partition, state) in topic.identities().zip(&topic.partitions) {
             let is_led_here = state.leader == Some(self.view.node_id);
             if is_for_this_broker && !is_led_here {
+                // The value counts once this broker leads. Nobody examines that now, so the forecast is not complete.
+                dry_run.partitions += u64::from(state.replicas.contains(&self.view.node_id));
                 continue;
             }
             dry_run.partitions += 1;
@@ -207,9 +214,10 @@ impl<'a> Proposal<'a> {
     }
 }
 
-/// Whether a dry run has figures for a broker key.
+/// Whether a dry run has figures for a key of a broker or a topic.
 fn is_about_data(key: &str) -> bool {
-    key.starts_with("log.retention.") || matches!(key, "log.cleanup.policy" | "min.insync.replicas")
+    let key = key.strip_prefix("log.").unwrap_or(key);
+    key.starts_with("retention.") || matches!(key, "cleanup.policy" | "min.insync.replicas")
 }
 
 /// The effect on one partition.
