@@ -97,6 +97,13 @@ def segments_close(lab: Lab, key: str, value: int):
     lab.turns(key, value, segments, 1, 2)
 
 
+@probe("chronik.search.enable")
+def search_index(lab: Lab):
+    topic = lab.topic()
+    lab.write(topic)
+    lab.releases("chronik.search.enable", "true", lambda: any(lab.node.data_dir.glob(f"search/{topic}-0.*/*.csx")))
+
+
 @probe("log.index.interval.bytes")
 def index_entries(lab: Lab):
     def index_bytes() -> int:

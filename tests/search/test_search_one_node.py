@@ -9,6 +9,7 @@ from collections.abc import Iterator
 import pytest
 from confluent_kafka import Producer
 from elasticsearch import BadRequestError, Elasticsearch, NotFoundError
+from indexing import KEY, fetched_bytes, set_config, wait_indexed
 from nodes import PATIENCE_S
 from searching import Port, place, run, search
 
@@ -176,25 +177,43 @@ def test_a_server_searches_although_it_can_not_reach_the_address_that_it_adverti
     assert port.ask("/orders/_count")[1]["count"] == ORDERS
 
 
-def test_the_package_index_is_found_word_by_word(port: Port, index: dict, record_property):
+@pytest.fixture(params=["scanned", "indexed"])
+def is_indexed(request: pytest.FixtureRequest, port: Port, index: dict) -> bool:
+    """Whether `packages` has a search index."""
+    is_indexed = request.param == "indexed"
+    set_config(port.broker.bootstrap, "packages", {KEY: str(is_indexed).lower()})
+    if is_indexed:
+        wait_indexed(port.broker)
+    return is_indexed
+
+
+def test_the_package_index_is_found_word_by_word(port: Port, index: dict, is_indexed: bool, record_property):
     # Where a word of ASCII touches other characters, only Unicode's tables can say whether it ends there.
     plain = {where: package.record.lower() for where, package in index.items() if package.record.isascii()}
     chance = random.Random(1)
     drawn = [chance.choice(re.findall(rb"[a-z0-9]+", plain[where])) for where in chance.sample(sorted(plain), 8)]
-    hits = 0
+    hits, fetched = 0, {}
     for word in [b"kafka", b"rust", b"nosuchword", *drawn]:
         pattern = re.compile(rb"(?<![a-z0-9])%s(?![a-z0-9])" % word)
         expected = sorted(where for where, text in plain.items() if word in text and pattern.search(text))
+        before = fetched_bytes([port.broker])
         pages = port.pages(f"/packages/_search?q=%22{word.decode().upper()}%22&size=5000&_source=false")
         found = [place(hit) for page in pages for hit in page["hits"]["hits"]]
         assert sorted(where for where in found if where in plain) == expected, word
+        fetched[word] = fetched_bytes([port.broker]) - before
         hits += len(found)
-    record_property("search in the package index", f"11 words in {len(index)} records, {hits} hits")
+    assert (fetched[b"nosuchword"] == 0) == is_indexed
+    assert (fetched[b"kafka"] < max(fetched.values()) / 2) or not is_indexed
+    record_property(
+        "search in the package index",
+        f"11 words in {len(index)} records, {hits} hits, {sum(fetched.values()) / 1e6:.0f} MB read",
+    )
 
 
-def test_a_query_that_matches_everything_gives_each_record_once(port: Port, index: dict):
+def test_a_query_that_matches_everything_gives_each_record_once(port: Port, index: dict, is_indexed: bool):
     found = {}
-    for page in port.pages("/packages/_search?size=10000"):
+    # Each record has this word.
+    for page in port.pages("/packages/_search?size=10000" + "&q=package" * is_indexed):
         for hit in page["hits"]["hits"]:
             assert place(hit) not in found
             found[place(hit)] = packages.Package(hit["fields"]["_key"][0].encode(), hit["_source"]["_value"].encode())

@@ -67,6 +67,7 @@ mod offset_fetch;
 mod offset_for_leader_epoch;
 mod partitions;
 mod restore;
+mod search;
 pub(crate) mod support;
 mod sync_group;
 mod unregister_broker;
@@ -131,6 +132,8 @@ pub(crate) enum Outcome {
     PartitionsAndVolume(Vec<(TopicPartition, PartitionOp)>, AfterPartitions),
     /// Ask the host for the cluster's status: that is the only answer.
     Status(AfterPartitions),
+    /// Put this question to the host's search index: that is the only answer.
+    Search(Bytes, AfterPartitions),
     /// Ask the group coordinators of these partitions of `__consumer_offsets`.
     Groups(Vec<(TopicPartition, Box<GroupRequest>)>, AfterPartitions),
     /// Take an id from this node's block of producer ids; the function makes the reply of the id.
@@ -289,6 +292,7 @@ pub(crate) const TABLE: &[Row] = &[
         &[Describe.on(Group), Describe.on(Topic)]),
     row(ApiKey::ListConfigResources, 0, 1, &[Clients], list_config_resources::handle, &[DescribeConfigs.on(Cluster)]),
     row(ApiKey::DescribeTopicPartitions, 0, 0, &[Clients], describe_topic_partitions::handle, &[Describe.on(Topic)]),
+    row(ApiKey::Search, 0, 0, &[Clients], search::handle, &[Read.on(Topic)]),
     row(ApiKey::Restore, 0, 0, &[Clients], restore::handle, &[Alter.on(Cluster), Create.on(Topic)]),
 ];
 

@@ -393,6 +393,8 @@ pub enum PartitionAnswer {
     Volume(VolumeBytes),
     /// No partition's, but the answer to [`crate::FrontendOutput::Status`]: the status as JSON.
     Status(Box<Bytes>),
+    /// The answer to [`crate::FrontendOutput::Search`]: the body of the response.
+    Search(Box<Bytes>),
     /// Refused.
     Failed(ErrorCode),
 }

@@ -1,5 +1,6 @@
 //! A shard owns partitions: it appends, reads, and keeps the replies that wait.
 
+mod committed;
 mod coordinators;
 mod damage;
 mod disk;

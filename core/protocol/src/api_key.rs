@@ -140,6 +140,7 @@ api_keys! {
     DescribeShareGroupOffsets = 90 flexible 0,
     AlterShareGroupOffsets = 91 flexible 0,
     DeleteShareGroupOffsets = 92 flexible 0,
+    Search = 10_005 flexible NEVER,
     Restore = 10_006 flexible NEVER,
 }
 

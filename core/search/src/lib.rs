@@ -2,13 +2,14 @@
 //!
 //! A [`Query`] comes from a query string ([`Syntax`]) or from a request in Elasticsearch's form ([`elastic`]). A [`Walk`]
 //! reads the partitions that [`Logs`] hands it, and yields the records that match. Its [`Cursor`] holds all that is needed
-//! to go on, so no server keeps any state.
+//! to go on, so no server keeps any state. An [`index`] spares the walk most reads.
 
 #![cfg_attr(not(test), warn(clippy::indexing_slicing))]
 
 mod clause;
 mod cursor;
 pub mod elastic;
+pub mod index;
 mod json;
 mod logs;
 mod matcher;

@@ -5,6 +5,8 @@ use std::ops::Range;
 use bytes::Bytes;
 use chronik_model::{Offset, PartitionIndex, ProducerId, TopicId, TopicName};
 
+use crate::index::{Candidates, Question};
+
 /// The partitions of a cluster. An error is a sentence for the person who searches, and comes after all retries.
 pub trait Logs {
     /// Every topic.
@@ -32,6 +34,9 @@ pub trait Logs {
         from: Offset,
         max_bytes: usize,
     ) -> Result<Read, String>;
+
+    /// Asks the index of a partition of this topic, once. After `None` the walk reads on, and asks again later.
+    fn candidates(&mut self, topic: &TopicName, question: &Question) -> Option<Candidates>;
 }
 
 /// A topic of the cluster.

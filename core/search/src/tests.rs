@@ -1,5 +1,6 @@
 //! Logs in memory for the tests of queries, walks and requests.
 
+mod indexes;
 mod queries;
 mod requests;
 mod walks;
@@ -7,6 +8,7 @@ mod walks;
 use chronik_model::batch::{BatchBuilder, BatchSpec, BatchView};
 use chronik_model::{Offset, PartitionIndex, TopicId, TopicName};
 
+use crate::index::{Candidates, Question};
 use crate::{Aborted, Extent, Logs, Operator, Query, QueryError, Read, Syntax, Topic};
 
 /// 2026-12-24T10:00:00Z.
@@ -37,6 +39,7 @@ struct Log {
     batches: Vec<Vec<u8>>,
     aborted: Vec<Aborted>,
     is_down: bool,
+    index: Option<indexes::Index>,
 }
 
 impl Stored {
@@ -150,5 +153,10 @@ impl Logs for Stored {
         };
         let aborted = log.aborted.iter().filter(|it| !has_ended(it));
         Ok(Read::Batches(bytes.into(), aborted.copied().collect()))
+    }
+
+    fn candidates(&mut self, _topic: &TopicName, question: &Question) -> Option<Candidates> {
+        let partition = usize::try_from(question.partition().partition.0).unwrap();
+        self.partitions[partition].ask(question)
     }
 }

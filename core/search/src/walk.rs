@@ -2,9 +2,11 @@
 //!
 //! Each partition is a lane. The lane whose next record comes first has the turn: it gives a hit if it holds one, and
 //! reads otherwise. A partition's place moves only over records that were given or did not match, so a walk may end
-//! after any step, and another goes on from its cursor without a gap or a repeat.
+//! after any step, and another goes on from its cursor without a gap or a repeat. The place also moves over offsets
+//! that an index has excluded.
 
 mod coverage;
+mod skipping;
 mod window;
 
 use std::cmp::Reverse;
@@ -12,9 +14,10 @@ use std::collections::{BinaryHeap, VecDeque};
 
 use chronik_model::batch::{OwnedRecord, RecordView};
 use chronik_model::compression::Decompressor;
-use chronik_model::{Offset, PartitionIndex, TopicName};
+use chronik_model::{Offset, PartitionIndex, TopicId, TopicName};
 
 use crate::cursor::{Cursor, Order, Place};
+use crate::index::{Candidates, Plan};
 use crate::logs::{Extent, Logs, Read};
 use crate::matcher::Matcher;
 use crate::query::{Position, Query, QueryError};
@@ -35,6 +38,8 @@ pub struct Walk {
     /// Without its places, which are in the lanes.
     cursor: Cursor,
     matcher: Matcher,
+    /// `None` if no index can help.
+    plan: Option<Plan>,
     lanes: Vec<Lane>,
     /// The lanes that are neither done nor being read.
     turns: BinaryHeap<Turn>,
@@ -53,7 +58,7 @@ pub struct Walk {
 pub enum Step {
     /// It has found the next hit.
     Hit(Hit),
-    /// It has read and matched some batches.
+    /// It has read and matched some batches, or skipped some.
     Read,
     /// Nothing more can be done. [`Walk::coverage`] says whether that is everything.
     Ended,
@@ -73,8 +78,11 @@ pub struct Hit {
 #[derive(Debug)]
 struct Lane {
     topic: TopicName,
+    topic_id: TopicId,
     partition: PartitionIndex,
     place: Option<Place>,
+    /// The last answer of its index.
+    candidates: Option<Candidates>,
     /// In the order in which they are given.
     hits: VecDeque<OwnedRecord>,
     /// The place moves here with the last of those hits.
@@ -98,8 +106,9 @@ impl Walk {
         let since_ms = Some(*cursor.query.bounds(Position::Timestamp).start()).filter(|ms| *ms > 0);
         let mut lanes = Vec::new();
         for topic in &mut cursor.topics {
+            let id = TopicId(topic.id.to_be_bytes());
             let places = (0..).map(PartitionIndex).zip(topic.partitions.drain(..));
-            let mut own: Vec<_> = places.map(|it| Lane::new(&topic.name, it)).collect();
+            let mut own: Vec<_> = places.map(|it| Lane::new(&topic.name, id, it)).collect();
             let mut new: Vec<_> = own.iter_mut().filter(|it| it.place.is_none()).collect();
             let indexes: Vec<_> = new.iter().map(|it| it.partition).collect();
             let extents = logs.extents(&topic.name, &indexes, since_ms);
@@ -118,6 +127,7 @@ impl Walk {
         let turns: BinaryHeap<_> = open.map(|it| (i64::MAX, false, Reverse(it.0))).collect();
         Ok(Self {
             share_bytes: HELD_BYTES / turns.len().max(1),
+            plan: Plan::of(&cursor.query),
             cursor,
             matcher,
             lanes,
@@ -141,9 +151,11 @@ impl Walk {
                 return Step::Hit(hit);
             }
             if self.may_read {
+                let Some(rest) = self.next_stretch(index, logs) else {
+                    return Step::Read;
+                };
                 let (order, share_bytes) = (self.cursor.order, self.share_bytes);
-                let lane = self.lane(index);
-                let (rest, stride) = (lane.place().rest.clone(), lane.stride);
+                let stride = self.lane(index).stride;
                 self.reading = Some((index, Window::new(rest, order, stride, share_bytes)));
             }
         }
@@ -273,11 +285,17 @@ impl Walk {
 }
 
 impl Lane {
-    fn new(topic: &TopicName, (partition, place): (PartitionIndex, Option<Place>)) -> Self {
+    fn new(
+        topic: &TopicName,
+        topic_id: TopicId,
+        (partition, place): (PartitionIndex, Option<Place>),
+    ) -> Self {
         Self {
             topic: topic.clone(),
+            topic_id,
             partition,
             place,
+            candidates: None,
             hits: VecDeque::new(),
             searched_to: Offset::ZERO,
             last_ms: None,

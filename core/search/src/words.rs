@@ -54,7 +54,7 @@ const fn stands_alone(character: char) -> bool {
 }
 
 /// The small letter. No other character becomes an ASCII one, so the matcher can look for ASCII words in raw bytes.
-fn fold(character: char) -> char {
+pub(crate) fn fold(character: char) -> char {
     const FINAL_SIGMA: char = '\u{3c2}';
     const SIGMA: char = '\u{3c3}';
     if character.is_ascii() {

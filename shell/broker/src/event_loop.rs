@@ -34,6 +34,7 @@ use crate::freeze::Role;
 use crate::hub::{Hub, LoopHandle, LoopMessage};
 use crate::logging::{self, RepeatLimit};
 use crate::metrics::{AcksLabel, LoopCounters};
+use crate::search;
 use crate::status::Asker;
 use connection::{Connection, Flushed};
 use tunnels::{FIRST_TUNNEL, Tunnels};
@@ -540,6 +541,7 @@ impl EventLoop {
             FrontendOutput::Status(ticket) => {
                 self.hub.status.ask(Want::Everything, Asker::Client(ticket))
             }
+            FrontendOutput::Search(ticket, body) => search::index::ask(&self.hub, ticket, &body),
             FrontendOutput::Notice(id, notice) => self.log_notice(id, &notice),
         }
     }

@@ -28,6 +28,7 @@ use crate::journal::JournalHandle;
 use crate::links::{LinkThreads, LinksHandle, LinksMessage};
 use crate::memory::{ColdReads, Doors, Lease, Memory, ShardBytes};
 use crate::metrics::ClusterCounters;
+use crate::search::index::IndexHandle;
 use crate::status::StatusHandle;
 
 /// What other threads hand to an event loop.
@@ -80,6 +81,7 @@ pub(crate) struct Hub {
     pub(crate) connections: Arc<OpenConnections>,
     pub(crate) cluster: ClusterCounters,
     pub(crate) status: StatusHandle,
+    pub(crate) search: IndexHandle,
     cold_reads: ColdReads,
     quorum: Mutex<Option<Quorum>>,
     /// For the controller. Whoever steps it takes what others bring meanwhile.
@@ -170,6 +172,7 @@ impl Hub {
             connections: Arc::default(),
             cluster: ClusterCounters::default(),
             status: StatusHandle::default(),
+            search: IndexHandle::default(),
             cold_reads: ColdReads::default(),
             quorum: Mutex::new(None),
             for_quorum: Mutex::default(),
@@ -405,6 +408,7 @@ impl Hub {
             self.carry(outputs.messages.extract_if(.., is_for_quorum));
         }
         drop(shard);
+        self.search.note_step();
         *replies = std::mem::take(&mut outputs.replies);
         if outputs.are_more_than_replies() {
             self.pass_on(outputs);
@@ -459,7 +463,9 @@ impl Hub {
             return immediate;
         };
         let mut queued = Vec::with_capacity(requests.len());
-        self.journal.segments_grow(written_bytes(&requests));
+        let written_bytes = written_bytes(&requests);
+        self.journal.segments_grow(written_bytes);
+        self.search.note_writes(written_bytes);
         for request in requests {
             if matches!(request.op, DiskOp::Write { urgent: true, .. }) {
                 immediate.push(Immediate::Urgent(request));
@@ -611,6 +617,7 @@ impl Hub {
         self.largest_request.fetch_max(most, Ordering::Relaxed);
         *lock(&self.view) = Some(Arc::clone(view));
         self.views.fetch_add(1, Ordering::Release);
+        self.search.wake();
         for handle in self.loops() {
             handle.send([LoopMessage::NewView]);
         }

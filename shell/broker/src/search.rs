@@ -1,5 +1,6 @@
 //! The search port: who may ask, and how many at once. `chronik_search::elastic` says what the answers are.
 
+pub(crate) mod index;
 mod queries;
 
 use std::io;

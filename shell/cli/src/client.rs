@@ -135,6 +135,15 @@ impl Client {
         answer
     }
 
+    /// Whether the broker knows requests of this kind.
+    pub(crate) fn serves<A: Api>(
+        &mut self,
+        target: Target,
+        _request: &A,
+    ) -> Result<bool, CliError> {
+        Ok(self.connection(target)?.version_of::<A>().is_ok())
+    }
+
     /// Sends a request that is not answered.
     pub(crate) fn send<A: Api>(&mut self, target: Target, request: &A) -> Result<(), CliError> {
         let timeout = self.timeout;

@@ -49,6 +49,8 @@ pub struct TopicConfig {
     pub retention_bytes: Option<u64>,
     /// Time that records are kept; `None` for no limit.
     pub retention_ms: Option<i64>,
+    /// Each replica keeps a search index (`chronik.search.enable`).
+    pub search_index: bool,
     /// Size at which a segment closes.
     pub segment_bytes: u64,
     /// Age at which a segment closes.
@@ -117,6 +119,9 @@ impl TopicConfig {
                 .limit("retention.bytes")
                 .and_then(|limit| u64::try_from(limit).ok()),
             retention_ms: topic.limit("retention.ms"),
+            search_index: topic
+                .text("chronik.search.enable")
+                .eq_ignore_ascii_case("true"),
             segment_bytes: topic.number("segment.bytes"),
             segment_ms: topic.number("segment.ms"),
             throttled_leaders: topic.items("leader.replication.throttled.replicas"),
@@ -245,6 +250,7 @@ mod tests {
             unclean_leader_election: false,
             retention_bytes: None,
             retention_ms: Some(week),
+            search_index: false,
             segment_bytes: 1 << 30,
             segment_ms: week,
             throttled_leaders: BTreeSet::new(),

@@ -24,8 +24,9 @@ static BY_NAME: LazyLock<BTreeMap<&'static str, &'static ConfigKey>> =
     LazyLock::new(|| TOPIC.iter().map(|key| (key.name, key)).collect());
 
 config_keys! { TOPIC:
-    "chronik.search.enable" Boolean ["false"] ANY, PerTopic AcceptedNoEffect
-        "Keeps a full-text index of the topic's records.";
+    "chronik.search.enable" Boolean ["false"] ANY, PerTopic Honoured
+        "Keeps an index of the topic's words, keys and headers, so that a search reads little; without it a search scans."
+        <- "chronik.search.enable" Same;
     "cleanup.policy" List ["delete"] Validator::ListOf(CLEANUP_POLICIES), PerTopic Honoured(NextCheck)
         "How old records leave: delete drops whole segments, compact keeps the newest record of each key, empty keeps everything."
         <- "log.cleanup.policy" Same;

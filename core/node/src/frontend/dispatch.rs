@@ -156,6 +156,10 @@ impl Frontend {
             Outcome::Status(finish) => {
                 out.push(FrontendOutput::Status(self.await_answers(id, 1, finish)))
             }
+            Outcome::Search(question, finish) => {
+                let ticket = self.await_answers(id, 1, finish);
+                out.push(FrontendOutput::Search(ticket, Box::new(question)));
+            }
             Outcome::Groups(requests, finish) => {
                 self.start_partitions(now, id, requests, finish, out);
             }

@@ -68,6 +68,8 @@ pub enum FrontendOutput {
     Tunnel(TunnelId, TunnelOrder),
     /// Make the cluster's status, and answer with [`crate::PartitionAnswer::Status`].
     Status(Ticket),
+    /// Put the body of a Search request to the search index, and answer with [`crate::PartitionAnswer::Search`].
+    Search(Ticket, Box<Bytes>),
     /// Tell the operator what a client wanted.
     Notice(ConnectionId, Notice),
 }

@@ -20,6 +20,7 @@ mod replica;
 mod retention;
 pub mod segment;
 mod segment_checkpoint;
+mod stored;
 mod tail;
 
 pub use age::Newest;
@@ -33,3 +34,4 @@ pub(crate) use progress::Progress;
 pub use retention::{Expired, Retention};
 pub use segment::{Segment, SegmentId};
 pub use segment_checkpoint::SegmentCheckpoint;
+pub use stored::{Bookmark, Stored};

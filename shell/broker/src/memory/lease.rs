@@ -28,7 +28,7 @@ pub(crate) enum Kind {
     Replies,
     /// Requests that wait in tunnels.
     Forwarded,
-    /// What running queries of the search port may hold.
+    /// What running queries of the search port may hold, and what the indexer does.
     Searches,
 }
 

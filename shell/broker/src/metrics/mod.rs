@@ -68,6 +68,8 @@ pub(crate) struct PartitionSample {
 pub(crate) struct StoreSample {
     /// Bytes of the memory budget in use.
     pub(crate) memory_used_bytes: u64,
+    /// The search index.
+    pub(crate) search: crate::search::index::IndexSample,
     /// The memory budget.
     pub(crate) memory_limit_bytes: u64,
     /// What memory is held for. Some of it under two names: batches are in the tail and in replies.

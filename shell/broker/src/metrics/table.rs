@@ -491,6 +491,16 @@ const SPACE: &[Family] = &[
         },
     ),
     gauge(
+        "chronik_search_index_bytes",
+        "Files of the search index",
+        |s| s.store.search.file_bytes,
+    ),
+    gauge(
+        "chronik_search_unindexed_bytes",
+        "Committed bytes of indexed topics that a search still has to scan",
+        |s| s.store.search.unindexed_bytes,
+    ),
+    gauge(
         "chronik_journal_used_bytes",
         "Journal not yet trimmed",
         |s| s.store.journal_used_bytes,

@@ -22,6 +22,7 @@ use crate::metrics::{
     ClusterSample, JournalCounters, PartitionSample, PartitionStats, QuorumSample, Replicas,
     StoreSample,
 };
+use crate::search::index::IndexSample;
 use crate::status::{Asker, StatusThread};
 
 /// Partitions of all shards.
@@ -91,6 +92,7 @@ pub(super) fn store_sampler(
             memory_used_bytes: memory.used(),
             memory_limit_bytes: memory.limit(),
             memory_by_kind,
+            search: IndexSample::take(&hub),
             journal_used_bytes: hub.journal.used_files() * file_bytes,
             journal_limit_bytes,
             disk_free_bytes: free_bytes(&data_dir).unwrap_or(0),

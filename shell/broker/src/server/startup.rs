@@ -29,6 +29,7 @@ use crate::hub::{Hub, HubEvent, LoopHandle};
 use crate::journal::{Journal, JournalHandle};
 use crate::memory::Memory;
 use crate::metrics::{JournalCounters, LoopCounters, Metrics, Sources};
+use crate::search::index::{Indexer, answer_lookups};
 use crate::{http, logging, search};
 
 /// Requests of one connection that may wait for their replies.
@@ -328,12 +329,21 @@ fn serve_metrics(
     })
 }
 
+/// Starts the threads of the index, and the search port if there is one.
 fn serve_search(
-    hub: &Hub,
+    hub: &Arc<Hub>,
     config: &ServerConfig,
     identity: &Identity,
     journal: Arc<JournalCounters>,
 ) -> Result<Option<std::net::SocketAddr>, Failure> {
+    let indexer = Indexer::new(
+        Arc::clone(hub),
+        Arc::clone(&journal),
+        config.data_dir.clone(),
+    );
+    spawn("indexer", move || indexer.run())?;
+    let for_lookups = Arc::clone(hub);
+    spawn("lookups", move || answer_lookups(&for_lookups))?;
     let serve = |address| {
         let queries = search::Queries::new(config, hub.clock, Arc::clone(&hub.memory), journal);
         search::serve(address, identity, queries).map_err(|error| {

@@ -1,9 +1,12 @@
 //! The partitions of any Kafka cluster for a search, read as a `read_committed` consumer reads them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, ProducerId, TopicName};
+use chronik_protocol::ApiKey;
+use chronik_protocol::own::OwnRequest;
+use chronik_search::index::{Answer, Candidates, Question};
 use chronik_search::{Aborted, Extent, Logs, Read, Topic};
 
 use crate::api::Api;
@@ -44,6 +47,8 @@ pub struct ClusterLogs<'a> {
     is_last_attempt: bool,
     /// Nodes that have not answered such an attempt. They are not asked again.
     silent: BTreeMap<NodeId, String>,
+    /// Nodes that have no index of a topic, or do not know the request for it.
+    unindexed: BTreeSet<(NodeId, TopicName)>,
 }
 
 /// Why a leader has not answered as it should.
@@ -65,6 +70,7 @@ impl<'a> ClusterLogs<'a> {
             is_impatient: false,
             is_last_attempt: false,
             silent: BTreeMap::new(),
+            unindexed: BTreeSet::new(),
         }
     }
 
@@ -93,6 +99,13 @@ impl<'a> ClusterLogs<'a> {
         *self.leaders.get(topic)?.get(index)?
     }
 
+    const fn target(&self, leader: NodeId) -> Target {
+        match self.route {
+            Route::Leader => Target::Broker(leader),
+            Route::Bootstrap => Target::Any,
+        }
+    }
+
     fn call<A: Api>(
         &mut self,
         leader: Option<NodeId>,
@@ -102,17 +115,15 @@ impl<'a> ClusterLogs<'a> {
         if let Some(why) = self.silent.get(&leader) {
             return Err(Trouble::Lasting(why.clone()));
         }
-        let target = match self.route {
-            Route::Leader => Target::Broker(leader),
-            Route::Bootstrap => Target::Any,
-        };
-        self.client.call(target, request).map_err(|error| {
-            let why = format!("its leader, node {}, does not answer: {error}", leader.0);
-            if self.is_last_attempt {
-                self.silent.insert(leader, why.clone());
-            }
-            Trouble::Passing(why)
-        })
+        self.client
+            .call(self.target(leader), request)
+            .map_err(|error| {
+                let why = format!("its leader, node {}, does not answer: {error}", leader.0);
+                if self.is_last_attempt {
+                    self.silent.insert(leader, why.clone());
+                }
+                Trouble::Passing(why)
+            })
     }
 
     const fn begin_attempts(&mut self) {
@@ -287,6 +298,27 @@ impl Logs for ClusterLogs<'_> {
                 Err(trouble) => return Err(trouble.into_text()),
             }
         }
+    }
+
+    fn candidates(&mut self, topic: &TopicName, question: &Question) -> Option<Candidates> {
+        let leader = self.leader(topic, question.partition().partition)?;
+        let asked = (leader, topic.clone());
+        if self.silent.contains_key(&leader) || self.unindexed.contains(&asked) {
+            return None;
+        }
+        let request = OwnRequest::<{ ApiKey::Search.code() }>(question.encode().into());
+        let target = self.target(leader);
+        // The read that follows finds out what is wrong with a leader. A call that fails would end the connection.
+        let answer = match self.client.serves(target, &request).ok()? {
+            true => Answer::decode(&self.client.call(target, &request).ok()?.0),
+            false => Answer::NoIndex,
+        };
+        match answer {
+            Answer::Candidates(candidates) => return Some(candidates),
+            Answer::Later => {}
+            Answer::NoIndex => drop(self.unindexed.insert(asked)),
+        }
+        None
     }
 }
 

@@ -288,7 +288,9 @@ impl Node {
             FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
             FrontendOutput::Directory(_) => unreachable!("nobody asks for a stop"),
             FrontendOutput::Tunnel(..) => panic!("no listener forwards here"),
-            FrontendOutput::Volume(ticket) | FrontendOutput::Status(ticket) => {
+            FrontendOutput::Volume(ticket)
+            | FrontendOutput::Status(ticket)
+            | FrontendOutput::Search(ticket, _) => {
                 let answer = PartitionAnswer::Failed(ErrorCode::KafkaStorageError);
                 let reply = ShardReply::Partition { ticket, answer };
                 let input = FrontendInput::Shard(vec![reply]);

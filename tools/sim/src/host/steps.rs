@@ -225,7 +225,9 @@ impl Node {
             // Nothing is logged here.
             FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
             FrontendOutput::Tunnel(..) => panic!("no listener forwards here"),
-            FrontendOutput::Volume(ticket) | FrontendOutput::Status(ticket) => {
+            FrontendOutput::Volume(ticket)
+            | FrontendOutput::Status(ticket)
+            | FrontendOutput::Search(ticket, _) => {
                 let answer = PartitionAnswer::Failed(ErrorCode::KafkaStorageError);
                 inputs.push_back(FrontendInput::Shard(vec![ShardReply::Partition {
                     ticket,

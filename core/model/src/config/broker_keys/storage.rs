@@ -12,6 +12,8 @@ config_keys! { STORAGE:
         "Creates a topic when a client asks for one that does not exist.";
     "chronik.journal.bytes" Long ["1073741824"] at_least(0), ReadOnly Honoured
         "Size in bytes of the journal ring of a data directory; 0 chooses by the size of the disk.";
+    "chronik.search.enable" Boolean ["false"] ANY, ClusterWide Honoured
+        "Keeps a search index of every topic that does not say otherwise.";
     "compression.gzip.level" Int ["-1"] GZIP_LEVELS, ClusterWide Honoured(NewRecords)
         "Effort of gzip where compression.type is gzip; -1 leaves it to the library.";
     "compression.lz4.level" Int ["9"] LZ4_LEVELS, ClusterWide AcceptedNoEffect

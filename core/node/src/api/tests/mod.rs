@@ -290,7 +290,9 @@ impl Cluster {
                 });
                 after(&context(&self.view, &self.identity), answers.collect())
             }
-            Outcome::Status(after) => after(&context(&self.view, &self.identity), Vec::new()),
+            Outcome::Status(after) | Outcome::Search(_, after) => {
+                after(&context(&self.view, &self.identity), Vec::new())
+            }
             Outcome::ProducerId(after) => after(Ok(NEW_PRODUCER_ID)),
             Outcome::Loggers(changes, then) => {
                 self.new_levels.extend(changes);

@@ -546,7 +546,9 @@ impl Sim {
             FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
             FrontendOutput::Directory(_) => unreachable!("nobody asks for a stop"),
             FrontendOutput::Tunnel(..) => panic!("no listener forwards here"),
-            FrontendOutput::Volume(ticket) | FrontendOutput::Status(ticket) => {
+            FrontendOutput::Volume(ticket)
+            | FrontendOutput::Status(ticket)
+            | FrontendOutput::Search(ticket, _) => {
                 let answer = PartitionAnswer::Volume(VOLUME);
                 let reply = ShardReply::Partition { ticket, answer };
                 self.step_frontend(frontend, FrontendInput::Shard(vec![reply]));

@@ -1,0 +1,75 @@
+"""Topics with a search index, and how much a search reads of them."""
+
+from collections.abc import Iterable
+from pathlib import Path
+
+from confluent_kafka import Producer
+from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
+from nodes import PATIENCE_S
+from searching import search
+
+from clients.deadline import wait_until
+from clients.harness import ChronikBroker
+from clients.metrics import scrape
+from clients.reading import admin
+
+KEY = "chronik.search.enable"
+INDEXED = {KEY: "true"}
+RECORD_BYTES = 500
+# What a search for one record reads with an index is far less, and the topics of the tests have far more.
+LITTLE_BYTES = 300_000
+
+
+def write(bootstrap: str, topic: str, numbers: Iterable[int], word: str = "order", keys: int | None = None) -> None:
+    """Record N has the key `key-N`, or one of so many keys, and the word with N behind it. Batches are small."""
+    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "batch.size": 16_384})
+    failures = []
+    for n in numbers:
+        value = f"{word}{n} all".ljust(RECORD_BYTES, ".")
+        producer.produce(topic, value, f"key-{n % keys if keys else n}", on_delivery=lambda it, _: failures.append(it))
+    assert producer.flush(PATIENCE_S) == 0 and not any(failures)
+
+
+def set_config(bootstrap: str, topic: str, values: dict[str, str | None]) -> None:
+    """`None` leaves a key to its default."""
+    operations = {True: AlterConfigOpType.DELETE, False: AlterConfigOpType.SET}
+    entries = [
+        ConfigEntry(key, value, incremental_operation=operations[value is None]) for key, value in values.items()
+    ]
+    resource, client = ConfigResource("topic", topic, incremental_configs=entries), admin(bootstrap)
+    client.incremental_alter_configs([resource])[resource].result(PATIENCE_S)
+
+
+def wait_indexed(broker: ChronikBroker) -> None:
+    def is_indexed() -> bool:
+        metrics = scrape(broker)
+        return metrics["chronik_search_unindexed_bytes"] == 0 and metrics["chronik_search_index_bytes"] > 0
+
+    wait_until("the index", PATIENCE_S, is_indexed)
+
+
+def slices(broker: ChronikBroker, topic: str) -> list[Path]:
+    return sorted(broker.data_dir.glob(f"search/{topic}-*/*.csx"))
+
+
+def fetched_bytes(brokers: list[ChronikBroker]) -> float:
+    return sum(scrape(broker)["kafka_server_brokertopicmetrics_bytesout_total"] for broker in brokers)
+
+
+def find(brokers: list[ChronikBroker], topic: str, *arguments: str) -> tuple[list[str], float]:
+    """The first word of each hit of a complete search, and the bytes that it has fetched."""
+    before = fetched_bytes(brokers)
+    found = search(brokers[0].bootstrap, topic, *arguments)
+    assert found.status == 0 and found.coverage["complete"], found.complaint
+    return [record["value"].split()[0] for record in found.records], fetched_bytes(brokers) - before
+
+
+def assert_looked_up(brokers: list[ChronikBroker], topic: str, query: str, expected: list[str]) -> None:
+    """Waits until a search reads little. Its hits are right each time, also while the index is not there."""
+
+    def reads_little() -> bool:
+        words, fetched = find(brokers, topic, query)
+        assert words == expected
+        return fetched < LITTLE_BYTES
+
+    wait_until(f"the index to answer {query}", PATIENCE_S, reads_little)
