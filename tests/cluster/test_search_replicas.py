@@ -38,11 +38,21 @@ def test_an_unclean_election_takes_slices_back_with_their_records(cluster: Clust
     write(one.bootstrap, "t", range(RECORDS), "lost")
     wait_indexed(one)
     one.kill9()
+    old_slices = {path: path.read_bytes() for path in slices(one, "t")}
 
     two.start()
     cluster.wait_in_sync("t", [two])
     # More than before, so that the old slices lie within the new log.
     write(two.bootstrap, "t", range(RECORDS + 100), "kept")
+    one.start()
+    cluster.wait_in_sync("t", [one, two])
+    # As if the indexer had not looked while the log was short: only their leader epoch tells that they are old.
+    one.stop()
+    for path in slices(one, "t"):
+        path.unlink()
+    for path, content in old_slices.items():
+        path.parent.mkdir(exist_ok=True)
+        path.write_bytes(content)
     one.start()
     cluster.wait_in_sync("t", [one, two])
     two.stop()

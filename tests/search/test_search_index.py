@@ -124,6 +124,20 @@ def test_slices_are_merged_and_go_with_their_records(new_broker):
     wait_until("the files to go", PATIENCE_S, lambda: not slices(broker, "t"))
 
 
+def test_files_of_others_stay(server: ChronikBroker):
+    create_topic(server.bootstrap, "t", 1, INDEXED)
+    write(server.bootstrap, "t", range(RECORDS))
+    wait_indexed(server)
+    others = [server.data_dir / "search" / name for name in ("notes.txt", "photos/cat.jpg")]
+    for path in others:
+        path.parent.mkdir(exist_ok=True)
+        path.write_text("mine")
+    set_config(server.bootstrap, "t", {KEY: "false"})
+    wait_until("the index to go", PATIENCE_S, lambda: not slices(server, "t"))
+    server.restart()
+    assert all(path.exists() for path in others)
+
+
 def test_a_compacted_topic_is_found_as_a_scan_finds_it(server: ChronikBroker):
     compact = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01"}
     create_topic(server.bootstrap, "t", 1, INDEXED | {"segment.bytes": "200000"})
@@ -132,6 +146,7 @@ def test_a_compacted_topic_is_found_as_a_scan_finds_it(server: ChronikBroker):
     set_config(server.bootstrap, "t", compact)
     wait_until("compaction", PATIENCE_S, lambda: not find([server], "t", "_offset:5")[0])
     assert_looked_up([server], "t", "_key:key-5", ["order3005"])
+    wait_indexed(server)
     # An index that is made of the compacted log.
     shutil.rmtree(server.data_dir / "search")
     assert_looked_up([server], "t", "order5 OR order1000", ["order1000"])

@@ -94,6 +94,10 @@ fn every_api_needs_the_rights_that_kafka_asks_for() {
         .filter_map(|line| line.split_once(':'))
         .collect();
     for row in TABLE {
+        if row.key.is_own() {
+            assert!(!row.rights.is_empty(), "{} needs no right", row.key);
+            continue;
+        }
         let mut expected = rights(published[row.key.name()]);
         let differences = CHECKED.iter().find(|(key, _)| *key == row.key);
         for difference in differences.map_or_else(BTreeSet::new, |(_, text)| rights(text)) {

@@ -36,7 +36,7 @@ pub(super) fn folder_of(data_dir: &Path, log_directory: &str) -> PathBuf {
         .join(name.expect("a log's directory has a name"))
 }
 
-/// The slices in a folder. All other files there are removed.
+/// The slices in a folder. All other files of an index there are removed.
 pub(super) fn load(folder: &Path, partition: TopicPartition) -> Shelf {
     let paths = entries(folder);
     let slice = |path: &PathBuf| {
@@ -55,25 +55,31 @@ pub(super) fn load(folder: &Path, partition: TopicPartition) -> Shelf {
     let kept: BTreeSet<_> = kept.collect();
     paths
         .iter()
-        .filter(|it| !kept.contains(*it))
+        .filter(|it| is_ours(it) && !kept.contains(*it))
         .for_each(|it| remove(it));
     shelf
 }
 
-/// Removes the folders of all other logs.
+/// Removes the indexes of all other logs.
 pub(super) fn keep_only(data_dir: &Path, folders: &BTreeSet<&Path>) {
-    let all = entries(&data_dir.join(SEARCH_DIRECTORY));
-    all.iter()
-        .filter(|it| !folders.contains(it.as_path()))
-        .for_each(|it| remove(it));
+    for folder in entries(&data_dir.join(SEARCH_DIRECTORY)) {
+        let files = entries(&folder);
+        if !folders.contains(folder.as_path()) && files.iter().all(|it| is_ours(it)) {
+            files.iter().for_each(|it| remove(it));
+            // What stays is no folder, or only takes a name.
+            drop(fs::remove_dir(folder));
+        }
+    }
 }
 
-/// Removes a file or a folder. One that stays only takes space.
+/// Whether an indexer has written the file. `search/` may be a link to a directory that others use too.
+fn is_ours(path: &Path) -> bool {
+    path.extension().is_some_and(|it| it == "csx") || path.ends_with(UNFINISHED)
+}
+
+/// Removes a file. One that stays only takes space.
 pub(super) fn remove(path: &Path) {
-    let removed = match path.is_dir() {
-        true => fs::remove_dir_all(path),
-        false => fs::remove_file(path),
-    };
+    let removed = fs::remove_file(path);
     if let Some(error) = removed
         .err()
         .filter(|it| it.kind() != io::ErrorKind::NotFound)

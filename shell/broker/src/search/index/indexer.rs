@@ -22,7 +22,7 @@ use crate::metrics::JournalCounters;
 
 /// Between two rounds that have made nothing.
 const PAUSE: Duration = Duration::from_millis(250);
-/// After the disk was short, it must have room for twice the index that was removed, and for this.
+/// After the disk was short, it must have room for the index that was removed, a quarter more, and this.
 const RETURN_BYTES: u64 = 64 << 20;
 
 /// See the module.
@@ -194,7 +194,10 @@ impl Indexer {
                 self.bench = None;
                 job.merge(parts)
             }
-            (None, Some(gap)) if tended.schedule.take_turn(now, end, unindexed_bytes) => {
+            // A gap in front of a slice does not grow, so there is nothing to wait for.
+            (None, Some(gap))
+                if gap.end < end || tended.schedule.take_turn(now, end, unindexed_bytes) =>
+            {
                 let bench = self.bench.get_or_insert_with(|| Bench::new(&hub.memory));
                 job.build(gap, bench, &mut tended.bookmark)
             }
@@ -269,7 +272,7 @@ impl Indexer {
                     all
                 });
             }
-            self.wanted_bytes = Some(2 * removed_bytes + RETURN_BYTES);
+            self.wanted_bytes = Some(removed_bytes + removed_bytes / 4 + RETURN_BYTES);
         }
         Left::ForLater
     }
