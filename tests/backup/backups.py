@@ -1,5 +1,6 @@
 """The `backup` command, the files that it writes, and the batches of a cluster as a Fetch gives them."""
 
+import contextlib
 import hashlib
 import json
 import struct
@@ -56,13 +57,14 @@ def refusal(status: int, *arguments: object, brokers: str | None = None) -> str:
 
 def begin(*arguments: object, brokers: str) -> subprocess.Popen:
     """A command that runs in the background."""
-    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
+    pipes = {"stdout": subprocess.DEVNULL, "stderr": subprocess.PIPE, "text": True}
     return subprocess.Popen(command(*arguments, brokers=brokers), preexec_fn=die_with_parent, **pipes)
 
 
 def wait_for_threads(run: subprocess.Popen) -> None:
     """Returns once `create` has read the ends, and copies."""
-    wait_until("its threads", PATIENCE_S, lambda: len(list(Path(f"/proc/{run.pid}/task").iterdir())) > 1)
+    listing = ["ps", "-L", "-o", "comm=", "-p", str(run.pid)]
+    wait_until("its threads", PATIENCE_S, lambda: b"backup" in subprocess.run(listing, capture_output=True).stdout)
 
 
 def snapshot_path(place: Path, number: int) -> Path:
@@ -82,6 +84,15 @@ def write_snapshot(place: Path, snapshot: dict) -> None:
 
 def data_files(place: Path) -> list[Path]:
     return sorted(place.glob("data/*/*/*.log"))
+
+
+def segment_bytes(broker: Broker, topic: str) -> int:
+    """What has reached the segments of a topic. A file may go while they are counted."""
+    size = 0
+    for path in broker.data_dir.glob(f"topics/{topic}-*/*.log"):
+        with contextlib.suppress(FileNotFoundError):
+            size += path.stat().st_size
+    return size
 
 
 def split(records: bytes) -> list[bytes]:

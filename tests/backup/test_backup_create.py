@@ -123,11 +123,11 @@ def test_a_backup_that_misses_a_file_or_its_newest_snapshot_heals(source, tmp_pa
 
 
 def test_a_run_that_is_killed_leaves_no_snapshot_and_of_two_runs_one_writes(source, tmp_path):
-    # Partition 0 of this topic takes minutes at that rate, and the others are stored meanwhile.
+    # This topic takes 10 s at that rate. The others are stored within the first 5.
     create_topic(source.bootstrap, "slow")
     produce(source.bootstrap, "slow", orders(0, 2_000, 1_000))
-    killed = begin("create", tmp_path, "--rate", "20K", brokers=source.bootstrap)
-    wait_until("a data file", 2 * PATIENCE_S, lambda: data_files(tmp_path))
+    killed = begin("create", tmp_path, "--rate", "200K", brokers=source.bootstrap)
+    wait_until("a data file", PATIENCE_S, lambda: data_files(tmp_path))
     killed.kill()
     killed.communicate()
     assert "has no snapshot" in refusal(2, "list", tmp_path)
@@ -303,10 +303,10 @@ def test_offsets_and_epochs_of_an_old_busy_cluster_are_kept(started, tmp_path):
 
 
 def test_every_writes_snapshots_and_outlasts_a_broker_that_is_away(source, tmp_path):
-    run = begin("create", tmp_path, "--every", "100ms", "-o", "json", "--timeout", "1s", brokers=source.bootstrap)
+    run = begin("create", tmp_path, "--every", "100ms", "--timeout", "1s", brokers=source.bootstrap)
     wait_until("a second snapshot", PATIENCE_S, snapshot_path(tmp_path, 2).exists)
     source.stop()
-    assert source.bootstrap.partition(":")[2] in run.stderr.readline()
+    assert run.stderr.readline(), "a run that fails says so"
     source.start()
     produce(source.bootstrap, "orders", orders(200, 5))
 

@@ -20,6 +20,7 @@ from backups import (
     produce,
     read_snapshot,
     refusal,
+    segment_bytes,
     write_snapshot,
 )
 from clusters import partitions_of
@@ -191,9 +192,9 @@ def test_clients_wait_for_a_restore_that_is_killed_and_continued(started, tmp_pa
     whole = backup("create", tmp_path, brokers=source.bootstrap)["bytes"]
     backup("create", tmp_path, brokers=source.bootstrap)
 
-    run = begin("restore", tmp_path, "--snapshot", "1", "--rate", "200K", brokers=target.bootstrap)
-    has_batches = lambda: any(path.stat().st_size for path in target.data_dir.glob("topics/orders-0.*/*.log"))
-    wait_until("restored batches", PATIENCE_S, has_batches)
+    run = begin("restore", tmp_path, "--snapshot", "1", "--rate", "500K", brokers=target.bootstrap)
+    # The second request shows that the first one is committed.
+    wait_until("restored batches", PATIENCE_S, lambda: segment_bytes(target, "orders") > 1 << 20)
     run.kill()
     run.communicate()
     target.kill9()

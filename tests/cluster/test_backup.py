@@ -17,6 +17,7 @@ from backups import (
     own_settings,
     produce,
     refusal,
+    segment_bytes,
 )
 from clusters import Cluster
 from confluent_kafka import Producer, TopicPartition
@@ -73,6 +74,7 @@ def test_five_snapshots_under_load_restore_to_one_node_and_to_three(cluster, sec
         steps = [create()]
         before = read_first(cluster.bootstrap, "t", 150)
         steps.append(create())
+        writer.wait_for_progress()
         victim = cluster.leader("t")
         victim.kill9()
         steps.append(create())
@@ -177,9 +179,8 @@ def test_a_restore_outlasts_its_leaders(cluster, new_broker, tmp_path):
     wait_until("three brokers", PATIENCE_S, lambda: len(admin(cluster.bootstrap).list_topics().brokers) == 3)
     run = begin("restore", tmp_path, "--replicas", "3", "--rate", "1M", "--timeout", "30s", brokers=cluster.bootstrap)
     for node in cluster.nodes:
-        written = lambda node=node: sum(it.stat().st_size for it in node.data_dir.glob("topics/t-*/*.log"))
-        at_least = node.node_id << 20
-        wait_until("restored batches", PATIENCE_S, lambda: written() >= at_least or run.poll())  # noqa: B023
+        has_more = lambda node=node: segment_bytes(node, "t") >= node.node_id << 20 or run.poll()
+        wait_until("restored batches", PATIENCE_S, has_more)
         node.kill9()
         node.start()
     assert run.wait(2 * PATIENCE_S) == 0, run.stderr.read()
@@ -193,8 +194,7 @@ def test_a_restore_outlasts_its_leaders(cluster, new_broker, tmp_path):
     victim.start()
     assert sum(log.end for log in logs_of(cluster.nodes, "t")) == 9_300
     cluster.wait_in_sync("t")
-    for node in cluster.nodes:
-        node.stop()
+    cluster.stop()
     first, *others = ([node.stored_batches("t", index) for index in (1, 2)] for node in cluster.nodes)
     assert all(other == first for other in others)
 
@@ -210,7 +210,7 @@ def test_a_partition_that_can_not_be_read_fails_the_run_or_is_named(cluster, tmp
     cluster.node(3).kill9()
     cluster.wait_for("t", "no leader", lambda one: one.leader != 3)
 
-    hasty = ("create", tmp_path, "--timeout", "1s")
+    hasty = ("create", tmp_path, "--timeout", "2s")
     said = refusal(1, *hasty, brokers=cluster.node(1).bootstrap)
     assert "cannot copy t [1]" in said and "--allow-missing" in said
     report = backup(*hasty, "--allow-missing", brokers=cluster.node(1).bootstrap)

@@ -178,9 +178,12 @@ fn extents(
     cluster: &mut Cluster,
     topics: &[chronik_cli::Topic],
 ) -> Vec<Vec<Result<(i64, i64), String>>> {
-    let (ends, starts) = (
-        cluster.offsets(topics, Mark::StableEnd, true),
-        cluster.offsets(topics, Mark::Start, true),
+    let ends = cluster.offsets(topics, Mark::StableEnd, true);
+    // Patience has run out once already if an end is missing.
+    let starts = cluster.offsets(
+        topics,
+        Mark::Start,
+        ends.iter().flatten().all(Result::is_ok),
     );
     let extent = |(start, end): (Result<i64, _>, Result<i64, _>)| {
         let (end, start) = (end?, start?);

@@ -89,7 +89,11 @@ impl Work {
         };
         thread::scope(|scope| {
             for results in std::iter::repeat_n(results, THREADS) {
-                scope.spawn(|| serve(results));
+                let worker = thread::Builder::new().name("backup".to_owned());
+                let started = worker.spawn_scoped(scope, || serve(results));
+                started.map_err(|error| {
+                    BackupError::Failed(format!("cannot start a thread: {error}"))
+                })?;
             }
             self.collect(received, items.len())
         })
