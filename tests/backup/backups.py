@@ -89,8 +89,8 @@ def data_files(place: Path) -> list[Path]:
 def segment_bytes(broker: Broker, topic: str) -> int:
     """What has reached the segments of a topic. A file may go while they are counted."""
     size = 0
-    for path in broker.data_dir.glob(f"topics/{topic}-*/*.log"):
-        with contextlib.suppress(FileNotFoundError):
+    with contextlib.suppress(FileNotFoundError):
+        for path in broker.data_dir.glob(f"topics/{topic}-*/*.log"):
             size += path.stat().st_size
     return size
 

@@ -1,5 +1,6 @@
 """Topics with a search index, and how much a search reads of them."""
 
+import glob
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -49,7 +50,9 @@ def wait_indexed(broker: ChronikBroker) -> None:
 
 
 def slices(broker: ChronikBroker, topic: str) -> list[Path]:
-    return sorted(broker.data_dir.glob(f"search/{topic}-*/*.csx"))
+    # Unlike Path.glob, this one passes over a folder that is removed meanwhile.
+    found = glob.glob(f"search/{topic}-*/*.csx", root_dir=broker.data_dir)  # noqa: PTH207
+    return sorted(broker.data_dir / path for path in found)
 
 
 def fetched_bytes(brokers: list[ChronikBroker]) -> float:
