@@ -103,13 +103,13 @@ pub(crate) fn snapshot_of(key: &str) -> Option<u64> {
     }
 }
 
-/// From which index on the files of a partition should become one. Each join at least doubles the file that a byte is in,
+/// From which index on the files of a partition should become one. Each join at least quadruples the file that a byte is in,
 /// so a byte is stored a few times at most.
 pub(crate) fn join_from(files: &[DataFile]) -> Option<usize> {
     let from = files.len().checked_sub(JOINED_FILES)?;
     let sizes = files.iter().skip(from).map(|file| file.bytes);
     let (sum, largest) = (sizes.clone().sum::<u64>(), sizes.max()?);
-    (sum <= FILE_BYTES as u64 && 2 * largest <= sum).then_some(from)
+    (sum <= FILE_BYTES as u64 && 4 * largest <= sum).then_some(from)
 }
 
 #[cfg(test)]

@@ -147,6 +147,7 @@ const LOGGERS: &[&str] = &[
     "chronik_server::journal",
     "chronik_server::links",
     "chronik_server::logging",
+    "chronik_server::search",
     "chronik_server::server",
 ];
 

@@ -184,8 +184,10 @@ fn api_versions(cluster: &mut Cluster, version: i16) {
         .api_keys
         .iter()
         .map(|key| (key.api_key, key.min_version, key.max_version));
+    // Kafka's clients are not told of Chronik's own requests.
     let table = TABLE
         .iter()
+        .filter(|row| !row.key.is_own())
         .map(|row| (row.key.code(), row.min_version, row.max_version));
     assert!(ranges.eq(table), "v{version}");
     let levels: Vec<_> = response
