@@ -1,0 +1,1 @@
+//! Who a client is, what it may do, and how much of it. Kafka's rules, without clock, sockets and files.
