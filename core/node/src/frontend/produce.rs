@@ -16,6 +16,7 @@
 mod check;
 mod familiar;
 mod responses;
+mod setbacks;
 mod slot;
 
 use std::iter::repeat_n;
@@ -35,6 +36,7 @@ use crate::messages::{
 use check::TopicChecks;
 pub(crate) use familiar::Familiar;
 pub(crate) use responses::Responses;
+pub(crate) use setbacks::Setbacks;
 pub(crate) use slot::ProduceSlot;
 use slot::{Arrival, Part, PartResult, Parts, TopicLabel};
 
@@ -119,7 +121,11 @@ impl Frontend {
         }
         let (id, is_decided) = (ticket.connection, slot.waiting == 0);
         let deadline = slot.deadline();
+        let has_refusals = slot.waiting as usize != slot.parts.as_slice().len();
         self.push(id, Slot::Produce(slot));
+        if has_refusals {
+            self.note_refusals(ticket, ..);
+        }
         if is_decided {
             self.finish_produce(now, ticket, out);
             self.send_responses(id, out);
@@ -217,6 +223,10 @@ impl Frontend {
                 Err(error) => PartResult::Failed(error),
             };
             slot.waiting -= 1;
+            if first.is_err() {
+                let part = run.ticket.part as usize;
+                self.note_refusals(ticket, part..=part);
+            }
             self.finish_produce(now, ticket, out);
         }
         self.send_responses(id, out);
