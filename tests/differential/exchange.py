@@ -122,6 +122,9 @@ class Peer:
             lambda: not self.ask("InitProducerId", transactionalId=None)["errorCode"],
         )
 
+    def connect(self) -> wire.Connection:
+        return wire.Connection(self.port, self.patience_s)
+
     def close(self) -> None:
         for one in self._connections.values():
             one.close()
@@ -194,7 +197,7 @@ class Peer:
         if version in definition.flexible:
             header += b"\0"
         if request.on not in self._connections:
-            self._connections[request.on] = wire.Connection(self.port, self.patience_s)
+            self._connections[request.on] = self.connect()
         self._connections[request.on].sock.sendall(struct.pack(">i", len(header) + len(body)) + header + body)
 
     def _receive(self, request: Request, version: int) -> dict[str, Any]:

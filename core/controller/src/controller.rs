@@ -716,6 +716,7 @@ fn handle(
             brokers::register(context, request, next_offset)
         }
         ControllerRequest::UnregisterBroker(node_id) => unregister(context.image, *node_id),
+        ControllerRequest::Acls(request) => crate::acls::alter(context.image, request),
         ControllerRequest::DescribeQuorum => unreachable!("consensus answers it"),
         ControllerRequest::CreateTopics(request) => {
             topics_create::create_topics(context, rng, request)

@@ -17,6 +17,8 @@ pub struct MetadataDelta {
     pub brokers_registered: BTreeSet<NodeId>,
     /// Brokers that were fenced, unfenced or unregistered.
     pub brokers_changed: BTreeSet<NodeId>,
+    /// ACLs came or went.
+    pub acls_changed: bool,
     /// New topics.
     pub topics_created: BTreeSet<TopicId>,
     /// Topics that are gone, as they last were.

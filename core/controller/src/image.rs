@@ -7,6 +7,7 @@ use chronik_model::{
     BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, TopicId, TopicName,
     TopicPartition,
 };
+use chronik_security::acl::Acls;
 use imbl::OrdMap;
 
 use crate::cause::Cause;
@@ -30,6 +31,7 @@ pub struct MetadataImage {
     pub(crate) offset: Offset,
     pub(crate) term: u64,
     pub(crate) cluster_id: Option<Arc<str>>,
+    pub(crate) acls: Acls,
     pub(crate) members: Option<Arc<Members>>,
     pub(crate) brokers: OrdMap<NodeId, Arc<BrokerImage>>,
     pub(crate) topics: OrdMap<TopicId, Arc<TopicImage>>,
@@ -191,6 +193,7 @@ impl Default for MetadataImage {
             offset: Offset::ZERO,
             term: 0,
             cluster_id: None,
+            acls: Acls::default(),
             members: None,
             brokers: OrdMap::new(),
             topics: OrdMap::new(),
@@ -229,6 +232,12 @@ impl MetadataImage {
     #[must_use]
     pub fn members(&self) -> Option<&Members> {
         self.members.as_deref()
+    }
+
+    /// All access control entries.
+    #[must_use]
+    pub const fn acls(&self) -> &Acls {
+        &self.acls
     }
 
     /// A registered broker.

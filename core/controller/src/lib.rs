@@ -7,6 +7,7 @@
 //! **Invariant**: nothing here reads a clock, a file or a socket. The seed and the inputs decide
 //! every output of [`Controller::step`].
 
+mod acls;
 mod brokers;
 mod cause;
 mod codec;
@@ -41,6 +42,7 @@ mod topics_create;
 #[cfg(test)]
 mod tests;
 
+pub use acls::AlterAcls;
 pub use cause::Cause;
 pub use codec::DecodeError;
 pub use config_history::{ChangedKey, ConfigHistory, KEPT_CONFIG_CHANGES};

@@ -13,7 +13,9 @@ use bytes::Bytes;
 use chronik_model::{
     BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicId, TopicName,
 };
+use chronik_security::acl::Acl;
 
+use crate::acls::{decode_acl, encode_acl};
 use crate::cause::Cause;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::config_history::ChangedKey;
@@ -42,6 +44,10 @@ pub enum MetadataRecord {
     },
     /// The next partition of a topic.
     PartitionCreated(PartitionRecord),
+    /// An ACL is added.
+    AclCreated(Acl),
+    /// An ACL is taken away.
+    AclDeleted(Acl),
     /// Something for the history.
     Happened(Event),
     /// A topic ends, with its partitions and configs.
@@ -244,6 +250,8 @@ const fn newest_version(kind: u8) -> Option<u8> {
         PARTITION_CREATED | PARTITION_CHANGED => Some(MOVE_VERSION),
         CLUSTER_CREATED
         | TOPIC_CREATED
+        | ACL_CREATED
+        | ACL_DELETED
         | TOPIC_DELETED
         | TOPIC_RESTORED
         | MEMBERS
@@ -265,6 +273,8 @@ const fn kind_of(record: &MetadataRecord) -> u8 {
         MetadataRecord::BrokerRegistered(_) => BROKER_REGISTERED,
         MetadataRecord::TopicCreated { .. } => TOPIC_CREATED,
         MetadataRecord::PartitionCreated(_) => PARTITION_CREATED,
+        MetadataRecord::AclCreated(_) => ACL_CREATED,
+        MetadataRecord::AclDeleted(_) => ACL_DELETED,
         MetadataRecord::Happened(_) => HAPPENED,
         MetadataRecord::ConfigChanged(_) => CONFIG_CHANGED,
         MetadataRecord::TopicDeleted { .. } => TOPIC_DELETED,
@@ -296,6 +306,7 @@ fn encode_body(record: &MetadataRecord, out: &mut Writer) {
         | MetadataRecord::PartitionChanged(partition) => {
             encode_partition(partition, out);
         }
+        MetadataRecord::AclCreated(acl) | MetadataRecord::AclDeleted(acl) => encode_acl(acl, out),
         MetadataRecord::Happened(event) => event.encode(out),
         MetadataRecord::ConfigChanged(changed) => changed.encode(out),
         MetadataRecord::TopicDeleted { topic_id } => out.raw(&topic_id.0),
@@ -419,6 +430,8 @@ fn decode_body(
             name: TopicName::new(body.string()?).or(Err(DecodeError::Invalid("topic name")))?,
         },
         PARTITION_CREATED => MetadataRecord::PartitionCreated(decode_partition(version, body)?),
+        ACL_CREATED => MetadataRecord::AclCreated(decode_acl(body)?),
+        ACL_DELETED => MetadataRecord::AclDeleted(decode_acl(body)?),
         HAPPENED => MetadataRecord::Happened(Event::decode(body)?),
         CONFIG_CHANGED => MetadataRecord::ConfigChanged(ChangedKey::decode(body)?),
         TOPIC_DELETED => MetadataRecord::TopicDeleted {
@@ -553,6 +566,8 @@ const BROKER_CHANGED: u8 = 9;
 const MEMBERS: u8 = 10;
 const BROKER_UNREGISTERED: u8 = 11;
 const TOPIC_RESTORED: u8 = 12;
+const ACL_CREATED: u8 = 13;
+const ACL_DELETED: u8 = 14;
 const GROUP_CONFIG_SET: u8 = IGNORABLE | 1;
 const EPOCH_RETIRED: u8 = IGNORABLE | 2;
 const CONFIG_CHANGED: u8 = IGNORABLE | 3;

@@ -80,6 +80,15 @@ impl MetadataImage {
                 self.create_topic(*topic_id, name, delta)
             }
             MetadataRecord::PartitionCreated(partition) => self.create_partition(partition, delta),
+            MetadataRecord::AclCreated(acl) => {
+                self.acls.insert(acl);
+                delta.acls_changed = true;
+                Ok(())
+            }
+            MetadataRecord::AclDeleted(acl) => {
+                delta.acls_changed |= self.acls.remove(acl).is_some();
+                Ok(())
+            }
             MetadataRecord::Happened(event) => {
                 Arc::make_mut(&mut self.history).replay(event);
                 Ok(())

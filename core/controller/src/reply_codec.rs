@@ -10,11 +10,12 @@
 use bytes::Bytes;
 use chronik_model::{BrokerEpoch, ErrorCode, NodeId, ProducerId};
 
+use crate::acls::{decode_acl, encode_acl};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::consensus::LogPosition;
 use crate::request::{ControllerReply, CreatedTopic, DeletedTopic, ProducerIdBlock, RequestError};
 use crate::request_codec::{
-    ALLOCATE_PRODUCER_IDS, ALTER_CONFIGS, CREATE_PARTITIONS, CREATE_TOPICS, DELETE_TOPICS,
+    ACLS, ALLOCATE_PRODUCER_IDS, ALTER_CONFIGS, CREATE_PARTITIONS, CREATE_TOPICS, DELETE_TOPICS,
     DESCRIBE_QUORUM, REGISTER_BROKER, REQUEST_FORMAT, UNREGISTER_BROKER, check_format,
     decode_resource, decode_topic_ref, encode_resource, encode_topic_ref,
 };
@@ -31,6 +32,7 @@ impl ControllerReply {
                 encode_result(result, &mut out, |epoch, out| out.i64(epoch.0));
             }
             Self::UnregisterBroker(result) => encode_result(result, &mut out, |(), _| ()),
+            Self::Acls(lists) => out.list(lists, |acls, out| out.list(acls, encode_acl)),
             Self::DescribeQuorum(positions) => out.list(positions, |position, out| {
                 out.i32(position.node_id.0);
                 out.u64(position.end);
@@ -84,6 +86,7 @@ const fn kind_of(reply: &ControllerReply) -> u8 {
     match reply {
         ControllerReply::RegisterBroker(_) => REGISTER_BROKER,
         ControllerReply::UnregisterBroker(_) => UNREGISTER_BROKER,
+        ControllerReply::Acls(_) => ACLS,
         ControllerReply::DescribeQuorum(_) => DESCRIBE_QUORUM,
         ControllerReply::CreateTopics(_) => CREATE_TOPICS,
         ControllerReply::DeleteTopics(_) => DELETE_TOPICS,
@@ -103,6 +106,7 @@ fn decode_reply(reader: &mut Reader<'_>) -> Result<ControllerReply, DecodeError>
             ControllerReply::RegisterBroker(decode_result(reader, |it| it.i64().map(BrokerEpoch))?)
         }
         UNREGISTER_BROKER => ControllerReply::UnregisterBroker(decode_result(reader, |_| Ok(()))?),
+        ACLS => ControllerReply::Acls(reader.list(|it| it.list(decode_acl))?),
         DESCRIBE_QUORUM => ControllerReply::DescribeQuorum(reader.list(|it| {
             Ok(LogPosition {
                 node_id: NodeId(it.i32()?),

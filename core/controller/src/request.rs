@@ -3,7 +3,9 @@
 use std::fmt;
 
 use chronik_model::{BrokerEpoch, ErrorCode, NodeId, PartitionIndex, ProducerId, TopicId};
+use chronik_security::acl::Acl;
 
+use crate::acls::AlterAcls;
 use crate::consensus::LogPosition;
 use crate::controller_io::SnapshotPolicy;
 use crate::failover::FailoverSettings;
@@ -21,6 +23,8 @@ pub enum ControllerRequest {
     UnregisterBroker(NodeId),
     /// DescribeQuorum.
     DescribeQuorum,
+    /// CreateAcls and DeleteAcls.
+    Acls(AlterAcls),
     /// CreateTopics.
     CreateTopics(CreateTopics),
     /// Creates topics for a restore; the reply is that of `CreateTopics`.
@@ -48,6 +52,8 @@ pub enum ControllerReply {
     RegisterBroker(Result<BrokerEpoch, RequestError>),
     /// The broker is gone. Its vote goes a moment later.
     UnregisterBroker(Result<(), RequestError>),
+    /// The lists that [`AlterAcls`] names.
+    Acls(Vec<Vec<Acl>>),
     /// How far each member has copied the metadata log.
     DescribeQuorum(Vec<LogPosition>),
     /// One result per name, in the order in which the request first names it.

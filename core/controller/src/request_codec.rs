@@ -12,6 +12,7 @@
 use bytes::Bytes;
 use chronik_model::{BrokerEpoch, NodeId, PartitionIndex};
 
+use crate::acls::AlterAcls;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::moves::requests::{ElectLeaders, Reassign};
 use crate::record::{DirectoryId, IncarnationId, decode_endpoint, encode_endpoint};
@@ -36,6 +37,10 @@ impl ControllerRequest {
             Self::UnregisterBroker(node_id) => {
                 out.u8(UNREGISTER_BROKER);
                 out.i32(node_id.0);
+            }
+            Self::Acls(request) => {
+                out.u8(ACLS);
+                request.encode(&mut out);
             }
             Self::DescribeQuorum => out.u8(DESCRIBE_QUORUM),
             Self::CreateTopics(request) => {
@@ -105,6 +110,7 @@ fn decode_request(reader: &mut Reader<'_>) -> Result<ControllerRequest, DecodeEr
     Ok(match reader.u8()? {
         REGISTER_BROKER => ControllerRequest::RegisterBroker(decode_register_broker(reader)?),
         UNREGISTER_BROKER => ControllerRequest::UnregisterBroker(NodeId(reader.i32()?)),
+        ACLS => ControllerRequest::Acls(AlterAcls::decode(reader)?),
         DESCRIBE_QUORUM => ControllerRequest::DescribeQuorum,
         CREATE_TOPICS => ControllerRequest::CreateTopics(decode_create_topics(reader)?),
         BEGIN_RESTORE => {
@@ -356,6 +362,7 @@ pub(crate) const ALTER_CONFIGS: u8 = 5;
 pub(crate) const ALLOCATE_PRODUCER_IDS: u8 = 6;
 /// The origin, then the fields of [`ALTER_CONFIGS`], whose reply it gets.
 const ALTER_CONFIGS_FROM: u8 = 30;
+pub(crate) const ACLS: u8 = 40;
 const REASSIGN: u8 = 15;
 const ELECT_LEADERS: u8 = 16;
 const BEGIN_RESTORE: u8 = 20;

@@ -113,6 +113,9 @@ fn write_records(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
     for topic in image.topics() {
         write_topic(topic, &mut write);
     }
+    for acl in image.acls().iter() {
+        write(MetadataRecord::AclCreated(acl.clone()));
+    }
     for event in image.history().events() {
         write(MetadataRecord::Happened(event));
     }

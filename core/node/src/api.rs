@@ -19,12 +19,15 @@ use crate::loggers::{LoggerChange, Loggers};
 use crate::messages::{Client, PartitionAnswer, PartitionOp};
 use crate::view::{ClusterView, Identity};
 use Purpose::Clients;
+pub(crate) use cluster_rights::serve;
 
+pub(crate) mod access;
 pub(crate) mod addresses;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 mod api_versions;
+mod cluster_rights;
 mod config_resources;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
@@ -101,6 +104,8 @@ pub(crate) struct Context<'a> {
     pub(crate) loggers: &'a Loggers,
     /// Who asks.
     pub(crate) client: &'a Client,
+    /// Where refusals and changes are noted.
+    pub(crate) trail: access::Trail<'a>,
     /// Brokers that were fenced a moment ago. Metadata still lists them for this client.
     pub(crate) departed: &'a [NodeId],
     /// The time of this step.
@@ -160,6 +165,9 @@ pub(crate) enum HandlerError {
     /// The controller answered another question: a bug.
     #[error("the controller answered another question")]
     UnexpectedAnswer,
+    /// The client lacks a right, and the API has no way to say so.
+    #[error("the client is not allowed to ask this")]
+    NotAllowed,
 }
 
 type Handler = fn(&Context<'_>, &Request<'_>) -> Result<Outcome, HandlerError>;
@@ -173,6 +181,7 @@ pub(crate) struct Row {
     /// On which listeners it is served.
     pub(crate) served_to: &'static [Purpose],
     /// All that its requests may be checked for. Which of these one request needs depends on what it names.
+    /// A single right on the cluster is checked before the handler runs. The handler asks its [`Context`] for all others.
     pub(crate) rights: &'static [Right],
 }
 
@@ -293,7 +302,8 @@ pub(crate) const TABLE: &[Row] = &[
     row(ApiKey::ListConfigResources, 0, 1, &[Clients], list_config_resources::handle, &[DescribeConfigs.on(Cluster)]),
     row(ApiKey::DescribeTopicPartitions, 0, 0, &[Clients], describe_topic_partitions::handle, &[Describe.on(Topic)]),
     row(ApiKey::Search, 0, 0, &[Clients], search::handle, &[Read.on(Topic)]),
-    row(ApiKey::Restore, 0, 0, &[Clients], restore::handle, &[Alter.on(Cluster), Create.on(Topic)]),
+    row(ApiKey::Restore, 0, 0, &[Clients], restore::handle,
+        &[Describe.on(Topic), Alter.on(Cluster), Create.on(Cluster), Create.on(Topic)]),
 ];
 
 /// The row of an API.

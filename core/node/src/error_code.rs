@@ -87,6 +87,7 @@ pub(crate) fn of_undecided(reply: &ControllerReply) -> Option<RequestError> {
             Some(refusal(ErrorCode::PolicyViolation, message))
         }
         ControllerReply::RegisterBroker(_)
+        | ControllerReply::Acls(_)
         | ControllerReply::CreateTopics(_)
         | ControllerReply::DeleteTopics(_)
         | ControllerReply::CreatePartitions(_)

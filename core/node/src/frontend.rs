@@ -5,6 +5,7 @@
 //! waits for the controller is a barrier: later ones of its connection wait in the backlog. A fetch
 //! begins when it is at the front, so that records are read when they can be sent.
 
+mod access;
 mod connection;
 mod departed;
 mod dispatch;
@@ -26,6 +27,7 @@ use chronik_model::compression::Decompressor;
 use chronik_model::{Mono, Now, Offset};
 use chronik_protocol::ApiVersionRange;
 
+use crate::api::access::Audit;
 use crate::api::addresses::Addresses;
 use crate::api::{Context, HandlerError};
 use crate::loggers::Loggers;
@@ -86,6 +88,7 @@ pub struct Frontend {
     /// Fetches whose turn has come in this step.
     to_begin: Vec<Ticket>,
     observations: Vec<Observation>,
+    audit: Audit,
     /// The newest Produce request and what the view says of its topic, for the next one like it.
     familiar: Option<Familiar>,
     produce_responses: Responses,
@@ -126,6 +129,7 @@ impl Frontend {
             to_send: Vec::new(),
             to_begin: Vec::new(),
             observations: Vec::new(),
+            audit: Audit::default(),
             familiar: None,
             produce_responses: Responses::default(),
             nobody: Arc::new(Client::anonymous(0, "")),
@@ -167,6 +171,9 @@ impl Frontend {
             FrontendInput::Tick => self.tick(now, out),
         }
         self.end_step(now, out);
+        if let Some(events) = self.audit.take() {
+            out.push(FrontendOutput::Audit(events));
+        }
         if self.farewell.is_some() {
             self.see_clients_off(now, out);
         }
@@ -444,6 +451,7 @@ impl Frontend {
             identity: &self.config.identity,
             loggers: &self.config.loggers,
             client: &client,
+            trail: self.audit.trail(None),
             now,
         };
         let frame = finish(&context, reply).map(Pieces::One);

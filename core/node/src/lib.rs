@@ -26,6 +26,7 @@ mod status;
 mod view;
 mod wiring;
 
+pub use api::access::{AuditEvents, Permissions};
 pub use chronik_controller::{
     Cause, ConfigResource, ControllerConfig, Endpoint, IncarnationId, Losses, MAX_MEMBERS,
     MetadataDelta, MetadataImage, PartitionImage, PeerAddress, Recovered as RecoveredMetadata,

@@ -12,6 +12,7 @@ use chronik_model::{
 use chronik_storage::log::{Expired, Retention};
 use chronik_storage::request::FileRange;
 
+use crate::api::access::Permissions;
 use crate::peers::PeerTicket;
 
 /// One event loop's frontend.
@@ -212,6 +213,8 @@ pub enum ShardRequest {
         partition: TopicPartition,
         /// What it is asked.
         request: Box<GroupRequest>,
+        /// Of the client that asks.
+        permissions: Permissions,
     },
 }
 

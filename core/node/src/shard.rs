@@ -443,7 +443,11 @@ impl Shard {
                 asker,
                 partition,
                 request,
-            } => self.ask_coordinator::<GroupCoordinator>(now, asker, partition, *request, out),
+                permissions,
+            } => {
+                let asker = (asker, &permissions);
+                self.ask_coordinator::<GroupCoordinator>(now, asker, partition, *request, out);
+            }
         }
     }
 

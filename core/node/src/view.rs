@@ -6,8 +6,12 @@ use std::sync::{Arc, LazyLock};
 use chronik_controller::{Endpoint, IncarnationId, MetadataDelta, MetadataImage, TopicImage};
 use chronik_coordinator::{TopicInfo, Topics};
 use chronik_model::config::{BrokerConfig, Layers, TopicConfig, max_request_bytes};
+use chronik_model::rights::Operation::Describe;
 use chronik_model::{BrokerEpoch, NodeId, PartitionIndex, TopicId, TopicPartition};
+use chronik_security::authorizer::{Authorizer, Resource};
 use imbl::OrdMap;
+
+use crate::api::access::Permissions;
 
 /// Who this broker is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,11 +46,13 @@ pub struct ClusterView {
     pub broker: BrokerConfig,
     /// What was given at start, for DescribeConfigs.
     pub static_broker: Arc<BTreeMap<String, String>>,
+    /// `None` without `authorizer.class.name`: everybody may do everything. The ACLs are in the image.
+    pub authorizer: Option<Arc<Authorizer>>,
     /// Effective settings by topic; see [`ClusterView::topic_config`].
     pub topics: OrdMap<TopicId, Arc<TopicConfig>>,
     /// This broker.
     pub node_id: NodeId,
-    /// Offset of the last change to a topic or its partitions.
+    /// Offset of the last change to a topic, to its partitions, or to who may see it.
     pub topics_version: i64,
     /// Whether this life of the broker is registered. Until then the view may be older than what the
     /// broker did in its last life, so that nothing follows from what is missing in it.
@@ -130,6 +136,7 @@ impl ClusterView {
 pub struct ViewBuilder {
     node_id: NodeId,
     incarnation: IncarnationId,
+    authorizer: Option<Arc<Authorizer>>,
     static_broker: Arc<BTreeMap<String, String>>,
     topics: OrdMap<TopicId, Arc<TopicConfig>>,
     topics_version: i64,
@@ -150,6 +157,7 @@ impl ViewBuilder {
         Self {
             node_id,
             incarnation,
+            authorizer: Authorizer::of(&static_broker).map(Arc::new),
             static_broker,
             topics: OrdMap::new(),
             topics_version: 0,
@@ -160,7 +168,7 @@ impl ViewBuilder {
 
     /// The view of an image, given what changed since the one before.
     pub fn build(&mut self, image: Arc<MetadataImage>, delta: &MetadataDelta) -> Arc<ClusterView> {
-        if delta.topics_changed() {
+        if delta.topics_changed() || delta.acls_changed {
             self.topics_version = image.offset().0;
         }
         if let Some(members) = image.members() {
@@ -176,6 +184,7 @@ impl ViewBuilder {
             topics_version: self.topics_version,
             broker: BrokerConfig::resolve(&Layers::of_static(&self.static_broker)),
             static_broker: Arc::clone(&self.static_broker),
+            authorizer: self.authorizer.clone(),
             topics: OrdMap::new(),
             node_id: self.node_id,
         };
@@ -226,9 +235,10 @@ pub(crate) fn topic_settings(
     config
 }
 
-/// The topics of a view, as group coordinators see them.
+/// The topics of a view, as group coordinators see them. A regular expression finds only those that its subscriber may
+/// describe.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct ViewTopics<'a>(pub(crate) &'a ClusterView);
+pub(crate) struct ViewTopics<'a>(pub(crate) &'a ClusterView, pub(crate) &'a Permissions);
 
 impl Topics for ViewTopics<'_> {
     fn by_name(&self, name: &str) -> Option<TopicInfo<'_>> {
@@ -240,7 +250,8 @@ impl Topics for ViewTopics<'_> {
     }
 
     fn for_each(&self, each: &mut dyn FnMut(TopicInfo<'_>)) {
-        for topic in self.0.image.topics() {
+        let topics = self.0.image.topics();
+        for topic in topics.filter(|it| self.1.has(Describe, Resource::topic(it.name.as_str()))) {
             each(info(topic));
         }
     }

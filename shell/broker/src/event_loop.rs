@@ -542,6 +542,7 @@ impl EventLoop {
                 self.hub.status.ask(Want::Everything, Asker::Client(ticket))
             }
             FrontendOutput::Search(ticket, body) => search::index::ask(&self.hub, ticket, &body),
+            FrontendOutput::Audit(it) => crate::audit::write(&it.events, it.unlisted),
             FrontendOutput::Notice(id, notice) => self.log_notice(id, &notice),
         }
     }

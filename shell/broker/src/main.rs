@@ -1,6 +1,7 @@
 //! `chronik-server`: a Kafka-compatible event log, and its command line.
 
 mod args;
+mod audit;
 mod banner;
 mod clock;
 mod config;

@@ -82,7 +82,9 @@ pub(crate) fn run(flags: &ServerFlags) -> ExitCode {
         tracing::warn!("{warning}");
     }
     service::notify(service::STARTING);
-    match serve(config, started, to_people) {
+    let served = serve(config, started, to_people);
+    crate::audit::end_window();
+    match served {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             crate::complain(&failure);

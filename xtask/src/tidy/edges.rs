@@ -45,7 +45,10 @@ const EDGES: &[(&str, &[&str])] = &[
             "backup",
         ],
     ),
-    ("cli", &["model", "protocol", "security", "status", "search"]),
+    (
+        "cli",
+        &["model", "protocol", "security", "status", "search"],
+    ),
     ("backup", &["model", "protocol", "search", "cli"]),
     ("bench", &["cli", "protocol", "model"]),
     ("reference", &["model", "protocol"]),

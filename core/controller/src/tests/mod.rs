@@ -335,6 +335,7 @@ fn text(reply: &ControllerReply) -> String {
             lines(results, |deleted| format!("was {}", deleted.name))
         }
         ControllerReply::CreatePartitions(results) => lines(results, |()| "ok".into()),
+        ControllerReply::Acls(lists) => format!("{lists:?}"),
         ControllerReply::Partitions(results) => format!("{results:?}"),
         ControllerReply::AlterConfigs(results) => lines(results, |()| "ok".into()),
         ControllerReply::NotController { leader } => format!("not controller, ask {leader:?}"),

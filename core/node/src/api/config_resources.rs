@@ -12,9 +12,12 @@ use chronik_controller::{
     AlterConfigs, ChangeOrigin, ConfigChange, ConfigOp, ConfigResource, ControllerReply,
     ControllerRequest, RequestError, ResourceChanges,
 };
+use chronik_model::rights::Operation;
 use chronik_model::{ErrorCode, NodeId, Principal, TopicName};
 use chronik_protocol::messages::StrBytes;
+use chronik_security::authorizer::Resource;
 
+use super::access::not_allowed;
 use super::support::results;
 use super::{Context, HandlerError, Outcome};
 use crate::error_code::refusal;
@@ -48,6 +51,24 @@ pub(super) fn parse(
         GROUP => Ok(ConfigResource::Group(name.to_owned())),
         unknown => invalid(format!("resources of type {unknown} have no configs here")),
     }
+}
+
+/// Refuses a client that may not describe or alter the configs of a resource. The cluster stands for brokers, their loggers
+/// and client metrics.
+///
+/// # Errors
+/// The code of the resource's type.
+pub(super) fn check_rights(
+    context: &Context<'_>,
+    operation: Operation,
+    (resource_type, name): (i8, &str),
+) -> Result<(), RequestError> {
+    let resource = match resource_type {
+        TOPIC => Resource::topic(name),
+        GROUP => Resource::group(name),
+        _ => Resource::CLUSTER,
+    };
+    context.require(operation, resource).map_err(not_allowed)
 }
 
 /// Whether a resource could have configs in Kafka and has none here: client metrics of some name. There is nothing to
@@ -112,6 +133,8 @@ pub(super) fn alter(
             resource_name,
             changes,
         } = alteration;
+        let named = (resource_type, resource_name.as_str());
+        let changes = check_rights(context, Operation::AlterConfigs, named).and(changes);
         let resource = if resource_type == BROKER_LOGGER && mode.incremental {
             let changed = changes.and_then(|changes| new_levels(context, &resource_name, &changes));
             changed.map(|changed| {

@@ -8,15 +8,18 @@ use chronik_coordinator::{
     AssignedTopic, ConsumerDescription, ConsumerMemberDescription, GroupRequest, GroupResponse,
 };
 use chronik_model::ErrorCode;
+use chronik_model::rights::Operation::Describe;
 use chronik_protocol::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup, Member, TopicPartitions,
 };
 use chronik_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId, TopicName, uuid,
 };
+use chronik_security::authorizer::Resource;
 
-use super::groups::{ask_each, named, once};
-use super::support::{ALL_GROUP_OPERATIONS, OPERATIONS_NOT_ASKED, ReplyTo, decode, text};
+use super::access::Permissions;
+use super::groups::{ask_each, named, once, operations};
+use super::support::{OPERATIONS_NOT_ASKED, ReplyTo, decode, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 /// What `member_type` is for versions that do not have it.
@@ -30,11 +33,8 @@ pub(super) fn handle(
 ) -> Result<Outcome, HandlerError> {
     let body: ConsumerGroupDescribeRequest = decode(request)?;
     let reply = ReplyTo::new(request);
-    let operations = if body.include_authorized_operations {
-        ALL_GROUP_OPERATIONS
-    } else {
-        OPERATIONS_NOT_ASKED
-    };
+    let (permissions, tells_operations) =
+        (context.permissions(), body.include_authorized_operations);
     let questions = once(body.group_ids).map(|group_id| {
         let describe = GroupRequest::DescribeConsumer {
             group_id: group_id.to_string(),
@@ -42,13 +42,32 @@ pub(super) fn handle(
         let describe = named(&group_id, describe);
         (group_id, describe)
     });
-    ask_each(context, questions.collect(), pick, move |answers| {
-        let groups = answers.into_iter().map(|(group_id, answer)| {
-            let answer = answer.unwrap_or_else(|error| Err((error, String::new())));
-            described(group_id, answer, operations, reply.version)
-        });
-        reply.encode(&ConsumerGroupDescribeResponse::default().with_groups(groups.collect()))
-    })
+    ask_each(
+        context,
+        Describe,
+        questions.collect(),
+        pick,
+        move |answers| {
+            let groups = answers.into_iter().map(|(group_id, answer)| {
+                let answer = answer.unwrap_or_else(|error| Err((error, String::new())));
+                let answer = answer.and_then(|group| visible(&permissions, group));
+                let operations = operations(&permissions, tells_operations, &group_id);
+                described(group_id, answer, operations, reply.version)
+            });
+            reply.encode(&ConsumerGroupDescribeResponse::default().with_groups(groups.collect()))
+        },
+    )
+}
+
+/// A group is described only to those who may describe all topics that its members have, or are to have.
+fn visible(permissions: &Permissions, group: ConsumerDescription) -> Answer {
+    let members = group.members.iter();
+    let mut topics = members.flat_map(|it| it.assignment.iter().chain(&it.target_assignment));
+    if topics.all(|it| permissions.has(Describe, Resource::topic(&it.topic))) {
+        return Ok(group);
+    }
+    let message = "the group has topics that the client may not describe".to_owned();
+    Err((ErrorCode::TopicAuthorizationFailed, message))
 }
 
 fn pick(response: GroupResponse) -> Option<Answer> {

@@ -9,10 +9,12 @@ use chronik_coordinator::{
     ConsumerHeartbeat, ConsumerHeartbeatResponse, GroupRequest, GroupResponse, TopicAssignment,
 };
 use chronik_model::ErrorCode;
+use chronik_model::rights::Operation::{Describe, Read};
 use chronik_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use chronik_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, topic_id, uuid,
 };
+use chronik_security::authorizer::Resource;
 
 use super::groups::{ask, client_of, owned};
 use super::support::{ReplyTo, decode, text};
@@ -29,14 +31,19 @@ pub(super) fn handle(
 ) -> Result<Outcome, HandlerError> {
     let body: ConsumerGroupHeartbeatRequest = decode(request)?;
     let reply = ReplyTo::new(request);
-    if let Some(message) = invalid(&body, reply.version) {
-        let refused = Err((ErrorCode::InvalidRequest, message.to_owned()));
-        return Ok(Outcome::Reply(reply.encode(&response(refused))?));
+    let refused = match check_rights(context, &body) {
+        Err(error) => Some((error, String::new())),
+        Ok(()) => {
+            invalid(&body, reply.version).map(|it| (ErrorCode::InvalidRequest, it.to_owned()))
+        }
+    };
+    if let Some(refused) = refused {
+        return Ok(Outcome::Reply(reply.encode(&response(Err(refused)))?));
     }
     let group_id = body.group_id.clone();
     let (client_id, client_host) = client_of(context, request.client_id);
     let beat = GroupRequest::ConsumerHeartbeat(heartbeat_of(body, client_id, client_host));
-    ask(context, (group_id, Ok(beat)), pick, move |answer| {
+    ask(context, Read, (group_id, Ok(beat)), pick, move |answer| {
         let answer = answer.unwrap_or_else(|error| Err((error, String::new())));
         reply.encode(&response(answer))
     })
@@ -48,6 +55,16 @@ fn pick(response: GroupResponse) -> Option<Answer> {
     } else {
         None
     }
+}
+
+/// Topics that a regular expression finds are checked when it is resolved.
+fn check_rights(
+    context: &Context<'_>,
+    body: &ConsumerGroupHeartbeatRequest,
+) -> Result<(), ErrorCode> {
+    context.require(Read, Resource::group(&body.group_id))?;
+    let mut topics = body.subscribed_topic_names.iter().flatten();
+    topics.try_for_each(|name| context.require(Describe, Resource::topic(name)))
 }
 
 fn invalid(body: &ConsumerGroupHeartbeatRequest, version: i16) -> Option<&'static str> {

@@ -6,20 +6,25 @@
 
 use chronik_controller::{ControllerReply, ControllerRequest, CreatePartitions, NewPartitions};
 use chronik_model::NodeId;
+use chronik_model::rights::Operation::Alter;
 use chronik_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use chronik_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use chronik_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
+use chronik_security::authorizer::Resource;
 
+use super::access::forbidden_topics;
 use super::support::{ReplyTo, decode, results, text, verdict};
 use super::{Context, HandlerError, Outcome, Request};
 
 pub(super) fn handle(
-    _context: &Context<'_>,
+    context: &Context<'_>,
     request: &Request<'_>,
 ) -> Result<Outcome, HandlerError> {
     let body: CreatePartitionsRequest = decode(request)?;
     let reply_to = ReplyTo::new(request);
-    let topics: Vec<NewPartitions> = body.topics.into_iter().map(new_partitions).collect();
+    let (topics, forbidden): (Vec<NewPartitions>, Vec<NewPartitions>) = (body.topics.into_iter())
+        .map(new_partitions)
+        .partition(|topic| context.allows(Alter, Resource::topic(&topic.name)));
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     let create = CreatePartitions {
         topics,
@@ -35,7 +40,8 @@ pub(super) fn handle(
                     None
                 }
             })?;
-            let topics = created.into_iter().map(|(name, result)| {
+            let forbidden = forbidden_topics(forbidden.into_iter().map(|it| it.name));
+            let topics = created.into_iter().chain(forbidden).map(|(name, result)| {
                 let (code, message) = verdict(&result);
                 CreatePartitionsTopicResult::default()
                     .with_name(TopicName(text(name)))

@@ -14,13 +14,16 @@ use chronik_controller::{
     RequestError,
 };
 use chronik_model::config::{DescribedConfig, describe_new_topic};
+use chronik_model::rights::Operation::{Create, DescribeConfigs};
 use chronik_model::{ErrorCode, NodeId, PartitionIndex};
 use chronik_protocol::messages::create_topics_request::CreatableTopic;
 use chronik_protocol::messages::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult,
 };
 use chronik_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName, uuid};
+use chronik_security::authorizer::Resource;
 
+use super::access::forbidden_topics;
 use super::support::{ReplyTo, decode, results, text, verdict};
 use super::{Context, HandlerError, Outcome, Request};
 
@@ -29,12 +32,14 @@ const FIRST_VERSION_WITH_CONFIGS: i16 = 5;
 const DESCRIBED_TOPICS: usize = 1_000;
 
 pub(super) fn handle(
-    _context: &Context<'_>,
+    context: &Context<'_>,
     request: &Request<'_>,
 ) -> Result<Outcome, HandlerError> {
     let body: CreateTopicsRequest = decode(request)?;
     let reply_to = ReplyTo::new(request);
-    let topics: Vec<NewTopic> = body.topics.into_iter().map(new_topic).collect();
+    let (topics, forbidden): (Vec<NewTopic>, Vec<NewTopic>) = (body.topics.into_iter())
+        .map(new_topic)
+        .partition(|topic| context.allows_by_cluster(Create, &topic.name));
     let overrides: BTreeMap<String, ConfigMap> = topics
         .iter()
         .map(|topic| (topic.name.clone(), overrides(topic)))
@@ -55,6 +60,7 @@ pub(super) fn handle(
             })?;
             let topics = created
                 .into_iter()
+                .chain(forbidden_topics(forbidden.into_iter().map(|it| it.name)))
                 .enumerate()
                 .map(|(number, (name, result))| {
                     let overrides = overrides.get(&name).filter(|_| number < DESCRIBED_TOPICS);
@@ -107,6 +113,7 @@ fn topic_result(
     result: &Result<CreatedTopic, RequestError>,
 ) -> CreatableTopicResult {
     let (code, message) = verdict(result);
+    let is_described = context.has(DescribeConfigs, Resource::topic(&name));
     let response = CreatableTopicResult::default()
         .with_name(TopicName(text(name)))
         .with_error_code(code)
@@ -114,8 +121,11 @@ fn topic_result(
     let Ok(created) = result else {
         return response;
     };
+    let response = response.with_topic_id(uuid(created.topic_id));
+    if !is_described && version >= FIRST_VERSION_WITH_CONFIGS {
+        return response.with_topic_config_error_code(ErrorCode::TopicAuthorizationFailed.code());
+    }
     let response = response
-        .with_topic_id(uuid(created.topic_id))
         .with_num_partitions(created.partitions)
         .with_replication_factor(created.replication_factor);
     if version < FIRST_VERSION_WITH_CONFIGS {

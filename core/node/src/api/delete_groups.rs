@@ -5,6 +5,7 @@
 
 use chronik_coordinator::{GroupRequest, GroupResponse};
 use chronik_model::ErrorCode;
+use chronik_model::rights::Operation::Delete;
 use chronik_protocol::messages::delete_groups_response::DeletableGroupResult;
 use chronik_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
@@ -24,7 +25,7 @@ pub(super) fn handle(
         };
         (group_id, Ok(delete))
     });
-    ask_each(context, questions.collect(), pick, move |answers| {
+    ask_each(context, Delete, questions.collect(), pick, move |answers| {
         let results = answers.into_iter().map(|(group_id, answer)| {
             let error = match answer {
                 Ok(error) | Err(error) => error,

@@ -7,6 +7,7 @@
 //! - The answer is the new start of the log, once it is durable.
 
 use chronik_controller::TopicImage;
+use chronik_model::rights::Operation::Delete;
 use chronik_model::{ErrorCode, Offset};
 use chronik_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
@@ -36,7 +37,8 @@ pub(super) fn handle(
             .collect(),
     });
     let op = |topic: &TopicImage, before| operation(context, topic, before);
-    ask(context, wanted.collect(), op, pick, move |answers| {
+    let wanted = (Some(Delete), wanted.collect());
+    ask(context, wanted, op, pick, move |answers| {
         let topics = answers.into_iter().map(topic_result);
         reply.encode(&DeleteRecordsResponse::default().with_topics(topics.collect()))
     })

@@ -8,13 +8,16 @@
 use chronik_controller::{
     ControllerReply, ControllerRequest, DeleteTopics, DeletedTopic, RequestError, TopicRef,
 };
+use chronik_model::rights::Operation::{Delete, Describe};
 use chronik_model::{ErrorCode, TopicId};
 use chronik_protocol::messages::delete_topics_request::DeleteTopicState;
 use chronik_protocol::messages::delete_topics_response::DeletableTopicResult;
 use chronik_protocol::messages::{
     DeleteTopicsRequest, DeleteTopicsResponse, TopicName, topic_id, uuid,
 };
+use chronik_security::authorizer::Resource;
 
+use super::access::not_allowed;
 use super::support::{ReplyTo, decode, results, text, verdict};
 use super::{Context, HandlerError, Outcome, Request};
 use crate::error_code::refusal;
@@ -23,12 +26,12 @@ const FIRST_VERSION_BY_ID: i16 = 6;
 const FIRST_VERSION_WITH_DELETION_DISABLED: i16 = 3;
 
 pub(super) fn handle(
-    _context: &Context<'_>,
+    context: &Context<'_>,
     request: &Request<'_>,
 ) -> Result<Outcome, HandlerError> {
     let body: DeleteTopicsRequest = decode(request)?;
     let reply_to = ReplyTo::new(request);
-    let (topics, ambiguous) = if reply_to.version >= FIRST_VERSION_BY_ID {
+    let (mut topics, mut refused): (Vec<TopicRef>, _) = if reply_to.version >= FIRST_VERSION_BY_ID {
         sort_out(body.topics)
     } else {
         let names = body
@@ -37,6 +40,10 @@ pub(super) fn handle(
             .map(|name| TopicRef::Name(name.to_string()));
         (names.collect(), Vec::new())
     };
+    topics.retain(|topic| {
+        let answer = forbidden(context, topic);
+        answer.map(|answer| refused.push(answer)).is_none()
+    });
     let delete = DeleteTopics {
         topics: topics.clone(),
     };
@@ -53,10 +60,44 @@ pub(super) fn handle(
             let deleted = deleted
                 .into_iter()
                 .map(|(topic, result)| answer(reply_to.version, topic, result));
-            let responses = ambiguous.into_iter().chain(deleted).collect();
+            let responses = refused.into_iter().chain(deleted).collect();
             reply_to.encode(&DeleteTopicsResponse::default().with_responses(responses))
         }),
     ))
+}
+
+/// The answer for a topic that the client may not delete. It tells of the topic only if the client may describe it.
+fn forbidden(context: &Context<'_>, topic: &TopicRef) -> Option<DeletableTopicResult> {
+    let image = &context.view.image;
+    let may_delete_all = context.has(Delete, Resource::CLUSTER);
+    let may_describe = |name: &str| may_delete_all || context.has(Describe, Resource::topic(name));
+    let refused = not_allowed(ErrorCode::TopicAuthorizationFailed);
+    let (name, id, error) = match topic {
+        TopicRef::Name(name) => {
+            if !may_delete_all && !context.allows(Describe, Resource::topic(name)) {
+                (Some(name.as_str()), TopicId::ZERO, refused)
+            } else if context.allows_by_cluster(Delete, name) {
+                return None;
+            } else if image.topic_by_name(name).is_some() {
+                (Some(name.as_str()), TopicId::ZERO, refused)
+            } else {
+                let unknown = refusal(ErrorCode::UnknownTopicOrPartition, "there is no such topic");
+                (Some(name.as_str()), TopicId::ZERO, unknown)
+            }
+        }
+        TopicRef::Id(id) => match image.topic(*id).map(|topic| topic.name.as_str()) {
+            Some(name) if context.allows_by_cluster(Delete, name) => return None,
+            Some(name) => (may_describe(name).then_some(name), *id, refused),
+            None if may_delete_all => return None,
+            // The controller may know a topic that this node could not check.
+            None => {
+                let unknown = refusal(ErrorCode::UnknownTopicId, "no topic has this id");
+                (None, *id, unknown)
+            }
+        },
+    };
+    let name = name.map(|name| TopicName(text(name)));
+    Some(respond(name, id, &Err::<(), _>(error)))
 }
 
 /// The topics to ask for, and the answers to those that are named both ways.

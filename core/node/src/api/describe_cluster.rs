@@ -4,14 +4,17 @@
 //!   clients could use, so those who ask a broker for them are sent away as Kafka does.
 //! - v2 also lists fenced brokers when asked (KIP-1073).
 //! - The controller is this broker: it hands requests on to the active one. A broker that stops names another.
-//! - A request with the tagged field 10004 gets the cluster's status in the same field, as JSON.
+//! - A request with the tagged field 10004 gets the cluster's status in the same field, as JSON. Only that needs a right.
 
 use chronik_model::ErrorCode;
+use chronik_model::rights::Operation::Describe;
 use chronik_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use chronik_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
+use chronik_security::authorizer::Resource;
 use chronik_status::STATUS_TAG;
 
-use super::support::{ALL_CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED, ReplyTo, decode, text};
+use super::access::NOT_ALLOWED;
+use super::support::{ReplyTo, cluster_operations, decode, text};
 use super::{Context, HandlerError, Outcome, Request};
 use crate::messages::PartitionAnswer;
 
@@ -38,6 +41,10 @@ pub(super) fn handle(
     if !body.unknown_tagged_fields.contains_key(&STATUS_TAG) {
         return Ok(Outcome::Reply(reply_to.encode(&response)?));
     }
+    if let Err(error) = context.require(Describe, Resource::CLUSTER) {
+        let refused = refuse(error, NOT_ALLOWED.to_owned());
+        return Ok(Outcome::Reply(reply_to.encode(&refused)?));
+    }
     Ok(Outcome::Status(Box::new(move |_context, mut answers| {
         if let Some(PartitionAnswer::Status(json)) = answers.pop() {
             response.unknown_tagged_fields.insert(STATUS_TAG, *json);
@@ -62,11 +69,7 @@ fn describe(context: &Context<'_>, body: &DescribeClusterRequest) -> DescribeClu
             .with_rack(broker.rack.map(text))
             .with_is_fenced(is_fenced)
     });
-    let operations = if body.include_cluster_authorized_operations {
-        ALL_CLUSTER_OPERATIONS
-    } else {
-        OPERATIONS_NOT_ASKED
-    };
+    let operations = cluster_operations(context, body.include_cluster_authorized_operations);
     DescribeClusterResponse::default()
         .with_error_message(None)
         .with_cluster_id(text(context.identity.cluster_id.as_str()))

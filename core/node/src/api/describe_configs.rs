@@ -21,6 +21,7 @@ use chronik_model::config::{
     ConfigKey, ConfigSource, DescribedConfig, DescribedSynonym, Effect, describe_broker,
     describe_cluster_default, describe_group, describe_topic,
 };
+use chronik_model::rights::Operation::DescribeConfigs;
 use chronik_model::{ErrorCode, TopicName};
 use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_protocol::messages::describe_configs_response::{
@@ -29,7 +30,10 @@ use chronik_protocol::messages::describe_configs_response::{
 use chronik_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use chronik_status::config::{Answer, CONFIG_TAG, Question};
 
-use super::config_resources::{BROKER_LOGGER, check_loggers_are_here, is_bare, parse};
+use super::access::is_refusal;
+use super::config_resources::{
+    BROKER_LOGGER, check_loggers_are_here, check_rights, is_bare, parse,
+};
 use super::support::{ReplyTo, decode, text, verdict};
 use super::{Context, HandlerError, Outcome, Request};
 use crate::error_code::refusal;
@@ -57,11 +61,15 @@ pub(super) fn handle(
         to: ReplyTo::new(request),
         response,
     };
-    let first = reply.response.results.first();
+    let is_refused = |result: &&DescribeConfigsResult| {
+        let code = ErrorCode::from_code(result.error_code);
+        code.is_some_and(is_refusal)
+    };
+    let first = reply.response.results.first().filter(|it| !is_refused(it));
     let first = first.map(|it| parse(it.resource_type, &it.resource_name, context.view.node_id));
     let answer = match (question, first) {
         (Some(Question::Counts), Some(Ok(resource))) => Some(counts(context, &resource)),
-        (Some(Question::History), _) => Some(history::of(context.view)),
+        (Some(Question::History), _) => Some(history::of(context)),
         (Some(Question::DryRun(values)), Some(Ok(resource))) => {
             return dry_run::start(context, &resource, &values, reply);
         }
@@ -112,7 +120,9 @@ fn describe(
         keys.as_ref()
             .is_none_or(|keys| keys.contains(name.as_bytes()))
     };
-    let described = if is_bare(kind, name) {
+    let described = if let Err(refused) = check_rights(context, DescribeConfigs, (kind, name)) {
+        Err(refused)
+    } else if is_bare(kind, name) {
         Ok(Vec::new())
     } else if kind == BROKER_LOGGER {
         let levels = context.loggers.levels();

@@ -8,11 +8,12 @@ use chronik_coordinator::{
     ClassicDescription, ClassicMemberDescription, GroupRequest, GroupResponse,
 };
 use chronik_model::ErrorCode;
+use chronik_model::rights::Operation::Describe;
 use chronik_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use chronik_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
 
-use super::groups::{ask_each, once};
-use super::support::{ALL_GROUP_OPERATIONS, OPERATIONS_NOT_ASKED, ReplyTo, decode, text};
+use super::groups::{ask_each, once, operations};
+use super::support::{OPERATIONS_NOT_ASKED, ReplyTo, decode, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 /// The first version that says that a group does not exist.
@@ -24,23 +25,27 @@ pub(super) fn handle(
 ) -> Result<Outcome, HandlerError> {
     let body: DescribeGroupsRequest = decode(request)?;
     let reply = ReplyTo::new(request);
-    let operations = if body.include_authorized_operations {
-        ALL_GROUP_OPERATIONS
-    } else {
-        OPERATIONS_NOT_ASKED
-    };
+    let (permissions, tells_operations) =
+        (context.permissions(), body.include_authorized_operations);
     let questions = once(body.groups).map(|group_id| {
         let describe = GroupRequest::DescribeClassic {
             group_id: group_id.to_string(),
         };
         (group_id, Ok(describe))
     });
-    ask_each(context, questions.collect(), pick, move |answers| {
-        let groups = answers
-            .into_iter()
-            .map(|(group_id, answer)| described(group_id, answer, operations, reply.version));
-        reply.encode(&DescribeGroupsResponse::default().with_groups(groups.collect()))
-    })
+    ask_each(
+        context,
+        Describe,
+        questions.collect(),
+        pick,
+        move |answers| {
+            let groups = answers.into_iter().map(|(group_id, answer)| {
+                let operations = operations(&permissions, tells_operations, &group_id);
+                described(group_id, answer, operations, reply.version)
+            });
+            reply.encode(&DescribeGroupsResponse::default().with_groups(groups.collect()))
+        },
+    )
 }
 
 fn pick(response: GroupResponse) -> Option<ClassicDescription> {

@@ -4,6 +4,7 @@
 //!   INVALID_TOPIC_EXCEPTION, which other APIs of partitions do not tell from an unknown one.
 //! - No transactions run here, so there is neither a coordinator's epoch nor a first offset of one.
 
+use chronik_model::rights::Operation::Read;
 use chronik_model::{ErrorCode, TopicName};
 use chronik_protocol::messages::describe_producers_response::{
     PartitionResponse, ProducerState, TopicResponse,
@@ -33,7 +34,8 @@ pub(super) fn handle(
             .collect(),
     });
     let op = |_: &_, ()| Ok(PartitionOp::Producers);
-    ask(context, wanted.collect(), op, pick, move |answers| {
+    let wanted = (Some(Read), wanted.collect());
+    ask(context, wanted, op, pick, move |answers| {
         let topics = answers.into_iter().map(topic_response);
         reply.encode(&DescribeProducersResponse::default().with_topics(topics.collect()))
     })
@@ -57,6 +59,9 @@ fn topic_response(topic: ByTopic<Answered<Vec<ActiveProducer>>>) -> TopicRespons
             Err(_) if !is_legal => response
                 .with_error_code(ErrorCode::InvalidTopicException.code())
                 .with_error_message(Some(text("no topic can have this name"))),
+            Err(error @ ErrorCode::TopicAuthorizationFailed) => {
+                response.with_error_code(error.code())
+            }
             Err(error) => response
                 .with_error_code(error.code())
                 .with_error_message(Some(text("this broker does not lead such a partition"))),

@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 
 use chronik_controller::{PartitionImage, TopicImage};
+use chronik_model::rights::Operation::Describe;
 use chronik_model::{ErrorCode, TopicName};
 use chronik_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
@@ -17,11 +18,12 @@ use chronik_protocol::messages::{
     self as wire, BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
     StrBytes, uuid,
 };
+use chronik_security::authorizer::Resource;
 
+use super::access::Permissions;
 use super::addresses::Addresses;
-use super::support::{ALL_TOPIC_OPERATIONS, ReplyTo, broker_ids, decode, text};
+use super::support::{ReplyTo, broker_ids, decode, text};
 use super::{Context, HandlerError, Outcome, Request};
-use crate::view::ClusterView;
 
 const NO_LEADER: BrokerId = BrokerId(-1);
 
@@ -30,7 +32,7 @@ pub(super) fn handle(
     request: &Request<'_>,
 ) -> Result<Outcome, HandlerError> {
     let body: DescribeTopicPartitionsRequest = decode(request)?;
-    let response = match Page::of(context.view, &body) {
+    let response = match Page::of(context, &body) {
         Some(page) => page.fill(context.addresses()),
         None => refuse(body),
     };
@@ -41,6 +43,9 @@ pub(super) fn handle(
 struct Page {
     /// Names from the cursor on, in order.
     names: BTreeSet<StrBytes>,
+    /// Names that the client may not describe. Every page tells of them.
+    forbidden: BTreeSet<StrBytes>,
+    permissions: Permissions,
     /// Whether absent topics are left out, for nobody asked for them by name.
     all: bool,
     /// First partition of the first topic.
@@ -53,7 +58,8 @@ struct Page {
 
 impl Page {
     /// `None` for a cursor that makes no sense.
-    fn of(view: &ClusterView, body: &DescribeTopicPartitionsRequest) -> Option<Self> {
+    fn of(context: &Context<'_>, body: &DescribeTopicPartitionsRequest) -> Option<Self> {
+        let view = context.view;
         let all = body.topics.is_empty();
         let (cursor_topic, first_partition) = match &body.cursor {
             Some(cursor) => {
@@ -64,6 +70,7 @@ impl Page {
         };
         let names: BTreeSet<StrBytes> = if all {
             let topics = view.image.topics().map(|topic| text(topic.name.as_str()));
+            let topics = topics.filter(|name| context.has(Describe, Resource::topic(name)));
             topics.filter(|name| *name >= cursor_topic).collect()
         } else {
             let asked = body.topics.iter().map(|topic| topic.name.0.clone());
@@ -73,10 +80,14 @@ impl Page {
         if is_lost {
             return None;
         }
+        let is_allowed = |name: &StrBytes| all || context.allows(Describe, Resource::topic(name));
+        let (names, forbidden) = names.into_iter().partition(is_allowed);
         let wanted = usize::try_from(body.response_partition_limit).unwrap_or(0);
         let limit = view.broker.network.max_request_partition_size_limit;
         Some(Self {
             names,
+            forbidden,
+            permissions: context.permissions(),
             all,
             first_partition,
             cursor_topic,
@@ -93,9 +104,10 @@ impl Page {
                 next = Some(cursor(name, 0));
                 break;
             }
+            let operations = self.permissions.operations(Resource::topic(&name));
             let Some(topic) = addresses.view.image.topic_by_name(&name) else {
                 if !self.all {
-                    topics.push(absent(name));
+                    topics.push(absent(name).with_topic_authorized_operations(operations));
                 }
                 continue;
             };
@@ -111,12 +123,14 @@ impl Page {
                 "a page is larger than its limit"
             );
             left -= described.partitions.len();
-            topics.push(described);
+            topics.push(described.with_topic_authorized_operations(operations));
             if end < topic.partitions.len() {
                 next = Some(cursor(name, end));
                 break;
             }
         }
+        let forbidden = self.forbidden.into_iter();
+        topics.extend(forbidden.map(|name| failed(name, ErrorCode::TopicAuthorizationFailed)));
         DescribeTopicPartitionsResponse::default()
             .with_topics(topics)
             .with_next_cursor(next)
@@ -143,7 +157,6 @@ fn describe(
         .with_topic_id(uuid(topic.id))
         .with_is_internal(topic.name.is_internal())
         .with_partitions(partitions.collect())
-        .with_topic_authorized_operations(ALL_TOPIC_OPERATIONS)
 }
 
 fn describe_partition(
@@ -169,7 +182,7 @@ fn absent(name: StrBytes) -> DescribeTopicPartitionsResponseTopic {
         Ok(_) => ErrorCode::UnknownTopicOrPartition,
         Err(_illegal) => ErrorCode::InvalidTopicException,
     };
-    failed(name, error).with_topic_authorized_operations(ALL_TOPIC_OPERATIONS)
+    failed(name, error)
 }
 
 fn failed(name: StrBytes, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {

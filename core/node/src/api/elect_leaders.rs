@@ -79,7 +79,7 @@ fn in_need(context: &Context<'_>, is_unclean: bool) -> Vec<TopicPartitions> {
 }
 
 /// An error of the whole request is also that of each partition.
-fn respond(
+pub(super) fn respond(
     reply_to: ReplyTo,
     asked: Vec<TopicPartitions>,
     results: &Result<Vec<Decided>, RequestError>,

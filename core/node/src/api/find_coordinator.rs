@@ -12,12 +12,15 @@
 use chronik_controller::{ControllerReply, ControllerRequest, CreateTopics, NewTopic};
 use chronik_model::ErrorCode;
 use chronik_model::batch::partition_for_group;
+use chronik_model::rights::Operation::{ClusterAction, Describe};
 use chronik_protocol::NodeEndpoint;
 use chronik_protocol::messages::find_coordinator_response::Coordinator;
 use chronik_protocol::messages::{
     BrokerId, FindCoordinatorRequest, FindCoordinatorResponse, StrBytes,
 };
+use chronik_security::authorizer::Resource;
 
+use super::access::NOT_ALLOWED;
 use super::support::{NO_TRANSACTIONS, ReplyTo, decode, no_transactions, results, text};
 use super::{Context, HandlerError, Outcome, Request};
 use crate::shard::OFFSETS_TOPIC;
@@ -39,18 +42,26 @@ pub(super) fn handle(
     } else {
         vec![body.key]
     };
+    let with_verdict = |key: StrBytes| {
+        let allowed = check_rights(context, body.key_type, &key);
+        (key, allowed)
+    };
+    let keys: Vec<_> = keys.into_iter().map(with_verdict).collect();
+    let is_refused = keys.iter().all(|(_, allowed)| allowed.is_err()) && !keys.is_empty();
     let question = Question {
         reply,
         many,
         key_type: body.key_type,
         keys,
     };
-    if body.key_type == TRANSACTION {
-        let notice = no_transactions(request, question.keys.first());
+    if body.key_type == TRANSACTION && !is_refused {
+        let notice = no_transactions(request, question.keys.first().map(|(key, _)| key));
         return Ok(Outcome::Refusal(question.answer(context)?, notice));
     }
+    // A request without keys proves no right to have the topic made.
+    let (is_idle, is_guarded) = (question.keys.is_empty(), context.view.authorizer.is_some());
     let missing = context.view.image.topic_by_name(OFFSETS_TOPIC).is_none();
-    if body.key_type != GROUP || !missing {
+    if body.key_type != GROUP || !missing || is_refused || (is_idle && is_guarded) {
         return Ok(Outcome::Reply(question.answer(context)?));
     }
     let create = ControllerRequest::CreateTopics(CreateTopics {
@@ -59,23 +70,25 @@ pub(super) fn handle(
     });
     let finish = move |context: &Context<'_>, reply: ControllerReply| {
         // Whether it was created now, by somebody else, or not at all is seen in the view.
-        results(reply, [OFFSETS_TOPIC.to_owned()], |reply| match reply {
-            ControllerReply::CreateTopics(results) => Some(results),
-            ControllerReply::RegisterBroker(_)
-            | ControllerReply::DeleteTopics(_)
-            | ControllerReply::CreatePartitions(_)
-            | ControllerReply::Partitions(_)
-            | ControllerReply::AlterConfigs(_)
-            | ControllerReply::UnregisterBroker(_)
-            | ControllerReply::DescribeQuorum(_)
-            | ControllerReply::AllocateProducerIds(_)
-            | ControllerReply::NotController { .. }
-            | ControllerReply::Overloaded
-            | ControllerReply::TooLarge => None,
+        results(reply, [OFFSETS_TOPIC.to_owned()], |reply| {
+            if let ControllerReply::CreateTopics(results) = reply {
+                Some(results)
+            } else {
+                None
+            }
         })?;
         question.answer(context)
     };
     Ok(Outcome::Controller(create, Box::new(finish)))
+}
+
+fn check_rights(context: &Context<'_>, key_type: i8, key: &str) -> Result<(), ErrorCode> {
+    match key_type {
+        GROUP => context.require(Describe, Resource::group(key)),
+        TRANSACTION => context.require(Describe, Resource::transactional_id(key)),
+        SHARE => context.require(ClusterAction, Resource::CLUSTER),
+        _ => Ok(()),
+    }
 }
 
 /// `__consumer_offsets` as Kafka makes it; in a cluster of fewer nodes than replicas wanted, on all of them. The controller
@@ -108,7 +121,8 @@ struct Question {
     reply: ReplyTo,
     many: bool,
     key_type: i8,
-    keys: Vec<StrBytes>,
+    /// Each with whether the client may ask for it.
+    keys: Vec<(StrBytes, Result<(), ErrorCode>)>,
 }
 
 impl Question {
@@ -133,8 +147,13 @@ impl Question {
     }
 }
 
-fn find(context: &Context<'_>, (key_type, many): (i8, bool), key: StrBytes) -> Coordinator {
+fn find(
+    context: &Context<'_>,
+    (key_type, many): (i8, bool),
+    (key, allowed): (StrBytes, Result<(), ErrorCode>),
+) -> Coordinator {
     let address = match key_type {
+        _ if let Err(error) = allowed => Err((error, NOT_ALLOWED.to_owned())),
         GROUP => leader_of_group(context, &key),
         TRANSACTION if many => Err((ErrorCode::InvalidRequest, NO_TRANSACTIONS.to_owned())),
         TRANSACTION => Err((

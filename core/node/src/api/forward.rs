@@ -80,8 +80,8 @@ pub(crate) fn plan(
         frame,
     };
     match request.api_key {
-        ApiKey::Produce => records::produce(context.view, request, has_own_tunnel),
-        ApiKey::Fetch => records::fetch(context.view, request),
+        ApiKey::Produce => records::produce(context, request, has_own_tunnel),
+        ApiKey::Fetch => records::fetch(context, request),
         ApiKey::ListOffsets => whole.for_owners::<ListOffsetsResponse>(),
         ApiKey::OffsetForLeaderEpoch => whole.for_owners::<OffsetForLeaderEpochResponse>(),
         ApiKey::DeleteRecords => whole.for_owners::<DeleteRecordsResponse>(),

@@ -11,10 +11,13 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use chronik_coordinator::{GroupRequest, GroupResponse};
 use chronik_model::batch::partition_for_group;
+use chronik_model::rights::Operation;
 use chronik_model::{ErrorCode, TopicPartition};
 use chronik_protocol::TopicRef;
 use chronik_protocol::messages::{GroupId, StrBytes};
+use chronik_security::authorizer::Resource;
 
+use super::access::Permissions;
 use super::{Context, HandlerError, Outcome, support};
 use crate::error_code;
 use crate::messages::PartitionAnswer;
@@ -40,14 +43,15 @@ pub(super) type Pick<T> = fn(GroupResponse) -> Option<T>;
 /// A question about one group, or the code that refuses it.
 pub(super) type Question = (GroupId, Result<GroupRequest, ErrorCode>);
 
-/// Asks about one group.
+/// Asks about one group, on which the client must have `needed`.
 pub(super) fn ask<T: 'static>(
     context: &Context<'_>,
+    needed: Operation,
     question: Question,
     pick: Pick<T>,
     finish: impl FnOnce(Result<T, ErrorCode>) -> Result<Bytes, HandlerError> + Send + 'static,
 ) -> Result<Outcome, HandlerError> {
-    ask_each(context, vec![question], pick, move |answers| {
+    ask_each(context, needed, vec![question], pick, move |answers| {
         let answer = answers.into_iter().next();
         finish(answer.ok_or(HandlerError::UnexpectedAnswer)?.1)
     })
@@ -60,9 +64,10 @@ pub(super) fn once(group_ids: Vec<GroupId>) -> impl Iterator<Item = GroupId> {
     groups.filter(move |group_id| seen.insert(group_id.clone()))
 }
 
-/// Asks about several groups; `finish` gets one answer for each, in their order.
+/// Asks about several groups; `finish` gets one answer for each, in their order. The client must have `needed` on each.
 pub(super) fn ask_each<T: 'static>(
     context: &Context<'_>,
+    needed: Operation,
     questions: Vec<Question>,
     pick: Pick<T>,
     finish: impl FnOnce(Vec<(GroupId, Result<T, ErrorCode>)>) -> Result<Bytes, HandlerError>
@@ -72,7 +77,8 @@ pub(super) fn ask_each<T: 'static>(
     let mut requests = Vec::new();
     let mut slots = Vec::with_capacity(questions.len());
     for (group_id, request) in questions {
-        let request = request.and_then(|request| {
+        let allowed = context.require(needed, Resource::group(&group_id));
+        let request = allowed.and(request).and_then(|request| {
             let partition = owner(context.view, &group_id)?;
             Ok((partition, Box::new(request)))
         });
@@ -119,6 +125,15 @@ pub(super) fn read<T>(
     pick(*response)
         .map(Ok)
         .ok_or(HandlerError::UnexpectedAnswer)
+}
+
+/// `authorized_operations` of a group.
+pub(super) fn operations(permissions: &Permissions, is_asked: bool, group_id: &str) -> i32 {
+    if is_asked {
+        permissions.operations(Resource::group(group_id))
+    } else {
+        support::OPERATIONS_NOT_ASKED
+    }
 }
 
 /// Refuses the empty group id, which is no group but for offsets without members.

@@ -6,6 +6,7 @@
 
 use chronik_coordinator::{GroupRequest, GroupResponse, Heartbeat};
 use chronik_model::ErrorCode;
+use chronik_model::rights::Operation::Read;
 use chronik_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
 use super::groups::{ask, named, owned};
@@ -25,7 +26,7 @@ pub(super) fn handle(
         group_instance_id: owned(body.group_instance_id),
     });
     let beat = named(&body.group_id, beat);
-    ask(context, (body.group_id, beat), pick, move |answer| {
+    ask(context, Read, (body.group_id, beat), pick, move |answer| {
         let error = match answer {
             Ok(error) | Err(error) => error,
         };

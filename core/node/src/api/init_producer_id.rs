@@ -9,7 +9,10 @@
 
 use bytes::Bytes;
 use chronik_model::ErrorCode;
+use chronik_model::rights::Operation::{IdempotentWrite, Write};
+use chronik_model::rights::ResourceType;
 use chronik_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
+use chronik_security::authorizer::Resource;
 
 use super::support::{ReplyTo, decode, no_transactions};
 use super::{Context, HandlerError, Outcome, Request};
@@ -18,11 +21,14 @@ const NO_PRODUCER_ID: i64 = -1;
 const NO_PRODUCER_EPOCH: i16 = -1;
 
 pub(super) fn handle(
-    _context: &Context<'_>,
+    context: &Context<'_>,
     request: &Request<'_>,
 ) -> Result<Outcome, HandlerError> {
     let body: InitProducerIdRequest = decode(request)?;
     let reply = ReplyTo::new(request);
+    if let Err(error) = check_rights(context, &body) {
+        return Ok(Outcome::Reply(answer(reply, Err(error))?));
+    }
     match check(&body) {
         Ok(()) => Ok(Outcome::ProducerId(Box::new(move |id| answer(reply, id)))),
         Err(error @ ErrorCode::TransactionalIdAuthorizationFailed) => {
@@ -30,6 +36,15 @@ pub(super) fn handle(
             Ok(Outcome::Refusal(answer(reply, Err(error))?, notice))
         }
         Err(error) => Ok(Outcome::Reply(answer(reply, Err(error))?)),
+    }
+}
+
+/// Whoever may write to some topic may do so idempotently (KIP-679).
+fn check_rights(context: &Context<'_>, body: &InitProducerIdRequest) -> Result<(), ErrorCode> {
+    match &body.transactional_id {
+        Some(id) => context.require(Write, Resource::transactional_id(id)),
+        None if context.has_some(Write, ResourceType::Topic) => Ok(()),
+        None => context.require(IdempotentWrite, Resource::CLUSTER),
     }
 }
 

@@ -8,6 +8,7 @@
 
 use chronik_coordinator::{GroupRequest, GroupResponse, JoinGroup, JoinResponse};
 use chronik_model::ErrorCode;
+use chronik_model::rights::Operation::Read;
 use chronik_protocol::messages::join_group_response::JoinGroupResponseMember;
 use chronik_protocol::messages::{JoinGroupRequest, JoinGroupResponse, StrBytes};
 
@@ -28,7 +29,7 @@ pub(super) fn handle(
     let (client_id, client_host) = client_of(context, request.client_id);
     let join = GroupRequest::Join(join_of(body, reply.version, client_id, client_host));
     let question = (group_id.clone(), named(&group_id, join));
-    ask(context, question, pick, move |answer| {
+    ask(context, Read, question, pick, move |answer| {
         let joined = answer.unwrap_or_else(|error| refused(error, member_id));
         reply.encode(&response(joined, reply.version))
     })

@@ -5,6 +5,7 @@
 
 use chronik_coordinator::{GroupRequest, GroupResponse, LeaveGroup, LeavingMember, LeftMember};
 use chronik_model::ErrorCode;
+use chronik_model::rights::Operation::Read;
 use chronik_protocol::messages::leave_group_response::MemberResponse;
 use chronik_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
@@ -26,7 +27,7 @@ pub(super) fn handle(
         &group_id,
         GroupRequest::Leave(leave_of(body, reply.version)),
     );
-    ask(context, (group_id, leave), pick, move |answer| {
+    ask(context, Read, (group_id, leave), pick, move |answer| {
         let (error, members) = answer.unwrap_or_else(|error| (error, Vec::new()));
         reply.encode(&response(error, members, reply.version))
     })

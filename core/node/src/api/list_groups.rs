@@ -6,11 +6,13 @@
 //!   like a whole one; partitions that are not here any more, or can not be read, have nothing to add.
 
 use chronik_coordinator::{GroupRequest, GroupResponse, ListGroups, ListedGroup};
+use chronik_model::rights::Operation::Describe;
 use chronik_model::{ErrorCode, PartitionIndex};
 use chronik_protocol::TopicRef;
 use chronik_protocol::messages::{
     GroupId, ListGroupsRequest, ListGroupsResponse, StrBytes, list_groups_response,
 };
+use chronik_security::authorizer::Resource;
 
 use super::groups::read;
 use super::support::{ReplyTo, decode, find_topic, led_partition, text};
@@ -41,9 +43,14 @@ pub(super) fn handle(
             reply.encode(&ListGroupsResponse::default())?,
         ));
     }
-    let after = move |_: &Context<'_>, answers| {
+    let after = move |context: &Context<'_>, answers| {
         let response = match merge(answers)? {
-            Ok(groups) => listed(groups, reply.version),
+            Ok(mut groups) => {
+                if !context.has(Describe, Resource::CLUSTER) {
+                    groups.retain(|it| context.has(Describe, Resource::group(&it.group_id)));
+                }
+                listed(groups, reply.version)
+            }
             Err(error) => ListGroupsResponse::default().with_error_code(error.code()),
         };
         reply.encode(&response)

@@ -8,6 +8,7 @@
 //! - A special timestamp that the version does not have is UNSUPPORTED_VERSION; a partition that is
 //!   named twice is INVALID_REQUEST in all places.
 
+use chronik_model::rights::Operation::Describe;
 use chronik_model::{ErrorCode, LeaderEpoch, Offset};
 use chronik_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use chronik_protocol::messages::list_offsets_response::{
@@ -45,7 +46,8 @@ pub(super) fn handle(
             Err(ErrorCode::InvalidRequest)
         }
     };
-    ask(context, wanted.collect(), op, pick, move |answers| {
+    let wanted = (Some(Describe), wanted.collect());
+    ask(context, wanted, op, pick, move |answers| {
         let topics = answers
             .into_iter()
             .map(|topic| topic_response(topic, reply.version));

@@ -20,6 +20,7 @@ use bytes::Bytes;
 use chronik_controller::{
     ControllerReply, ControllerRequest, CreateTopics, NewTopic, PartitionImage, TopicImage,
 };
+use chronik_model::rights::Operation::{Create, Describe};
 use chronik_model::{ErrorCode, TopicId, TopicName};
 use chronik_protocol::TopicRef;
 use chronik_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -29,10 +30,11 @@ use chronik_protocol::messages::metadata_response::{
 use chronik_protocol::messages::{
     self as wire, BrokerId, MetadataRequest, MetadataResponse, topic_id, uuid,
 };
+use chronik_security::authorizer::Resource;
 
+use super::access::Permissions;
 use super::support::{
-    ALL_CLUSTER_OPERATIONS, ALL_TOPIC_OPERATIONS, OPERATIONS_NOT_ASKED, ReplyTo, broker_ids,
-    decode, find_topic, results, text,
+    OPERATIONS_NOT_ASKED, ReplyTo, broker_ids, cluster_operations, decode, results, text,
 };
 use super::{Context, HandlerError, Outcome, Request};
 
@@ -47,15 +49,16 @@ pub(super) fn handle(
     request: &Request<'_>,
 ) -> Result<Outcome, HandlerError> {
     let body: MetadataRequest = decode(request)?;
-    let question = Question::new(ReplyTo::new(request), &body);
+    let question = Question::new(context, ReplyTo::new(request), &body);
+    let mut forbidden = BTreeMap::new();
     let missing = if body.allow_auto_topic_creation && context.view.broker.auto_create_topics_enable
     {
-        question.to_create(context)
+        question.to_create(context, &mut forbidden)
     } else {
         Vec::new()
     };
     if missing.is_empty() {
-        return Ok(Outcome::Reply(question.answer(context, &BTreeMap::new())?));
+        return Ok(Outcome::Reply(question.answer(context, &forbidden)?));
     }
     let create = ControllerRequest::CreateTopics(CreateTopics {
         topics: missing.iter().map(|name| with_defaults(name)).collect(),
@@ -64,8 +67,8 @@ pub(super) fn handle(
     Ok(Outcome::Controller(
         create,
         Box::new(move |context, reply| {
-            let refused = refused(reply, missing)?;
-            question.answer(context, &refused)
+            forbidden.extend(refused(reply, missing)?);
+            question.answer(context, &forbidden)
         }),
     ))
 }
@@ -104,7 +107,8 @@ struct Question {
     reply: ReplyTo,
     topics: Topics,
     cluster_operations: i32,
-    topic_operations: i32,
+    /// Set if the client wants to know what it may do to each topic.
+    topic_operations: Option<Permissions>,
 }
 
 enum Topics {
@@ -122,29 +126,24 @@ enum Wanted {
 }
 
 impl Question {
-    fn new(reply: ReplyTo, body: &MetadataRequest) -> Self {
-        let operations = |asked, all| if asked { all } else { OPERATIONS_NOT_ASKED };
-        let cluster_operations = if reply.version <= LAST_VERSION_WITH_CLUSTER_OPERATIONS {
-            operations(
-                body.include_cluster_authorized_operations,
-                ALL_CLUSTER_OPERATIONS,
-            )
-        } else {
-            OPERATIONS_NOT_ASKED
-        };
+    fn new(context: &Context<'_>, reply: ReplyTo, body: &MetadataRequest) -> Self {
+        let tells_of_cluster = reply.version <= LAST_VERSION_WITH_CLUSTER_OPERATIONS
+            && body.include_cluster_authorized_operations;
+        let tells_of_topics = body.include_topic_authorized_operations;
         Self {
             reply,
             topics: Topics::new(reply.version, body.topics.as_deref()),
-            cluster_operations,
-            topic_operations: operations(
-                body.include_topic_authorized_operations,
-                ALL_TOPIC_OPERATIONS,
-            ),
+            cluster_operations: cluster_operations(context, tells_of_cluster),
+            topic_operations: tells_of_topics.then(|| context.permissions()),
         }
     }
 
-    /// Topics that are named, could exist and do not.
-    fn to_create(&self, context: &Context<'_>) -> Vec<String> {
+    /// Topics that are named, could exist and do not. Those that the client may not create go to `forbidden`.
+    fn to_create(
+        &self,
+        context: &Context<'_>,
+        forbidden: &mut BTreeMap<String, ErrorCode>,
+    ) -> Vec<String> {
         let Topics::These(wanted) = &self.topics else {
             return Vec::new();
         };
@@ -152,12 +151,19 @@ impl Question {
             let Wanted::Name(name) = wanted else {
                 return None;
             };
+            let exists = context.view.image.topic_by_name(name).is_some();
+            if exists || !context.has(Describe, Resource::topic(name)) {
+                return None;
+            }
+            if !context.allows_by_cluster(Create, name) {
+                forbidden.insert(name.to_string(), ErrorCode::TopicAuthorizationFailed);
+                return None;
+            }
             let is_ours = |name: &TopicName| {
                 name.is_internal() || name.as_str() == TopicName::CLUSTER_METADATA
             };
             let valid = TopicName::new(name).ok().filter(|name| !is_ours(name))?;
-            let exists = context.view.image.topic_by_name(valid.as_str()).is_some();
-            (!exists).then(|| valid.to_string())
+            Some(valid.to_string())
         });
         missing.collect()
     }
@@ -173,6 +179,7 @@ impl Question {
                 .view
                 .image
                 .topics()
+                .filter(|topic| context.has(Describe, Resource::topic(topic.name.as_str())))
                 .map(|topic| self.describe(context, topic))
                 .collect(),
             Topics::These(wanted) => wanted
@@ -196,9 +203,9 @@ impl Question {
         refused: &BTreeMap<String, ErrorCode>,
     ) -> MetadataResponseTopic {
         let found = match wanted {
-            Wanted::Name(name) => find_topic(context.view, TopicRef::Name(name))
-                .map_err(|unknown| missing_topic(context, name, refused).unwrap_or(unknown)),
-            Wanted::Id(id) => find_topic(context.view, TopicRef::Id(*id)),
+            Wanted::Name(name) => (context.topic(Describe, TopicRef::Name(name)))
+                .map_err(|error| missing_topic(context, name, error, refused).unwrap_or(error)),
+            Wanted::Id(id) => context.topic(Describe, TopicRef::Id(*id)),
             Wanted::Unreadable(_) => Err(ErrorCode::InvalidRequest),
         };
         match found {
@@ -212,12 +219,14 @@ impl Question {
         let partitions = partitions.map(|(index, partition)| {
             describe_partition(context, self.reply.version, topic, index, partition)
         });
+        let operations = self.topic_operations.as_ref();
+        let operations = operations.map(|it| it.operations(Resource::topic(topic.name.as_str())));
         MetadataResponseTopic::default()
             .with_name(Some(wire::TopicName(text(topic.name.as_str()))))
             .with_topic_id(uuid(topic.id))
             .with_is_internal(topic.name.is_internal())
             .with_partitions(partitions.collect())
-            .with_topic_authorized_operations(self.topic_operations)
+            .with_topic_authorized_operations(operations.unwrap_or(OPERATIONS_NOT_ASKED))
     }
 
     fn unknown(&self, wanted: &Wanted, error: ErrorCode) -> MetadataResponseTopic {
@@ -272,8 +281,13 @@ impl Wanted {
 fn missing_topic(
     context: &Context<'_>,
     name: &str,
+    error: ErrorCode,
     refused: &BTreeMap<String, ErrorCode>,
 ) -> Option<ErrorCode> {
+    const FORBIDDEN: ErrorCode = ErrorCode::TopicAuthorizationFailed;
+    if error == FORBIDDEN || refused.get(name) == Some(&FORBIDDEN) {
+        return Some(FORBIDDEN);
+    }
     if TopicName::new(name).is_err() {
         return Some(ErrorCode::InvalidTopicException);
     }

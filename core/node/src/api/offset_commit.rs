@@ -11,6 +11,7 @@ use bytes::Bytes;
 use chronik_coordinator::{
     CommitOffsets, CommittedPartition, GroupRequest, GroupResponse, OffsetsFence,
 };
+use chronik_model::rights::Operation::Read;
 use chronik_model::{ErrorCode, Offset, TopicId};
 use chronik_protocol::messages::offset_commit_request::OffsetCommitRequestPartition;
 use chronik_protocol::messages::offset_commit_response::{
@@ -20,6 +21,7 @@ use chronik_protocol::messages::{GroupId, OffsetCommitRequest, OffsetCommitRespo
 use chronik_protocol::offsets::{
     BY_ID_VERSION, CommitPartition, CommitRequest, encode_commit_response,
 };
+use chronik_security::authorizer::Resource;
 
 use super::groups::{ask, owned};
 use super::partitions::{ByTopic, Naming, codes, existing};
@@ -125,7 +127,15 @@ fn keep<N: Naming + Send + 'static>(
     topics: impl Iterator<Item = ByTopic<Position, N>>,
     finish: impl FnOnce(Vec<ByTopic<ErrorCode, N>>) -> Result<Bytes, HandlerError> + Send + 'static,
 ) -> Result<Outcome, HandlerError> {
-    let slots = existing(context.view, topics, |topic, index, position| {
+    if let Err(error) = context.require(Read, Resource::group(&commit.group_id)) {
+        let refused = topics.map(|ByTopic { name, partitions }| {
+            let partitions = partitions.iter().map(|(index, _)| (*index, error));
+            let partitions = partitions.collect();
+            ByTopic { name, partitions }
+        });
+        return finish(refused.collect()).map(Outcome::Reply);
+    }
+    let slots = existing(context, topics, |topic, index, position| {
         commit.partitions.push(CommittedPartition {
             topic: topic.name.to_string(),
             topic_id: topic.id,
@@ -141,7 +151,7 @@ fn keep<N: Naming + Send + 'static>(
     }
     let group_id = GroupId(text(commit.group_id.as_str()));
     let commit = GroupRequest::CommitOffsets(commit);
-    ask(context, (group_id, Ok(commit)), pick, move |answer| {
+    ask(context, Read, (group_id, Ok(commit)), pick, move |answer| {
         let answers = answer.unwrap_or_else(|error| vec![error; asked]);
         finish(codes(slots, answers)?)
     })

@@ -6,6 +6,7 @@
 
 use chronik_coordinator::{DeleteOffsets, GroupRequest, GroupResponse};
 use chronik_model::ErrorCode;
+use chronik_model::rights::Operation::Delete;
 use chronik_protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
 use chronik_protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
@@ -32,15 +33,21 @@ pub(super) fn handle(
         topics,
     });
     let delete = named(&body.group_id, delete);
-    ask(context, (body.group_id, delete), pick, move |answer| {
-        let (error, answers) = answer.unwrap_or_else(|error| (error, Vec::new()));
-        let response = if error.is_none() {
-            deleted(codes(slots, answers)?)
-        } else {
-            OffsetDeleteResponse::default().with_error_code(error.code())
-        };
-        reply.encode(&response)
-    })
+    ask(
+        context,
+        Delete,
+        (body.group_id, delete),
+        pick,
+        move |answer| {
+            let (error, answers) = answer.unwrap_or_else(|error| (error, Vec::new()));
+            let response = if error.is_none() {
+                deleted(codes(slots, answers)?)
+            } else {
+                OffsetDeleteResponse::default().with_error_code(error.code())
+            };
+            reply.encode(&response)
+        },
+    )
 }
 
 fn pick(response: GroupResponse) -> Option<(ErrorCode, Vec<ErrorCode>)> {
@@ -65,7 +72,7 @@ fn split(
             .collect(),
     });
     let mut topics: Topics = Vec::new();
-    let slots = existing(context.view, wanted, |topic, index, ()| {
+    let slots = existing(context, wanted, |topic, index, ()| {
         match topics.last_mut() {
             Some((name, partitions)) if name == topic.name.as_str() => partitions.push(index),
             Some(_) | None => topics.push((topic.name.to_string(), vec![index])),

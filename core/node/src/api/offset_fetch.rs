@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use chronik_coordinator::{
     FetchOffsets, FetchedOffset, FetchedTopic, GroupRequest, GroupResponse, OffsetsFence,
 };
+use chronik_model::rights::Operation::Describe;
 use chronik_model::{ErrorCode, Offset, TopicId};
 use chronik_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use chronik_protocol::messages::offset_fetch_response::{
@@ -27,8 +28,10 @@ use chronik_protocol::offsets::BY_ID_VERSION;
 use super::groups::{Question, ask, ask_each, owned};
 use super::support::{ReplyTo, decode, text};
 use super::{Context, HandlerError, Outcome, Request};
+use sight::Sight;
 
 mod by_id;
+mod sight;
 
 /// The first version with an error of the whole request.
 const GROUP_ERROR_VERSION: i16 = 2;
@@ -79,8 +82,10 @@ fn single(
         require_stable: body.require_stable,
         api_version: reply.version,
     });
-    ask(context, (body.group_id, Ok(fetch)), pick, move |answer| {
-        let found = found(answer);
+    let question = (body.group_id, Ok(fetch));
+    let sight = Sight::of(context, &context.permissions(), &question);
+    ask(context, Describe, question, pick, move |answer| {
+        let found = sight.found(answer);
         let (error, topics) = match asked {
             Some(asked) if !found.0.is_none() => (ErrorCode::None, failed(asked, found.0)),
             Some(_) | None => found,
@@ -106,10 +111,12 @@ fn many(
     let questions = groups
         .filter(|group| group.topics.is_some() || whole.insert(group.group_id.clone()))
         .map(|group| question(group, require_stable, reply.version));
-    ask_each(context, questions.collect(), pick, move |answers| {
-        let groups = answers
-            .into_iter()
-            .map(|(group_id, answer)| group_of_many(group_id, answer));
+    let questions: Vec<Question> = questions.collect();
+    let sights = Sight::of_each(context, &questions);
+    ask_each(context, Describe, questions, pick, move |answers| {
+        let groups = answers.into_iter().zip(sights);
+        let groups =
+            groups.map(|((group_id, answer), sight)| group_of_many(group_id, sight.found(answer)));
         reply.encode(&OffsetFetchResponse::default().with_groups(groups.collect()))
     })
 }
@@ -192,8 +199,7 @@ fn topic_of_one(topic: FetchedTopic) -> OffsetFetchResponseTopic {
         .with_partitions(partitions.collect())
 }
 
-fn group_of_many(group_id: GroupId, answer: Result<Found, ErrorCode>) -> OffsetFetchResponseGroup {
-    let (error, topics) = found(answer);
+fn group_of_many(group_id: GroupId, (error, topics): Found) -> OffsetFetchResponseGroup {
     OffsetFetchResponseGroup::default()
         .with_group_id(group_id)
         .with_error_code(error.code())

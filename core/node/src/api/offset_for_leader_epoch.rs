@@ -7,12 +7,14 @@
 //! - A stated current epoch that is not the leader's is FENCED_LEADER_EPOCH or
 //!   UNKNOWN_LEADER_EPOCH.
 
+use chronik_model::rights::Operation::{ClusterAction, Describe};
 use chronik_model::{LeaderEpoch, Offset};
 use chronik_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
 use chronik_protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderTopicResult,
 };
 use chronik_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
+use chronik_security::authorizer::Resource;
 
 use super::partitions::{Answered, ByTopic, ask};
 use super::support::{ReplyTo, decode};
@@ -42,10 +44,17 @@ pub(super) fn handle(
             current_leader_epoch: LeaderEpoch(partition.current_leader_epoch),
         })
     };
-    ask(context, wanted.collect(), op, pick, move |answers| {
-        let topics = answers.into_iter().map(topic_result);
-        reply.encode(&OffsetForLeaderEpochResponse::default().with_topics(topics.collect()))
-    })
+    let needed = (!context.has(ClusterAction, Resource::CLUSTER)).then_some(Describe);
+    ask(
+        context,
+        (needed, wanted.collect()),
+        op,
+        pick,
+        move |answers| {
+            let topics = answers.into_iter().map(topic_result);
+            reply.encode(&OffsetForLeaderEpochResponse::default().with_topics(topics.collect()))
+        },
+    )
 }
 
 /// The epoch and its end, if there is one.

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use chronik_controller::TopicImage;
+use chronik_model::rights::Operation;
 use chronik_model::{ErrorCode, PartitionIndex, TopicId};
 use chronik_protocol::TopicRef;
 use chronik_protocol::messages::TopicName;
 
 use super::{Context, HandlerError, Outcome, support};
 use crate::messages::{PartitionAnswer, PartitionOp};
-use crate::view::ClusterView;
 
 /// One topic of a request or reply, with something for each of its partitions.
 #[derive(Debug)]
@@ -49,10 +49,10 @@ pub(super) type Pick<T> = fn(PartitionAnswer) -> Option<T>;
 
 /// Asks this broker's partitions; `finish` gets one answer for each partition of the request, in
 /// the request's order. Partitions that do not exist, are led elsewhere, are named more than once,
-/// or for which `op` has no operation, are refused without being asked.
+/// or for which `op` has no operation, are refused without being asked. So are topics on which the client lacks `needed`.
 pub(super) fn ask<Q, A: 'static>(
     context: &Context<'_>,
-    wanted: Vec<ByTopic<Q>>,
+    (needed, wanted): (Option<Operation>, Vec<ByTopic<Q>>),
     op: impl Fn(&TopicImage, Q) -> Result<PartitionOp, ErrorCode>,
     pick: Pick<A>,
     finish: impl FnOnce(Vec<ByTopic<Answered<A>>>) -> Result<Bytes, HandlerError> + Send + 'static,
@@ -61,9 +61,13 @@ pub(super) fn ask<Q, A: 'static>(
     let mut ops = Vec::new();
     let mut slots: Vec<ByTopic<Slot>> = Vec::with_capacity(wanted.len());
     for (number, ByTopic { name, partitions }) in wanted.into_iter().enumerate() {
-        let topic = support::find_topic(context.view, TopicRef::Name(name.as_str()));
+        let topic = match needed {
+            Some(operation) => context.topic(operation, name.topic_ref()),
+            None => support::find_topic(context.view, name.topic_ref()),
+        };
+        let is_refused = topic.err() == Some(ErrorCode::TopicAuthorizationFailed);
         let mut slot = |index: i32, question: Q| {
-            if repeated.contains(number, index) {
+            if repeated.contains(number, index) && !is_refused {
                 return Some(ErrorCode::InvalidRequest);
             }
             topic
@@ -106,14 +110,14 @@ pub(super) fn read<A>(answer: PartitionAnswer, pick: Pick<A>) -> Answered<A> {
 }
 
 /// Hands the partitions that exist to `keep`; the others are UNKNOWN_TOPIC_OR_PARTITION, or UNKNOWN_TOPIC_ID. Who leads
-/// them does not matter.
+/// them does not matter. The client must be allowed to read their topics.
 pub(super) fn existing<Q, N: Naming>(
-    view: &ClusterView,
+    context: &Context<'_>,
     wanted: impl Iterator<Item = ByTopic<Q, N>>,
     mut keep: impl FnMut(&TopicImage, i32, Q),
 ) -> Vec<ByTopic<Slot, N>> {
     let slots = wanted.map(|ByTopic { name, partitions }| {
-        let topic = support::find_topic(view, name.topic_ref());
+        let topic = context.topic(Operation::Read, name.topic_ref());
         let mut slot = |index: i32, question: Q| {
             let topic = match topic {
                 Ok(topic) => topic,

@@ -11,12 +11,15 @@ use chronik_controller::{
     ControllerReply, ControllerRequest, CreateTopics, NewTopic, RequestError, Restore, TopicImage,
 };
 use chronik_model::batch::batches;
+use chronik_model::rights::Operation::{Alter, Create, Describe};
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, TopicName, TopicPartition};
 use chronik_protocol::TopicRef;
 use chronik_protocol::own::restore::{
     BeginRestore, DescribedTopic, RestoreRequest, RestoreResponse,
 };
+use chronik_security::authorizer::Resource;
 
+use super::access::not_allowed;
 use super::support::{ReplyTo, find_topic, led_partition, partition_results, results};
 use super::{Context, HandlerError, Outcome, Request};
 use crate::error_code::refusal;
@@ -30,7 +33,9 @@ pub(super) fn handle(
     request: &Request<'_>,
 ) -> Result<Outcome, HandlerError> {
     let reply = ReplyTo::new(request);
-    let outcome = match RestoreRequest::decode(request.body)? {
+    let step = RestoreRequest::decode(request.body)?;
+    let outcome = match step {
+        _ if let Err(code) = check_rights(context, step.as_ref()) => Err(not_allowed(code)),
         None => Err(invalid("this broker does not know the step: upgrade it")),
         Some(RestoreRequest::Describe(name)) => {
             return answer(reply, Ok(described(context, &name))).map(Outcome::Reply);
@@ -67,6 +72,20 @@ pub(super) fn handle(
         }
     };
     outcome.or_else(|error| answer(reply, Err(error)).map(Outcome::Reply))
+}
+
+/// A restore writes past the checks of Produce, so it is for those who administer the cluster.
+fn check_rights(context: &Context<'_>, step: Option<&RestoreRequest>) -> Result<(), ErrorCode> {
+    if let Some(RestoreRequest::Describe(name)) = step {
+        return context.require(Describe, Resource::topic(name));
+    }
+    context.require(Alter, Resource::CLUSTER)?;
+    match step {
+        Some(RestoreRequest::Begin(begin)) if !context.allows_by_cluster(Create, &begin.topic) => {
+            Err(ErrorCode::TopicAuthorizationFailed)
+        }
+        Some(_) | None => Ok(()),
+    }
 }
 
 fn answer(

@@ -5,10 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_controller::{ControllerReply, RequestError, TopicImage};
-use chronik_model::rights::Operation::{
-    self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
-    IdempotentWrite, Read, Write,
-};
+use chronik_model::rights::Operation::Describe;
 use chronik_model::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicPartition};
 use chronik_protocol::header::response_header_version;
 use chronik_protocol::messages::{
@@ -16,41 +13,19 @@ use chronik_protocol::messages::{
     frame_response, generated_version,
 };
 use chronik_protocol::{ApiKey, TopicRef};
+use chronik_security::authorizer::Resource;
 
-use super::{HandlerError, Request};
+use super::{Context, HandlerError, Request};
 use crate::error_code;
 use crate::frontend::Notice;
 use crate::view::ClusterView;
 
 /// `authorized_operations` when the client did not ask for them (KIP-430).
 pub(super) const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
-/// What anyone may do to the cluster where nothing is forbidden.
-pub(super) const ALL_CLUSTER_OPERATIONS: i32 = bits(&[
-    Create,
-    Alter,
-    Describe,
-    ClusterAction,
-    DescribeConfigs,
-    AlterConfigs,
-    IdempotentWrite,
-]);
-/// What anyone may do to a topic where nothing is forbidden.
-pub(super) const ALL_TOPIC_OPERATIONS: i32 = bits(&[
-    Read,
-    Write,
-    Create,
-    Delete,
-    Alter,
-    Describe,
-    DescribeConfigs,
-    AlterConfigs,
-]);
-/// What anyone may do to a group where nothing is forbidden.
-pub(super) const ALL_GROUP_OPERATIONS: i32 =
-    bits(&[Read, Delete, Describe, DescribeConfigs, AlterConfigs]);
 
 /// What is said with SECURITY_DISABLED.
-pub(super) const NO_AUTHORIZER: &str = "there is no authorizer, so there are no access rules";
+pub(super) const NO_AUTHORIZER: &str =
+    "there is no authorizer, so there are no access rules: set authorizer.class.name";
 
 /// What is said to producers with a transactional id.
 pub(super) const NO_TRANSACTIONS: &str = "this server has no transactions yet: remove transactional.id from the \
@@ -64,15 +39,15 @@ pub(super) fn no_transactions(request: &Request<'_>, id: Option<&StrBytes>) -> N
     }
 }
 
-/// `authorized_operations`: a bit for the number of each operation.
-const fn bits(operations: &[Operation]) -> i32 {
-    let mut field = 0;
-    let mut rest = operations;
-    while let Some((operation, behind)) = rest.split_first() {
-        field |= 1 << *operation as u8;
-        rest = behind;
+/// `cluster_authorized_operations`. Whoever may not describe the cluster is told of none.
+pub(super) fn cluster_operations(context: &Context<'_>, is_asked: bool) -> i32 {
+    if !is_asked {
+        OPERATIONS_NOT_ASKED
+    } else if context.allows(Describe, Resource::CLUSTER) {
+        context.permissions().operations(Resource::CLUSTER)
+    } else {
+        0
     }
-    field
 }
 
 /// Reads the body of a request.

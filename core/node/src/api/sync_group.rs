@@ -6,6 +6,7 @@
 
 use chronik_coordinator::{GroupRequest, GroupResponse, SyncGroup, SyncResponse};
 use chronik_model::ErrorCode;
+use chronik_model::rights::Operation::Read;
 use chronik_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
 use super::groups::{ask, named, owned};
@@ -25,7 +26,7 @@ pub(super) fn handle(
     } else {
         named(&group_id, GroupRequest::Sync(sync_of(body)))
     };
-    ask(context, (group_id, sync), pick, move |answer| {
+    ask(context, Read, (group_id, sync), pick, move |answer| {
         reply.encode(&response(answer, reply.version))
     })
 }

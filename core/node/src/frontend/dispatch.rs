@@ -6,8 +6,9 @@ use bytes::Bytes;
 use chronik_model::Now;
 use chronik_protocol::{ApiKey, RequestHeader};
 
+use super::access::INTRODUCTION;
 use super::{CloseReason, Frontend, FrontendOutput, Observation, Slot};
-use crate::api::{Context, HandlerError, Outcome, Request, Way};
+use crate::api::{Context, HandlerError, Outcome, Request, Way, serve};
 use crate::messages::{Asker, ConnectionId, Pieces};
 use crate::quorum::QuorumInput;
 
@@ -49,6 +50,9 @@ impl Frontend {
         let known =
             row.filter(|row| (row.min_version..=row.max_version).contains(&header.api_version));
         let Some(row) = known else {
+            if (header.api_key, header.api_version) == (INTRODUCTION, 0) {
+                return self.take_introduction((now, id), &body);
+            }
             return self.refuse_version(id, &header);
         };
         if matches!(row.key, ApiKey::Metadata | ApiKey::FindCoordinator)
@@ -90,9 +94,11 @@ impl Frontend {
                     identity: &self.config.identity,
                     loggers: &self.config.loggers,
                     client: &client,
+                    trail: self.audit.trail(Some(row.key)),
                     now,
                 };
-                handler(&context, &request).map(|outcome| self.start(now, id, outcome, out))
+                serve((row, handler), &context, &request)
+                    .map(|outcome| self.start(now, id, outcome, out))
             }
         };
         handled.map_err(failed)
@@ -161,6 +167,9 @@ impl Frontend {
                 out.push(FrontendOutput::Search(ticket, Box::new(question)));
             }
             Outcome::Groups(requests, finish) => {
+                let permissions = self.permissions(id);
+                let with_rights = |(partition, it)| (partition, (it, permissions.clone()));
+                let requests = requests.into_iter().map(with_rights).collect();
                 self.start_partitions(now, id, requests, finish, out);
             }
             Outcome::ProducerId(finish) => {

@@ -15,7 +15,9 @@ mod session;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_model::rights::Operation::Read;
 use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Now, TopicPartition};
+use chronik_protocol::ApiKey;
 use chronik_protocol::fetch::{
     EpochEndOffset, FetchPartitionResponse, FetchPiece, FetchRequest, FetchResponseWriter,
 };
@@ -139,7 +141,7 @@ impl Frontend {
         id: ConnectionId,
         request: &Request<'_>,
     ) -> Result<(), HandlerError> {
-        let fetch = self.read_fetch(id, request)?;
+        let (fetch, is_impostor) = self.read_fetch((now, id), request)?;
         let view = Arc::clone(self.view());
         let (opened, changes) = match self.open_session(now, id, &fetch, request.version) {
             Ok(opened) => opened,
@@ -165,8 +167,11 @@ impl Frontend {
         let Opened {
             session_id,
             incremental,
-            wanted,
+            mut wanted,
         } = opened;
+        if view.authorizer.is_some() && !fetch.is_from_follower() {
+            self.refuse_unreadable((now, id), &mut wanted, is_impostor);
+        }
         let limit = view.broker.network.fetch_max_bytes;
         let max_bytes = usize::try_from(fetch.max_bytes).unwrap_or(0).min(limit);
         // More than the answer may hold is never there.
@@ -201,20 +206,39 @@ impl Frontend {
         Ok(())
     }
 
-    /// A forwarding listener opens no sessions: the next Fetch may have to be divided among leaders.
+    /// A forwarding listener opens no sessions: the next Fetch may have to be divided among leaders. Neither does an
+    /// impostor, who names a replica id without the right of a node. The flag says that it is one; its replica id is gone.
     fn read_fetch<'a>(
         &mut self,
-        id: ConnectionId,
+        (now, id): (Now, ConnectionId),
         request: &Request<'a>,
-    ) -> Result<FetchRequest<'a>, HandlerError> {
+    ) -> Result<(FetchRequest<'a>, bool), HandlerError> {
         let mut fetch = FetchRequest::decode(request.body, request.version)?;
-        if self.forwards(id) {
+        let is_impostor =
+            fetch.is_from_follower() && !self.acts_as_node((now, id), Some(ApiKey::Fetch));
+        if is_impostor {
+            (fetch.replica_id, fetch.session_epoch) = (NodeId(-1), -1);
+        }
+        if is_impostor || self.forwards(id) {
             fetch.session_id = 0;
             if fetch.session_epoch == 0 {
                 fetch.session_epoch = -1;
             }
         }
-        Ok(fetch)
+        Ok((fetch, is_impostor))
+    }
+
+    /// Checks all partitions with every request, those that a session remembers too.
+    fn refuse_unreadable(&mut self, at: (Now, ConnectionId), wanted: &mut [Wanted], all: bool) {
+        let refused = if all {
+            vec![true; wanted.len()]
+        } else {
+            let topics = wanted.iter().map(|it| it.topic.reference());
+            self.refused_topics(at, (ApiKey::Fetch, Read), topics)
+        };
+        for (part, _) in wanted.iter_mut().zip(refused).filter(|(_, it)| *it) {
+            (part.partition, part.error) = (None, ErrorCode::TopicAuthorizationFailed);
+        }
     }
 
     /// A follower sends a second Fetch when its partitions have changed. The first one stops waiting, or a new leader would

@@ -3,6 +3,7 @@
 //! Each connection has its own tunnel to each node that it needs: an ordinary connection to that node's listener for
 //! brokers. So a client's batches stay in order, and its waiting Fetch or JoinGroup holds up no other client. Produce
 //! requests pipeline. Any other forwarded request is a barrier, so that a connection has one large answer at a time.
+//! A tunnel names its client first (`access.rs`), so the other node checks the client's rights, not this node's.
 //! Nothing is sent twice: when a tunnel ends, its requests fail with a code that the client retries.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -14,6 +15,7 @@ use chronik_model::{Mono, NodeId, Now};
 use super::timers::Timers;
 use super::{BROKER_LISTENER, CloseReason, Frontend, FrontendOutput, Observation, Slot};
 use crate::PeerAddress;
+use crate::api::access::Trail;
 use crate::api::forward::{self, Frames, Manner, Merge, Plan};
 use crate::api::{Context, HandlerError, Request};
 use crate::messages::{ConnectionId, Pieces, Ticket};
@@ -142,6 +144,8 @@ impl Frontend {
             identity: &self.config.identity,
             loggers: &self.config.loggers,
             client: &client,
+            // The node that serves a part writes its refusal down.
+            trail: Trail::default(),
             now,
         };
         let Some(plan) = forward::plan(&context, (request, frame), has_own_tunnel)? else {
@@ -218,6 +222,8 @@ impl Frontend {
                 },
             );
             out.push(FrontendOutput::Tunnel(id, TunnelOrder::Open(address)));
+            let introduction = self.introduction(client).map(TunnelOrder::Send);
+            out.extend(introduction.map(|order| FrontendOutput::Tunnel(id, order)));
         }
         let tunnel = self.forwarding.tunnel(client, node_id)?;
         tunnel.waiting.extend(answer);
@@ -225,14 +231,19 @@ impl Frontend {
         Some(node_id)
     }
 
-    fn address_for_brokers(&self, node_id: NodeId) -> Option<PeerAddress> {
+    /// The name of the listener that tunnels lead to.
+    pub(super) fn tunnel_listener(&self) -> &str {
         let own = self
             .config
             .identity
             .listeners
             .iter()
             .map(|each| each.listener.as_str());
-        let name = tunnel_listener(own, &self.view.static_broker);
+        tunnel_listener(own, &self.view.static_broker)
+    }
+
+    fn address_for_brokers(&self, node_id: NodeId) -> Option<PeerAddress> {
+        let name = self.tunnel_listener();
         let mut endpoints = self.view.image.broker(node_id)?.endpoints.iter();
         let endpoint = endpoints.find(|each| each.listener.eq_ignore_ascii_case(name))?;
         Some(PeerAddress {

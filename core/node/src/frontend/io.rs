@@ -8,6 +8,7 @@ use chronik_controller::ControllerReply;
 use chronik_model::{ErrorCode, NodeId, Offset};
 
 use super::{TunnelId, TunnelOrder};
+use crate::api::access::AuditEvents;
 use crate::directory::DirectoryInput;
 use crate::loggers::{LoggerChange, Loggers};
 use crate::messages::{Client, ConnectionId, Pieces, ShardId, ShardReply, ShardRequest, Ticket};
@@ -54,6 +55,8 @@ pub enum FrontendOutput {
     Close(ConnectionId, CloseReason),
     /// The connection has room for requests again.
     Resume(ConnectionId),
+    /// Write to the audit log.
+    Audit(Box<AuditEvents>),
     /// Ask a shard.
     Shard(ShardId, ShardRequest),
     /// Ask the controller.

@@ -23,7 +23,9 @@ use std::iter::repeat_n;
 
 use bytes::Bytes;
 use chronik_controller::TopicImage;
+use chronik_model::rights::Operation::Write;
 use chronik_model::{ErrorCode, Now, TopicPartition, mutant};
+use chronik_protocol::ApiKey;
 use chronik_protocol::produce::ProduceRequest;
 
 use super::{CloseReason, Connection, Frontend, FrontendOutput, Observation, Slot};
@@ -65,7 +67,7 @@ impl Frontend {
         let ticket = self.next_ticket(id);
         let wait_ms = self.wait_ms(&produce);
         let (parts, arrival) = self.hand_on(now, ticket, (request.version, wait_ms), &produce, out);
-        self.remember(frame, (request.version, wait_ms), &produce, &parts);
+        self.remember((id, frame), (request.version, wait_ms), &produce, &parts);
         let slot = ProduceSlot {
             version: request.version,
             correlation_id: request.correlation_id,
@@ -145,6 +147,9 @@ impl Frontend {
         out: &mut Vec<FrontendOutput>,
     ) -> (Parts, Arrival) {
         let shard_count = self.config().shard_count;
+        let topics = produce.topics.clone().map(|topic| topic.topic);
+        let forbidden =
+            self.refused_topics((now, ticket.connection), (ApiKey::Produce, Write), topics);
         let (view, scratch, _) = self.produce_tools();
         let mut arrival = Arrival::new(now, produce.acks, wait_ms);
         let mut parts = Parts::NONE;
@@ -152,8 +157,11 @@ impl Frontend {
         let mut number = 0;
         scratch.take_unpacked_bytes();
         let mut unpacked_bytes = 0;
-        for (topic_number, topic) in (0..).zip(produce.topics.clone()) {
-            let known = find_topic(view, topic.topic);
+        for (topic_number, topic) in (0_u32..).zip(produce.topics.clone()) {
+            let known = match forbidden.get(topic_number as usize) {
+                Some(true) => Err(ErrorCode::TopicAuthorizationFailed),
+                Some(false) | None => find_topic(view, topic.topic),
+            };
             let checks = known.map(|known| TopicChecks::new(view, known, now, version));
             let labels = repeat_n(
                 TopicLabel::of(known.ok(), topic.topic),

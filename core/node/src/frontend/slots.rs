@@ -8,6 +8,7 @@ use chronik_model::{Now, TopicPartition};
 use super::fetch::FetchSlot;
 use super::produce::ProduceSlot;
 use super::{Frontend, FrontendOutput};
+use crate::api::access::Permissions;
 use crate::api::{AfterController, AfterPartitions, AfterProducerId, Context};
 use crate::messages::{
     Asker, ConnectionId, PartitionAnswer, PartitionOp, Pieces, ShardId, ShardRequest, Ticket,
@@ -70,12 +71,13 @@ impl AskPartition for PartitionOp {
     }
 }
 
-impl AskPartition for Box<GroupRequest> {
+impl AskPartition for (Box<GroupRequest>, Permissions) {
     fn request(self, ticket: Ticket, partition: TopicPartition) -> ShardRequest {
         ShardRequest::Group {
             asker: Asker::Request(ticket),
             partition,
-            request: self,
+            request: self.0,
+            permissions: self.1,
         }
     }
 }
@@ -178,6 +180,7 @@ impl Frontend {
             identity: &self.config.identity,
             loggers: &self.config.loggers,
             client: &client,
+            trail: self.audit.trail(None),
             now,
         };
         let answers = gathered.answers.into_iter().flatten().collect();

@@ -228,7 +228,7 @@ fn flatten(
         };
         if let Value::Table(inner) = value {
             flatten(&name, inner, origin, settings, failure);
-        } else if let Some(text) = scalar(value) {
+        } else if let Some(text) = scalar(value, if name == "super.users" { ";" } else { "," }) {
             settings.push(Setting::new(&name, &text, origin.clone()));
         } else {
             failure.add(format!(
@@ -238,7 +238,8 @@ fn flatten(
     }
 }
 
-fn scalar(value: &Value) -> Option<String> {
+/// The items of a list are joined by `separator`. Principals have commas in them.
+fn scalar(value: &Value, separator: &str) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
         Value::Integer(number) => Some(number.to_string()),
@@ -246,9 +247,9 @@ fn scalar(value: &Value) -> Option<String> {
         Value::Boolean(flag) => Some(flag.to_string()),
         Value::Array(items) => items
             .iter()
-            .map(scalar)
+            .map(|item| scalar(item, separator))
             .collect::<Option<Vec<_>>>()
-            .map(|items| items.join(",")),
+            .map(|items| items.join(separator)),
         Value::Datetime(_) | Value::Table(_) => None,
     }
 }
@@ -385,7 +386,7 @@ mod tests {
             ("auto.create.topics.enable", "false"),
             ("log.retention.ms", "1000"),
             ("num.partitions", "4"),
-            ("super.users", "User:a,User:b"),
+            ("super.users", "User:a;User:b"),
         ]);
         assert_eq!(found, expected);
     }

@@ -1,6 +1,7 @@
 //! What the server is told: command line, environment, configuration file and defaults, in this
 //! order of strength, checked and turned into one [`ServerConfig`].
 
+mod access;
 mod address;
 mod cluster;
 mod cluster_file;
@@ -180,6 +181,7 @@ fn load_from(
     let mut failure = ConfigFailure::default();
     settings.check(&mut failure);
     check_built(&settings, &mut failure);
+    access::check_keys(&settings, &mut failure);
     let list = cluster
         .is_none()
         .then(|| kraft::list(&settings, flags.found, &mut failure))
@@ -207,6 +209,7 @@ fn load_from(
     config.warnings.extend(unreachable);
     let foreign = kraft::foreign_voter(&settings, &config);
     config.warnings.extend(foreign);
+    access::check(&mut config)?;
     routing::check(config)
 }
 
@@ -320,11 +323,6 @@ fn check_built(settings: &Settings, failure: &mut ConfigFailure) {
         "security.inter.broker.protocol",
         |value| value != "PLAINTEXT",
         "it is not built yet, only PLAINTEXT is",
-    );
-    refuse(
-        "authorizer.class.name",
-        |value| !value.is_empty(),
-        "authorization is not built yet: without this key everybody may do everything",
     );
 }
 

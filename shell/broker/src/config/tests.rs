@@ -372,12 +372,12 @@ fn mistakes_are_refused_together() {
     check(
         "authorizer.class.name=a.b.C",
         2,
-        &["authorization is not built yet"],
+        &["no Java class is loaded"],
     );
     check(
         "authorizer.class.name=a.b.C\nnode.id=x",
         78,
-        &["authorization", "node.id"],
+        &["authorizer", "node.id"],
     );
     check("listeners=SSL://:9092", 2, &["SSL is not built yet"]);
     let missing = loaded(None, &[("CHRONIK_CONFIG", "/none")], ServerFlags::default());

@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::ops::Bound;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use chronik_storage::disk::DiskError;
+use chronik_storage::store::METADATA_DIRECTORY;
 use rustix::io::Errno;
 
 use super::file_io::{self, disk_error, parent, sync_directory, sync_error, with_ancestors};
@@ -172,6 +174,9 @@ impl FileTable {
         let full_path = self.full_path(path);
         let mut options = File::options();
         let options = options.read(true).write(true).create(true).truncate(true);
+        if parent(path) == METADATA_DIRECTORY {
+            options.mode(super::secrets::FILE_MODE);
+        }
         self.synced_directories.remove(parent(path));
         let created = match self.with_room(|| options.open(&full_path)) {
             Err(error) if error.kind() == ErrorKind::NotFound => {

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -170,6 +171,7 @@ fn create_files(ring: &RingFiles) -> io::Result<()> {
             .write(true)
             .create(true)
             .truncate(false)
+            .mode(super::secrets::FILE_MODE)
             .open(path_of(ring, index))?;
     }
     sync_directory(&directory)?;

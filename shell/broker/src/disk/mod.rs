@@ -14,6 +14,7 @@ pub(crate) mod pool;
 pub(crate) mod pre_writer;
 mod reclaimer;
 mod reservation;
+pub(crate) mod secrets;
 mod staging;
 mod together;
 mod write_out;

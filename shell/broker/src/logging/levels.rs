@@ -137,6 +137,7 @@ fn level_in(text: &str) -> Result<LogLevel, String> {
 /// The parts of this program that log, and the program as a whole.
 const LOGGERS: &[&str] = &[
     "chronik_server",
+    "chronik_server::audit",
     "chronik_server::banner",
     "chronik_server::disk",
     "chronik_server::event_loop",

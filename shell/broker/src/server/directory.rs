@@ -66,6 +66,9 @@ impl DataDirectory {
             );
             return Err(Failure::new(Failure::CANNOT_CREATE, message));
         }
+        if let Err(error) = crate::disk::secrets::close_to_others(&path) {
+            tracing::warn!(%error, "others may read the files in metadata/ and journal/: give them mode 0600");
+        }
         config.settle_node_id(chronik_model::NodeId(meta.node_id));
         Ok(Self {
             meta,

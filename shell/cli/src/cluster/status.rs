@@ -6,6 +6,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use chronik_model::ErrorCode;
 use chronik_protocol::messages::DescribeClusterRequest;
 use chronik_status::{ClusterStatus, Question, Reason, STATUS_TAG, Verdict};
 use clap::Args;
@@ -85,6 +86,10 @@ pub(crate) fn ask(
         Err(CliError::Unsupported { .. }) => return Ok(None),
         answer => answer?,
     };
+    if answer.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
+        let what = "read the status, which needs Describe on the cluster";
+        return Err(CliError::refused(what, answer.error_code, None));
+    }
     let json = answer.unknown_tagged_fields.get(&STATUS_TAG);
     let status = json.map(|json| serde_json::from_slice(json)).transpose();
     status.map_err(|error| CliError::Malformed {

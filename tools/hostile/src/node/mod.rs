@@ -285,7 +285,7 @@ impl Node {
             }
             FrontendOutput::Quorum(input) => self.queue.push_back(Message::Quorum(input)),
             // Nothing is logged here.
-            FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
+            FrontendOutput::Audit(_) | FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
             FrontendOutput::Directory(_) => unreachable!("nobody asks for a stop"),
             FrontendOutput::Tunnel(..) => panic!("no listener forwards here"),
             FrontendOutput::Volume(ticket)

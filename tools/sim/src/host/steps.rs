@@ -223,7 +223,7 @@ impl Node {
                 self.tell_directory(stage, moment, From::Frontend(frontend), input);
             }
             // Nothing is logged here.
-            FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
+            FrontendOutput::Audit(_) | FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
             FrontendOutput::Tunnel(..) => panic!("no listener forwards here"),
             FrontendOutput::Volume(ticket)
             | FrontendOutput::Status(ticket)

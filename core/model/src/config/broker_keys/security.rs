@@ -6,7 +6,7 @@ const CLIENT_AUTH: &[&str] = &["required", "requested", "none"];
 const ASSERTION_ALGORITHMS: &[&str] = &["ES256", "RS256"];
 
 config_keys! { SECURITY:
-    "allow.everyone.if.no.acl.found" Boolean ["false"] ANY, ReadOnly AcceptedNoEffect
+    "allow.everyone.if.no.acl.found" Boolean ["false"] ANY, ReadOnly Honoured
         "Allows everybody what no ACL speaks of.";
     "authorizer.class.name" String [""] ANY, ReadOnly Honoured
         "Turns authorization on; Kafka's standard authorizer means the one built in.";
@@ -168,6 +168,6 @@ config_keys! { SECURITY:
         "Password of the trust store.";
     "ssl.truststore.type" String ["JKS"] ANY, PerBroker AcceptedNoEffect
         "Format of the trust store; PEM and PKCS12 can be read.";
-    "super.users" String [""] ANY, ReadOnly AcceptedNoEffect
+    "super.users" String [""] ANY, ReadOnly Honoured
         "Users that no ACL binds, separated by semicolons.";
 }

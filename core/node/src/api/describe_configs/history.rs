@@ -1,14 +1,24 @@
 //! The history of configuration as `config history` gets it.
 
 use chronik_controller::{ChangedKey, ConfigResource};
+use chronik_model::rights::Operation::DescribeConfigs;
+use chronik_security::authorizer;
 use chronik_status::config::{Answer, Change, Resource};
 
-use crate::view::ClusterView;
+use crate::api::Context;
 
-/// The changes of all resources, of deleted topics too.
-pub(super) fn of(view: &ClusterView) -> Answer {
-    let all = view.image.config_history().keys();
-    Answer::History(all.cloned().map(change).collect())
+/// The changes of all resources whose configs the client may describe, of deleted topics too.
+pub(super) fn of(context: &Context<'_>) -> Answer {
+    let is_visible = |changed: &&ChangedKey| {
+        let resource = match &changed.resource {
+            ConfigResource::Topic(name) => authorizer::Resource::topic(name),
+            ConfigResource::Group(group_id) => authorizer::Resource::group(group_id),
+            ConfigResource::Broker(_) => authorizer::Resource::CLUSTER,
+        };
+        context.has(DescribeConfigs, resource)
+    };
+    let all = context.view.image.config_history().keys();
+    Answer::History(all.filter(is_visible).cloned().map(change).collect())
 }
 
 fn change(changed: ChangedKey) -> Change {

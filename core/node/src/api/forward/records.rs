@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use chronik_model::rights::Operation::{self, Read, Write};
 use chronik_model::{ErrorCode, NodeId, TopicId};
 use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use chronik_protocol::messages::fetch_response::{self, FetchableTopicResponse, PartitionData};
@@ -20,7 +21,7 @@ use chronik_protocol::{RequestHeader, TopicRef, fetch, produce};
 
 use super::{ANSWER_MS, Frames, Manner, Plan, leaders, owned_by, replace};
 use crate::api::support::{ReplyTo, text};
-use crate::api::{HandlerError, Request};
+use crate::api::{Context, HandlerError, Request};
 use crate::frontend::refuse_whole;
 use crate::view::ClusterView;
 
@@ -28,7 +29,7 @@ use crate::view::ClusterView;
 const MAX_FETCH_BYTES: i32 = 1 << 20;
 
 pub(super) fn produce(
-    view: &ClusterView,
+    context: &Context<'_>,
     request: &Request<'_>,
     has_own_tunnel: bool,
 ) -> Result<Option<Plan>, HandlerError> {
@@ -44,7 +45,7 @@ pub(super) fn produce(
         let head = TopicProduceData::default()
             .with_name(name.clone())
             .with_topic_id(uuid(id));
-        let found = division.add(leaders(view, topic.topic), parts, |own| {
+        let found = division.add(owners(context, Write, topic.topic), parts, |own| {
             head.clone().with_partition_data(own)
         });
         // A leader that does not answer may have the batch. This code tells producers so.
@@ -61,7 +62,7 @@ pub(super) fn produce(
             .responses
             .push(topic.with_partition_responses(failed.collect()));
     }
-    let stays = division.topics.is_empty() || (division.is_local(view) && !has_own_tunnel);
+    let stays = division.topics.is_empty() || (division.is_local(context.view) && !has_own_tunnel);
     if stays || refuse_whole(request.version, &asked).is_some() {
         return Ok(None);
     }
@@ -97,7 +98,7 @@ pub(super) fn produce(
 }
 
 pub(super) fn fetch(
-    view: &ClusterView,
+    context: &Context<'_>,
     request: &Request<'_>,
 ) -> Result<Option<Plan>, HandlerError> {
     let asked = fetch::FetchRequest::decode(request.body, request.version)?;
@@ -113,7 +114,7 @@ pub(super) fn fetch(
         let head = FetchTopic::default()
             .with_topic(name.clone())
             .with_topic_id(uuid(id));
-        let found = division.add(leaders(view, topic.topic), parts, |own| {
+        let found = division.add(owners(context, Read, topic.topic), parts, |own| {
             head.clone().with_partitions(own)
         });
         let topic = FetchableTopicResponse::default()
@@ -124,7 +125,7 @@ pub(super) fn fetch(
             .push(topic.with_partitions(found.into_iter().map(unread).collect()));
     }
     // This listener opens no sessions, so the frontend refuses a Fetch that continues one.
-    if division.is_local(view) || !matches!(asked.session_epoch, -1 | 0) {
+    if division.is_local(context.view) || !matches!(asked.session_epoch, -1 | 0) {
         return Ok(None);
     }
     // An error is told at once.
@@ -157,6 +158,24 @@ pub(super) fn fetch(
         manner: Manner::Fetch(frame(request, &FetchRequest::default())?),
         merge: Box::new(merge),
     }))
+}
+
+/// As [`leaders`]. A topic that the client is refused goes to this node, which says so whether the topic exists or not.
+fn owners<'a>(
+    context: &Context<'a>,
+    operation: Operation,
+    topic: TopicRef<'_>,
+) -> impl Fn(i32) -> Result<NodeId, ErrorCode> + use<'a> {
+    let is_refused =
+        context.topic(operation, topic).err() == Some(ErrorCode::TopicAuthorizationFailed);
+    let (own, leader_of) = (context.view.node_id, leaders(context.view, topic));
+    move |index| {
+        if is_refused {
+            Ok(own)
+        } else {
+            leader_of(index)
+        }
+    }
 }
 
 /// The partitions of a request by leader.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use chronik_coordinator::{FetchOffsets, FetchedTopic, GroupRequest};
+use chronik_model::rights::Operation::Describe;
 use chronik_model::{ErrorCode, TopicId};
 use chronik_protocol::TopicRef;
 use chronik_protocol::messages::GroupId;
@@ -10,7 +11,7 @@ use chronik_protocol::offsets::{
     ById, FetchGroup, FetchRequest, FetchedGroup, FetchedPartition, encode_fetch_response,
 };
 
-use super::{NO_EPOCH, NO_OFFSET, Wanted, fence, found, pick};
+use super::{NO_EPOCH, NO_OFFSET, Sight, Wanted, fence, pick};
 use crate::api::groups::{Question, ask_each};
 use crate::api::support::{ReplyTo, find_topic, text};
 use crate::api::{Context, HandlerError, Outcome, Request};
@@ -32,10 +33,11 @@ pub(super) fn many(context: &Context<'_>, request: &Request<'_>) -> Result<Outco
         .filter(|group| group.topics.is_some() || whole.insert(group.group_id))
         .map(|group| question(context, group, require_stable, reply.version))
         .unzip();
-    ask_each(context, questions, pick, move |answers| {
-        let groups = answers.into_iter().zip(asked);
-        let groups = groups.map(|((group_id, answer), asked)| {
-            let (error, found) = found(answer);
+    let sights = Sight::of_each(context, &questions);
+    ask_each(context, Describe, questions, pick, move |answers| {
+        let groups = answers.into_iter().zip(asked).zip(sights);
+        let groups = groups.map(|(((group_id, answer), asked), sight)| {
+            let (error, found) = sight.found(answer);
             let topics = error.is_none().then(|| topics(found, asked));
             FetchedGroup {
                 group_id: group_id.to_string(),

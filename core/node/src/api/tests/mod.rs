@@ -1,5 +1,6 @@
 //! Handlers against a real controller, with requests and replies of the generated structs.
 
+mod access;
 mod configs;
 mod coordinator;
 mod describing;
@@ -34,6 +35,7 @@ use chronik_protocol::messages::{
 };
 use chronik_protocol::{ApiKey, RequestHeader};
 
+use super::access::Trail;
 use super::{Context, HandlerError, Outcome, Request, TABLE, Way};
 use crate::config_validator::RegistryValidator;
 use crate::loggers::{LogLevel, LoggerChange, Loggers};
@@ -318,6 +320,7 @@ fn context<'a>(view: &'a ClusterView, identity: &'a Identity) -> Context<'a> {
         identity,
         loggers: &LOGGERS,
         client: &NOBODY,
+        trail: Trail::default(),
         departed: &[],
         now: Now::default(),
     }
@@ -341,7 +344,13 @@ fn handle(
     let Way::Handler(handler) = row.way else {
         panic!("{key:?} is a part of the frontend");
     };
-    handler(&context(view, identity), &request).unwrap()
+    let audit = super::access::Audit::default();
+    let context = Context {
+        // With its API, a right that the row lacks is found.
+        trail: audit.trail(Some(key)),
+        ..context(view, identity)
+    };
+    super::serve((row, handler), &context, &request).unwrap()
 }
 
 /// What partitions say: the echo of the question.

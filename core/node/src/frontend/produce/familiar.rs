@@ -11,7 +11,7 @@ use chronik_protocol::produce::{ProduceEnvelope, ProducePartition, ProduceReques
 use super::check::TopicChecks;
 use super::slot::{Arrival, Part, PartResult, Parts, ProduceSlot, TopicLabel};
 use crate::frontend::{CloseReason, Frontend, FrontendOutput};
-use crate::messages::ConnectionId;
+use crate::messages::{Client, ConnectionId};
 
 /// The newest request whose only batch was taken. The next one is likely to differ in its records alone.
 #[derive(Debug)]
@@ -22,6 +22,8 @@ pub(crate) struct Familiar {
     wait_ms: i64,
     topic: Arc<TopicImage>,
     index: PartitionIndex,
+    /// Who was allowed to write, where there is an authorizer. Another client has to be checked.
+    writer: Option<Arc<Client>>,
 }
 
 impl Frontend {
@@ -33,6 +35,9 @@ impl Frontend {
         frame: &Bytes,
         out: &mut Vec<FrontendOutput>,
     ) -> Option<Result<(), CloseReason>> {
+        if self.familiar.as_ref()?.writer.is_some() && !self.is_familiar_writer(id) {
+            return None;
+        }
         let (ticket, shard_count) = (self.next_ticket(id), self.config().shard_count);
         let (view, scratch, familiar) = self.produce_tools();
         let familiar = familiar.as_ref()?;
@@ -60,10 +65,16 @@ impl Frontend {
         Some(self.await_produce(now, ticket, slot, out))
     }
 
+    fn is_familiar_writer(&mut self, id: ConnectionId) -> bool {
+        let client = self.client(id);
+        let writer = self.familiar.as_ref().and_then(|it| it.writer.as_ref());
+        writer.is_some_and(|it| it.principal == client.principal && it.host == client.host)
+    }
+
     /// Remembers what surrounds the only batch of a request, if it was taken.
     pub(super) fn remember(
         &mut self,
-        frame: &Bytes,
+        (id, frame): (ConnectionId, &Bytes),
         (version, wait_ms): (i16, i64),
         produce: &ProduceRequest<'_>,
         parts: &Parts,
@@ -81,6 +92,7 @@ impl Frontend {
         let mut partitions = produce.topics.clone().flat_map(|topic| topic.partitions);
         let records = partitions.next().and_then(|partition| partition.records);
         let records = records.expect("a batch that was taken has bytes");
+        let writer = self.view.authorizer.is_some().then(|| self.client(id));
         let (_, _, familiar) = self.produce_tools();
         let mut envelope = familiar.take().map(|it| it.envelope).unwrap_or_default();
         envelope.take(frame, version, &records);
@@ -91,6 +103,7 @@ impl Frontend {
             wait_ms,
             topic: Arc::clone(topic),
             index: *index,
+            writer,
         });
     }
 }

@@ -8,6 +8,7 @@ use chronik_storage::store::StoreError;
 
 use super::written::Written;
 use super::{Asked, Coordinators, Hosted, Kind, State};
+use crate::api::access::Permissions;
 use crate::messages::{Asker, PartitionAnswer};
 use crate::shard::parked::{Parked, ParkedAnswer};
 use crate::shard::{Shard, ShardOutputs};
@@ -101,7 +102,7 @@ impl Shard {
     pub(in crate::shard) fn ask_coordinator<C: Kind>(
         &mut self,
         now: Now,
-        asker: Asker,
+        (asker, permissions): (Asker, &Permissions),
         partition: TopicPartition,
         request: C::Request,
         out: &mut ShardOutputs,
@@ -117,7 +118,7 @@ impl Shard {
                 let handle = |machine: &mut C, topics: &dyn Topics, outcome: &mut _| {
                     machine.handle(now, topics, waiter, request, outcome);
                 };
-                self.step_coordinator::<C>(now, slot, handle, out);
+                self.step_coordinator::<C>(now, (slot, permissions), handle, out);
             }
             Err(error) => out.answer(asker, PartitionAnswer::Failed(error)),
         }
@@ -197,7 +198,7 @@ impl Shard {
         let tick = |machine: &mut C, topics: &dyn Topics, outcome: &mut _| {
             machine.tick(now, topics, outcome);
         };
-        self.step_coordinator::<C>(now, slot, tick, out);
+        self.step_coordinator::<C>(now, (slot, &Permissions::default()), tick, out);
         // No request follows whose turn could end: records that go past the journal would wait for one.
         self.store.end_run();
         self.store.end_turn();
@@ -206,7 +207,7 @@ impl Shard {
     fn step_coordinator<C: Kind>(
         &mut self,
         now: Now,
-        slot: LogSlot,
+        (slot, permissions): (LogSlot, &Permissions),
         step: impl FnOnce(&mut C, &dyn Topics, &mut Outcome<C::Response>),
         out: &mut ShardOutputs,
     ) {
@@ -221,7 +222,11 @@ impl Shard {
             "only a loaded coordinator decides"
         );
         hosted.machine.expire_by(expiry_ms);
-        step(&mut hosted.machine, &ViewTopics(&view), &mut outcome);
+        step(
+            &mut hosted.machine,
+            &ViewTopics(&view, permissions),
+            &mut outcome,
+        );
         assert_eq!(
             outcome.records.is_empty(),
             outcome.subjects.is_empty(),

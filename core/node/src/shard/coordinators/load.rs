@@ -11,6 +11,7 @@ use chronik_storage::select::Selected;
 use chronik_storage::store::{ReadOutcome, ReadRequest};
 
 use super::{Hosted, Kind, State};
+use crate::api::access::Permissions;
 use crate::shard::{Shard, ShardOutputs};
 use crate::view::ViewTopics;
 
@@ -156,7 +157,9 @@ impl Shard {
             "a load ends with a read under way"
         );
         hosted.state = State::Ready;
-        hosted.machine.loaded(now, &ViewTopics(&view));
+        hosted
+            .machine
+            .loaded(now, &ViewTopics(&view, &Permissions::default()));
         self.run_timers::<C>(now, slot, out);
     }
 

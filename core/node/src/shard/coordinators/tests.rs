@@ -93,6 +93,7 @@ impl Bench {
             }),
             partition: self.partition,
             request: Box::new(request),
+            permissions: crate::Permissions::default(),
         };
         self.answer_to(ShardInput::Requests(vec![request]))
     }

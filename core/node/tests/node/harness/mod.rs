@@ -543,7 +543,7 @@ impl Sim {
                 self.node.push_to_quorum(From::Frontend(frontend), input);
             }
             // Nothing is logged here.
-            FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
+            FrontendOutput::Audit(_) | FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
             FrontendOutput::Directory(_) => unreachable!("nobody asks for a stop"),
             FrontendOutput::Tunnel(..) => panic!("no listener forwards here"),
             FrontendOutput::Volume(ticket)

@@ -1,0 +1,172 @@
+//! All ACLs of a cluster. A decision looks only at those of its resource and its principal.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use chronik_model::Principal;
+use chronik_model::rights::ResourceType;
+use imbl::OrdMap;
+
+use super::{Acl, AclFilter, Pattern, RESOURCE_TYPES, WILDCARD};
+
+/// See the module. A clone shares its structure.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Acls(OrdMap<(ResourceType, Pattern), ByName>);
+
+type ByName = OrdMap<Arc<str>, OfResource>;
+
+/// The ACLs of one resource pattern, by the name of their principal. Each list is sorted, and none is empty.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct OfResource(OrdMap<Arc<str>, Vec<Arc<Entry>>>);
+
+#[derive(Debug, PartialEq, Eq)]
+struct Entry {
+    acl: Acl,
+    /// The host as connections name it: an IPv6 address has several spellings.
+    host: String,
+}
+
+impl Acls {
+    /// Whether there are none.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether this very ACL is there.
+    #[must_use]
+    pub fn contains(&self, acl: &Acl) -> bool {
+        let named = self.named(acl.resource, acl.pattern, &acl.name);
+        let list = named.and_then(|named| named.0.get(acl.principal().1));
+        list.is_some_and(|list| place(list, acl).is_ok())
+    }
+
+    /// Adds an ACL, unless it is there.
+    pub fn insert(&mut self, acl: &Acl) {
+        let names = self.0.entry((acl.resource, acl.pattern)).or_default();
+        let named = names.entry(acl.name.as_str().into()).or_default();
+        let list = named.0.entry(acl.principal().1.into()).or_default();
+        if let Err(free) = place(list, acl) {
+            let host = match acl.host.parse::<IpAddr>() {
+                Ok(address) => address.to_canonical().to_string(),
+                Err(_no_address) => acl.host.clone(),
+            };
+            let acl = acl.clone();
+            list.insert(free, Arc::new(Entry { acl, host }));
+        }
+    }
+
+    /// Takes an ACL away; `None` if it was not there.
+    pub fn remove(&mut self, acl: &Acl) -> Option<()> {
+        let (kind, principal) = ((acl.resource, acl.pattern), acl.principal().1);
+        let names = self.0.get_mut(&kind)?;
+        let named = names.get_mut(acl.name.as_str())?;
+        let list = named.0.get_mut(principal)?;
+        list.remove(place(list, acl).ok()?);
+        // A resource that stays without ACLs would not count as one without any.
+        if list.is_empty() {
+            named.0.remove(principal);
+        }
+        if named.0.is_empty() {
+            names.remove(acl.name.as_str());
+        }
+        if names.is_empty() {
+            self.0.remove(&kind);
+        }
+        Some(())
+    }
+
+    /// All of them. Those of one resource pattern follow each other.
+    pub fn iter(&self) -> impl Iterator<Item = &Acl> {
+        let resources = self.0.values().flat_map(OrdMap::values);
+        resources.flat_map(OfResource::all)
+    }
+
+    /// Those that a filter finds. Those of one resource pattern follow each other.
+    pub fn matching<'a>(&'a self, filter: &'a AclFilter) -> impl Iterator<Item = &'a Acl> {
+        let types = RESOURCE_TYPES.into_iter().filter(|it| filter.takes(*it));
+        let resources = types.flat_map(|resource| match &filter.fields().name {
+            Some(name) => self.of_resource(resource, name).collect::<Vec<_>>(),
+            None => self.of_type(resource).collect(),
+        });
+        let all = resources.flat_map(OfResource::all);
+        all.filter(|acl| filter.matches(acl))
+    }
+
+    /// The patterns that match a resource: its name, the wildcard, and its prefixes.
+    pub(crate) fn of_resource<'a>(
+        &'a self,
+        resource: ResourceType,
+        name: &str,
+    ) -> impl Iterator<Item = &'a OfResource> {
+        let literal = |name| self.named(resource, Pattern::Literal, name);
+        let wildcard = literal(WILDCARD).filter(|_| name != WILDCARD);
+        let literals = literal(name).into_iter().chain(wildcard);
+        literals.chain(self.prefixes(resource, name))
+    }
+
+    /// All patterns of a type.
+    pub(crate) fn of_type(&self, resource: ResourceType) -> impl Iterator<Item = &OfResource> {
+        let patterns = [Pattern::Literal, Pattern::Prefixed].into_iter();
+        let names = patterns.filter_map(move |pattern| self.0.get(&(resource, pattern)));
+        names.flat_map(OrdMap::values)
+    }
+
+    pub(crate) fn named(
+        &self,
+        resource: ResourceType,
+        pattern: Pattern,
+        name: &str,
+    ) -> Option<&OfResource> {
+        self.0.get(&(resource, pattern))?.get(name)
+    }
+
+    /// The prefixed patterns that a name begins with, the longest first. The steps are no more than there are patterns,
+    /// however long the name is.
+    pub(crate) fn prefixes<'a>(
+        &'a self,
+        resource: ResourceType,
+        mut name: &str,
+    ) -> impl Iterator<Item = &'a OfResource> {
+        let names = self.0.get(&(resource, Pattern::Prefixed));
+        std::iter::from_fn(move || {
+            loop {
+                let (before, found) = names?.get_prev(name)?;
+                if name.starts_with(&**before) {
+                    let (last, _) = before.char_indices().next_back()?;
+                    name = name.get(..last)?;
+                    return Some(found);
+                }
+                // Every prefix that is left is one of both.
+                let mut pairs = name.char_indices().zip(before.chars());
+                let ((fork, _), _) = pairs.find(|((_, own), other)| own != other)?;
+                name = name.get(..fork)?;
+            }
+        })
+    }
+}
+
+impl OfResource {
+    /// Those that apply to a principal at a host.
+    pub(crate) fn applying<'a>(
+        &'a self,
+        principal: &Principal,
+        host: &str,
+    ) -> impl Iterator<Item = &'a Acl> {
+        let principals = [(&*principal.kind, &*principal.name), ("User", WILDCARD)];
+        principals.into_iter().flat_map(move |(kind, name)| {
+            let entries = self.0.get(name).into_iter().flatten();
+            let is_here = move |entry: &&Arc<Entry>| [host, WILDCARD].contains(&&*entry.host);
+            let acls = entries.filter(is_here).map(|entry| &entry.acl);
+            acls.filter(move |acl| acl.principal().0 == kind)
+        })
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Acl> {
+        self.0.values().flatten().map(|entry| &entry.acl)
+    }
+}
+
+fn place(list: &[Arc<Entry>], acl: &Acl) -> Result<usize, usize> {
+    list.binary_search_by(|entry| entry.acl.cmp(acl))
+}

@@ -1,0 +1,66 @@
+//! The audit log: the lines of the logger `chronik_server::audit`.
+//!
+//! An event is written at once. Its repeats are counted, and written when its window ends. A thread lives only for that long.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use chronik_security::audit::{AuditEvent, AuditKind, Bursts};
+
+use crate::hub::lock;
+
+const WINDOW: Duration = Duration::from_secs(5);
+
+/// The events of all threads since the window began; `None` between windows.
+static BURSTS: Mutex<Option<Bursts>> = Mutex::new(None);
+
+/// Writes or counts events. `unlisted` counts refusals without an event.
+pub(crate) fn write(events: &[AuditEvent], unlisted: u64) {
+    let mut window = lock(&BURSTS);
+    let begins = window.is_none();
+    let bursts = window.get_or_insert_default();
+    bursts.add_unlisted(unlisted);
+    let admitted: Vec<_> = events.iter().filter(|it| bursts.admit(it)).collect();
+    drop(window);
+    for event in admitted {
+        line(event, None);
+    }
+    let wait = || {
+        std::thread::sleep(WINDOW);
+        end_window();
+    };
+    let thread = || std::thread::Builder::new().name("audit".to_owned());
+    if begins && thread().spawn(wait).is_err() {
+        end_window();
+    }
+}
+
+/// Writes what was counted. The process calls it once more before it ends.
+pub(crate) fn end_window() {
+    let ended = lock(&BURSTS).take();
+    let (repeated, unlisted) = ended.unwrap_or_default().close();
+    for (event, repeats) in repeated {
+        line(&event, Some(repeats));
+    }
+    if unlisted > 0 {
+        tracing::info!(count = unlisted, "more refusals than are listed");
+    }
+}
+
+fn line(event: &AuditEvent, repeats: Option<u64>) {
+    let message = match event.kind {
+        AuditKind::Refused => "refused",
+        AuditKind::Allowed => "allowed",
+        AuditKind::AclCreated => "ACL created",
+        AuditKind::AclDeleted => "ACL deleted",
+    };
+    tracing::info!(
+        principal = event.principal,
+        host = event.host,
+        api = event.api,
+        what = event.what,
+        rule = event.rule,
+        repeats,
+        "{message}"
+    );
+}
