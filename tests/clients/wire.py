@@ -36,8 +36,8 @@ class ApiRange(NamedTuple):
 class Connection:
     """One TCP connection that sends and receives whole frames."""
 
-    def __init__(self, port: int, timeout_s: float = 10.0, host: str = "127.0.0.1"):
-        self.sock = socket.create_connection((host, port), timeout=timeout_s)
+    def __init__(self, port: int, timeout_s: float = 10.0, host: str = "127.0.0.1", source: str | None = None):
+        self.sock = socket.create_connection((host, port), timeout_s, (source, 0) if source else None)
 
     def __enter__(self) -> "Connection":
         return self

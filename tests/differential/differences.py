@@ -112,11 +112,11 @@ MEANT: tuple[Difference, ...] = (
         ),
     ),
     Difference(
-        "There are no logins, encrypted connections, delegation tokens, quotas, share groups, groups of the streams "
+        "There are no logins, encrypted connections, delegation tokens, share groups, groups of the streams "
         "protocol, or metrics that clients send.",
         "They are not built yet. Kafka Streams works with the classic protocol.",
         (
-            apis(17, 36, 38, 39, 40, 41, 49, 51, *range(76, 80), *range(83, 93)),
+            apis(17, 36, 38, 39, 40, 41, 51, *range(76, 80), *range(83, 93)),
             r"^keys of brokers: .*, (ssl|sasl|principal)\..*: takes",
             r"eatures\[(share|streams)\.version\]",
             r"configs\[(share|streams)\.",

@@ -725,6 +725,7 @@ fn handle(
             crate::restore::begin(context, rng, request, *restore)
         }
         ControllerRequest::FinishRestore(topics) => crate::restore::finish(context, topics),
+        ControllerRequest::AlterQuotas(changes) => crate::quotas::alter(context, changes),
         ControllerRequest::Reassign(request) => reassign(context, request),
         ControllerRequest::ElectLeaders(request) => elect_leaders(context, request),
         ControllerRequest::DeleteTopics(request) => topics::delete_topics(context, request),

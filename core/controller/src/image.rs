@@ -8,6 +8,7 @@ use chronik_model::{
     TopicPartition,
 };
 use chronik_security::acl::Acls;
+use chronik_security::quotas::Quotas;
 use imbl::OrdMap;
 
 use crate::cause::Cause;
@@ -42,6 +43,7 @@ pub struct MetadataImage {
     pub(crate) broker_configs: OrdMap<Option<NodeId>, ConfigMap>,
     /// By group id; only groups that have any.
     pub(crate) group_configs: OrdMap<String, ConfigMap>,
+    pub(crate) quotas: Arc<Quotas>,
     pub(crate) history: Arc<History>,
     pub(crate) config_history: ConfigHistory,
     pub(crate) next_producer_id: ProducerId,
@@ -201,6 +203,7 @@ impl Default for MetadataImage {
             collisions: OrdMap::new(),
             broker_configs: OrdMap::new(),
             group_configs: OrdMap::new(),
+            quotas: Arc::default(),
             history: Arc::default(),
             config_history: ConfigHistory::default(),
             next_producer_id: ProducerId(0),

@@ -26,6 +26,7 @@ mod moves;
 mod peer_message;
 mod placement;
 mod producer_ids;
+mod quotas;
 mod raft_consensus;
 mod raft_storage;
 mod record;

@@ -14,6 +14,7 @@ use chronik_model::{
     BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicId, TopicName,
 };
 use chronik_security::acl::Acl;
+use chronik_security::quotas;
 
 use crate::acls::{decode_acl, encode_acl};
 use crate::cause::Cause;
@@ -55,6 +56,8 @@ pub enum MetadataRecord {
         /// The topic.
         topic_id: TopicId,
     },
+    /// One quota is set or removed.
+    Quota(quotas::Change),
     /// One config key is set or removed. Those of groups have a kind of their own, which may be skipped.
     ConfigSet(ConfigSet),
     /// For the history of configuration. It follows the change, and may be skipped.
@@ -257,6 +260,7 @@ const fn newest_version(kind: u8) -> Option<u8> {
         | MEMBERS
         | BROKER_UNREGISTERED
         | HAPPENED
+        | QUOTA
         | CONFIG_SET
         | PRODUCER_IDS_RESERVED
         | BROKER_CHANGED
@@ -276,6 +280,7 @@ const fn kind_of(record: &MetadataRecord) -> u8 {
         MetadataRecord::AclCreated(_) => ACL_CREATED,
         MetadataRecord::AclDeleted(_) => ACL_DELETED,
         MetadataRecord::Happened(_) => HAPPENED,
+        MetadataRecord::Quota(_) => QUOTA,
         MetadataRecord::ConfigChanged(_) => CONFIG_CHANGED,
         MetadataRecord::TopicDeleted { .. } => TOPIC_DELETED,
         MetadataRecord::TopicRestored { .. } => TOPIC_RESTORED,
@@ -308,6 +313,7 @@ fn encode_body(record: &MetadataRecord, out: &mut Writer) {
         }
         MetadataRecord::AclCreated(acl) | MetadataRecord::AclDeleted(acl) => encode_acl(acl, out),
         MetadataRecord::Happened(event) => event.encode(out),
+        MetadataRecord::Quota(change) => crate::quotas::encode(change, out),
         MetadataRecord::ConfigChanged(changed) => changed.encode(out),
         MetadataRecord::TopicDeleted { topic_id } => out.raw(&topic_id.0),
         MetadataRecord::TopicRestored { topic_id, restore } => {
@@ -433,6 +439,7 @@ fn decode_body(
         ACL_CREATED => MetadataRecord::AclCreated(decode_acl(body)?),
         ACL_DELETED => MetadataRecord::AclDeleted(decode_acl(body)?),
         HAPPENED => MetadataRecord::Happened(Event::decode(body)?),
+        QUOTA => MetadataRecord::Quota(crate::quotas::decode(body)?),
         CONFIG_CHANGED => MetadataRecord::ConfigChanged(ChangedKey::decode(body)?),
         TOPIC_DELETED => MetadataRecord::TopicDeleted {
             topic_id: body.topic_id()?,
@@ -568,6 +575,7 @@ const BROKER_UNREGISTERED: u8 = 11;
 const TOPIC_RESTORED: u8 = 12;
 const ACL_CREATED: u8 = 13;
 const ACL_DELETED: u8 = 14;
+const QUOTA: u8 = 19;
 const GROUP_CONFIG_SET: u8 = IGNORABLE | 1;
 const EPOCH_RETIRED: u8 = IGNORABLE | 2;
 const CONFIG_CHANGED: u8 = IGNORABLE | 3;

@@ -93,6 +93,10 @@ impl MetadataImage {
                 Arc::make_mut(&mut self.history).replay(event);
                 Ok(())
             }
+            MetadataRecord::Quota(change) => {
+                Arc::make_mut(&mut self.quotas).apply(change);
+                Ok(())
+            }
             MetadataRecord::ConfigChanged(changed) => {
                 self.config_history.replay(changed);
                 Ok(())

@@ -35,6 +35,8 @@ pub enum ControllerRequest {
     DeleteTopics(DeleteTopics),
     /// CreatePartitions.
     CreatePartitions(CreatePartitions),
+    /// AlterClientQuotas, with at most one change for each entity and key; the reply is `Partitions`, with one result.
+    AlterQuotas(Vec<chronik_security::quotas::Change>),
     /// AlterPartitionReassignments.
     Reassign(Reassign),
     /// ElectLeaders.

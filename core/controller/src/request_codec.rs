@@ -65,6 +65,10 @@ impl ControllerRequest {
                 out.list(&request.topics, encode_new_partitions);
                 out.bool(request.validate_only);
             }
+            Self::AlterQuotas(changes) => {
+                out.u8(ALTER_QUOTAS);
+                out.list(changes, crate::quotas::encode);
+            }
             Self::Reassign(request) => {
                 out.u8(REASSIGN);
                 request.encode(&mut out);
@@ -124,6 +128,7 @@ fn decode_request(reader: &mut Reader<'_>) -> Result<ControllerRequest, DecodeEr
             topics: reader.list(decode_new_partitions)?,
             validate_only: reader.bool("validate only")?,
         }),
+        ALTER_QUOTAS => ControllerRequest::AlterQuotas(reader.list(crate::quotas::decode)?),
         REASSIGN => ControllerRequest::Reassign(Reassign::decode(reader)?),
         ELECT_LEADERS => ControllerRequest::ElectLeaders(ElectLeaders::decode(reader)?),
         ALTER_CONFIGS => decode_alter_configs(ChangeOrigin::default(), reader)?,
@@ -363,6 +368,7 @@ pub(crate) const ALLOCATE_PRODUCER_IDS: u8 = 6;
 /// The origin, then the fields of [`ALTER_CONFIGS`], whose reply it gets.
 const ALTER_CONFIGS_FROM: u8 = 30;
 pub(crate) const ACLS: u8 = 40;
+const ALTER_QUOTAS: u8 = 53;
 const REASSIGN: u8 = 15;
 const ELECT_LEADERS: u8 = 16;
 const BEGIN_RESTORE: u8 = 20;

@@ -116,6 +116,7 @@ fn write_records(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
     for acl in image.acls().iter() {
         write(MetadataRecord::AclCreated(acl.clone()));
     }
+    crate::quotas::records(image.quotas()).for_each(&mut write);
     for event in image.history().events() {
         write(MetadataRecord::Happened(event));
     }

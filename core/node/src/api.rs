@@ -23,6 +23,7 @@ pub(crate) use cluster_rights::serve;
 
 pub(crate) mod access;
 pub(crate) mod addresses;
+mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
@@ -286,6 +287,7 @@ pub(crate) const TABLE: &[Row] = &[
         &[Describe.on(Cluster)]),
     row(ApiKey::OffsetDelete, 0, 0, &[Clients], offset_delete::handle, &[Delete.on(Group), Read.on(Topic)]),
     row(ApiKey::DescribeClientQuotas, 0, 1, &[Clients], describe_client_quotas::handle, &[DescribeConfigs.on(Cluster)]),
+    row(ApiKey::AlterClientQuotas, 0, 1, &[Clients], alter_client_quotas::handle, &[AlterConfigs.on(Cluster)]),
     row(ApiKey::DescribeUserScramCredentials, 0, 0, &[Clients], describe_user_scram_credentials::handle,
         &[Describe.on(Cluster)]),
     row(ApiKey::DescribeQuorum, 0, 2, &[Clients], describe_quorum::handle, &[Describe.on(Cluster)]),

@@ -15,6 +15,7 @@ mod forwarding;
 mod io;
 mod produce;
 mod producer_ids;
+mod quotas;
 mod slots;
 mod suspects;
 mod timers;
@@ -41,6 +42,8 @@ pub use forwarding::{TunnelId, TunnelOrder, tunnel_listener};
 pub use io::{CloseReason, FrontendInput, FrontendOutput, Notice, Observation};
 pub(crate) use produce::refuse_whole;
 use produce::{Familiar, Responses};
+pub use quotas::SharedLedger;
+use quotas::Throttles;
 pub(crate) use slots::Slot;
 use suspects::Suspects;
 use timers::Timers;
@@ -77,6 +80,7 @@ pub struct Frontend {
     farewell: Option<Farewell>,
     sessions: FetchSessions,
     forwarding: Forwarding,
+    throttles: Throttles,
     scratch: Decompressor,
     /// Controller answers that hold in a later view than this frontend's.
     early: VecDeque<(Ticket, ControllerReply, Offset)>,
@@ -113,6 +117,7 @@ impl Frontend {
         let sessions = FetchSessions::new(seed, session_slots(&view));
         Self {
             config,
+            throttles: Throttles::new(&view),
             view,
             served: crate::api::served_versions(),
             connections: Vec::new(),
@@ -142,7 +147,12 @@ impl Frontend {
             self.note_clients(now, &input);
         }
         match input {
-            FrontendInput::Connected(id, client) => self.connected(id, client),
+            FrontendInput::Connected(id, client) => {
+                self.connected(id, client);
+                if self.throttles.is_on {
+                    self.count_connection(now, id);
+                }
+            }
             FrontendInput::Frame(id, frame) => self.frame(now, id, frame, out),
             FrontendInput::Closed(id) => self.closed(id, out),
             FrontendInput::Shard(replies) => {
@@ -203,6 +213,7 @@ impl Frontend {
             .into_iter()
             .chain(held)
             .chain(quiet)
+            .chain(self.throttles.deadline())
             .chain(self.forwarding.timers.next())
             .min()
     }
@@ -301,6 +312,7 @@ impl Frontend {
             return;
         };
         self.forwarding.leave(id, out);
+        self.throttles.leave(&connection);
         if let Some((at, request)) = connection.produce_timer {
             self.timers.disarm(at, self.ticket(id, request));
         }
@@ -433,7 +445,7 @@ impl Frontend {
         &mut self,
         now: Now,
         ticket: Ticket,
-        reply: ControllerReply,
+        mut reply: ControllerReply,
         out: &mut Vec<FrontendOutput>,
     ) {
         let id = ticket.connection;
@@ -444,6 +456,7 @@ impl Frontend {
             );
             return;
         };
+        self.settle_mutations(now, ticket, &mut reply);
         let (view, client) = (Arc::clone(&self.view), self.client(id));
         let context = Context {
             departed: &[],
@@ -466,6 +479,7 @@ impl Frontend {
         );
         self.note_departed(now, &view);
         self.sessions.set_slots(session_slots(&view));
+        self.follow_quotas(&view);
         self.view = view;
         self.familiar = None;
         self.review_forwarded(now);

@@ -41,7 +41,7 @@ pub use formation::{ClusterStart, FORMATION_TIMEOUT, Listed};
 pub use founding::Rescue;
 pub use frontend::{
     BROKER_LISTENER, CloseReason, Frontend, FrontendConfig, FrontendInput, FrontendOutput, Notice,
-    Observation, TunnelId, TunnelOrder, tunnel_listener,
+    Observation, SharedLedger, TunnelId, TunnelOrder, tunnel_listener,
 };
 pub use loggers::{LogLevel, LoggerChange, Loggers, ROOT_LOGGER};
 pub use messages::{

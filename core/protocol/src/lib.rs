@@ -16,6 +16,7 @@ pub mod messages;
 pub mod offsets;
 pub mod own;
 pub mod produce;
+pub mod throttle;
 pub mod topic;
 pub mod unsupported;
 pub mod wire;

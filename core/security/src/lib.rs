@@ -3,3 +3,4 @@
 pub mod acl;
 pub mod audit;
 pub mod authorizer;
+pub mod quotas;

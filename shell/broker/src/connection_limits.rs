@@ -6,11 +6,13 @@ use std::sync::{Arc, Mutex};
 use chronik_model::config::NetworkSettings;
 
 use crate::hub::lock;
+use crate::quotas::QuotaLedger;
 
 /// Connections that are open on all event loops.
 #[derive(Debug, Default)]
 pub(crate) struct OpenConnections {
     counts: Mutex<Counts>,
+    quotas: Arc<QuotaLedger>,
 }
 
 #[derive(Debug, Default)]
@@ -30,6 +32,11 @@ pub(crate) struct Pass {
 }
 
 impl OpenConnections {
+    /// What the clients of all connections have used of their quotas.
+    pub(crate) fn quotas(&self) -> Arc<QuotaLedger> {
+        Arc::clone(&self.quotas)
+    }
+
     /// Lets one more in from `host`, of which files allow `most` in all.
     ///
     /// # Errors

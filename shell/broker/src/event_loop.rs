@@ -7,6 +7,7 @@ mod accept;
 mod connection;
 mod memory;
 pub(crate) mod output;
+mod quotas;
 pub(crate) mod receive;
 mod requests;
 mod shards;
@@ -322,7 +323,7 @@ impl EventLoop {
             if !self.may_go_on(id) || self.pauses_for_tunnels(id) || !self.admit(now, id) {
                 return;
             }
-            match self.receive(now, id) {
+            match self.timed(id, |it| it.receive(now, id)) {
                 Received::Some => {}
                 Received::Nothing => return,
                 Received::End => return self.close(now, id),
@@ -611,7 +612,7 @@ impl EventLoop {
     fn flush_dirty(&mut self, now: Now) {
         let mut dirty = std::mem::take(&mut self.dirty);
         for index in dirty.drain(..) {
-            self.flush(now, index);
+            self.timed_flush(now, index);
         }
         // What closing a connection made dirty.
         dirty.append(&mut self.dirty);

@@ -19,6 +19,7 @@ mod listen;
 mod logging;
 mod memory;
 mod metrics;
+mod quotas;
 mod search;
 mod server;
 mod signals;

@@ -101,6 +101,10 @@ const BODIES: &[(ApiKey, &str)] = &[
     (ApiKey::ListPartitionReassignments, "ms [topic <part>]?"),
     (ApiKey::OffsetDelete, "group [topic [part]]"),
     (ApiKey::DescribeClientQuotas, "[text small text?] flag"),
+    (
+        ApiKey::AlterClientQuotas,
+        "[[text text?] [text long flag]] flag",
+    ),
     (ApiKey::DescribeUserScramCredentials, "[text]?"),
     (ApiKey::DescribeQuorum, "[topic [part]]"),
     (ApiKey::DescribeCluster, "flag small@1- flag@2-"),

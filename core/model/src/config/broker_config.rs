@@ -83,6 +83,10 @@ pub struct NetworkSettings {
     pub max_connections: usize,
     /// Connections held open by one address.
     pub max_connections_per_ip: usize,
+    /// Number of the windows over which quotas are measured, and the seconds of each.
+    pub quota_windows: (u32, u32),
+    /// The same for `controller_mutation_rate`.
+    pub controller_quota_windows: (u32, u32),
     /// Fetch sessions remembered.
     pub max_incremental_fetch_session_cache_slots: usize,
     /// Partitions in one answer to DescribeTopicPartitions.
@@ -248,6 +252,14 @@ fn network(broker: &Broker<'_>) -> NetworkSettings {
     NetworkSettings {
         connections_max_idle_ms: broker.limit("connections.max.idle.ms"),
         fetch_max_bytes: broker.number("fetch.max.bytes"),
+        quota_windows: (
+            broker.number("quota.window.num"),
+            broker.number("quota.window.size.seconds"),
+        ),
+        controller_quota_windows: (
+            broker.number("controller.quota.window.num"),
+            broker.number("controller.quota.window.size.seconds"),
+        ),
         max_connections: broker.number("max.connections"),
         max_connections_per_ip: broker.number("max.connections.per.ip"),
         max_incremental_fetch_session_cache_slots: broker
@@ -384,6 +396,8 @@ mod tests {
         let expected = NetworkSettings {
             connections_max_idle_ms: Some(600_000),
             fetch_max_bytes: 55 << 20,
+            quota_windows: (11, 1),
+            controller_quota_windows: (11, 1),
             max_connections: 2_147_483_647,
             max_connections_per_ip: 2_147_483_647,
             max_incremental_fetch_session_cache_slots: 1000,

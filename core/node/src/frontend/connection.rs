@@ -9,6 +9,7 @@ use chronik_model::{Mono, mutant};
 use super::departed::Departed;
 use super::fetch::{FetchSlot, FollowerSession};
 use super::produce::Setbacks;
+use super::quotas::Meter;
 use super::slots::Slot;
 use crate::messages::{Client, ConnectionId, Pieces};
 
@@ -36,6 +37,8 @@ pub(crate) struct Connection {
     pub(super) departed: Option<Arc<Departed>>,
     /// Set once a follower has opened a fetch session here.
     pub(super) follower: Option<Box<FollowerSession>>,
+    /// Set once there were quotas while it asked.
+    pub(super) meter: Option<Box<Meter>>,
     slots: VecDeque<Slot>,
     /// Bytes of replies that wait for those before them.
     ready_bytes: usize,
@@ -57,6 +60,7 @@ impl Connection {
             setbacks: None,
             departed: None,
             follower: None,
+            meter: None,
             slots: VecDeque::new(),
             ready_bytes: 0,
             first: 0,
@@ -93,7 +97,8 @@ impl Connection {
 
     /// Passes the request whose turn it is, if it is this one: it is answered past its slot.
     pub(crate) fn pass(&mut self, request: u64) -> bool {
-        let is_first = request == self.first && self.slots.pop_front().is_some();
+        let names_delay = self.meter.as_ref().is_some_and(|it| it.is_marked(request));
+        let is_first = request == self.first && !names_delay && self.slots.pop_front().is_some();
         self.first += u64::from(is_first);
         is_first
     }
@@ -118,7 +123,10 @@ impl Connection {
         if !self.slots.front()?.is_ready() {
             return None;
         }
-        let pieces = self.slots.pop_front()?.into_ready()?;
+        let mut pieces = self.slots.pop_front()?.into_ready()?;
+        if let Some(meter) = &mut self.meter {
+            meter.stamp(self.first, &mut pieces);
+        }
         self.first += 1;
         assert!(pieces.len() <= self.ready_bytes, "a reply was not counted");
         self.ready_bytes -= pieces.len();
@@ -164,6 +172,7 @@ impl Connection {
         !(self.forwards && self.barrier)
             && self.slots.len() + self.backlog.len() < limit
             && self.ready_bytes < MAX_READY_BYTES
+            && !self.meter.as_ref().is_some_and(|meter| meter.is_paused())
     }
 
     /// The Produce requests in flight, and when each times out.

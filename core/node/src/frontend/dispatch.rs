@@ -28,6 +28,9 @@ impl Frontend {
             connection.backlog.push_back(frame);
             return;
         }
+        if self.throttles.is_on {
+            self.count_request(now, id, &frame);
+        }
         if let Err(reason) = self.request(now, id, &frame, out) {
             self.observe(Observation::Malformed);
             out.push(FrontendOutput::Close(id, reason));
@@ -142,11 +145,14 @@ impl Frontend {
                 out.push(FrontendOutput::Notice(id, notice));
                 self.push(id, Slot::Ready(Pieces::One(frame)));
             }
-            Outcome::Controller(request, finish) => {
+            Outcome::Controller(mut request, finish) => {
                 if let Some(ticket) = self.push(id, Slot::Controller(finish)) {
                     if let Some(connection) = self.connection(id) {
                         assert!(!connection.barrier, "a request has passed a barrier");
                         connection.barrier = true;
+                    }
+                    if self.throttles.is_on {
+                        self.count_mutations(now, ticket, &mut request);
                     }
                     let asker = Asker::Request(ticket);
                     let ask = QuorumInput::Request { asker, request };

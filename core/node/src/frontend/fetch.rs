@@ -172,7 +172,7 @@ impl Frontend {
         if view.authorizer.is_some() && !fetch.is_from_follower() {
             self.refuse_unreadable((now, id), &mut wanted, is_impostor);
         }
-        let limit = view.broker.network.fetch_max_bytes;
+        let limit = (view.broker.network.fetch_max_bytes).min(self.fetch_allowance(id));
         let max_bytes = usize::try_from(fetch.max_bytes).unwrap_or(0).min(limit);
         // More than the answer may hold is never there.
         let min_bytes = usize::try_from(fetch.min_bytes).unwrap_or(0).min(max_bytes);
@@ -394,6 +394,15 @@ impl Frontend {
             return;
         }
         slot.keep_to_max_bytes();
+        let (version, bytes) = (slot.version, slot.bytes());
+        let is_counted = slot.replica.is_none() && bytes > 0 && self.throttles.is_on;
+        let is_withheld = is_counted && !self.count_fetched(now, ticket, version, bytes);
+        let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
+            return;
+        };
+        for part in slot.found.iter_mut().flatten().filter(|_| is_withheld) {
+            (part.records, part.bytes) = (Vec::new(), 0);
+        }
         for shard in slot.shards() {
             if slot.watches {
                 out.push(FrontendOutput::Shard(

@@ -331,11 +331,11 @@ impl Frontend {
         if !request.is_complete {
             self.observe(Observation::ForwardingFailed);
         }
-        self.fill(
-            ticket,
-            (request.merge)(request.answers).map(Pieces::One),
-            out,
-        );
+        let reply = (request.merge)(request.answers).map(Pieces::One);
+        if let (true, Ok(reply)) = (self.throttles.is_on, &reply) {
+            self.count_forwarded(now, ticket, reply.len());
+        }
+        self.fill(ticket, reply, out);
         if matches!(request.manner, Manner::Produce) {
             let took = Some(now.mono.since(request.began));
             self.observe(Observation::ProduceForwarded { took });

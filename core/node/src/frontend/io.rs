@@ -101,6 +101,9 @@ pub enum CloseReason {
     /// A produce with acks=0 failed; closing is the only way to say so.
     #[error("a produce request with acks=0 failed: {0}")]
     UnacknowledgedFailure(ErrorCode),
+    /// Its address has made too many connections.
+    #[error("its address connects more often than the quota connection_creation_rate allows")]
+    ConnectionRate,
     /// Every request of the connection is answered.
     #[error("this node stops")]
     Stop,

@@ -7,6 +7,7 @@ use super::failure::ConfigFailure;
 use super::settings::Settings;
 
 const CLASS: &str = "authorizer.class.name";
+const QUOTA_CLASS: &str = "client.quota.callback.class";
 const SUPER_USERS: &str = "super.users";
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 
@@ -18,6 +19,16 @@ pub(super) fn check_keys(settings: &Settings, failure: &mut ConfigFailure) {
         failure.add_not_built(class.problem(&format!(
             "no Java class is loaded here: the authorizer that is built in is {standard}"
         )));
+    }
+    if let Some(class) = settings
+        .get(QUOTA_CLASS)
+        .filter(|it| !it.value.trim().is_empty())
+    {
+        failure.add_not_built(
+            class.problem(
+                "no Java class is loaded here: remove it, and set quotas with kafka-configs",
+            ),
+        );
     }
     if let Some(list) = settings.get(SUPER_USERS)
         && let Some(item) = Authorizer::super_users(&list.value).find_map(Result::err)

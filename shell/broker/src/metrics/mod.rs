@@ -21,6 +21,7 @@ use std::sync::{Arc, Mutex};
 
 use chronik_model::{Mono, Offset, PartitionIndex, TopicName};
 use chronik_node::ShardGauges;
+use chronik_security::quotas::{Account, Throttled};
 use chronik_status::ClusterStatus;
 use chronik_storage::compaction::CompactionStats;
 
@@ -70,6 +71,8 @@ pub(crate) struct StoreSample {
     pub(crate) memory_used_bytes: u64,
     /// The search index.
     pub(crate) search: crate::search::index::IndexSample,
+    /// The accounts of quotas that were throttled lately.
+    pub(crate) throttled: Vec<(Account, Throttled)>,
     /// The memory budget.
     pub(crate) memory_limit_bytes: u64,
     /// What memory is held for. Some of it under two names: batches are in the tail and in replies.

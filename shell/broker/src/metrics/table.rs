@@ -1,6 +1,7 @@
 //! Every metric, by the question that it answers. To add one, count it where it happens, and add its row here:
 //! `docs/metrics.md` is made of this table.
 
+mod quotas;
 mod replication;
 
 use super::Replicas;
@@ -38,6 +39,10 @@ pub(super) const TABLE: &[Section] = &[
     Section {
         question: "Who is connected?",
         families: CONNECTIONS,
+    },
+    Section {
+        question: "Who is throttled?",
+        families: quotas::THROTTLED,
     },
     Section {
         question: "What is in the cluster?",

@@ -93,6 +93,7 @@ pub(super) fn store_sampler(
             memory_limit_bytes: memory.limit(),
             memory_by_kind,
             search: IndexSample::take(&hub),
+            throttled: hub.connections.quotas().throttled(hub.clock.mono()),
             journal_used_bytes: hub.journal.used_files() * file_bytes,
             journal_limit_bytes,
             disk_free_bytes: free_bytes(&data_dir).unwrap_or(0),

@@ -270,7 +270,8 @@ fn start_loops(
                 .and_then(|ms| u64::try_from(ms).ok())
                 .map(Duration::from_millis),
         };
-        let frontend = Frontend::new(frontend, Arc::clone(&view));
+        let mut frontend = Frontend::new(frontend, Arc::clone(&view));
+        frontend.share_ledger(hub.connections.quotas());
         loops.push(EventLoop::new(
             config,
             poll,

@@ -50,9 +50,9 @@ config_keys! { NETWORK:
         "Milliseconds before a failed request inside the quorum is sent again.";
     "controller.quorum.voters" List [""] ANY, ReadOnly Honoured
         "Voters of the controller quorum as id@host:port.";
-    "controller.quota.window.num" Int ["11"] at_least(1), ReadOnly AcceptedNoEffect
+    "controller.quota.window.num" Int ["11"] at_least(1), ReadOnly Honoured
         "Windows over which changes of topics are measured.";
-    "controller.quota.window.size.seconds" Int ["1"] at_least(1), ReadOnly AcceptedNoEffect
+    "controller.quota.window.size.seconds" Int ["1"] at_least(1), ReadOnly Honoured
         "Seconds in one window of that quota.";
     "controller.socket.timeout.ms" Int ["30000"] ANY, ReadOnly AcceptedNoEffect
         "Milliseconds that a request from the controller to a broker may take.";

@@ -29,9 +29,9 @@ config_keys! { REPLICATION:
         "Replicas in sync that an append with acks=all asks for.";
     "num.replica.fetchers" Int ["1"] at_least(1), ClusterWide AcceptedNoEffect
         "Threads that fetch from each leader; the shards fetch here.";
-    "quota.window.num" Int ["11"] at_least(1), ReadOnly AcceptedNoEffect
+    "quota.window.num" Int ["11"] at_least(1), ReadOnly Honoured
         "Windows over which client quotas are measured.";
-    "quota.window.size.seconds" Int ["1"] at_least(1), ReadOnly AcceptedNoEffect
+    "quota.window.size.seconds" Int ["1"] at_least(1), ReadOnly Honoured
         "Seconds in one window of client quotas.";
     "replica.alter.log.dirs.io.max.bytes.per.second" Long ["9223372036854775807"] at_least(0), ClusterWide AcceptedNoEffect
         "Bytes per second when replicas move between data directories.";

@@ -42,6 +42,7 @@ AlterPartitionReassignments: Alter Cluster
 ListPartitionReassignments: Describe Cluster
 OffsetDelete: Delete Group, Read Topic
 DescribeClientQuotas: DescribeConfigs Cluster
+AlterClientQuotas: AlterConfigs Cluster
 DescribeUserScramCredentials: Describe Cluster
 DescribeQuorum: Describe Cluster
 DescribeCluster: Describe Cluster

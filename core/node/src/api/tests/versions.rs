@@ -59,6 +59,7 @@ fn exercise(cluster: &mut Cluster, key: ApiKey, version: i16) {
         | ApiKey::CreateAcls
         | ApiKey::DeleteAcls
         | ApiKey::DescribeClientQuotas
+        | ApiKey::AlterClientQuotas
         | ApiKey::DescribeUserScramCredentials
         | ApiKey::ElectLeaders
         | ApiKey::AlterPartitionReassignments
