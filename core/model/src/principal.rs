@@ -17,6 +17,15 @@ impl Principal {
         kind: Cow::Borrowed("User"),
         name: Cow::Borrowed("ANONYMOUS"),
     };
+
+    /// The user with this name.
+    #[must_use]
+    pub fn user(name: &str) -> Self {
+        Self {
+            kind: Cow::Borrowed("User"),
+            name: Cow::Owned(name.to_owned()),
+        }
+    }
 }
 
 impl std::fmt::Display for Principal {

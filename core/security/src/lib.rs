@@ -4,3 +4,4 @@ pub mod acl;
 pub mod audit;
 pub mod authorizer;
 pub mod quotas;
+pub mod sasl;

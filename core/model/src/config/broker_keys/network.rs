@@ -22,7 +22,7 @@ config_keys! { NETWORK:
         "Listeners whose clients reach this node only; it forwards their requests to leaders and coordinators.";
     "chronik.memory.bytes" Long ["100663296"] at_least(33554432), ClusterWide Honoured
         "Memory budget of the whole process in bytes, shared by caches, buffers and indexes. A request that is larger than its share is served alone, and takes up to twice its size on top.";
-    "connection.failed.authentication.delay.ms" Int ["100"] at_least(0), ReadOnly AcceptedNoEffect
+    "connection.failed.authentication.delay.ms" Int ["100"] at_least(0), ReadOnly Honoured
         "Milliseconds before a connection that failed to authenticate is closed.";
     "connections.max.idle.ms" Long ["600000"] ANY, ClusterWide Honoured
         "Milliseconds without a request after which a connection is closed; negative for never.";

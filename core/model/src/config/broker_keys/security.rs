@@ -10,23 +10,23 @@ config_keys! { SECURITY:
         "Allows everybody what no ACL speaks of.";
     "authorizer.class.name" String [""] ANY, ReadOnly Honoured
         "Turns authorization on; Kafka's standard authorizer means the one built in.";
-    "connections.max.reauth.ms" Long ["0"] ANY, ReadOnly AcceptedNoEffect
+    "connections.max.reauth.ms" Long ["0"] ANY, ReadOnly Honoured
         "Milliseconds after which a SASL connection must authenticate again; 0 for never (KIP-368).";
     "delegation.token.expiry.check.interval.ms" Long ["3600000"] at_least(1), ReadOnly AcceptedNoEffect
         "Milliseconds between two looks for delegation tokens that have expired.";
-    "delegation.token.expiry.time.ms" Long ["86400000"] at_least(1), ReadOnly AcceptedNoEffect
+    "delegation.token.expiry.time.ms" Long ["86400000"] at_least(1), ReadOnly Honoured
         "Milliseconds until a delegation token must be renewed.";
-    "delegation.token.max.lifetime.ms" Long ["604800000"] at_least(1), ReadOnly AcceptedNoEffect
+    "delegation.token.max.lifetime.ms" Long ["604800000"] at_least(1), ReadOnly Honoured
         "Milliseconds that a delegation token can live at most.";
-    "delegation.token.secret.key" Password [] ANY, ReadOnly AcceptedNoEffect
+    "delegation.token.secret.key" Password [] ANY, ReadOnly Honoured
         "Secret that delegation tokens are made with.";
     "principal.builder.class" Class ["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"] ANY, PerBroker AcceptedNoEffect
         "Java class that names the user of a connection.";
     "sasl.client.callback.handler.class" Class [] ANY, ReadOnly AcceptedNoEffect
         "Java class that answers for the client side of SASL.";
-    "sasl.enabled.mechanisms" List ["GSSAPI"] ANY, PerBroker AcceptedNoEffect
+    "sasl.enabled.mechanisms" List ["GSSAPI"] ANY, ReadOnly Honoured
         "SASL mechanisms that clients may use.";
-    "sasl.jaas.config" Password [] ANY, PerBroker AcceptedNoEffect
+    "sasl.jaas.config" Password [] ANY, ReadOnly Honoured
         "Login module and its options for one mechanism; PLAIN, SCRAM and OAUTHBEARER modules are read.";
     "sasl.kerberos.kinit.cmd" String ["/usr/bin/kinit"] ANY, PerBroker AcceptedNoEffect
         "Program that gets Kerberos tickets.";
@@ -60,9 +60,9 @@ config_keys! { SECURITY:
         "Longest wait in milliseconds before a login provider is asked again.";
     "sasl.login.retry.backoff.ms" Long ["100"] ANY, ReadOnly AcceptedNoEffect
         "First wait in milliseconds before a login provider is asked again.";
-    "sasl.mechanism.controller.protocol" String ["GSSAPI"] ANY, ReadOnly AcceptedNoEffect
+    "sasl.mechanism.controller.protocol" String ["GSSAPI"] ANY, ReadOnly Honoured
         "SASL mechanism towards controllers.";
-    "sasl.mechanism.inter.broker.protocol" String ["GSSAPI"] ANY, PerBroker AcceptedNoEffect
+    "sasl.mechanism.inter.broker.protocol" String ["GSSAPI"] ANY, ReadOnly Honoured
         "SASL mechanism between brokers.";
     "sasl.oauthbearer.assertion.algorithm" String ["RS256"] Validator::OneOfIgnoreCase(ASSERTION_ALGORITHMS), ReadOnly AcceptedNoEffect
         "Signature of the assertion that this broker gets its own tokens with (KIP-1139).";
@@ -90,37 +90,37 @@ config_keys! { SECURITY:
         "Client id with which this broker gets tokens of its own.";
     "sasl.oauthbearer.client.credentials.client.secret" Password [] ANY, ReadOnly AcceptedNoEffect
         "Secret of that client.";
-    "sasl.oauthbearer.clock.skew.seconds" Int ["30"] ANY, ReadOnly AcceptedNoEffect
+    "sasl.oauthbearer.clock.skew.seconds" Int ["30"] ANY, ReadOnly Honoured
         "Seconds that the clocks of broker and token issuer may differ.";
-    "sasl.oauthbearer.expected.audience" List [""] ANY, ReadOnly AcceptedNoEffect
+    "sasl.oauthbearer.expected.audience" List [""] ANY, ReadOnly Honoured
         "Audiences of which a token must name one.";
-    "sasl.oauthbearer.expected.issuer" String [] ANY, ReadOnly AcceptedNoEffect
+    "sasl.oauthbearer.expected.issuer" String [] ANY, ReadOnly Honoured
         "Issuer that a token must name.";
     "sasl.oauthbearer.header.urlencode" Boolean ["false"] ANY, ReadOnly AcceptedNoEffect
         "Encodes the client id and secret for the token endpoint.";
-    "sasl.oauthbearer.jwks.endpoint.refresh.ms" Long ["3600000"] ANY, ReadOnly AcceptedNoEffect
+    "sasl.oauthbearer.jwks.endpoint.refresh.ms" Long ["3600000"] ANY, ReadOnly Honoured
         "Milliseconds between two reads of the issuer's keys.";
-    "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms" Long ["10000"] ANY, ReadOnly AcceptedNoEffect
+    "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms" Long ["10000"] ANY, ReadOnly Honoured
         "Longest wait in milliseconds before the issuer's keys are asked for again.";
-    "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms" Long ["100"] ANY, ReadOnly AcceptedNoEffect
+    "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms" Long ["100"] ANY, ReadOnly Honoured
         "First wait in milliseconds before the issuer's keys are asked for again.";
-    "sasl.oauthbearer.jwks.endpoint.url" String [] ANY, ReadOnly AcceptedNoEffect
-        "Where the issuer's keys are: an https URL or a file URL.";
+    "sasl.oauthbearer.jwks.endpoint.url" String [] ANY, ReadOnly Honoured
+        "Where the issuer's keys are: an http, https or file URL.";
     "sasl.oauthbearer.jwt.retriever.class" Class ["org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever"] ANY, ReadOnly AcceptedNoEffect
         "Java class that gets tokens.";
-    "sasl.oauthbearer.jwt.validator.class" Class ["org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator"] ANY, ReadOnly AcceptedNoEffect
-        "Java class that checks tokens.";
+    "sasl.oauthbearer.jwt.validator.class" Class ["org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator"] ANY, ReadOnly Honoured
+        "Java class that checks tokens; Kafka's own means the one built in.";
     "sasl.oauthbearer.scope" String [] ANY, ReadOnly AcceptedNoEffect
         "Scope that this broker asks for in tokens of its own.";
     "sasl.oauthbearer.scope.claim.name" String ["scope"] ANY, ReadOnly AcceptedNoEffect
         "Claim that holds the scope.";
-    "sasl.oauthbearer.sub.claim.name" String ["sub"] ANY, ReadOnly AcceptedNoEffect
+    "sasl.oauthbearer.sub.claim.name" String ["sub"] ANY, ReadOnly Honoured
         "Claim that holds the user name.";
     "sasl.oauthbearer.token.endpoint.url" String [] ANY, ReadOnly AcceptedNoEffect
         "Where this broker gets tokens of its own.";
-    "sasl.server.callback.handler.class" Class [] ANY, ReadOnly AcceptedNoEffect
-        "Java class that answers for the server side of SASL.";
-    "sasl.server.max.receive.size" Int ["524288"] ANY, ReadOnly AcceptedNoEffect
+    "sasl.server.callback.handler.class" Class [] ANY, ReadOnly Honoured
+        "Java class that answers for the server side of SASL; Kafka's own mean those built in.";
+    "sasl.server.max.receive.size" Int ["524288"] ANY, ReadOnly Honoured
         "Largest message in bytes before a connection has authenticated.";
     "ssl.allow.dn.changes" Boolean ["false"] ANY, ReadOnly AcceptedNoEffect
         "Lets a renewed certificate have another subject.";

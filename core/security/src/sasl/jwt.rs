@@ -1,0 +1,133 @@
+//! Which JSON Web Tokens (RFC 7519) are accepted.
+
+use serde_json::{Map, Value};
+
+use super::KeySet;
+use super::jwks::decode;
+
+/// The header is parsed before anything is known of the sender. The claims are parsed once the signature is right.
+const MAX_HEADER_BYTES: usize = 8 << 10;
+
+/// What the tokens of a listener must say (KIP-768).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct JwtRules {
+    /// The `iss` that a token must have, if any.
+    pub issuer: Option<String>,
+    /// A token must name one of these in `aud`. Without any, it must have no `aud`.
+    pub audiences: Vec<String>,
+    /// The claim with the user's name.
+    pub subject_claim: String,
+    /// How far the clocks of issuer and server may differ, in milliseconds.
+    pub skew_ms: i64,
+}
+
+/// Why a token is refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum JwtError {
+    /// It is no signed JWT.
+    #[error("the token is no JWT of three parts with a header that is understood")]
+    Malformed,
+    /// It is unsigned, or signed with a shared secret.
+    #[error("the token is unsigned, or its algorithm is none of RS*, PS*, ES256, ES384 and EdDSA")]
+    Algorithm,
+    /// The issuer's keys have none with its `kid`.
+    #[error("the token names a key that sasl.oauthbearer.jwks.endpoint.url does not have")]
+    UnknownKey,
+    /// It was changed, or signed by somebody else.
+    #[error("the token's signature is wrong")]
+    Signature,
+    /// Its `iss` is another one.
+    #[error("the token's issuer is not sasl.oauthbearer.expected.issuer")]
+    Issuer,
+    /// Its `aud` is another one.
+    #[error("the token's audience is not in sasl.oauthbearer.expected.audience")]
+    Audience,
+    /// Its `exp` has passed.
+    #[error("the token has expired")]
+    Expired,
+    /// Its `iat` or `nbf` is to come.
+    #[error("the token is not valid yet: compare the clocks of server and issuer")]
+    Early,
+    /// This claim is missing, or is no time.
+    #[error("the token has no time in the claim {0}")]
+    Time(&'static str),
+    /// It names nobody.
+    #[error("the token has no text in the claim that sasl.oauthbearer.sub.claim.name names")]
+    Subject,
+}
+
+impl JwtRules {
+    /// The user of a token, and the end of the session in milliseconds since the epoch.
+    ///
+    /// # Errors
+    /// The first rule that the token breaks.
+    pub fn check(
+        &self,
+        token: &str,
+        keys: &KeySet,
+        now_ms: i64,
+    ) -> Result<(String, i64), JwtError> {
+        let claims = signed_claims(token, keys)?;
+        let text = |name: &str| claims.get(name).and_then(Value::as_str);
+        if self.issuer.is_some() && text("iss") != self.issuer.as_deref() {
+            return Err(JwtError::Issuer);
+        }
+        if !self.is_audience(claims.get("aud")) {
+            return Err(JwtError::Audience);
+        }
+        let time = |name| {
+            claims
+                .get(name)
+                .and_then(millis)
+                .ok_or(JwtError::Time(name))
+        };
+        let (expiry, mut start) = (time("exp")?, time("iat")?);
+        if claims.contains_key("nbf") {
+            start = start.max(time("nbf")?);
+        }
+        let latest = expiry.saturating_add(self.skew_ms);
+        if latest <= now_ms {
+            return Err(JwtError::Expired);
+        }
+        if start.saturating_sub(self.skew_ms) > now_ms {
+            return Err(JwtError::Early);
+        }
+        let subject = text(&self.subject_claim).map(str::trim);
+        let subject = subject.filter(|it| !it.is_empty());
+        // A token that only the skew lets in has the rest of the skew.
+        let until_ms = if expiry > now_ms { expiry } else { latest };
+        Ok((subject.ok_or(JwtError::Subject)?.to_owned(), until_ms))
+    }
+
+    fn is_audience(&self, claim: Option<&Value>) -> bool {
+        let is_expected = |it: &Value| self.audiences.iter().any(|own| it.as_str() == Some(own));
+        match claim {
+            None => self.audiences.is_empty(),
+            Some(Value::Array(several)) => several.iter().any(is_expected),
+            Some(one) => is_expected(one),
+        }
+    }
+}
+
+/// Keys and addresses in the header (`jwk`, `jku`, `x5u`) are never used.
+fn signed_claims(token: &str, keys: &KeySet) -> Result<Map<String, Value>, JwtError> {
+    let object = |part| serde_json::from_slice::<Map<String, Value>>(&decode(part)?).ok();
+    let (signed, signature) = token.rsplit_once('.').ok_or(JwtError::Malformed)?;
+    let (header, claims) = signed.split_once('.').ok_or(JwtError::Malformed)?;
+    let header = Some(header)
+        .filter(|header| header.len() <= MAX_HEADER_BYTES)
+        .and_then(object)
+        .filter(|header| !header.contains_key("crit"))
+        .ok_or(JwtError::Malformed)?;
+    let text = |name| header.get(name).and_then(Value::as_str);
+    let key = (text("alg").ok_or(JwtError::Malformed)?, text("kid"));
+    let signature = decode(signature).ok_or(JwtError::Malformed)?;
+    keys.verify(key, signed.as_bytes(), &signature)?;
+    object(claims).ok_or(JwtError::Malformed)
+}
+
+/// Times are seconds, and may have a fraction.
+fn millis(seconds: &Value) -> Option<i64> {
+    let time = std::time::Duration::try_from_secs_f64(seconds.as_f64()?).ok()?;
+    Some(i64::try_from(time.as_millis()).unwrap_or(i64::MAX))
+}
