@@ -5,3 +5,4 @@ pub mod audit;
 pub mod authorizer;
 pub mod quotas;
 pub mod sasl;
+pub mod tls;

@@ -1,0 +1,28 @@
+//! TLS as Kafka's `ssl.*` keys describe it: stores in Java's formats, Java's rules for certificates, and sessions.
+//!
+//! [`TlsSettings`] are the keys, [`TlsFiles`] the bytes that they name, and a [`TlsContext`] is made of both. The shell reads
+//! the files and moves the bytes of a [`Session`]. Only rustls itself asks the system, for the time and for random bytes.
+
+mod certificate;
+mod context;
+mod der;
+mod encryption;
+mod failure;
+mod jks;
+mod mapping;
+mod name;
+mod pem;
+mod pkcs12;
+mod session;
+mod settings;
+mod store;
+mod verifier;
+
+pub use certificate::Summary;
+pub use context::{Acceptor, TlsContext, TlsFiles, check_renewal, client_config, try_handshake};
+pub use failure::{TlsError, TlsFailure};
+pub use mapping::MappingRules;
+pub use name::rfc_2253;
+pub use session::{RECORD_BYTES, Session, encrypted_bytes};
+pub use settings::{ClientAuth, TlsSettings};
+pub use store::{Identity, read_key_store, read_trust_store};

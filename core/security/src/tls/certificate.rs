@@ -1,0 +1,266 @@
+//! The fields of an X.509 certificate of any version (RFC 5280).
+
+use core::net::IpAddr;
+
+use super::der::{
+    BIT_STRING, BOOLEAN, EXPLICIT, INTEGER, OCTET_STRING, OID, Reader, SEQUENCE, dotted,
+};
+use super::name::{common_name, rfc_2253};
+
+/// A certificate that has been taken apart, and not checked.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Certificate<'a> {
+    /// The bytes that are signed.
+    pub(super) signed: &'a [u8],
+    pub(super) signature_algorithm: &'a [u8],
+    pub(super) signature: &'a [u8],
+    pub(super) is_version_1: bool,
+    pub(super) issuer: &'a [u8],
+    pub(super) subject: &'a [u8],
+    /// Seconds since 1970.
+    pub(super) not_before: i64,
+    pub(super) not_after: i64,
+    /// Algorithm and key together, with tag and length.
+    pub(super) key_info: &'a [u8],
+    pub(super) key_algorithm: &'a [u8],
+    pub(super) key: &'a [u8],
+    pub(super) is_authority: bool,
+    /// Most authorities that may stand between this one and a leaf.
+    pub(super) max_path: Option<u32>,
+    /// The first byte of the key usage.
+    usage: Option<u8>,
+    /// The extended key usage.
+    purposes: Option<Vec<&'a [u8]>>,
+    hosts: Vec<&'a str>,
+    addresses: Vec<IpAddr>,
+    /// Alternative names that name no host.
+    other_names: Vec<&'a [u8]>,
+    /// It has name constraints.
+    pub(super) limits_names: bool,
+    /// It has a critical extension that is not read here.
+    pub(super) has_unknown_rules: bool,
+}
+
+/// What operators and metrics are told of a certificate.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Summary {
+    /// As RFC 2253 writes it.
+    pub subject: String,
+    /// The subject alternative names, as `DNS:name` or `IP:address`.
+    pub names: Vec<String>,
+    /// Seconds since 1970 from which it is valid.
+    pub not_before: i64,
+    /// Seconds since 1970 until which it is valid.
+    pub not_after: i64,
+}
+
+/// What a certificate is shown for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Server,
+    Client,
+}
+
+impl<'a> Certificate<'a> {
+    /// `None` if the bytes are no certificate.
+    pub(super) fn parse(der: &'a [u8]) -> Option<Self> {
+        let mut all = Reader(der);
+        let mut outer = all.enter(SEQUENCE)?;
+        let signed = outer.value(SEQUENCE)?;
+        let (signature_algorithm, signature) = (outer.take(SEQUENCE)?, outer.bits()?);
+        let mut fields = Reader(signed.content);
+        let version = fields.enter(EXPLICIT).map_or(Some(0), |mut it| it.number())?;
+        fields.take(INTEGER)?;
+        let is_sound = fields.take(SEQUENCE)? == signature_algorithm;
+        let issuer = fields.value(SEQUENCE)?.whole;
+        let mut dates = fields.enter(SEQUENCE)?;
+        let subject = fields.value(SEQUENCE)?.whole;
+        let key_info = fields.value(SEQUENCE)?;
+        let mut key = Reader(key_info.content);
+        let mut certificate = Self {
+            signed: signed.whole,
+            signature_algorithm,
+            signature,
+            is_version_1: version == 0,
+            issuer,
+            subject,
+            not_before: time(&mut dates)?,
+            not_after: time(&mut dates)?,
+            key_info: key_info.whole,
+            key_algorithm: key.take(SEQUENCE)?,
+            key: key.bits()?,
+            ..Self::default()
+        };
+        // The unique ids of issuer and subject.
+        let _unused = (fields.take(0x81), fields.take(0x82));
+        if let Some(mut wrapped) = fields.enter(EXPLICIT + 3).filter(|_| version == 2) {
+            let mut extensions = wrapped.enter(SEQUENCE)?;
+            while !extensions.is_empty() {
+                certificate.extend(extensions.enter(SEQUENCE)?)?;
+            }
+        }
+        (is_sound && all.is_empty() && outer.is_empty() && fields.is_empty()).then_some(certificate)
+    }
+
+    pub(super) fn summary(&self) -> Summary {
+        let hosts = self.hosts.iter().map(|it| format!("DNS:{it}"));
+        let addresses = self.addresses.iter().map(|it| format!("IP:{it}"));
+        let others = self.other_names.iter();
+        let others = others.map(|it| format!("other:{}", it.escape_ascii()));
+        Summary {
+            subject: rfc_2253(self.subject).unwrap_or_default(),
+            names: hosts.chain(addresses).chain(others).collect(),
+            not_before: self.not_before,
+            not_after: self.not_after,
+        }
+    }
+
+    /// Whether its key may sign certificates.
+    pub(super) fn may_issue(&self) -> bool {
+        const KEY_CERT_SIGN: u8 = 0x04;
+        self.is_authority && self.usage.is_none_or(|it| it & KEY_CERT_SIGN != 0)
+    }
+
+    /// Whether its key may sign a handshake.
+    pub(super) fn may_sign(&self) -> bool {
+        const DIGITAL_SIGNATURE: u8 = 0x80;
+        self.usage.is_none_or(|it| it & DIGITAL_SIGNATURE != 0)
+    }
+
+    /// Whether its extended key usage allows a purpose.
+    pub(super) fn serves(&self, purpose: Purpose) -> bool {
+        const ANY: &[u8] = b"\x55\x1d\x25\x00";
+        let wanted: &[u8] = match purpose {
+            Purpose::Server => b"\x2b\x06\x01\x05\x05\x07\x03\x01",
+            Purpose::Client => b"\x2b\x06\x01\x05\x05\x07\x03\x02",
+        };
+        let purposes = self.purposes.as_ref();
+        purposes.is_none_or(|all| all.contains(&wanted) || all.contains(&ANY))
+    }
+
+    /// Whether it is made out to a host name or address. As in Java, the common name counts if no alternative name is a
+    /// host name, unless `is_strict`.
+    pub(super) fn names(&self, host: &str, is_strict: bool) -> bool {
+        if let Ok(address) = host.parse::<IpAddr>() {
+            return self.addresses.contains(&address);
+        }
+        if self.hosts.is_empty() && !is_strict {
+            return common_name(self.subject).is_some_and(|name| covers(&name, host));
+        }
+        self.hosts.iter().any(|name| covers(name, host))
+    }
+
+    fn extend(&mut self, mut extension: Reader<'a>) -> Option<()> {
+        let oid = dotted(extension.take(OID)?)?;
+        let is_critical = extension.take(BOOLEAN).is_some_and(|it| it != [0]);
+        let mut value = extension.enter(OCTET_STRING)?;
+        match oid.as_str() {
+            "2.5.29.15" => self.usage = Some(*value.take(BIT_STRING)?.get(1).unwrap_or(&0)),
+            "2.5.29.17" => self.alternative_names(value.enter(SEQUENCE)?)?,
+            "2.5.29.19" => {
+                let mut constraints = value.enter(SEQUENCE)?;
+                self.is_authority = constraints.take(BOOLEAN).is_some_and(|it| it != [0]);
+                self.max_path = constraints.number();
+            }
+            "2.5.29.30" => self.limits_names = true,
+            "2.5.29.37" => {
+                let mut purposes = value.enter(SEQUENCE)?;
+                self.purposes = Some(std::iter::from_fn(|| purposes.take(OID)).collect());
+            }
+            _ => self.has_unknown_rules |= is_critical,
+        }
+        Some(())
+    }
+
+    fn alternative_names(&mut self, mut names: Reader<'a>) -> Option<()> {
+        while !names.is_empty() {
+            let name = names.any()?;
+            match name.tag {
+                0x82 => self.hosts.push(str::from_utf8(name.content).ok()?),
+                0x87 => {
+                    let short = <[u8; 4]>::try_from(name.content).map(IpAddr::from);
+                    let long = <[u8; 16]>::try_from(name.content).map(IpAddr::from);
+                    self.addresses.push(short.or(long).ok()?);
+                }
+                _ => self.other_names.push(name.content),
+            }
+        }
+        Some(())
+    }
+}
+
+/// A star stands for the first label, and for one only.
+fn covers(name: &str, host: &str) -> bool {
+    let host = host.strip_suffix('.').unwrap_or(host);
+    match (name.strip_prefix("*."), host.split_once('.')) {
+        (Some(domain), Some((_, rest))) => domain.eq_ignore_ascii_case(rest),
+        _ => name.eq_ignore_ascii_case(host),
+    }
+}
+
+/// `YYMMDDhhmmssZ`, or the same with four digits of the year, as seconds since 1970.
+fn time(dates: &mut Reader<'_>) -> Option<i64> {
+    let value = dates.any()?;
+    let digits = value.content.strip_suffix(b"Z")?;
+    if !digits.iter().all(u8::is_ascii_digit) {
+        return None;
+    }
+    let (pairs, []) = digits.as_chunks() else {
+        return None;
+    };
+    let number = |[tens, ones]: &[u8; 2]| i64::from((tens - b'0') * 10 + (ones - b'0'));
+    let mut numbers: Vec<i64> = pairs.iter().map(number).collect();
+    if value.tag == 0x17 {
+        numbers.insert(0, if *numbers.first()? < 50 { 20 } else { 19 });
+    }
+    let [century, year, month @ 1..=12, day, hour, minute, second] = numbers[..] else {
+        return None;
+    };
+    let days = days_before(century * 100 + year, month) + day - 1;
+    Some(((days * 24 + hour) * 60 + minute) * 60 + second)
+}
+
+/// Days from 1970 to the first of a month.
+const fn days_before(year: i64, month: i64) -> i64 {
+    // In years that begin in March the leap day is the last one.
+    let (year, month) = if month > 2 {
+        (year, month - 3)
+    } else {
+        (year - 1, month + 9)
+    };
+    year * 365 + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 - 719_468
+}
+
+/// Seconds since 1970 as `2031-01-31 23:59 UTC`.
+pub(super) fn date(seconds: i64) -> String {
+    let (days, minutes) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400) / 60);
+    let years = (1..=1971 + days.div_euclid(365)).rev();
+    let mut months = years.flat_map(|year| (1..=12).rev().map(move |month| (year, month)));
+    let (year, month) = months
+        .find(|(year, month)| days_before(*year, *month) <= days)
+        .unwrap_or((1, 1));
+    let day = days - days_before(year, month) + 1;
+    format!("{year}-{month:02}-{day:02} {:02}:{:02} UTC", minutes / 60, minutes % 60)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_read_and_written() {
+        assert_eq!(time(&mut Reader(b"\x17\x0d700101000001Z")), Some(1));
+        let leap = time(&mut Reader(b"\x18\x0f20240229235900Z"));
+        assert_eq!(leap, Some(1_709_251_140));
+        assert_eq!(date(1_709_251_140), "2024-02-29 23:59 UTC");
+        assert_eq!(time(&mut Reader(b"\x17\x0d701301000001Z")), None);
+    }
+
+    #[test]
+    fn a_star_stands_for_one_label() {
+        assert!(covers("*.Example.org", "a.example.org"));
+        assert!(!covers("*.example.org", "a.b.example.org"));
+        assert!(!covers("*.example.org", "example.org"));
+        assert!(!covers("*", "a"));
+    }
+}
