@@ -89,7 +89,7 @@ def test_a_wildcard_and_a_chosen_port_are_resolved_for_each_listener(new_broker)
     ("listeners", "protocols", "reason"),
     [
         ("INSIDE://127.0.0.1:{0},OUTSIDE://127.0.0.2:{0}", BOTH_PLAINTEXT, "two listeners have port {0}"),
-        ("INSIDE://127.0.0.1:{0},OUTSIDE://127.0.0.2:{1}", "INSIDE:PLAINTEXT,OUTSIDE:SSL", "OUTSIDE: SSL is not built"),
+        ("INSIDE://127.0.0.1:{0},OUTSIDE://127.0.0.2:{1}", "INSIDE:PLAINTEXT,OUTSIDE:SSL", "OUTSIDE: there is no key"),
     ],
     ids=["one-port", "tls"],
 )

@@ -108,6 +108,8 @@ def test_every_live_key_has_a_probe(one: Loaded):
     called_live |= set(
         re.findall(r'^ +"(\S+)" .* (?:ClusterWide|PerBroker) Honoured\S* Internal$', tables, re.MULTILINE)
     )
+    # Those of TLS need a listener with stores: security/test_tls_renewal.py changes them.
+    called_live = {key for key in called_live if not key.startswith("ssl.")}
     assert called_live == {key for probe in PROBES for key in probe.keys}
 
 
@@ -121,7 +123,8 @@ def test_kafkas_requests_set_every_live_key(one: Loaded, api: str):
     try:
         (answer,) = lab.ask(api, resources=[resource(BROKER, "1", configs=changes)])["responses"]
         assert answer["errorCode"] == 0, answer
-        assert {key["key"]: key["value"] for key in live_keys(lab.node)} == values
+        # Secrets are not shown.
+        assert {key["key"]: key["value"] or "" for key in live_keys(lab.node)} == values
     finally:
         lab.undo()
 

@@ -80,7 +80,21 @@ def make(
     number = next(_numbers)
     made = Certificate(*(folder / f"{number}.{extension}" for extension in ("crt", "key", "pem")))
     request, listed = folder / f"{number}.csr", folder / f"{number}.ext"
-    run("openssl", "req", "-new", "-newkey", *key, "-noenc", "-keyout", made.key, "-utf8", "-subj", subject, "-out", request)
+    run(
+        "openssl",
+        "req",
+        "-new",
+        "-newkey",
+        *key,
+        "-noenc",
+        "-keyout",
+        made.key,
+        "-utf8",
+        "-subj",
+        subject,
+        "-out",
+        request,
+    )
     signing = ["-CA", issuer.certificate, "-CAkey", issuer.key] if issuer else ["-key", made.key]
     if extensions:
         listed.write_text("\n".join(extensions))

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use chronik_model::NodeId;
 
-use crate::config::{HostPort, Listener};
+use crate::config::{HostPort, Listener, Place, TlsPort};
 
 /// The end of the last line that a server logs when it starts.
 pub(crate) const STARTED: &str = "Kafka Server started";
@@ -30,6 +30,8 @@ pub(crate) struct Banner<'a> {
     pub(crate) http: Option<SocketAddr>,
     /// Address that search is served on.
     pub(crate) search: Option<SocketAddr>,
+    /// The ports that speak TLS.
+    pub(crate) tls: &'a [TlsPort],
     /// Time since the process was started.
     pub(crate) ready_after: Duration,
 }
@@ -60,6 +62,14 @@ impl Banner<'_> {
             self.node_id.0
         );
         tracing::info!("[KafkaRaftServer nodeId={}] {STARTED}", self.node_id.0);
+    }
+
+    fn has_tls(&self, place: Place) -> bool {
+        self.tls.iter().any(|port| port.places.contains(&place))
+    }
+
+    fn scheme(&self, place: Place) -> &'static str {
+        if self.has_tls(place) { "https" } else { "http" }
     }
 }
 
@@ -95,7 +105,8 @@ impl fmt::Display for Banner<'_> {
             } else {
                 String::new()
             };
-            let bound = Bound(bind);
+            let (bound, tls) = (Bound(bind), self.has_tls(Place::Listener(index)));
+            let name = if tls { name + "TLS, " } else { name };
             writeln!(
                 f,
                 "  kafka   {bound}  ({name}advertised {advertised}{hint})"
@@ -103,17 +114,26 @@ impl fmt::Display for Banner<'_> {
         }
         if let Some(http) = self.http {
             let host = Reachable(http);
-            writeln!(f, "  http    http://{host}   /metrics  /readyz")?;
+            writeln!(
+                f,
+                "  http    {}://{host}   /metrics  /readyz",
+                self.scheme(Place::Metrics)
+            )?;
         }
         if let Some(search) = self.search {
             writeln!(
                 f,
-                "  search  http://{}   /TOPIC/_search?q=WORDS",
+                "  search  {}://{}   /TOPIC/_search?q=WORDS",
+                self.scheme(Place::Search),
                 Reachable(search)
             )?;
         }
         write!(f, "  ready in {} ms.", self.ready_after.as_millis())?;
-        let Some(first) = self.listeners.first() else {
+        let Some(first) = self
+            .listeners
+            .first()
+            .filter(|_| !self.has_tls(Place::Listener(0)))
+        else {
             return Ok(());
         };
         let brokers = first.advertised.to_string();
@@ -290,6 +310,7 @@ mod tests {
             listeners,
             http: http.parse().ok(),
             search: None,
+            tls: &[],
             ready_after: Duration::from_micros(41_900),
         }
     }

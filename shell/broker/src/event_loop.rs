@@ -5,6 +5,8 @@
 
 mod accept;
 mod connection;
+mod encrypted;
+mod handshakes;
 mod memory;
 pub(crate) mod output;
 mod quotas;
@@ -38,10 +40,11 @@ use crate::metrics::{AcksLabel, LoopCounters};
 use crate::search;
 use crate::status::Asker;
 use connection::{Connection, Flushed};
+use handshakes::{FIRST_HANDSHAKE, Handshakes};
 use tunnels::{FIRST_TUNNEL, Tunnels};
 
 const WAKER: Token = Token(usize::MAX);
-/// Tokens from here on are listeners, those below tunnels and connections.
+/// Tokens from here on are listeners, those below tunnels, handshakes and connections.
 const FIRST_LISTENER: usize = usize::MAX / 2;
 /// Bytes of one read.
 const READ_BYTES: usize = 64 << 10;
@@ -83,6 +86,7 @@ pub(crate) struct EventLoop {
     connections: Vec<Option<Connection>>,
     free: Vec<u32>,
     tunnels: Tunnels,
+    handshakes: Handshakes,
     generation: u32,
     next_loop: usize,
     scratch: BytesMut,
@@ -141,6 +145,7 @@ impl EventLoop {
             connections: Vec::new(),
             free: Vec::new(),
             tunnels: Tunnels::default(),
+            handshakes: Handshakes::default(),
             generation: 0,
             next_loop: 0,
             scratch: BytesMut::with_capacity(SCRATCH_BYTES),
@@ -220,6 +225,9 @@ impl EventLoop {
                 Token(token) if token >= FIRST_TUNNEL => {
                     self.tunnels.ready(token - FIRST_TUNNEL, event)
                 }
+                Token(token) if token >= FIRST_HANDSHAKE => {
+                    self.handshakes.ready(token - FIRST_HANDSHAKE)
+                }
                 Token(token) => self.ready(now, token, event),
             }
         }
@@ -230,6 +238,10 @@ impl EventLoop {
             // The journal has what the turn appended: its answers are there already.
             let now = self.hub.clock.now();
             self.take_messages(now);
+        }
+        if !self.handshakes.is_empty() {
+            self.serve_handshakes(now);
+            self.flush_dirty(now);
         }
         self.last_turn = self.hub.clock.mono();
         self.last_begin = now.mono;
@@ -261,6 +273,7 @@ impl EventLoop {
             stall_check,
             self.accept_again,
             self.tunnels.deadline(),
+            self.handshakes.deadline(),
         ];
         let soonest = deadlines.into_iter().flatten().min()?;
         // Rounded up, so that the loop does not wake before the deadline and go round in vain.
@@ -380,6 +393,9 @@ impl EventLoop {
             Ok(chunk) => chunk,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Received::Nothing,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => return Received::Some,
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                return Received::Failed(error.to_string());
+            }
             Err(_reset) => return Received::End,
         };
         if chunk.is_new {

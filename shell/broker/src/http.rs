@@ -3,6 +3,7 @@
 //! No handler reads a body, so none is ever buffered.
 
 mod server;
+mod transport;
 
 use std::fmt;
 use std::io;
@@ -19,9 +20,8 @@ use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
-use crate::config::HostPort;
 use crate::metrics::{Form, Metrics, is_locked_up};
-pub(crate) use server::{Threads, start};
+pub(crate) use server::{Door, Threads, start};
 
 /// The server, as the routes ask it. Neither call may block.
 pub(crate) trait Health: Send + Sync {
@@ -32,13 +32,13 @@ pub(crate) trait Health: Send + Sync {
     fn detail(&self, status: &ClusterStatus) -> Value;
 }
 
-/// Starts to serve on `address` and returns the address that was bound. The thread lives as long as
+/// Starts to serve and returns the address that was bound. The thread lives as long as
 /// the process.
 ///
 /// # Errors
 /// The address can not be bound, or there is no thread to be had.
 pub(crate) fn serve(
-    address: &HostPort,
+    door: Door<'_>,
     metrics: Metrics,
     health: Arc<dyn Health>,
 ) -> io::Result<SocketAddr> {
@@ -46,7 +46,7 @@ pub(crate) fn serve(
         name: "http",
         workers: ("scrape", 1),
     };
-    start(address, router(Shared { metrics, health }), threads)
+    start(door, router(Shared { metrics, health }), threads)
 }
 
 #[derive(Clone)]

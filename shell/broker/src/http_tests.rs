@@ -7,6 +7,7 @@ use chronik_model::{Mono, Now};
 use chronik_status::{Layout, Report, Survey};
 
 use super::*;
+use crate::config::HostPort;
 use crate::config::MetricsView;
 use crate::metrics::{
     GroupSample, GroupStats, JournalCounters, PartitionSample, PartitionStats, Sources, StoreSample,
@@ -66,7 +67,12 @@ fn server(health: Alone) -> SocketAddr {
             partitions: true,
         },
     );
-    serve(&HostPort::new("127.0.0.1", 0), metrics, Arc::new(health)).unwrap()
+    serve(
+        (&HostPort::new("127.0.0.1", 0), None),
+        metrics,
+        Arc::new(health),
+    )
+    .unwrap()
 }
 
 /// Status line, headers and body of one answer.
@@ -174,7 +180,11 @@ fn a_taken_port_is_an_error() {
         },
     );
     let health = Alone { serves: true };
-    let served = serve(&HostPort::new("127.0.0.1", port), metrics, Arc::new(health));
+    let served = serve(
+        (&HostPort::new("127.0.0.1", port), None),
+        metrics,
+        Arc::new(health),
+    );
     assert_eq!(
         served.map_err(|error| error.kind()),
         Err(io::ErrorKind::AddrInUse)

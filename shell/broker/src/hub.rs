@@ -30,6 +30,7 @@ use crate::memory::{ColdReads, Doors, Lease, Memory, ShardBytes};
 use crate::metrics::ClusterCounters;
 use crate::search::index::IndexHandle;
 use crate::status::StatusHandle;
+use crate::tls::TlsStore;
 
 /// What other threads hand to an event loop.
 #[derive(Debug)]
@@ -82,6 +83,7 @@ pub(crate) struct Hub {
     pub(crate) cluster: ClusterCounters,
     pub(crate) status: StatusHandle,
     pub(crate) search: IndexHandle,
+    pub(crate) tls: TlsStore,
     cold_reads: ColdReads,
     quorum: Mutex<Option<Quorum>>,
     /// For the controller. Whoever steps it takes what others bring meanwhile.
@@ -173,6 +175,7 @@ impl Hub {
             cluster: ClusterCounters::default(),
             status: StatusHandle::default(),
             search: IndexHandle::default(),
+            tls: TlsStore::default(),
             cold_reads: ColdReads::default(),
             quorum: Mutex::new(None),
             for_quorum: Mutex::default(),
@@ -618,6 +621,7 @@ impl Hub {
         *lock(&self.view) = Some(Arc::clone(view));
         self.views.fetch_add(1, Ordering::Release);
         self.search.wake();
+        self.tls.wake();
         for handle in self.loops() {
             handle.send([LoopMessage::NewView]);
         }

@@ -27,6 +27,7 @@ use crate::hub::{Hub, HubEvent};
 use crate::inbox::Inbox;
 use crate::logging::RepeatLimit;
 use crate::metrics::LinkCounters;
+use crate::tls::Port;
 use connection::{Attempt, Connection, Progress, Read};
 pub(crate) use handle::{LinkThreads, LinksHandle, LinksMessage};
 use names::Names;
@@ -38,6 +39,8 @@ pub(crate) struct Links {
     handle: Arc<LinksHandle>,
     poll: Poll,
     listeners: Vec<TcpListener>,
+    /// The stores of the listener that these links lead to, and come by; `None` for plain text.
+    tls: Option<Arc<Port>>,
     machine: Peers,
     /// Largest answer of another node.
     max_answer_bytes: u32,
@@ -69,7 +72,7 @@ impl Links {
     pub(crate) fn new(
         hub: Arc<Hub>,
         machine: Peers,
-        listeners: Vec<StdListener>,
+        (listeners, tls): (Vec<StdListener>, Option<Arc<Port>>),
         max_request_bytes: u32,
     ) -> io::Result<Self> {
         let poll = Poll::new()?;
@@ -91,6 +94,7 @@ impl Links {
             handle,
             poll,
             listeners,
+            tls,
             machine,
             max_answer_bytes: MAX_FRAME_BYTES.saturating_add(max_request_bytes),
             attempts: BTreeMap::new(),
@@ -123,7 +127,12 @@ impl Links {
         let attempts = self.attempts.values();
         let attempts = attempts.filter_map(|attempt| Some(attempt.trying.as_ref()?.1));
         let machine = self.machine.deadline().filter(|_| !self.closed);
-        let deadlines = [machine, self.accept_again, until];
+        let handshake = self
+            .connections
+            .values()
+            .filter_map(Connection::handshake_deadline)
+            .min();
+        let deadlines = [machine, self.accept_again, until, handshake];
         let soonest = deadlines.into_iter().flatten().chain(attempts).min()?;
         Some(soonest.since(self.hub.clock.mono()))
     }
@@ -201,6 +210,10 @@ impl Links {
         let late = late.filter(|(_, attempt)| attempt.is_late(now.mono));
         for id in late.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.failed(id, &io::ErrorKind::TimedOut.into());
+        }
+        let is_late = |it: &Connection| it.handshake_deadline().is_some_and(|due| due <= now.mono);
+        while let Some((id, _)) = self.connections.iter().find(|(_, it)| is_late(it)) {
+            self.refuse(*id, "the TLS handshake was not finished within 30 s");
         }
         if self.accept_again.take_if(|at| *at <= now.mono).is_some() {
             for place in 0..self.listeners.len() {
@@ -327,11 +340,19 @@ impl Links {
     }
 
     fn opened(&mut self, id: LinkId, stream: TcpStream) {
-        let address = self.attempts.remove(&id).map(|attempt| attempt.address);
-        let now = self.hub.clock.mono();
-        let connection = Connection::new(stream, address, self.max_answer_bytes, now);
-        self.connections.insert(id, connection);
-        self.news.push_back(PeersInput::Opened(id));
+        let address = self
+            .attempts
+            .get(&id)
+            .map(|attempt| attempt.address.clone());
+        let (socket, now) = ((stream, self.tls.as_deref()), self.hub.clock.mono());
+        match Connection::new(socket, address, self.max_answer_bytes, now) {
+            Ok(connection) => {
+                self.attempts.remove(&id);
+                self.connections.insert(id, connection);
+                self.news.push_back(PeersInput::Opened(id));
+            }
+            Err(reason) => self.lost(id, &reason),
+        }
     }
 
     /// Accepts all who wait at a listener.
@@ -364,19 +385,24 @@ impl Links {
         if let Err(error) = registry.register(&mut stream, token_of(id), interest) {
             return self.warn(format!("another node can not be let in: {error}"));
         }
-        let now = self.hub.clock.mono();
-        let connection = Connection::new(stream, None, MAX_FRAME_BYTES, now);
-        self.connections.insert(id, connection);
-        self.unread.insert(id);
+        let (socket, now) = ((stream, self.tls.as_deref()), self.hub.clock.mono());
+        match Connection::new(socket, None, MAX_FRAME_BYTES, now) {
+            Ok(connection) => {
+                self.connections.insert(id, connection);
+                self.unread.insert(id);
+            }
+            Err(reason) => self.warn(format!("another node can not be let in: {reason}")),
+        }
     }
 
     /// Closes the connection that has been silent for the longest time if there are too many: nodes that are gone without
-    /// a word leave theirs behind.
+    /// a word leave theirs behind. Strangers in a handshake go before any node.
     fn make_room(&mut self) {
         let accepted = self.connections.iter();
         let accepted = accepted.filter(|(_, connection)| connection.address.is_none());
-        let accepted = accepted.map(|(id, connection)| (connection.last_read, *id));
-        let accepted: BTreeSet<(Mono, LinkId)> = accepted.collect();
+        let accepted =
+            accepted.map(|(id, it)| ((it.handshake_deadline().is_none(), it.last_read), *id));
+        let accepted: BTreeSet<((bool, Mono), LinkId)> = accepted.collect();
         if accepted.len() >= MAX_ACCEPTED
             && let Some((_, id)) = accepted.first()
         {
@@ -394,6 +420,10 @@ impl Links {
             let mut frames = Vec::new();
             let most = MAX_FRAME_BYTES.saturating_add(self.hub.largest_request());
             connection.allow_answers(most.max(self.max_answer_bytes));
+            if connection.handshake_deadline().is_some() {
+                // Frames may wait for the end of it.
+                self.dirty.insert(id);
+            }
             let read = connection.read(&mut self.scratch, &mut frames);
             if !frames.is_empty() {
                 connection.last_read = self.hub.clock.mono();
@@ -409,12 +439,7 @@ impl Links {
                 Read::More => {}
                 Read::Drained => return,
                 Read::Ended(reason) => return self.lost(id, &reason),
-                Read::Garbage(reason) => {
-                    if matches!(id, LinkId::Accepted(_)) {
-                        self.warn_of_caller(id, &reason);
-                    }
-                    return self.lost(id, &reason);
-                }
+                Read::Garbage(reason) => return self.refuse(id, &reason),
             }
         }
         self.unread.insert(id);
@@ -442,6 +467,21 @@ impl Links {
                 self.tell();
             }
         }
+    }
+
+    /// Ends a connection for what the other end has done.
+    fn refuse(&mut self, id: LinkId, reason: &str) {
+        if matches!(id, LinkId::Accepted(_)) {
+            let deadline = self
+                .connections
+                .get(&id)
+                .and_then(Connection::handshake_deadline);
+            if let Some(port) = self.tls.as_ref().filter(|_| deadline.is_some()) {
+                port.count_failed_handshake();
+            }
+            self.warn_of_caller(id, reason);
+        }
+        self.lost(id, reason);
     }
 
     /// A connection is gone, or did not come about.

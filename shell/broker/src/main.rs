@@ -24,6 +24,7 @@ mod search;
 mod server;
 mod signals;
 mod status;
+mod tls;
 
 use std::fmt::Display;
 use std::io::Write;

@@ -154,6 +154,7 @@ impl Memory {
             + self.held(Kind::SetAside)
             + self.held(Kind::Forwarded)
             + self.held(Kind::Searches)
+            + self.held(Kind::Handshakes)
             + self.open()
             + self.held(Kind::Journal)
             + self.held(Kind::Batches).max(self.resident())
@@ -210,6 +211,11 @@ impl Memory {
     /// Whether clients of forwarding listeners may be read. Their unsent requests may fill the slack.
     pub(crate) fn has_room_to_forward(&self) -> bool {
         self.held(Kind::Forwarded) < self.data() / 8
+    }
+
+    /// Whether all handshakes may go on. They may fill the slack.
+    pub(crate) fn has_room_for_handshakes(&self) -> bool {
+        self.held(Kind::Handshakes) <= self.data() / 8
     }
 
     /// Most bytes of a fetch that is read now; `None` when it has to wait. The more is taken, the

@@ -20,8 +20,7 @@ use percent_encoding::percent_decode_str;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::spawn_blocking;
 
-use crate::config::HostPort;
-use crate::http::{Threads, start};
+use crate::http::{Door, Threads, start};
 pub(crate) use queries::Queries;
 
 /// Queries that run at once.
@@ -44,19 +43,19 @@ struct Port {
     queries: Queries,
 }
 
-/// Starts to serve on `address` and returns the address that was bound.
+/// Starts to serve and returns the address that was bound.
 ///
 /// # Errors
 /// The address can not be bound, or there is no thread to be had.
 pub(crate) fn serve(
-    address: &HostPort,
+    door: Door<'_>,
     identity: &Identity,
     queries: Queries,
 ) -> io::Result<SocketAddr> {
     let node = format!("node-{}", identity.node_id.0);
     let port = Port {
         about: elastic::about(&node, &identity.cluster_id, env!("CARGO_PKG_VERSION")),
-        is_loopback: address.is_loopback(),
+        is_loopback: door.0.is_loopback(),
         places: Arc::new(Semaphore::new(RUNNING + WAITING)),
         queries,
     };
@@ -65,7 +64,7 @@ pub(crate) fn serve(
         workers: ("search", RUNNING),
     };
     let app = Router::new().fallback(handle).with_state(Arc::new(port));
-    start(address, app, threads)
+    start(door, app, threads)
 }
 
 async fn handle(State(port): State<Arc<Port>>, request: Request) -> Response {

@@ -25,7 +25,7 @@ use crate::banner::{Banner, Disk};
 use crate::clock::Clock;
 use crate::config::{self, ServerConfig};
 use crate::hub::HubEvent;
-use crate::{logging, signals};
+use crate::{logging, signals, tls};
 use directory::DataDirectory;
 use process::Process;
 use startup::Startup;
@@ -43,6 +43,7 @@ impl Failure {
     const BUG: u8 = 70;
     const CANNOT_CREATE: u8 = 73;
     const DISK: u8 = 74;
+    const CONFIG: u8 = 78;
 
     fn new(status: u8, message: impl Into<String>) -> Self {
         Self {
@@ -94,13 +95,17 @@ pub(crate) fn run(flags: &ServerFlags) -> ExitCode {
 }
 
 fn serve(mut config: ServerConfig, started: Instant, to_people: bool) -> Result<(), Failure> {
+    let clock = Clock::start();
+    let stores = tls::load(&config, clock.now().wall_ms / 1_000);
+    let stores = stores.map_err(|problem| Failure::new(Failure::CONFIG, problem))?;
     let directory = DataDirectory::open(&mut config)?;
     let sockets = listeners::bind(&mut config)?;
     let (events_in, events) = channel();
     let startup = Startup {
         config: &config,
         sockets,
-        clock: Clock::start(),
+        stores,
+        clock,
         cores: std::thread::available_parallelism().map_or(1, usize::from),
         events_in: events_in.clone(),
         events,
@@ -144,6 +149,7 @@ impl Running {
             listeners: &config.listeners,
             http: Some(self.metrics),
             search: self.search,
+            tls: &config.tls,
             ready_after: started.elapsed(),
         };
         banner.announce(to_people);

@@ -54,6 +54,7 @@ pub fn tunnel_listener<'a>(
 ) -> &'a str {
     let named = settings
         .get("inter.broker.listener.name")
+        .or_else(|| settings.get("security.inter.broker.protocol"))
         .map_or("PLAINTEXT", String::as_str);
     let find = |wanted| names.clone().find(|name| name.eq_ignore_ascii_case(wanted));
     let found = [BROKER_LISTENER, named].into_iter().find_map(find);

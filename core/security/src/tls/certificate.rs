@@ -69,7 +69,9 @@ impl<'a> Certificate<'a> {
         let signed = outer.value(SEQUENCE)?;
         let (signature_algorithm, signature) = (outer.take(SEQUENCE)?, outer.bits()?);
         let mut fields = Reader(signed.content);
-        let version = fields.enter(EXPLICIT).map_or(Some(0), |mut it| it.number())?;
+        let version = fields
+            .enter(EXPLICIT)
+            .map_or(Some(0), |mut it| it.number())?;
         fields.take(INTEGER)?;
         let is_sound = fields.take(SEQUENCE)? == signature_algorithm;
         let issuer = fields.value(SEQUENCE)?.whole;
@@ -240,7 +242,11 @@ pub(super) fn date(seconds: i64) -> String {
         .find(|(year, month)| days_before(*year, *month) <= days)
         .unwrap_or((1, 1));
     let day = days - days_before(year, month) + 1;
-    format!("{year}-{month:02}-{day:02} {:02}:{:02} UTC", minutes / 60, minutes % 60)
+    format!(
+        "{year}-{month:02}-{day:02} {:02}:{:02} UTC",
+        minutes / 60,
+        minutes % 60
+    )
 }
 
 #[cfg(test)]

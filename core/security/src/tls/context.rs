@@ -94,7 +94,9 @@ impl TlsContext {
     pub fn new(settings: TlsSettings, files: &TlsFiles) -> Result<Self, TlsError> {
         let of = |kind: &str, source: &Option<Source>, TlsError(why)| match source {
             Some(Source::File(path)) => TlsError(format!("the {kind} store {path}: {why}")),
-            Some(Source::Text(_)) | None => TlsError(format!("the {kind} store in the settings: {why}")),
+            Some(Source::Text(_)) | None => {
+                TlsError(format!("the {kind} store in the settings: {why}"))
+            }
         };
         let identity = files.key_store.as_ref().map(|bytes| {
             let password = settings.key_store_password.as_deref();
@@ -122,7 +124,8 @@ impl TlsContext {
     #[must_use]
     pub fn trusted(&self) -> Vec<Summary> {
         let all = self.trusted.iter().flatten();
-        all.filter_map(|it| Some(Certificate::parse(it)?.summary())).collect()
+        all.filter_map(|it| Some(Certificate::parse(it)?.summary()))
+            .collect()
     }
 
     /// Checks that the certificate of this end is valid at a time in seconds since 1970.
@@ -231,6 +234,10 @@ impl TlsContext {
         Ok(Arc::new(config))
     }
 
+    #[expect(
+        deprecated,
+        reason = "ring lacks post-quantum key exchange, and compiles in half the time of aws-lc"
+    )]
     fn provider(&self) -> Arc<CryptoProvider> {
         Arc::new(CryptoProvider {
             cipher_suites: self.settings.suites.clone(),
@@ -253,13 +260,17 @@ impl Acceptor {
     /// # Errors
     /// No mapping rule matches its subject.
     pub fn principal(&self, session: &Session) -> Result<Principal, TlsFailure> {
-        assert!(!session.is_handshaking(), "a certificate counts once its key has signed");
+        assert!(
+            !session.is_handshaking(),
+            "a certificate counts once its key has signed"
+        );
         let Some(der) = session.certificate_of_peer() else {
             return Ok(Principal::ANONYMOUS);
         };
         let subject = Certificate::parse(der).and_then(|it| rfc_2253(it.subject));
-        let subject = subject
-            .ok_or_else(|| TlsFailure::new("the subject of the other end's certificate is damaged", ""))?;
+        let subject = subject.ok_or_else(|| {
+            TlsFailure::new("the subject of the other end's certificate is damaged", "")
+        })?;
         self.principal_of(&subject)
     }
 
@@ -269,7 +280,8 @@ impl Acceptor {
     /// No mapping rule matches the subject.
     pub fn principal_of(&self, subject: &str) -> Result<Principal, TlsFailure> {
         let name = self.rules.apply(subject).ok_or_else(|| {
-            let cause = "no rule of ssl.principal.mapping.rules matches the other end's certificate";
+            let cause =
+                "no rule of ssl.principal.mapping.rules matches the other end's certificate";
             TlsFailure::new(cause, &format!("subject {subject}"))
         })?;
         Ok(Principal {

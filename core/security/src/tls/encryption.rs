@@ -44,7 +44,10 @@ pub(super) enum Use {
 /// The PKCS#8 key in an `EncryptedPrivateKeyInfo`.
 pub(super) fn decrypt_key(info: &[u8], password: &str) -> Result<Vec<u8>, Locked> {
     let mut info = Reader(info).enter(SEQUENCE).ok_or(Locked::Damaged)?;
-    let (scheme, data) = info.enter(SEQUENCE).zip(info.octets()).ok_or(Locked::Damaged)?;
+    let (scheme, data) = info
+        .enter(SEQUENCE)
+        .zip(info.octets())
+        .ok_or(Locked::Damaged)?;
     decrypt(scheme, data, password)
 }
 
@@ -88,7 +91,11 @@ pub(super) fn derive(
         let length = part.len().next_multiple_of(block);
         part.iter().copied().cycle().take(length).collect()
     };
-    let mut input = [filled(salt), filled(&[utf_16(password), vec![0, 0]].concat())].concat();
+    let mut input = [
+        filled(salt),
+        filled(&[utf_16(password), vec![0, 0]].concat()),
+    ]
+    .concat();
     let mut derived = Vec::new();
     while derived.len() < bytes {
         let mut round = digest::digest(hash, &[&vec![purpose as u8; block], &input[..]].concat());
@@ -199,7 +206,10 @@ fn chained<C: BlockDecrypt + KeyInit>(key: &[u8], vector: &[u8], data: &mut [u8]
     for block in data.chunks_exact_mut(size) {
         let mask = std::mem::replace(&mut before, block.to_vec());
         cipher.decrypt_block(Block::<C>::from_mut_slice(block));
-        block.iter_mut().zip(mask).for_each(|(byte, mask)| *byte ^= mask);
+        block
+            .iter_mut()
+            .zip(mask)
+            .for_each(|(byte, mask)| *byte ^= mask);
     }
     Some(())
 }

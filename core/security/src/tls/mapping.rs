@@ -43,7 +43,9 @@ impl MappingRules {
             let (rule, behind) = rule(rest).map_err(wrong)?;
             rest = behind.trim_start();
             if !rest.is_empty() && !rest.starts_with(',') {
-                return Err(TlsError(format!("ssl.principal.mapping.rules: at {rest:?}: {FORM}")));
+                return Err(TlsError(format!(
+                    "ssl.principal.mapping.rules: at {rest:?}: {FORM}"
+                )));
             }
             rules.push(rule);
         }
@@ -86,7 +88,10 @@ fn rule(text: &str) -> Result<(Rule, &str), String> {
         Regex::new(pattern).map_err(|error| {
             let error = error.to_string();
             let why = error.lines().last().unwrap_or_default();
-            format!("the pattern can not be used: {}", why.trim_start_matches("error: "))
+            format!(
+                "the pattern can not be used: {}",
+                why.trim_start_matches("error: ")
+            )
         })
     };
     let source = of_java(pattern);
@@ -225,7 +230,11 @@ mod tests {
         check(r"RULE:CN=(\w+)/$1/", "CN=admin,O=other", None);
         check(r"RULE:CN=(\w+)/$1/", "CN=\u{e4}", None);
         check("RULE:CN=a|CN=b/x/", "CN=admin", None);
-        check(r"RULE:CN=(.*)\/(?<b>.*)/${b}\/$10$4\$/", "CN=a/b", Some("b/a0$4$"));
+        check(
+            r"RULE:CN=(.*)\/(?<b>.*)/${b}\/$10$4\$/",
+            "CN=a/b",
+            Some("b/a0$4$"),
+        );
         check(r"RULE:\QCN=a.b\E/x/", "CN=aab", None);
         check("RULE:(.*)/$1@x/", "CN=a", Some("CN=a@x@x"));
         check("", "CN=a", None);

@@ -116,7 +116,10 @@ mod tests {
         check(&[&[(OU, 0x13, b"x")], &[(CN, 0x0c, b"a")]], "CN=a,OU=x");
         check(&[&[(CN, 0x0c, b"a"), (OU, 0x0c, b"x")]], "CN=a+OU=x");
         check(&[&[(CN, 0x0c, b" a,OU=b #\0 ")]], r"CN=\ a\,OU\=b \#\00\ ");
-        check(&[&[(MAIL, 0x16, b"a@b")]], "1.2.840.113549.1.9.1=#1603614062");
+        check(
+            &[&[(MAIL, 0x16, b"a@b")]],
+            "1.2.840.113549.1.9.1=#1603614062",
+        );
         check(&[&[(CN, 0x1e, b"\0a\0\xe4")]], "CN=a\u{e4}");
         check(&[&[(CN, 0x0c, b"\xff")]], "CN=#0c01ff");
         check(&[], "");

@@ -107,7 +107,12 @@ impl Session {
     ///
     /// # Errors
     /// The handshake is not over, or the keys are used up.
-    pub fn encrypt(&mut self, rest: &mut [u8], plain: &[u8], wire: &mut [u8]) -> Result<usize, TlsFailure> {
+    pub fn encrypt(
+        &mut self,
+        rest: &mut [u8],
+        plain: &[u8],
+        wire: &mut [u8],
+    ) -> Result<usize, TlsFailure> {
         self.write(rest, Wish::Encrypt(plain, wire))
     }
 
@@ -143,7 +148,9 @@ impl Session {
         let cause = match (first, &self.side) {
             (21 | 22, _) => return Ok(()),
             (_, Side::Client(_)) => "the other end answers in plain text: its listener is not SSL",
-            (b'A'..=b'Z', Side::Server(_)) => "it spoke HTTP in plain text, and this port speaks TLS",
+            (b'A'..=b'Z', Side::Server(_)) => {
+                "it spoke HTTP in plain text, and this port speaks TLS"
+            }
             (_, Side::Server(_)) => {
                 "it spoke plain text, and this port speaks TLS; Kafka clients need security.protocol=SSL or SASL_SSL"
             }
@@ -233,7 +240,9 @@ fn follow<Data>(
                 Wish::Encrypt(plain, wire) => traffic.encrypt(plain, wire),
                 Wish::Close(wire) => traffic.queue_close_notify(wire),
             };
-            return written.map(Step::Rest).map_err(|error| Error::General(error.to_string()));
+            return written
+                .map(Step::Rest)
+                .map_err(|error| Error::General(error.to_string()));
         }
         ConnectionState::BlockedHandshake | ConnectionState::Closed => return Ok(Step::Rest(0)),
         ConnectionState::ReadEarlyData(_) | _ => return Err(Error::HandshakeNotComplete),

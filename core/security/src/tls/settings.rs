@@ -71,7 +71,10 @@ impl TlsSettings {
         let text = |key: &str| Some(value(key)?.trim().to_owned()).filter(|it| !it.is_empty());
         let is_on = |key| text(key).is_some_and(|it| it.eq_ignore_ascii_case("true"));
         check_built(&text)?;
-        let client_auth = match text("ssl.client.auth").map(|it| it.to_lowercase()).as_deref() {
+        let client_auth = match text("ssl.client.auth")
+            .map(|it| it.to_lowercase())
+            .as_deref()
+        {
             None | Some("none") => ClientAuth::None,
             Some("requested") => ClientAuth::Requested,
             Some("required") => ClientAuth::Required,
@@ -82,7 +85,11 @@ impl TlsSettings {
             None | Some("https" | "ldaps") => true,
             // librdkafka's word for it.
             Some("" | "none") => false,
-            Some(_) => return Err("ssl.endpoint.identification.algorithm is neither https nor empty".into()),
+            Some(_) => {
+                return Err(
+                    "ssl.endpoint.identification.algorithm is neither https nor empty".into(),
+                );
+            }
         };
         let trust_store = one_of(
             text("ssl.truststore.location"),
@@ -138,37 +145,59 @@ fn check_built(text: &dyn Fn(&str) -> Option<String>) -> Result<(), TlsError> {
     for key in ["ssl.keystore.type", "ssl.truststore.type"] {
         let is_read = |it: &String| ["JKS", "PKCS12", "PEM"].contains(&it.to_uppercase().as_str());
         if let Some(kind) = text(key).filter(|it| !is_read(it)) {
-            return Err(TlsError(format!("{key} is {kind}: convert the store to PEM, PKCS12 or JKS")));
+            return Err(TlsError(format!(
+                "{key} is {kind}: convert the store to PEM, PKCS12 or JKS"
+            )));
         }
     }
     Ok(())
 }
 
 fn key_store(text: &dyn Fn(&str) -> Option<String>) -> Result<Option<Source>, TlsError> {
-    let pem = match (text("ssl.keystore.key"), text("ssl.keystore.certificate.chain")) {
+    let pem = match (
+        text("ssl.keystore.key"),
+        text("ssl.keystore.certificate.chain"),
+    ) {
         (Some(key), Some(chain)) => Some(format!("{key}\n{chain}")),
         (None, None) => None,
-        _ => return Err("ssl.keystore.key and ssl.keystore.certificate.chain belong together: set both".into()),
+        _ => {
+            return Err(
+                "ssl.keystore.key and ssl.keystore.certificate.chain belong together: set both"
+                    .into(),
+            );
+        }
     };
     let both = "ssl.keystore.location and ssl.keystore.key are both set: remove one";
     one_of(text("ssl.keystore.location"), pem, both)
 }
 
-fn one_of(path: Option<String>, pem: Option<String>, both: &str) -> Result<Option<Source>, TlsError> {
+fn one_of(
+    path: Option<String>,
+    pem: Option<String>,
+    both: &str,
+) -> Result<Option<Source>, TlsError> {
     match (path, pem) {
         (Some(_), Some(_)) => Err(both.into()),
         (path, pem) => Ok(path.map(Source::File).or_else(|| pem.map(Source::Text))),
     }
 }
 
-type Ciphers = (Vec<&'static SupportedProtocolVersion>, Vec<SupportedCipherSuite>);
+type Ciphers = (
+    Vec<&'static SupportedProtocolVersion>,
+    Vec<SupportedCipherSuite>,
+);
 
 /// What both lists allow of what is built. Older versions and suites in them are passed over.
 fn ciphers(protocols: Option<String>, names: Option<String>) -> Result<Ciphers, TlsError> {
     let protocols = protocols.unwrap_or_else(|| "TLSv1.2,TLSv1.3".to_owned());
     let mut versions = Vec::new();
     for (name, version) in [("TLSv1.3", &version::TLS13), ("TLSv1.2", &version::TLS12)] {
-        versions.extend(protocols.split(',').any(|it| it.trim() == name).then_some(version));
+        versions.extend(
+            protocols
+                .split(',')
+                .any(|it| it.trim() == name)
+                .then_some(version),
+        );
     }
     if versions.is_empty() {
         return Err("ssl.enabled.protocols has neither TLSv1.2 nor TLSv1.3, and older versions are not built".into());

@@ -125,7 +125,9 @@ fn leaf_of(
     for (place, certificate) in certificates.iter().enumerate() {
         let completed = || any_supported_type(&with_public_key(key, certificate)?).ok();
         if let Some(signer) = as_written.clone().or_else(completed)
-            && signer.public_key().is_some_and(|it| *it == *certificate.key_info)
+            && signer
+                .public_key()
+                .is_some_and(|it| *it == *certificate.key_info)
         {
             return Ok((place, signer));
         }

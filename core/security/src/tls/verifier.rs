@@ -27,8 +27,10 @@ const MAX_INTERMEDIATES: usize = 8;
 /// The names of more issuers than fit in this many bytes are not told to clients.
 const MAX_HINT_BYTES: usize = 16 << 10;
 
-const UNKNOWN_ISSUER: &str = "the other end's certificate has an issuer that is not in the trust store";
-const SELF_SIGNED: &str = "the other end's certificate is self-signed, and is not in the trust store";
+const UNKNOWN_ISSUER: &str =
+    "the other end's certificate has an issuer that is not in the trust store";
+const SELF_SIGNED: &str =
+    "the other end's certificate is self-signed, and is not in the trust store";
 const WRONG_PURPOSE: &str = "the key usage of the other end's certificate does not allow this: a server needs serverAuth, a client clientAuth, and a node both";
 const UNUSABLE: &str = "the other end's certificate can not be verified";
 
@@ -123,7 +125,9 @@ impl Verifier {
         };
         match checked {
             Ok(()) => Ok(leaf),
-            Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => Err(untrusted(&leaf)),
+            Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
+                Err(untrusted(&leaf))
+            }
             Err(error) => {
                 // It names the issuer that has expired, if that is why.
                 let mut issuers = others.iter().filter_map(|it| Certificate::parse(it));
@@ -144,13 +148,19 @@ impl Verifier {
     ) -> Result<(), TlsFailure> {
         let roots = self.trusted.iter().filter_map(|it| Certificate::parse(it));
         let roots: Vec<Certificate<'_>> = roots.filter(is_root).collect();
-        let mut left: Vec<_> = others.iter().filter_map(|it| Certificate::parse(it)).collect();
+        let mut left: Vec<_> = others
+            .iter()
+            .filter_map(|it| Certificate::parse(it))
+            .collect();
         let mut last = leaf.clone();
         for between in 0.. {
             if last.limits_names || last.has_unknown_rules {
                 return Err(about(UNUSABLE, &last, ", an extension is not supported"));
             }
-            if roots.iter().any(|it| !it.limits_names && self.has_signed(it, &last)) {
+            if roots
+                .iter()
+                .any(|it| !it.limits_names && self.has_signed(it, &last))
+            {
                 return Ok(());
             }
             let fits = |it: &Certificate<'_>| {
@@ -187,7 +197,9 @@ impl Verifier {
     ) -> Result<HandshakeSignatureValid, Error> {
         let certificate = Certificate::parse(der).ok_or(CertificateError::BadEncoding)?;
         let schemes = self.algorithms.mapping.iter();
-        let mut algorithms = schemes.filter(|it| it.0 == signed.scheme).flat_map(|it| it.1);
+        let mut algorithms = schemes
+            .filter(|it| it.0 == signed.scheme)
+            .flat_map(|it| it.1);
         if algorithms.any(|it| is_signature(*it, &certificate, message, signed.signature())) {
             return Ok(HandshakeSignatureValid::assertion());
         }
@@ -209,7 +221,8 @@ impl Verifier {
 /// As in Java, a trusted certificate issues others only if it is an authority, or is too old to say so. Else every client
 /// whose certificate is in the trust store could make itself any name.
 fn is_root(certificate: &Certificate<'_>) -> bool {
-    certificate.may_issue() || (certificate.is_version_1 && certificate.issuer == certificate.subject)
+    certificate.may_issue()
+        || (certificate.is_version_1 && certificate.issuer == certificate.subject)
 }
 
 fn is_signature(
@@ -225,7 +238,11 @@ fn is_signature(
 fn check_dates(certificate: &Certificate<'_>, now: i64) -> Result<(), TlsFailure> {
     if now > certificate.not_after {
         let until = format!(", valid until {}", date(certificate.not_after));
-        return Err(about("the other end's certificate has expired", certificate, &until));
+        return Err(about(
+            "the other end's certificate has expired",
+            certificate,
+            &until,
+        ));
     }
     if now < certificate.not_before {
         let cause = "the other end's certificate is not valid yet: check the clocks";

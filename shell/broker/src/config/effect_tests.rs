@@ -108,6 +108,7 @@ fn names_in_code() -> BTreeSet<String> {
     // Cordons and throttles of all brokers are read from the metadata.
     for file in [
         "core/controller/src/image.rs",
+        "core/security/src/tls/settings.rs",
         "core/node/src/shard/throttle.rs",
     ] {
         own += &code_of(&repository().join(file));

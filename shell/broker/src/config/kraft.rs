@@ -164,11 +164,18 @@ fn broker_listener(
             .iter()
             .position(|it| it.name.eq_ignore_ascii_case(name))
     };
-    let chosen = match settings.text(INTER_BROKER) {
-        Some(name) => find(name).ok_or_else(|| {
-            ConfigFailure::invalid(format!(
-                "{INTER_BROKER} names {name}, which listeners does not have"
-            ))
+    // As in Kafka, the protocol between brokers is the name of their listener unless that has a key of its own.
+    let protocol = settings
+        .get("security.inter.broker.protocol")
+        .filter(|it| it.value != "PLAINTEXT");
+    let named = settings
+        .get(INTER_BROKER)
+        .into_iter()
+        .chain(protocol)
+        .find(|it| !it.value.is_empty());
+    let chosen = match named.map(|it| (&it.name, &it.value)) {
+        Some((key, name)) => find(name).ok_or_else(|| {
+            ConfigFailure::invalid(format!("{key} names {name}, which listeners does not have"))
         })?,
         None => find("PLAINTEXT").unwrap_or(0),
     };

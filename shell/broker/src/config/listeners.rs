@@ -76,6 +76,20 @@ pub(super) fn of_controller(settings: &Settings) -> (Option<HostPort>, Option<Ho
     (find("listeners"), find(ADVERTISED))
 }
 
+/// The security protocol of each listener name that has one.
+pub(super) fn protocols(settings: &Settings) -> BTreeMap<String, String> {
+    Protocols::of(settings, &mut ConfigFailure::default()).by_listener
+}
+
+/// The name of the listener for the quorum.
+pub(super) fn controller_name(settings: &Settings) -> String {
+    let names = Protocols::of(settings, &mut ConfigFailure::default()).controllers;
+    names
+        .into_iter()
+        .next()
+        .unwrap_or_else(|| "CONTROLLER".to_owned())
+}
+
 /// `NAME://host:port`
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Endpoint {
@@ -274,9 +288,9 @@ impl Protocols {
 
     fn check(&self, listener: &str, failure: &mut ConfigFailure) {
         match self.by_listener.get(listener).map(String::as_str) {
-            Some("PLAINTEXT") => {}
+            Some("PLAINTEXT" | "SSL") => {}
             Some(protocol) => failure.add_not_built(format!(
-                "listener {listener}: {protocol} is not built yet, only PLAINTEXT is"
+                "listener {listener}: {protocol} is not built yet, only PLAINTEXT and SSL are"
             )),
             None => failure.add(format!(
                 "listener {listener} has no security protocol: add {listener}:PLAINTEXT to \

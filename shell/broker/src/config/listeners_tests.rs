@@ -186,7 +186,6 @@ fn listeners_that_can_not_work_are_refused() {
         78,
         "EXTERNAL:PLAINTEXT",
     );
-    check_refused(&[("listeners", "SSL://:9092")], 2, "SSL is not built yet");
     check_refused(
         &[("listeners", "SASL_PLAINTEXT://:9092")],
         2,
@@ -203,16 +202,6 @@ fn listeners_that_can_not_work_are_refused() {
         "A:PLAINTEXT,B:PLAINTEXT,C:PLAINTEXT",
     );
     check_refused(&[three, map_of_three], 78, "two listeners have port 1");
-    let one_is_tls = (
-        "listener.security.protocol.map",
-        "A:PLAINTEXT,B:SSL,C:PLAINTEXT",
-    );
-    let on_three_ports = ("listeners", "A://:1,B://:2,C://:3");
-    check_refused(
-        &[on_three_ports, one_is_tls],
-        2,
-        "listener B: SSL is not built yet",
-    );
     check_refused(
         &[("listener.security.protocol.map", "PLAINTEXT")],
         78,

@@ -14,6 +14,7 @@ mod properties;
 mod providers;
 mod routing;
 mod settings;
+mod tls;
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -29,6 +30,7 @@ pub(crate) use address::{Advertise, HostPort};
 pub(crate) use cluster::ClusterConfig;
 pub(crate) use failure::ConfigFailure;
 pub(crate) use listeners::Listener;
+pub(crate) use tls::{Place, TlsPort};
 
 use crate::args::ServerFlags;
 use crate::logging::LogFormat;
@@ -57,6 +59,8 @@ pub(crate) struct ServerConfig {
     pub(crate) metrics: HostPort,
     /// Where search is served over HTTP, if at all.
     pub(crate) search: Option<HostPort>,
+    /// The listeners that speak TLS.
+    pub(crate) tls: Vec<TlsPort>,
     /// Values of the broker's keys, for [`Layers::of_static`] and DescribeConfigs.
     pub(crate) static_broker: BTreeMap<String, String>,
     /// Memory budget of the process, `chronik.memory.bytes`.
@@ -198,12 +202,14 @@ fn load_from(
         notes,
         failure,
     )?;
+    let has_cluster_file = cluster.is_some();
     if let Some(cluster) = cluster {
         join(&settings, &mut config, cluster)?;
     } else if let Some(list) = list {
         config.cluster = Some(kraft::resolve(&settings, &config, list)?);
     }
     take_roles(&mut config, flags.found)?;
+    tls::resolve(&settings, &mut config, has_cluster_file)?;
     let unreachable =
         unreachable_replicas(&config.static_broker).filter(|_| config.cluster.is_none());
     config.warnings.extend(unreachable);
@@ -321,8 +327,8 @@ fn check_built(settings: &Settings, failure: &mut ConfigFailure) {
     };
     refuse(
         "security.inter.broker.protocol",
-        |value| value != "PLAINTEXT",
-        "it is not built yet, only PLAINTEXT is",
+        |value| !matches!(value, "PLAINTEXT" | "SSL"),
+        "it is not built yet, only PLAINTEXT and SSL are",
     );
 }
 
@@ -372,6 +378,7 @@ fn resolve(
         search: search(settings, search_port, &listeners),
         listeners,
         cluster: None,
+        tls: Vec::new(),
         metrics: metrics(
             settings,
             flags.metrics_port.or(environment.metrics_port),
@@ -473,12 +480,15 @@ fn flag(settings: &Settings, name: &str) -> bool {
         .is_some_and(|value| value.eq_ignore_ascii_case("false"))
 }
 
-/// One line about all keys that are taken and do nothing. No key is read for one listener alone.
+/// One line about all keys that are taken and do nothing. Only keys of security are read for one listener alone.
 fn without_effect(settings: &Settings) -> Option<String> {
     let is_idle = |name: &str| {
         let key = broker_key(name);
         is_key_of_kafka_3(name)
-            || key.is_some_and(|key| key.name != name || key.effect == Effect::AcceptedNoEffect)
+            || key.is_some_and(|key| {
+                (key.name != name && !key.name.starts_with("ssl."))
+                    || key.effect == Effect::AcceptedNoEffect
+            })
     };
     listed(settings, is_idle).map(|names| format!("accepted without effect: {names}"))
 }

@@ -342,9 +342,9 @@ fn mistakes_are_refused_together() {
         &["num.partitions?", "node.id"],
     );
     check(
-        "num.partition=1\nlog.dirs=/a,/b\nlisteners=SSL://:1",
+        "num.partition=1\nlog.dirs=/a,/b\nlisteners=OTHER://:1",
         78,
-        &["num.partitions?", "one data directory", "SSL"],
+        &["num.partitions?", "one data directory", "OTHER"],
     );
     check("node.id=-2", 78, &["node.id"]);
     check("node.id=1\nbroker.id=2", 78, &["broker.id"]);
@@ -368,7 +368,6 @@ fn mistakes_are_refused_together() {
         78,
         &["none for the quorum"],
     );
-    check("security.inter.broker.protocol=SSL", 2, &["not built yet"]);
     check(
         "authorizer.class.name=a.b.C",
         2,
@@ -379,7 +378,6 @@ fn mistakes_are_refused_together() {
         78,
         &["authorizer", "node.id"],
     );
-    check("listeners=SSL://:9092", 2, &["SSL is not built yet"]);
     let missing = loaded(None, &[("CHRONIK_CONFIG", "/none")], ServerFlags::default());
     assert!(
         missing

@@ -10,8 +10,11 @@ use mio::{Interest, Token};
 
 use super::EventLoop;
 use super::connection::Connection;
+use super::encrypted::Encrypted;
+use crate::config::Place;
 use crate::connection_limits::Pass;
 use crate::hub::LoopMessage;
+use crate::tls::Channel;
 
 /// How long to wait for files, or whatever else was missing to accept a connection.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
@@ -61,8 +64,22 @@ impl EventLoop {
         }
     }
 
+    /// Takes a connection that was accepted.
+    pub(super) fn adopt(&mut self, now: Now, stream: TcpStream, client: Client, pass: Pass) {
+        match self.hub.tls.at(Place::Listener(client.listener)).cloned() {
+            Some(port) => self.begin_handshake(now, stream, (client, pass), port),
+            None => self.serve(now, stream, (client, pass), None),
+        }
+    }
+
     /// Serves a connection from here on.
-    pub(super) fn adopt(&mut self, now: Now, mut stream: TcpStream, client: Client, pass: Pass) {
+    pub(super) fn serve(
+        &mut self,
+        now: Now,
+        mut stream: TcpStream,
+        (client, pass): (Client, Pass),
+        channel: Option<Box<Channel>>,
+    ) {
         // The client may know of a new limit from another loop.
         self.catch_up(now);
         let index = self.free.pop().unwrap_or_else(|| {
@@ -89,7 +106,8 @@ impl EventLoop {
             self.free.push(index);
             return;
         }
-        let (socket, most) = ((stream, client.listener), self.config.max_frame_bytes);
+        let tls = channel.map(|it| Box::new(Encrypted::new(*it, &self.hub.memory)));
+        let (socket, most) = ((stream, tls, client.listener), self.config.max_frame_bytes);
         let connection = Connection::new(id, socket, pass, most, now.mono);
         if let Some(place) = self.connections.get_mut(index as usize) {
             *place = Some(connection);
@@ -107,6 +125,9 @@ impl EventLoop {
         let Some(mut connection) = place.take_if(|connection| connection.id == id) else {
             return;
         };
+        if let Some(tls) = &mut connection.tls {
+            tls.channel.close(&connection.stream);
+        }
         drop(self.poll.registry().deregister(&mut connection.stream));
         self.free.push(id.index);
         self.queued -= usize::from(connection.queued);

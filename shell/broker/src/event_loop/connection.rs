@@ -9,6 +9,7 @@ use chronik_model::Mono;
 use chronik_node::{ConnectionId, FrameError, FrameLimits, FrameReader, Piece, Pieces};
 use mio::net::TcpStream;
 
+use super::encrypted::Encrypted;
 use super::output::Output;
 use super::receive::receive;
 use crate::connection_limits::Pass;
@@ -31,6 +32,8 @@ const FIRST_BYTES: usize = 8 << 10;
 pub(super) struct Connection {
     pub(super) id: ConnectionId,
     pub(super) stream: TcpStream,
+    /// `None` for plain text.
+    pub(super) tls: Option<Box<Encrypted>>,
     /// Number of the listener that it came by.
     pub(super) listener: usize,
     pub(super) last_active: Mono,
@@ -84,7 +87,7 @@ pub(super) enum Flushed {
 impl Connection {
     pub(super) fn new(
         id: ConnectionId,
-        (stream, listener): (TcpStream, usize),
+        (stream, tls, listener): (TcpStream, Option<Box<Encrypted>>, usize),
         pass: Pass,
         max_frame_bytes: u32,
         now: Mono,
@@ -92,6 +95,7 @@ impl Connection {
         Self {
             id,
             stream,
+            tls,
             listener,
             last_active: now,
             blocked: false,
@@ -120,6 +124,9 @@ impl Connection {
                 last: false,
             });
         }
+        if self.tls.is_some() {
+            return self.read_encrypted(scratch, is_wanted);
+        }
         let wanted = self.reader.wanted();
         if let Some(buffer) = self.reader.partial_buffer() {
             return Ok(Chunk {
@@ -137,6 +144,23 @@ impl Connection {
             bytes,
             is_new: true,
             last: bytes < room && !self.hung_up,
+        })
+    }
+
+    fn read_encrypted(&mut self, scratch: &mut BytesMut, is_wanted: bool) -> io::Result<Chunk> {
+        let tls = self.tls.as_mut().expect("the caller has looked");
+        let (wanted, spare) = (self.reader.wanted(), scratch.spare_capacity_mut().len());
+        let (buffer, room, is_own) = match self.reader.partial_buffer() {
+            Some(buffer) => (buffer, wanted, true),
+            None if is_wanted => (scratch, spare.min(FIRST_BYTES), false),
+            None => (scratch, spare, false),
+        };
+        let received = tls.channel.receive(&self.stream, buffer, room);
+        tls.account();
+        Ok(Chunk {
+            bytes: received?,
+            is_new: true,
+            last: !is_own && tls.channel.is_drained() && !self.hung_up,
         })
     }
 
@@ -165,7 +189,11 @@ impl Connection {
     /// Bytes that are held because the client does not read, or does not send the rest of a request.
     pub(super) fn held_by_its_peer(&self) -> Option<usize> {
         let unsent = if self.blocked {
-            self.output.bytes_in_memory()
+            let records = self
+                .tls
+                .as_ref()
+                .map_or(0, |tls| tls.channel.unsent_bytes());
+            self.output.bytes_in_memory() + records
         } else {
             0
         };
@@ -218,7 +246,15 @@ impl Connection {
             return Flushed::Blocked;
         }
         while self.output.bytes() > 0 {
-            match self.output.write(&self.stream) {
+            let written = match &mut self.tls {
+                None => self.output.write(&self.stream),
+                Some(tls) => {
+                    let written = self.output.write_encrypted(&self.stream, &mut tls.channel);
+                    tls.account();
+                    written
+                }
+            };
+            match written {
                 Ok(0) => return Flushed::Failed,
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

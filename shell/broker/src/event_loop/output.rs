@@ -1,9 +1,11 @@
 //! Replies of one connection that have not left yet.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, IoSlice};
 use std::os::fd::AsFd;
+use std::os::unix::fs::FileExt;
 
 use bytes::{Buf, BytesMut};
 use chronik_node::Piece;
@@ -11,6 +13,7 @@ use chronik_storage::request::FileRange;
 use rustix::net::{SendAncillaryBuffer, SendFlags};
 
 use crate::disk::file_io::read_ahead;
+use crate::tls::Channel;
 
 /// Pieces up to this size are copied together.
 pub(super) const SMALL_PIECE_BYTES: usize = 4096;
@@ -18,6 +21,11 @@ pub(super) const SMALL_PIECE_BYTES: usize = 4096;
 const MAX_IDLE_SMALL_BYTES: usize = 16 << 10;
 /// Pieces of one write.
 const PIECES_PER_WRITE: usize = 64;
+
+thread_local! {
+    /// Pieces that are encrypted together, so that records are full.
+    static GATHERED: RefCell<Vec<u8>> = RefCell::new(vec![0; Channel::WRITE_BYTES]);
+}
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -83,6 +91,47 @@ impl Output {
         Ok(written)
     }
 
+    /// Like [`Output::write`], through TLS. Bytes count as written once the socket has all their records.
+    pub(crate) fn write_encrypted(
+        &mut self,
+        socket: impl AsFd,
+        channel: &mut Channel,
+    ) -> io::Result<usize> {
+        let written = match (channel.resume(&socket)?, self.pieces.front()) {
+            (Some(written), _) => written,
+            (None, None) => channel.send(socket, &self.small, self.bytes > Channel::WRITE_BYTES)?,
+            (None, Some(Piece::Memory(bytes))) if bytes.len() >= Channel::WRITE_BYTES => {
+                channel.send(socket, bytes, self.bytes > Channel::WRITE_BYTES)?
+            }
+            (None, Some(_)) => GATHERED.with_borrow_mut(|gathered| {
+                let length = self.gather(gathered)?;
+                channel.send(socket, &gathered[..length], self.bytes > length)
+            })?,
+        };
+        self.consume(written);
+        Ok(written)
+    }
+
+    /// Copies the first bytes, and says how many. A range of a file is in the page cache, as it is for `sendfile`.
+    fn gather(&self, into: &mut [u8]) -> io::Result<usize> {
+        let copy = |from: &[u8], room: &mut [u8]| {
+            let count = from.len().min(room.len());
+            room[..count].copy_from_slice(&from[..count]);
+            count
+        };
+        let mut filled = 0;
+        for piece in &self.pieces {
+            filled += match piece {
+                Piece::Memory(bytes) => copy(bytes, &mut into[filled..]),
+                Piece::File(range) => read_range(range, &mut into[filled..])?,
+            };
+            if filled == into.len() {
+                return Ok(filled);
+            }
+        }
+        Ok(filled + copy(&self.small, &mut into[filled..]))
+    }
+
     fn write_memory(&self, socket: impl AsFd) -> io::Result<usize> {
         let pieces = self.pieces.iter().map_while(slice_of);
         let mut slices: Vec<IoSlice<'_>> = pieces.take(PIECES_PER_WRITE).collect();
@@ -137,6 +186,18 @@ fn send_range(socket: impl AsFd, range: &FileRange) -> io::Result<usize> {
         read_ahead(file, position);
     }
     Ok(sent)
+}
+
+/// Reads as much of a part of a file as there is room for.
+fn read_range(range: &FileRange, room: &mut [u8]) -> io::Result<usize> {
+    let file = range.file.downcast_ref::<File>();
+    let file = file.ok_or(io::ErrorKind::InvalidInput)?;
+    let count = range.length.min(room.len());
+    file.read_exact_at(&mut room[..count], range.position)?;
+    if count == range.length {
+        read_ahead(file, range.position + count as u64);
+    }
+    Ok(count)
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -15,11 +16,13 @@ use mio::event::Event;
 use mio::{Interest, Registry, Token};
 
 use super::{EventLoop, READ_BYTES};
+use crate::config::Place;
 use crate::connection_limits::Pass;
 use crate::hub::LoopMessage;
 use crate::links::connection::{Attempt, Connection, Progress, Read};
 use crate::links::names::addresses;
 use crate::memory::{Kind, Lease};
+use crate::tls::Port;
 
 /// The token of a tunnel is this plus its number.
 pub(super) const FIRST_TUNNEL: usize = usize::MAX / 4;
@@ -207,7 +210,8 @@ impl EventLoop {
             return;
         };
         let (id, mut answers) = (tunnel.id, Vec::new());
-        tunnel.connect(now.mono, self.poll.registry());
+        let port = self.hub.tls.at(Place::Brokers).map(Arc::as_ref);
+        tunnel.connect(now.mono, self.poll.registry(), port);
         let result = tunnel.exchange(&mut tunnels.scratch, &mut answers);
         if matches!(tunnel.state, State::Connecting(_)) {
             tunnels.connecting.insert(number);
@@ -248,16 +252,21 @@ impl State {
 
 impl Tunnel {
     /// Tries the node's addresses in turn.
-    fn connect(&mut self, now: Mono, registry: &Registry) {
+    fn connect(&mut self, now: Mono, registry: &Registry, port: Option<&Port>) {
         let State::Connecting(attempt) = &mut self.state else {
             return;
         };
         match attempt.progress() {
             Progress::Connected(stream) => {
-                let connection = Connection::new(stream, None, MAX_ANSWER_BYTES, now);
-                let _patient =
-                    rustix::net::sockopt::set_tcp_user_timeout(&connection.stream, SEND_TIMEOUT_MS);
-                self.state = State::Open(connection);
+                let address = Some(attempt.address.clone());
+                let opened = Connection::new((stream, port), address, MAX_ANSWER_BYTES, now);
+                self.state = opened.map_or_else(State::Failed, |connection| {
+                    let _patient = rustix::net::sockopt::set_tcp_user_timeout(
+                        &connection.stream,
+                        SEND_TIMEOUT_MS,
+                    );
+                    State::Open(connection)
+                });
                 return;
             }
             Progress::Failed(error) => attempt.failures.add(&error),

@@ -13,17 +13,22 @@ use std::time::Duration;
 use axum::Router;
 use axum::serve::Listener;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::runtime;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep};
 
+use super::transport::Transport;
 use crate::config::HostPort;
 use crate::listen::listen;
+use crate::tls::{HANDSHAKE_TIMEOUT, Port};
 
 /// Connections that may wait to be accepted.
 const BACKLOG: i32 = 128;
+
+/// Where a port listens, and its stores if it speaks TLS.
+pub(crate) type Door<'a> = (&'a HostPort, Option<Arc<Port>>);
 
 /// The threads of a port. They live as long as the process.
 #[derive(Debug, Clone, Copy)]
@@ -38,7 +43,11 @@ pub(crate) struct Threads {
 ///
 /// # Errors
 /// The address can not be bound, or there is no thread to be had.
-pub(crate) fn start(address: &HostPort, app: Router, threads: Threads) -> io::Result<SocketAddr> {
+pub(crate) fn start(
+    (address, tls): Door<'_>,
+    app: Router,
+    threads: Threads,
+) -> io::Result<SocketAddr> {
     let sockets = listen(address, Some(BACKLOG), false)?;
     let bound = sockets.first().map(StdListener::local_addr);
     let bound = bound.unwrap_or_else(|| Err(io::ErrorKind::AddrNotAvailable.into()))?;
@@ -49,7 +58,7 @@ pub(crate) fn start(address: &HostPort, app: Router, threads: Threads) -> io::Re
         .thread_keep_alive(Duration::MAX)
         .build()?;
     let run = move || {
-        let served = runtime.block_on(serve_all(sockets, app));
+        let served = runtime.block_on(serve_all(sockets, tls, app));
         if let Err(error) = served {
             tracing::error!(%error, "HTTP is no longer served on {bound}");
         }
@@ -61,13 +70,18 @@ pub(crate) fn start(address: &HostPort, app: Router, threads: Threads) -> io::Re
 }
 
 /// Serves on all sockets, which share the places for connections.
-async fn serve_all(sockets: Vec<StdListener>, app: Router) -> io::Result<()> {
+async fn serve_all(
+    sockets: Vec<StdListener>,
+    tls: Option<Arc<Port>>,
+    app: Router,
+) -> io::Result<()> {
     let free = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut served = JoinSet::new();
     for socket in sockets {
         let listener = Bounded {
             listener: TcpListener::from_std(socket)?,
             free: Arc::clone(&free),
+            tls: tls.clone(),
         };
         served.spawn(axum::serve(listener, app.clone()).into_future());
     }
@@ -82,6 +96,7 @@ async fn serve_all(sockets: Vec<StdListener>, app: Router) -> io::Result<()> {
 struct Bounded {
     listener: TcpListener,
     free: Arc<Semaphore>,
+    tls: Option<Arc<Port>>,
 }
 
 impl Listener for Bounded {
@@ -91,8 +106,18 @@ impl Listener for Bounded {
     async fn accept(&mut self) -> (Self::Io, Self::Addr) {
         // The semaphore is never closed; without a permit the connection would only go uncounted.
         let permit = Arc::clone(&self.free).acquire_owned().await.ok();
-        let (stream, address) = Listener::accept(&mut self.listener).await;
-        let deadline = Box::pin(tokio::time::sleep(ANSWER_TIMEOUT));
+        let (stream, address) = loop {
+            let (stream, address) = Listener::accept(&mut self.listener).await;
+            if let Some(stream) = Transport::new(stream, self.tls.as_ref()) {
+                break (stream, address);
+            }
+        };
+        let patience = if stream.is_handshaking() {
+            HANDSHAKE_TIMEOUT
+        } else {
+            ANSWER_TIMEOUT
+        };
+        let deadline = Box::pin(tokio::time::sleep(patience));
         (
             Connection {
                 stream,
@@ -113,7 +138,7 @@ impl Listener for Bounded {
 /// read only the first of a request counts: a request that trickles in has to end as well.
 #[derive(Debug)]
 struct Connection {
-    stream: TcpStream,
+    stream: Transport,
     deadline: Pin<Box<Sleep>>,
     /// Nothing was read since the last answer.
     is_idle: bool,
@@ -144,7 +169,7 @@ impl AsyncRead for Connection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let polled = Pin::new(&mut self.stream).poll_read(context, buffer);
+        let polled = self.stream.poll_read(context, buffer);
         if polled.is_ready() && std::mem::take(&mut self.is_idle) {
             self.prolong();
         }
@@ -158,7 +183,7 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let polled = Pin::new(&mut self.stream).poll_write(context, bytes);
+        let polled = self.stream.poll_write(context, bytes);
         if polled.is_ready() {
             self.is_idle = true;
             self.prolong();
@@ -166,12 +191,13 @@ impl AsyncWrite for Connection {
         self.in_time(context, polled)
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
+    fn poll_flush(self: Pin<&mut Self>, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // What counts as written is with the socket.
+        Poll::Ready(Ok(()))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+        self.stream.poll_shutdown(context)
     }
 }
 

@@ -11,6 +11,7 @@ use mio::net::TcpStream;
 
 use crate::event_loop::output::Output;
 use crate::event_loop::receive::receive;
+use crate::tls::{Channel, HANDSHAKE_TIMEOUT, Port, failure_of};
 
 /// A node that takes no more than this is cut off: what waits for it is repeated on the next connection.
 const MAX_QUEUED_BYTES: usize = 64 << 20;
@@ -72,7 +73,7 @@ pub(crate) enum Read {
     /// Readiness will tell of more.
     Drained,
     Ended(String),
-    /// The bytes are no frames.
+    /// The bytes are no frames, or TLS refuses them.
     Garbage(String),
 }
 
@@ -144,22 +145,34 @@ pub(crate) struct Connection {
     pub(crate) last_read: Mono,
     /// The other end has closed: no further event comes, so reads go on to the end.
     pub(crate) hung_up: bool,
+    /// `None` for plain text. Frames wait in the output until its handshake is over.
+    tls: Option<Box<Channel>>,
     reader: FrameReader,
     output: Output,
 }
 
 impl Connection {
+    /// `port` has the stores if the listener speaks TLS.
+    ///
+    /// # Errors
+    /// Why there can be no session.
     pub(crate) fn new(
-        stream: TcpStream,
+        (stream, port): (TcpStream, Option<&Port>),
         address: Option<PeerAddress>,
         max_frame_bytes: u32,
         now: Mono,
-    ) -> Self {
+    ) -> Result<Self, String> {
+        let tls = port.map(|port| match &address {
+            Some(address) => port.dial(&address.host),
+            None => port.accept(),
+        });
+        let tls = tls.transpose().map_err(|failure| failure.to_string())?;
         // Without these the connection works as well, only later and for longer than it should.
         drop(stream.set_nodelay(true));
         let _kept_alive = rustix::net::sockopt::set_socket_keepalive(&stream, true);
         let _cut_off = rustix::net::sockopt::set_tcp_user_timeout(&stream, SEND_TIMEOUT_MS);
-        Self {
+        Ok(Self {
+            tls: tls.map(Box::new),
             stream,
             address,
             since: now,
@@ -167,7 +180,13 @@ impl Connection {
             hung_up: false,
             reader: FrameReader::new(FrameLimits { max_frame_bytes }),
             output: Output::default(),
-        }
+        })
+    }
+
+    /// When to give up, while a handshake of TLS is under way.
+    pub(crate) fn handshake_deadline(&self) -> Option<Mono> {
+        let is_handshaking = self.tls.as_ref()?.is_handshaking();
+        is_handshaking.then(|| self.since + HANDSHAKE_TIMEOUT)
     }
 
     /// Sets the largest frame in bytes, if this node has opened the connection.
@@ -186,13 +205,24 @@ impl Connection {
             .as_ref()
             .and_then(|_| self.reader.partial_buffer());
         let (buffer, room) = own.map_or((&mut *scratch, spare), |own| (own, wanted));
-        let read = match receive(&self.stream, buffer, room) {
-            Ok(0) => return Read::Ended("the other end has closed the connection".to_owned()),
-            Ok(bytes) if bytes < room && !self.hung_up => Read::Drained,
+        let received = match &mut self.tls {
+            None => receive(&self.stream, buffer, room).map(|bytes| (bytes, bytes < room)),
+            Some(tls) => {
+                (tls.receive(&self.stream, buffer, room)).map(|bytes| (bytes, tls.is_drained()))
+            }
+        };
+        let read = match received {
+            Ok((0, _)) => {
+                return Read::Ended(self.ended("the other end has closed the connection"));
+            }
+            Ok((_, true)) if !self.hung_up => Read::Drained,
             Ok(_) => Read::More,
+            Err(error) if failure_of(&error).is_some() => {
+                return Read::Garbage(format!("TLS: {error}"));
+            }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Read::Drained,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => return Read::More,
-            Err(error) => return Read::Ended(error.to_string()),
+            Err(error) => return Read::Ended(self.ended(&error.to_string())),
         };
         loop {
             match self.reader.next(scratch) {
@@ -200,6 +230,16 @@ impl Connection {
                 Ok(None) => return read,
                 Err(error) => return Read::Garbage(error.to_string()),
             }
+        }
+    }
+
+    /// A listener in plain text closes without a word when it is greeted with TLS.
+    fn ended(&self, reason: &str) -> String {
+        match self.handshake_deadline() {
+            Some(_) => {
+                format!("{reason} during the TLS handshake: check that its listener is SSL too")
+            }
+            None => reason.to_owned(),
         }
     }
 
@@ -221,8 +261,16 @@ impl Connection {
 
     /// Writes as much as the socket takes. Readiness tells when it takes more.
     pub(crate) fn flush(&mut self) -> Result<(), String> {
+        if let Some(tls) = &mut self.tls {
+            tls.flush_own(&self.stream)
+                .map_err(|error| error.to_string())?;
+        }
         while self.output.bytes() > 0 {
-            match self.output.write(&self.stream) {
+            let written = match &mut self.tls {
+                None => self.output.write(&self.stream),
+                Some(tls) => self.output.write_encrypted(&self.stream, tls),
+            };
+            match written {
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),

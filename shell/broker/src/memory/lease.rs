@@ -30,10 +30,12 @@ pub(crate) enum Kind {
     Forwarded,
     /// What running queries of the search port may hold, and what the indexer does.
     Searches,
+    /// Handshakes of TLS that are not over.
+    Handshakes,
 }
 
 impl Kind {
-    pub(crate) const ALL: [Self; 9] = [
+    pub(crate) const ALL: [Self; 10] = [
         Self::Requests,
         Self::LargeRequests,
         Self::SetAside,
@@ -43,6 +45,7 @@ impl Kind {
         Self::Replies,
         Self::Forwarded,
         Self::Searches,
+        Self::Handshakes,
     ];
 
     /// The label of metrics.
@@ -57,6 +60,7 @@ impl Kind {
             Self::Replies => "replies",
             Self::Forwarded => "forwarded",
             Self::Searches => "searches",
+            Self::Handshakes => "handshakes",
         }
     }
 

@@ -73,6 +73,8 @@ pub(crate) struct StoreSample {
     pub(crate) search: crate::search::index::IndexSample,
     /// The accounts of quotas that were throttled lately.
     pub(crate) throttled: Vec<(Account, Throttled)>,
+    /// The ports with TLS.
+    pub(crate) tls: Vec<crate::tls::TlsSample>,
     /// The memory budget.
     pub(crate) memory_limit_bytes: u64,
     /// What memory is held for. Some of it under two names: batches are in the tail and in replies.

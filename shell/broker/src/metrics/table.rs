@@ -3,6 +3,7 @@
 
 mod quotas;
 mod replication;
+mod tls;
 
 use super::Replicas;
 use super::family::{
@@ -19,6 +20,10 @@ pub(super) const TABLE: &[Section] = &[
     Section {
         question: "What does the status say?",
         families: super::status::STATUS,
+    },
+    Section {
+        question: "Are the certificates in order?",
+        families: tls::TLS,
     },
     Section {
         question: "How much comes and goes?",

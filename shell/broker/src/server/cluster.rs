@@ -8,7 +8,7 @@ use chronik_node::{Message, Peers, Quorum};
 
 use super::process::spawn;
 use super::{Failure, listeners};
-use crate::config::ServerConfig;
+use crate::config::{Place, ServerConfig};
 use crate::hub::Hub;
 use crate::links::control::{self, Control};
 use crate::links::fetcher::{self, SHARDS_PER_FETCHER};
@@ -24,14 +24,21 @@ pub(super) fn start(
 ) -> Result<(), Failure> {
     listeners::open(config, &sockets)?;
     let most = u32::try_from(config.max_request_bytes).unwrap_or(u32::MAX);
-    let links = |machine, sockets| {
-        let links = Links::new(Arc::clone(hub), machine, sockets, most);
+    let links = |machine, sockets, place| {
+        let tls = hub.tls.at(place).cloned();
+        let links = Links::new(Arc::clone(hub), machine, (sockets, tls), most);
         links.map_err(|error| Failure::new(Failure::RUNTIME, format!("links: {error}")))
     };
     let fetchers = (0..hub.shard_count().div_ceil(SHARDS_PER_FETCHER))
-        .map(|_| links(Peers::new(peers.config().clone()), Vec::new()))
+        .map(|_| {
+            links(
+                Peers::new(peers.config().clone()),
+                Vec::new(),
+                Place::Brokers,
+            )
+        })
         .collect::<Result<Vec<_>, _>>()?;
-    let control = links(peers, sockets)?;
+    let control = links(peers, sockets, Place::Quorum)?;
     hub.set_links(LinkThreads {
         control: control.handle(),
         fetchers: fetchers.iter().map(Links::handle).collect(),

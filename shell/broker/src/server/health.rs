@@ -94,6 +94,7 @@ pub(super) fn store_sampler(
             memory_by_kind,
             search: IndexSample::take(&hub),
             throttled: hub.connections.quotas().throttled(hub.clock.mono()),
+            tls: hub.tls.sample(),
             journal_used_bytes: hub.journal.used_files() * file_bytes,
             journal_limit_bytes,
             disk_free_bytes: free_bytes(&data_dir).unwrap_or(0),

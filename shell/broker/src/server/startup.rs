@@ -20,7 +20,7 @@ use super::open_files::OpenFiles;
 use super::process::{Process, spawn};
 use super::{Failure, Running, cluster, disk_failure, groups, health, overruled};
 use crate::clock::Clock;
-use crate::config::{Listener, ServerConfig};
+use crate::config::{Listener, Place, ServerConfig};
 use crate::disk::filesystem::FilesystemKind;
 use crate::disk::journal_files::JournalFiles;
 use crate::disk::pool::{self, DEFAULT_WORKERS, DiskPool};
@@ -30,6 +30,8 @@ use crate::journal::{Journal, JournalHandle};
 use crate::memory::Memory;
 use crate::metrics::{JournalCounters, LoopCounters, Metrics, Sources};
 use crate::search::index::{Indexer, answer_lookups};
+use crate::tls::Loaded;
+use crate::tls::renewal::{self, Renewal};
 use crate::{http, logging, search};
 
 /// Requests of one connection that may wait for their replies.
@@ -41,6 +43,7 @@ const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct Startup<'a> {
     pub(super) config: &'a ServerConfig,
     pub(super) sockets: Sockets,
+    pub(super) stores: Loaded,
     pub(super) clock: Clock,
     pub(super) cores: usize,
     pub(super) events_in: Sender<HubEvent>,
@@ -63,6 +66,7 @@ impl Startup<'_> {
         let journal = JournalHandle::default();
         let hub = Hub::new(clock, started.shards, journal, memory, self.events_in);
         let hub = Arc::new(hub);
+        start_tls(&hub, self.stores)?;
         let pool = start_pool(&hub, config, open_files.segments);
         hub.set_pool(pool.map_err(|error| disk_failure(&error))?);
         let journal_counters = Arc::new(JournalCounters::new());
@@ -97,6 +101,8 @@ impl Startup<'_> {
             hub.start_quorum(started.quorum, started.messages);
             process.register(REGISTRATION_TIMEOUT)?;
         }
+        // No client meets the stores of the start where live settings name others.
+        renewal::renew(&hub);
         listeners::open(
             config,
             self.sockets.listeners.iter().map(|(_, socket)| socket),
@@ -142,6 +148,20 @@ fn start(config: &ServerConfig, data: &DataDirectory, identity: Identity, cores:
             .as_ref()
             .map(|it| it.start(&config.listeners, config.cluster_id.is_some())),
     }
+}
+
+fn start_tls(hub: &Arc<Hub>, stores: Loaded) -> Result<(), Failure> {
+    hub.tls.set(stores);
+    let unwatched = |error| {
+        Failure::new(
+            Failure::RUNTIME,
+            format!("certificates can not be watched: {error}"),
+        )
+    };
+    if let Some(renewal) = Renewal::new(hub).map_err(unwatched)? {
+        spawn("renewal", move || renewal.run())?;
+    }
+    Ok(())
 }
 
 fn open_journal(
@@ -319,7 +339,8 @@ fn serve_metrics(
         clock: Arc::new(move || clock.mono()),
     };
     let metrics = Metrics::new(sources, config.metrics_view);
-    http::serve(&config.metrics, metrics, Arc::<Hub>::clone(hub)).map_err(|error| {
+    let tls = hub.tls.at(Place::Metrics).cloned();
+    http::serve((&config.metrics, tls), metrics, Arc::<Hub>::clone(hub)).map_err(|error| {
         Failure::new(
             Failure::PORT_IN_USE,
             format!(
@@ -347,7 +368,8 @@ fn serve_search(
     spawn("lookups", move || answer_lookups(&for_lookups))?;
     let serve = |address| {
         let queries = search::Queries::new(config, hub.clock, Arc::clone(&hub.memory), journal);
-        search::serve(address, identity, queries).map_err(|error| {
+        let tls = hub.tls.at(Place::Search).cloned();
+        search::serve((address, tls), identity, queries).map_err(|error| {
             let message = format!(
                 "E0108 cannot serve search on {address}: {error}. Stop what listens there, or choose another port with --search-port."
             );

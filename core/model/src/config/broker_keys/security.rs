@@ -122,35 +122,35 @@ config_keys! { SECURITY:
         "Java class that answers for the server side of SASL; Kafka's own mean those built in.";
     "sasl.server.max.receive.size" Int ["524288"] ANY, ReadOnly Honoured
         "Largest message in bytes before a connection has authenticated.";
-    "ssl.allow.dn.changes" Boolean ["false"] ANY, ReadOnly AcceptedNoEffect
+    "ssl.allow.dn.changes" Boolean ["false"] ANY, ReadOnly Honoured
         "Lets a renewed certificate have another subject.";
-    "ssl.allow.san.changes" Boolean ["false"] ANY, ReadOnly AcceptedNoEffect
+    "ssl.allow.san.changes" Boolean ["false"] ANY, ReadOnly Honoured
         "Lets a renewed certificate have other alternative names.";
-    "ssl.cipher.suites" List [""] ANY, PerBroker AcceptedNoEffect
+    "ssl.cipher.suites" List [""] ANY, PerBroker Honoured(NewConnections)
         "Cipher suites that TLS may use; all safe ones when empty.";
-    "ssl.client.auth" String ["none"] Validator::OneOf(CLIENT_AUTH), PerBroker AcceptedNoEffect
+    "ssl.client.auth" String ["none"] Validator::OneOf(CLIENT_AUTH), PerBroker Honoured(NewConnections)
         "Whether clients must show a certificate.";
-    "ssl.enabled.protocols" List ["TLSv1.2,TLSv1.3"] ANY, PerBroker AcceptedNoEffect
+    "ssl.enabled.protocols" List ["TLSv1.2,TLSv1.3"] ANY, PerBroker Honoured(NewConnections)
         "TLS versions that clients may use.";
-    "ssl.endpoint.identification.algorithm" String ["https"] ANY, PerBroker AcceptedNoEffect
+    "ssl.endpoint.identification.algorithm" String ["https"] ANY, PerBroker Honoured(NewConnections)
         "How this broker checks the host name of other nodes; empty for not at all.";
-    "ssl.engine.factory.class" Class [] ANY, PerBroker AcceptedNoEffect
-        "Java class that makes TLS engines.";
-    "ssl.key.password" Password [] ANY, PerBroker AcceptedNoEffect
+    "ssl.engine.factory.class" Class [] ANY, PerBroker Honoured(NewConnections)
+        "Java class that makes TLS engines; only Kafka's own are accepted.";
+    "ssl.key.password" Password [] ANY, PerBroker Honoured(NewConnections)
         "Password of the private key.";
     "ssl.keymanager.algorithm" String ["SunX509"] ANY, PerBroker AcceptedNoEffect
         "Key manager of Java.";
-    "ssl.keystore.certificate.chain" Password [] ANY, PerBroker AcceptedNoEffect
+    "ssl.keystore.certificate.chain" Password [] ANY, PerBroker Honoured(NewConnections)
         "Certificate chain as PEM text (KIP-651).";
-    "ssl.keystore.key" Password [] ANY, PerBroker AcceptedNoEffect
+    "ssl.keystore.key" Password [] ANY, PerBroker Honoured(NewConnections)
         "Private key as PEM text (KIP-651).";
-    "ssl.keystore.location" String [] ANY, PerBroker AcceptedNoEffect
+    "ssl.keystore.location" String [] ANY, PerBroker Honoured(NewConnections)
         "File with the private key and its certificates.";
-    "ssl.keystore.password" Password [] ANY, PerBroker AcceptedNoEffect
+    "ssl.keystore.password" Password [] ANY, PerBroker Honoured(NewConnections)
         "Password of the key store.";
-    "ssl.keystore.type" String ["JKS"] ANY, PerBroker AcceptedNoEffect
-        "Format of the key store; PEM and PKCS12 can be read.";
-    "ssl.principal.mapping.rules" String ["DEFAULT"] ANY, ReadOnly AcceptedNoEffect
+    "ssl.keystore.type" String ["JKS"] ANY, PerBroker Honoured(NewConnections)
+        "Format of the key store: PEM, PKCS12 or JKS. The first bytes of the file decide among them.";
+    "ssl.principal.mapping.rules" String ["DEFAULT"] ANY, ReadOnly Honoured
         "How the subject of a certificate becomes a user name (KIP-371).";
     "ssl.protocol" String ["TLSv1.3"] ANY, PerBroker AcceptedNoEffect
         "TLS version that Java starts from.";
@@ -160,14 +160,14 @@ config_keys! { SECURITY:
         "Random number generator of Java.";
     "ssl.trustmanager.algorithm" String ["PKIX"] ANY, PerBroker AcceptedNoEffect
         "Trust manager of Java.";
-    "ssl.truststore.certificates" Password [] ANY, PerBroker AcceptedNoEffect
+    "ssl.truststore.certificates" Password [] ANY, PerBroker Honoured(NewConnections)
         "Trusted certificates as PEM text (KIP-651).";
-    "ssl.truststore.location" String [] ANY, PerBroker AcceptedNoEffect
+    "ssl.truststore.location" String [] ANY, PerBroker Honoured(NewConnections)
         "File with the trusted certificates.";
-    "ssl.truststore.password" Password [] ANY, PerBroker AcceptedNoEffect
+    "ssl.truststore.password" Password [] ANY, PerBroker Honoured(NewConnections)
         "Password of the trust store.";
-    "ssl.truststore.type" String ["JKS"] ANY, PerBroker AcceptedNoEffect
-        "Format of the trust store; PEM and PKCS12 can be read.";
+    "ssl.truststore.type" String ["JKS"] ANY, PerBroker Honoured(NewConnections)
+        "Format of the trust store: PEM, PKCS12 or JKS. The first bytes of the file decide among them.";
     "super.users" String [""] ANY, ReadOnly Honoured
         "Users that no ACL binds, separated by semicolons.";
 }

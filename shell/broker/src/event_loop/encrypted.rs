@@ -1,0 +1,35 @@
+//! What a client's connection has in addition if it is encrypted.
+
+use std::sync::Arc;
+
+use crate::memory::{Kind, Lease, Memory};
+use crate::tls::Channel;
+
+/// The TLS of a connection, with the memory of its buffers.
+#[derive(Debug)]
+pub(super) struct Encrypted {
+    pub(super) channel: Channel,
+    /// Only reading frees these bytes, so they must keep nobody from being read.
+    unread: Lease,
+    unsent: Lease,
+}
+
+impl Encrypted {
+    pub(super) fn new(channel: Channel, memory: &Arc<Memory>) -> Self {
+        Self {
+            channel,
+            unread: memory.take(Kind::SetAside, 0),
+            unsent: memory.take(Kind::Replies, 0),
+        }
+    }
+
+    /// Has the budget follow the buffers.
+    pub(super) fn account(&mut self) {
+        let (unread, unsent) = (self.channel.unread_bytes(), self.channel.unsent_bytes());
+        for (lease, bytes) in [(&mut self.unread, unread), (&mut self.unsent, unsent)] {
+            if lease.bytes() != bytes as u64 {
+                lease.resize(bytes as u64);
+            }
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! Connections of TLS listeners until their handshake is over. The frontend hears of them afterwards, with their principal.
+//!
+//! One signature takes as long as many requests. So handshakes come last in a turn, and get a share of its time.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io::{self, Read};
+use std::net::{Shutdown, SocketAddr};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use chronik_model::{Mono, Now};
+use chronik_node::Client;
+use chronik_security::tls::TlsFailure;
+use mio::net::TcpStream;
+use mio::{Interest, Token};
+
+use super::EventLoop;
+use crate::connection_limits::Pass;
+use crate::memory::{Kind, Lease};
+use crate::tls::{Channel, HANDSHAKE_TIMEOUT, Port, failure_of};
+
+/// The token of a handshake is this plus its number.
+pub(super) const FIRST_HANDSHAKE: usize = usize::MAX / 8;
+/// No further step begins after this time, plus a quarter of what the turn has taken for requests.
+const SHARE_OF_TURN: Duration = Duration::from_micros(100);
+/// What rustls holds for a handshake, beside the buffers.
+const STATE_BYTES: usize = 4 << 10;
+/// Reads of a refused connection, of which nothing is kept.
+const MAX_LAST_READS: u8 = 32;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Handshakes {
+    /// The oldest first.
+    by_number: BTreeMap<usize, Handshake>,
+    /// Those that may be able to go on, in the order of their events.
+    due: VecDeque<usize>,
+    begun: usize,
+}
+
+#[derive(Debug)]
+struct Handshake {
+    stream: TcpStream,
+    from: Option<SocketAddr>,
+    client: Client,
+    pass: Pass,
+    port: Arc<Port>,
+    state: State,
+    deadline: Mono,
+    is_due: bool,
+    lease: Lease,
+}
+
+#[derive(Debug)]
+enum State {
+    /// Nothing has come. A probe of the port ends here, and is no failure.
+    Silent,
+    Shaking(Box<Channel>),
+    /// It stays until the client closes: a reset could overtake the alert, and clients give up only if they see that.
+    Refused {
+        reads: u8,
+    },
+}
+
+impl Handshakes {
+    /// When [`EventLoop::serve_handshakes`] has work that no event will tell of.
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        let (_, oldest) = self.by_number.first_key_value()?;
+        Some(if self.due.is_empty() {
+            oldest.deadline
+        } else {
+            Mono(0)
+        })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.by_number.is_empty()
+    }
+
+    pub(super) fn ready(&mut self, number: usize) {
+        if let Some(handshake) = self.by_number.get_mut(&number)
+            && !std::mem::replace(&mut handshake.is_due, true)
+        {
+            self.due.push_back(number);
+        }
+    }
+}
+
+impl EventLoop {
+    pub(super) fn begin_handshake(
+        &mut self,
+        now: Now,
+        mut stream: TcpStream,
+        (client, pass): (Client, Pass),
+        port: Arc<Port>,
+    ) {
+        self.handshakes.begun += 1;
+        let number = self.handshakes.begun;
+        let (token, interest) = (Token(FIRST_HANDSHAKE + number), Interest::READABLE);
+        let registry = self.poll.registry();
+        if let Err(error) = registry.register(&mut stream, token, interest.add(Interest::WRITABLE))
+        {
+            tracing::warn!(%error, "a connection can not be watched");
+            return;
+        }
+        let handshake = Handshake {
+            from: stream.peer_addr().ok(),
+            stream,
+            client,
+            pass,
+            port,
+            state: State::Silent,
+            deadline: now.mono + HANDSHAKE_TIMEOUT,
+            is_due: false,
+            lease: self.hub.memory.take(Kind::Handshakes, 0),
+        };
+        self.handshakes.by_number.insert(number, handshake);
+    }
+
+    /// Takes steps for this turn's share of time, and ends handshakes that are late or hold memory that newer ones need.
+    pub(super) fn serve_handshakes(&mut self, now: Now) {
+        let began = self.hub.clock.mono();
+        let end = began + SHARE_OF_TURN + began.since(now.mono) / 4;
+        while let Some(number) = self.handshakes.due.pop_front() {
+            if let Some(handshake) = self.handshakes.by_number.remove(&number) {
+                self.advance(now, number, handshake);
+            }
+            if self.hub.clock.mono() >= end {
+                break;
+            }
+        }
+        while let Some(oldest) = self.handshakes.by_number.first_entry() {
+            let cause = if oldest.get().deadline <= now.mono {
+                "the handshake was not finished within 30 s"
+            } else if !self.hub.memory.has_room_for_handshakes() {
+                "memory is short, and this is the oldest handshake"
+            } else {
+                return;
+            };
+            let handshake = oldest.remove();
+            if !matches!(handshake.state, State::Refused { .. }) {
+                self.log_failure(&handshake, &TlsFailure::new(cause, ""));
+            }
+        }
+    }
+
+    fn advance(&mut self, now: Now, number: usize, mut handshake: Handshake) {
+        handshake.is_due = false;
+        let error = match handshake.step() {
+            Ok(()) => None,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => None,
+            Err(error) => Some(error),
+        };
+        let is_blocked = error
+            .as_ref()
+            .is_some_and(|it| it.kind() == io::ErrorKind::WouldBlock);
+        if let Some(error) = error.filter(|_| !is_blocked) {
+            let Some(failure) = failure_of(&error) else {
+                if matches!(handshake.state, State::Shaking(_)) {
+                    let cause = "the client has left during the handshake: it may not accept this port's certificate";
+                    self.log_failure(&handshake, &TlsFailure::new(cause, ""));
+                }
+                return;
+            };
+            self.log_failure(&handshake, failure);
+            handshake.state = State::Refused { reads: 0 };
+            drop(handshake.stream.shutdown(Shutdown::Write));
+        }
+        let held = match handshake.state {
+            State::Shaking(channel) if !channel.is_handshaking() => {
+                drop(self.poll.registry().deregister(&mut handshake.stream));
+                handshake.client.principal = channel.principal().clone();
+                let caller = (handshake.client, handshake.pass);
+                return self.serve(now, handshake.stream, caller, Some(channel));
+            }
+            State::Shaking(ref channel) => {
+                STATE_BYTES + channel.unread_bytes() + channel.unsent_bytes()
+            }
+            State::Silent | State::Refused { .. } => 0,
+        };
+        handshake.lease.resize(held as u64);
+        self.handshakes.by_number.insert(number, handshake);
+        if !is_blocked {
+            self.handshakes.ready(number);
+        }
+    }
+
+    /// One line for each cause and port, however many clients have it: it names the first of them.
+    fn log_failure(&mut self, handshake: &Handshake, failure: &TlsFailure) {
+        handshake.port.count_failed_handshake();
+        let listener = handshake.port.name();
+        let kind = format!("{listener} {}", failure.cause);
+        if let Some(suppressed) = self.repeats.admit(kind, Instant::now()) {
+            let from = handshake
+                .from
+                .map(|it| SocketAddr::new(it.ip().to_canonical(), it.port()));
+            let client = from.map(tracing::field::display);
+            tracing::info!(client, listener, reason = %failure, suppressed, "TLS handshake failed");
+        }
+    }
+}
+
+impl Handshake {
+    /// Reads once.
+    fn step(&mut self) -> io::Result<()> {
+        match &mut self.state {
+            State::Silent if self.stream.peek(&mut [0])? == 0 => {
+                Err(io::ErrorKind::UnexpectedEof.into())
+            }
+            State::Silent => {
+                let channel = self.port.accept().map_err(io::Error::other)?;
+                self.state = State::Shaking(Box::new(channel));
+                self.step()
+            }
+            State::Shaking(channel) => channel.shake(&self.stream),
+            State::Refused { reads } => {
+                if self.stream.read(&mut [0; 4096])? == 0 || *reads == MAX_LAST_READS {
+                    return Err(io::ErrorKind::UnexpectedEof.into());
+                }
+                *reads += 1;
+                Ok(())
+            }
+        }
+    }
+}
