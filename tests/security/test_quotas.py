@@ -15,14 +15,14 @@ from clients.harness import Broker
 from clients.metrics import scrape
 from clients.reading import consumer, create_topic
 from clients.serving import scratch, serve
-from differential.exchange import Peer, error_codes
+from differential.exchange import Peer, Request, error_codes
 
 pytestmark = pytest.mark.kafka_tools
 
 PATIENCE_S = 60.0
 RATE = 200_000
 # With two windows an idle client may use one second of its quota at once.
-PROPERTIES = {"quota.window.num": "2", "controller.quota.window.num": "2", "num.network.threads": "2"}
+PROPERTIES = {"quota.window.num": "2", "controller.quota.window.num": "2"}
 VALUE = b"x" * 10_000
 RAW: dict[str, str | None] = {"client-id": wire.CLIENT_ID.decode()}
 INVALID_REQUEST = 42
@@ -165,7 +165,7 @@ def test_request_time_delays_every_kind_of_request(broker: Broker, admin: Peer):
 def test_mutations_above_the_quota_fail_in_versions_that_know_the_error(broker: Broker, admin: Peer, topic: str):
     def ask(api: str, version: int, **fields) -> tuple[list[int], int]:
         with closing(connect(broker)) as peer:
-            answer = peer.ask(api, version=version, timeoutMs=30_000, **fields)
+            answer = peer.exchange(Request(api, "", fields | {"timeoutMs": 30_000}), version)
         (results,) = (answer[key] for key in ("topics", "results", "responses") if key in answer)
         return [one["errorCode"] for one in results], round(answer["throttleTimeMs"] / 100_000)
 
