@@ -8,7 +8,7 @@ mod settings;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_cli::{BrokerAddress, CliError, Client, Retry, Target, Topic, is_transient};
+use chronik_cli::{BrokerAddress, CliError, Client, Login, Retry, Target, Topic, is_transient};
 use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
 use chronik_protocol::messages::MetadataRequest;
 
@@ -39,7 +39,7 @@ impl From<CliError> for Trouble {
     fn from(error: CliError) -> Self {
         if matches!(
             error,
-            CliError::Unsupported { .. } | CliError::Malformed { .. }
+            CliError::Login { .. } | CliError::Unsupported { .. } | CliError::Malformed { .. }
         ) {
             Self::Lasting(error)
         } else {
@@ -50,9 +50,9 @@ impl From<CliError> for Trouble {
 
 impl Cluster {
     /// `timeout` is for one request. An operation is repeated for three times as long.
-    pub(crate) fn new(bootstrap: Vec<BrokerAddress>, timeout: Duration) -> Self {
+    pub(crate) fn new(bootstrap: Vec<BrokerAddress>, login: Login, timeout: Duration) -> Self {
         Self {
-            client: Client::for_brokers(bootstrap.clone(), timeout),
+            client: Client::for_brokers(bootstrap.clone(), timeout).with_login(login),
             bootstrap,
             hidden_leaders: BTreeMap::new(),
         }
@@ -63,8 +63,8 @@ impl Cluster {
         let told = self.patiently(None, |it| Ok(it.client.brokers()?))?;
         let told = told.into_values().filter(|it| !self.bootstrap.contains(it));
         let addresses: Vec<_> = self.bootstrap.iter().cloned().chain(told).collect();
-        let timeout = self.client.timeout();
-        Ok(move || Self::new(addresses.clone(), timeout))
+        let (login, timeout) = (self.client.login().clone(), self.client.timeout());
+        Ok(move || Self::new(addresses.clone(), login.clone(), timeout))
     }
 
     /// The cluster's id, and how many brokers serve. It is asked once only: a wrong address should fail at once.

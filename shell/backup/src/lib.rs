@@ -53,17 +53,16 @@ fn execute(
     throwaway: StartThrowaway,
 ) -> Result<(), BackupError> {
     let backup = Backup::at(command.place(), globals.request_timeout())?;
-    let mut cluster = Cluster::new(globals.brokers.clone(), globals.request_timeout());
     let report = match command {
         BackupCommand::Create(args) if args.every.is_some() => {
             return create_in_turns(args, &backup, globals);
         }
-        BackupCommand::Create(args) => create::run(args, &backup, &mut cluster)?,
+        BackupCommand::Create(args) => create::run(args, &backup, &mut cluster(globals)?)?,
         BackupCommand::List { .. } => return inspect::list(&backup, globals.output),
         BackupCommand::Verify { .. } => inspect::verify(&backup)?,
         BackupCommand::Restore(args) => {
             let snapshot = backup.choose(args.which)?;
-            restore::run(&args.options, (&backup, &snapshot), &mut cluster)?
+            restore::run(&args.options, (&backup, &snapshot), &mut cluster(globals)?)?
         }
         BackupCommand::Drill(args) => {
             drill::run(args, &backup, globals.request_timeout(), throwaway)?
@@ -81,14 +80,19 @@ fn create_in_turns(
 ) -> Result<(), BackupError> {
     loop {
         let next = Instant::now() + args.every.unwrap_or_default();
-        let mut cluster = Cluster::new(globals.brokers.clone(), globals.request_timeout());
-        match create::run(args, backup, &mut cluster) {
+        // The properties are read anew, so that passwords and certificates can be renewed.
+        match create::run(args, backup, &mut cluster(globals)?) {
             Ok(report) => report.print(globals.output)?,
             Err(error @ BackupError::Usage(_)) => return Err(error),
             Err(error) => tell(&error),
         }
         std::thread::sleep(next.saturating_duration_since(Instant::now()));
     }
+}
+
+fn cluster(globals: &GlobalArgs) -> Result<Cluster, BackupError> {
+    let login = globals.login.load().map_err(|error| BackupError::Usage(error.to_string()))?;
+    Ok(Cluster::new(globals.brokers.clone(), login, globals.request_timeout()))
 }
 
 /// One line on standard error. Nobody may be reading it; that changes nothing.

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chronik_cli::{Acks, BrokerAddress, CompressionArg, KeyValue, parse_duration, parse_topic};
+use chronik_cli::{Client, Login, LoginArgs, Acks, BrokerAddress, CompressionArg, KeyValue, parse_duration, parse_topic};
 use chronik_model::TopicName;
 use chronik_model::compression::Codec;
 use clap::{Parser, ValueEnum};
@@ -27,6 +27,9 @@ pub(crate) struct Args {
         value_name = "HOST:PORT"
     )]
     pub(crate) bootstrap_servers: Vec<BrokerAddress>,
+    /// TLS and the login.
+    #[command(flatten)]
+    pub(crate) login: LoginArgs,
     /// What is measured.
     #[arg(short, long, value_enum, default_value_t)]
     pub(crate) mode: Mode,
@@ -154,6 +157,8 @@ pub(crate) enum Driver {
 pub(crate) struct Plan {
     /// What was typed.
     pub(crate) args: Args,
+    /// What `--command-config` says.
+    pub(crate) login: Login,
     /// Length of the measurement; `None` without a limit.
     pub(crate) duration: Option<Duration>,
     /// Records to measure; `None` without a limit.
@@ -162,14 +167,38 @@ pub(crate) struct Plan {
     pub(crate) warmup: Duration,
 }
 
+impl Plan {
+    /// A client for what is asked before and after the load.
+    pub(crate) fn client(&self) -> Client {
+        let (servers, login) = (self.args.bootstrap_servers.clone(), self.login.clone());
+        Client::for_brokers(servers, self.args.timeout).with_login(login)
+    }
+
+    /// What the load calls itself.
+    pub(crate) fn client_id(&self) -> &str {
+        self.login.client_id().unwrap_or("chronik-bench")
+    }
+}
+
 impl Args {
     /// Checks what single arguments can not show.
     ///
     /// # Errors
     /// [`Failure::Usage`] with what to change.
-    pub(crate) fn plan(self) -> Result<Plan, Failure> {
+    pub(crate) fn plan(mut self) -> Result<Plan, Failure> {
         if let Some(problem) = self.contradiction().or_else(|| self.impossible_size()) {
             return Err(Failure::Usage(problem));
+        }
+        let login = self.login.load()?;
+        if self.driver == Driver::Librdkafka && !login.is_plain() {
+            return Err(Failure::Usage(format!(
+                "{} needs --driver native: the librdkafka in this program is built without OpenSSL",
+                login.security_protocol()
+            )));
+        }
+        if let (Driver::Librdkafka, Some(id)) = (self.driver, login.client_id()) {
+            let (key, value) = ("client.id".to_owned(), id.to_owned());
+            self.properties.insert(0, KeyValue { key, value });
         }
         let records = (self.message_count > 0).then_some(self.message_count);
         let finite = records.is_some() || self.mode == Mode::Consume;
@@ -184,6 +213,7 @@ impl Args {
             DEFAULT_WARMUP
         });
         Ok(Plan {
+            login,
             duration,
             records,
             warmup,
@@ -200,7 +230,7 @@ impl Args {
         let rules = [
             (
                 secured,
-                "only plaintext listeners can be measured: leave out -X security.protocol",
+                "librdkafka measures plaintext listeners only: for TLS and logins, replace -X by --driver native --command-config FILE",
             ),
             (
                 native && self.mode == Mode::Consume && self.pipeline.is_some_and(|it| it > 1),

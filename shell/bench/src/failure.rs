@@ -57,6 +57,7 @@ impl Failure {
             ) => Status::Unreachable,
             Self::Cluster(
                 CliError::Unsupported { .. }
+                | CliError::Login { .. }
                 | CliError::Malformed { .. }
                 | CliError::Refused { .. }
                 | CliError::Several { .. }

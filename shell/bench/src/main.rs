@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use chronik_cli::{Acks, Client, EARLIEST, LATEST, list_offset};
+use chronik_cli::{Acks, EARLIEST, LATEST, list_offset};
 use chronik_model::rng::Rng;
 use clap::Parser;
 use serde_json::Value;
@@ -56,7 +56,7 @@ fn measure(args: Args) -> Result<Status, Failure> {
     let interrupt = Arc::new(AtomicBool::new(false));
     let mut files = Files::open(&plan)?;
     let machine = machine::facts();
-    let cluster = preflight::prepare(&plan.args, &mut io::stderr())?;
+    let cluster = preflight::prepare(&plan, &mut io::stderr())?;
     let setup = Setup {
         ranges: ranges(&plan, &cluster)?,
         run_id: run_id(),
@@ -180,7 +180,7 @@ fn validate(
     // The signal that has ended the run is not meant for this; another one is, and leaves the figures to be told.
     interrupt.store(false, Ordering::Relaxed);
     let args = &setup.plan.args;
-    let mut client = Client::for_brokers(args.bootstrap_servers.clone(), args.timeout);
+    let mut client = setup.plan.client();
     let mut ledger = Ledger::new(setup.run_id, &outcome.sent);
     let begins: Vec<_> = setup
         .ranges
@@ -205,7 +205,7 @@ fn validate(
 /// What there is to read, for those who read; others need not ask.
 fn ranges(plan: &Plan, cluster: &Cluster) -> Result<Vec<Range>, Failure> {
     let args = &plan.args;
-    let client = &mut Client::for_brokers(args.bootstrap_servers.clone(), args.timeout);
+    let client = &mut plan.client();
     let reads = matches!(args.mode, Mode::Consume | Mode::RoundTrip) || args.validate;
     if !reads {
         return Ok(Vec::new());

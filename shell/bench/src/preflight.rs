@@ -7,7 +7,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use chronik_cli::{
-    BrokerAddress, CliError, Client, Connection, IfMissing, LATEST, Target, Topic, is_transient,
+    BrokerAddress, CliError, Client, Connection, IfMissing, LATEST, Login, Target, Topic, is_transient,
     list_offset, wire_name,
 };
 use chronik_model::{ErrorCode, NodeId};
@@ -16,7 +16,7 @@ use chronik_protocol::messages::{
     CreateTopicsRequest, FetchRequest, MetadataRequest, ProduceRequest,
 };
 
-use crate::args::{Args, Mode};
+use crate::args::{Args, Mode, Plan};
 use crate::failure::Failure;
 
 /// A cluster that is ready for the load.
@@ -46,12 +46,13 @@ pub(crate) struct ApiVersions {
 /// # Errors
 /// [`Failure::Unreachable`] when the deadline passes, [`Failure::Usage`] for a topic that is not as
 /// the arguments say.
-pub(crate) fn prepare(args: &Args, out: &mut dyn Write) -> Result<Cluster, Failure> {
+pub(crate) fn prepare(plan: &Plan, out: &mut dyn Write) -> Result<Cluster, Failure> {
+    let (args, login) = (&plan.args, &plan.login);
     let mut wait = Wait::new(args.timeout, out);
-    let answering = bootstrap(&args.bootstrap_servers, &mut wait)?;
-    let mut client = Client::for_brokers(answering, wait.left().max(SHORTEST_ATTEMPT));
+    let answering = bootstrap(&args.bootstrap_servers, login, &mut wait)?;
+    let mut client = Client::for_brokers(answering, wait.left().max(SHORTEST_ATTEMPT)).with_login(login.clone());
     let brokers = client.brokers()?;
-    let versions = advertised(&brokers, args, &mut wait)?;
+    let versions = advertised(&brokers, plan, &mut wait)?;
     if args.creates_topic() {
         create_topic(args, &mut client, &mut wait)?;
     }
@@ -71,14 +72,16 @@ pub(crate) fn prepare(args: &Args, out: &mut dyn Write) -> Result<Cluster, Failu
 /// The addresses that answer. As a client would, it goes on when one of several does.
 fn bootstrap(
     addresses: &[BrokerAddress],
+    login: &Login,
     wait: &mut Wait<'_>,
 ) -> Result<Vec<BrokerAddress>, Failure> {
     loop {
         let mut answering = Vec::new();
         let mut problems = Vec::new();
         for address in addresses {
-            match Connection::open(address, wait.attempt()) {
+            match Connection::open(address, login, wait.attempt()) {
                 Ok(_) => answering.push(address.clone()),
+                Err(error @ CliError::Login { .. }) => return Err(error.into()),
                 Err(error) => problems.push(format!("{address}: {}", reason(&error))),
             }
         }
@@ -96,14 +99,15 @@ fn bootstrap(
 /// gets one it can not reach hangs.
 fn advertised(
     brokers: &BTreeMap<NodeId, BrokerAddress>,
-    args: &Args,
+    plan: &Plan,
     wait: &mut Wait<'_>,
 ) -> Result<ApiVersions, Failure> {
     let mut common: Option<ApiVersions> = None;
     for (node, address) in brokers {
         let connection = loop {
-            match Connection::open(address, wait.attempt()) {
+            match Connection::open(address, &plan.login, wait.attempt()) {
                 Ok(connection) => break connection,
+                Err(error @ CliError::Login { .. }) => return Err(error.into()),
                 Err(error) => wait.pause(&format!(
                     "broker {}, which is advertised as {address}: {}",
                     node.0,
@@ -124,7 +128,7 @@ fn advertised(
         common = Some(common.map_or(found, lowest));
     }
     common.ok_or_else(|| {
-        let servers: Vec<_> = args
+        let servers: Vec<_> = plan.args
             .bootstrap_servers
             .iter()
             .map(ToString::to_string)
@@ -281,6 +285,7 @@ fn reason(error: &CliError) -> String {
         CliError::Usage(_)
         | CliError::Unreachable { .. }
         | CliError::Unsupported { .. }
+        | CliError::Login { .. }
         | CliError::Malformed { .. }
         | CliError::Refused { .. }
         | CliError::Several { .. }

@@ -17,7 +17,7 @@ use chronik_protocol::messages::{
     ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse, ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsResponse, MetadataRequest, MetadataResponse, OffsetCommitRequest,
     OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, OffsetForLeaderEpochRequest,
-    OffsetForLeaderEpochResponse, ProduceRequest, ProduceResponse, SyncGroupRequest,
+    OffsetForLeaderEpochResponse, ProduceRequest, ProduceResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse, SyncGroupRequest,
     SyncGroupResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
 use chronik_protocol::own::{OwnRequest, OwnResponse};
@@ -79,6 +79,8 @@ macro_rules! apis {
 // FindCoordinator 4 and OffsetFetch 8 on, a request asks for many groups; this client asks for one.
 apis! {
     ApiVersionsRequest => ApiVersionsResponse, reads ApiVersions 0..=3;
+    SaslHandshakeRequest => SaslHandshakeResponse, reads SaslHandshake 1..=1;
+    SaslAuthenticateRequest => SaslAuthenticateResponse, reads SaslAuthenticate 1..=1;
     MetadataRequest => MetadataResponse, reads Metadata 4..=12;
     ProduceRequest => ProduceResponse, changes Produce 3..=12;
     FetchRequest => FetchResponse, reads Fetch 4..=12;

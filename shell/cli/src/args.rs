@@ -40,6 +40,9 @@ pub struct GlobalArgs {
     /// ends after this long without a record, and `search` after this long.
     #[arg(long, global = true, value_parser = parse_duration, value_name = "DURATION")]
     pub timeout: Option<Duration>,
+    /// TLS and the login.
+    #[command(flatten)]
+    pub login: crate::login::LoginArgs,
 }
 
 impl GlobalArgs {

@@ -15,12 +15,14 @@ use crate::api::Api;
 use crate::args::{BrokerAddress, GlobalArgs};
 use crate::connection::Connection;
 use crate::error::{CliError, is_transient, is_unknown_topic};
+use crate::login::Login;
 use crate::retry::Retry;
 
 /// A cluster as seen from outside.
 #[derive(Debug)]
 pub struct Client {
     bootstrap: Vec<BrokerAddress>,
+    login: Login,
     timeout: Duration,
     /// The connection to whichever bootstrap address answered first.
     seed: Option<Connection>,
@@ -82,15 +84,17 @@ pub struct Partition {
 
 impl Client {
     /// The client of a command.
-    pub(crate) fn new(globals: &GlobalArgs) -> Self {
-        Self::for_brokers(globals.brokers.clone(), globals.request_timeout())
+    pub(crate) fn new(globals: &GlobalArgs) -> Result<Self, CliError> {
+        let client = Self::for_brokers(globals.brokers.clone(), globals.request_timeout());
+        Ok(client.with_login(globals.login.load()?))
     }
 
     /// A client that connects when it is first asked for something.
     #[must_use]
-    pub const fn for_brokers(bootstrap: Vec<BrokerAddress>, timeout: Duration) -> Self {
+    pub fn for_brokers(bootstrap: Vec<BrokerAddress>, timeout: Duration) -> Self {
         Self {
             bootstrap,
+            login: Login::default(),
             timeout,
             seed: None,
             connections: BTreeMap::new(),
@@ -98,6 +102,18 @@ impl Client {
             controller: None,
             topics: BTreeMap::new(),
         }
+    }
+
+    /// The same client with TLS or a login. It has not connected yet.
+    #[must_use]
+    pub fn with_login(self, login: Login) -> Self {
+        Self { login, ..self }
+    }
+
+    /// How it gets in.
+    #[must_use]
+    pub const fn login(&self) -> &Login {
+        &self.login
     }
 
     /// How long one request, or the attempts of one operation, may take.
@@ -329,7 +345,7 @@ impl Client {
         let kept = self.seed.take().map(Connection::reuse).transpose()?;
         let seed = match kept.flatten() {
             Some(seed) => seed,
-            None => bootstrap(&self.addresses(), self.timeout)?,
+            None => bootstrap(&self.addresses(), &self.login, self.timeout)?,
         };
         Ok(self.seed.insert(seed))
     }
@@ -347,7 +363,7 @@ impl Client {
         let kept = self.connections.remove(&node).map(Connection::reuse);
         let connection = match kept.transpose()?.flatten() {
             Some(connection) => connection,
-            None => Connection::open(&self.address(node)?, self.timeout)?,
+            None => Connection::open(&self.address(node)?, &self.login, self.timeout)?,
         };
         Ok(self.connections.entry(node).or_insert(connection))
     }
@@ -412,22 +428,24 @@ pub fn wire_name(name: &TopicName) -> messages::TopicName {
     messages::TopicName(StrBytes::from_string(name.to_string()))
 }
 
-fn bootstrap(addresses: &[BrokerAddress], timeout: Duration) -> Result<Connection, CliError> {
+fn bootstrap(addresses: &[BrokerAddress], login: &Login, timeout: Duration) -> Result<Connection, CliError> {
     let mut reasons: Vec<String> = Vec::new();
+    let mut refusal = None;
     for address in addresses {
-        match Connection::open(address, timeout) {
+        match Connection::open(address, login, timeout) {
             Ok(connection) => return Ok(connection),
             Err(CliError::Connect { reason, .. }) => reasons.push(reason),
+            Err(error @ CliError::Login { .. }) => refusal = refusal.or(Some(error)),
             Err(error) if addresses.len() == 1 => return Err(error),
             Err(error) => reasons.push(error.to_string()),
         }
     }
     reasons.dedup();
     let brokers: Vec<_> = addresses.iter().map(ToString::to_string).collect();
-    Err(CliError::Unreachable {
+    Err(refusal.unwrap_or_else(|| CliError::Unreachable {
         brokers: brokers.join(","),
         reason: reasons.join("; "),
-    })
+    }))
 }
 
 fn topic_of(topic: &MetadataResponseTopic) -> Result<Topic, CliError> {

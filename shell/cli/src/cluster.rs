@@ -29,6 +29,6 @@ pub(crate) fn run(
 ) -> Result<(), CliError> {
     match command {
         ClusterCommand::Placement(command) => placement::run(command, client, globals, out),
-        ClusterCommand::Status(args) => status::run(args, globals, out),
+        ClusterCommand::Status(args) => status::run(args, globals, client.login(), out),
     }
 }

@@ -1,8 +1,9 @@
 //! One connection to one broker: frames with deadlines and limits, versions agreed on at the start.
 
+mod entry;
+
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
@@ -11,51 +12,51 @@ use chronik_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, Decodable, Encodable, HeaderVersion, RequestHeader,
     ResponseHeader, StrBytes,
 };
+use chronik_protocol::ApiKey;
 use chronik_protocol::own::OWN_CLIENT;
+use chronik_protocol::throttle::throttle_time;
 
 use crate::api::{Api, Versions};
 use crate::args::BrokerAddress;
 use crate::error::CliError;
+use crate::login::Login;
+use crate::stream::Stream;
+pub use entry::Opened;
+use entry::SpeaksTls;
 
 /// A connection that knows which versions its broker speaks.
 #[derive(Debug)]
 pub struct Connection {
     address: BrokerAddress,
-    stream: TcpStream,
+    login: Login,
+    stream: Stream,
     broker_versions: BTreeMap<i16, Versions>,
     correlation_id: i32,
     /// When a request was sent that is answered only by closing the connection, should it fail.
     trusted: Option<Instant>,
+    /// It has logged in, or the broker has answered without that.
+    is_served: bool,
+    /// When to log in again.
+    renewal: Option<Instant>,
+    /// A quota is used up: the broker reads no request until then.
+    throttled: Option<Instant>,
 }
 
 /// Brokers close what was idle for longer, and mean nothing by it: Kafka's default `connections.max.idle.ms`.
 const MAY_BE_IDLE: Duration = Duration::from_secs(600);
 
 impl Connection {
-    /// Connects and asks for the broker's versions, each within `timeout`.
-    ///
-    /// # Errors
-    /// [`CliError::Connect`] when there is no connection; as [`Self::call`] afterwards.
-    pub fn open(address: &BrokerAddress, timeout: Duration) -> Result<Self, CliError> {
-        let stream = connect(address, timeout).map_err(|error| CliError::Connect {
+    fn over(address: &BrokerAddress, login: &Login, stream: Stream) -> Self {
+        Self {
             address: address.clone(),
-            reason: describe(&error),
-        })?;
-        let broker_versions = BTreeMap::new();
-        let mut connection = Self {
-            address: address.clone(),
+            login: login.clone(),
             stream,
-            broker_versions,
+            broker_versions: BTreeMap::new(),
             correlation_id: 0,
             trusted: None,
-        };
-        match connection.learn_versions(timeout) {
-            Ok(()) => Ok(connection),
-            // As good as no connection: nothing was asked yet.
-            Err(CliError::Lost {
-                address, reason, ..
-            }) => Err(CliError::Connect { address, reason }),
-            Err(error) => Err(error),
+            is_served: false,
+            renewal: None,
+            throttled: None,
         }
     }
 
@@ -65,7 +66,7 @@ impl Connection {
     /// # Errors
     /// [`CliError::Lost`] where that may be the answer to a request that has no other.
     pub(crate) fn reuse(self) -> Result<Option<Self>, CliError> {
-        if self.is_open() {
+        if self.stream.is_open() {
             return Ok(Some(self));
         }
         if self.trusted.is_none_or(|at| at.elapsed() > MAY_BE_IDLE) {
@@ -79,14 +80,6 @@ impl Connection {
         })
     }
 
-    fn is_open(&self) -> bool {
-        let mut unasked = [0];
-        let looked = self.stream.set_nonblocking(true);
-        let found = looked.and_then(|()| self.stream.peek(&mut unasked));
-        let is_quiet = matches!(found, Err(error) if error.kind() == io::ErrorKind::WouldBlock);
-        is_quiet && self.stream.set_nonblocking(false).is_ok()
-    }
-
     /// Sends `request` in the highest common version and waits for the answer.
     ///
     /// # Errors
@@ -97,11 +90,23 @@ impl Connection {
         timeout: Duration,
     ) -> Result<A::Response, CliError> {
         let version = self.version_of::<A>()?;
+        self.get_ready(timeout)?;
         let deadline = Instant::now() + timeout;
-        self.write_request(request, version, deadline)
+        let answer = self
+            .write_request(request, version, deadline)
             .and_then(|()| self.read_answer(deadline))
-            .map_err(|error| self.broken::<A>(&error, timeout))
-            .and_then(|answer| self.decode::<A>(answer, version))
+            .map_err(|error| self.broken::<A>(&error, timeout));
+        let answer = match answer {
+            Err(lost @ CliError::Lost { .. }) if !self.is_served => {
+                return Err(self.lacks_login().unwrap_or(lost));
+            }
+            answer => answer?,
+        };
+        self.is_served = true;
+        let ms = ApiKey::from_i16(A::KEY).and_then(|key| throttle_time(&answer, key, version));
+        let delay = ms.and_then(|ms| u64::try_from(ms).ok().map(Duration::from_millis));
+        self.throttled = delay.map(|delay| Instant::now() + delay.min(LONGEST_THROTTLE));
+        self.decode::<A>(answer, version)
     }
 
     /// Sends a request that the broker does not answer: Produce with acks=0.
@@ -110,6 +115,7 @@ impl Connection {
     /// As [`Self::call`].
     pub(crate) fn send<A: Api>(&mut self, request: &A, timeout: Duration) -> Result<(), CliError> {
         let version = self.version_of::<A>()?;
+        self.get_ready(timeout)?;
         self.trusted = Some(Instant::now());
         self.write_request(request, version, Instant::now() + timeout)
             .map_err(|error| self.broken::<A>(&error, timeout))
@@ -186,20 +192,14 @@ impl Connection {
         deadline: Instant,
     ) -> io::Result<()> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
-        let frame = encode_request(request, version, self.correlation_id)?;
-        WithDeadline {
-            stream: &self.stream,
-            deadline,
-        }
-        .write_all(&frame)
+        let client_id = self.login.client_id();
+        let frame = encode_request(request, version, self.correlation_id, client_id)?;
+        self.stream.until(deadline).write_all(&frame)
     }
 
     /// The answer from its header on.
-    fn read_answer(&self, deadline: Instant) -> io::Result<Bytes> {
-        let frame = read_frame(&mut WithDeadline {
-            stream: &self.stream,
-            deadline,
-        })?;
+    fn read_answer(&mut self, deadline: Instant) -> io::Result<Bytes> {
+        let frame = read_frame(self.stream.until(deadline))?;
         if frame.starts_with(&self.correlation_id.to_be_bytes()) {
             Ok(frame)
         } else {
@@ -217,7 +217,9 @@ impl Connection {
 
     fn broken<A: Api>(&self, error: &io::Error, timeout: Duration) -> CliError {
         let (address, api) = (self.address.clone(), A::NAME);
-        if is_timeout(error) {
+        if let Some(failure) = self.failure_of_tls(error) {
+            failure
+        } else if is_timeout(error) {
             CliError::TimedOut {
                 address,
                 api,
@@ -240,28 +242,13 @@ impl Connection {
     }
 }
 
-/// Tries every address of the name within one deadline.
-fn connect(address: &BrokerAddress, timeout: Duration) -> io::Result<TcpStream> {
-    let deadline = Instant::now() + timeout;
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-    for socket in (address.host.as_str(), address.port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&socket, remaining(deadline)?) {
-            Ok(stream) => {
-                stream.set_nodelay(true)?;
-                return Ok(stream);
-            }
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
-}
-
-fn encode_request<A: Api>(request: &A, version: i16, correlation_id: i32) -> io::Result<BytesMut> {
+/// A whole frame. Without a client id it has that of the commands.
+pub(crate) fn encode_request<A: Api>(request: &A, version: i16, correlation_id: i32, client_id: Option<&str>) -> io::Result<BytesMut> {
     let mut header = RequestHeader::default();
     header.request_api_key = A::KEY;
     header.request_api_version = version;
     header.correlation_id = correlation_id;
-    header.client_id = Some(StrBytes::from_static_str(CLIENT_ID));
+    header.client_id = Some(client_id.unwrap_or(CLIENT_ID).to_owned().into());
     let mut frame = BytesMut::from(&[0; LENGTH_BYTES][..]);
     header
         .encode(&mut frame, A::header_version(version))
@@ -276,7 +263,7 @@ fn encode_request<A: Api>(request: &A, version: i16, correlation_id: i32) -> io:
 }
 
 /// Decodes header and body, to the last byte.
-fn decode_answer<A: Api>(mut answer: Bytes, version: i16) -> Result<A::Response, String> {
+pub(crate) fn decode_answer<A: Api>(mut answer: Bytes, version: i16) -> Result<A::Response, String> {
     ResponseHeader::decode(&mut answer, A::Response::header_version(version))
         .and_then(|_header| A::Response::decode(&mut answer, version))
         .map_err(|error| error.to_string())
@@ -297,6 +284,9 @@ fn is_unsupported_version(answer: &[u8]) -> bool {
 fn read_frame(source: &mut impl Read) -> io::Result<Bytes> {
     let mut prefix = [0; LENGTH_BYTES];
     source.read_exact(&mut prefix)?;
+    if prefix.starts_with(&TLS_ALERT) {
+        return Err(io::Error::other(SpeaksTls));
+    }
     let length = i32::from_be_bytes(prefix);
     let announced = u64::try_from(length).unwrap_or(u64::MAX);
     if announced > MAX_RESPONSE_BYTES {
@@ -311,41 +301,6 @@ fn read_frame(source: &mut impl Read) -> io::Result<Bytes> {
     } else {
         Err(io::Error::new(io::ErrorKind::UnexpectedEof, CLOSED))
     }
-}
-
-/// A socket of which every read and write ends at the deadline.
-#[derive(Debug)]
-struct WithDeadline<'a> {
-    stream: &'a TcpStream,
-    deadline: Instant,
-}
-
-impl Read for WithDeadline<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.stream
-            .set_read_timeout(Some(remaining(self.deadline)?))?;
-        self.stream.read(buffer)
-    }
-}
-
-impl Write for WithDeadline<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.stream
-            .set_write_timeout(Some(remaining(self.deadline)?))?;
-        self.stream.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-fn remaining(deadline: Instant) -> io::Result<Duration> {
-    let remaining = deadline.saturating_duration_since(Instant::now());
-    if remaining.is_zero() {
-        return Err(io::Error::new(io::ErrorKind::TimedOut, "timed out"));
-    }
-    Ok(remaining)
 }
 
 /// Sockets report a passed read timeout as `WouldBlock` on Unix and as `TimedOut` elsewhere.
@@ -378,6 +333,10 @@ fn invalid(reason: &str) -> io::Error {
 
 /// Largest answer that is read; far above what the requests here ask for.
 const MAX_RESPONSE_BYTES: u64 = 128 << 20;
+/// How an alert begins. As a length it is far above the largest answer.
+const TLS_ALERT: [u8; 2] = [21, 3];
+/// Longest wait that a quota causes before a request. If the broker still does not read, the request times out.
+const LONGEST_THROTTLE: Duration = Duration::from_secs(120);
 const LENGTH_BYTES: usize = 4;
 const CORRELATION_ID_BYTES: usize = 4;
 const CLIENT_ID: &str = "chronik-cli";

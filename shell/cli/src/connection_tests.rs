@@ -9,7 +9,7 @@ use super::{
 
 #[test]
 fn requests_are_framed_with_their_length_and_header() {
-    let mut frame = encode_request(&MetadataRequest::default(), 12, 77)
+    let mut frame = encode_request(&MetadataRequest::default(), 12, 77, None)
         .unwrap()
         .freeze();
     assert_eq!(usize::try_from(frame.get_i32()).unwrap(), frame.len());

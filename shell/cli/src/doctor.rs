@@ -13,6 +13,7 @@ use crate::args::{BrokerAddress, GlobalArgs, OutputFormat};
 use crate::cluster::status;
 use crate::connection::Connection;
 use crate::error::CliError;
+use crate::login::Login;
 use crate::output::{plain, write_json};
 use crate::time::now_ms;
 
@@ -36,8 +37,8 @@ struct Visit {
 
 type Visited = (BrokerAddress, Result<Visit, CliError>);
 
-pub(crate) fn run(globals: &GlobalArgs, out: &mut dyn Write) -> Result<(), CliError> {
-    let findings = diagnose(&globals.brokers, globals.request_timeout());
+pub(crate) fn run(globals: &GlobalArgs, login: &Login, out: &mut dyn Write) -> Result<(), CliError> {
+    let findings = diagnose(&globals.brokers, login, globals.request_timeout());
     let problems = findings
         .iter()
         .filter(|it| it.level == Level::Problem)
@@ -69,8 +70,8 @@ fn write(finding: &Finding, out: &mut dyn Write) -> io::Result<()> {
         .map_or(Ok(()), |advice| writeln!(out, "{:>21}{advice}", "-> "))
 }
 
-fn diagnose(bootstrap: &[BrokerAddress], timeout: Duration) -> Vec<Finding> {
-    let seeds = visit_all(bootstrap, timeout);
+fn diagnose(bootstrap: &[BrokerAddress], login: &Login, timeout: Duration) -> Vec<Finding> {
+    let seeds = visit_all(bootstrap, login, timeout);
     let reached = seeds
         .iter()
         .filter_map(|(address, it)| Some((address, it.as_ref().ok()?)));
@@ -85,7 +86,7 @@ fn diagnose(bootstrap: &[BrokerAddress], timeout: Duration) -> Vec<Finding> {
     });
     for ((id, ..), visited) in told
         .iter()
-        .zip(visit_all(&Vec::from_iter(addresses), timeout))
+        .zip(visit_all(&Vec::from_iter(addresses), login, timeout))
     {
         findings.push(of_advertised(*id, &visited, cluster_id, is_remote));
     }
@@ -98,6 +99,11 @@ fn diagnose(bootstrap: &[BrokerAddress], timeout: Duration) -> Vec<Finding> {
 fn of_seed((address, visit): &Visited, cluster_id: &str) -> Finding {
     const CHECK: &str = "bootstrap";
     match visit {
+        Err(CliError::Login { why, .. }) => Finding::problem(
+            CHECK,
+            format!("{address}: {why}"),
+            "Give --command-config the client properties that this port needs.",
+        ),
         Err(error) => Finding::problem(
             CHECK,
             format!("{address}: {}", why(error)),
@@ -175,8 +181,8 @@ fn of_status(visit: &Visit) -> Vec<Finding> {
 }
 
 /// Side by side, so that several silent addresses cost one timeout.
-fn visit_all(addresses: &[BrokerAddress], timeout: Duration) -> Vec<Visited> {
-    let visited = |address: &BrokerAddress| (address.clone(), visit(address, timeout));
+fn visit_all(addresses: &[BrokerAddress], login: &Login, timeout: Duration) -> Vec<Visited> {
+    let visited = |address: &BrokerAddress| (address.clone(), visit(address, login, timeout));
     let mut all = Vec::new();
     for some in addresses.chunks(PARALLEL) {
         std::thread::scope(|scope| {
@@ -194,9 +200,9 @@ fn visit_all(addresses: &[BrokerAddress], timeout: Duration) -> Vec<Visited> {
     all
 }
 
-fn visit(address: &BrokerAddress, timeout: Duration) -> Result<Visit, CliError> {
+fn visit(address: &BrokerAddress, login: &Login, timeout: Duration) -> Result<Visit, CliError> {
     let began = Instant::now();
-    let mut connection = Connection::open(address, timeout)?;
+    let mut connection = Connection::open(address, login, timeout)?;
     let metadata = connection.call(
         &MetadataRequest::default().with_topics(Some(Vec::new())),
         timeout,

@@ -39,6 +39,14 @@ pub enum CliError {
         /// The operating system's word.
         reason: String,
     },
+    /// TLS or the login has failed, and would fail again; nothing was sent.
+    #[error("cannot log in to {address}: {why}")]
+    Login {
+        /// The broker.
+        address: BrokerAddress,
+        /// The cause, and what to do.
+        why: String,
+    },
     /// The connection broke with a request under way: it may or may not have been carried out.
     #[error(
         "lost the connection to {address} during {api}: {reason}. {}",
@@ -259,6 +267,10 @@ const ADVICE: &[(ErrorCode, &str)] = &[
     (
         ErrorCode::TopicAuthorizationFailed,
         ". Ask for an ACL on this topic",
+    ),
+    (
+        ErrorCode::GroupAuthorizationFailed,
+        ". Ask for an ACL on this group",
     ),
     (
         ErrorCode::ClusterAuthorizationFailed,

@@ -13,6 +13,7 @@ mod consume;
 mod doctor;
 mod error;
 mod group;
+mod login;
 mod member;
 mod offsets;
 mod output;
@@ -22,6 +23,7 @@ mod record_format;
 mod retry;
 mod run;
 mod search;
+mod stream;
 mod time;
 mod topic;
 
@@ -35,10 +37,11 @@ pub use args::{
 pub use client::{Client, IfMissing, Partition, Target, Topic, wire_name};
 pub use cluster::ClusterCommand;
 pub use config::{ChangeArgs, RevertArgs};
-pub use connection::Connection;
+pub use connection::{Connection, Opened};
 pub use consume::fetch_request;
 pub use error::{CliError, is_transient, is_unknown_topic};
 pub use group::{call_coordinator, wire_group};
+pub use login::{Login, LoginArgs, SaslExchange, SaslStep, TLS_SCRATCH_BYTES, Tls};
 pub use offsets::{EARLIEST, LATEST, list_offset, list_offsets_request};
 pub use output::{Table, plain};
 pub use retry::Retry;

@@ -53,12 +53,12 @@ fn execute(
     globals: &GlobalArgs,
     out: &mut dyn Write,
 ) -> Result<(), CliError> {
-    let mut client = Client::new(globals);
+    let mut client = Client::new(globals)?;
     match command {
         ClientCommand::Topic(command) => topic::run(command, &mut client, globals.output, out),
         ClientCommand::Config(command) => config::run(command, &mut client, globals.output, out),
         ClientCommand::Cluster(command) => cluster::run(command, &mut client, globals, out),
-        ClientCommand::Doctor => doctor::run(globals, out),
+        ClientCommand::Doctor => doctor::run(globals, client.login(), out),
         ClientCommand::Group(command) => group::run(command, &mut client, globals.output, out),
         ClientCommand::Produce(args) => {
             produce::run(args, &mut client, io::stdin().lock(), globals.output, out)

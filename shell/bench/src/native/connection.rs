@@ -4,9 +4,12 @@ use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 
 use bytes::{Buf, Bytes, BytesMut};
+use chronik_cli::{Login, Opened};
 use chronik_protocol::{FrameLimits, FrameReader};
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
+
+use super::secured::Secured;
 
 /// A request in flight.
 #[derive(Debug, Clone, Copy)]
@@ -24,6 +27,8 @@ pub(super) struct Pending {
 #[derive(Debug)]
 pub(super) struct Connection {
     stream: TcpStream,
+    /// `None` for plain text without a login.
+    secured: Option<Box<Secured>>,
     token: Token,
     reader: FrameReader,
     /// Bytes of requests that the socket has not taken.
@@ -36,14 +41,17 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) fn new(
-        stream: std::net::TcpStream,
+        opened: Opened,
+        login: &Login,
         token: Token,
         registry: &Registry,
     ) -> io::Result<Self> {
-        let mut stream = TcpStream::from_std(stream);
+        let mut stream = TcpStream::from_std(opened.socket);
+        let secured = Secured::new(login.clone(), opened.tls, opened.renewal);
         registry.register(&mut stream, token, Interest::READABLE)?;
         Ok(Self {
             stream,
+            secured: (!login.is_plain()).then(|| Box::new(secured)),
             token,
             reader: FrameReader::new(LIMITS),
             out: BytesMut::new(),
@@ -60,15 +68,10 @@ impl Connection {
 
     /// Hands what waits to the socket, and watches for room when that is not everything.
     pub(super) fn flush(&mut self, registry: &Registry) -> io::Result<()> {
-        while !self.out.is_empty() {
-            match self.stream.write(&self.out) {
-                Ok(written) => self.out.advance(written),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
-            }
-        }
-        let waits = !self.out.is_empty();
+        let waits = match &mut self.secured {
+            Some(secured) => secured.flush(&mut self.stream, &mut self.out)?,
+            None => self.write_plain()?,
+        };
         if waits != self.waits_for_room {
             self.waits_for_room = waits;
             let interest = if waits {
@@ -88,15 +91,19 @@ impl Connection {
         mut take: impl FnMut(Pending, &Bytes) -> io::Result<()>,
     ) -> io::Result<()> {
         loop {
-            let got = match self.stream.read(scratch) {
-                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(got) => got,
+            let mut input = BytesMut::new();
+            let has_more = match self.read(scratch, &mut input) {
+                Ok(has_more) => has_more,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) => return Err(error),
             };
-            let mut input = BytesMut::from(scratch.get(..got).unwrap_or_default());
             while let Some(frame) = self.reader.next(&mut input).map_err(invalid)? {
+                if let Some(secured) = &mut self.secured
+                    && secured.takes(&frame)?
+                {
+                    continue;
+                }
                 let pending = self.pending.pop_front();
                 let pending = pending.ok_or_else(|| invalid("an answer that nobody asked for"))?;
                 if !frame.starts_with(&pending.correlation_id.to_be_bytes()) {
@@ -105,10 +112,39 @@ impl Connection {
                 take(pending, &frame)?;
             }
             // A short read has emptied the socket: another call would say so, at a price.
-            if got < scratch.len() {
+            if !has_more {
                 return Ok(());
             }
         }
+    }
+
+    /// Reads once into `input`. Returns whether the read has filled `scratch`.
+    fn read(&mut self, scratch: &mut [u8], input: &mut BytesMut) -> io::Result<bool> {
+        if let Some(secured) = &mut self.secured
+            && let Some(has_more) = secured.decrypt(&mut self.stream, scratch, input)
+        {
+            return has_more;
+        }
+        match self.stream.read(scratch)? {
+            0 => Err(io::ErrorKind::UnexpectedEof.into()),
+            got => {
+                *input = BytesMut::from(scratch.get(..got).unwrap_or_default());
+                Ok(got == scratch.len())
+            }
+        }
+    }
+
+    /// Returns whether bytes are left.
+    fn write_plain(&mut self) -> io::Result<bool> {
+        while !self.out.is_empty() {
+            match self.stream.write(&self.out) {
+                Ok(written) => self.out.advance(written),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(!self.out.is_empty())
     }
 }
 

@@ -20,6 +20,7 @@ use crate::driver::{Range, Setup};
 pub(super) struct Consuming {
     topic: TopicName,
     version: i16,
+    client_id: String,
     /// What each connection has left to read.
     ranges: Vec<Vec<Range>>,
 }
@@ -34,6 +35,7 @@ impl Consuming {
         };
         Self {
             topic: wire_name(&setup.plan.args.topic),
+            client_id: setup.plan.client_id().to_owned(),
             version: setup.cluster.versions.fetch,
             ranges: numbers.iter().map(unread).collect(),
         }
@@ -61,7 +63,7 @@ impl Consuming {
             api_key: ApiKey::Fetch.code(),
             api_version: self.version,
             correlation_id,
-            client_id: Some("chronik-bench"),
+            client_id: Some(&self.client_id),
         };
         encode_request(&header, &request).ok()
     }

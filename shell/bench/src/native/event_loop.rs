@@ -3,10 +3,10 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::net::TcpStream;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use chronik_cli::Opened;
 use mio::{Events, Poll, Token};
 
 use super::connection::{Connection, Pending};
@@ -76,7 +76,7 @@ impl EventLoop {
     pub(super) fn new(
         setup: &Setup,
         (index, threads): (usize, usize),
-        streams: Vec<TcpStream>,
+        streams: Vec<Opened>,
         load: Box<dyn Load + Send>,
     ) -> io::Result<Self> {
         let poll = Poll::new()?;
@@ -85,7 +85,7 @@ impl EventLoop {
         let connections = streams
             .into_iter()
             .enumerate()
-            .map(|(number, stream)| Connection::new(stream, Token(number), poll.registry()))
+            .map(|(number, stream)| Connection::new(stream, &setup.plan.login, Token(number), poll.registry()))
             .collect::<io::Result<Vec<_>>>()?;
         let places = (0..pipeline).flat_map(|_| 0..connections.len());
         Ok(Self {

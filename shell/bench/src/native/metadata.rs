@@ -33,7 +33,7 @@ impl Asking {
             api_key: ApiKey::Metadata.code(),
             api_version: version,
             correlation_id: 0,
-            client_id: Some("chronik-bench"),
+            client_id: Some(setup.plan.client_id()),
         };
         let encoded = encode_request(&header, &request);
         let encoded = encoded.map_err(|error| Failure::Usage(error.to_string()))?;

@@ -6,6 +6,7 @@ mod consume;
 mod event_loop;
 mod metadata;
 mod produce;
+mod secured;
 mod timer;
 
 use std::collections::BTreeSet;
@@ -13,7 +14,7 @@ use std::io;
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Instant;
 
-use chronik_cli::BrokerAddress;
+use chronik_cli::{BrokerAddress, Connection, Opened};
 use chronik_model::NodeId;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -87,7 +88,7 @@ struct Dialer<'a> {
 }
 
 impl Dialer<'_> {
-    fn dial(&self, number: usize) -> Result<TcpStream, Failure> {
+    fn dial(&self, number: usize) -> Result<Opened, Failure> {
         let partition = partition_of(self.setup, number);
         let leader = partition.and_then(|partition| partition.leader);
         let leader = leader.unwrap_or(NodeId(-1));
@@ -95,9 +96,21 @@ impl Dialer<'_> {
             self.setup.cluster.brokers.get(&leader).ok_or_else(|| {
                 Failure::Unreachable(format!("broker {} has no address", leader.0))
             })?;
-        self.connect(address).map_err(|error| {
-            Failure::Unreachable(format!("connection {number} to {address}: {error}"))
-        })
+        let failed =
+            |error| Failure::Unreachable(format!("connection {number} to {address}: {error}"));
+        let login = &self.setup.plan.login;
+        let opened = if login.is_plain() {
+            Opened {
+                socket: self.connect(address).map_err(failed)?,
+                tls: None,
+                renewal: None,
+            }
+        } else {
+            let left = self.deadline.saturating_duration_since(Instant::now());
+            Connection::open(address, login, left)?.into_opened()
+        };
+        opened.socket.set_nonblocking(true).map_err(failed)?;
+        Ok(opened)
     }
 
     fn connect(&self, address: &BrokerAddress) -> io::Result<TcpStream> {
@@ -110,7 +123,6 @@ impl Dialer<'_> {
             match TcpStream::connect_timeout(&socket, left) {
                 Ok(stream) => {
                     stream.set_nodelay(true)?;
-                    stream.set_nonblocking(true)?;
                     return Ok(stream);
                 }
                 Err(error) => failure = error,

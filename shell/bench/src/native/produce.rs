@@ -36,6 +36,7 @@ pub(super) struct Producing {
 struct Template {
     topic: chronik_protocol::messages::TopicName,
     version: i16,
+    client_id: String,
     acks: i16,
     timeout_ms: i32,
     codec: Codec,
@@ -52,6 +53,7 @@ impl Producing {
         });
         let template = Template {
             topic: wire_name(&args.topic),
+            client_id: setup.plan.client_id().to_owned(),
             version: setup.cluster.versions.produce,
             acks: args.acks_code(),
             timeout_ms: i32::try_from(args.timeout.as_millis()).unwrap_or(i32::MAX),
@@ -174,7 +176,7 @@ impl Template {
             api_key: ApiKey::Produce.code(),
             api_version: self.version,
             correlation_id: 0,
-            client_id: Some("chronik-bench"),
+            client_id: Some(&self.client_id),
         };
         Ok(encode_request(&header, &request)?)
     }

@@ -80,6 +80,7 @@ fn settings(plan: &Plan, cluster: &Cluster) -> Value {
     json!({
         "bootstrap_servers": servers,
         "brokers": cluster.brokers.len(),
+        "security_protocol": plan.login.security_protocol(),
         "mode": args.mode,
         "driver": args.driver,
         "topic": args.topic.as_str(),

@@ -169,9 +169,10 @@ fn is_foreign(name: &str, value: &str) -> bool {
         || name.contains("_UDP_");
     let of_scripts =
         |rest: &str| FOREIGN.contains(&rest) || FOREIGN_ENDS.iter().any(|end| rest.ends_with(end));
-    // The client commands read the brokers.
+    // The client commands read the brokers and their properties.
     of_kubernetes
         || name == "CHRONIK_BROKERS"
+        || name == "CHRONIK_COMMAND_CONFIG"
         || name.strip_prefix("KAFKA_").is_some_and(of_scripts)
 }
 

@@ -15,6 +15,7 @@ use serde_json::json;
 use crate::args::{BrokerAddress, GlobalArgs, OutputFormat, parse_duration};
 use crate::connection::Connection;
 use crate::error::CliError;
+use crate::login::Login;
 use crate::output::{plain, write_json};
 
 /// The time between two questions of a wait.
@@ -45,10 +46,12 @@ pub struct StatusArgs {
 pub(crate) fn run(
     args: &StatusArgs,
     globals: &GlobalArgs,
+    login: &Login,
     out: &mut dyn Write,
 ) -> Result<(), CliError> {
     let mut nodes = Nodes {
         addresses: globals.brokers.clone(),
+        login: login.clone(),
         timeout: globals.request_timeout(),
     };
     let healed = args.healed.map(Question::Healed);
@@ -115,7 +118,7 @@ fn decide(nodes: &mut Nodes, question: Question, args: &StatusArgs) -> Result<Ve
         });
         let line = match &verdict {
             _ if args.wait.is_none_or(|wait| wait <= began.elapsed()) => return verdict,
-            Err(CliError::Usage(_)) => return verdict,
+            Err(CliError::Usage(_) | CliError::Login { .. }) => return verdict,
             Ok(it) if it.ok || needs_downtime(it) => return verdict,
             Ok(it) => format!("{it}{progress}"),
             Err(error) => error.to_string(),
@@ -158,6 +161,7 @@ fn sentence(question: Question, verdict: &Verdict) -> String {
 #[derive(Debug)]
 struct Nodes {
     addresses: Vec<BrokerAddress>,
+    login: Login,
     timeout: Duration,
 }
 
@@ -167,7 +171,7 @@ impl Nodes {
         let timeout = self.timeout / u32::try_from(self.addresses.len()).unwrap_or(1).clamp(1, 3);
         let (mut doubtful, mut reasons) = (None, Vec::new());
         for address in self.addresses.clone() {
-            let connection = Connection::open(&address, timeout);
+            let connection = Connection::open(&address, &self.login, timeout);
             match connection.and_then(|mut it| ask(&mut it, &address, timeout)) {
                 Ok(Some(status)) if status.current.ok => return Ok(status),
                 Ok(Some(status)) => doubtful = Some(status),

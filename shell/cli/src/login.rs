@@ -1,0 +1,202 @@
+//! How a client gets in: TLS and SASL, as Kafka's client properties describe them.
+
+mod properties;
+mod sasl;
+#[cfg(test)]
+mod tests;
+mod tls;
+mod token;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use chronik_security::sasl::{Credentials, LoginModule, Mechanism};
+use chronik_security::tls::client_config;
+use clap::Args;
+use rustls::ClientConfig;
+use rustls::pki_types::CertificateDer;
+
+use crate::error::CliError;
+use properties::Properties;
+pub use sasl::{SaslExchange, SaslStep};
+pub use tls::{TLS_SCRATCH_BYTES, Tls};
+pub(crate) use tls::{explain, failure_of};
+use token::Tokens;
+
+/// The option of all clients that names their properties.
+#[derive(Debug, Clone, Default, Args)]
+pub struct LoginArgs {
+    /// Kafka's client properties, for TLS and logins: security.protocol, ssl.*, sasl.*, client.id.
+    #[arg(long, global = true, env = "CHRONIK_COMMAND_CONFIG", value_name = "FILE")]
+    pub command_config: Option<PathBuf>,
+}
+
+/// See the module. The default is plain text without a login. Clones share their tokens.
+#[derive(Debug, Clone, Default)]
+pub struct Login {
+    tls: Option<Arc<ClientConfig>>,
+    sasl: Option<Arc<Sasl>>,
+    client_id: Option<Arc<str>>,
+}
+
+#[derive(Debug)]
+enum Sasl {
+    Fixed(Credentials),
+    Bearer(Tokens),
+}
+
+impl LoginArgs {
+    /// Reads the file, and the stores that it names.
+    ///
+    /// # Errors
+    /// [`CliError::Usage`] with the file and what to change in it.
+    pub fn load(&self) -> Result<Login, CliError> {
+        let Some(path) = &self.command_config else {
+            return Ok(Login::default());
+        };
+        let login = read_file(path)
+            .and_then(|bytes| Properties::parse(&bytes))
+            .and_then(|properties| Login::of(&properties));
+        login.map_err(|why| CliError::Usage(format!("--command-config {}: {why}", path.display())))
+    }
+}
+
+impl Login {
+    /// A login from its parts, for a client inside the server.
+    #[must_use]
+    pub fn new(tls: Option<Arc<ClientConfig>>, credentials: Option<Credentials>) -> Self {
+        Self {
+            tls,
+            sasl: credentials.map(|it| Arc::new(Sasl::Fixed(it))),
+            client_id: None,
+        }
+    }
+
+    /// Kafka's name for the combination of TLS and SASL.
+    #[must_use]
+    pub const fn security_protocol(&self) -> &'static str {
+        protocol_name(self.tls.is_some(), self.sasl.is_some())
+    }
+
+    /// Whether there is neither TLS nor SASL.
+    #[must_use]
+    pub const fn is_plain(&self) -> bool {
+        self.tls.is_none() && self.sasl.is_none()
+    }
+
+    /// `client.id`, if the properties set it.
+    #[must_use]
+    pub fn client_id(&self) -> Option<&str> {
+        self.client_id.as_deref()
+    }
+
+    pub(crate) const fn tls(&self) -> Option<&Arc<ClientConfig>> {
+        self.tls.as_ref()
+    }
+
+    pub(crate) const fn has_sasl(&self) -> bool {
+        self.sasl.is_some()
+    }
+
+    /// What to log in with now; `None` without SASL. A token may have to be fetched.
+    fn credentials(&self) -> Result<Option<Credentials>, String> {
+        match self.sasl.as_deref() {
+            None => Ok(None),
+            Some(Sasl::Fixed(credentials)) => Ok(Some(credentials.clone())),
+            Some(Sasl::Bearer(tokens)) => tokens.credentials().map(Some),
+        }
+    }
+
+    fn of(properties: &Properties) -> Result<Self, String> {
+        let (has_tls, has_sasl) = protocol(properties)?;
+        let tls = has_tls.then(|| {
+            let ssl = properties.for_tls()?;
+            let read = |path: &str| read_file(Path::new(path));
+            client_config(&|key| ssl.get(key).cloned(), &read, &system_roots).map_err(|it| it.0)
+        });
+        Ok(Self {
+            tls: tls.transpose()?,
+            sasl: has_sasl.then(|| sasl(properties)).transpose()?.map(Arc::new),
+            client_id: properties.client_id()?.map(Into::into),
+        })
+    }
+}
+
+/// See [`Login::security_protocol`].
+pub(crate) const fn protocol_name(has_tls: bool, has_sasl: bool) -> &'static str {
+    match (has_tls, has_sasl) {
+        (false, false) => "PLAINTEXT",
+        (true, false) => "SSL",
+        (false, true) => "SASL_PLAINTEXT",
+        (true, true) => "SASL_SSL",
+    }
+}
+
+/// Whether there is TLS, and whether there is SASL. Kafka would fall back to plain text where the key was forgotten.
+fn protocol(properties: &Properties) -> Result<(bool, bool), String> {
+    const CHOICES: &str = "PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL";
+    let Some(name) = properties.get("security.protocol") else {
+        return properties.first_of_security().map_or(Ok((false, false)), |key| {
+            Err(format!(
+                "{key} is set and security.protocol is not: set it to {CHOICES}"
+            ))
+        });
+    };
+    let mut all = [(false, false), (true, false), (false, true), (true, true)].into_iter();
+    all.find(|(tls, sasl)| protocol_name(*tls, *sasl).eq_ignore_ascii_case(name))
+        .ok_or_else(|| format!("security.protocol is {name}: set it to {CHOICES}"))
+}
+
+fn sasl(properties: &Properties) -> Result<Sasl, String> {
+    const CHOICES: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER";
+    let name = properties.first(&["sasl.mechanism", "sasl.mechanisms"]);
+    let name = name.ok_or_else(|| format!("sasl.mechanism is missing: set it to {CHOICES}"))?;
+    let mechanism = Mechanism::from_name(&name.to_uppercase())
+        .ok_or_else(|| format!("sasl.mechanism {name} is not built: use {CHOICES}"))?;
+    properties.check_classes()?;
+    let module = properties.get("sasl.jaas.config").map(LoginModule::parse);
+    let module = module
+        .transpose()
+        .map_err(|error| format!("sasl.jaas.config: {error}"))?;
+    let is_kafkas = |it: &LoginModule| Mechanism::ALL.iter().any(|m| m.login_module() == it.class);
+    if module.as_ref().is_some_and(|it| !is_kafkas(it)) {
+        return Err(format!(
+            "sasl.jaas.config names Java code, which can not run here: {mechanism} takes the options of {}",
+            mechanism.login_module()
+        ));
+    }
+    if mechanism == Mechanism::OAuthBearer {
+        return Tokens::of(properties, module.as_ref()).map(Sasl::Bearer);
+    }
+    let named = (properties.get("sasl.username"), properties.get("sasl.password"));
+    let credentials = match (&module, named) {
+        (Some(module), _) => Credentials::of_module(mechanism, module),
+        (None, (Some(user), Some(password))) => Credentials::password(mechanism, user, password),
+        (None, _) => {
+            return Err(format!(
+                "{mechanism} needs a user and a password: set sasl.jaas.config, or sasl.username and sasl.password"
+            ));
+        }
+    };
+    let credentials = credentials.map_err(|error| format!("sasl.jaas.config: {error}"))?;
+    Ok(Sasl::Fixed(credentials))
+}
+
+/// The bytes of a file of settings, keys or tokens, or the system's reason.
+fn read_file(path: &Path) -> Result<Vec<u8>, String> {
+    use std::io::Read;
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)
+        .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes))
+        .map_err(|error| error.to_string())?;
+    if bytes.len() as u64 > MAX_FILE_BYTES {
+        return Err(format!("it has more than {MAX_FILE_BYTES} bytes"));
+    }
+    Ok(bytes)
+}
+
+fn system_roots() -> Vec<CertificateDer<'static>> {
+    rustls_native_certs::load_native_certs().certs
+}
+
+const MAX_FILE_BYTES: u64 = 16 << 20;

@@ -1,0 +1,127 @@
+//! A file of client properties, with the names of Kafka's Java client or those of librdkafka.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use java_properties::PropertiesIter;
+
+use super::read_file;
+
+/// Keys and values. It has passwords, so it has no `Debug`. Keys that say nothing about the way in are passed over.
+pub(super) struct Properties(BTreeMap<String, String>);
+
+/// librdkafka's keys for PEM in a file and in the value, and Kafka's key for the same PEM.
+const PEM: [(&str, &str, &str); 3] = [
+    ("ssl.ca.location", "ssl.ca.pem", "ssl.truststore.certificates"),
+    (
+        "ssl.certificate.location",
+        "ssl.certificate.pem",
+        "ssl.keystore.certificate.chain",
+    ),
+    ("ssl.key.location", "ssl.key.pem", "ssl.keystore.key"),
+];
+
+/// Keys that name Java code. Kafka's own classes do what is built here.
+const CLASSES: [&str; 4] = [
+    "sasl.login.class",
+    "sasl.login.callback.handler.class",
+    "sasl.client.callback.handler.class",
+    "sasl.oauthbearer.jwt.retriever.class",
+];
+
+impl Properties {
+    /// Java's syntax. The text is UTF-8 if it can be, and Latin-1 otherwise.
+    pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
+        let encoding = match str::from_utf8(bytes) {
+            Ok(_) => encoding_rs::UTF_8,
+            Err(_) => encoding_rs::WINDOWS_1252,
+        };
+        let mut entries = BTreeMap::new();
+        PropertiesIter::new_with_encoding(bytes, encoding)
+            .read_into(|key, value| drop(entries.insert(key.trim().to_owned(), value)))
+            // The parser's words may quote a password.
+            .map_err(|error| format!("line {} is no property", error.line_number().unwrap_or(0)))?;
+        let properties = Self(entries);
+        if properties.get("config.providers").is_some() {
+            return Err("config.providers is not built for clients: write the values into the file".to_owned());
+        }
+        Ok(properties)
+    }
+
+    /// A value without the blanks around it; `None` if that leaves nothing.
+    pub(super) fn get(&self, key: &str) -> Option<&str> {
+        Some(self.0.get(key)?.trim()).filter(|value| !value.is_empty())
+    }
+
+    /// The value of the first of these keys that is set.
+    pub(super) fn first(&self, keys: &[&str]) -> Option<&str> {
+        keys.iter().find_map(|key| self.get(key))
+    }
+
+    /// A key that is set and is about TLS or SASL.
+    pub(super) fn first_of_security(&self) -> Option<&str> {
+        let mut keys = self.0.keys().map(String::as_str);
+        keys.find(|key| {
+            (key.starts_with("ssl.") || key.starts_with("sasl.")) && self.get(key).is_some()
+        })
+    }
+
+    pub(super) fn client_id(&self) -> Result<Option<&str>, String> {
+        match self.get("client.id") {
+            Some(id) if i16::try_from(id.len()).is_err() => Err("client.id is too long".to_owned()),
+            id => Ok(id),
+        }
+    }
+
+    pub(super) fn check_classes(&self) -> Result<(), String> {
+        let is_foreign = |class: &str| !class.starts_with("org.apache.kafka.common.security.");
+        let foreign = CLASSES
+            .iter()
+            .find(|key| self.get(key).is_some_and(is_foreign));
+        foreign.map_or(Ok(()), |key| {
+            Err(format!(
+                "{key} names Java code, which can not run here: remove it"
+            ))
+        })
+    }
+
+    /// All keys, with those of librdkafka for TLS translated to Kafka's.
+    pub(super) fn for_tls(&self) -> Result<BTreeMap<String, String>, String> {
+        let verifies = self.get("enable.ssl.certificate.verification");
+        if verifies.is_some_and(|it| it.eq_ignore_ascii_case("false")) {
+            return Err("enable.ssl.certificate.verification=false is not built: name the broker's certificate or its issuer in ssl.ca.location".to_owned());
+        }
+        if self.get("ssl.crl.location").is_some() {
+            return Err("ssl.crl.location is not built: remove it".to_owned());
+        }
+        let mut keys = self.0.clone();
+        for (location, text, kafkas) in PEM {
+            let pem = match self.get(location) {
+                // librdkafka's word for the certificates of the system.
+                None | Some("probe") => self.get(text).map(str::to_owned),
+                Some(path) => Some(
+                    read_pem(Path::new(path))
+                        .map_err(|why| format!("{location}: can not read {path}: {why}"))?,
+                ),
+            };
+            if let Some(pem) = pem
+                && keys.insert(kafkas.to_owned(), pem).is_some()
+            {
+                return Err(format!("{kafkas} and librdkafka's {location} or {text} are both set: remove one"));
+            }
+        }
+        Ok(keys)
+    }
+}
+
+/// The text of a file, or that of all files of a directory.
+pub(super) fn read_pem(path: &Path) -> Result<String, String> {
+    let text = |path: &Path| Ok(String::from_utf8_lossy(&read_file(path)?).into_owned());
+    if !path.is_dir() {
+        return text(path);
+    }
+    let entries = std::fs::read_dir(path).map_err(|error| error.to_string())?;
+    let files = entries.flatten().map(|it| it.path()).filter(|it| it.is_file());
+    let texts: Result<Vec<String>, String> = files.map(|file| text(&file)).collect();
+    Ok(texts?.join("\n"))
+}

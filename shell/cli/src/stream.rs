@@ -1,0 +1,168 @@
+//! The bytes of one connection, encrypted or not. Every read and write ends at a deadline.
+
+use std::io::{self, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::time::{Duration, Instant};
+
+use bytes::{Buf, BytesMut};
+
+use crate::args::BrokerAddress;
+use crate::login::{Login, TLS_SCRATCH_BYTES, Tls};
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Stream {
+    socket: WithDeadline,
+    encrypted: Option<Box<Encrypted>>,
+}
+
+#[derive(Debug)]
+struct WithDeadline {
+    stream: TcpStream,
+    deadline: Instant,
+}
+
+#[derive(Debug)]
+struct Encrypted {
+    tls: Tls,
+    scratch: Vec<u8>,
+    /// Decrypted, and not read yet.
+    plain: BytesMut,
+    /// Not written yet.
+    wire: Vec<u8>,
+}
+
+impl Stream {
+    /// Tries every address of the name within one deadline.
+    pub(crate) fn connect(address: &BrokerAddress, timeout: Duration) -> io::Result<Self> {
+        let deadline = Instant::now() + timeout;
+        let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+        for socket in (address.host.as_str(), address.port).to_socket_addrs()? {
+            match TcpStream::connect_timeout(&socket, remaining(deadline)?) {
+                Ok(stream) => {
+                    stream.set_nodelay(true)?;
+                    return Ok(Self {
+                        socket: WithDeadline { stream, deadline },
+                        encrypted: None,
+                    });
+                }
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
+    /// Makes the handshake with `host`, if the login has TLS.
+    pub(crate) fn encrypt(&mut self, login: &Login, host: &str) -> io::Result<()> {
+        let Some(config) = login.tls() else {
+            return Ok(());
+        };
+        let mut wire = Vec::new();
+        let encrypted = self.encrypted.insert(Box::new(Encrypted {
+            tls: Tls::begin(config.clone(), host, &mut wire)?,
+            scratch: vec![0; TLS_SCRATCH_BYTES],
+            plain: BytesMut::new(),
+            wire,
+        }));
+        encrypted.send(&mut self.socket)?;
+        while encrypted.tls.is_handshaking() {
+            encrypted.receive(&mut self.socket)?;
+        }
+        Ok(())
+    }
+
+    /// Sets the deadline of what follows.
+    pub(crate) const fn until(&mut self, deadline: Instant) -> &mut Self {
+        self.socket.deadline = deadline;
+        self
+    }
+
+    /// Whether the other side has neither closed it nor sent anything unasked.
+    pub(crate) fn is_open(&self) -> bool {
+        let (stream, mut unasked) = (&self.socket.stream, [0]);
+        let looked = stream.set_nonblocking(true);
+        let found = looked.and_then(|()| stream.peek(&mut unasked));
+        let is_quiet = matches!(found, Err(error) if error.kind() == io::ErrorKind::WouldBlock);
+        is_quiet && stream.set_nonblocking(false).is_ok()
+    }
+
+    pub(crate) fn into_parts(self) -> (TcpStream, Option<Tls>) {
+        (self.socket.stream, self.encrypted.map(|it| it.tls))
+    }
+}
+
+impl Encrypted {
+    fn receive(&mut self, socket: &mut WithDeadline) -> io::Result<()> {
+        let keep = &mut |part: &[u8]| self.plain.extend_from_slice(part);
+        let received = (self.tls).receive(socket, &mut self.scratch, keep, &mut self.wire);
+        // After a failure this is the alert, from which the broker's log learns the cause.
+        let sent = self.send(socket);
+        match received {
+            Err(error) if error.kind() != io::ErrorKind::Interrupted => Err(error),
+            Ok(_) | Err(_) => sent,
+        }
+    }
+
+    fn send(&mut self, socket: &mut WithDeadline) -> io::Result<()> {
+        let sent = socket.write_all(&self.wire);
+        self.wire.clear();
+        sent
+    }
+}
+
+impl Read for Stream {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let Some(encrypted) = &mut self.encrypted else {
+            return self.socket.read(buffer);
+        };
+        while encrypted.plain.is_empty() {
+            encrypted.receive(&mut self.socket)?;
+        }
+        let count = buffer.len().min(encrypted.plain.len());
+        encrypted.plain.copy_to_slice(&mut buffer[..count]);
+        Ok(count)
+    }
+}
+
+impl Write for Stream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let Some(encrypted) = &mut self.encrypted else {
+            return self.socket.write(bytes);
+        };
+        let part = &bytes[..bytes.len().min(TLS_SCRATCH_BYTES)];
+        encrypted.tls.encrypt(part, &mut encrypted.wire)?;
+        encrypted.send(&mut self.socket).map(|()| part.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Read for WithDeadline {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.stream
+            .set_read_timeout(Some(remaining(self.deadline)?))?;
+        self.stream.read(buffer)
+    }
+}
+
+impl Write for WithDeadline {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.stream
+            .set_write_timeout(Some(remaining(self.deadline)?))?;
+        self.stream.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn remaining(deadline: Instant) -> io::Result<Duration> {
+    let remaining = deadline.saturating_duration_since(Instant::now());
+    if remaining.is_zero() {
+        return Err(io::Error::new(io::ErrorKind::TimedOut, "timed out"));
+    }
+    Ok(remaining)
+}
