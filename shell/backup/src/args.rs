@@ -86,6 +86,9 @@ pub(crate) struct RestoreOptions {
     /// Groups whose offsets are restored, with * for any characters, or `none` [default: all; with --as none].
     #[arg(long, value_delimiter = ',', value_name = "GROUP")]
     pub(crate) groups: Vec<String>,
+    /// Whether ACLs and quotas are restored [default: all, if all topics come back to a cluster without others].
+    #[arg(long, value_enum, value_name = "WHICH")]
+    pub(crate) rules: Option<Rules>,
     /// Replicas of each partition [default: as many as it had].
     #[arg(long, value_parser = clap::value_parser!(i16).range(1..), value_name = "N")]
     pub(crate) replicas: Option<i16>,
@@ -101,6 +104,15 @@ pub(crate) struct RestoreOptions {
     /// The cluster's own defaults stay as they are.
     #[arg(skip)]
     pub(crate) keeps_defaults: bool,
+}
+
+/// The values of `--rules`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Rules {
+    /// Add them to those of the cluster.
+    All,
+    /// Leave them out.
+    None,
 }
 
 /// Arguments of `backup drill`.

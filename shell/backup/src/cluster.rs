@@ -3,6 +3,7 @@
 mod groups;
 mod logs;
 mod restoring;
+mod rules;
 mod settings;
 
 use std::collections::BTreeMap;

@@ -58,7 +58,11 @@ pub(crate) fn run(
         groups: Vec::new(),
         unselected,
         groups_missing,
+        acls: Vec::new(),
+        quotas: Vec::new(),
+        rules_missing: Vec::new(),
     };
+    read_rules(&mut snapshot, cluster)?;
 
     let earlier = previous.iter().flat_map(|it| &it.topics);
     let earlier: BTreeMap<_, _> = earlier.map(|it| ((&it.name, &it.id), it)).collect();
@@ -105,8 +109,23 @@ pub(crate) fn run(
     snapshot.groups = within(groups, &snapshot);
     backup.publish(&snapshot)?;
     notes.extend(snapshot.missing());
+    notes.extend(snapshot.rules_missing.clone());
     notes.extend(snapshot.held_back());
     Ok(report(&snapshot, notes, began))
+}
+
+/// Adds ACLs and quotas. A user who may read records but not these still gets a backup.
+fn read_rules(snapshot: &mut Snapshot, cluster: &mut Cluster) -> Result<(), BackupError> {
+    let missing = &mut snapshot.rules_missing;
+    match cluster.acls()? {
+        Ok(acls) => snapshot.acls = acls,
+        Err(why) => missing.push(format!("the snapshot has no ACLs: {why}")),
+    }
+    match cluster.quotas()? {
+        Ok(quotas) => snapshot.quotas = quotas,
+        Err(why) => missing.push(format!("the snapshot has no quotas: {why}")),
+    }
+    Ok(())
 }
 
 /// The number of the next snapshot, and the newest one that can be read.
@@ -268,6 +287,7 @@ fn report(snapshot: &Snapshot, notes: Vec<String>, began: Instant) -> Report {
         figures: json!({
             "snapshot": snapshot.number, "time": time, "topics": snapshot.topics.len(), "partitions": partitions,
             "groups": snapshot.groups.len(), "bytes": snapshot.bytes(), "new_bytes": new_bytes, "seconds": seconds,
+            "acls": snapshot.acls.len(), "quotas": snapshot.quotas.iter().map(|it| it.values.len()).sum::<usize>(),
             "complete": snapshot.missing().is_empty(),
             "held_back_offsets": snapshot.partitions().map(|it| it.held_back).sum::<i64>(),
         }),

@@ -64,6 +64,7 @@ pub(crate) fn run(
         replicas: Some(1),
         unset: args.unset.clone(),
         keeps_defaults: true,
+        rules: Some(crate::args::Rules::None),
         ..RestoreOptions::default()
     };
     let mut report = restore::run(&options, (backup, &snapshot), &mut cluster).map_err(faulty)?;

@@ -5,6 +5,7 @@
 
 mod fill;
 mod plan;
+mod rules;
 mod settings;
 
 use std::time::Instant;
@@ -74,6 +75,10 @@ fn carry_out(
     notes: &mut Vec<String>,
 ) -> Result<(), BackupError> {
     if plan.topics.is_empty() {
+        // A restore that is finished leaves the rules as they are by now, unless it is asked for them.
+        if plan.snapshot.topics.is_empty() || plan.options.rules.is_some() {
+            notes.extend(rules::restore(plan, cluster)?);
+        }
         return Ok(());
     }
     notes.extend(settings::restore_defaults(plan, cluster)?);
@@ -103,6 +108,7 @@ fn carry_out(
             it.fill(backup, cluster, work)
         })?;
     }
+    notes.extend(rules::restore(plan, cluster)?);
     Ok(cluster.finish(ids)?)
 }
 

@@ -39,6 +39,36 @@ pub(crate) struct Snapshot {
     pub(crate) unselected: Vec<String>,
     /// Why some groups may be absent, if so.
     pub(crate) groups_missing: Option<String>,
+    /// In order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) acls: Vec<Acl>,
+    /// By entity.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) quotas: Vec<Quota>,
+    /// Why ACLs or quotas are absent, one line each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) rules_missing: Vec<String>,
+}
+
+/// With Kafka's numbers. Those that deny sort before those that allow.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Acl {
+    pub(crate) permission: i8,
+    pub(crate) resource_type: i8,
+    pub(crate) name: String,
+    pub(crate) pattern: i8,
+    pub(crate) principal: String,
+    pub(crate) host: String,
+    pub(crate) operation: i8,
+}
+
+/// The quotas of one entity.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Quota {
+    /// Names by entity type; `None` is the default.
+    pub(crate) entity: BTreeMap<String, Option<String>>,
+    /// By key.
+    pub(crate) values: BTreeMap<String, serde_json::Number>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -216,6 +246,15 @@ impl Topic {
         TopicName::new(&self.name).is_ok()
             && self.id.bytes().all(is_of_id)
             && self.partitions.iter().all(Partition::is_possible)
+    }
+}
+
+impl Quota {
+    /// `client-id <default>, user alice`.
+    pub(crate) fn title(&self) -> String {
+        let parts = self.entity.iter();
+        let parts = parts.map(|(kind, name)| format!("{kind} {}", name.as_deref().unwrap_or("<default>")));
+        parts.collect::<Vec<_>>().join(", ")
     }
 }
 

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use chronik_protocol::messages::{
+DescribeAclsRequest, DescribeAclsResponse, CreateAclsRequest, CreateAclsResponse, DescribeClientQuotasRequest, DescribeClientQuotasResponse, AlterClientQuotasRequest, AlterClientQuotasResponse,
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ApiKey,
     ApiVersionsRequest, ApiVersionsResponse, ConsumerGroupDescribeRequest,
     ConsumerGroupDescribeResponse, CreateTopicsRequest, CreateTopicsResponse, Decodable,
@@ -105,6 +106,10 @@ apis! {
     SyncGroupRequest => SyncGroupResponse, reads SyncGroup 0..=5;
     HeartbeatRequest => HeartbeatResponse, reads Heartbeat 0..=4;
     LeaveGroupRequest => LeaveGroupResponse, reads LeaveGroup 0..=2;
+    DescribeAclsRequest => DescribeAclsResponse, reads DescribeAcls 1..=3;
+    CreateAclsRequest => CreateAclsResponse, changes CreateAcls 1..=3;
+    DescribeClientQuotasRequest => DescribeClientQuotasResponse, reads DescribeClientQuotas 0..=1;
+    AlterClientQuotasRequest => AlterClientQuotasResponse, changes AlterClientQuotas 0..=1;
     DescribeLogDirsRequest => DescribeLogDirsResponse, reads DescribeLogDirs 1..=4;
     DescribeConfigsRequest => DescribeConfigsResponse, reads DescribeConfigs 1..=4;
     IncrementalAlterConfigsRequest => IncrementalAlterConfigsResponse, changes IncrementalAlterConfigs 0..=1;

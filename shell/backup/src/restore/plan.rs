@@ -68,6 +68,14 @@ impl<'a> Plan<'a> {
         Ok(plan)
     }
 
+    /// Whether the cluster has no topics but those of this restore.
+    pub(super) fn is_alone(&self, cluster: &mut Cluster) -> Result<bool, BackupError> {
+        let is_ours = |it: &chronik_cli::Topic| {
+            it.internal || self.topics.iter().any(|ours| ours.name == it.name)
+        };
+        Ok(cluster.topics()?.iter().all(is_ours))
+    }
+
     fn add_topic(
         &mut self,
         source: &'a Topic,

@@ -19,10 +19,7 @@ pub(super) fn restore_defaults(
     if plan.options.keeps_defaults || !plan.options.topics.is_everything() {
         return Ok(Vec::new());
     }
-    let is_ours = |it: &chronik_cli::Topic| {
-        it.internal || plan.topics.iter().any(|ours| ours.name == it.name)
-    };
-    let is_alone = cluster.topics()?.iter().all(is_ours);
+    let is_alone = plan.is_alone(cluster)?;
     let (present, _) = cluster.settings(Owner::AllBrokers)?;
     let mut notes = Vec::new();
     for (key, value) in &plan.snapshot.cluster_settings {

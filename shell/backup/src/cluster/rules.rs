@@ -1,0 +1,151 @@
+//! ACLs and quotas.
+
+use chronik_cli::{CliError, Target};
+use chronik_model::ErrorCode;
+use chronik_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use chronik_protocol::messages::create_acls_request::AclCreation;
+use chronik_protocol::messages::{
+    AlterClientQuotasRequest, CreateAclsRequest, DescribeAclsRequest, DescribeClientQuotasRequest,
+    StrBytes,
+};
+use serde_json::Number;
+
+use super::{Cluster, check, passing};
+use crate::snapshot::{Acl, Quota};
+
+/// In a filter of ACLs this number matches every type, pattern, operation and permission.
+const ANY: i8 = 1;
+
+/// What was read; or why the client may not read it, which ends no backup.
+pub(crate) type Seen<T> = Result<Vec<T>, String>;
+
+impl Cluster {
+    /// All ACLs, in order. There are none without an authorizer.
+    pub(crate) fn acls(&mut self) -> Result<Seen<Acl>, CliError> {
+        let request = DescribeAclsRequest::default()
+            .with_resource_type_filter(ANY)
+            .with_resource_name_filter(None)
+            .with_pattern_type_filter(ANY)
+            .with_principal_filter(None)
+            .with_host_filter(None)
+            .with_operation(ANY)
+            .with_permission_type(ANY);
+        let read = self.patiently(None, |it| {
+            let answer = it.client.call(Target::Any, &request)?;
+            if answer.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
+                return Ok(Err("its user lacked Describe on the cluster".to_owned()));
+            }
+            if answer.error_code != ErrorCode::SecurityDisabled.code() {
+                let what = || "read the ACLs".to_owned();
+                check(answer.error_code, answer.error_message.as_deref(), what)?;
+            }
+            let all = answer.resources.iter().flat_map(|resource| {
+                resource.acls.iter().map(|acl| Acl {
+                    permission: acl.permission_type,
+                    resource_type: resource.resource_type,
+                    name: resource.resource_name.to_string(),
+                    pattern: resource.pattern_type,
+                    principal: acl.principal.to_string(),
+                    host: acl.host.to_string(),
+                    operation: acl.operation,
+                })
+            });
+            let mut all: Vec<Acl> = all.collect();
+            all.sort();
+            Ok(Ok(all))
+        });
+        none_if_unsupported(read)
+    }
+
+    /// All quotas, in the order of their entities.
+    pub(crate) fn quotas(&mut self) -> Result<Seen<Quota>, CliError> {
+        let request = DescribeClientQuotasRequest::default();
+        let read = self.patiently(None, |it| {
+            let answer = it.client.call(Target::Any, &request)?;
+            if answer.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
+                return Ok(Err("its user lacked DescribeConfigs on the cluster".to_owned()));
+            }
+            let what = || "read the quotas".to_owned();
+            check(answer.error_code, answer.error_message.as_deref(), what)?;
+            let all = answer.entries.into_iter().flatten().map(|entry| {
+                let parts = entry.entity.into_iter();
+                let values = entry.values.into_iter();
+                Quota {
+                    entity: parts
+                        .map(|it| (it.entity_type.to_string(), it.entity_name.map(|it| it.to_string())))
+                        .collect(),
+                    values: values
+                        .filter_map(|it| Some((it.key.to_string(), Number::from_f64(it.value)?)))
+                        .collect(),
+                }
+            });
+            let mut all: Vec<Quota> = all.collect();
+            all.sort_by(|one, other| one.entity.cmp(&other.entity));
+            Ok(Ok(all))
+        });
+        none_if_unsupported(read)
+    }
+
+    /// Creates those that are not there. Returns `false` if the cluster has no authorizer.
+    pub(crate) fn create_acls(&mut self, acls: &[Acl]) -> Result<bool, CliError> {
+        let creations = acls.iter().map(|acl| {
+            AclCreation::default()
+                .with_resource_type(acl.resource_type)
+                .with_resource_name(text(&acl.name))
+                .with_resource_pattern_type(acl.pattern)
+                .with_principal(text(&acl.principal))
+                .with_host(text(&acl.host))
+                .with_operation(acl.operation)
+                .with_permission_type(acl.permission)
+        });
+        let request = CreateAclsRequest::default().with_creations(creations.collect());
+        self.patiently(None, |it| {
+            let results = it.client.call(Target::Any, &request)?.results;
+            if results.len() != acls.len() {
+                return Err(passing("create ACLs".to_owned(), "the broker leaves some out"));
+            }
+            for (acl, result) in acls.iter().zip(results) {
+                if result.error_code == ErrorCode::SecurityDisabled.code() {
+                    return Ok(false);
+                }
+                let what = || format!("create the ACL of {} on {}", acl.principal, acl.name);
+                check(result.error_code, result.error_message.as_deref(), what)?;
+            }
+            Ok(true)
+        })
+    }
+
+    /// Sets all values of the entity, or none.
+    pub(crate) fn set_quota(&mut self, quota: &Quota) -> Result<(), CliError> {
+        let what = || format!("set the quotas of {}", quota.title());
+        let entity = quota.entity.iter().map(|(kind, name)| {
+            EntityData::default()
+                .with_entity_type(text(kind))
+                .with_entity_name(name.as_deref().map(text))
+        });
+        let operations = quota.values.iter().map(|(key, value)| {
+            let value = value.as_f64().unwrap_or_default();
+            OpData::default().with_key(text(key)).with_value(value)
+        });
+        let entry = EntryData::default()
+            .with_entity(entity.collect())
+            .with_ops(operations.collect());
+        let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
+        self.patiently(None, |it| {
+            let result = it.client.call(Target::Any, &request)?.entries.pop();
+            let result = result.ok_or_else(|| passing(what(), "the broker does not say"))?;
+            check(result.error_code, result.error_message.as_deref(), what)
+        })
+    }
+}
+
+fn none_if_unsupported<T>(read: Result<Seen<T>, CliError>) -> Result<Seen<T>, CliError> {
+    match read {
+        Err(CliError::Unsupported { .. }) => Ok(Ok(Vec::new())),
+        read => read,
+    }
+}
+
+fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}

@@ -1,0 +1,73 @@
+//! ACLs and quotas at a restore. They come after the records, so that they do not hinder it, and before the topics open.
+
+use std::collections::BTreeMap;
+
+use super::plan::Plan;
+use crate::args::Rules;
+use crate::cluster::Cluster;
+use crate::error::BackupError;
+use crate::report::count;
+use crate::snapshot::Quota;
+
+/// ACLs of one request, far below what an entry of the metadata log takes.
+const ACLS_AT_ONCE: usize = 1_000;
+
+/// Adds the rules of the snapshot to those of the cluster. Unasked, that happens only where they can touch no other topic.
+/// Returns notes.
+pub(super) fn restore(plan: &Plan<'_>, cluster: &mut Cluster) -> Result<Vec<String>, BackupError> {
+    let (snapshot, options) = (plan.snapshot, plan.options);
+    if options.rules == Some(Rules::None) {
+        return Ok(Vec::new());
+    }
+    let mut notes = snapshot.rules_missing.clone();
+    if snapshot.acls.is_empty() && snapshot.quotas.is_empty() {
+        return Ok(notes);
+    }
+    let acls = count(snapshot.acls.len(), "ACL");
+    let is_whole = options.topics.is_everything() && options.rename.is_none();
+    if options.rules.is_none() && !(is_whole && plan.is_alone(cluster)?) {
+        notes.push(format!(
+            "{acls} and {} are not restored, because they may concern other topics. `--rules all` restores them",
+            count(snapshot.quotas.iter().map(|it| it.values.len()).sum(), "quota")
+        ));
+        return Ok(notes);
+    }
+    notes.extend(restore_quotas(&snapshot.quotas, cluster)?);
+    // Those that deny come first.
+    for some in snapshot.acls.chunks(ACLS_AT_ONCE) {
+        if !cluster.create_acls(some)? {
+            notes.push(format!(
+                "{acls} not restored: this cluster has no authorizer, so everybody may use the topics"
+            ));
+            break;
+        }
+    }
+    Ok(notes)
+}
+
+/// A value of the cluster's own stays. A quota that it refuses is a note: no record is at stake.
+fn restore_quotas(quotas: &[Quota], cluster: &mut Cluster) -> Result<Vec<String>, BackupError> {
+    if quotas.is_empty() {
+        return Ok(Vec::new());
+    }
+    let Ok(present) = cluster.quotas()? else {
+        let note = "the quotas are not restored: this user lacks DescribeConfigs on the cluster";
+        return Ok(vec![note.to_owned()]);
+    };
+    let present: BTreeMap<_, _> = present.iter().map(|it| (&it.entity, &it.values)).collect();
+    let mut notes = Vec::new();
+    for quota in quotas {
+        let mut wanted = quota.clone();
+        for (key, own) in present.get(&quota.entity).copied().into_iter().flatten() {
+            let old = wanted.values.remove(key);
+            notes.extend(old.filter(|old| old != own).map(|old| {
+                let whose = quota.title();
+                format!("{key}={old} of {whose} is not restored: this cluster has {own}")
+            }));
+        }
+        if !wanted.values.is_empty() {
+            notes.extend(cluster.set_quota(&wanted).err().map(|it| it.to_string()));
+        }
+    }
+    Ok(notes)
+}

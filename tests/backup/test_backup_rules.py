@@ -1,0 +1,61 @@
+"""ACLs and quotas in a backup."""
+
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from backups import backup, orders, produce
+
+from clients.harness import Broker
+from clients.reading import create_topic
+from differential.exchange import Peer
+from security.acls import AUTHORIZER, EVERY_ACL, PREFIXED, Acl, grant
+from security.quotas import alter, described
+
+pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
+
+SMALL = {"chronik.journal.bytes": str(32 << 20)}
+GUARDED = SMALL | AUTHORIZER | {"allow.everyone.if.no.acl.found": "true"}
+
+
+def connected(broker: Broker) -> closing[Peer]:
+    peer = Peer(broker)
+    peer.learn_versions()
+    return closing(peer)
+
+
+def acls(admin: Peer) -> list:
+    return admin.ask("DescribeAcls", **EVERY_ACL)["resources"]
+
+
+def test_acls_and_quotas_come_back_where_they_touch_nothing_else(new_broker, tmp_path: Path):
+    source, empty, used = (new_broker(properties=dict(one)) for one in (GUARDED, GUARDED, SMALL))
+    for broker in (source, empty, used):
+        broker.start()
+    create_topic(source.bootstrap, "orders")
+    produce(source.bootstrap, "orders", orders(0, 10))
+    with connected(source) as admin:
+        denied = Acl("bob", "All", "Group", "billing", host="10.0.0.1").denied()
+        grant(admin, Acl("alice", "Read", "Topic", "logs-", PREFIXED), denied)
+        alter(admin, {"user": "alice", "client-id": None}, producer_byte_rate=1024, request_percentage=12.5)
+        alter(admin, {"ip": "::1"}, connection_creation_rate=7)
+        report, old_acls, old_quotas = backup("create", tmp_path, brokers=source.bootstrap), acls(admin), described(admin)
+        assert (report["acls"], report["quotas"], report["notes"]) == (2, 3, [])
+
+        # The first ACL on the cluster takes all other rights on it away.
+        grant(admin, Acl("ANONYMOUS", "DescribeConfigs", "Cluster"))
+        (note,) = backup("create", tmp_path, brokers=source.bootstrap)["notes"]
+        assert "no ACLs" in note
+
+    assert backup("restore", tmp_path, "--snapshot", 1, brokers=empty.bootstrap)["notes"] == []
+    with connected(empty) as admin:
+        assert (acls(admin), described(admin)) == (old_acls, old_quotas)
+
+    create_topic(used.bootstrap, "other")
+    with connected(used) as admin:
+        alter(admin, {"ip": "::1"}, connection_creation_rate=9)
+        (note,) = backup("restore", tmp_path, "--snapshot", 1, brokers=used.bootstrap)["notes"]
+        assert "2 ACLs and 3 quotas are not restored" in note and len(described(admin)) == 1
+        notes = " ".join(backup("restore", tmp_path, "--snapshot", 1, "--rules", "all", brokers=used.bootstrap)["notes"])
+        assert "this cluster has 9" in notes and "no authorizer" in notes
+        assert described(admin) == old_quotas | {"ip=::1": {"connection_creation_rate": 9}}
