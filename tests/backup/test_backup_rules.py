@@ -39,7 +39,11 @@ def test_acls_and_quotas_come_back_where_they_touch_nothing_else(new_broker, tmp
         grant(admin, Acl("alice", "Read", "Topic", "logs-", PREFIXED), denied)
         alter(admin, {"user": "alice", "client-id": None}, producer_byte_rate=1024, request_percentage=12.5)
         alter(admin, {"ip": "::1"}, connection_creation_rate=7)
-        report, old_acls, old_quotas = backup("create", tmp_path, brokers=source.bootstrap), acls(admin), described(admin)
+        report, old_acls, old_quotas = (
+            backup("create", tmp_path, brokers=source.bootstrap),
+            acls(admin),
+            described(admin),
+        )
         assert (report["acls"], report["quotas"], report["notes"]) == (2, 3, [])
 
         # The first ACL on the cluster takes all other rights on it away.
@@ -56,6 +60,8 @@ def test_acls_and_quotas_come_back_where_they_touch_nothing_else(new_broker, tmp
         alter(admin, {"ip": "::1"}, connection_creation_rate=9)
         (note,) = backup("restore", tmp_path, "--snapshot", 1, brokers=used.bootstrap)["notes"]
         assert "2 ACLs and 3 quotas are not restored" in note and len(described(admin)) == 1
-        notes = " ".join(backup("restore", tmp_path, "--snapshot", 1, "--rules", "all", brokers=used.bootstrap)["notes"])
+        notes = " ".join(
+            backup("restore", tmp_path, "--snapshot", 1, "--rules", "all", brokers=used.bootstrap)["notes"]
+        )
         assert "this cluster has 9" in notes and "no authorizer" in notes
         assert described(admin) == old_quotas | {"ip=::1": {"connection_creation_rate": 9}}

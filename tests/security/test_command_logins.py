@@ -48,7 +48,9 @@ class Provider(ThreadingHTTPServer):
         self.key, self.url, self.issued = folder / "issuer.key", f"http://127.0.0.1:{self.server_port}", 0
         openssl("genrsa", "-out", self.key, "2048")
         modulus = openssl("rsa", "-in", self.key, "-noout", "-modulus").decode().strip().partition("=")[2]
-        self.keys = {"keys": [{"kty": "RSA", "kid": "1", "alg": "RS256", "e": "AQAB", "n": encode(bytes.fromhex(modulus))}]}
+        self.keys = {
+            "keys": [{"kty": "RSA", "kid": "1", "alg": "RS256", "e": "AQAB", "n": encode(bytes.fromhex(modulus))}]
+        }
 
     def token(self, audience: str = "kafka") -> str:
         now = int(time.time())
@@ -113,14 +115,20 @@ class Site:
 
     def run(self, listener: str, properties: Properties, *words: str | Path, status: int = 0) -> str:
         """All that a command says which must end with this status."""
-        done = subprocess.run(self.command(listener, properties, *words), capture_output=True, text=True, timeout=PATIENCE_S)
+        done = subprocess.run(
+            self.command(listener, properties, *words), capture_output=True, text=True, timeout=PATIENCE_S
+        )
         assert done.returncode == status and SECRET not in done.stderr, done.stdout + done.stderr
         return done.stdout + done.stderr
 
     def password(self, mechanism: str = "SCRAM-SHA-512", user: str = "alice", password: str = SECRET) -> Properties:
         module = PLAIN_MODULE if mechanism == "PLAIN" else SCRAM_MODULE
         jaas = f'{module} required username="{user}" password="{password}";'
-        return self.authority.java() | {"security.protocol": "SASL_SSL", "sasl.mechanism": mechanism, "sasl.jaas.config": jaas}
+        return self.authority.java() | {
+            "security.protocol": "SASL_SSL",
+            "sasl.mechanism": mechanism,
+            "sasl.jaas.config": jaas,
+        }
 
     def bearer(self, url: str, secret: str = SECRET) -> Properties:
         jaas = f'{OAUTH_MODULE} required clientId="app" clientSecret="{secret}" scope="a b";'
@@ -172,7 +180,9 @@ def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
                 client.alter_user_scram_credentials([user])["alice"].result(PATIENCE_S)
             made = Site(running, ports | {"PLAINTEXT": running.port}, authority, provider)
             listing = made.command("BOTH", made.password(), "topic", "list")
-            wait_until("the user", PATIENCE_S, lambda words=listing: not subprocess.run(words, capture_output=True).returncode)
+            wait_until(
+                "the user", PATIENCE_S, lambda words=listing: not subprocess.run(words, capture_output=True).returncode
+            )
             yield made
         provider.shutdown()
         provider.server_close()
@@ -243,7 +253,9 @@ def test_errors_say_what_to_do(site: Site, topic: str):
         assert expected in said and said.count("\n") == 1, (listener, properties)
 
     def by_name(properties: Properties) -> subprocess.CompletedProcess:
-        words = [str(word).replace("127.0.0.1:", "localhost:") for word in site.command("BOTH", properties, "topic", "list")]
+        words = [
+            str(word).replace("127.0.0.1:", "localhost:") for word in site.command("BOTH", properties, "topic", "list")
+        ]
         return subprocess.run(words, capture_output=True, text=True, timeout=PATIENCE_S)
 
     assert "for another host" in by_name(good).stderr

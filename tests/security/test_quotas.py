@@ -109,7 +109,10 @@ def test_the_reply_leaves_at_once_and_the_connection_rests_until_the_quota_goes(
     create_topic(broker.bootstrap, topic)
     with wire.Connection(broker.port, PATIENCE_S) as connection:
         # A quota for the user wins over one for the client id.
-        with limited(admin, RAW, producer_byte_rate=10**9), limited(admin, {"user": "ANONYMOUS"}, producer_byte_rate=10):
+        with (
+            limited(admin, RAW, producer_byte_rate=10**9),
+            limited(admin, {"user": "ANONYMOUS"}, producer_byte_rate=10),
+        ):
             request = raw.produce_request(topic, 0, raw.record_batch(VALUE))
             connection.sock.sendall(request * 3)
             _, body = connection.receive()

@@ -58,7 +58,11 @@ pub(crate) fn run(
         .tempdir_in(&parent);
     let directory = directory.map_err(cannot_start)?;
     let broker = start(directory.path()).map_err(cannot_start)?;
-    let mut cluster = Cluster::new(vec![broker.address.clone()], chronik_cli::Login::default(), timeout);
+    let mut cluster = Cluster::new(
+        vec![broker.address.clone()],
+        chronik_cli::Login::default(),
+        timeout,
+    );
     let options = RestoreOptions {
         topics: args.topics.clone(),
         replicas: Some(1),

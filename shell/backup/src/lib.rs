@@ -91,8 +91,15 @@ fn create_in_turns(
 }
 
 fn cluster(globals: &GlobalArgs) -> Result<Cluster, BackupError> {
-    let login = globals.login.load().map_err(|error| BackupError::Usage(error.to_string()))?;
-    Ok(Cluster::new(globals.brokers.clone(), login, globals.request_timeout()))
+    let login = globals
+        .login
+        .load()
+        .map_err(|error| BackupError::Usage(error.to_string()))?;
+    Ok(Cluster::new(
+        globals.brokers.clone(),
+        login,
+        globals.request_timeout(),
+    ))
 }
 
 /// One line on standard error. Nobody may be reading it; that changes nothing.

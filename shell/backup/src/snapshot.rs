@@ -253,7 +253,8 @@ impl Quota {
     /// `client-id <default>, user alice`.
     pub(crate) fn title(&self) -> String {
         let parts = self.entity.iter();
-        let parts = parts.map(|(kind, name)| format!("{kind} {}", name.as_deref().unwrap_or("<default>")));
+        let parts =
+            parts.map(|(kind, name)| format!("{kind} {}", name.as_deref().unwrap_or("<default>")));
         parts.collect::<Vec<_>>().join(", ")
     }
 }

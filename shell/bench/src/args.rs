@@ -3,7 +3,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chronik_cli::{Client, Login, LoginArgs, Acks, BrokerAddress, CompressionArg, KeyValue, parse_duration, parse_topic};
+use chronik_cli::{
+    Acks, BrokerAddress, Client, CompressionArg, KeyValue, Login, LoginArgs, parse_duration,
+    parse_topic,
+};
 use chronik_model::TopicName;
 use chronik_model::compression::Codec;
 use clap::{Parser, ValueEnum};

@@ -7,8 +7,8 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use chronik_cli::{
-    BrokerAddress, CliError, Client, Connection, IfMissing, LATEST, Login, Target, Topic, is_transient,
-    list_offset, wire_name,
+    BrokerAddress, CliError, Client, Connection, IfMissing, LATEST, Login, Target, Topic,
+    is_transient, list_offset, wire_name,
 };
 use chronik_model::{ErrorCode, NodeId};
 use chronik_protocol::messages::create_topics_request::CreatableTopic;
@@ -50,7 +50,8 @@ pub(crate) fn prepare(plan: &Plan, out: &mut dyn Write) -> Result<Cluster, Failu
     let (args, login) = (&plan.args, &plan.login);
     let mut wait = Wait::new(args.timeout, out);
     let answering = bootstrap(&args.bootstrap_servers, login, &mut wait)?;
-    let mut client = Client::for_brokers(answering, wait.left().max(SHORTEST_ATTEMPT)).with_login(login.clone());
+    let mut client =
+        Client::for_brokers(answering, wait.left().max(SHORTEST_ATTEMPT)).with_login(login.clone());
     let brokers = client.brokers()?;
     let versions = advertised(&brokers, plan, &mut wait)?;
     if args.creates_topic() {
@@ -128,7 +129,8 @@ fn advertised(
         common = Some(common.map_or(found, lowest));
     }
     common.ok_or_else(|| {
-        let servers: Vec<_> = plan.args
+        let servers: Vec<_> = plan
+            .args
             .bootstrap_servers
             .iter()
             .map(ToString::to_string)

@@ -428,7 +428,11 @@ pub fn wire_name(name: &TopicName) -> messages::TopicName {
     messages::TopicName(StrBytes::from_string(name.to_string()))
 }
 
-fn bootstrap(addresses: &[BrokerAddress], login: &Login, timeout: Duration) -> Result<Connection, CliError> {
+fn bootstrap(
+    addresses: &[BrokerAddress],
+    login: &Login,
+    timeout: Duration,
+) -> Result<Connection, CliError> {
     let mut reasons: Vec<String> = Vec::new();
     let mut refusal = None;
     for address in addresses {

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use chronik_model::ErrorCode;
+use chronik_protocol::ApiKey;
 use chronik_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, Decodable, Encodable, HeaderVersion, RequestHeader,
     ResponseHeader, StrBytes,
 };
-use chronik_protocol::ApiKey;
 use chronik_protocol::own::OWN_CLIENT;
 use chronik_protocol::throttle::throttle_time;
 
@@ -243,7 +243,12 @@ impl Connection {
 }
 
 /// A whole frame. Without a client id it has that of the commands.
-pub(crate) fn encode_request<A: Api>(request: &A, version: i16, correlation_id: i32, client_id: Option<&str>) -> io::Result<BytesMut> {
+pub(crate) fn encode_request<A: Api>(
+    request: &A,
+    version: i16,
+    correlation_id: i32,
+    client_id: Option<&str>,
+) -> io::Result<BytesMut> {
     let mut header = RequestHeader::default();
     header.request_api_key = A::KEY;
     header.request_api_version = version;
@@ -263,7 +268,10 @@ pub(crate) fn encode_request<A: Api>(request: &A, version: i16, correlation_id: 
 }
 
 /// Decodes header and body, to the last byte.
-pub(crate) fn decode_answer<A: Api>(mut answer: Bytes, version: i16) -> Result<A::Response, String> {
+pub(crate) fn decode_answer<A: Api>(
+    mut answer: Bytes,
+    version: i16,
+) -> Result<A::Response, String> {
     ResponseHeader::decode(&mut answer, A::Response::header_version(version))
         .and_then(|_header| A::Response::decode(&mut answer, version))
         .map_err(|error| error.to_string())

@@ -37,7 +37,11 @@ struct Visit {
 
 type Visited = (BrokerAddress, Result<Visit, CliError>);
 
-pub(crate) fn run(globals: &GlobalArgs, login: &Login, out: &mut dyn Write) -> Result<(), CliError> {
+pub(crate) fn run(
+    globals: &GlobalArgs,
+    login: &Login,
+    out: &mut dyn Write,
+) -> Result<(), CliError> {
     let findings = diagnose(&globals.brokers, login, globals.request_timeout());
     let problems = findings
         .iter()
@@ -84,9 +88,9 @@ fn diagnose(bootstrap: &[BrokerAddress], login: &Login, timeout: Duration) -> Ve
         host: host.clone(),
         port: u16::try_from(*port).unwrap_or(0),
     });
-    for ((id, ..), visited) in told
-        .iter()
-        .zip(visit_all(&Vec::from_iter(addresses), login, timeout))
+    for ((id, ..), visited) in
+        told.iter()
+            .zip(visit_all(&Vec::from_iter(addresses), login, timeout))
     {
         findings.push(of_advertised(*id, &visited, cluster_id, is_remote));
     }

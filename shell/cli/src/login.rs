@@ -27,7 +27,12 @@ use token::Tokens;
 #[derive(Debug, Clone, Default, Args)]
 pub struct LoginArgs {
     /// Kafka's client properties, for TLS and logins: security.protocol, ssl.*, sasl.*, client.id.
-    #[arg(long, global = true, env = "CHRONIK_COMMAND_CONFIG", value_name = "FILE")]
+    #[arg(
+        long,
+        global = true,
+        env = "CHRONIK_COMMAND_CONFIG",
+        value_name = "FILE"
+    )]
     pub command_config: Option<PathBuf>,
 }
 
@@ -116,7 +121,10 @@ impl Login {
         });
         Ok(Self {
             tls: tls.transpose()?,
-            sasl: has_sasl.then(|| sasl(properties)).transpose()?.map(Arc::new),
+            sasl: has_sasl
+                .then(|| sasl(properties))
+                .transpose()?
+                .map(Arc::new),
             client_id: properties.client_id()?.map(Into::into),
         })
     }
@@ -136,11 +144,13 @@ pub(crate) const fn protocol_name(has_tls: bool, has_sasl: bool) -> &'static str
 fn protocol(properties: &Properties) -> Result<(bool, bool), String> {
     const CHOICES: &str = "PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL";
     let Some(name) = properties.get("security.protocol") else {
-        return properties.first_of_security().map_or(Ok((false, false)), |key| {
-            Err(format!(
-                "{key} is set and security.protocol is not: set it to {CHOICES}"
-            ))
-        });
+        return properties
+            .first_of_security()
+            .map_or(Ok((false, false)), |key| {
+                Err(format!(
+                    "{key} is set and security.protocol is not: set it to {CHOICES}"
+                ))
+            });
     };
     let mut all = [(false, false), (true, false), (false, true), (true, true)].into_iter();
     all.find(|(tls, sasl)| protocol_name(*tls, *sasl).eq_ignore_ascii_case(name))
@@ -168,7 +178,10 @@ fn sasl(properties: &Properties) -> Result<Sasl, String> {
     if mechanism == Mechanism::OAuthBearer {
         return Tokens::of(properties, module.as_ref()).map(Sasl::Bearer);
     }
-    let named = (properties.get("sasl.username"), properties.get("sasl.password"));
+    let named = (
+        properties.get("sasl.username"),
+        properties.get("sasl.password"),
+    );
     let credentials = match (&module, named) {
         (Some(module), _) => Credentials::of_module(mechanism, module),
         (None, (Some(user), Some(password))) => Credentials::password(mechanism, user, password),

@@ -63,7 +63,9 @@ impl Cluster {
         let read = self.patiently(None, |it| {
             let answer = it.client.call(Target::Any, &request)?;
             if answer.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
-                return Ok(Err("its user lacked DescribeConfigs on the cluster".to_owned()));
+                return Ok(Err(
+                    "its user lacked DescribeConfigs on the cluster".to_owned()
+                ));
             }
             let what = || "read the quotas".to_owned();
             check(answer.error_code, answer.error_message.as_deref(), what)?;
@@ -72,7 +74,12 @@ impl Cluster {
                 let values = entry.values.into_iter();
                 Quota {
                     entity: parts
-                        .map(|it| (it.entity_type.to_string(), it.entity_name.map(|it| it.to_string())))
+                        .map(|it| {
+                            (
+                                it.entity_type.to_string(),
+                                it.entity_name.map(|it| it.to_string()),
+                            )
+                        })
                         .collect(),
                     values: values
                         .filter_map(|it| Some((it.key.to_string(), Number::from_f64(it.value)?)))
@@ -102,7 +109,10 @@ impl Cluster {
         self.patiently(None, |it| {
             let results = it.client.call(Target::Any, &request)?.results;
             if results.len() != acls.len() {
-                return Err(passing("create ACLs".to_owned(), "the broker leaves some out"));
+                return Err(passing(
+                    "create ACLs".to_owned(),
+                    "the broker leaves some out",
+                ));
             }
             for (acl, result) in acls.iter().zip(results) {
                 if result.error_code == ErrorCode::SecurityDisabled.code() {

@@ -85,7 +85,9 @@ impl EventLoop {
         let connections = streams
             .into_iter()
             .enumerate()
-            .map(|(number, stream)| Connection::new(stream, &setup.plan.login, Token(number), poll.registry()))
+            .map(|(number, stream)| {
+                Connection::new(stream, &setup.plan.login, Token(number), poll.registry())
+            })
             .collect::<io::Result<Vec<_>>>()?;
         let places = (0..pipeline).flat_map(|_| 0..connections.len());
         Ok(Self {

@@ -54,7 +54,9 @@ impl Secured {
             if self.renewal.take_if(|at| *at <= Instant::now()).is_none() {
                 self.queue(out)?;
                 out.clear();
-            } else if let Some((exchange, frame)) = SaslExchange::begin(&self.login).map_err(refused)? {
+            } else if let Some((exchange, frame)) =
+                SaslExchange::begin(&self.login).map_err(refused)?
+            {
                 self.exchange = Some(exchange);
                 self.queue(&frame)?;
             }
@@ -76,7 +78,11 @@ impl Secured {
             }
             input.extend_from_slice(plain);
         };
-        Some(self.tls.as_mut()?.receive(stream, scratch, keep, &mut self.wire))
+        Some(
+            self.tls
+                .as_mut()?
+                .receive(stream, scratch, keep, &mut self.wire),
+        )
     }
 
     /// Takes a frame if it belongs to the login, and says whether it did.

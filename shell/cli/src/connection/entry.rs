@@ -55,7 +55,9 @@ impl Connection {
         }
         let hint = match (login.tls(), login.has_sasl()) {
             (Some(_), _) => "",
-            (None, false) => " (a port with TLS needs security.protocol=SSL or SASL_SSL in --command-config)",
+            (None, false) => {
+                " (a port with TLS needs security.protocol=SSL or SASL_SSL in --command-config)"
+            }
             (None, true) => " (a port with TLS needs security.protocol=SASL_SSL)",
         };
         // A connection that is lost by now is as good as none: nothing was asked yet.
@@ -128,7 +130,8 @@ impl Connection {
         loop {
             let stream = self.stream.until(deadline);
             let answer = stream.write_all(&frame).and_then(|()| read_frame(stream));
-            let answer = answer.map_err(|it| self.broken::<SaslAuthenticateRequest>(&it, timeout))?;
+            let answer =
+                answer.map_err(|it| self.broken::<SaslAuthenticateRequest>(&it, timeout))?;
             match exchange.step(answer).map_err(|why| self.refused(why))? {
                 SaslStep::Send(next) => frame = next,
                 SaslStep::Done(renewal) => {

@@ -12,7 +12,11 @@ pub(super) struct Properties(BTreeMap<String, String>);
 
 /// librdkafka's keys for PEM in a file and in the value, and Kafka's key for the same PEM.
 const PEM: [(&str, &str, &str); 3] = [
-    ("ssl.ca.location", "ssl.ca.pem", "ssl.truststore.certificates"),
+    (
+        "ssl.ca.location",
+        "ssl.ca.pem",
+        "ssl.truststore.certificates",
+    ),
     (
         "ssl.certificate.location",
         "ssl.certificate.pem",
@@ -43,7 +47,10 @@ impl Properties {
             .map_err(|error| format!("line {} is no property", error.line_number().unwrap_or(0)))?;
         let properties = Self(entries);
         if properties.get("config.providers").is_some() {
-            return Err("config.providers is not built for clients: write the values into the file".to_owned());
+            return Err(
+                "config.providers is not built for clients: write the values into the file"
+                    .to_owned(),
+            );
         }
         Ok(properties)
     }
@@ -107,7 +114,9 @@ impl Properties {
             if let Some(pem) = pem
                 && keys.insert(kafkas.to_owned(), pem).is_some()
             {
-                return Err(format!("{kafkas} and librdkafka's {location} or {text} are both set: remove one"));
+                return Err(format!(
+                    "{kafkas} and librdkafka's {location} or {text} are both set: remove one"
+                ));
             }
         }
         Ok(keys)
@@ -121,7 +130,10 @@ pub(super) fn read_pem(path: &Path) -> Result<String, String> {
         return text(path);
     }
     let entries = std::fs::read_dir(path).map_err(|error| error.to_string())?;
-    let files = entries.flatten().map(|it| it.path()).filter(|it| it.is_file());
+    let files = entries
+        .flatten()
+        .map(|it| it.path())
+        .filter(|it| it.is_file());
     let texts: Result<Vec<String>, String> = files.map(|file| text(&file)).collect();
     Ok(texts?.join("\n"))
 }

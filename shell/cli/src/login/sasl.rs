@@ -80,7 +80,8 @@ impl SaslExchange {
             self.mechanism = Some(mechanism);
             return self.send(message);
         };
-        let answer = decode_answer::<SaslAuthenticateRequest>(answer, VERSION).map_err(malformed)?;
+        let answer =
+            decode_answer::<SaslAuthenticateRequest>(answer, VERSION).map_err(malformed)?;
         if answer.error_code != ErrorCode::None.code() {
             let words = answer.error_message.as_deref().unwrap_or("it refuses");
             return Err(self.refusal(&plain(words)));

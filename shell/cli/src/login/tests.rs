@@ -39,11 +39,23 @@ fn mistakes_say_what_to_change_and_show_no_password() {
     check("SASL | sasl.password=hunter2", "sasl.mechanism is missing");
     check("SASL | sasl.mechanism=GSSAPI", "not built");
     check("SASL | sasl.mechanism=PLAIN", "sasl.username");
-    check("SASL | sasl.mechanism=PLAIN | sasl.jaas.config=hunter2", "jaas");
-    check("SASL | sasl.mechanism=PLAIN | sasl.jaas.config=a.B required;", "Java code");
-    check("SASL | sasl.mechanism=PLAIN | sasl.login.class=a.B", "Java code");
+    check(
+        "SASL | sasl.mechanism=PLAIN | sasl.jaas.config=hunter2",
+        "jaas",
+    );
+    check(
+        "SASL | sasl.mechanism=PLAIN | sasl.jaas.config=a.B required;",
+        "Java code",
+    );
+    check(
+        "SASL | sasl.mechanism=PLAIN | sasl.login.class=a.B",
+        "Java code",
+    );
     check("SASL | sasl.mechanism=OAUTHBEARER", "token.endpoint.url");
-    check("security.protocol=SSL | ssl.ca.location=/nowhere", "/nowhere");
+    check(
+        "security.protocol=SSL | ssl.ca.location=/nowhere",
+        "/nowhere",
+    );
     check(
         "security.protocol=SSL | enable.ssl.certificate.verification=false",
         "ssl.ca.location",

@@ -19,7 +19,11 @@ pub struct Tls {
 
 impl Tls {
     /// The session with `host`. Its greeting is added to `wire`.
-    pub(crate) fn begin(config: Arc<ClientConfig>, host: &str, wire: &mut Vec<u8>) -> io::Result<Self> {
+    pub(crate) fn begin(
+        config: Arc<ClientConfig>,
+        host: &str,
+        wire: &mut Vec<u8>,
+    ) -> io::Result<Self> {
         let mut session = Session::client(config, host).map_err(io::Error::other)?;
         session
             .receive(&mut [], &mut |_| {}, wire)
@@ -40,7 +44,9 @@ impl Tls {
         for part in plain.chunks(RECORD_BYTES) {
             let start = wire.len();
             wire.resize(start + encrypted_bytes(part.len()), 0);
-            let written = self.session.encrypt(&mut self.rest, part, &mut wire[start..]);
+            let written = self
+                .session
+                .encrypt(&mut self.rest, part, &mut wire[start..]);
             wire.truncate(start + written.as_ref().map_or(0, |written| *written));
             written.map_err(io::Error::other)?;
         }
@@ -59,7 +65,10 @@ impl Tls {
         plain: &mut dyn FnMut(&[u8]),
         wire: &mut Vec<u8>,
     ) -> io::Result<bool> {
-        assert!(scratch.len() >= TLS_SCRATCH_BYTES, "a handshake would not fit");
+        assert!(
+            scratch.len() >= TLS_SCRATCH_BYTES,
+            "a handshake would not fit"
+        );
         let kept = self.rest.len();
         let read = match socket.read(&mut scratch[kept..])? {
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
@@ -70,7 +79,8 @@ impl Tls {
         let incoming = &mut scratch[..kept + read];
         let used = self.session.receive(incoming, plain, wire);
         self.rest.clear();
-        self.rest.extend_from_slice(&incoming[used.map_err(io::Error::other)?..]);
+        self.rest
+            .extend_from_slice(&incoming[used.map_err(io::Error::other)?..]);
         Ok(is_full)
     }
 }

@@ -63,12 +63,13 @@ impl Tokens {
         } else if url.starts_with("https://") || url.starts_with("http://") {
             Source::Provider(Provider::of(url, properties, module)?)
         } else {
-            return Err(format!("{URL_KEY} begins with none of https://, http:// and file:"));
+            return Err(format!(
+                "{URL_KEY} begins with none of https://, http:// and file:"
+            ));
         };
         let options = module.into_iter().flat_map(|module| &module.options);
-        let of_module = options.filter_map(|(key, value)| {
-            Some((key.strip_prefix("extension_")?, value.as_str()))
-        });
+        let of_module = options
+            .filter_map(|(key, value)| Some((key.strip_prefix("extension_")?, value.as_str())));
         let listed = properties.get("sasl.oauthbearer.extensions");
         let listed = listed.into_iter().flat_map(|list| list.split(','));
         let extensions = of_module.chain(listed.filter_map(|pair| pair.trim().split_once('=')));
@@ -82,9 +83,9 @@ impl Tokens {
     /// A token that is good for a while.
     pub(super) fn credentials(&self) -> Result<Credentials, String> {
         let token = match &self.source {
-            Source::File(path) => read_file(path).map(Secret::new).map_err(|why| {
-                format!("can not read the token in {}: {why}", path.display())
-            })?,
+            Source::File(path) => read_file(path)
+                .map(Secret::new)
+                .map_err(|why| format!("can not read the token in {}: {why}", path.display()))?,
             Source::Provider(provider) => provider.token()?,
         };
         let token = String::from_utf8_lossy(token.expose());
@@ -93,7 +94,11 @@ impl Tokens {
 }
 
 impl Provider {
-    fn of(url: &str, properties: &Properties, module: Option<&LoginModule>) -> Result<Self, String> {
+    fn of(
+        url: &str,
+        properties: &Properties,
+        module: Option<&LoginModule>,
+    ) -> Result<Self, String> {
         let option = |name| module.and_then(|module| module.option(name));
         let setting = |keys: &[&str], name| properties.first(keys).or_else(|| option(name));
         let id = [
@@ -105,9 +110,8 @@ impl Provider {
             "sasl.oauthbearer.client.secret",
         ];
         let pair = setting(&id, "clientId").zip(setting(&secret, "clientSecret"));
-        let (id, secret) = pair.ok_or_else(|| {
-            format!("the identity provider needs {} and {}", id[0], secret[0])
-        })?;
+        let (id, secret) =
+            pair.ok_or_else(|| format!("the identity provider needs {} and {}", id[0], secret[0]))?;
         let encoded = |text| utf8_percent_encode(text, FORM).to_string();
         let encodes = properties.get("sasl.oauthbearer.header.urlencode");
         let basic = if encodes.is_some_and(|it| it.eq_ignore_ascii_case("true")) {
@@ -161,7 +165,11 @@ impl Provider {
         let text = |field| answer.get(field).and_then(Value::as_str);
         let status = response.status();
         let Some(token) = text("access_token").filter(|_| status.is_success()) else {
-            let error: String = text("error").unwrap_or("no access_token").chars().take(100).collect();
+            let error: String = text("error")
+                .unwrap_or("no access_token")
+                .chars()
+                .take(100)
+                .collect();
             return Err(format!(
                 "it answers {status} with {}. Check the client id, its secret and the scope",
                 plain(&error)
@@ -179,7 +187,10 @@ fn trusted(
     module: Option<&LoginModule>,
 ) -> Result<Vec<CertificateDer<'static>>, String> {
     let option = |name| module.and_then(|module| module.option(name));
-    let (path, bytes) = match (option("ssl.truststore.location"), properties.get("https.ca.location")) {
+    let (path, bytes) = match (
+        option("ssl.truststore.location"),
+        properties.get("https.ca.location"),
+    ) {
         (Some(path), _) => (path, read_file(Path::new(path))),
         (None, None | Some("probe")) => return Ok(system_roots()),
         (None, Some(path)) => (path, read_pem(Path::new(path)).map(String::into_bytes)),
@@ -195,7 +206,9 @@ fn trusted(
     reason = "ring lacks post-quantum key exchange, and compiles in half the time of aws-lc"
 )]
 fn agent(trusted: &[CertificateDer<'static>]) -> Agent {
-    let trusted = trusted.iter().map(|it| Certificate::from_der(it).to_owned());
+    let trusted = trusted
+        .iter()
+        .map(|it| Certificate::from_der(it).to_owned());
     let tls = TlsConfig::builder()
         .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .root_certs(RootCerts::Specific(Arc::new(trusted.collect())));
