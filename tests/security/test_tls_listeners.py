@@ -4,6 +4,7 @@ import json
 import random
 import socket
 import ssl
+import struct
 import subprocess
 import urllib.request
 from collections.abc import Iterator
@@ -116,6 +117,23 @@ def test_thousands_of_requests_in_few_records_are_answered_in_order(site: Site):
     with connect(site.ports["OPEN"], site.ca.context()) as connection:
         connection.sock.sendall(requests)
         assert [connection.receive()[0] for _ in range(3_000)] == list(range(3_000))
+
+
+def test_a_request_that_comes_during_a_pause_is_read_behind_what_was_left_over(site: Site, topic: str):
+    """Behind a Fetch that waits, the 256th request pauses the connection. Its end shares a record with the next one."""
+    create_topic(site.broker.bootstrap, topic)
+    wanted = wire.array([wire.string(topic) + struct.pack(">iiqi", 1, 0, 0, 1_000)])
+    fetch = wire.request(wire.FETCH, raw.FETCH_VERSION, 1, struct.pack(">iiiib", -1, 60_000, 1, 1_000, 0) + wanted)
+    small = wire.request(wire.HEARTBEAT, 0, 1, wire.string("") + struct.pack(">i", 1) + wire.string("member"))
+    with connect(site.ports["OPEN"], site.ca.context()) as connection:
+        for part in (fetch + small * 254 + small[:10], small[10:] + small, small):
+            connection.sock.sendall(part)
+            # Each event loop has had a turn since.
+            for _ in range(4):
+                wire.api_versions(site.broker.port)
+        with wire.Connection(site.broker.port, PATIENCE_S) as plain:
+            plain.sock.sendall(raw.produce_request(topic, 0, raw.record_batch(b"wake")))
+            assert [connection.receive()[0] for _ in range(258)] == [1] * 258
 
 
 @pytest.mark.parametrize("version", VERSIONS, ids=lambda version: version.name)

@@ -3,6 +3,7 @@
 import os
 import signal
 import ssl
+import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -13,7 +14,7 @@ from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 from encrypted import PATIENCE_S, add_listeners, ask, connect, der, logged, replace, shown
 
 from clients.deadline import wait_until
-from clients.harness import ChronikBroker
+from clients.harness import ChronikBroker, server_binary
 from clients.metrics import scrape
 from clients.reading import admin
 from clients.serving import scratch, serve
@@ -131,6 +132,9 @@ def test_a_bad_store_leaves_the_old_one_in_use_until_a_good_one_comes(site: Site
         assert shown(site.ports["CHECKED"], site.ca.context()) == der(site.first)
     assert site.metric("failed_renewals_total", "CHECKED") == len(REFUSED)
     assert site.metric("stale_stores", "CHECKED") == 1
+    doctor = [server_binary(), "doctor", "--brokers", site.broker.bootstrap]
+    findings = lambda: subprocess.run(doctor, capture_output=True, text=True, timeout=PATIENCE_S).stdout
+    wait_until("doctor to say so", PATIENCE_S, lambda: "new stores are refused" in findings())
     wider = site.ca.server(names="DNS:localhost,DNS:more,IP:127.0.0.1,IP:::1")
     replace(site.stores["CHECKED"], wider.pem.read_bytes())
     site.wait_for("CHECKED", wider)

@@ -14,6 +14,8 @@ const SYNCS_FOR_P99: u64 = 100;
 const MAX_CLOCK_SPREAD_MS: u64 = 1_000;
 /// A thousand partitions and their clients need about this many files.
 const FEW_FILES: u64 = 4_096;
+/// A certificate with fewer days left should have been renewed.
+const FEW_DAYS: i64 = 14;
 /// An unclean election is mentioned for a day.
 const RECENT_MS: i64 = 86_400_000;
 
@@ -219,7 +221,7 @@ fn replicas(status: &ClusterStatus) -> Vec<Finding> {
     findings
 }
 
-fn machine(id: Node, vitals: Vitals) -> [Finding; 3] {
+fn machine(id: Node, vitals: Vitals) -> impl Iterator<Item = Finding> {
     let Vitals {
         syncs,
         sync_p50_us,
@@ -228,6 +230,7 @@ fn machine(id: Node, vitals: Vitals) -> [Finding; 3] {
         disk_free_bytes,
         open_files,
         open_files_limit,
+        ..
     } = vitals;
     let ms = |us: u64| format!("{}.{:02} ms", us / 1_000, us % 1_000 / 10);
     let (p50, p99) = (ms(sync_p50_us), ms(sync_p99_us));
@@ -250,6 +253,33 @@ fn machine(id: Node, vitals: Vitals) -> [Finding; 3] {
             "Raise the hard limit (LimitNOFILE, ulimit -Hn), and restart the node.",
         ),
     ]
+    .into_iter()
+    .chain(certificates(id, vitals))
+}
+
+fn certificates(id: Node, vitals: Vitals) -> Option<Finding> {
+    const CHECK: &str = "certificates";
+    const RENEW: &str = "Replace its key store. The node takes the new one without a restart.";
+    let (seconds, stale) = (vitals.certificate_seconds?, vitals.stale_stores?);
+    if seconds < 0 {
+        return Some(Finding::problem(
+            CHECK,
+            format!("node {id}: a certificate has expired"),
+            RENEW,
+        ));
+    }
+    let days = seconds / 86_400;
+    let message = format!("node {id}: the first certificate expires in {days} days");
+    if stale > 0 {
+        let advice =
+            "Look for `keeps its old certificates` in its log: the line says what is wrong.";
+        return Some(Finding::warning(
+            CHECK,
+            format!("{message}, and new stores are refused"),
+            advice,
+        ));
+    }
+    Some(Finding::ok(CHECK, message).warn_if(days < FEW_DAYS, RENEW))
 }
 
 fn clocks(status: &ClusterStatus) -> Option<Finding> {

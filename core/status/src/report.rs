@@ -149,4 +149,10 @@ pub struct Vitals {
     pub open_files: u64,
     /// How many may be.
     pub open_files_limit: u64,
+    /// Seconds until the first of this node's own certificates expires, negative afterwards; `None` without TLS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate_seconds: Option<i64>,
+    /// Listeners whose new stores are refused, so that old ones are in use; `None` without TLS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stale_stores: Option<usize>,
 }

@@ -274,6 +274,10 @@ fn the_doctor_finds_each_trouble_and_no_other() {
     check(|it| it.vitals.sync_p99_us = 250_000, &[]);
     check(|it| it.vitals.disk_bytes = 100, &["disk"]);
     check(|it| it.vitals.open_files = 9_000, &["files"]);
+    check(
+        |it| (it.vitals.certificate_seconds, it.vitals.stale_stores) = (Some(86_400), Some(0)),
+        &["certificates"],
+    );
 }
 
 #[test]

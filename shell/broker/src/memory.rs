@@ -213,9 +213,9 @@ impl Memory {
         self.held(Kind::Forwarded) < self.data() / 8
     }
 
-    /// Whether all handshakes may go on. They may fill the slack.
-    pub(crate) fn has_room_for_handshakes(&self) -> bool {
-        self.held(Kind::Handshakes) <= self.data() / 8
+    /// Bytes that the handshakes of TLS may hold: the slack.
+    pub(crate) fn handshake_share(&self) -> u64 {
+        self.data() / 8
     }
 
     /// Most bytes of a fetch that is read now; `None` when it has to wait. The more is taken, the

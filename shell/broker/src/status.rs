@@ -255,7 +255,15 @@ impl StatusThread {
     fn vitals(&mut self) -> Vitals {
         let now = self.hub.clock.mono();
         if self.vitals.0 <= now {
+            let ports = self.hub.tls.sample();
+            let own = ports
+                .iter()
+                .flat_map(|it| &it.certificates)
+                .filter(|it| it.0 == "key");
+            let end = own.map(|(_, _, end)| *end).min();
             let vitals = Vitals {
+                certificate_seconds: end.map(|end| end - self.hub.clock.now().wall_ms / 1_000),
+                stale_stores: end.map(|_| ports.iter().filter(|it| it.is_stale).count()),
                 disk_bytes: total_bytes(&self.data_dir).unwrap_or(0),
                 disk_free_bytes: free_bytes(&self.data_dir).unwrap_or(0),
                 ..metrics::vitals(&self.journal)

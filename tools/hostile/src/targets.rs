@@ -1,6 +1,7 @@
 //! Everything that takes bytes from network or disk.
 
 mod batches;
+mod certificates;
 mod compression;
 mod decoders;
 mod forwarded;
@@ -53,6 +54,9 @@ pub fn all() -> Vec<(Share, Box<dyn Target>)> {
         (12, Box::new(forwarded::Forwarded::heartbeats())),
         (12, Box::new(forwarded::Forwarded::hellos())),
         (6, Box::new(properties::Properties)),
+        (3, Box::new(certificates::Certificates::Stores)),
+        (3, Box::new(certificates::Certificates::Names)),
+        (2, Box::new(certificates::Certificates::Rules)),
     ];
     for kind in recovery::Kind::ALL {
         let directory = match kind {

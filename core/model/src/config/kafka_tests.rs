@@ -27,7 +27,11 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("node.id", "rule", CHOSEN),
     ("sasl.enabled.mechanisms", "update", AT_THE_START),
     ("sasl.jaas.config", "update", AT_THE_START),
-    ("sasl.mechanism.inter.broker.protocol", "update", AT_THE_START),
+    (
+        "sasl.mechanism.inter.broker.protocol",
+        "update",
+        AT_THE_START,
+    ),
     ("segment.bytes", "rule", SMALL_SEGMENTS),
 ];
 const AT_THE_START: &str = "sockets are opened once";

@@ -30,6 +30,33 @@ fn properties(text: &str) -> Result<ServerConfig, ConfigFailure> {
 }
 
 #[test]
+fn only_the_prefix_changes_whom_a_port_asks_for_a_certificate() {
+    let text = "node.id=1\ncontroller.quorum.voters=1@a:1,2@b:1\nssl.client.auth=requested\n\
+        listeners=A://a:2,B://a:3,BROKER://a:4,CONTROLLER://a:1\nsearch.listener=a:5\n\
+        listener.security.protocol.map=A:SSL,B:SSL,BROKER:SSL,CONTROLLER:SSL,METRICS:SSL\n\
+        listener.name.b.ssl.client.auth=none";
+    let config = properties(text).unwrap();
+    let layers = Layers::of_static(&config.static_broker);
+    let found: Vec<String> = (config.tls.iter())
+        .map(|it| {
+            format!(
+                "{:?} {}",
+                it.places,
+                it.value(&layers, "ssl.client.auth").unwrap()
+            )
+        })
+        .collect();
+    let expected = [
+        "[Listener(0), Search] requested",
+        "[Listener(1)] none",
+        "[Listener(2), Brokers] required",
+        "[Quorum] required",
+        "[Metrics] requested",
+    ];
+    assert_eq!(found, expected);
+}
+
+#[test]
 fn nothing_has_to_be_said() {
     let config = loaded(None, &[], ServerFlags::default()).unwrap();
     assert_eq!((config.node_id, config.cluster_id.as_deref()), (None, None));

@@ -1,8 +1,9 @@
 //! Connections of TLS listeners until their handshake is over. The frontend hears of them afterwards, with their principal.
 //!
-//! One signature takes as long as many requests. So handshakes come last in a turn, and get a share of its time.
+//! One signature takes as long as many requests. So handshakes come last in a turn, and get a share of its time. Those
+//! that have begun go before new ones, and new ones wait unread while memory is short.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, Read};
 use std::net::{Shutdown, SocketAddr};
 use std::sync::Arc;
@@ -25,6 +26,8 @@ pub(super) const FIRST_HANDSHAKE: usize = usize::MAX / 8;
 const SHARE_OF_TURN: Duration = Duration::from_micros(100);
 /// What rustls holds for a handshake, beside the buffers.
 const STATE_BYTES: usize = 4 << 10;
+/// How long a handshake that has begun may keep new ones from memory.
+const GRACE: Duration = Duration::from_secs(1);
 /// Reads of a refused connection, of which nothing is kept.
 const MAX_LAST_READS: u8 = 32;
 
@@ -33,9 +36,16 @@ const MAX_LAST_READS: u8 = 32;
 pub(super) struct Handshakes {
     /// The oldest first.
     by_number: BTreeMap<usize, Handshake>,
-    /// Those that may be able to go on, in the order of their events.
+    /// Those that have begun and may be able to go on, in the order of their events.
     due: VecDeque<usize>,
-    begun: usize,
+    /// The same of those that have not begun.
+    new: VecDeque<usize>,
+    /// Those that hold memory, by when they began.
+    holding: BTreeSet<(Mono, usize)>,
+    held_bytes: u64,
+    /// New ones have no memory before then.
+    full_until: Mono,
+    accepted: usize,
 }
 
 #[derive(Debug)]
@@ -47,6 +57,8 @@ struct Handshake {
     port: Arc<Port>,
     state: State,
     deadline: Mono,
+    /// When its first bytes were read.
+    began: Option<Mono>,
     is_due: bool,
     lease: Lease,
 }
@@ -66,10 +78,10 @@ impl Handshakes {
     /// When [`EventLoop::serve_handshakes`] has work that no event will tell of.
     pub(super) fn deadline(&self) -> Option<Mono> {
         let (_, oldest) = self.by_number.first_key_value()?;
-        Some(if self.due.is_empty() {
-            oldest.deadline
-        } else {
-            Mono(0)
+        Some(match (self.due.is_empty(), self.new.is_empty()) {
+            (true, true) => oldest.deadline,
+            (true, false) => oldest.deadline.min(self.full_until),
+            (false, _) => Mono(0),
         })
     }
 
@@ -81,8 +93,28 @@ impl Handshakes {
         if let Some(handshake) = self.by_number.get_mut(&number)
             && !std::mem::replace(&mut handshake.is_due, true)
         {
-            self.due.push_back(number);
+            match handshake.state {
+                State::Silent => self.new.push_back(number),
+                State::Shaking(_) | State::Refused { .. } => self.due.push_back(number),
+            }
         }
+    }
+
+    fn insert(&mut self, number: usize, handshake: Handshake) {
+        self.held_bytes += handshake.lease.bytes();
+        self.holding
+            .extend(handshake.began.map(|began| (began, number)));
+        self.by_number.insert(number, handshake);
+    }
+
+    fn remove(&mut self, number: usize) -> Option<Handshake> {
+        let handshake = self.by_number.remove(&number)?;
+        self.held_bytes -= handshake.lease.bytes();
+        self.full_until = Mono(0);
+        if let Some(began) = handshake.began {
+            self.holding.remove(&(began, number));
+        }
+        Some(handshake)
     }
 }
 
@@ -94,8 +126,8 @@ impl EventLoop {
         (client, pass): (Client, Pass),
         port: Arc<Port>,
     ) {
-        self.handshakes.begun += 1;
-        let number = self.handshakes.begun;
+        self.handshakes.accepted += 1;
+        let number = self.handshakes.accepted;
         let (token, interest) = (Token(FIRST_HANDSHAKE + number), Interest::READABLE);
         let registry = self.poll.registry();
         if let Err(error) = registry.register(&mut stream, token, interest.add(Interest::WRITABLE))
@@ -111,36 +143,61 @@ impl EventLoop {
             port,
             state: State::Silent,
             deadline: now.mono + HANDSHAKE_TIMEOUT,
+            began: None,
             is_due: false,
             lease: self.hub.memory.take(Kind::Handshakes, 0),
         };
-        self.handshakes.by_number.insert(number, handshake);
+        self.handshakes.insert(number, handshake);
     }
 
     /// Takes steps for this turn's share of time, and ends handshakes that are late or hold memory that newer ones need.
     pub(super) fn serve_handshakes(&mut self, now: Now) {
         let began = self.hub.clock.mono();
         let end = began + SHARE_OF_TURN + began.since(now.mono) / 4;
-        while let Some(number) = self.handshakes.due.pop_front() {
-            if let Some(handshake) = self.handshakes.by_number.remove(&number) {
+        let share = self.hub.memory.handshake_share() / self.config.loop_count.max(1) as u64;
+        loop {
+            let mut next = self.handshakes.due.pop_front();
+            // The last quarter is for the growth of those that have begun.
+            if next.is_none()
+                && !self.handshakes.new.is_empty()
+                && self.make_room(now, share / 4 * 3, GRACE)
+            {
+                next = self.handshakes.new.pop_front();
+            }
+            let Some(number) = next else { break };
+            if let Some(handshake) = self.handshakes.remove(number) {
                 self.advance(now, number, handshake);
             }
             if self.hub.clock.mono() >= end {
                 break;
             }
         }
-        while let Some(oldest) = self.handshakes.by_number.first_entry() {
-            let cause = if oldest.get().deadline <= now.mono {
-                "the handshake was not finished within 30 s"
-            } else if !self.hub.memory.has_room_for_handshakes() {
-                "memory is short, and this is the oldest handshake"
-            } else {
-                return;
-            };
-            let handshake = oldest.remove();
-            if !matches!(handshake.state, State::Refused { .. }) {
-                self.log_failure(&handshake, &TlsFailure::new(cause, ""));
+        self.make_room(now, share, Duration::ZERO);
+        while let Some((&number, oldest)) = self.handshakes.by_number.first_key_value()
+            && oldest.deadline <= now.mono
+        {
+            self.give_up(number, "the handshake was not finished within 30 s");
+        }
+    }
+
+    /// Ends the oldest handshakes that have had their grace, until the rest hold `most` bytes. Returns whether they do.
+    fn make_room(&mut self, now: Now, most: u64, grace: Duration) -> bool {
+        while self.handshakes.held_bytes > most
+            && let Some(&(began, number)) = self.handshakes.holding.first()
+        {
+            if began + grace > now.mono {
+                self.handshakes.full_until = began + grace;
+                return false;
             }
+            self.give_up(number, "memory is short, and this is the oldest handshake");
+        }
+        true
+    }
+
+    fn give_up(&mut self, number: usize, cause: &'static str) {
+        let handshake = self.handshakes.remove(number);
+        if let Some(handshake) = handshake.filter(|it| !matches!(it.state, State::Refused { .. })) {
+            self.log_failure(&handshake, &TlsFailure::new(cause, ""));
         }
     }
 
@@ -179,7 +236,8 @@ impl EventLoop {
             State::Silent | State::Refused { .. } => 0,
         };
         handshake.lease.resize(held as u64);
-        self.handshakes.by_number.insert(number, handshake);
+        handshake.began = handshake.began.or(Some(now.mono)).filter(|_| held > 0);
+        self.handshakes.insert(number, handshake);
         if !is_blocked {
             self.handshakes.ready(number);
         }

@@ -111,6 +111,8 @@ impl Channel {
         }
         let before = buffer.len();
         if !self.plain.is_empty() {
+            // The socket may have got more since, while nobody read it.
+            self.is_drained = false;
             let count = most.min(self.plain.len());
             buffer.extend_from_slice(&self.plain[..count]);
             self.plain.advance(count);
