@@ -727,6 +727,7 @@ fn handle(
         ControllerRequest::FinishRestore(topics) => crate::restore::finish(context, topics),
         ControllerRequest::AlterQuotas(changes) => crate::quotas::alter(context, changes),
         ControllerRequest::Reassign(request) => reassign(context, request),
+        ControllerRequest::Login(request) => crate::logins::requests::decide(context, request),
         ControllerRequest::ElectLeaders(request) => elect_leaders(context, request),
         ControllerRequest::DeleteTopics(request) => topics::delete_topics(context, request),
         ControllerRequest::CreatePartitions(request) => {

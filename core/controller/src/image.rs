@@ -14,6 +14,7 @@ use imbl::OrdMap;
 use crate::cause::Cause;
 use crate::config_history::ConfigHistory;
 use crate::history::History;
+use crate::logins::Logins;
 use crate::members::Members;
 use crate::moves::Move;
 use crate::record::{DirectoryId, Endpoint, IncarnationId};
@@ -46,6 +47,7 @@ pub struct MetadataImage {
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) history: Arc<History>,
     pub(crate) config_history: ConfigHistory,
+    pub(crate) logins: Logins,
     pub(crate) next_producer_id: ProducerId,
     /// The highest leader epoch that a deleted topic had, or that a restored one began with.
     pub(crate) retired_epoch: LeaderEpoch,
@@ -206,6 +208,7 @@ impl Default for MetadataImage {
             quotas: Arc::default(),
             history: Arc::default(),
             config_history: ConfigHistory::default(),
+            logins: Logins::default(),
             next_producer_id: ProducerId(0),
             retired_epoch: LeaderEpoch(0),
         }
@@ -351,6 +354,12 @@ impl MetadataImage {
     /// All groups that have overrides, by id, whether they exist or not.
     pub fn groups_with_configs(&self) -> impl Iterator<Item = (&String, &ConfigMap)> {
         self.group_configs.iter()
+    }
+
+    /// The users of SCRAM, and the delegation tokens.
+    #[must_use]
+    pub const fn logins(&self) -> &Logins {
+        &self.logins
     }
 
     /// The last elections.

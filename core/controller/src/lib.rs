@@ -21,6 +21,7 @@ mod failover;
 mod heartbeat;
 mod history;
 mod image;
+mod logins;
 mod members;
 mod moves;
 mod peer_message;
@@ -62,6 +63,8 @@ pub use history::{Election, Event, History, Office};
 pub use image::{
     BrokerImage, ConfigMap, MetadataImage, PartitionEpoch, PartitionImage, TopicImage,
 };
+pub use logins::requests::LoginRequest;
+pub use logins::{DelegationToken, LoginRecord, Logins, Origin, UserChange};
 pub use members::founding::{Heritage, Losses};
 pub use members::hello::{Hello, Standing};
 pub use members::{MAX_MEMBERS, Member, Members, PeerAddress, Roles};

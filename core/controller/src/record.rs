@@ -22,6 +22,8 @@ use crate::codec::{DecodeError, Reader, Writer};
 use crate::config_history::ChangedKey;
 use crate::history::Event;
 use crate::image::{PartitionEpoch, PartitionImage};
+use crate::logins::LoginRecord;
+use crate::logins::codec::{FIRST_LOGIN_RECORD, LAST_LOGIN_RECORD};
 use crate::members::Members;
 use crate::moves::Move;
 use crate::restore::Restore;
@@ -85,6 +87,8 @@ pub enum MetadataRecord {
         /// The broker.
         node_id: NodeId,
     },
+    /// A change of users or delegation tokens, of several kinds.
+    Login(LoginRecord),
     /// New partitions begin with this leader epoch at least: a deleted topic had it, or a restored one began with it.
     EpochRetired(LeaderEpoch),
     /// The restore of a topic begins or finishes.
@@ -266,6 +270,7 @@ const fn newest_version(kind: u8) -> Option<u8> {
         | BROKER_CHANGED
         | GROUP_CONFIG_SET
         | CONFIG_CHANGED
+        | FIRST_LOGIN_RECORD..=LAST_LOGIN_RECORD
         | EPOCH_RETIRED => Some(VERSION),
         _ => None,
     }
@@ -293,6 +298,7 @@ const fn kind_of(record: &MetadataRecord) -> u8 {
         MetadataRecord::ProducerIdsReserved { .. } => PRODUCER_IDS_RESERVED,
         MetadataRecord::PartitionChanged(_) => PARTITION_CHANGED,
         MetadataRecord::BrokerChanged { .. } => BROKER_CHANGED,
+        MetadataRecord::Login(record) => record.kind(),
         MetadataRecord::EpochRetired(_) => EPOCH_RETIRED,
     }
 }
@@ -339,6 +345,7 @@ fn encode_body(record: &MetadataRecord, out: &mut Writer) {
                 out.u8(*cause as u8);
             }
         }
+        MetadataRecord::Login(record) => record.encode(out),
         MetadataRecord::EpochRetired(epoch) => out.i32(epoch.0),
     }
 }
@@ -462,6 +469,9 @@ fn decode_body(
                 false => None,
             },
         },
+        FIRST_LOGIN_RECORD..=LAST_LOGIN_RECORD => {
+            MetadataRecord::Login(LoginRecord::decode(kind, body)?)
+        }
         EPOCH_RETIRED => MetadataRecord::EpochRetired(LeaderEpoch(body.i32()?)),
         unknown => return Err(DecodeError::UnknownKind(unknown)),
     })

@@ -119,6 +119,10 @@ impl MetadataImage {
                 delta.brokers_changed.insert(*node_id);
                 Ok(())
             }
+            MetadataRecord::Login(record) => {
+                self.logins.replay(record);
+                Ok(())
+            }
             MetadataRecord::EpochRetired(epoch) => {
                 self.retired_epoch = self.retired_epoch.max(*epoch);
                 Ok(())

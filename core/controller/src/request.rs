@@ -10,6 +10,7 @@ use crate::consensus::LogPosition;
 use crate::controller_io::SnapshotPolicy;
 use crate::failover::FailoverSettings;
 use crate::image::{ConfigMap, MetadataImage};
+use crate::logins::requests::LoginRequest;
 use crate::moves::requests::{ElectLeaders, Reassign};
 use crate::record::{DirectoryId, Endpoint, IncarnationId};
 use crate::restore::Restore;
@@ -41,6 +42,8 @@ pub enum ControllerRequest {
     Reassign(Reassign),
     /// ElectLeaders.
     ElectLeaders(ElectLeaders),
+    /// A change of users or delegation tokens.
+    Login(LoginRequest),
     /// AlterConfigs and IncrementalAlterConfigs.
     AlterConfigs(AlterConfigs),
     /// AllocateProducerIds (KIP-730).

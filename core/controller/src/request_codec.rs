@@ -14,6 +14,8 @@ use chronik_model::{BrokerEpoch, NodeId, PartitionIndex};
 
 use crate::acls::AlterAcls;
 use crate::codec::{DecodeError, Reader, Writer};
+use crate::logins::codec::{FIRST_LOGIN_REQUEST, LAST_LOGIN_REQUEST};
+use crate::logins::requests::LoginRequest;
 use crate::moves::requests::{ElectLeaders, Reassign};
 use crate::record::{DirectoryId, IncarnationId, decode_endpoint, encode_endpoint};
 use crate::request::{
@@ -77,6 +79,7 @@ impl ControllerRequest {
                 out.u8(ELECT_LEADERS);
                 request.encode(&mut out);
             }
+            Self::Login(request) => request.encode(&mut out),
             Self::AlterConfigs(request) => {
                 encode_alter_configs(request, &mut out);
             }
@@ -131,6 +134,9 @@ fn decode_request(reader: &mut Reader<'_>) -> Result<ControllerRequest, DecodeEr
         ALTER_QUOTAS => ControllerRequest::AlterQuotas(reader.list(crate::quotas::decode)?),
         REASSIGN => ControllerRequest::Reassign(Reassign::decode(reader)?),
         ELECT_LEADERS => ControllerRequest::ElectLeaders(ElectLeaders::decode(reader)?),
+        kind @ FIRST_LOGIN_REQUEST..=LAST_LOGIN_REQUEST => {
+            ControllerRequest::Login(LoginRequest::decode(kind, reader)?)
+        }
         ALTER_CONFIGS => decode_alter_configs(ChangeOrigin::default(), reader)?,
         ALTER_CONFIGS_FROM => {
             let origin = ChangeOrigin {

@@ -120,6 +120,9 @@ fn write_records(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
     for event in image.history().events() {
         write(MetadataRecord::Happened(event));
     }
+    for record in image.logins().records() {
+        write(MetadataRecord::Login(record));
+    }
     for changed in image.config_history().keys() {
         write(MetadataRecord::ConfigChanged(changed.clone()));
     }

@@ -5,10 +5,12 @@ use bytes::Bytes;
 use chronik_controller::{ControllerReply, ControllerRequest};
 use chronik_coordinator::GroupRequest;
 use chronik_model::rights::Operation::{
-    Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite,
-    Read, Write,
+    Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe, DescribeConfigs,
+    DescribeTokens, IdempotentWrite, Read, Write,
 };
-use chronik_model::rights::ResourceType::{Cluster, Group, Topic, TransactionalId};
+use chronik_model::rights::ResourceType::{
+    Cluster, DelegationToken, Group, Topic, TransactionalId, User,
+};
 use chronik_model::rights::Right;
 use chronik_model::{ErrorCode, NodeId, Now, TopicPartition};
 use chronik_protocol::messages::{DecodeError, EncodeError};
@@ -27,12 +29,14 @@ mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
+mod alter_user_scram_credentials;
 mod api_versions;
 mod cluster_rights;
 mod config_resources;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
 mod create_acls;
+mod create_delegation_token;
 mod create_partitions;
 mod create_topics;
 mod delete_acls;
@@ -43,6 +47,7 @@ mod describe_acls;
 mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
+mod describe_delegation_token;
 mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
@@ -51,6 +56,7 @@ mod describe_topic_partitions;
 mod describe_transactions;
 mod describe_user_scram_credentials;
 mod elect_leaders;
+mod expire_delegation_token;
 mod find_coordinator;
 pub(crate) mod forward;
 pub(crate) mod groups;
@@ -70,10 +76,14 @@ mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod partitions;
+mod renew_delegation_token;
 mod restore;
+mod sasl_authenticate;
+mod sasl_handshake;
 mod search;
 pub(crate) mod support;
 mod sync_group;
+pub(crate) mod tokens;
 mod unregister_broker;
 
 #[cfg(test)]
@@ -144,6 +154,8 @@ pub(crate) enum Outcome {
     Groups(Vec<(TopicPartition, Box<GroupRequest>)>, AfterPartitions),
     /// Take an id from this node's block of producer ids; the function makes the reply of the id.
     ProducerId(AfterProducerId),
+    /// Draw random bytes, and go on.
+    Random(Box<dyn FnOnce([u8; 16]) -> Self + Send>),
     /// Change levels of the log, and go on.
     Loggers(Vec<LoggerChange>, Box<Self>),
 }
@@ -257,6 +269,7 @@ pub(crate) const TABLE: &[Row] = &[
     row(ApiKey::SyncGroup, 0, 5, &[Clients], sync_group::handle, &[Read.on(Group)]),
     row(ApiKey::DescribeGroups, 0, 6, &[Clients], describe_groups::handle, &[Describe.on(Group)]),
     row(ApiKey::ListGroups, 0, 5, &[Clients], list_groups::handle, &[Describe.on(Cluster), Describe.on(Group)]),
+    row(ApiKey::SaslHandshake, 0, 1, &[Clients], sasl_handshake::handle, &[]),
     row(ApiKey::ApiVersions, 0, 5, &[Clients], api_versions::handle, &[]),
     row(ApiKey::CreateTopics, 2, 7, &[Clients], create_topics::handle,
         &[Create.on(Cluster), Create.on(Topic), DescribeConfigs.on(Topic)]),
@@ -276,7 +289,13 @@ pub(crate) const TABLE: &[Row] = &[
         &[AlterConfigs.on(Cluster), AlterConfigs.on(Topic), AlterConfigs.on(Group)]),
     row(ApiKey::AlterReplicaLogDirs, 1, 2, &[Clients], alter_replica_log_dirs::handle, &[Alter.on(Cluster)]),
     row(ApiKey::DescribeLogDirs, 1, 5, &[Clients], describe_log_dirs::handle, &[Describe.on(Cluster)]),
+    row(ApiKey::SaslAuthenticate, 0, 2, &[Clients], sasl_authenticate::handle, &[]),
     row(ApiKey::CreatePartitions, 0, 3, &[Clients], create_partitions::handle, &[Alter.on(Topic)]),
+    row(ApiKey::CreateDelegationToken, 1, 3, &[Clients], create_delegation_token::handle, &[CreateTokens.on(User)]),
+    row(ApiKey::RenewDelegationToken, 1, 2, &[Clients], renew_delegation_token::handle, &[]),
+    row(ApiKey::ExpireDelegationToken, 1, 2, &[Clients], expire_delegation_token::handle, &[]),
+    row(ApiKey::DescribeDelegationToken, 1, 3, &[Clients], describe_delegation_token::handle,
+        &[Describe.on(DelegationToken), DescribeTokens.on(User)]),
     row(ApiKey::DeleteGroups, 0, 2, &[Clients], delete_groups::handle, &[Delete.on(Group)]),
     row(ApiKey::ElectLeaders, 0, 2, &[Clients], elect_leaders::handle, &[Alter.on(Cluster)]),
     row(ApiKey::IncrementalAlterConfigs, 0, 1, &[Clients], incremental_alter_configs::handle,
@@ -290,6 +309,8 @@ pub(crate) const TABLE: &[Row] = &[
     row(ApiKey::AlterClientQuotas, 0, 1, &[Clients], alter_client_quotas::handle, &[AlterConfigs.on(Cluster)]),
     row(ApiKey::DescribeUserScramCredentials, 0, 0, &[Clients], describe_user_scram_credentials::handle,
         &[Describe.on(Cluster)]),
+    row(ApiKey::AlterUserScramCredentials, 0, 0, &[Clients], alter_user_scram_credentials::handle,
+        &[Alter.on(Cluster)]),
     row(ApiKey::DescribeQuorum, 0, 2, &[Clients], describe_quorum::handle, &[Describe.on(Cluster)]),
     row(ApiKey::DescribeCluster, 0, 2, &[Clients], describe_cluster::handle, &[Describe.on(Cluster)]),
     row(ApiKey::DescribeProducers, 0, 0, &[Clients], describe_producers::handle, &[Read.on(Topic)]),

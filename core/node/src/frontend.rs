@@ -13,6 +13,7 @@ mod farewell;
 mod fetch;
 mod forwarding;
 mod io;
+mod logins;
 mod produce;
 mod producer_ids;
 mod quotas;
@@ -40,6 +41,7 @@ use fetch::FetchSessions;
 use forwarding::Forwarding;
 pub use forwarding::{TunnelId, TunnelOrder, tunnel_listener};
 pub use io::{CloseReason, FrontendInput, FrontendOutput, Notice, Observation};
+use logins::Logins;
 pub(crate) use produce::refuse_whole;
 use produce::{Familiar, Responses};
 pub use quotas::SharedLedger;
@@ -81,6 +83,7 @@ pub struct Frontend {
     sessions: FetchSessions,
     forwarding: Forwarding,
     throttles: Throttles,
+    logins: Logins,
     scratch: Decompressor,
     /// Controller answers that hold in a later view than this frontend's.
     early: VecDeque<(Ticket, ControllerReply, Offset)>,
@@ -126,6 +129,7 @@ impl Frontend {
             farewell: None,
             sessions,
             forwarding: Forwarding::default(),
+            logins: Logins::none(seed),
             scratch: Decompressor::default(),
             early: VecDeque::new(),
             producer_ids: 0..0,
@@ -149,6 +153,7 @@ impl Frontend {
         match input {
             FrontendInput::Connected(id, client) => {
                 self.connected(id, client);
+                self.guard(now, id);
                 if self.throttles.is_on {
                     self.count_connection(now, id);
                 }
@@ -175,6 +180,7 @@ impl Frontend {
             FrontendInput::View(view) => self.apply_view(now, view, out),
             FrontendInput::Suspect(node_id) => self.suspect(now, node_id),
             FrontendInput::Loggers(loggers) => self.config.loggers = loggers,
+            FrontendInput::Keys(listener, keys) => self.logins.set_keys(listener, keys),
             FrontendInput::Linger => self.linger(now),
             FrontendInput::Dismiss => self.dismiss(now, out),
             FrontendInput::Tunnel(id, frame) => self.tunnel_news(now, id, frame, out),
@@ -212,6 +218,7 @@ impl Frontend {
             .next()
             .into_iter()
             .chain(held)
+            .chain(self.logins.timers.next())
             .chain(quiet)
             .chain(self.throttles.deadline())
             .chain(self.forwarding.timers.next())
@@ -306,6 +313,7 @@ impl Frontend {
     }
 
     fn closed(&mut self, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
+        self.close_at(id, None);
         let place = self.connections.get_mut(id.index as usize);
         let Some(connection) = place.and_then(|place| place.take_if(|it| it.id == id)) else {
             // Both ends may close a connection.

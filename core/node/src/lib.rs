@@ -15,6 +15,7 @@ mod formation;
 mod founding;
 mod frontend;
 mod loggers;
+mod login;
 mod messages;
 pub mod metadata_log;
 mod metadata_snapshot;
@@ -28,9 +29,9 @@ mod wiring;
 
 pub use api::access::{AuditEvents, Permissions};
 pub use chronik_controller::{
-    Cause, ConfigResource, ControllerConfig, Endpoint, IncarnationId, Losses, MAX_MEMBERS,
-    MetadataDelta, MetadataImage, PartitionImage, PeerAddress, Recovered as RecoveredMetadata,
-    RegisterBroker, Roles, SnapshotPolicy,
+    Cause, ConfigResource, ControllerConfig, ControllerRequest, Endpoint, IncarnationId,
+    LoginRequest, Logins, Losses, MAX_MEMBERS, MetadataDelta, MetadataImage, PartitionImage,
+    PeerAddress, Recovered as RecoveredMetadata, RegisterBroker, Roles, SnapshotPolicy,
 };
 pub use chronik_coordinator::{CommittedOffset, GroupStatus};
 pub use chronik_protocol::ApiKey;
@@ -44,11 +45,15 @@ pub use frontend::{
     Observation, SharedLedger, TunnelId, TunnelOrder, tunnel_listener,
 };
 pub use loggers::{LogLevel, LoggerChange, Loggers, ROOT_LOGGER};
+pub use login::{
+    Caller, CallerStep, Door, LOGIN_DEADLINE_MS, LoginFailure, LoginReport, LoginRules, Records,
+    Verdict,
+};
 pub use messages::{
     Acks, ActiveProducer, Asker, Client, ConnectionId, FetchPart, FetchParts, FetchedPart,
-    FrontendId, Noted, NotedTraffic, PartitionAnswer, PartitionOp, Piece, Pieces, ProducePart,
-    ProduceRun, Produced, RestoredBatches, RetentionPreview, SessionChange, ShardId, ShardReply,
-    ShardRequest, Ticket, VolumeBytes,
+    FrontendId, Login, Noted, NotedTraffic, PartitionAnswer, PartitionOp, Piece, Pieces,
+    ProducePart, ProduceRun, Produced, RestoredBatches, RetentionPreview, SessionChange, ShardId,
+    ShardReply, ShardRequest, Ticket, VolumeBytes,
 };
 pub use metadata_snapshot::{MetadataTrim, SnapshotId, Snapshots};
 pub use peers::{LinkId, Peer, PeerTicket, Peers, PeersConfig, PeersInput, PeersOutput, Roster};

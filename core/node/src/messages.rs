@@ -58,6 +58,19 @@ pub struct Client {
     pub host: Box<str>,
     /// Who it is to access rules, from the moment when it connects.
     pub principal: Principal,
+    /// How it has proved that.
+    pub login: Login,
+}
+
+/// How a client has logged in.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Login {
+    /// Not by SASL. It may have shown a certificate.
+    None,
+    /// With a password or a bearer token.
+    Sasl,
+    /// With a delegation token.
+    DelegationToken,
 }
 
 impl Client {
@@ -68,6 +81,7 @@ impl Client {
             listener,
             host: host.into(),
             principal: Principal::ANONYMOUS,
+            login: Login::None,
         }
     }
 }
@@ -110,7 +124,7 @@ pub enum Asker {
     Request(Ticket),
     /// A frontend that has no producer ids left.
     Frontend(FrontendId),
-    /// The quorum, which registers this broker.
+    /// The quorum, which registers this broker; or the process, which makes the first user.
     Quorum,
     /// Another node, which takes this one for the controller.
     Node(PeerTicket),

@@ -357,6 +357,8 @@ impl Quorum {
             (Asker::Quorum, ControllerReply::RegisterBroker(Ok(_))) => {
                 self.registered = Some(offset);
             }
+            // The process has asked for its first user, and watches the views for it.
+            (Asker::Quorum, ControllerReply::Partitions(_)) => {}
             // The next tick tries again.
             (Asker::Quorum, reply) if self.member.is_some() && is_transient(reply) => {}
             _ => out.push(answer(asker, reply, offset)),

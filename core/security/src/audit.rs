@@ -35,6 +35,10 @@ pub enum AuditKind {
     AclCreated,
     /// An ACL was deleted.
     AclDeleted,
+    /// A client has logged in.
+    LoggedIn,
+    /// A login has failed. The principal is the one that the client has claimed.
+    LoginFailed,
 }
 
 impl AuditEvent {
@@ -61,8 +65,8 @@ impl Bursts {
     /// Whether the event is to be written now. No flood of refusals hides a change.
     pub fn admit(&mut self, event: &AuditEvent) -> bool {
         let kept = match event.kind {
-            AuditKind::Refused => &mut self.refusals,
-            AuditKind::Allowed => &mut self.allowed,
+            AuditKind::Refused | AuditKind::LoginFailed => &mut self.refusals,
+            AuditKind::Allowed | AuditKind::LoggedIn => &mut self.allowed,
             AuditKind::AclCreated | AuditKind::AclDeleted => return true,
         };
         if let Some(repeats) = kept.get_mut(event) {
@@ -71,7 +75,7 @@ impl Bursts {
         }
         if kept.len() < MAX_KEPT {
             kept.insert(event.clone(), 0);
-        } else if event.kind == AuditKind::Refused {
+        } else if matches!(event.kind, AuditKind::Refused | AuditKind::LoginFailed) {
             self.unlisted += 1;
             return false;
         }

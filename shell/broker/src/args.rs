@@ -86,6 +86,12 @@ pub(crate) struct ServerFlags {
     /// Begin a new cluster without waiting for the other listed nodes, unless one that answers has a cluster.
     #[arg(long)]
     pub(crate) found: bool,
+    /// Make the first user of a cluster, with SCRAM and all rights. It works once.
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) bootstrap_user: Option<String>,
+    /// File whose first line is that user's password [default: standard input].
+    #[arg(long, value_name = "FILE", requires = "bootstrap_user")]
+    pub(crate) bootstrap_password_file: Option<PathBuf>,
 }
 
 impl ServerFlags {
@@ -101,6 +107,10 @@ impl ServerFlags {
             advertise: self.advertise.or(earlier.advertise),
             log_level: self.log_level.or(earlier.log_level),
             found: self.found || earlier.found,
+            bootstrap_user: self.bootstrap_user.or(earlier.bootstrap_user),
+            bootstrap_password_file: self
+                .bootstrap_password_file
+                .or(earlier.bootstrap_password_file),
         }
     }
 }

@@ -7,6 +7,7 @@ mod accept;
 mod connection;
 mod encrypted;
 mod handshakes;
+mod logins;
 mod memory;
 pub(crate) mod output;
 mod quotas;
@@ -24,8 +25,9 @@ use std::time::Duration;
 use bytes::BytesMut;
 use chronik_model::{ErrorCode, Mono, Now};
 use chronik_node::{
-    ConnectionId, FetchParts, Frontend, FrontendInput, FrontendOutput, Message, Notice,
-    Observation, PartitionAnswer, ShardId, ShardInput, ShardReply, ShardRequest, VolumeBytes,
+    CloseReason, ConnectionId, FetchParts, Frontend, FrontendInput, FrontendOutput, Message,
+    Notice, Observation, PartitionAnswer, ShardId, ShardInput, ShardReply, ShardRequest,
+    VolumeBytes,
 };
 use chronik_status::Want;
 use mio::event::Event;
@@ -477,18 +479,20 @@ impl EventLoop {
         }
     }
 
-    /// Says what a client asked for in vain.
+    /// Says what a client asked for in vain, or how its login has ended.
     fn log_notice(&mut self, id: ConnectionId, notice: &Notice) {
-        let (what, now) = (notice.to_string(), std::time::Instant::now());
-        let Some(suppressed) = self.repeats.admit(what.clone(), now) else {
-            return;
-        };
-        let client = self.client(id);
         match notice {
+            Notice::Login(client, report) => self.login_ended(id, client, report),
             Notice::NoTransactions {
                 client_id,
                 transactional_id,
-            } => tracing::warn!(client, client_id, transactional_id, suppressed, "{what}"),
+            } => {
+                let (what, now) = (notice.to_string(), std::time::Instant::now());
+                if let Some(suppressed) = self.repeats.admit(what.clone(), now) {
+                    let client = self.client(id);
+                    tracing::warn!(client, client_id, transactional_id, suppressed, "{what}");
+                }
+            }
         }
     }
 
@@ -519,7 +523,9 @@ impl EventLoop {
                 }
             }
             FrontendOutput::Close(id, reason) => {
-                self.log_close(self.client(id), reason.to_string());
+                if reason != CloseReason::Login {
+                    self.log_close(self.client(id), reason.to_string());
+                }
                 if let Some(connection) = self.connection(id) {
                     connection.closing = true;
                     self.dirty.push(id.index);

@@ -26,6 +26,7 @@ use crate::disk::pool::DiskPool;
 use crate::inbox::Inbox;
 use crate::journal::JournalHandle;
 use crate::links::{LinkThreads, LinksHandle, LinksMessage};
+use crate::logins::LoginHandle;
 use crate::memory::{ColdReads, Doors, Lease, Memory, ShardBytes};
 use crate::metrics::ClusterCounters;
 use crate::search::index::IndexHandle;
@@ -84,6 +85,7 @@ pub(crate) struct Hub {
     pub(crate) status: StatusHandle,
     pub(crate) search: IndexHandle,
     pub(crate) tls: TlsStore,
+    pub(crate) logins: LoginHandle,
     cold_reads: ColdReads,
     quorum: Mutex<Option<Quorum>>,
     /// For the controller. Whoever steps it takes what others bring meanwhile.
@@ -176,6 +178,7 @@ impl Hub {
             status: StatusHandle::default(),
             search: IndexHandle::default(),
             tls: TlsStore::default(),
+            logins: LoginHandle::default(),
             cold_reads: ColdReads::default(),
             quorum: Mutex::new(None),
             for_quorum: Mutex::default(),

@@ -7,6 +7,7 @@ pub(crate) mod connection;
 pub(crate) mod control;
 pub(crate) mod fetcher;
 mod handle;
+pub(crate) mod login;
 pub(crate) mod names;
 mod troubles;
 
@@ -30,6 +31,7 @@ use crate::metrics::LinkCounters;
 use crate::tls::Port;
 use connection::{Attempt, Connection, Progress, Read};
 pub(crate) use handle::{LinkThreads, LinksHandle, LinksMessage};
+use login::{LinkLogins, Login};
 use names::Names;
 use troubles::Troubles;
 
@@ -41,6 +43,8 @@ pub(crate) struct Links {
     listeners: Vec<TcpListener>,
     /// The stores of the listener that these links lead to, and come by; `None` for plain text.
     tls: Option<Arc<Port>>,
+    /// Set if that listener has SASL.
+    logins: Option<LinkLogins>,
     machine: Peers,
     /// Largest answer of another node.
     max_answer_bytes: u32,
@@ -73,6 +77,7 @@ impl Links {
         hub: Arc<Hub>,
         machine: Peers,
         (listeners, tls): (Vec<StdListener>, Option<Arc<Port>>),
+        logins: Option<LinkLogins>,
         max_request_bytes: u32,
     ) -> io::Result<Self> {
         let poll = Poll::new()?;
@@ -95,6 +100,7 @@ impl Links {
             poll,
             listeners,
             tls,
+            logins,
             machine,
             max_answer_bytes: MAX_FRAME_BYTES.saturating_add(max_request_bytes),
             attempts: BTreeMap::new(),
@@ -130,7 +136,7 @@ impl Links {
         let handshake = self
             .connections
             .values()
-            .filter_map(Connection::handshake_deadline)
+            .filter_map(Connection::deadline)
             .min();
         let deadlines = [machine, self.accept_again, until, handshake];
         let soonest = deadlines.into_iter().flatten().chain(attempts).min()?;
@@ -214,6 +220,12 @@ impl Links {
         let is_late = |it: &Connection| it.handshake_deadline().is_some_and(|due| due <= now.mono);
         while let Some((id, _)) = self.connections.iter().find(|(_, it)| is_late(it)) {
             self.refuse(*id, "the TLS handshake was not finished within 30 s");
+        }
+        let is_late = |it: &Connection| it.deadline().is_some_and(|due| due <= now.mono);
+        while let Some((id, connection)) = self.connections.iter_mut().find(|(_, it)| is_late(it)) {
+            connection.give_up_login();
+            let id = *id;
+            self.lost(id, "the login was not finished within 30 s");
         }
         if self.accept_again.take_if(|at| *at <= now.mono).is_some() {
             for place in 0..self.listeners.len() {
@@ -346,7 +358,9 @@ impl Links {
             .map(|attempt| attempt.address.clone());
         let (socket, now) = ((stream, self.tls.as_deref()), self.hub.clock.mono());
         match Connection::new(socket, address, self.max_answer_bytes, now) {
-            Ok(connection) => {
+            Ok(mut connection) => {
+                let own = self.logins.as_ref().map(|it| &it.own);
+                connection.login = own.map(|own| Login::calling(own, self.hub.clock));
                 self.attempts.remove(&id);
                 self.connections.insert(id, connection);
                 self.news.push_back(PeersInput::Opened(id));
@@ -387,7 +401,9 @@ impl Links {
         }
         let (socket, now) = ((stream, self.tls.as_deref()), self.hub.clock.mono());
         match Connection::new(socket, None, MAX_FRAME_BYTES, now) {
-            Ok(connection) => {
+            Ok(mut connection) => {
+                let listen = |logins| Login::listening(logins, &self.hub, &connection.stream);
+                connection.login = self.logins.as_ref().map(listen);
                 self.connections.insert(id, connection);
                 self.unread.insert(id);
             }
@@ -396,12 +412,11 @@ impl Links {
     }
 
     /// Closes the connection that has been silent for the longest time if there are too many: nodes that are gone without
-    /// a word leave theirs behind. Strangers in a handshake go before any node.
+    /// a word leave theirs behind. Strangers in a handshake or a login go before any node.
     fn make_room(&mut self) {
         let accepted = self.connections.iter();
         let accepted = accepted.filter(|(_, connection)| connection.address.is_none());
-        let accepted =
-            accepted.map(|(id, it)| ((it.handshake_deadline().is_none(), it.last_read), *id));
+        let accepted = accepted.map(|(id, it)| ((it.deadline().is_none(), it.last_read), *id));
         let accepted: BTreeSet<((bool, Mono), LinkId)> = accepted.collect();
         if accepted.len() >= MAX_ACCEPTED
             && let Some((_, id)) = accepted.first()
@@ -420,7 +435,7 @@ impl Links {
             let mut frames = Vec::new();
             let most = MAX_FRAME_BYTES.saturating_add(self.hub.largest_request());
             connection.allow_answers(most.max(self.max_answer_bytes));
-            if connection.handshake_deadline().is_some() {
+            if connection.deadline().is_some() {
                 // Frames may wait for the end of it.
                 self.dirty.insert(id);
             }

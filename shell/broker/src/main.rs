@@ -17,6 +17,7 @@ mod journal;
 mod links;
 mod listen;
 mod logging;
+mod logins;
 mod memory;
 mod metrics;
 mod quotas;

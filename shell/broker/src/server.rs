@@ -5,6 +5,7 @@ mod directory;
 mod groups;
 mod health;
 mod listeners;
+mod logins;
 mod open_files;
 mod overruled;
 mod process;
@@ -98,12 +99,14 @@ fn serve(mut config: ServerConfig, started: Instant, to_people: bool) -> Result<
     let clock = Clock::start();
     let stores = tls::load(&config, clock.now().wall_ms / 1_000);
     let stores = stores.map_err(|problem| Failure::new(Failure::CONFIG, problem))?;
+    let logins = logins::load(&config)?;
     let directory = DataDirectory::open(&mut config)?;
     let sockets = listeners::bind(&mut config)?;
     let (events_in, events) = channel();
     let startup = Startup {
         config: &config,
         sockets,
+        logins,
         stores,
         clock,
         cores: std::thread::available_parallelism().map_or(1, usize::from),

@@ -8,6 +8,7 @@ use chronik_model::{Mono, mutant};
 
 use super::departed::Departed;
 use super::fetch::{FetchSlot, FollowerSession};
+use super::logins::Gate;
 use super::produce::Setbacks;
 use super::quotas::Meter;
 use super::slots::Slot;
@@ -21,6 +22,8 @@ const MAX_READY_BYTES: usize = 64 << 10;
 pub(crate) struct Connection {
     pub(super) id: ConnectionId,
     pub(super) client: Arc<Client>,
+    /// Set if its listener has SASL.
+    pub(super) gate: Option<Box<Gate>>,
     /// Another node has fetched on it. Clients may use the same listener.
     pub(super) is_of_node: bool,
     /// It came in on a forwarding listener.
@@ -52,6 +55,7 @@ impl Connection {
         Self {
             id,
             client,
+            gate: None,
             is_of_node: false,
             forwards,
             barrier: false,

@@ -28,6 +28,12 @@ impl Frontend {
             connection.backlog.push_back(frame);
             return;
         }
+        if let Some(gate) = &connection.gate
+            && !gate.door.lets_pass(now.mono, &frame)
+            && !self.knock(now, (id, &frame), out)
+        {
+            return;
+        }
         if self.throttles.is_on {
             self.count_request(now, id, &frame);
         }
@@ -140,6 +146,10 @@ impl Frontend {
             Outcome::Loggers(changes, then) => {
                 out.push(FrontendOutput::Loggers(changes));
                 self.start(now, id, *then, out);
+            }
+            Outcome::Random(then) => {
+                let random = self.logins.random();
+                self.start(now, id, then(random), out);
             }
             Outcome::Refusal(frame, notice) => {
                 out.push(FrontendOutput::Notice(id, notice));

@@ -6,11 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_controller::ControllerReply;
 use chronik_model::{ErrorCode, NodeId, Offset};
+use chronik_security::sasl::KeySet;
 
 use super::{TunnelId, TunnelOrder};
 use crate::api::access::AuditEvents;
 use crate::directory::DirectoryInput;
 use crate::loggers::{LoggerChange, Loggers};
+use crate::login::LoginReport;
 use crate::messages::{Client, ConnectionId, Pieces, ShardId, ShardReply, ShardRequest, Ticket};
 use crate::quorum::QuorumInput;
 use crate::view::ClusterView;
@@ -36,6 +38,8 @@ pub enum FrontendInput {
     Suspect(NodeId),
     /// New levels of the log.
     Loggers(Arc<Loggers>),
+    /// The newest keys of the issuer of bearer tokens, for the listener with this index.
+    Keys(usize, Arc<KeySet>),
     /// The node stops, and leads nothing any more. [`DirectoryInput::Clients`] follows, now and with every change.
     Linger,
     /// Connections of clients are to be closed, each when its requests are answered.
@@ -77,9 +81,12 @@ pub enum FrontendOutput {
     Notice(ConnectionId, Notice),
 }
 
-/// What a client can not have, and will not be told in full: the protocol has no room for words in most answers.
+/// What the operator should know of a client. The protocol has no room for words in most answers.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Notice {
+    /// A login has succeeded or failed.
+    #[error("a login has ended")]
+    Login(Arc<Client>, Box<LoginReport>),
     /// A producer has a transactional id.
     #[error(
         "a producer wants transactions, which this server does not have yet: remove transactional.id from its settings"
@@ -104,6 +111,9 @@ pub enum CloseReason {
     /// Its address has made too many connections.
     #[error("its address connects more often than the quota connection_creation_rate allows")]
     ConnectionRate,
+    /// A [`Notice::Login`] has told the cause.
+    #[error("it is not logged in")]
+    Login,
     /// Every request of the connection is answered.
     #[error("this node stops")]
     Stop,

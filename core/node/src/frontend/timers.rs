@@ -38,6 +38,7 @@ impl Frontend {
     pub(super) fn tick(&mut self, now: Now, out: &mut Vec<FrontendOutput>) {
         self.review_suspects(now, out);
         self.expire_forwarded(now, out);
+        self.expire_logins(now, out);
         self.end_pauses(now, out);
         while let Some(ticket) = self.timers.pop_due(now.mono) {
             if matches!(self.slot(ticket), Some(Slot::Fetch(_))) {

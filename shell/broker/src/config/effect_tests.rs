@@ -108,6 +108,7 @@ fn names_in_code() -> BTreeSet<String> {
     // Cordons and throttles of all brokers are read from the metadata.
     for file in [
         "core/controller/src/image.rs",
+        "core/node/src/api/tokens.rs",
         "core/security/src/tls/settings.rs",
         "core/node/src/shard/throttle.rs",
     ] {

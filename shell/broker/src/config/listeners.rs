@@ -36,8 +36,8 @@ pub(super) struct Overrides {
 /// The listeners for clients, at least one, in the order in which they are written.
 ///
 /// # Errors
-/// The addresses can not be read, contradict each other, can not be connected to, or ask for a
-/// security protocol that does not exist yet.
+/// The addresses can not be read, contradict each other, can not be connected to, or have no
+/// security protocol.
 pub(super) fn resolve(
     settings: &Settings,
     overrides: &Overrides,
@@ -287,15 +287,11 @@ impl Protocols {
     }
 
     fn check(&self, listener: &str, failure: &mut ConfigFailure) {
-        match self.by_listener.get(listener).map(String::as_str) {
-            Some("PLAINTEXT" | "SSL") => {}
-            Some(protocol) => failure.add_not_built(format!(
-                "listener {listener}: {protocol} is not built yet, only PLAINTEXT and SSL are"
-            )),
-            None => failure.add(format!(
+        if !self.by_listener.contains_key(listener) {
+            failure.add(format!(
                 "listener {listener} has no security protocol: add {listener}:PLAINTEXT to \
                  {PROTOCOL_MAP}"
-            )),
+            ));
         }
     }
 }

@@ -10,6 +10,7 @@ mod failure;
 mod kraft;
 mod limits;
 mod listeners;
+mod logins;
 mod properties;
 mod providers;
 mod routing;
@@ -30,6 +31,7 @@ pub(crate) use address::{Advertise, HostPort};
 pub(crate) use cluster::ClusterConfig;
 pub(crate) use failure::ConfigFailure;
 pub(crate) use listeners::Listener;
+pub(crate) use logins::{Issuer, KeySource, LoginConfig};
 pub(crate) use tls::{Place, TlsPort};
 
 use crate::args::ServerFlags;
@@ -61,6 +63,8 @@ pub(crate) struct ServerConfig {
     pub(crate) search: Option<HostPort>,
     /// The listeners that speak TLS.
     pub(crate) tls: Vec<TlsPort>,
+    /// The listeners that have SASL, and this node's own logins.
+    pub(crate) logins: LoginConfig,
     /// Values of the broker's keys, for [`Layers::of_static`] and DescribeConfigs.
     pub(crate) static_broker: BTreeMap<String, String>,
     /// Memory budget of the process, `chronik.memory.bytes`.
@@ -184,7 +188,6 @@ fn load_from(
     providers::resolve(&mut settings, &world)?;
     let mut failure = ConfigFailure::default();
     settings.check(&mut failure);
-    check_built(&settings, &mut failure);
     access::check_keys(&settings, &mut failure);
     let list = cluster
         .is_none()
@@ -210,6 +213,7 @@ fn load_from(
     }
     take_roles(&mut config, flags.found)?;
     tls::resolve(&settings, &mut config, has_cluster_file)?;
+    logins::resolve((&settings, &world), flags, &mut config, has_cluster_file)?;
     let unreachable =
         unreachable_replicas(&config.static_broker).filter(|_| config.cluster.is_none());
     config.warnings.extend(unreachable);
@@ -317,21 +321,6 @@ fn of_flags(flags: &ServerFlags) -> impl Iterator<Item = Setting> {
         .filter_map(|(key, flag, value)| Some(Setting::new(key, &value?, Origin::Flag(flag))))
 }
 
-/// Finds settings that ask for what this version can not do. To ignore them would leave a server
-/// less safe, or less available, than it was told to be.
-fn check_built(settings: &Settings, failure: &mut ConfigFailure) {
-    let mut refuse = |key: &str, wrong: fn(&str) -> bool, what: &str| {
-        if let Some(setting) = settings.get(key).filter(|setting| wrong(&setting.value)) {
-            failure.add_not_built(setting.problem(what));
-        }
-    };
-    refuse(
-        "security.inter.broker.protocol",
-        |value| !matches!(value, "PLAINTEXT" | "SSL"),
-        "it is not built yet, only PLAINTEXT and SSL are",
-    );
-}
-
 fn resolve(
     settings: &Settings,
     flags: &ServerFlags,
@@ -379,6 +368,7 @@ fn resolve(
         listeners,
         cluster: None,
         tls: Vec::new(),
+        logins: LoginConfig::default(),
         metrics: metrics(
             settings,
             flags.metrics_port.or(environment.metrics_port),
@@ -486,7 +476,7 @@ fn without_effect(settings: &Settings) -> Option<String> {
         let key = broker_key(name);
         is_key_of_kafka_3(name)
             || key.is_some_and(|key| {
-                (key.name != name && !key.name.starts_with("ssl."))
+                (key.name != name && !OF_LISTENERS.iter().any(|it| key.name.starts_with(it)))
                     || key.effect == Effect::AcceptedNoEffect
             })
     };
@@ -517,6 +507,13 @@ fn unreachable_replicas(values: &BTreeMap<String, String>) -> Option<String> {
     })
 }
 
+/// How the keys begin that a listener can have for itself.
+const OF_LISTENERS: [&str; 4] = [
+    "ssl.",
+    "sasl.",
+    "connections.max.reauth.",
+    "connection.failed.",
+];
 const DEFAULT_DATA_DIR: &str = "./chronik-data";
 const DEFAULT_METRICS_PORT: u16 = 9990;
 const DEFAULT_LOG_LEVEL: &str = "info";

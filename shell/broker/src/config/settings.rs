@@ -298,6 +298,10 @@ const LOCAL_KEYS: &[LocalKey] = &[
         check: check_boolean,
     },
     LocalKey {
+        name: super::logins::ALLOWED_URLS,
+        check: |_any| Ok(()),
+    },
+    LocalKey {
         name: "search.listener",
         check: |value| parsed::<super::HostPort>(value),
     },

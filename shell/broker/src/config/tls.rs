@@ -103,14 +103,6 @@ pub(super) fn resolve(
             dialled_as: Some(cluster.advertised.host.clone()),
             ..port
         }));
-        let brokers = brokers.and_then(|index| config.listeners.get(index));
-        for name in brokers.map(|it| &it.name).into_iter().chain([&quorum]) {
-            if let Some(protocol) = protocol(name).filter(|it| it.starts_with("SASL_")) {
-                failure.add_not_built(format!(
-                    "listener {name}: {protocol} between nodes is not built yet, only PLAINTEXT and SSL are"
-                ));
-            }
-        }
     }
     let between = settings.get("security.inter.broker.protocol");
     if let Some(setting) = between.filter(|it| it.value.ends_with("SSL") && brokers.is_some())

@@ -107,7 +107,10 @@ impl EventLoop {
             return;
         }
         let tls = channel.map(|it| Box::new(Encrypted::new(*it, &self.hub.memory)));
-        let (socket, most) = ((stream, tls, client.listener), self.config.max_frame_bytes);
+        let (socket, most) = (
+            (stream, tls, client.listener),
+            self.first_frame_limit(client.listener),
+        );
         let connection = Connection::new(id, socket, pass, most, now.mono);
         if let Some(place) = self.connections.get_mut(index as usize) {
             *place = Some(connection);

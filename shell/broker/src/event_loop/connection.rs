@@ -218,6 +218,11 @@ impl Connection {
         self.output.shrink();
     }
 
+    /// Sets the largest request in bytes, from the next one on.
+    pub(super) fn allow_frames(&mut self, max_frame_bytes: u32) {
+        self.reader.set_limits(FrameLimits { max_frame_bytes });
+    }
+
     /// The next whole request of what was read.
     pub(super) fn next_frame(
         &mut self,

@@ -20,6 +20,7 @@ use crate::config::Place;
 use crate::connection_limits::Pass;
 use crate::hub::LoopMessage;
 use crate::links::connection::{Attempt, Connection, Progress, Read};
+use crate::links::login::Login;
 use crate::links::names::addresses;
 use crate::memory::{Kind, Lease};
 use crate::tls::Port;
@@ -212,6 +213,11 @@ impl EventLoop {
         let (id, mut answers) = (tunnel.id, Vec::new());
         let port = self.hub.tls.at(Place::Brokers).map(Arc::as_ref);
         tunnel.connect(now.mono, self.poll.registry(), port);
+        if let (State::Open(connection), Some(own)) =
+            (&mut tunnel.state, self.hub.logins.brokers.get())
+        {
+            (connection.login).get_or_insert_with(|| Login::calling(own, self.hub.clock));
+        }
         let result = tunnel.exchange(&mut tunnels.scratch, &mut answers);
         if matches!(tunnel.state, State::Connecting(_)) {
             tunnels.connecting.insert(number);

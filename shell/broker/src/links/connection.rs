@@ -9,6 +9,7 @@ use chronik_model::Mono;
 use chronik_node::{FrameLimits, FrameReader, PeerAddress, Piece};
 use mio::net::TcpStream;
 
+use super::login::Login;
 use crate::event_loop::output::Output;
 use crate::event_loop::receive::receive;
 use crate::tls::{Channel, HANDSHAKE_TIMEOUT, Port, failure_of};
@@ -73,7 +74,7 @@ pub(crate) enum Read {
     /// Readiness will tell of more.
     Drained,
     Ended(String),
-    /// The bytes are no frames, or TLS refuses them.
+    /// The bytes are no frames, TLS refuses them, or a login has failed.
     Garbage(String),
 }
 
@@ -147,6 +148,8 @@ pub(crate) struct Connection {
     pub(crate) hung_up: bool,
     /// `None` for plain text. Frames wait in the output until its handshake is over.
     tls: Option<Box<Channel>>,
+    /// Set before the first frame, if the listener has SASL.
+    pub(crate) login: Option<Box<Login>>,
     reader: FrameReader,
     output: Output,
 }
@@ -173,6 +176,7 @@ impl Connection {
         let _cut_off = rustix::net::sockopt::set_tcp_user_timeout(&stream, SEND_TIMEOUT_MS);
         Ok(Self {
             tls: tls.map(Box::new),
+            login: None,
             stream,
             address,
             since: now,
@@ -187,6 +191,20 @@ impl Connection {
     pub(crate) fn handshake_deadline(&self) -> Option<Mono> {
         let is_handshaking = self.tls.as_ref()?.is_handshaking();
         is_handshaking.then(|| self.since + HANDSHAKE_TIMEOUT)
+    }
+
+    /// When to give up, while a handshake or a login is under way.
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        let login = || self.login.as_ref()?.deadline();
+        self.handshake_deadline().or_else(login)
+    }
+
+    /// Tells a caller whose login has failed, as far as the socket takes it.
+    pub(crate) fn give_up_login(&mut self) {
+        if let Some(login) = &mut self.login {
+            login.give_up(&mut self.output);
+        }
+        drop(self.flush());
     }
 
     /// Sets the largest frame in bytes, if this node has opened the connection.
@@ -225,10 +243,18 @@ impl Connection {
             Err(error) => return Read::Ended(self.ended(&error.to_string())),
         };
         loop {
-            match self.reader.next(scratch) {
-                Ok(Some(frame)) => frames.push(frame),
-                Ok(None) => return read,
-                Err(error) => return Read::Garbage(error.to_string()),
+            if let Some(login) = self.login.as_ref().filter(|_| self.address.is_none()) {
+                let max_frame_bytes = login.max_frame_bytes().min(super::MAX_FRAME_BYTES);
+                self.reader.set_limits(FrameLimits { max_frame_bytes });
+            }
+            match (self.reader.next(scratch), &mut self.login) {
+                (Ok(Some(frame)), None) => frames.push(frame),
+                (Ok(Some(frame)), Some(login)) => match login.screen(frame, &mut self.output) {
+                    Ok(frame) => frames.extend(frame),
+                    Err(reason) => return Read::Garbage(reason),
+                },
+                (Ok(None), _) => return read,
+                (Err(error), _) => return Read::Garbage(error.to_string()),
             }
         }
     }
@@ -245,18 +271,21 @@ impl Connection {
 
     /// Queues a frame, which [`Connection::flush`] sends.
     pub(crate) fn send(&mut self, frame: Bytes) -> Result<(), String> {
-        let queued = self.output.bytes();
+        let queued = self.unsent_bytes();
         if queued > 0 && queued + frame.len() > MAX_QUEUED_BYTES {
             return Err(format!(
                 "{queued} bytes wait for the other end to take them"
             ));
         }
-        self.output.push(Piece::Memory(frame));
+        match &mut self.login {
+            Some(login) => login.send(frame, &mut self.output),
+            None => self.output.push(Piece::Memory(frame)),
+        }
         Ok(())
     }
 
-    pub(crate) const fn unsent_bytes(&self) -> usize {
-        self.output.bytes()
+    pub(crate) fn unsent_bytes(&self) -> usize {
+        self.output.bytes() + self.login.as_ref().map_or(0, |login| login.held_bytes())
     }
 
     /// Writes as much as the socket takes. Readiness tells when it takes more.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use chronik_model::Mono;
+use chronik_node::LoginReport;
 
 use super::histogram::{COMMIT_BYTES, COMMIT_RECORDS, Counter, Histogram, LATENCY_NANOS};
 use super::requests::RequestTable;
@@ -21,6 +22,8 @@ pub(crate) struct LoopCounters {
     pub(super) connections_closed: Counter,
     /// Open connections of each listener.
     pub(super) open: Box<[Counter]>,
+    /// Logins at each listener: first and repeated ones, and of each those that succeeded and failed.
+    pub(super) logins: Box<[[[Counter; 2]; 2]]>,
     pub(super) produced_records: Counter,
     pub(super) produced_bytes: Counter,
     pub(super) rejected_bytes: Counter,
@@ -65,6 +68,7 @@ impl LoopCounters {
         Self {
             requests: RequestTable::new(),
             open: (0..listeners).map(|_| Counter::default()).collect(),
+            logins: (0..listeners).map(|_| Default::default()).collect(),
             errors: Counter::default(),
             bytes_in: Counter::default(),
             bytes_out: Counter::default(),
@@ -123,6 +127,13 @@ impl LoopCounters {
         self.connections_closed.add(1);
         if let Some(open) = self.open.get(listener) {
             open.set(open.get().saturating_sub(1));
+        }
+    }
+
+    /// A login at this listener has ended.
+    pub(crate) fn login(&self, listener: usize, report: &LoginReport) {
+        if let Some(logins) = self.logins.get(listener) {
+            logins[usize::from(report.is_repeated)][usize::from(report.outcome.is_err())].add(1);
         }
     }
 

@@ -1,6 +1,7 @@
 //! Every metric, by the question that it answers. To add one, count it where it happens, and add its row here:
 //! `docs/metrics.md` is made of this table.
 
+mod logins;
 mod quotas;
 mod replication;
 mod tls;
@@ -44,6 +45,10 @@ pub(super) const TABLE: &[Section] = &[
     Section {
         question: "Who is connected?",
         families: CONNECTIONS,
+    },
+    Section {
+        question: "Do logins succeed?",
+        families: logins::LOGINS,
     },
     Section {
         question: "Who is throttled?",

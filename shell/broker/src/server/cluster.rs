@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 
 use chronik_node::{Message, Peers, Quorum};
+use chronik_security::authorizer::Authorizer;
 
 use super::process::spawn;
 use super::{Failure, listeners};
@@ -12,6 +13,7 @@ use crate::config::{Place, ServerConfig};
 use crate::hub::Hub;
 use crate::links::control::{self, Control};
 use crate::links::fetcher::{self, SHARDS_PER_FETCHER};
+use crate::links::login::LinkLogins;
 use crate::links::{LinkThreads, Links};
 
 /// Lets other nodes in, and starts to talk to them. `first` is what the quorum wanted when it was opened.
@@ -24,9 +26,22 @@ pub(super) fn start(
 ) -> Result<(), Failure> {
     listeners::open(config, &sockets)?;
     let most = u32::try_from(config.max_request_bytes).unwrap_or(u32::MAX);
+    let authorizer = Authorizer::of(&config.static_broker).map(Arc::new);
+    if let Some(own) = &config.logins.brokers {
+        hub.logins.brokers.get_or_init(|| own.clone());
+    }
     let links = |machine, sockets, place| {
+        let logins = match place == Place::Quorum {
+            true => (config.logins.quorum.clone()).map(|(own, rules)| (own, Some(rules))),
+            false => config.logins.brokers.clone().map(|own| (own, None)),
+        };
+        let logins = logins.map(|(own, rules)| LinkLogins {
+            own,
+            rules,
+            authorizer: authorizer.clone(),
+        });
         let tls = hub.tls.at(place).cloned();
-        let links = Links::new(Arc::clone(hub), machine, (sockets, tls), most);
+        let links = Links::new(Arc::clone(hub), machine, (sockets, tls), logins, most);
         links.map_err(|error| Failure::new(Failure::RUNTIME, format!("links: {error}")))
     };
     let fetchers = (0..hub.shard_count().div_ceil(SHARDS_PER_FETCHER))

@@ -122,6 +122,30 @@ impl Process {
         true
     }
 
+    /// Waits until `is_done`, and no longer than `deadline`. Returns `false` when a stop began meanwhile, which
+    /// [`Process::run`] finishes.
+    pub(super) fn wait_for(&mut self, is_done: impl Fn() -> bool, deadline: Instant) -> bool {
+        /// No event tells of new metadata.
+        const LOOK_AGAIN: Duration = Duration::from_millis(5);
+        while !is_done() && Instant::now() < deadline {
+            if let Some(event) = self.next_event(Some(Instant::now() + LOOK_AGAIN)) {
+                let is_stop = matches!(event, HubEvent::Stop);
+                self.handle(event);
+                if is_stop || self.halted.is_some() {
+                    return false;
+                }
+            }
+        }
+        true
+    }
+
+    /// Begins a stop, at whose end [`Process::run`] returns this failure.
+    pub(super) fn give_up(&mut self, failure: Failure) {
+        self.halted.get_or_insert(failure);
+        end_at_last(self.shutdown_timeout);
+        self.stop();
+    }
+
     /// Takes the event loops' threads, which are to be waited for at the end.
     pub(super) fn set_loops(&mut self, loops: Vec<JoinHandle<()>>) {
         self.loops_left = loops.len();

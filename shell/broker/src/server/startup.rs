@@ -18,7 +18,7 @@ use super::directory::{DataDirectory, adopt_cluster_id};
 use super::listeners::{self, Sockets};
 use super::open_files::OpenFiles;
 use super::process::{Process, spawn};
-use super::{Failure, Running, cluster, disk_failure, groups, health, overruled};
+use super::{Failure, Running, cluster, disk_failure, groups, health, logins, overruled};
 use crate::clock::Clock;
 use crate::config::{Listener, Place, ServerConfig};
 use crate::disk::filesystem::FilesystemKind;
@@ -44,6 +44,7 @@ pub(super) struct Startup<'a> {
     pub(super) config: &'a ServerConfig,
     pub(super) sockets: Sockets,
     pub(super) stores: Loaded,
+    pub(super) logins: logins::Listeners,
     pub(super) clock: Clock,
     pub(super) cores: usize,
     pub(super) events_in: Sender<HubEvent>,
@@ -89,17 +90,18 @@ impl Startup<'_> {
         // Whoever finds the broker finds its metrics too, and a node that waits for its cluster says so.
         let loops = counters.clone();
         let metrics = serve_metrics(&hub, config, &meta, loops, Arc::clone(&journal_counters))?;
-        if config.cluster.is_some() {
+        let has_joined = if config.cluster.is_some() {
             let quorum = (started.quorum, started.messages);
             cluster::start(&hub, config, quorum, started.peers, self.sockets.quorum)?;
-            if !process.join_cluster() {
-                process.run()?;
-                drop(lock);
-                return Ok(None);
-            }
+            process.join_cluster()
         } else {
             hub.start_quorum(started.quorum, started.messages);
-            process.register(REGISTRATION_TIMEOUT)?;
+            process.register(REGISTRATION_TIMEOUT).map(|()| true)?
+        };
+        if !has_joined || !logins::settle(&hub, config, &mut process) {
+            process.run()?;
+            drop(lock);
+            return Ok(None);
         }
         // No client meets the stores of the start where live settings name others.
         renewal::renew(&hub);
@@ -111,12 +113,14 @@ impl Startup<'_> {
         let search = serve_search(&hub, config, &identity, journal_counters)?;
         let doors = Doors {
             listeners: self.sockets.listeners,
+            logins: self.logins,
             broker_listener: config.broker_listener(),
             connections: open_files.connections,
             seed: seed(incarnation),
             data_dir: self.config.data_dir.clone(),
         };
         process.set_loops(start_loops(&hub, &identity, doors, &counters)?);
+        logins::refresh_keys(&hub, config)?;
         warn_of_unclaimed(&hub);
         overruled::warn(&hub, config);
         Ok(Some(Running {
@@ -246,6 +250,7 @@ fn joined(mut identity: Identity, hub: &Hub, config: &ServerConfig) -> Result<Id
 /// What event loops need beside the hub.
 struct Doors {
     listeners: Vec<(usize, StdListener)>,
+    logins: logins::Listeners,
     broker_listener: Option<usize>,
     /// Most connections of one loop that there are files for.
     connections: usize,
@@ -290,7 +295,8 @@ fn start_loops(
                 .and_then(|ms| u64::try_from(ms).ok())
                 .map(Duration::from_millis),
         };
-        let mut frontend = Frontend::new(frontend, Arc::clone(&view));
+        let mut frontend = Frontend::new(frontend, Arc::clone(&view))
+            .with_logins(doors.logins.clone(), crate::logins::seed());
         frontend.share_ledger(hub.connections.quotas());
         loops.push(EventLoop::new(
             config,

@@ -295,6 +295,7 @@ impl Cluster {
             Outcome::Status(after) | Outcome::Search(_, after) => {
                 after(&context(&self.view, &self.identity), Vec::new())
             }
+            Outcome::Random(then) => self.finish(then([7; 16])),
             Outcome::ProducerId(after) => after(Ok(NEW_PRODUCER_ID)),
             Outcome::Loggers(changes, then) => {
                 self.new_levels.extend(changes);

@@ -21,6 +21,7 @@ LeaveGroup: Read Group
 SyncGroup: Read Group
 DescribeGroups: Describe Group
 ListGroups: Describe Cluster, Describe Group
+SaslHandshake:
 ApiVersions:
 CreateTopics: Create Cluster, Create Topic
 DeleteTopics: Delete Topic
@@ -35,6 +36,11 @@ AlterConfigs: AlterConfigs Cluster, AlterConfigs Topic
 AlterReplicaLogDirs: Alter Cluster
 DescribeLogDirs: Describe Cluster
 CreatePartitions: Alter Topic
+SaslAuthenticate:
+CreateDelegationToken: CreateTokens User
+RenewDelegationToken:
+ExpireDelegationToken:
+DescribeDelegationToken: Describe DelegationToken, DescribeTokens User
 DeleteGroups: Delete Group
 ElectLeaders: ClusterAction Cluster
 IncrementalAlterConfigs: AlterConfigs Cluster, AlterConfigs Topic
@@ -44,6 +50,7 @@ OffsetDelete: Delete Group, Read Topic
 DescribeClientQuotas: DescribeConfigs Cluster
 AlterClientQuotas: AlterConfigs Cluster
 DescribeUserScramCredentials: Describe Cluster
+AlterUserScramCredentials: Alter Cluster
 DescribeQuorum: Describe Cluster
 DescribeCluster: Describe Cluster
 DescribeProducers: Read Topic

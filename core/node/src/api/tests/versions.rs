@@ -66,6 +66,14 @@ fn exercise(cluster: &mut Cluster, key: ApiKey, version: i16) {
         | ApiKey::ListPartitionReassignments
         | ApiKey::DescribeTransactions
         | ApiKey::ListTransactions => {}
+        // `logins` does for these.
+        ApiKey::SaslHandshake
+        | ApiKey::SaslAuthenticate
+        | ApiKey::AlterUserScramCredentials
+        | ApiKey::CreateDelegationToken
+        | ApiKey::RenewDelegationToken
+        | ApiKey::ExpireDelegationToken
+        | ApiKey::DescribeDelegationToken => {}
         ApiKey::ListOffsets => list_offsets(cluster, version),
         ApiKey::Metadata => metadata(cluster, version),
         ApiKey::FindCoordinator => find_coordinator(cluster, version),

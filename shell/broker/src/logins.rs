@@ -1,0 +1,58 @@
+//! What logins need of the process: random seeds, the keys of issuers, and the audit log.
+
+pub(crate) mod issuers;
+
+use std::sync::OnceLock;
+
+use chronik_node::LoginReport;
+use chronik_security::audit::{AuditEvent, AuditKind};
+use chronik_security::sasl::Credentials;
+
+/// The side of logins that all threads see.
+#[derive(Debug, Default)]
+pub(crate) struct LoginHandle {
+    /// What links and tunnels show at the listener for brokers, if it has SASL.
+    pub(crate) brokers: OnceLock<Credentials>,
+    pub(crate) issuers: issuers::Reminders,
+}
+
+/// Bytes from the operating system.
+///
+/// # Panics
+/// It has none. The start has drawn from it before.
+pub(crate) fn seed() -> [u8; 32] {
+    let mut seed = [0; 32];
+    getrandom::fill(&mut seed).expect("the system has random bytes");
+    seed
+}
+
+/// Writes the one line of a login. A repeated one has a line only if it fails.
+pub(crate) fn audit(listener: &str, host: &str, report: &LoginReport) {
+    let mut what = match report.mechanism {
+        Some(mechanism) => format!("{mechanism} at {listener}"),
+        None => format!("at {listener}"),
+    };
+    let user = report.user.as_deref();
+    let (kind, principal, rule) = match &report.outcome {
+        Ok(_) if report.is_repeated => return,
+        Ok(principal) => {
+            if let Some(token) = user.filter(|it| !principal.name.starts_with(it)) {
+                what = format!("{what} with DelegationToken:{token}");
+            }
+            (AuditKind::LoggedIn, principal.to_string(), None)
+        }
+        Err(failure) => {
+            let claimed = format!("User:{}", user.unwrap_or("ANONYMOUS"));
+            (AuditKind::LoginFailed, claimed, Some(failure.to_string()))
+        }
+    };
+    let event = AuditEvent {
+        kind,
+        principal: AuditEvent::short(&principal),
+        host: host.to_owned(),
+        api: None,
+        what,
+        rule,
+    };
+    crate::audit::write(&[event], 0);
+}

@@ -1,0 +1,144 @@
+//! Reads the keys of the issuers of bearer tokens: once at the start, and then on a thread for each listener.
+//!
+//! Only the configured address is ever read. Redirects are not followed, and no token names an address.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use chronik_node::FrontendInput;
+use chronik_security::sasl::KeySet;
+use ureq::Agent;
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+
+use crate::config::{Issuer, KeySource};
+use crate::hub::{Hub, LoopMessage, lock};
+
+/// Time for one request with its answer.
+const REQUEST_TIME: Duration = Duration::from_secs(10);
+/// Of a JWKS document.
+const MAX_BYTES: u64 = 1 << 20;
+
+/// Wakes the threads, by the index of their listener.
+#[derive(Debug, Default)]
+pub(crate) struct Reminders(Mutex<BTreeMap<usize, SyncSender<()>>>);
+
+impl Reminders {
+    /// A token has named a key that is not known. The issuer may have a new one.
+    pub(crate) fn remind(&self, listener: usize) {
+        if let Some(thread) = lock(&self.0).get(&listener) {
+            let _is_reminded_already = thread.try_send(());
+        }
+    }
+
+    pub(crate) fn add(&self, listener: usize) -> Receiver<()> {
+        let (sender, receiver) = sync_channel(1);
+        lock(&self.0).insert(listener, sender);
+        receiver
+    }
+}
+
+/// The keys for the start. A server is asked until the longest wait has passed.
+///
+/// # Errors
+/// Why there are none.
+pub(crate) fn first_keys(issuer: &Issuer) -> Result<Arc<KeySet>, String> {
+    let (began, mut wait) = (Instant::now(), issuer.backoff);
+    loop {
+        let keys = read(&issuer.source);
+        let is_file = matches!(issuer.source, KeySource::File(_));
+        if keys.is_ok() || is_file || began.elapsed() + wait > issuer.max_backoff {
+            return keys;
+        }
+        std::thread::sleep(wait);
+        wait *= 2;
+    }
+}
+
+/// Runs until the process ends. While the keys can not be read, the last ones stay.
+pub(crate) fn refresh(hub: &Hub, (listener, issuer): (usize, &Issuer), reminders: &Receiver<()>) {
+    let mut last = Instant::now();
+    loop {
+        if reminders.recv_timeout(issuer.refresh).is_ok() {
+            // Anybody can send such tokens, and must not make this node flood the issuer.
+            std::thread::sleep(issuer.max_backoff.saturating_sub(last.elapsed()));
+        }
+        let keys = insist(issuer);
+        last = Instant::now();
+        for handle in hub.loops() {
+            let keys = FrontendInput::Keys(listener, Arc::clone(&keys));
+            handle.send([LoopMessage::Frontend(keys)]);
+        }
+    }
+}
+
+fn insist(issuer: &Issuer) -> Arc<KeySet> {
+    let (mut wait, mut told) = (issuer.backoff, None);
+    loop {
+        match read(&issuer.source) {
+            Ok(keys) => {
+                if told.is_some() {
+                    tracing::info!("the keys for OAUTHBEARER are read again");
+                }
+                return keys;
+            }
+            Err(reason) if told.as_ref() != Some(&reason) => {
+                tracing::warn!("{reason}. The last keys stay in use");
+                told = Some(reason);
+            }
+            Err(_same) => {}
+        }
+        std::thread::sleep(wait);
+        wait = (wait * 2).min(issuer.max_backoff);
+    }
+}
+
+fn read(source: &KeySource) -> Result<Arc<KeySet>, String> {
+    let (name, document) = match source {
+        KeySource::File(path) => {
+            let file = std::fs::File::open(path).map_err(|error| error.to_string());
+            (path.display().to_string(), file.and_then(bounded))
+        }
+        KeySource::Http(url) => (url.clone(), get(url)),
+    };
+    let keys = document.and_then(|it| KeySet::parse(&it).map_err(|error| error.to_string()));
+    keys.map(Arc::new)
+        .map_err(|reason| format!("the keys for OAUTHBEARER can not be read from {name}: {reason}"))
+}
+
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, and compiles in half the time of aws-lc"
+)]
+fn get(url: &str) -> Result<Vec<u8>, String> {
+    let trusted = url.starts_with("https:");
+    let trusted = trusted.then(|| rustls_native_certs::load_native_certs().certs);
+    let trusted = trusted.iter().flatten();
+    let trusted = trusted.map(|it| Certificate::from_der(it).to_owned());
+    let tls = TlsConfig::builder()
+        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .root_certs(RootCerts::Specific(Arc::new(trusted.collect())));
+    let config = Agent::config_builder()
+        .http_status_as_error(false)
+        .max_redirects(0)
+        .proxy(None)
+        .timeout_global(Some(REQUEST_TIME))
+        .tls_config(tls.build());
+    let answer = Agent::from(config.build()).get(url).call();
+    let answer = answer.map_err(|error| error.to_string())?;
+    if answer.status() != 200 {
+        return Err(format!("it answers {}", answer.status()));
+    }
+    bounded(answer.into_body().into_reader())
+}
+
+fn bounded(from: impl Read) -> Result<Vec<u8>, String> {
+    let mut document = Vec::new();
+    let read = from.take(MAX_BYTES + 1).read_to_end(&mut document);
+    if read.map_err(|error| error.to_string())? as u64 > MAX_BYTES {
+        return Err("it is larger than 1 MiB".to_owned());
+    }
+    Ok(document)
+}

@@ -1,0 +1,144 @@
+//! Logins at the start: the keys of issuers, the first user, and whether anybody can get in.
+
+use std::io::{BufRead, BufReader, IsTerminal, Read};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use chronik_node::{Asker, ControllerRequest, LoginRequest, LoginRules, Logins, QuorumInput};
+use chronik_security::sasl::{DEFAULT_ITERATIONS, KeySet, Mechanism, ScramCredential, ScramHash};
+
+use super::Failure;
+use super::process::{Process, spawn};
+use crate::config::ServerConfig;
+use crate::hub::Hub;
+use crate::logins::{issuers, seed};
+
+/// The controller is asked again after this.
+const ASK_AGAIN: Duration = Duration::from_secs(1);
+/// How long a node waits for another one to make the first user.
+const WAIT_FOR_OTHERS: Duration = Duration::from_secs(10);
+const MAX_PASSWORD_BYTES: u64 = 4096;
+
+/// For each listener with SASL, its rules and the keys of its issuer.
+pub(super) type Listeners = Vec<Option<(Arc<LoginRules>, Arc<KeySet>)>>;
+
+/// # Errors
+/// The keys of an issuer can not be read.
+pub(super) fn load(config: &ServerConfig) -> Result<Listeners, Failure> {
+    let mut listeners = vec![None; config.listeners.len()];
+    for (index, (rules, issuer)) in &config.logins.listeners {
+        let keys = issuer.as_ref().map(issuers::first_keys).transpose();
+        let keys = keys.map_err(|reason| Failure::new(Failure::CONFIG, reason))?;
+        listeners[*index] = Some((Arc::clone(rules), keys.unwrap_or_default()));
+    }
+    Ok(listeners)
+}
+
+/// Starts the threads that tell the event loops of new keys.
+pub(super) fn refresh_keys(hub: &Arc<Hub>, config: &ServerConfig) -> Result<(), Failure> {
+    for (index, (_, issuer)) in config.logins.listeners.clone() {
+        if let Some(issuer) = issuer {
+            let (hub, reminders) = (Arc::clone(hub), hub.logins.issuers.add(index));
+            spawn("issuer", move || {
+                issuers::refresh(&hub, (index, &issuer), &reminders)
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// Makes the first user if that is asked for, and sees to it that somebody can get in. A node that can not do so stops:
+/// then the result is `false`, and [`Process::run`] finishes the stop.
+pub(super) fn settle(hub: &Hub, config: &ServerConfig, process: &mut Process) -> bool {
+    let holds =
+        |test: &dyn Fn(&Logins) -> bool| hub.view().is_some_and(|it| test(it.image.logins()));
+    let is_bootstrapped = || holds(&Logins::is_bootstrapped);
+    match &config.logins.bootstrap {
+        Some(_) if is_bootstrapped() => {
+            tracing::info!("--bootstrap-user changes nothing: it has made its user before");
+        }
+        Some((user, file)) => {
+            let request = match first_user(user, file.as_deref()) {
+                Ok(request) => request,
+                Err(reason) => return give_up(process, reason),
+            };
+            while !is_bootstrapped() {
+                let (asker, request) = (Asker::Quorum, request.clone());
+                hub.step_quorum(QuorumInput::Request { asker, request });
+                if !process.wait_for(is_bootstrapped, Instant::now() + ASK_AGAIN) {
+                    return false;
+                }
+            }
+            tracing::info!(
+                user,
+                "the first user is there, with ACLs that allow everything"
+            );
+        }
+        None => {}
+    }
+    let has_way_in = || holds(&|logins| has_way_in(config, logins));
+    if config.cluster.is_some() && !process.wait_for(has_way_in, Instant::now() + WAIT_FOR_OTHERS) {
+        return false;
+    }
+    if has_way_in() {
+        return true;
+    }
+    let remedy = if is_bootstrapped() {
+        "--bootstrap-user works only once. Enable PLAIN with a user in super.users, or add a listener on localhost without SASL, and create a user through it"
+    } else {
+        "Make the first one with --bootstrap-user admin --bootstrap-password-file FILE"
+    };
+    let message = format!(
+        "nobody could log in: every listener needs SCRAM, and there is no user for its mechanisms. {remedy}."
+    );
+    give_up(process, message)
+}
+
+fn give_up(process: &mut Process, reason: String) -> bool {
+    process.give_up(Failure::new(Failure::CONFIG, reason));
+    false
+}
+
+/// PLAIN has users, or the configuration would have been refused. A node that is no broker has no clients.
+fn has_way_in(config: &ServerConfig, logins: &Logins) -> bool {
+    let guarded = &config.logins.listeners;
+    let mut mechanisms = guarded.values().flat_map(|it| it.0.mechanisms.keys());
+    guarded.is_empty()
+        || guarded.len() < config.listeners.len()
+        || mechanisms.any(|mechanism| match mechanism {
+            Mechanism::Plain | Mechanism::OAuthBearer => true,
+            Mechanism::Scram(hash) => logins.users(*hash).next().is_some(),
+        })
+}
+
+fn first_user(user: &str, file: Option<&Path>) -> Result<ControllerRequest, String> {
+    let password = match file {
+        Some(path) => std::fs::File::open(path)
+            .and_then(first_line)
+            .map_err(|error| format!("--bootstrap-password-file {}: {error}", path.display()))?,
+        // A terminal would show it.
+        None if std::io::stdin().is_terminal() => String::new(),
+        None => first_line(std::io::stdin()).map_err(|error| format!("standard input: {error}"))?,
+    };
+    if password.is_empty() {
+        return Err("--bootstrap-user has no password: write it into the first line of --bootstrap-password-file, or pipe it to standard input".to_owned());
+    }
+    let credentials = ScramHash::ALL.map(|hash| {
+        ScramCredential::of_password(hash, password.as_bytes(), &seed(), DEFAULT_ITERATIONS)
+    });
+    let request = LoginRequest::Bootstrap(user.to_owned(), Box::new(credentials));
+    Ok(ControllerRequest::Login(request))
+}
+
+fn first_line(from: impl Read) -> std::io::Result<String> {
+    let mut line = String::new();
+    if BufReader::new(from.take(MAX_PASSWORD_BYTES)).read_line(&mut line)? as u64
+        == MAX_PASSWORD_BYTES
+    {
+        return Err(std::io::Error::other(
+            "the first line is too long for a password",
+        ));
+    }
+    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
+}

@@ -1,0 +1,137 @@
+"""Delegation tokens, and Kafka's tools for them and for users."""
+
+import base64
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from acls import AUTHORIZER, Acl, grant
+from encrypted import logged
+from logins import ADMIN, FAILED, PATIENCE_S, SHA_256, SHA_512, Login, Session, bootstrap, sasl_listener
+
+from clients import kafka_tools
+from clients.deadline import wait_until
+from clients.harness import ChronikBroker
+from clients.serving import scratch, serve
+from differential.exchange import Request
+
+pytestmark = pytest.mark.chronik_only
+
+DISABLED, NOT_FOUND, NOT_OWNER, NOT_ALLOWED, NOT_AUTHORIZED, EXPIRED, WRONG_TYPE = range(61, 68)
+SECRET_KEY, DAY_MS = "delegation.token.secret.key", 86_400_000
+ANN, BEN, CAT = (Login(SHA_256, name, f"password-of-{name}") for name in ("ann", "ben", "cat"))
+TOKENS = "org.apache.kafka.tools.DelegationTokenCommand"
+
+
+@pytest.fixture(scope="module")
+def server(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ChronikBroker]:
+    with scratch(request.session, tmp_path_factory, "tokens") as root:
+        broker = ChronikBroker(root)
+        broker.properties = sasl_listener(broker, SHA_256, SHA_512) | AUTHORIZER | {SECRET_KEY: "key-of-tests"}
+        broker.properties["connection.failed.authentication.delay.ms"] = "0"
+        bootstrap(broker)
+        for running in serve(request.config, broker):
+            for user in (ANN, BEN, CAT):
+                Session(running).add_user(user)
+            yield running
+
+
+def principal(login: Login, kind: str = "User") -> dict[str, str]:
+    return {"principalType": kind, "principalName": login.user}
+
+
+def create(session: Session, **body) -> dict:
+    return session.ask("CreateDelegationToken", **{"ownerPrincipalName": None, "maxLifetimeMs": -1} | body)
+
+
+def login_of(token: dict, mechanism: str = SHA_256) -> Login:
+    return Login(mechanism, token["tokenId"], base64.b64encode(token["hmac"]).decode(), is_delegated=True)
+
+
+def seen(session: Session, owners: list | None = None) -> set[str]:
+    return {token["tokenId"] for token in session.ask("DescribeDelegationToken", owners=owners)["tokens"]}
+
+
+def test_a_token_stands_for_its_owner_and_makes_no_tokens(server: ChronikBroker):
+    token = create(Session(server))
+    assert (token["expiryTimestampMs"], token["maxTimestampMs"]) == tuple(
+        token["issueTimestampMs"] + days * DAY_MS for days in (1, 7)
+    )
+    session = Session(server, login_of(token, SHA_512))
+    assert session.ask("DescribeUserScramCredentials", users=None)["errorCode"] == 0
+    logged(server, "logged in", "User:admin", f"DelegationToken:{token['tokenId']}")
+    assert create(session)["errorCode"] == NOT_ALLOWED
+    for api in ("RenewDelegationToken", "ExpireDelegationToken"):
+        assert session.ask(api, hmac=token["hmac"])["errorCode"] == NOT_ALLOWED
+    assert session.ask("DescribeDelegationToken", owners=None)["errorCode"] == NOT_ALLOWED
+    for wrong in ({"is_delegated": False}, {"secret": "other"}, {"user": "admin", "secret": ADMIN.secret}):
+        assert replace(login_of(token), **wrong).attempt(server.port).code == FAILED, wrong
+    assert login_of(token).secret not in server.stderr()
+
+
+def test_every_version_is_served(server: ChronikBroker):
+    session = Session(server, ANN)
+    for version in (1, 2, 3):
+        ask = lambda api, **body: session.exchange(Request(api, "", body), min(version, session.served[api][-1]))  # noqa: B023
+        token = ask("CreateDelegationToken", maxLifetimeMs=DAY_MS // 2)
+        renewed = ask("RenewDelegationToken", hmac=token["hmac"], renewPeriodMs=-1)
+        assert renewed["expiryTimestampMs"] == token["maxTimestampMs"] == token["issueTimestampMs"] + DAY_MS // 2
+        assert token["hmac"] in [it["hmac"] for it in ask("DescribeDelegationToken", owners=None)["tokens"]]
+        codes = [ask("ExpireDelegationToken", hmac=token["hmac"], expiryTimePeriodMs=-1)["errorCode"] for _ in "12"]
+        assert (codes, login_of(token).attempt(server.port).code) == ([0, NOT_FOUND], FAILED)
+
+
+def test_others_need_a_right_or_must_be_renewers(server: ChronikBroker):
+    admin, ann, ben, cat = (Session(server, it) for it in (ADMIN, ANN, BEN, CAT))
+    token = create(ann, renewers=[principal(BEN)])
+    renew = lambda session: session.ask("RenewDelegationToken", hmac=token["hmac"], renewPeriodMs=-1)["errorCode"]
+    assert [renew(it) for it in (ann, ben, cat, admin)] == [0, 0, NOT_OWNER, NOT_OWNER]
+    assert [token["tokenId"] in seen(it) for it in (ann, ben, cat, admin)] == [True, True, False, True]
+    assert (seen(admin, [principal(BEN)]), seen(admin, [])) == ({token["tokenId"]}, set())
+    assert create(ann, renewers=[principal(BEN, "Group")])["errorCode"] == WRONG_TYPE
+    for_ann = {"ownerPrincipalType": "User", "ownerPrincipalName": "ann"}
+    assert create(cat, **for_ann)["errorCode"] == NOT_AUTHORIZED
+    grant(admin, Acl("cat", "CreateTokens", "User", "User:ann"), Acl("cat", "DescribeTokens", "User", "User:ann"))
+    made = create(cat, **for_ann)
+    assert (made["principalName"], made["tokenRequesterPrincipalName"]) == ("ann", "cat")
+    assert token["tokenId"] in seen(cat)
+
+
+def test_a_token_and_its_sessions_expire(server: ChronikBroker):
+    ann = Session(server, ANN)
+    token = create(ann)
+    ann.ask("ExpireDelegationToken", hmac=token["hmac"], expiryTimePeriodMs=3_600_000)
+    assert 3_000_000 < login_of(token).attempt(server.port).lifetime_ms <= 3_600_000
+    ann.ask("ExpireDelegationToken", hmac=token["hmac"], expiryTimePeriodMs=50)
+    wait_until("the token to expire", PATIENCE_S, lambda: login_of(token).attempt(server.port).code == FAILED)
+    logged(server, "login failed", "the delegation token has expired")
+    renew = lambda: ann.ask("RenewDelegationToken", hmac=token["hmac"], renewPeriodMs=-1)["errorCode"]
+    assert (renew(), token["tokenId"] in seen(ann)) == (EXPIRED, False)
+    create(ann)
+    assert renew() == NOT_FOUND
+
+
+@pytest.mark.kafka_tools
+def test_kafkas_tools_make_a_user_and_a_token(server: ChronikBroker, tmp_path: Path):
+    def run(tool: str, login: Login, *arguments: str) -> str:
+        path = tmp_path / "client.properties"
+        path.write_text("".join(f"{key}={value}\n" for key, value in login.java().items()))
+        return kafka_tools.run_tool(tool, "--bootstrap-server", server.bootstrap, "--command-config", path, *arguments)
+
+    dan = Login(SHA_512, "dan", "password-of-dan")
+    credential = f"{SHA_512}=[iterations=8192,password={dan.secret}]"
+    run(kafka_tools.CONFIGS, ADMIN, "--alter", "--user", "dan", "--add-config", credential)
+    printed = run(TOKENS, dan, "--create", "--max-life-time-period", "-1", "--renewer-principal", "User:ann")
+    token_id, hmac = re.search(r"^(\S{22}) +(\S{88}) +User:dan", printed, re.MULTILINE).groups()
+    assert Login(SHA_256, token_id, hmac, is_delegated=True).attempt(server.port).code == 0
+
+
+def test_tokens_outlive_a_restart_and_not_their_key(server: ChronikBroker):
+    login = login_of(create(Session(server, ANN)))
+    for key, code in (("key-of-tests", 0), ("another-key", FAILED), ("", FAILED)):
+        server.properties[SECRET_KEY] = key
+        server.restart()
+        assert login.attempt(server.port).code == code, key
+    assert create(Session(server, ANN))["errorCode"] == DISABLED
