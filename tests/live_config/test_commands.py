@@ -117,10 +117,11 @@ def test_a_dry_run_speaks_to_people(lab: Lab):
         assert refused.returncode == 1 and why in refused.stderr, refused
 
 
-def on_terminal(command: list[str], answer: bytes) -> tuple[int, str]:
-    """Runs a command as an interactive shell does, and answers its question. Returns its status and output."""
+def on_terminal(command: list[str], answer: bytes, *, by_ssh: bool = False) -> tuple[int, str]:
+    """Runs a command as an interactive shell or `ssh -t` does, and answers its question. Gives status and output."""
     terminal, its_end = pty.openpty()
-    process = subprocess.Popen(command, stdin=its_end, stdout=its_end, stderr=its_end, process_group=0)
+    group = {"start_new_session": True} if by_ssh else {"process_group": 0}
+    process = subprocess.Popen(command, stdin=its_end, stdout=its_end, stderr=its_end, **group)
     os.close(its_end)
     shown, deadline = b"", Deadline(PATIENCE_S)
     try:
@@ -157,6 +158,7 @@ def test_only_a_person_is_asked_and_only_before_records_are_deleted(lab: Lab):
     # A script that somebody has started on a terminal.
     assert on_terminal(["sh", "-c", f"{shlex.join(keeping(3))}; exit $?"], b"n\n") == (0, SAID_TO_SCRIPTS)
     start_moves_to(18)
+    assert on_terminal(keeping(1), b"n\n", by_ssh=True) == (0, SAID_TO_SCRIPTS)
     piped = run(lab.node, "config", "set", "--topic", topic, "retention.ms=1")
     assert (piped.returncode, piped.stdout, piped.stderr) == (0, SAID_TO_SCRIPTS, "")
     start_moves_to(27)

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 
-use rustix::process::{getpgrp, getpid};
+use rustix::process::{getpgrp, getpid, getsid};
 
 use crate::error::CliError;
 
@@ -10,9 +10,11 @@ use crate::error::CliError;
 const MAX_ANSWER_BYTES: u64 = 256;
 
 /// Whether a person has typed this command. A script that runs on a terminal hands that terminal on to its commands, so the
-/// terminal alone does not tell. But only an interactive shell gives each command a process group of its own.
+/// terminal alone does not tell. But only an interactive shell gives each command a process group of its own, and stays the
+/// leader of the session. Under `ssh -t` or `docker exec -t` the command leads the session itself.
 pub(super) fn is_typed() -> bool {
-    io::stdin().is_terminal() && io::stdout().is_terminal() && getpgrp() == getpid()
+    let is_job = getpgrp() == getpid() && getsid(None).is_ok_and(|session| session != getpid());
+    io::stdin().is_terminal() && io::stdout().is_terminal() && is_job
 }
 
 /// Shows the lines and waits for a yes.
