@@ -174,7 +174,9 @@ def test_a_server_searches_although_it_can_not_reach_the_address_that_it_adverti
     write_orders(port.broker.bootstrap)
     port.broker.extra_args += ["--advertise", f"127.0.0.1:{free_port()}"]
     port.broker.restart()
-    assert port.ask("/orders/_count")[1]["count"] == ORDERS
+    counted = port.ask("/orders/_count")[1]
+    assert counted["count"] == ORDERS and counted["chronik"]["complete"]
+    assert counted["chronik"]["partitions"]["orders-1"] == {"searched": [0, 20], "log": [0, 20]}
 
 
 @pytest.fixture(params=["scanned", "indexed"])

@@ -233,7 +233,8 @@ impl Serving<'_> {
         let mut cursor = Cursor::new(query, Order::AsStored, &topics);
         cursor.size = 0;
         let page = Page::fill(cursor, Paging::EXACT, self.logs, self.host, &mut 0)?;
-        let count = json!({ "count": page.total, "_shards": render::shards(&page.coverage) });
+        let shards = render::shards(&page.coverage);
+        let count = json!({ "count": page.total, "_shards": shards, "chronik": page.told });
         Ok(Answer::ok(&count))
     }
 

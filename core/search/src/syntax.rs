@@ -210,7 +210,7 @@ impl Parser<'_> {
         let raw = self.take_until(|it| ends_term(it) || "*?~^".contains(it));
         let is_prefix = self.rest.starts_with('*');
         self.rest = self.rest.strip_prefix('*').unwrap_or(self.rest);
-        if raw.starts_with('/') || self.rest.starts_with(|it| !ends_term(it)) {
+        if has_signs_of_a_pattern(raw) || self.rest.starts_with(|it| !ends_term(it)) {
             let what = "looks like a pattern. Only a * at the end of a word is served. To find this text, put it in quotes";
             return Err(QueryError::about(before, what));
         }
@@ -303,6 +303,22 @@ fn bound(text: &str, is_included: bool) -> Bound<&str> {
         (_, true) => Bound::Included(text),
         (_, false) => Bound::Excluded(text),
     }
+}
+
+/// Whether a term has what only regular expressions have: `/a/`, `a|b`, `a.+` or `\d`.
+fn has_signs_of_a_pattern(term: &str) -> bool {
+    let mut characters = term.chars().peekable();
+    while let Some(character) = characters.next() {
+        let is_sign = match character {
+            '\\' => characters.next().is_some_and(|it| "bdswBDSW".contains(it)),
+            '.' => characters.peek() == Some(&'+'),
+            other => other == '|',
+        };
+        if is_sign {
+            return true;
+        }
+    }
+    term.starts_with('/')
 }
 
 fn ends_term(character: char) -> bool {

@@ -53,7 +53,7 @@ pub(super) struct Page {
     is_total_exact: bool,
     pub(super) coverage: Coverage,
     /// The same for programs, with the token of the next page.
-    told: Value,
+    pub(super) told: Value,
     scroll_id: Option<String>,
     took: Duration,
     is_late: bool,

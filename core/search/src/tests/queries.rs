@@ -138,7 +138,8 @@ fn what_is_not_served_is_refused_with_its_place() {
         );
     };
     for pattern in [
-        "/a.+/", "f:/a|b/", "*ab", "a*b", "a?", "ab~2", "ab^2", "ab**",
+        "/a.+/", "f:/a|b/", "*ab", "a*b", "a?", "ab~2", "ab^2", "ab**", "a|b", "(a|b)", "ab.+",
+        r"\d+",
     ] {
         check(pattern, "looks like a pattern");
     }
