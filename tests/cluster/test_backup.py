@@ -1,6 +1,10 @@
 """A cluster under load is backed up in steps and restored to one node and to three. So is Apache Kafka."""
 
+import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from itertools import count, takewhile
 
 import pytest
 from backups import (
@@ -64,6 +68,26 @@ def delete_records(bootstrap: str, partition: TopicPartition) -> None:
         done.result(PATIENCE_S)
 
 
+@contextmanager
+def writing(bootstrap: str, topic: str) -> Iterator[None]:
+    """A producer writes to the three partitions of a topic meanwhile."""
+    producer, done = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True}), threading.Event()
+
+    def write(number: int) -> None:
+        for partition in range(3):
+            producer.produce(topic, str(number), partition=partition)
+        assert producer.flush(PATIENCE_S) == 0
+
+    write(0)
+    with ThreadPoolExecutor(1) as thread:
+        going_on = thread.submit(lambda: [write(it) for it in takewhile(lambda _: not done.is_set(), count(1))])
+        try:
+            yield
+        finally:
+            done.set()
+        going_on.result()
+
+
 @pytest.mark.kafka_tools
 def test_five_snapshots_under_load_restore_to_one_node_and_to_three(cluster, second, new_broker, tmp_path):
     require_tool("java")
@@ -120,6 +144,7 @@ def test_apache_kafka_moves_here_with_its_offsets(second, new_broker, tmp_path):
     try:
         kafka.start()
         create_topic(kafka.bootstrap, "t", 3, {"segment.bytes": "2000000"})
+        create_topic(kafka.bootstrap, "busy", 3)
         config = {"bootstrap.servers": kafka.bootstrap, "transactional.id": "t", "transaction.timeout.ms": 600_000}
         producer = Producer(config)
         producer.init_transactions(PATIENCE_S)
@@ -134,14 +159,18 @@ def test_apache_kafka_moves_here_with_its_offsets(second, new_broker, tmp_path):
             for partition in range(3):
                 producer.produce("t", "committed" if end == commit else "never seen", partition=partition)
             assert producer.flush(PATIENCE_S) == 0
-            report = backup("create", place, "--timeout", "30s", brokers=kafka.bootstrap)
+            with writing(kafka.bootstrap, "busy"):
+                report = backup("create", place, "--timeout", "30s", brokers=kafka.bootstrap)
             if end:
                 end(PATIENCE_S)
         assert report["held_back_offsets"] == 3 and "open transactions keep the end of 3" in report["notes"][0]
         expected = read_partitions(kafka.bootstrap, "t", 3)
         original = logs_of([kafka], "t")
+        busy = read_partitions(kafka.bootstrap, "busy", 3)
         offsets = {group: committed(kafka.bootstrap, group) for group in LIBRARIES}
-        assert "only a cluster of Chronik" in refusal(2, "restore", place, "--as", "u", brokers=kafka.bootstrap)
+        assert "only a cluster of Chronik" in refusal(
+            2, "restore", place, "--topic", "t", "--as", "u", brokers=kafka.bootstrap
+        )
     finally:
         if kafka.process is not None:
             kafka.kill9()
@@ -157,6 +186,9 @@ def test_apache_kafka_moves_here_with_its_offsets(second, new_broker, tmp_path):
         backup("restore", place, "--replicas", len(brokers), "--timeout", "30s", brokers=bootstrap)
         assert_equal(logs_of(brokers, "t"), visible)
         assert read_partitions(bootstrap, "t", 3) == expected
+        assert all(
+            mine and mine == all_of[: len(mine)] for mine, all_of in zip(read_partitions(bootstrap, "busy", 3), busy)
+        )
         assert {group: committed(bootstrap, group) for group in LIBRARIES} == offsets
         assert own_settings(bootstrap, "t") == {"segment.bytes": "2000000"}
         produce(bootstrap, "t", orders(0, 30))

@@ -1,7 +1,9 @@
 """Any node searches all partitions, also while nodes die."""
 
 import json
-from itertools import islice
+import subprocess
+from functools import partial
+from itertools import cycle, islice
 
 import elasticsearch.helpers
 import opensearchpy
@@ -10,6 +12,9 @@ from clusters import Cluster
 from confluent_kafka.admin import NewTopic
 from nodes import PATIENCE_S
 from searching import Port, place, search
+
+from clients.deadline import wait_until
+from clients.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 
@@ -34,7 +39,24 @@ def scan_by_opensearch(urls: list[str]):
     return opensearchpy.helpers.scan(client, FAILED, index="t", size=100, raise_on_error=False)
 
 
-@pytest.mark.parametrize("scan", [scan_by_elasticsearch, scan_by_opensearch])
+def scan_by_curl(urls: list[str]):
+    """Asks the nodes in turn. What fails goes to the next one."""
+    turns = cycle(urls)
+
+    def ask(path: str, body: dict) -> dict | None:
+        command = [require_tool("curl"), "--silent", "--fail", "--noproxy", "*", "--json", json.dumps(body)]
+        done = subprocess.run([*command, next(turns) + path], capture_output=True, timeout=PATIENCE_S)
+        return None if done.returncode else json.loads(done.stdout)
+
+    page = ask("/t/_search?size=100", FAILED)
+    yield from page["hits"]["hits"]
+    while not page["chronik"]["complete"]:
+        token = {"scroll_id": page["chronik"]["next"]}
+        page = wait_until("the next page", PATIENCE_S, partial(ask, "/_search/scroll", token))
+        yield from page["hits"]["hits"]
+
+
+@pytest.mark.parametrize("scan", [scan_by_elasticsearch, scan_by_opensearch, scan_by_curl])
 def test_a_scroll_outlasts_the_controller_and_sees_no_later_record(cluster: Cluster, scan):
     ports = [Port(node) for node in cluster.nodes]
     cluster.start()
@@ -61,10 +83,10 @@ def test_a_partition_without_a_leader_is_named_and_searched_later(cluster: Clust
     three.kill9()
     cluster.wait_for("t", "one leader", lambda it: it.leader != 3)
 
-    status, partial = ports[0].ask("/t/_search?q=hello")
-    assert status == 200 and [place(hit) for hit in partial["hits"]["hits"]] == [(0, 0)]
-    assert partial["_shards"]["failed"] == 1 and partial["chronik"]["reason"] == "partitions failed"
-    assert partial["chronik"]["partitions"]["t-1"] == {"searched": None, "log": None, "failure": "it has no leader"}
+    status, some = ports[0].ask("/t/_search?q=hello")
+    assert status == 200 and [place(hit) for hit in some["hits"]["hits"]] == [(0, 0)]
+    assert some["_shards"]["failed"] == 1 and some["chronik"]["reason"] == "partitions failed"
+    assert some["chronik"]["partitions"]["t-1"] == {"searched": None, "log": None, "failure": "it has no leader"}
     by_command = search(one.bootstrap, "t", "hello")
     assert (by_command.status, by_command.places) == (1, [(0, 0)])
     assert by_command.complaint.endswith("cannot search t-1: it has no leader\n")
@@ -72,5 +94,5 @@ def test_a_partition_without_a_leader_is_named_and_searched_later(cluster: Clust
     three.start()
     cluster.wait_healed("t")
     assert search(three.bootstrap, "--next", by_command.coverage["next"]).places == [(1, 0)]
-    status, rest = ports[2].ask("/_search/scroll", {"scroll_id": partial["chronik"]["next"]})
+    status, rest = ports[2].ask("/_search/scroll", {"scroll_id": some["chronik"]["next"]})
     assert [place(hit) for hit in rest["hits"]["hits"]] == [(1, 0)] and rest["chronik"]["complete"]
