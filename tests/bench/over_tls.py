@@ -162,15 +162,23 @@ def beside_stalled(root: Path, ca: Authority, arguments: argparse.Namespace) -> 
         create_topic(server.broker.bootstrap, "new", PARTITIONS)
         for number, row in itertools.product(range(arguments.rounds), rows):
             with stalling(server.port, *rows[row]):
+                began = time.monotonic()
+                shown(server.port, ca.context())
+                entry_ms = 1_000 * (time.monotonic() - began)
                 latency = server.run("new", "-c", 16, "--rate", arguments.rate, "-d", f"{seconds}s")["latency"]
                 resident = scrape(server.broker)["process_resident_memory_bytes"] / 2**20
-            found[row].append((latency["p50_ms"], latency["p99_ms"], resident))
+            found[row].append((latency["p50_ms"], latency["p99_ms"], entry_ms, resident))
             progress(f"round {number}, beside {row}: {found[row][-1]}")
             wait_until("the connections to end", PATIENCE_S, lambda: scrape(server.broker)["process_open_fds"] < 200)
+        began = time.monotonic()
+        with stalled(server.port, client_hello()[:100]) as last:
+            assert last.recv(1) == b""
+        closed_s = time.monotonic() - began
+    print(f"A stalled handshake was closed after {closed_s:.1f} s.\n")
     cells = [[row, *(spread(list(column), ".2f") for column in zip(*found[row]))] for row in rows]
-    print_table([f"{arguments.rate:,} records/s beside", "p50, ms", "p99, ms", "Memory, MiB"], cells)
-    alone, stopped, _arriving = (statistics.median(p99 for _, p99, _ in found[row]) for row in rows)
-    return stopped <= 1.5 * alone
+    print_table([f"{arguments.rate:,} records/s beside", "p50, ms", "p99, ms", "A new client, ms", "Memory, MiB"], cells)
+    alone, stopped, _arriving = (statistics.median(p99 for _, p99, *_ in found[row]) for row in rows)
+    return stopped <= 1.5 * alone and 29 < closed_s < 32
 
 
 class Load:

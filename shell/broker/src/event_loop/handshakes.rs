@@ -28,6 +28,8 @@ const SHARE_OF_TURN: Duration = Duration::from_micros(100);
 const STATE_BYTES: usize = 4 << 10;
 /// How long a handshake that has begun may keep new ones from memory.
 const GRACE: Duration = Duration::from_secs(1);
+/// The same once new ones have waited that long: else a few hundred stalled handshakes a second would keep everybody out.
+const SHORT_GRACE: Duration = Duration::from_millis(150);
 /// Reads of a refused connection, of which nothing is kept.
 const MAX_LAST_READS: u8 = 32;
 
@@ -100,6 +102,13 @@ impl Handshakes {
         }
     }
 
+    /// `None` if no new one waits.
+    fn grace(&self, now: Mono) -> Option<Duration> {
+        let first = self.by_number.get(self.new.front()?);
+        let is_fresh = first.is_some_and(|it| it.deadline.since(now) + GRACE > HANDSHAKE_TIMEOUT);
+        Some(if is_fresh { GRACE } else { SHORT_GRACE })
+    }
+
     fn insert(&mut self, number: usize, handshake: Handshake) {
         self.held_bytes += handshake.lease.bytes();
         self.holding
@@ -159,8 +168,8 @@ impl EventLoop {
             let mut next = self.handshakes.due.pop_front();
             // The last quarter is for the growth of those that have begun.
             if next.is_none()
-                && !self.handshakes.new.is_empty()
-                && self.make_room(now, share / 4 * 3, GRACE)
+                && let Some(grace) = self.handshakes.grace(now.mono)
+                && self.make_room(now, share / 4 * 3, grace)
             {
                 next = self.handshakes.new.pop_front();
             }
