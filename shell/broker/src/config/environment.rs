@@ -47,9 +47,20 @@ pub(super) fn read(
         ..Environment::default()
     };
     let mut failure = ConfigFailure::default();
+    let mut listeners = variables
+        .iter()
+        .filter(|it| it.0 == "KAFKA_ADVERTISED_LISTENERS");
+    let has_ssl = listeners.any(|it| it.1.contains("SSL://"));
     for (name, value) in variables {
         let ours = name == "CLUSTER_ID" || PREFIXES.iter().any(|prefix| name.starts_with(prefix));
-        if !ours || value.trim().is_empty() || is_foreign(name, value) {
+        let of_image = has_ssl
+            .then(|| secret_of_image(name, value.trim()))
+            .flatten();
+        let (name, value) = of_image.as_ref().map_or((name, value), |it| (&it.0, &it.1));
+        // Only here an empty value says something: check no host names.
+        let is_unset =
+            value.trim().is_empty() && !name.ends_with("SSL_ENDPOINT_IDENTIFICATION_ALGORITHM");
+        if !ours || is_unset || is_foreign(name, value) {
             continue;
         }
         let taken = match special(&mut environment, name, value.trim()) {
@@ -61,6 +72,25 @@ pub(super) fn read(
         }
     }
     failure.unless_any(environment)
+}
+
+/// Kafka's images name stores and files with passwords within one folder. Returns the usual variable for that.
+fn secret_of_image(name: &str, file: &str) -> Option<(String, String)> {
+    let usual = match name
+        .strip_prefix("KAFKA_SSL_")
+        .filter(|_| !file.is_empty())?
+    {
+        "KEYSTORE_FILENAME" => "KEYSTORE_LOCATION",
+        "KEYSTORE_CREDENTIALS" => "KEYSTORE_PASSWORD_FILE",
+        "KEY_CREDENTIALS" => "KEY_PASSWORD_FILE",
+        "TRUSTSTORE_FILENAME" => "TRUSTSTORE_LOCATION",
+        "TRUSTSTORE_CREDENTIALS" => "TRUSTSTORE_PASSWORD_FILE",
+        _ => return None,
+    };
+    Some((
+        format!("KAFKA_SSL_{usual}"),
+        format!("/etc/kafka/secrets/{file}"),
+    ))
 }
 
 /// Docker and Podman leave a file, Kubernetes and others a variable, and who is told to run one program makes it the first
@@ -214,6 +244,30 @@ mod tests {
             Some("/secret") => Ok(b"hunter2\n".to_vec()),
             _ => Err(io::ErrorKind::NotFound.into()),
         })
+    }
+
+    #[test]
+    fn the_variables_of_kafkas_image_name_stores_and_passwords() {
+        let variables = [
+            ("KAFKA_SSL_KEYSTORE_FILENAME", "own.jks"),
+            ("KAFKA_SSL_KEY_CREDENTIALS", "key"),
+            ("KAFKA_SSL_ENDPOINT_IDENTIFICATION_ALGORITHM", ""),
+            ("KAFKA_ADVERTISED_LISTENERS", "SSL://a:1"),
+        ];
+        let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let content = |path: &Path| Ok(format!("in {}\n", path.display()).into_bytes());
+        let settings = read(&variables, &content).unwrap().settings;
+        let found: Vec<_> = settings
+            .iter()
+            .map(|it| format!("{}={}", it.name, it.value))
+            .collect();
+        let expected = [
+            "ssl.keystore.location=/etc/kafka/secrets/own.jks",
+            "ssl.key.password=in /etc/kafka/secrets/key",
+            "ssl.endpoint.identification.algorithm=",
+            "advertised.listeners=SSL://a:1",
+        ];
+        assert_eq!(found, expected);
     }
 
     #[test]

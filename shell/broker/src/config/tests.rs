@@ -373,6 +373,11 @@ fn mistakes_are_refused_together() {
         78,
         &["num.partitions?", "one data directory", "OTHER"],
     );
+    check(
+        "listener.name.a.principal.builder.class=a.B",
+        2,
+        &["ssl.principal.mapping.rules"],
+    );
     check("node.id=-2", 78, &["node.id"]);
     check("node.id=1\nbroker.id=2", 78, &["broker.id"]);
     check("group.consumer.assignors=foo", 78, &["uniform, range"]);

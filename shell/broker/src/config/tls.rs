@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_model::config::Layers;
+use chronik_model::config::{Layers, broker_key};
 
 use super::cluster::BROKER_LISTENER;
 use super::failure::ConfigFailure;
@@ -75,6 +75,7 @@ pub(super) fn resolve(
     has_cluster_file: bool,
 ) -> Result<(), ConfigFailure> {
     let mut failure = ConfigFailure::default();
+    check_builders(settings, &mut failure);
     let mut protocols = listeners::protocols(settings);
     let quorum = listeners::controller_name(settings);
     if has_cluster_file && has_keys(settings, &["", &prefix(BROKER_LISTENER), &prefix(&quorum)]) {
@@ -115,6 +116,18 @@ pub(super) fn resolve(
     let warnings = warnings(settings, config);
     config.warnings.extend(warnings);
     failure.unless_any(())
+}
+
+/// Another class gives other principals, so that ACLs would apply to other clients than they were written for.
+fn check_builders(settings: &Settings, failure: &mut ConfigFailure) {
+    for setting in settings.iter().filter(|it| !it.value.is_empty()) {
+        let key = broker_key(&setting.name).filter(|key| key.name == "principal.builder.class");
+        if key.is_some_and(|key| key.default != Some(&setting.value)) {
+            failure.add_not_built(setting.problem(
+                "no Java class is loaded here: remove it, and name the users of certificates with ssl.principal.mapping.rules",
+            ));
+        }
+    }
 }
 
 /// Unless the map names it, search is as well protected as the first listener: both give out the same records.

@@ -20,8 +20,8 @@ config_keys! { SECURITY:
         "Milliseconds that a delegation token can live at most.";
     "delegation.token.secret.key" Password [] ANY, ReadOnly Honoured
         "Secret that delegation tokens are made with.";
-    "principal.builder.class" Class ["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"] ANY, PerBroker AcceptedNoEffect
-        "Java class that names the user of a connection.";
+    "principal.builder.class" Class ["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"] ANY, PerBroker Honoured(Never)
+        "Java class that names the user of a connection; only Kafka's own is accepted.";
     "sasl.client.callback.handler.class" Class [] ANY, ReadOnly AcceptedNoEffect
         "Java class that answers for the client side of SASL.";
     "sasl.enabled.mechanisms" List ["GSSAPI"] ANY, ReadOnly Honoured
