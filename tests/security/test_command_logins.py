@@ -1,4 +1,4 @@
-"""The client commands and chronik-bench get in with Kafka's client properties. `CHRONIK_PEER=kafka` runs all of it against Kafka."""
+"""The client commands and chronik-bench get in with Kafka's client properties, with Kafka too."""
 
 import base64
 import itertools
@@ -35,6 +35,7 @@ SECRET = "s3cr3t, with=signs"
 MODULES = "org.apache.kafka.common.security"
 PLAIN_MODULE, SCRAM_MODULE = f"{MODULES}.plain.PlainLoginModule", f"{MODULES}.scram.ScramLoginModule"
 OAUTH_MODULE = f"{MODULES}.oauthbearer.OAuthBearerLoginModule"
+VALIDATOR = f"{MODULES}.oauthbearer.OAuthBearerValidatorCallbackHandler"
 _numbers = itertools.count()
 
 Properties = dict[str, str]
@@ -155,7 +156,7 @@ def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
             "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
             "plain.sasl.jaas.config": f'{PLAIN_MODULE} required user_alice="{SECRET}" user_bob="{SECRET}";',
             "oauthbearer.sasl.jaas.config": f"{OAUTH_MODULE} required;",
-            "oauthbearer.sasl.server.callback.handler.class": f"{MODULES}.oauthbearer.OAuthBearerValidatorCallbackHandler",
+            "oauthbearer.sasl.server.callback.handler.class": VALIDATOR,
         }
         properties = AUTHORIZER | authority.broker_properties(authority.server(names="IP:127.0.0.1"))
         properties |= {
@@ -209,15 +210,15 @@ def test_every_way_in_with_the_names_of_java_and_of_librdkafka(site: Site, topic
     for (listener, properties), value in zip(ways, values, strict=True):
         site.run(listener, properties, "produce", topic, value)
     assert site.provider.issued == issued + 1, "all connections of a command share a token"
-    read = site.run(*ways[0], "consume", topic, "--from-beginning", "--num", str(len(ways)))
-    assert read.split() == values
+    read = site.run(*ways[0], "consume", topic, "--from-beginning", "--count", str(len(ways)))
+    assert [line.rpartition(" -> ")[2] for line in read.splitlines()] == values
 
 
 def test_every_command_logs_in(site: Site, topic: str, tmp_path: Path):
     run = lambda *words: site.run("BOTH", site.password(), *words)
     run("topic", "create", topic)
     run("produce", topic, "needle")
-    assert "needle" in run("consume", topic, "--from-beginning", "--num", "1", "--group", topic)
+    assert "needle" in run("consume", topic, "--from-beginning", "--count", "1", "--group", topic)
     assert "needle" in run("search", topic, "needle")
     assert topic in run("group", "list")
     assert "retention.ms" in run("config", "get", "--topic", topic, "retention.ms")
@@ -278,16 +279,16 @@ def test_a_command_and_a_measurement_outlast_their_sessions(site: Site, topic: s
     load = ["-b", site.address("BOTH"), "--command-config", site.file(site.password()), "--topic", f"{topic}-load"]
     assert "--driver native" in bench(*load).expect(2).err
     load += ["--driver", "native", "--connections", "2"]
-    words = site.command("BOTH", site.password(), "consume", topic, "--from-beginning", "--num", "1")
+    words = site.command("BOTH", site.password(), "consume", topic, "--from-beginning", "--count", "1")
     with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as waiting:
         try:
             # The driver gives up with the first connection that it loses.
             batches = ["--pipeline", "4", "--batch-size", "40000", "--rate", "4000", "--validate", "--create-topic"]
             written = measured(tmp_path, *load, *batches, "--warmup", "0s", "--duration", f"{SESSION_S + 1}s")
             site.run("PLAINTEXT", {}, "produce", topic, "at last")
-            assert waiting.communicate(timeout=PATIENCE_S)[0] == "at last\n"
+            assert waiting.communicate(timeout=PATIENCE_S)[0].endswith(" -> at last\n")
         finally:
             waiting.kill()
     assert written["settings"]["security_protocol"] == "SASL_SSL"
     read = measured(tmp_path, *load, "--mode", "consume")
-    assert read["result"]["records"] == written["result"]["records"] > 0
+    assert read["results"]["records"] == written["results"]["records"] > 0

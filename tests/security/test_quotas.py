@@ -222,12 +222,14 @@ def test_each_entity_changes_as_a_whole_or_not_at_all(admin: Peer):
         entry({"user": "a", "ip": None}, producer_byte_rate=5),
         entry({}, producer_byte_rate=5),
     ]
-    for only_validates, stored in ((True, {}), (False, {"producer_byte_rate": 5, "request_percentage": 0.5})):
+    good = {"producer_byte_rate": 5, "request_percentage": 0.5}
+    for only_validates, stored in ((True, {}), (False, {"user=good": good})):
         answer = admin.ask("AlterClientQuotas", entries=entries, validateOnly=only_validates)
         assert sorted(one["errorCode"] for one in answer["entries"]) == [0] + [INVALID_REQUEST] * 7
-        assert list(described(admin).values()) == [stored] * bool(stored)
+        wait_until("the quotas", PATIENCE_S, lambda stored=stored: described(admin) == stored)
     alter(admin, {"user": "good"}, producer_byte_rate=None, request_percentage=None, unknown=None)
-    assert not any(error_codes(admin.ask("AlterClientQuotas", entries=[]))) and described(admin) == {}
+    assert not any(error_codes(admin.ask("AlterClientQuotas", entries=[])))
+    wait_until("no quotas", PATIENCE_S, lambda: not described(admin))
 
 
 def test_kafka_configs_sets_quotas_that_outlive_a_kill(new_broker):
