@@ -108,9 +108,6 @@ pub(crate) fn run(
     }
     snapshot.groups = within(groups, &snapshot);
     backup.publish(&snapshot)?;
-    notes.extend(snapshot.missing());
-    notes.extend(snapshot.rules_missing.clone());
-    notes.extend(snapshot.held_back());
     Ok(report(&snapshot, notes, began))
 }
 
@@ -267,7 +264,10 @@ fn within(mut groups: Vec<Group>, snapshot: &Snapshot) -> Vec<Group> {
     groups
 }
 
-fn report(snapshot: &Snapshot, notes: Vec<String>, began: Instant) -> Report {
+fn report(snapshot: &Snapshot, mut notes: Vec<String>, began: Instant) -> Report {
+    notes.extend(snapshot.missing());
+    notes.extend(snapshot.rules_missing.clone());
+    notes.extend(snapshot.held_back());
     let new_bytes = snapshot.new_bytes();
     let (time, partitions) = (
         calendar::format(snapshot.time_ms),

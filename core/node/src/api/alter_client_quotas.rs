@@ -78,7 +78,8 @@ fn operations(entry: &EntryData) -> Vec<(&str, Option<f64>)> {
 /// `otherwise` is the error of the entities that have none of their own.
 fn respond(checked: Vec<Checked>, otherwise: Option<&RequestError>) -> AlterClientQuotasResponse {
     let entries = checked.into_iter().map(|(entry, result)| {
-        let (code, message) = verdict(&result.and(otherwise.cloned().map_or(Ok(()), Err)));
+        let error = result.err().or_else(|| otherwise.cloned());
+        let (code, message) = verdict(&error.map_or(Ok(()), Err));
         let entity = entry.entity.into_iter().map(|part| {
             response::EntityData::default()
                 .with_entity_type(part.entity_type)

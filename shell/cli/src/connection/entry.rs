@@ -61,9 +61,11 @@ impl Connection {
             (None, true) => " (a port with TLS needs security.protocol=SASL_SSL)",
         };
         // A connection that is lost by now is as good as none: nothing was asked yet.
-        let as_none = |error, hint| match error {
-            CliError::Lost { reason, .. } => unconnected(format!("{reason}{hint}")),
-            error => error,
+        let as_none = |error, hint| {
+            let CliError::Lost { reason, .. } = error else {
+                return error;
+            };
+            unconnected(format!("{reason}{hint}"))
         };
         (connection.learn_versions(timeout)).map_err(|error| as_none(error, hint))?;
         (connection.log_in(timeout)).map_err(|error| as_none(error, " during the login"))?;
