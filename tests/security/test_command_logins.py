@@ -18,9 +18,10 @@ from acls import AUTHORIZER, Acl, grant
 from benching import bench, measured
 from certificates import PASSWORD, Authority
 from confluent_kafka.admin import ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
-from encrypted import add_listeners
+from encrypted import add_listeners, client_hello
+from quotas import limited
 
-from clients import harness
+from clients import harness, wire
 from clients.deadline import wait_until
 from clients.harness import Broker, server_binary
 from clients.reading import admin, create_topic
@@ -272,6 +273,26 @@ def test_errors_say_what_to_do(site: Site, topic: str):
     in_group = site.command("BOTH", bob, "consume", topic, "--group", "g", "--timeout", "5s")
     refusal = lambda: subprocess.run(in_group, capture_output=True, text=True, timeout=PATIENCE_S).stderr
     wait_until("the refusal of the group", PATIENCE_S, lambda: "Ask for an ACL on this group" in refusal())
+
+
+@pytest.mark.chronik_only
+def test_a_connection_above_its_quota_gets_no_handshake_and_no_plain_text(site: Site):
+    def answers(first_bytes: bytes) -> bool:
+        with wire.Connection(site.ports["BOTH"], PATIENCE_S, source="127.0.0.2") as connection:
+            connection.sock.sendall(first_bytes)
+            try:
+                return bool(connection.sock.recv(1))
+            except ConnectionError:
+                return False
+
+    with closing(Peer(site.broker)) as peer:
+        peer.learn_versions()
+        with limited(peer, {"ip": "127.0.0.2"}, connection_creation_rate=2):
+            hello = client_hello()
+            wait_until("a refusal", PATIENCE_S, lambda: not all(answers(hello) for _ in range(30)))
+            with wire.Connection(site.ports["BOTH"], PATIENCE_S, source="127.0.0.2") as connection:
+                connection.send(wire.API_VERSIONS, 0, 7)
+                assert connection.closed_by_peer()
 
 
 def test_a_command_and_a_measurement_outlast_their_sessions(site: Site, topic: str, tmp_path: Path):

@@ -154,9 +154,6 @@ impl Frontend {
             FrontendInput::Connected(id, client) => {
                 self.connected(id, client);
                 self.guard(now, id);
-                if self.throttles.is_on {
-                    self.count_connection(now, id);
-                }
             }
             FrontendInput::Frame(id, frame) => self.frame(now, id, frame, out),
             FrontendInput::Closed(id) => self.closed(id, out),

@@ -19,7 +19,7 @@ use chronik_protocol::{ApiKey, RequestHeader};
 use chronik_security::quotas::{Key, Ledger, Limit, Windows};
 
 use super::{BROKER_LISTENER, CloseReason, Connection, Frontend, FrontendOutput};
-use crate::messages::{ConnectionId, Ticket};
+use crate::messages::{Client, ConnectionId, Ticket};
 use crate::view::ClusterView;
 pub(super) use meter::Meter;
 
@@ -150,7 +150,8 @@ impl Frontend {
             row.key,
             ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate
         );
-        if !is_served || is_login || self.is_on_broker_listener(id) {
+        let listener = self.connection(id)?.client.listener;
+        if !is_served || is_login || self.is_for_brokers(listener) {
             return None;
         }
         let is_of_follower = row.key == ApiKey::Fetch
@@ -210,14 +211,14 @@ impl Frontend {
         }
     }
 
-    /// Counts a new connection. One too many is never read, and is closed after its delay, which slows its client down.
-    #[cold]
-    pub(super) fn count_connection(&mut self, now: Now, id: ConnectionId) {
-        let address = self.client(id).host.parse().ok();
-        let limit = address.and_then(|address| self.view.image.quotas().of_address(address));
-        let Some(limit) = limit.filter(|_| !self.is_on_broker_listener(id)) else {
-            return;
-        };
+    /// Counts a connection that was just accepted, before any handshake. If its address has made too many, this returns until
+    /// when it is to be held, for [`Frontend::turn_away`].
+    pub fn count_connection(&mut self, now: Now, client: &Client) -> Option<Mono> {
+        let quotas = self.view.image.quotas();
+        if !quotas.has(Key::ConnectionCreationRate) || self.is_for_brokers(client.listener) {
+            return None;
+        }
+        let limit = quotas.of_address(client.host.parse().ok()?)?;
         let delay = with_tally(&mut self.throttles.counts, &self.view, now, &limit, |it| {
             let delay = it.impose(1.0);
             if delay.is_zero() {
@@ -225,9 +226,16 @@ impl Frontend {
             }
             delay
         });
-        if let Some(connection) = self.connection(id).filter(|_| !delay.is_zero()) {
+        (!delay.is_zero()).then(|| now.mono + delay)
+    }
+
+    /// Never accepts a request of a new connection, and closes it at `until`. The wait slows its client down.
+    pub fn turn_away(&mut self, id: ConnectionId, until: Mono) {
+        if let Some(connection) = self.connection(id) {
             connection.meter.get_or_insert_default().is_refused = true;
-            self.pause(id, now.mono + delay);
+            // Nothing lowers it, so that no frame is ever handled.
+            connection.barrier = true;
+            self.pause(id, until);
         }
     }
 
@@ -307,8 +315,8 @@ impl Frontend {
         self.connection(id)?.meter.as_deref_mut()
     }
 
-    fn is_on_broker_listener(&mut self, id: ConnectionId) -> bool {
-        let (listener, identity) = (self.client(id).listener, &self.config.identity);
+    fn is_for_brokers(&self, listener: usize) -> bool {
+        let identity = &self.config.identity;
         let used = identity.listener(listener);
         identity.nodes > 1 && used.is_some_and(|used| used.listener == BROKER_LISTENER)
     }

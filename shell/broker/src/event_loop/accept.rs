@@ -66,20 +66,29 @@ impl EventLoop {
 
     /// Takes a connection that was accepted.
     pub(super) fn adopt(&mut self, now: Now, stream: TcpStream, client: Client, pass: Pass) {
-        match self.hub.tls.at(Place::Listener(client.listener)).cloned() {
-            Some(port) => self.begin_handshake(now, stream, (client, pass), port),
-            None => self.serve(now, stream, (client, pass), None),
+        self.catch_up(now);
+        let held_until = self.frontend.count_connection(now, &client);
+        let port = self.hub.tls.at(Place::Listener(client.listener));
+        // One that is above its quota is never read, so it costs no handshake.
+        if let Some(port) = port.filter(|_| held_until.is_none()).cloned() {
+            return self.begin_handshake(now, stream, (client, pass), port);
+        }
+        if let Some((id, until)) = self
+            .serve(now, stream, (client, pass), None)
+            .zip(held_until)
+        {
+            self.frontend.turn_away(id, until);
         }
     }
 
-    /// Serves a connection from here on.
+    /// Serves a connection from here on, unless it can not be watched.
     pub(super) fn serve(
         &mut self,
         now: Now,
         mut stream: TcpStream,
         (client, pass): (Client, Pass),
         channel: Option<Box<Channel>>,
-    ) {
+    ) -> Option<ConnectionId> {
         // The client may know of a new limit from another loop.
         self.catch_up(now);
         let index = self.free.pop().unwrap_or_else(|| {
@@ -104,7 +113,7 @@ impl EventLoop {
         {
             tracing::warn!(%error, "a connection can not be watched");
             self.free.push(index);
-            return;
+            return None;
         }
         let tls = channel.map(|it| Box::new(Encrypted::new(*it, &self.hub.memory)));
         let (socket, most) = (
@@ -118,6 +127,7 @@ impl EventLoop {
         self.counters.connection_opened(client.listener);
         self.step(now, FrontendInput::Connected(id, client));
         self.unread.push_back(id);
+        Some(id)
     }
 
     /// Closes a connection, whatever it still had to say.

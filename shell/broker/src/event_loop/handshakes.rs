@@ -237,7 +237,8 @@ impl EventLoop {
                 drop(self.poll.registry().deregister(&mut handshake.stream));
                 handshake.client.principal = channel.principal().clone();
                 let caller = (handshake.client, handshake.pass);
-                return self.serve(now, handshake.stream, caller, Some(channel));
+                self.serve(now, handshake.stream, caller, Some(channel));
+                return;
             }
             State::Shaking(ref channel) => {
                 STATE_BYTES + channel.unread_bytes() + channel.unsent_bytes()
