@@ -19,6 +19,7 @@ from benching import bench, measured
 from certificates import PASSWORD, Authority
 from confluent_kafka.admin import ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
 from encrypted import add_listeners, client_hello
+from logins import ALLOWED_URLS
 from quotas import limited
 
 from clients import harness, wire
@@ -149,9 +150,8 @@ def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
         authority, provider = Authority(root / "certificates"), Provider(root)
         threading.Thread(target=provider.serve_forever, daemon=True).start()
         keys = f"{provider.url}/keys"
-        allowed = f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={keys}"
-        for variable in ("KAFKA_OPTS", "JAVA_TOOL_OPTIONS"):
-            environment.setenv(variable, allowed)
+        # Kafka takes this list from a property of the JVM only.
+        environment.setenv("JAVA_TOOL_OPTIONS", f"-D{ALLOWED_URLS}={keys}")
         scram = {f"scram-sha-{bits}.sasl.jaas.config": f"{SCRAM_MODULE} required;" for bits in (256, 512)}
         both = scram | {
             "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
@@ -164,6 +164,7 @@ def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
             "super.users": "User:ANONYMOUS;User:alice;User:CN=alice",
             "connections.max.reauth.ms": str(SESSION_S * 1_000),
             "sasl.oauthbearer.jwks.endpoint.url": keys,
+            ALLOWED_URLS: keys,
             "sasl.oauthbearer.expected.audience": "kafka",
             "sasl.oauthbearer.expected.issuer": "tests",
             "group.initial.rebalance.delay.ms": "0",
