@@ -7,6 +7,7 @@ A suite is a program in the client's own language. It finds its broker and its o
     CONTROL     URL of the control server: POST /restart, /stop and /start (see clients/control.py)
     PROFILE     short or full
     PREFIX      what its topics and groups begin with
+    SECURITY_*  how to connect and log in, for a secured broker: the fields of `Security`
 
 and prints one JSON object per line: first the client and its version, then one per check.
 
@@ -94,6 +95,31 @@ class ToolchainMissing(Exception):
 
 
 @dataclass(frozen=True)
+class Security:
+    """How a suite connects and logs in. It is told each field that is set, as SECURITY_<FIELD>."""
+
+    # SSL, SASL_SSL or SASL_PLAINTEXT.
+    protocol: str = ""
+    # PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512 with user and password, OAUTHBEARER with a token.
+    mechanism: str = ""
+    user: str = ""
+    password: str = ""
+    token: str = ""
+    # PEM files: whom the client trusts, and for mTLS who it is. The key is PKCS #8, not encrypted.
+    ca: Path | None = None
+    certificate: Path | None = None
+    key: Path | None = None
+
+    def environment(self) -> dict[str, str]:
+        """That of this process, with no other security than this."""
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith("SECURITY_")}
+        return inherited | {f"SECURITY_{name.upper()}": str(value) for name, value in asdict(self).items() if value}
+
+
+PLAIN_TEXT = Security()
+
+
+@dataclass(frozen=True)
 class Check:
     """What a suite reports about one check."""
 
@@ -162,13 +188,14 @@ def names() -> list[str]:
     return sorted(path.parent.name for path in SUITES_FOLDER.glob("*/run") if os.access(path, os.X_OK))
 
 
-def build(suite: str) -> None:
+def build(suite: str, security: Security = PLAIN_TEXT) -> None:
     """Lets the suite fetch and build what it needs, while no other does: builds share caches, and take all cores."""
     RESULTS_FOLDER.mkdir(parents=True, exist_ok=True)
     with (RESULTS_FOLDER / "building").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         result = subprocess.run(
             [str(SUITES_FOLDER / suite / "run"), "--build"],
+            env=security.environment(),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -182,10 +209,10 @@ def build(suite: str) -> None:
         raise RuntimeError(f"{suite}/run --build ended with {result.returncode}:\n{result.stdout[-4_000:]}")
 
 
-def build_or_skip(suite: str) -> None:
+def build_or_skip(suite: str, security: Security = PLAIN_TEXT) -> None:
     """For a test that needs the suite. A missing toolchain is a failure in CI."""
     try:
-        build(suite)
+        build(suite, security)
     except ToolchainMissing as missing:
         if os.environ.get("CI"):
             pytest.fail(f"CI runs every suite: {missing}")
@@ -210,18 +237,22 @@ def run(
     nodes: int = 1,
     only: Sequence[str] = (),
     restart: Callable[[], None] | None = None,
+    security: Security = PLAIN_TEXT,
+    bootstrap: str = "",
+    namespace: str = "",
 ) -> Outcome:
     """Runs a built suite, or `only` some of its checks, against a started broker or cluster.
 
     The calling thread serves the control requests. It must be the main thread, unless `restart` takes a kill's place.
+    `bootstrap` names another listener than the broker's first. All names of topics and groups begin with `namespace`.
     """
-    outcome = Outcome(suite)
-    prefix = f"{suite.replace('_', '-')}-{uuid.uuid4().hex[:6]}-"
+    outcome, bootstrap = Outcome(suite), bootstrap or broker.bootstrap
+    prefix = f"{namespace}{suite.replace('_', '-')}-{uuid.uuid4().hex[:6]}-"
     limit = float(os.environ.get("CHRONIK_SUITE_MINUTES", RUN_DEADLINE_S[PROFILE] / 60)) * 60
     began = time.monotonic()
     with ControlServer(broker, restart) as control:
-        environment = os.environ | {
-            "BOOTSTRAP": broker.bootstrap,
+        environment = security.environment() | {
+            "BOOTSTRAP": bootstrap,
             "NODES": str(nodes),
             "CONTROL": control.url,
             "PROFILE": PROFILE,
@@ -231,7 +262,7 @@ def run(
     outcome.seconds = round(time.monotonic() - began, 1)
 
     report = (folder / "stdout").read_text(errors="replace")
-    problems = _read_report(outcome, report, replace={prefix: "", broker.bootstrap: "BROKER"}) + control.failures
+    problems = _read_report(outcome, report, replace={prefix: "", bootstrap: "BROKER"}) + control.failures
     if code is None:
         problems.append(f"no end after {limit:g} s")
     elif code != 0:

@@ -12,6 +12,7 @@ const {
   HEARTBEAT_INTERVAL_MS, Library, Producer, SESSION_TIMEOUT_MS, call,
 } = require('../node_suite/library');
 const { Skip, settings } = require('../node_suite/report');
+const security = require('../node_suite/security');
 
 const { CompressionTypes, ErrorCodes, Kafka, PartitionAssignors, logLevel } = KafkaJS;
 
@@ -34,7 +35,10 @@ class ConfluentKafkaJavaScript extends Library {
   protocols = ['eager', 'cooperative', 'consumer'];
   // An empty buffer of Node.js has no address, which the library takes for no buffer.
   emptyIsNothing = true;
-  kafka = new Kafka({ kafkaJS: { brokers: settings.bootstrap.split(','), logLevel: logLevel.ERROR } });
+  kafka = new Kafka({
+    kafkaJS: { brokers: settings.bootstrap.split(','), logLevel: logLevel.ERROR },
+    ...security.forLibrdkafka(),
+  });
 
   async producer({ codec = 'none', idempotent = false, largest, hasty = false, transactional }) {
     if (codec !== 'none' && !features.includes(codec)) {
@@ -102,7 +106,7 @@ class ConfluentKafkaJavaScript extends Library {
   }
 
   async createPartitions(topic, total) {
-    const admin = AdminClient.create({ 'bootstrap.servers': settings.bootstrap });
+    const admin = AdminClient.create({ 'bootstrap.servers': settings.bootstrap, ...security.forLibrdkafka() });
     try {
       await call(new Promise((resolve, reject) => {
         admin.createPartitions(topic, total, DELIVERY_TIMEOUT_MS, (error) => (error ? reject(error) : resolve()));

@@ -6,6 +6,7 @@
 const { KafkaConsumer } = require('@confluentinc/kafka-javascript');
 
 const { Refused, settings } = require('../node_suite/report');
+const security = require('../node_suite/security');
 const { HEARTBEAT_INTERVAL_MS, SESSION_TIMEOUT_MS } = require('../node_suite/library');
 const { code } = require('../node_suite/common');
 
@@ -13,6 +14,7 @@ class StaticMember {
   constructor(group, instance, onFailure) {
     const config = {
       'bootstrap.servers': settings.bootstrap,
+      ...security.forLibrdkafka(),
       'group.id': group,
       'group.instance.id': instance,
       'session.timeout.ms': SESSION_TIMEOUT_MS,

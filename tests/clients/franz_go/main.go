@@ -49,7 +49,7 @@ func base(more ...kgo.Opt) []kgo.Opt {
 		kgo.UnknownTopicRetries(unknownTopicRetries),
 		// Topics come and go fast here.
 		kgo.MetadataMinAge(100 * time.Millisecond),
-	}, more...)
+	}, append(security(), more...)...)
 }
 
 func (library) EmptyIsNothing() bool { return false }

@@ -234,6 +234,9 @@ func checkUnknownTopic(t *T) {
 }
 
 func checkBadVersion(t *T) {
+	if Security.Mechanism != "" {
+		t.Must(Skip("a client of Kafka 0.9 has no SaslHandshake to log in with"), "produce")
+	}
 	topic := t.NewTopic(1, nil)
 	err := t.ProduceOutdated(t, topic)
 	if err == nil {

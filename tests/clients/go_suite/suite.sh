@@ -14,9 +14,12 @@ suite() {
     mkdir -p "$CLIENTS/../../target/clients/$name"
     local target
     target=$(cd "$CLIENTS/../../target/clients" && pwd -P)
+    # SCRAM takes more modules, which only a suite that logs in fetches and compiles.
+    local tag=${SECURITY_MECHANISM:+login}
+    local program=$target/$name/suite${tag:+-$tag}
     # Modules that may be removed with the rest of target.
     GOMODCACHE=$target/go/modules GOCACHE=$target/go/build GOFLAGS=-modcacherw CGO_ENABLED=0 \
-        go build -C "$CLIENTS/$name" -buildvcs=false -o "$target/$name/suite" . >&2
+        go build -C "$CLIENTS/$name" -buildvcs=false -tags "$tag" -o "$program" . >&2
     [[ ${1:-} == --build ]] && exit
-    exec "$target/$name/suite" "$@"
+    exec "$program" "$@"
 }

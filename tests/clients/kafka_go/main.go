@@ -3,6 +3,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -14,6 +15,7 @@ import (
 	"github.com/segmentio/kafka-go"
 	"github.com/segmentio/kafka-go/protocol"
 	"github.com/segmentio/kafka-go/protocol/produce"
+	"github.com/segmentio/kafka-go/sasl"
 )
 
 const (
@@ -29,11 +31,20 @@ const (
 	outdatedProduce = 2
 )
 
+// mechanism is set by login.go, in a suite that is built with it.
+var mechanism sasl.Mechanism
+
 func main() {
 	address := kafka.TCP(suite.Orders.Bootstrap...)
 	// Topics come and go fast here, and the library believes what it was told last.
-	transport := &kafka.Transport{MetadataTTL: pause}
+	transport := &kafka.Transport{MetadataTTL: pause, TLS: suite.Security.TLS, SASL: mechanism}
 	suite.Main(library{&kafka.Client{Addr: address, Transport: transport}})
+}
+
+// secured is a dialer with TLS and the login, as far as the environment asks for them.
+func secured(dialer kafka.Dialer) *kafka.Dialer {
+	dialer.TLS, dialer.SASLMechanism = suite.Security.TLS, mechanism
+	return &dialer
 }
 
 type library struct{ client *kafka.Client }
@@ -154,6 +165,7 @@ func (lib library) Read(
 	for partition, offset := range starts {
 		reader := kafka.NewReader(kafka.ReaderConfig{
 			Brokers: suite.Orders.Bootstrap, Topic: topic, Partition: int(partition), MaxWait: fetchWait,
+			Dialer: secured(*kafka.DefaultDialer),
 		})
 		defer reader.Close()
 		if err := reader.SetOffset(offset); err != nil {
@@ -201,11 +213,14 @@ func converted(message kafka.Message) suite.Record {
 
 // ProduceOutdated uses the library's connection below its table of versions.
 func (lib library) ProduceOutdated(ctx context.Context, topic string) error {
-	var dialer net.Dialer
+	dial := new(net.Dialer).DialContext
+	if suite.Security.TLS != nil {
+		dial = (&tls.Dialer{Config: suite.Security.TLS}).DialContext
+	}
 	var socket net.Conn
 	var err error
 	for _, address := range suite.Orders.Bootstrap {
-		if socket, err = dialer.DialContext(ctx, "tcp", address); err == nil {
+		if socket, err = dial(ctx, "tcp", address); err == nil {
 			break
 		}
 	}

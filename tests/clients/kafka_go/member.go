@@ -35,7 +35,7 @@ func (lib library) Member(options suite.MemberOptions) (suite.Member, error) {
 	clientID := fmt.Sprintf("%sclient-%d", suite.Orders.Prefix, clients.Add(1))
 	reader := kafka.NewReader(kafka.ReaderConfig{
 		Brokers:           suite.Orders.Bootstrap,
-		Dialer:            &kafka.Dialer{ClientID: clientID, Timeout: dialTime},
+		Dialer:            secured(kafka.Dialer{ClientID: clientID, Timeout: dialTime}),
 		GroupID:           options.Group,
 		Topic:             options.Topic,
 		GroupBalancers:    []kafka.GroupBalancer{kafka.RangeGroupBalancer{}},

@@ -14,6 +14,7 @@ const { run } = require('../node_suite/checks');
 const { code, refuses } = require('../node_suite/common');
 const { HEARTBEAT_INTERVAL_MS, Library, Producer, SESSION_TIMEOUT_MS, call } = require('../node_suite/library');
 const { Refused, Skip, settings } = require('../node_suite/report');
+const security = require('../node_suite/security');
 
 // With the pause, more than it takes to start a broker again.
 const PATIENCE = { initialRetryTime: 100, maxRetryTime: 500, retries: 60 };
@@ -41,6 +42,7 @@ class KafkaJs extends Library {
   version = version;
   kafka = new Kafka({
     clientId: 'chronik-suite', brokers: settings.bootstrap.split(','), retry: PATIENCE, logLevel: logLevel.ERROR,
+    ...security.forKafkaJs(),
   });
 
   adminSettings() {

@@ -3,6 +3,7 @@
 'use strict';
 
 const { Refused, Skip, restartBroker, runChecks, settings, waitUntil } = require('./report');
+const security = require('./security');
 const {
   FIRST_TIME, WAIT_MS, code, counted, equal, hasPartitions, newName, newTopic, numbered, refuses, send, values,
 } = require('./common');
@@ -207,6 +208,7 @@ async function unknownTopic(library) {
 }
 
 async function badVersion(library) {
+  if (security.logsIn) throw new Skip('a client of Kafka 0.9 has no SaslHandshake to log in with');
   const topic = await newTopic(library, 1);
   const refused = await library.produceOutdated(topic).then(() => null, (error) => error);
   if (refused === null) throw new Error('a record was taken in a version of Produce that is not served');

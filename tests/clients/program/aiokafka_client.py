@@ -9,11 +9,12 @@ from typing import Any
 
 import aiokafka
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
+from aiokafka.abc import AbstractTokenProvider
 from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic, RecordsToDelete
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import KafkaError, for_code
 
-from clients.program import checks
+from clients.program import checks, security
 from clients.program.client import Client, Group, Member, Outgoing, Producer, Record, Refused
 from clients.program.report import Settings, Skip
 
@@ -46,7 +47,13 @@ def record(found) -> Record:
     return Record(found.partition, found.offset, found.timestamp, found.key, found.value, list(found.headers))
 
 
+class GivenToken(AbstractTokenProvider):
+    async def token(self) -> str:
+        return security.TOKEN
+
+
 async def _made(kind: type, *arguments, **config) -> Any:
+    config |= security.for_kafka_python() | ({"sasl_oauth_token_provider": GivenToken()} if security.TOKEN else {})
     # The library's classes find the loop they are made on.
     made = kind(*arguments, bootstrap_servers=Settings.bootstrap.split(","), **config)
     await made.start()

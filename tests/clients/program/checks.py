@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Callable
 
 from clients.deadline import wait_until
-from clients.program import common, groups
+from clients.program import common, groups, security
 from clients.program.client import Client, Outgoing, Record, Refused
 from clients.program.common import (
     FIRST_TIMESTAMP_MS,
@@ -198,6 +198,8 @@ def check_unknown_topic(client: Client) -> None:
 
 
 def check_bad_version(client: Client) -> None:
+    if security.MECHANISM:
+        raise Skip("a client of Kafka 0.9 has no SaslHandshake to log in with")
     topic = new_topic(client)
     refused = refusal(lambda: client.produce_outdated(topic))
     print(f"refused with {refused}")

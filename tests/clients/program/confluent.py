@@ -8,13 +8,15 @@ import confluent_kafka
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka import admin as kafka_admin
 
-from clients.program import checks
+from clients.program import checks, security
 from clients.program.client import Client, Group, Member, Outgoing, Producer, Record, Refused
 from clients.program.report import Settings, Skip
 
 DEADLINE_S = 30.0
 READ_DEADLINE_S = 30.0
 OUTDATED_DEADLINE_S = 10.0
+# The library only plans its next question for a token by it.
+TOKEN_LIFETIME_S = 3_600.0
 LIBRARY = tuple(int(part) for part in confluent_kafka.libversion()[0].split(".")[:2])
 # Before this version the protocol of KIP-848 was a preview that spoke another draft.
 CONSUMER_PROTOCOL_SINCE = (2, 12)
@@ -35,7 +37,10 @@ def waited(future):
 
 
 def config(**more) -> dict:
-    return {"bootstrap.servers": Settings.bootstrap} | {key.replace("_", "."): value for key, value in more.items()}
+    base = {"bootstrap.servers": Settings.bootstrap} | security.for_librdkafka()
+    if security.TOKEN:
+        base["oauth_cb"] = lambda _config: (security.TOKEN, time.time() + TOKEN_LIFETIME_S)
+    return base | {key.replace("_", "."): value for key, value in more.items()}
 
 
 def record(message: confluent_kafka.Message) -> Record:

@@ -1,5 +1,6 @@
 """kafka-python, the present version. What its older versions do otherwise is in kafka_python_old.py."""
 
+import logging
 import re
 import time
 import uuid
@@ -12,12 +13,16 @@ from kafka import errors as kafka_errors
 from kafka.admin import ConfigResource, ConfigResourceType, NewTopic
 from kafka.errors import KafkaError
 
-from clients.program import checks
+from clients.program import checks, security
 from clients.program.client import Client, Group, Member, Outgoing, Producer, Record, Refused
 from clients.program.report import Settings
 
 DEADLINE_S = 30.0
 OUTDATED_DEADLINE_MS = 10_000
+
+if security.MECHANISM:
+    # The library tells of a refused login only in its log.
+    logging.basicConfig(level=logging.ERROR)
 
 
 def refused(error: KafkaError) -> Refused:
@@ -43,7 +48,21 @@ def admin(action: Callable):
 
 
 def config(**more) -> dict:
-    return {"bootstrap_servers": Settings.bootstrap.split(",")} | more
+    token = {"sasl_oauth_token_provider": token_provider()} if security.TOKEN else {}
+    return {"bootstrap_servers": Settings.bootstrap.split(",")} | security.for_kafka_python() | token | more
+
+
+def token_provider():
+    try:
+        from kafka.net.sasl.oauth import AbstractTokenProvider
+    except ImportError:
+        from kafka.oauth import AbstractTokenProvider
+
+    class GivenToken(AbstractTokenProvider):
+        def token(self) -> str:
+            return security.TOKEN
+
+    return GivenToken()
 
 
 def record(found) -> Record:

@@ -16,7 +16,7 @@ from collections.abc import Sequence
 
 from clients import wire
 from clients.deadline import Deadline
-from clients.program import checks
+from clients.program import checks, security
 from clients.program.client import Client, Headers, Member, Outgoing, Producer, Record, Refused
 from clients.program.report import Settings
 
@@ -39,6 +39,7 @@ PHRASES = {
 # The lengths come first and tell null (-1) from empty; the record's bytes follow behind the line.
 FORMAT = "%p %o %T %K %S %h\n%k%s\n"
 KEY_DELIMITER = "\t"
+KCAT = ["kcat", "-b", Settings.bootstrap, *(f"-X{key}={value}" for key, value in security.for_librdkafka().items())]
 
 
 def refused(text: str) -> Refused:
@@ -48,7 +49,7 @@ def refused(text: str) -> Refused:
 
 def kcat(*arguments: str, stdin: bytes = b"") -> bytes:
     """What kcat writes to stdout; an error if it ends with one."""
-    command = ["kcat", "-b", Settings.bootstrap, *arguments]
+    command = [*KCAT, *arguments]
     result = subprocess.run(command, input=stdin, capture_output=True, timeout=DEADLINE_S)
     said = result.stderr.decode(errors="replace")
     if Settings.nodes > 1 and result.returncode == 0:
@@ -120,7 +121,7 @@ class KcatMember(Member):
         self._topic = topic
         self._said = ""
         self._process = subprocess.Popen(
-            ["kcat", "-b", Settings.bootstrap, *arguments, "-u", "-f", FORMAT, "-G", group, topic],
+            [*KCAT, *arguments, "-u", "-f", FORMAT, "-G", group, topic],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
@@ -174,6 +175,7 @@ class Kcat(Client):
     aborts_transactions = False
 
     def __init__(self):
+        assert not security.TOKEN, "kcat cannot be given a token"
         said = subprocess.run(["kcat", "-V"], capture_output=True, text=True, timeout=DEADLINE_S).stdout
         numbers = re.search(r"Version (\S+) .*librdkafka (\S+)", said)
         self.version = f"{numbers[1]} (librdkafka {numbers[2]})" if numbers else "unknown"
@@ -286,7 +288,9 @@ def _fits_a_line(one: Outgoing) -> bool:
 def _ask_any(key: int, version: int, body: bytes) -> bytes:
     """The first answer of a node. One that stops gracefully carries out only what it answers."""
     for address in Settings.bootstrap.split(","):
-        with contextlib.suppress(ConnectionError), wire.Connection(int(address.rsplit(":", 1)[1])) as connection:
+        host, port = address.rsplit(":", 1)
+        with contextlib.suppress(ConnectionError), wire.Connection(int(port)) as connection:
+            security.secure(connection, host)
             connection.send(key, version, 1, body)
             return connection.receive()[1]
     raise ConnectionError(f"no answer from {Settings.bootstrap}")

@@ -53,8 +53,13 @@ func (library) Protocols() []suite.Protocol {
 
 func brokers() []string { return suite.Orders.Bootstrap }
 
+// logIn is replaced by login.go, in a suite that is built with it.
+var logIn = func(*sarama.Config) {}
+
 func settings() *sarama.Config {
 	config := sarama.NewConfig()
+	config.Net.TLS.Enable, config.Net.TLS.Config = suite.Security.TLS != nil, suite.Security.TLS
+	logIn(config)
 	config.Version = sarama.MaxVersion
 	config.Producer.Partitioner = sarama.NewManualPartitioner
 	config.Producer.RequiredAcks = sarama.WaitForAll

@@ -17,6 +17,17 @@ use tokio::runtime::Runtime;
 
 use crate::report::{Outcome, Problem, WAIT, failed, wait_for};
 
+/// The variables that say how to connect and log in, and the settings that they are.
+const SECURITY: [(&str, &str); 7] = [
+    ("SECURITY_PROTOCOL", "security.protocol"),
+    ("SECURITY_MECHANISM", "sasl.mechanism"),
+    ("SECURITY_USER", "sasl.username"),
+    ("SECURITY_PASSWORD", "sasl.password"),
+    ("SECURITY_CA", "ssl.ca.location"),
+    ("SECURITY_CERTIFICATE", "ssl.certificate.location"),
+    ("SECURITY_KEY", "ssl.key.location"),
+];
+
 /// A record to be sent.
 #[derive(Debug, Clone, Default)]
 pub struct Outgoing {
@@ -44,6 +55,7 @@ pub struct Session {
     pub full: bool,
     kafka: bool,
     bootstrap: String,
+    security: Vec<(&'static str, String)>,
     nodes: i32,
     control: Option<String>,
     prefix: String,
@@ -54,10 +66,12 @@ pub struct Session {
 impl Session {
     pub fn from_environment() -> Self {
         let variable = |name: &str| std::env::var(name).ok();
+        assert!(variable("SECURITY_TOKEN").is_none(), "this suite logs in with passwords only");
         Self {
             full: variable("PROFILE").as_deref() == Some("full"),
             kafka: variable("CHRONIK_PEER").as_deref() == Some("kafka"),
             bootstrap: variable("BOOTSTRAP").unwrap_or_else(|| "127.0.0.1:9092".to_owned()),
+            security: SECURITY.iter().filter_map(|(name, setting)| Some((*setting, variable(name)?))).collect(),
             nodes: variable("NODES").map_or(1, |nodes| nodes.parse().expect("NODES is a number")),
             control: variable("CONTROL"),
             prefix: variable("PREFIX").unwrap_or_else(|| format!("by-hand-{}-", std::process::id())),
@@ -72,10 +86,17 @@ impl Session {
         format!("{}{kind}{}", self.prefix, self.names.get())
     }
 
-    /// Settings with the broker's address and these.
+    pub fn logs_in(&self) -> bool {
+        self.security.iter().any(|(setting, _)| *setting == "sasl.mechanism")
+    }
+
+    /// Settings with the broker's address, those of security, and these.
     pub fn config(&self, settings: &[(&str, &str)]) -> ClientConfig {
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", &self.bootstrap);
+        for (name, value) in &self.security {
+            config.set(*name, value);
+        }
         for (name, value) in settings {
             config.set(*name, *value);
         }

@@ -33,6 +33,9 @@ fn is_unknown_topic(reason: &str) -> bool {
 }
 
 pub fn bad_version(session: &Session) -> Outcome {
+    if session.logs_in() {
+        return Err(Problem::Skipped("a client of Kafka 0.9 has no SaslHandshake to log in with".to_owned()));
+    }
     let topic = session.new_topic(1, &[])?;
     // Without the broker's table of versions the library writes the message format of the version it is told.
     let outdated = session.producer(&[

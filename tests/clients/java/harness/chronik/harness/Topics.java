@@ -30,8 +30,8 @@ public final class Topics implements AutoCloseable {
 
     public Topics(String bootstrap) {
         this.bootstrap = bootstrap;
-        this.admin = Admin.create(Map.of(
-                "bootstrap.servers", bootstrap, "request.timeout.ms", 10_000, "default.api.timeout.ms", 20_000));
+        this.admin = Admin.create(Security.with(Map.of(
+                "bootstrap.servers", bootstrap, "request.timeout.ms", 10_000, "default.api.timeout.ms", 20_000)));
     }
 
     public void create(String topic, int partitions) throws Exception {
@@ -41,7 +41,7 @@ public final class Topics implements AutoCloseable {
 
     /** Writes values without keys and waits until all are acknowledged. */
     public void write(String topic, Collection<String> values) throws Exception {
-        Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "max.block.ms", 20_000);
+        Map<String, Object> settings = Security.with(Map.of("bootstrap.servers", bootstrap, "max.block.ms", 20_000));
         List<Future<RecordMetadata>> sent = new ArrayList<>();
         try (KafkaProducer<String, String> producer =
                 new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
@@ -54,8 +54,8 @@ public final class Topics implements AutoCloseable {
 
     /** Everything that is committed in a topic, in no order across partitions. */
     public <V> List<ConsumerRecord<String, V>> read(String topic, Deserializer<V> values) throws Exception {
-        Map<String, Object> settings = Map.of(
-                "bootstrap.servers", bootstrap, "isolation.level", "read_committed", "enable.auto.commit", false);
+        Map<String, Object> settings = Security.with(Map.of(
+                "bootstrap.servers", bootstrap, "isolation.level", "read_committed", "enable.auto.commit", false));
         List<ConsumerRecord<String, V>> found = new ArrayList<>();
         try (KafkaConsumer<String, V> consumer = new KafkaConsumer<>(settings, new StringDeserializer(), values)) {
             consumer.assign(consumer.partitionsFor(topic).stream()

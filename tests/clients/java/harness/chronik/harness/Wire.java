@@ -42,6 +42,7 @@ public final class Wire implements AutoCloseable {
     public Wire(String bootstrap) throws IOException {
         socket = connect(bootstrap);
         socket.setSoTimeout(LIMIT_MS);
+        WireSecurity.logIn(this);
     }
 
     /** To the first address that does not refuse. */
@@ -52,7 +53,7 @@ public final class Wire implements AutoCloseable {
             Socket socket = new Socket();
             try {
                 socket.connect(new InetSocketAddress(address.substring(0, colon), port), LIMIT_MS);
-                return socket;
+                return WireSecurity.encrypted(socket, address.substring(0, colon));
             } catch (ConnectException refused) {
                 socket.close();
             }

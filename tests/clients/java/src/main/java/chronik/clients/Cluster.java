@@ -1,6 +1,7 @@
 package chronik.clients;
 
 import chronik.harness.Control;
+import chronik.harness.Security;
 import chronik.harness.Settings;
 import chronik.harness.Wait;
 import java.util.ArrayList;
@@ -35,11 +36,11 @@ final class Cluster {
     Cluster(Settings settings) {
         this.settings = settings;
         this.control = new Control(settings.control());
-        this.admin = Admin.create(Map.of(
+        this.admin = Admin.create(Security.with(Map.of(
                 AdminClientConfig.BOOTSTRAP_SERVERS_CONFIG, settings.bootstrap(),
                 AdminClientConfig.REQUEST_TIMEOUT_MS_CONFIG, 10_000,
                 AdminClientConfig.DEFAULT_API_TIMEOUT_MS_CONFIG, 20_000,
-                AdminClientConfig.RECONNECT_BACKOFF_MAX_MS_CONFIG, 200));
+                AdminClientConfig.RECONNECT_BACKOFF_MAX_MS_CONFIG, 200)));
     }
 
     Settings settings() {
@@ -108,6 +109,7 @@ final class Cluster {
     Properties producerProperties(Map<String, ?> overrides) {
         Properties properties = new Properties();
         properties.put(ProducerConfig.BOOTSTRAP_SERVERS_CONFIG, settings.bootstrap());
+        properties.putAll(Security.settings());
         properties.put(ProducerConfig.ACKS_CONFIG, "all");
         properties.put(ProducerConfig.REQUEST_TIMEOUT_MS_CONFIG, "10000");
         properties.put(ProducerConfig.DELIVERY_TIMEOUT_MS_CONFIG, "40000");
@@ -134,6 +136,7 @@ final class Cluster {
     Properties consumerProperties(Map<String, ?> overrides) {
         Properties properties = new Properties();
         properties.put(ConsumerConfig.BOOTSTRAP_SERVERS_CONFIG, settings.bootstrap());
+        properties.putAll(Security.settings());
         properties.put(ConsumerConfig.AUTO_OFFSET_RESET_CONFIG, "earliest");
         properties.put(ConsumerConfig.REQUEST_TIMEOUT_MS_CONFIG, "10000");
         properties.put(ConsumerConfig.DEFAULT_API_TIMEOUT_MS_CONFIG, "20000");

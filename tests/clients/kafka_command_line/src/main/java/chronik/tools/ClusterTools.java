@@ -1,6 +1,7 @@
 package chronik.tools;
 
 import chronik.harness.Expect;
+import chronik.harness.Security;
 import chronik.harness.Suite;
 import java.util.List;
 import java.util.regex.Pattern;
@@ -23,7 +24,9 @@ final class ClusterTools {
         suite.add("tools-broker-api-versions", this::apiVersions);
         suite.add("tools-cluster", this::cluster);
         suite.add("tools-metadata-quorum", this::metadataQuorum);
-        suite.add("tools-acls", this::acls);
+        if (!Security.isOn()) {
+            suite.add("tools-acls", this::aclsWithoutAuthorizer);
+        }
         suite.add("tools-transactions", this::transactions);
         suite.add("tools-features", this::features);
     }
@@ -59,7 +62,7 @@ final class ClusterTools {
         Expect.that(Console.rows(replication).stream().anyMatch(row -> row.contains("Leader")), replication);
     }
 
-    private void acls() throws Exception {
+    private void aclsWithoutAuthorizer() throws Exception {
         String refused = console.fail(AclCommand::main, "--list");
         Expect.contains(refused, "SecurityDisabledException");
     }

@@ -1,6 +1,7 @@
 package chronik.tools;
 
 import chronik.harness.Expect;
+import chronik.harness.Security;
 import chronik.harness.Settings;
 import chronik.tools.Tool.Output;
 import chronik.tools.Tool.Program;
@@ -17,11 +18,17 @@ import org.apache.kafka.tools.TopicCommand;
 final class Console {
     private final Settings settings;
     private final Path folder;
+    // The arguments that lead a tool to the broker.
+    private final List<String> broker = new ArrayList<>();
 
     Console(Settings settings) throws Exception {
         this.settings = settings;
         this.folder = Files.createTempDirectory("tools");
         folder.toFile().deleteOnExit();
+        broker.addAll(List.of("--bootstrap-server", settings.bootstrap()));
+        if (Security.isOn()) {
+            broker.addAll(List.of("--command-config", file("client.properties", Security.asFile(""))));
+        }
     }
 
     Settings settings() {
@@ -47,14 +54,15 @@ final class Console {
 
     /** Starts a tool that is terminated later. */
     Tool start(Program program, String input, String... arguments) {
-        List<String> all = new ArrayList<>(List.of("--bootstrap-server", settings.bootstrap()));
+        List<String> all = new ArrayList<>(broker);
         all.addAll(Arrays.asList(arguments));
         return Tool.start(program, input, all.toArray(String[]::new));
     }
 
     /** Runs a tool of subcommands, which wants {@code --bootstrap-server} behind the subcommand. */
     String runSub(Program program, String subcommand, String... arguments) throws Exception {
-        List<String> all = new ArrayList<>(List.of(subcommand, "--bootstrap-server", settings.bootstrap()));
+        List<String> all = new ArrayList<>(List.of(subcommand));
+        all.addAll(broker);
         all.addAll(Arrays.asList(arguments));
         return succeeded(Tool.start(program, "", all.toArray(String[]::new)).await(), subcommand);
     }

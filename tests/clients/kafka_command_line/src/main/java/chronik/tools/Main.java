@@ -1,5 +1,6 @@
 package chronik.tools;
 
+import chronik.harness.Security;
 import chronik.harness.Settings;
 import chronik.harness.Suite;
 import org.apache.kafka.common.utils.AppInfoParser;
@@ -17,6 +18,9 @@ public final class Main {
         new RecordTools(console).addTo(suite);
         new GroupTools(console).addTo(suite);
         new ClusterTools(console).addTo(suite);
+        if (Security.isOn()) {
+            new SecurityTools(console).addTo(suite);
+        }
         suite.run();
     }
 }

@@ -2,6 +2,7 @@ package chronik.connect;
 
 import chronik.harness.Control;
 import chronik.harness.Expect;
+import chronik.harness.Security;
 import chronik.harness.Settings;
 import chronik.harness.Suite;
 import chronik.harness.Topics;
@@ -91,6 +92,7 @@ public final class Main {
     private Path workerProperties(Path folder) throws IOException {
         return Worker.properties(folder.resolve("worker.properties"), List.of(
                 "bootstrap.servers=" + settings.bootstrap(),
+                Security.asFile("", "producer.", "consumer.", "admin."),
                 "key.converter=org.apache.kafka.connect.storage.StringConverter",
                 "value.converter=org.apache.kafka.connect.storage.StringConverter",
                 "offset.storage.file.filename=" + folder.resolve("offsets"),

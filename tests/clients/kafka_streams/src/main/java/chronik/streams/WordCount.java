@@ -1,6 +1,7 @@
 package chronik.streams;
 
 import chronik.harness.Expect;
+import chronik.harness.Security;
 import chronik.harness.Wait;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -51,6 +52,7 @@ final class WordCount implements AutoCloseable {
     private static Properties properties(String bootstrap, String application, String guarantee, Path state) {
         Properties properties = new Properties();
         properties.put(StreamsConfig.BOOTSTRAP_SERVERS_CONFIG, bootstrap);
+        properties.putAll(Security.settings());
         properties.put(StreamsConfig.APPLICATION_ID_CONFIG, application);
         properties.put(StreamsConfig.PROCESSING_GUARANTEE_CONFIG, guarantee);
         properties.put(StreamsConfig.STATE_DIR_CONFIG, state.toString());
