@@ -112,12 +112,13 @@ MEANT: tuple[Difference, ...] = (
         ),
     ),
     Difference(
-        "There are no logins, encrypted connections, delegation tokens, share groups, groups of the streams "
-        "protocol, or metrics that clients send.",
+        "There are no logins by Kerberos, share groups, groups of the streams protocol, or metrics that clients send. "
+        "The keys of [logins](logins.md) are read at the start only.",
         "They are not built yet. Kafka Streams works with the classic protocol.",
         (
-            apis(17, 36, 38, 39, 40, 41, 51, *range(76, 80), *range(83, 93)),
+            apis(*range(76, 80), *range(83, 93)),
             r"^keys of brokers: .*, (ssl|sasl|principal)\..*: takes",
+            r"^keys of brokers: .*, sasl\.(enabled\.mechanisms|jaas\.config|mechanism\.inter\..*): changes",
             r"eatures\[(share|streams)\.version\]",
             r"configs\[(share|streams)\.",
             r"^keys of groups: .*, (share|streams)\.",

@@ -26,6 +26,7 @@ CHANGES_METADATA = {
     "DeleteTopics",
     "CreatePartitions",
     "AlterConfigs",
+    "AlterUserScramCredentials",
     "IncrementalAlterConfigs",
     "ElectLeaders",
 }

@@ -95,7 +95,7 @@ def test_the_first_user_is_made_once(new_broker):
 
 def test_the_jaas_file_of_kafka_opts_is_read(new_broker):
     broker = new_broker()
-    broker.properties = sasl_listener(broker, PLAIN)
+    broker.properties = sasl_listener(broker, PLAIN) | {JAAS.replace("clients", "CLIENTS"): USERS[JAAS]}
     path = broker.root / "kafka_server_jaas.conf"
     path.write_text(
         f"// Users\nKafkaServer {{\n  {jaas(PLAIN, user_bob='hunter2')}\n}};\nClient {{ x.Y required; }};\n"
@@ -103,6 +103,7 @@ def test_the_jaas_file_of_kafka_opts_is_read(new_broker):
     start_with(broker, KAFKA_OPTS=f"-Xmx1g -Djava.security.auth.login.config={path}")
     assert Login(PLAIN, "bob", "hunter2").attempt(broker.port).code == 0
     logged(broker, "clients log in, and nothing authorises", "authorizer.class.name")
+    logged(broker, "listener.name.CLIENTS.plain.sasl.jaas.config", "it is not read")
 
 
 def test_a_listener_without_sasl_has_no_logins_and_no_tokens(new_broker):

@@ -12,7 +12,7 @@ from acls import AUTHORIZER
 from certificates import Authority
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
-from encrypted import logged
+from encrypted import logged, stalled
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 from logins import (
     ADMIN,
@@ -214,6 +214,20 @@ def test_a_large_frame_is_refused_by_its_length(server: Server):
     logged(server, f"frame of {MAX_BYTES + 1} bytes, the limit is {MAX_BYTES}")
 
 
+def test_strangers_keep_no_memory_from_users(new_broker, topic: str):
+    """Together they announce twice the memory for requests."""
+    broker = new_broker()
+    broker.properties = sasl_listener(broker, PLAIN) | plain_users({BOB.user: BOB.secret})
+    broker.properties["chronik.memory.bytes"] = str(128 << 20)
+    broker.start()
+    strangers = [stalled(broker.port, struct.pack(">i", 500_000) + bytes(140_000)) for _ in range(150)]
+    logged(broker, "too many clients stand still in the middle of a login")
+    round_trip(broker.bootstrap, topic, VALUES, BOB.librdkafka())
+    assert "memory is short" not in broker.stderr()
+    for connection in strangers:
+        connection.close()
+
+
 @pytest.mark.parametrize(
     ("mechanism", "message"),
     [
@@ -338,5 +352,5 @@ def test_no_secret_is_shown(server: Server):
     shown = f"{described} {server.stderr()} {scrape(server)}"
     assert "sasl.jaas.config" in shown
     assert not [it for it in (BOB.secret, ADMIN.secret, "not-the-password", "eyJ") if it in shown]
-    assert "accepted without effect" not in server.stderr()
+    assert not [it for it in ("accepted without effect", "it is not read") if it in server.stderr()]
     logged(server, "listener CLIENTS takes PLAIN without TLS")

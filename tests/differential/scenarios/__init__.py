@@ -1,7 +1,7 @@
 """What is asked, by subject. Each scenario is a list of requests in the order in which they are sent."""
 
 from differential.exchange import Step
-from differential.scenarios import cluster, consumer_groups, groups, records, settings, topics
+from differential.scenarios import cluster, consumer_groups, groups, logins, records, settings, topics
 
 SCENARIOS: dict[str, list[Step]] = {
     f"{subject}: {name}": steps
@@ -11,6 +11,7 @@ SCENARIOS: dict[str, list[Step]] = {
         "settings": settings,
         "groups": groups,
         "new groups": consumer_groups,
+        "logins": logins,
         "cluster": cluster,
     }.items()
     for name, steps in module.SCENARIOS.items()

@@ -9,6 +9,7 @@ mod frames;
 mod groups;
 mod handlers;
 mod headers;
+mod logins;
 mod metadata;
 mod properties;
 mod reads;
@@ -53,6 +54,8 @@ pub fn all() -> Vec<(Share, Box<dyn Target>)> {
         (12, Box::new(forwarded::Forwarded::replies())),
         (12, Box::new(forwarded::Forwarded::heartbeats())),
         (12, Box::new(forwarded::Forwarded::hellos())),
+        (6, Box::new(logins::Logins::new())),
+        (3, Box::new(logins::Texts)),
         (6, Box::new(properties::Properties)),
         (3, Box::new(certificates::Certificates::Stores)),
         (3, Box::new(certificates::Certificates::Names)),

@@ -4,6 +4,7 @@ mod cluster;
 mod configs;
 mod failover;
 mod formats;
+mod logins;
 mod ordering;
 mod peers;
 mod recovery;

@@ -7,6 +7,8 @@ use super::jwks::decode;
 
 /// The header is parsed before anything is known of the sender. The claims are parsed once the signature is right.
 const MAX_HEADER_BYTES: usize = 8 << 10;
+/// Each value takes far more memory than its text.
+const MAX_HEADER_VALUES: usize = 64;
 
 /// What the tokens of a listener must say (KIP-768).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -111,11 +113,14 @@ impl JwtRules {
 
 /// Keys and addresses in the header (`jwk`, `jku`, `x5u`) are never used.
 fn signed_claims(token: &str, keys: &KeySet) -> Result<Map<String, Value>, JwtError> {
-    let object = |part| serde_json::from_slice::<Map<String, Value>>(&decode(part)?).ok();
+    let object = |json: Vec<u8>| serde_json::from_slice::<Map<String, Value>>(&json).ok();
+    let values = |json: &[u8]| json.iter().filter(|it| b",[{".contains(it)).count();
     let (signed, signature) = token.rsplit_once('.').ok_or(JwtError::Malformed)?;
     let (header, claims) = signed.split_once('.').ok_or(JwtError::Malformed)?;
     let header = Some(header)
         .filter(|header| header.len() <= MAX_HEADER_BYTES)
+        .and_then(decode)
+        .filter(|header| values(header) <= MAX_HEADER_VALUES)
         .and_then(object)
         .filter(|header| !header.contains_key("crit"))
         .ok_or(JwtError::Malformed)?;
@@ -123,7 +128,7 @@ fn signed_claims(token: &str, keys: &KeySet) -> Result<Map<String, Value>, JwtEr
     let key = (text("alg").ok_or(JwtError::Malformed)?, text("kid"));
     let signature = decode(signature).ok_or(JwtError::Malformed)?;
     keys.verify(key, signed.as_bytes(), &signature)?;
-    object(claims).ok_or(JwtError::Malformed)
+    decode(claims).and_then(object).ok_or(JwtError::Malformed)
 }
 
 /// Times are seconds, and may have a fraction.

@@ -186,11 +186,6 @@ fn listeners_that_can_not_work_are_refused() {
         78,
         "EXTERNAL:PLAINTEXT",
     );
-    check_refused(
-        &[("listeners", "SASL_PLAINTEXT://:9092")],
-        2,
-        "SASL_PLAINTEXT is not built yet",
-    );
     let twice = ("listeners", "A://:1,B://:1");
     let map = ("listener.security.protocol.map", "A:PLAINTEXT,B:PLAINTEXT");
     check_refused(&[twice, map], 78, "two listeners have port 1");

@@ -92,8 +92,27 @@ pub(super) fn resolve(
     check_nodes(settings, config, &logins)?;
     let warnings = warnings(config, &logins, &protocols);
     config.warnings.extend(warnings);
+    let unread = settings
+        .iter()
+        .filter(|it| is_misprefixed(&it.name, has_sasl));
+    config.warnings.extend(unread.map(|it| {
+        it.problem("it is not read: its prefix must name a listener with SASL, and may name a mechanism, both in small letters")
+    }));
     config.logins = logins;
     Ok(())
+}
+
+/// Whether a key of SASL has a prefix that fits nothing. A check that it asks for would be missing.
+fn is_misprefixed(name: &str, has_sasl: impl Fn(&str) -> bool) -> bool {
+    let key = broker_key(name).filter(|key| key.name.starts_with("sasl.") || key.name == REAUTH);
+    let prefix = key.and_then(|key| name.strip_suffix(key.name)?.strip_prefix("listener.name."));
+    prefix.is_some_and(|prefix| {
+        let capitals = prefix.to_ascii_uppercase();
+        let mut parts = capitals.split_terminator('.');
+        prefix != prefix.to_ascii_lowercase()
+            || !parts.next().is_some_and(has_sasl)
+            || parts.any(|mechanism| Mechanism::from_name(mechanism).is_none())
+    })
 }
 
 /// The keys as one listener sees them.
@@ -118,7 +137,7 @@ impl<'a> Keys<'a> {
             }
         }
         let session = |mechanism| {
-            let ms = self.number(Some(mechanism), "connections.max.reauth.ms");
+            let ms = self.number(Some(mechanism), REAUTH);
             (mechanism, Some(ms).filter(|ms| *ms > 0))
         };
         let mechanisms = mechanisms.into_iter().map(session).collect();
@@ -391,6 +410,7 @@ fn not_built(problem: String) -> ConfigFailure {
     failure
 }
 
+const REAUTH: &str = "connections.max.reauth.ms";
 /// Kafka's classes whose checks are the ones here.
 const BUILT_IN: [&str; 5] = [
     "PlainServerCallbackHandler",

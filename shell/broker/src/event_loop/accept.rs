@@ -116,11 +116,11 @@ impl EventLoop {
             return None;
         }
         let tls = channel.map(|it| Box::new(Encrypted::new(*it, &self.hub.memory)));
-        let (socket, most) = (
-            (stream, tls, client.listener),
-            self.first_frame_limit(client.listener),
-        );
-        let connection = Connection::new(id, socket, pass, most, now.mono);
+        let (socket, most) = ((stream, tls, client.listener), self.config.max_frame_bytes);
+        let mut connection = Connection::new(id, socket, pass, most, now.mono);
+        if let Some(before_login) = self.frontend.max_bytes_before_login(client.listener) {
+            connection.allow_frames(most.min(before_login), true);
+        }
         if let Some(place) = self.connections.get_mut(index as usize) {
             *place = Some(connection);
         }

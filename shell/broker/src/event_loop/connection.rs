@@ -41,6 +41,8 @@ pub(super) struct Connection {
     pub(super) blocked: bool,
     /// The client sends nothing more, so that a read has to find the end of what it sent.
     pub(super) hung_up: bool,
+    /// Its listener has SASL, and it has not logged in yet.
+    pub(super) is_stranger: bool,
     /// Close once everything is written.
     pub(super) closing: bool,
     /// Reading stopped because of too much output.
@@ -100,6 +102,7 @@ impl Connection {
             last_active: now,
             blocked: false,
             hung_up: false,
+            is_stranger: false,
             closing: false,
             starved_by_output: false,
             queued: false,
@@ -218,8 +221,9 @@ impl Connection {
         self.output.shrink();
     }
 
-    /// Sets the largest request in bytes, from the next one on.
-    pub(super) fn allow_frames(&mut self, max_frame_bytes: u32) {
+    /// Sets the largest request in bytes, from the next one on, and whether the client has yet to log in.
+    pub(super) fn allow_frames(&mut self, max_frame_bytes: u32, is_stranger: bool) {
+        self.is_stranger = is_stranger;
         self.reader.set_limits(FrameLimits { max_frame_bytes });
     }
 

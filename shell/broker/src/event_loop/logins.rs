@@ -1,22 +1,45 @@
 //! What a loop does for the logins that its frontend decides.
 
+use std::cmp::Reverse;
+
+use chronik_model::Now;
 use chronik_node::{Client, ConnectionId, LoginFailure, LoginReport};
 use chronik_security::sasl::{JwtError, Refusal};
 
 use super::EventLoop;
+use crate::memory::Kind;
 
 impl EventLoop {
-    /// The largest frame of a new connection, in bytes.
-    pub(super) fn first_frame_limit(&self, listener: usize) -> u32 {
-        let before_login = self.frontend.max_bytes_before_login(listener);
-        (self.config.max_frame_bytes).min(before_login.unwrap_or(u32::MAX))
+    /// Gives memory to the frame of a client that has not logged in. Such frames never stand in line with requests. They
+    /// have half of the memory for handshakes, and when that is full the largest and oldest of them go.
+    #[cold]
+    pub(super) fn admit_stranger(&mut self, now: Now, id: ConnectionId, bytes: usize) {
+        let lease = self.hub.memory.take(Kind::Handshakes, bytes);
+        while self.hub.memory.held(Kind::Handshakes) > self.hub.memory.handshake_share() / 2 {
+            let strangers = self
+                .connections
+                .iter()
+                .flatten()
+                .filter(|it| it.is_stranger);
+            let holding = strangers
+                .filter_map(|it| Some((it.lease.as_ref()?.bytes(), Reverse(it.admitted), it.id)));
+            let Some((.., other)) = holding.max() else {
+                break;
+            };
+            let reason = "too many clients stand still in the middle of a login";
+            self.log_close(self.client(other), reason.to_owned());
+            self.close(now, other);
+        }
+        if let Some(connection) = self.connection(id) {
+            (connection.lease, connection.admitted) = (Some(lease), now.mono);
+        }
     }
 
     /// A login has succeeded or failed.
     pub(super) fn login_ended(&mut self, id: ConnectionId, client: &Client, report: &LoginReport) {
         let most = self.config.max_frame_bytes;
         if let (Ok(_), Some(connection)) = (&report.outcome, self.connection(id)) {
-            connection.allow_frames(most);
+            connection.allow_frames(most, false);
         }
         if report.outcome == Err(LoginFailure::Refused(Refusal::Jwt(JwtError::UnknownKey))) {
             self.hub.logins.issuers.remind(client.listener);

@@ -37,11 +37,16 @@ impl EventLoop {
         if connection.lease.is_some() {
             return true;
         }
+        let is_stranger = connection.is_stranger;
         match connection.bytes_of_partial_request() {
             0 if self.has_room_for_requests() => true,
             0 => {
                 self.unread.push_back(id);
                 false
+            }
+            bytes if is_stranger => {
+                self.admit_stranger(now, id, bytes);
+                true
             }
             bytes => {
                 let memory = &self.hub.memory;

@@ -30,7 +30,7 @@ pub(crate) enum Kind {
     Forwarded,
     /// What running queries of the search port may hold, and what the indexer does.
     Searches,
-    /// Handshakes of TLS that are not over.
+    /// Handshakes of TLS that are not over, and frames of clients that have not logged in.
     Handshakes,
 }
 

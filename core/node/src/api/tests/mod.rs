@@ -9,6 +9,7 @@ mod farewell;
 mod forwarding;
 mod groups;
 mod listeners;
+mod logins;
 mod offsets;
 mod partitions;
 mod refusals;

@@ -66,7 +66,7 @@ fn exercise(cluster: &mut Cluster, key: ApiKey, version: i16) {
         | ApiKey::ListPartitionReassignments
         | ApiKey::DescribeTransactions
         | ApiKey::ListTransactions => {}
-        // `logins` does for these.
+        // They need a connection that logs in: `tests/security` goes through all their versions.
         ApiKey::SaslHandshake
         | ApiKey::SaslAuthenticate
         | ApiKey::AlterUserScramCredentials
