@@ -83,6 +83,8 @@ def test_a_cluster_file_with_stores_encrypts_every_port(nodes: list[EncryptedNod
 def test_a_node_for_another_host_is_refused_until_it_is_renewed(nodes: list[EncryptedNode]):
     first, second, third = nodes
     third.install(third.issue(names="DNS:localhost"))
+    for one in nodes:
+        one.node.properties["formation.timeout.ms"] = "500"
     third.node.spawn()
     start([first, second])
     logged(third.node, "other nodes will refuse this one at 127.0.0.1")
