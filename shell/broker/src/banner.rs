@@ -129,11 +129,8 @@ impl fmt::Display for Banner<'_> {
             )?;
         }
         write!(f, "  ready in {} ms.", self.ready_after.as_millis())?;
-        let Some(first) = self
-            .listeners
-            .first()
-            .filter(|_| !self.has_tls(Place::Listener(0)))
-        else {
+        let is_plain = !self.has_tls(Place::Listener(0));
+        let Some(first) = self.listeners.first().filter(|_| is_plain) else {
             return Ok(());
         };
         let brokers = first.advertised.to_string();

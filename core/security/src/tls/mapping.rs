@@ -17,9 +17,12 @@ enum Rule {
         whole: Regex,
         pattern: Regex,
         replacement: Vec<Part>,
-        case: Option<fn(&str) -> String>,
+        case: Option<Case>,
     },
 }
+
+/// Changes the case of a name.
+type Case = fn(&str) -> String;
 
 #[derive(Debug, Clone)]
 enum Part {
@@ -79,7 +82,7 @@ fn rule(text: &str) -> Result<(Rule, &str), String> {
     }
     let (pattern, rest) = text.strip_prefix("RULE:").and_then(field).ok_or(FORM)?;
     let (replacement, rest) = field(rest).ok_or(FORM)?;
-    let (case, rest): (Option<fn(&str) -> String>, _) = match rest.split_at_checked(1) {
+    let (case, rest): (Option<Case>, _) = match rest.split_at_checked(1) {
         Some(("L", rest)) => (Some(str::to_lowercase), rest),
         Some(("U", rest)) => (Some(str::to_uppercase), rest),
         _ => (None, rest),

@@ -57,10 +57,8 @@ impl Startup<'_> {
         let (config, clock) = (self.config, self.clock);
         let open_files = OpenFiles::claim(data.meta.journal_files, DEFAULT_WORKERS, self.cores);
         let identity = identity(config, &data);
-        let started = data.start(
-            start(config, &data, identity.clone(), self.cores),
-            clock.now(),
-        )?;
+        let start = start(config, &data, identity.clone(), self.cores);
+        let started = data.start(start, clock.now())?;
         // A segment that stays open here would keep its space when it is removed.
         data.close_files()?;
         let memory = Memory::new(config.memory_bytes, started.shards.len());
@@ -105,10 +103,7 @@ impl Startup<'_> {
         }
         // No client meets the stores of the start where live settings name others.
         renewal::renew(&hub);
-        listeners::open(
-            config,
-            self.sockets.listeners.iter().map(|(_, socket)| socket),
-        )?;
+        listeners::open(config, self.sockets.listeners.iter().map(|it| &it.1))?;
         let identity = Arc::new(joined(identity, &hub, config)?);
         let search = serve_search(&hub, config, &identity, journal_counters)?;
         let doors = Doors {
