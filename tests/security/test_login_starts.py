@@ -108,7 +108,9 @@ def test_the_jaas_file_of_kafka_opts_is_read(new_broker):
 
 def test_a_listener_without_sasl_has_no_logins_and_no_tokens(new_broker):
     broker = new_broker(properties={"delegation.token.secret.key": "key", "chronik.journal.bytes": str(32 << 20)})
+    bootstrap(broker)
     broker.start()
+    logged(broker, "--bootstrap-user is set, and no listener has SASL")
     with wire.Connection(broker.port, PATIENCE_S) as connection:
         assert shake_hands(connection, PLAIN) == (ILLEGAL_STATE, [])
         connection.send(41, 1, 0, wire.array([]))

@@ -132,6 +132,21 @@ def test_a_node_that_could_not_log_in_does_not_start(nodes: list[Node], change: 
     assert (found, said in words) == (status, True), words
 
 
+def test_a_listener_called_broker_does_not_replace_a_safer_one(new_broker):
+    broker, quorum = new_broker(), free_port()
+    broker.properties = {
+        "node.id": "1",
+        "controller.quorum.voters": f"1@localhost:{quorum},2@localhost:{free_port()}",
+        "listeners": f"BROKER://127.0.0.1:{broker.port},REPL://127.0.0.1:{free_port()},CONTROLLER://127.0.0.1:{quorum}",
+        "controller.listener.names": "CONTROLLER",
+        MAP: "BROKER:PLAINTEXT,REPL:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "inter.broker.listener.name": "REPL",
+        "sasl.enabled.mechanisms": SHA_256,
+    }
+    status, said = refusal(broker)
+    assert (status, "which is less protected" in said) == (78, True), said
+
+
 def test_kafkas_keys_have_brokers_log_in_by_scram_over_tls(new_broker, tmp_path, topic: str):
     ca, quorum = Authority(tmp_path), free_port()
     common = ca.broker_properties(ca.server()) | SMALL_JOURNAL | plain_users({}, "CONTROLLER", **OWN)

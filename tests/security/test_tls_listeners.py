@@ -179,6 +179,9 @@ def under(site: Site, *extensions: str) -> Certificate:
 
 ACCEPTED = {
     "usual": lambda site: site.ca.issue("/CN=a", "extendedKeyUsage=clientAuth"),
+    "below-an-intermediate": lambda site: make(
+        site.ca.folder, "/CN=a", "nsCertType=client", issuer=under(site, *AUTHORITY)
+    ),
     "version-1": lambda site: make(site.ca.folder, "/CN=a", issuer=site.ca.root),
     "version-1-below-an-intermediate": lambda site: make(site.ca.folder, "/CN=a", issuer=under(site, *AUTHORITY)),
     "calls-itself-an-authority": lambda site: make(site.ca.folder, "/CN=a", AUTHORITY[0], issuer=site.ca.root),
@@ -212,6 +215,11 @@ REFUSED = {
     "issued-by-version-1": (lambda site: make(site.ca.folder, "/CN=a", issuer=under(site)), UNTRUSTED),
     "issued-by-a-pinned-one": (lambda site: make(site.ca.folder, "/CN=a", LEAF, issuer=site.pinned), UNTRUSTED),
     "for-servers": (lambda site: site.ca.issue("/CN=a", "extendedKeyUsage=serverAuth"), "a client clientAuth"),
+    "for-netscape-servers": (lambda site: site.ca.issue("/CN=a", "nsCertType=server"), "a client clientAuth"),
+    "issuer-may-not-issue": (
+        lambda site: make(site.ca.folder, "/CN=a", LEAF, issuer=under(site, AUTHORITY[0], "keyUsage=digitalSignature")),
+        UNTRUSTED,
+    ),
     "no-rule": (lambda site: site.ca.issue("/O=Else/CN=a"), "no rule of ssl.principal.mapping.rules"),
 }
 

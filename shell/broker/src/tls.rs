@@ -193,7 +193,7 @@ impl Current {
     /// Stores with which nodes reach each other have to pass a handshake with themselves, as in Kafka.
     fn new(plan: &TlsPort, source: (TlsSettings, TlsFiles)) -> Result<Self, TlsError> {
         let context = TlsContext::new(source.0.clone(), &source.1)?;
-        let acceptor = Arc::new(context.acceptor()?);
+        let acceptor = Arc::new(context.acceptor(plan.dialled_as.is_none())?);
         let mut client = None;
         if let Some(host) = &plan.dialled_as {
             let config = context.client(&|| rustls_native_certs::load_native_certs().certs)?;

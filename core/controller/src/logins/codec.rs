@@ -66,14 +66,16 @@ impl LoginRequest {
     /// With its kind.
     pub(crate) fn encode(&self, out: &mut Writer) {
         match self {
-            Self::AlterUsers(changes) => {
+            Self::AlterUsers(changes, random) => {
                 out.u8(ALTER_USERS);
                 out.list(changes, encode_change);
+                encode_secret(random, out);
             }
-            Self::Bootstrap(name, credentials) => {
+            Self::Bootstrap(name, credentials, random) => {
                 out.u8(BOOTSTRAP);
                 out.string(name);
                 credentials.iter().for_each(|it| encode_credential(it, out));
+                encode_secret(random, out);
             }
             Self::CreateToken(token) => {
                 out.u8(CREATE_TOKEN);
@@ -95,10 +97,11 @@ impl LoginRequest {
 
     pub(crate) fn decode(kind: u8, body: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(match kind {
-            ALTER_USERS => Self::AlterUsers(body.list(decode_change)?),
+            ALTER_USERS => Self::AlterUsers(body.list(decode_change)?, Secret::new(body.framed()?)),
             BOOTSTRAP => Self::Bootstrap(
                 body.string()?.into(),
                 Box::new([decode_credential(body)?, decode_credential(body)?]),
+                Secret::new(body.framed()?),
             ),
             CREATE_TOKEN => Self::CreateToken(decode_token(body)?),
             CHANGE_TOKEN => Self::ChangeToken {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chronik_model::{ErrorCode, Principal};
 use chronik_security::acl::Acl;
-use chronik_security::sasl::{Accounts, Fingerprint, ScramCredential, ScramHash};
+use chronik_security::sasl::{Accounts, Fingerprint, ScramCredential, ScramHash, Secret};
 
 use super::{DelegationToken, LoginRecord, Logins, Origin, UserChange};
 use crate::controller::{Context, Outcome};
@@ -17,10 +17,11 @@ const MAX_SWEPT: usize = 1_000;
 /// The reply is [`ControllerReply::Partitions`]: a result for each change of a user, and else one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LoginRequest {
-    /// AlterUserScramCredentials.
-    AlterUsers(Vec<UserChange>),
+    /// AlterUserScramCredentials, and random bytes for [`Origin::decoy_key`].
+    AlterUsers(Vec<UserChange>, Secret),
     /// The first administrator, with a credential for each of [`ScramHash::ALL`], and ACLs that allow everything.
-    Bootstrap(String, Box<[ScramCredential; 2]>),
+    /// The random bytes are for [`Origin::decoy_key`].
+    Bootstrap(String, Box<[ScramCredential; 2]>, Secret),
     /// CreateDelegationToken.
     CreateToken(Arc<DelegationToken>),
     /// RenewDelegationToken and ExpireDelegationToken.
@@ -38,15 +39,15 @@ pub(crate) fn decide(context: &Context<'_>, request: &LoginRequest) -> Outcome {
     let (logins, now_ms) = (context.image.logins(), context.now.wall_ms);
     let mut records = Vec::new();
     let results = match request {
-        LoginRequest::AlterUsers(changes) => {
-            let first = changes.iter().find_map(|it| it.credential.as_ref());
-            let first = first.filter(|_| logins.origin.is_none());
-            records.extend(first.map(|credential| origin(logins, credential, false)));
+        LoginRequest::AlterUsers(changes, random) => {
+            if logins.origin.is_none() && changes.iter().any(|it| it.credential.is_some()) {
+                records.push(origin(logins, random, false));
+            }
             let results = changes.iter().map(|it| alter(logins, it, &mut records));
             results.collect()
         }
-        LoginRequest::Bootstrap(name, credentials) => {
-            return bootstrap(context, name, credentials);
+        LoginRequest::Bootstrap(name, credentials, random) => {
+            return bootstrap(context, name, credentials, random);
         }
         LoginRequest::CreateToken(token) => vec![create(logins, now_ms, token, &mut records)],
         LoginRequest::ChangeToken {
@@ -77,7 +78,12 @@ fn alter(
     Ok(())
 }
 
-fn bootstrap(context: &Context<'_>, name: &str, credentials: &[ScramCredential; 2]) -> Outcome {
+fn bootstrap(
+    context: &Context<'_>,
+    name: &str,
+    credentials: &[ScramCredential; 2],
+    random: &Secret,
+) -> Outcome {
     let (logins, reply) = (
         context.image.logins(),
         ControllerReply::Partitions(vec![Ok(())]),
@@ -93,7 +99,7 @@ fn bootstrap(context: &Context<'_>, name: &str, credentials: &[ScramCredential; 
             credential: Some(credential.clone()),
         })
     });
-    let own = users.chain([origin(logins, &credentials[0], true)]);
+    let own = users.chain([origin(logins, random, true)]);
     let acls = Acl::allow_everything(&Principal::user(name)).into_iter();
     let acls = acls.filter(|acl| !context.image.acls.contains(acl));
     Outcome {
@@ -104,11 +110,11 @@ fn bootstrap(context: &Context<'_>, name: &str, credentials: &[ScramCredential; 
     }
 }
 
-/// The key of the decoys comes from the first credential, and stays.
-fn origin(logins: &Logins, credential: &ScramCredential, is_bootstrapped: bool) -> LoginRecord {
+/// The first key of the decoys stays. It must not follow from a password: strangers could test guesses against a decoy.
+fn origin(logins: &Logins, random: &Secret, is_bootstrapped: bool) -> LoginRecord {
     let known = logins.origin.as_ref().map(|it| it.decoy_key.clone());
     LoginRecord::Origin(Origin {
-        decoy_key: known.unwrap_or_else(|| credential.decoy_key()),
+        decoy_key: known.unwrap_or_else(|| random.clone()),
         is_bootstrapped,
     })
 }

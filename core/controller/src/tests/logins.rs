@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronik_model::Principal;
-use chronik_security::sasl::{Fingerprint, ScramCredential, ScramHash};
+use chronik_security::sasl::{Accounts, Fingerprint, ScramCredential, ScramHash, Secret};
 
 use super::{Node, config, through_snapshot};
 use crate::{ControllerReply, ControllerRequest, DelegationToken, LoginRequest, UserChange};
@@ -36,10 +36,21 @@ fn users_and_tokens_survive_requests_records_and_snapshots() {
     };
     let mut node = Node::with_brokers(config(1), 1);
     for request in [
-        LoginRequest::AlterUsers(vec![user("ann", Some(&credentials[1]))]),
-        LoginRequest::Bootstrap("admin".to_owned(), Box::new(credentials.clone())),
-        LoginRequest::Bootstrap("late".to_owned(), Box::new(credentials.clone())),
-        LoginRequest::AlterUsers(vec![user("admin", None)]),
+        LoginRequest::AlterUsers(
+            vec![user("ann", Some(&credentials[1]))],
+            Secret::new("first"),
+        ),
+        LoginRequest::Bootstrap(
+            "admin".to_owned(),
+            Box::new(credentials.clone()),
+            Secret::new("b"),
+        ),
+        LoginRequest::Bootstrap(
+            "late".to_owned(),
+            Box::new(credentials.clone()),
+            Secret::new("c"),
+        ),
+        LoginRequest::AlterUsers(vec![user("admin", None)], Secret::new("d")),
         token(1),
         token(2),
         change(1, None),
@@ -54,6 +65,7 @@ fn users_and_tokens_survive_requests_records_and_snapshots() {
     }
     let image = through_snapshot(&node.published);
     assert_eq!(image.logins(), node.published.logins());
+    assert_eq!(image.logins().decoy_key(), b"first");
     let users = ScramHash::ALL.map(|hash| image.logins().users(hash).collect::<Vec<_>>());
     assert_eq!(users, [["admin"], ["ann"]]);
     let tokens = image.logins().tokens().map(|it| (&*it.id, it.expiry_ms));

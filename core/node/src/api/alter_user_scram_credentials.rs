@@ -15,7 +15,7 @@ use chronik_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, StrBytes,
 };
 use chronik_security::audit::AuditKind;
-use chronik_security::sasl::{ITERATIONS, Mechanism, ScramCredential, ScramHash};
+use chronik_security::sasl::{ITERATIONS, Mechanism, ScramCredential, ScramHash, Secret};
 
 use super::support::{Decided, ReplyTo, decode, partition_results, text, verdict};
 use super::{Context, HandlerError, Outcome, Request};
@@ -59,16 +59,18 @@ pub(super) fn handle(
     let asked = asked.map(|it| (it.name.clone(), it.hash, it.credential.is_some()));
     let asked: Vec<_> = asked.collect();
     context.audit(AuditKind::Allowed, || (describe(&asked), None));
-    Ok(Outcome::Controller(
-        ControllerRequest::Login(LoginRequest::AlterUsers(changes)),
-        Box::new(move |_context, reply| {
-            let decided = partition_results(reply, asked.len())?;
-            let decided = decided.unwrap_or_else(|error| vec![Err(error); asked.len()]);
-            let users = asked.into_iter().zip(decided);
-            results.extend(users.map(|((name, ..), decided)| result(text(name), &decided)));
-            reply_to.encode(&AlterUserScramCredentialsResponse::default().with_results(results))
-        }),
-    ))
+    Ok(Outcome::Random(Box::new(move |random| {
+        Outcome::Controller(
+            ControllerRequest::Login(LoginRequest::AlterUsers(changes, Secret::new(random))),
+            Box::new(move |_context, reply| {
+                let decided = partition_results(reply, asked.len())?;
+                let decided = decided.unwrap_or_else(|error| vec![Err(error); asked.len()]);
+                let users = asked.into_iter().zip(decided);
+                results.extend(users.map(|((name, ..), decided)| result(text(name), &decided)));
+                reply_to.encode(&AlterUserScramCredentialsResponse::default().with_results(results))
+            }),
+        )
+    })))
 }
 
 fn change(

@@ -15,6 +15,8 @@ pub struct Caller {
     /// Random: a tunnel carries the ids that a client has chosen.
     correlation_id: i32,
     state: State,
+    /// Until then the other node has not shown who it is, as it does with SCRAM.
+    has_logged_in: bool,
 }
 
 /// What follows from a frame of the other node.
@@ -47,6 +49,7 @@ impl Caller {
             entropy,
             correlation_id: i32::from_be_bytes([a | 0x80, b, c, d]),
             state: State::Until(Mono(0)),
+            has_logged_in: false,
         }
     }
 
@@ -73,7 +76,11 @@ impl Caller {
     /// Why the login has failed, for the log.
     pub fn take(&mut self, now: Mono, frame: &Bytes) -> Result<CallerStep, String> {
         if !self.is_busy() || !frame.starts_with(&self.correlation_id.to_be_bytes()) {
-            return Ok(CallerStep::Other);
+            let early = || "it has sent something else before the end of the login".to_owned();
+            return self
+                .has_logged_in
+                .then_some(CallerStep::Other)
+                .ok_or_else(early);
         }
         let malformed = |error: WireError| format!("the answer to a login is malformed: {error}");
         let mut reader = Reader::new(frame, false);
@@ -86,6 +93,7 @@ impl Caller {
             let Some(message) = login.step(&bytes).map_err(|error| error.to_string())? else {
                 let renewal = (lifetime_ms > 0).then(|| now.plus_ms(lifetime_ms / 4 * 3));
                 self.state = State::Until(renewal.unwrap_or(Mono::MAX));
+                self.has_logged_in = true;
                 return Ok(CallerStep::LoggedIn);
             };
             message
@@ -112,4 +120,37 @@ impl Caller {
 fn read_answer(reader: &mut Reader<'_>) -> Result<(Bytes, i64), WireError> {
     reader.nullable_string()?;
     Ok((reader.bytes()?, reader.i64()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_security::sasl::Mechanism;
+
+    use super::*;
+
+    #[test]
+    fn other_answers_pass_only_after_the_first_login() {
+        let credentials = Credentials::password(Mechanism::Plain, "node", "password").unwrap();
+        let (mut caller, other) = (
+            Caller::new(credentials, [1; 32]),
+            Bytes::from_static(&[0; 8]),
+        );
+        let id = caller.correlation_id;
+        let answer = frames::Answer {
+            lifetime_ms: 4,
+            ..frames::Answer::default()
+        };
+        caller.take(Mono(0), &other).unwrap_err();
+        caller.begin(Mono(0)).unwrap();
+        for reply in [
+            frames::handshake_reply(id, ErrorCode::None, &[]),
+            frames::authenticate_reply((id, 1), answer),
+        ] {
+            caller.take(Mono(0), &other).unwrap_err();
+            caller.take(Mono(0), &reply.slice(4..)).unwrap();
+        }
+        let later = Mono(0).plus_ms(4);
+        caller.begin(later).unwrap();
+        assert_eq!(caller.take(later, &other), Ok(CallerStep::Other));
+    }
 }

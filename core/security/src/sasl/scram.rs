@@ -58,12 +58,6 @@ impl ScramCredential {
         }
     }
 
-    /// A key for [`super::Accounts::decoy_key`], which tells nothing about this credential.
-    #[must_use]
-    pub fn decoy_key(&self) -> Secret {
-        Secret::new(ScramHash::Sha256.sign(self.server_key.expose(), b"Decoy Key"))
-    }
-
     /// For a name that does not exist: the same each time, and no proof fits it.
     fn decoy(hash: ScramHash, key: &[u8], name: &str, iterations: u32) -> Self {
         Self {

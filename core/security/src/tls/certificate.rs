@@ -29,6 +29,8 @@ pub(super) struct Certificate<'a> {
     pub(super) max_path: Option<u32>,
     /// The first byte of the key usage.
     usage: Option<u8>,
+    /// The first byte of nsCertType.
+    netscape_type: Option<u8>,
     /// The extended key usage.
     purposes: Option<Vec<&'a [u8]>>,
     hosts: Vec<&'a str>,
@@ -129,6 +131,15 @@ impl<'a> Certificate<'a> {
         self.usage.is_none_or(|it| it & DIGITAL_SIGNATURE != 0)
     }
 
+    /// Whether its nsCertType allows it to be the leaf for a purpose.
+    pub(super) fn has_type_for(&self, purpose: Purpose) -> bool {
+        let wanted = match purpose {
+            Purpose::Server => 0x40,
+            Purpose::Client => 0x80,
+        };
+        self.netscape_type.is_none_or(|it| it & wanted != 0)
+    }
+
     /// Whether its extended key usage allows a purpose.
     pub(super) fn serves(&self, purpose: Purpose) -> bool {
         const ANY: &[u8] = b"\x55\x1d\x25\x00";
@@ -168,6 +179,9 @@ impl<'a> Certificate<'a> {
             "2.5.29.37" => {
                 let mut purposes = value.enter(SEQUENCE)?;
                 self.purposes = Some(std::iter::from_fn(|| purposes.take(OID)).collect());
+            }
+            "2.16.840.1.113730.1.1" => {
+                self.netscape_type = Some(*value.take(BIT_STRING)?.get(1).unwrap_or(&0));
             }
             _ => self.has_unknown_rules |= is_critical,
         }

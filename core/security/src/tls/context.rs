@@ -169,9 +169,12 @@ impl TlsContext {
 
     /// For connections that this end accepts. No session of an earlier one is resumed.
     ///
+    /// Without `may_resume` no tickets are sent: a node that writes and closes would answer one with a reset, and lose what it
+    /// has not sent yet.
+    ///
     /// # Errors
     /// A store that the settings need is missing, or the mapping rules are wrong.
-    pub fn acceptor(&self) -> Result<Acceptor, TlsError> {
+    pub fn acceptor(&self, may_resume: bool) -> Result<Acceptor, TlsError> {
         let identity = self.identity.as_ref().ok_or(
             "there is no key store: set ssl.keystore.location, or ssl.keystore.key and ssl.keystore.certificate.chain",
         )?;
@@ -197,8 +200,9 @@ impl TlsContext {
         config.ignore_client_order = true;
         config.session_storage = Arc::new(NoServerSessionStorage {});
         // A resumed session shows no certificate, so that one which has expired meanwhile would get in.
-        config.send_tls13_tickets = usize::from(!asks);
-        if !asks {
+        let resumes = may_resume && !asks;
+        config.send_tls13_tickets = usize::from(resumes);
+        if resumes {
             config.ticketer = ring::Ticketer::new().map_err(unusable)?;
         }
         Ok(Acceptor {

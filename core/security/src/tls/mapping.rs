@@ -18,6 +18,8 @@ enum Rule {
         pattern: Regex,
         replacement: Vec<Part>,
         case: Option<Case>,
+        /// It has `(?i)`, and so matches only ASCII: here the Kelvin sign would be a `k`, and in Java it is none.
+        folds: bool,
     },
 }
 
@@ -64,7 +66,8 @@ impl MappingRules {
                 pattern,
                 replacement,
                 case,
-            } => whole.is_match(subject).then(|| {
+                folds,
+            } => ((!folds || subject.is_ascii()) && whole.is_match(subject)).then(|| {
                 let name = replace_all(pattern, replacement, subject);
                 case.map_or_else(|| name.clone(), |change| change(&name))
             }),
@@ -99,7 +102,14 @@ fn rule(text: &str) -> Result<(Rule, &str), String> {
     };
     let source = of_java(pattern);
     let pattern = compile(&source)?;
+    let has_flag = |group: &str| {
+        group
+            .chars()
+            .take_while(char::is_ascii_alphabetic)
+            .any(|it| it == 'i')
+    };
     let rule = Rule::Replace {
+        folds: source.split("(?").skip(1).any(has_flag),
         whole: compile(&format!(r"\A(?:{source})\z"))?,
         replacement: parts(replacement, &pattern)
             .ok_or(r"the replacement has a $ without a group: write \$ for the sign itself")?,
@@ -240,6 +250,9 @@ mod tests {
         );
         check(r"RULE:\QCN=a.b\E/x/", "CN=aab", None);
         check("RULE:(.*)/$1@x/", "CN=a", Some("CN=a@x@x"));
+        check("RULE:(?i)cn=(kim)/$1/L", "CN=Kim", Some("kim"));
+        check("RULE:(?i)cn=(kim)/$1/L", "CN=\u{212a}im", None);
+        check("RULE:CN=(?<id>.*)/$1/", "CN=\u{e4}", Some("\u{e4}"));
         check("", "CN=a", None);
     }
 

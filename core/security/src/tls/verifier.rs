@@ -31,7 +31,7 @@ const UNKNOWN_ISSUER: &str =
     "the other end's certificate has an issuer that is not in the trust store";
 const SELF_SIGNED: &str =
     "the other end's certificate is self-signed, and is not in the trust store";
-const WRONG_PURPOSE: &str = "the key usage of the other end's certificate does not allow this: a server needs serverAuth, a client clientAuth, and a node both";
+const WRONG_PURPOSE: &str = "the key usage of the other end's certificate does not allow this: a server needs serverAuth, a client clientAuth, a node both, and each digitalSignature";
 const UNUSABLE: &str = "the other end's certificate can not be verified";
 
 /// The trust of one end.
@@ -108,6 +108,9 @@ impl Verifier {
         if self.trusted.iter().any(|it| it[..] == der[..]) {
             return Ok(leaf);
         }
+        if !leaf.may_sign() || !leaf.has_type_for(purpose) {
+            return Err(about(WRONG_PURPOSE, &leaf, ""));
+        }
         if others.len() > MAX_INTERMEDIATES {
             return Err(about(UNUSABLE, &leaf, ", too many issuers"));
         }
@@ -115,6 +118,10 @@ impl Verifier {
             self.walk(&leaf, others, purpose, seconds)?;
             return Ok(leaf);
         }
+        // webpki does not look at the key usage of issuers.
+        let may_issue =
+            |it: &&CertificateDer<'_>| Certificate::parse(it).is_some_and(|it| it.may_issue());
+        let others: &[_] = &others.iter().filter(may_issue).cloned().collect::<Vec<_>>();
         let checked = match (purpose, &self.of_clients) {
             (_, None) => Err(CertificateError::UnknownIssuer.into()),
             (Purpose::Client, Some(usual)) => usual.verify_client_cert(der, others, now).map(drop),

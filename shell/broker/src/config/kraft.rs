@@ -179,5 +179,20 @@ fn broker_listener(
         })?,
         None => find("PLAINTEXT").unwrap_or(0),
     };
-    Ok(find(BROKER_LISTENER).or(Some(chosen)))
+    let used = find(BROKER_LISTENER).unwrap_or(chosen);
+    let protocols = listeners::protocols(settings);
+    // With SSL, BROKER requires certificates, which stand in for a login.
+    let protection = |index: usize| match protocols.get(&listeners[index].name).map(String::as_str)
+    {
+        Some("SSL" | "SASL_SSL") => 2,
+        Some("SASL_PLAINTEXT") => 1,
+        _ => 0,
+    };
+    if let Some(named) = named.filter(|_| protection(used) < protection(chosen)) {
+        return Err(ConfigFailure::invalid(format!(
+            "{} names {}, but followers fetch through the listener called {BROKER_LISTENER}, which is less protected: rename that listener, or give it the same protocol",
+            named.name, named.value
+        )));
+    }
+    Ok(Some(used))
 }

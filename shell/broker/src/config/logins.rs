@@ -367,6 +367,20 @@ fn warnings(
     protocols: &BTreeMap<String, String>,
 ) -> Vec<String> {
     let mut warnings = Vec::new();
+    let mechanisms = config.static_broker.get("sasl.enabled.mechanisms");
+    let asked = (logins.bootstrap.as_ref().map(|_| "--bootstrap-user")).or_else(|| {
+        mechanisms
+            .filter(|it| !it.is_empty())
+            .map(|_| "sasl.enabled.mechanisms")
+    });
+    if let Some((asked, first)) = asked.zip(config.listeners.first())
+        && logins.listeners.is_empty()
+    {
+        warnings.push(format!(
+            "{asked} is set, and no listener has SASL, so no client is asked for a password: for logins, write {}:SASL_SSL in listener.security.protocol.map",
+            first.name
+        ));
+    }
     let asks_for_certificates = |(key, value): (&String, &String)| {
         key.ends_with("ssl.client.auth") && value != "none" && !config.tls.is_empty()
     };

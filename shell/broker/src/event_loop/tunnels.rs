@@ -40,6 +40,7 @@ pub(super) struct Tunnels {
     by_number: BTreeMap<usize, Tunnel>,
     /// Tunnels to look at when the turn ends.
     due: BTreeSet<usize>,
+    /// Tunnels in a connect, a handshake or a login, each of which has a deadline.
     connecting: BTreeSet<usize>,
     /// Names that are being looked up, each on one thread, with the tunnels that wait for them.
     names: BTreeMap<String, Vec<usize>>,
@@ -218,8 +219,8 @@ impl EventLoop {
         {
             (connection.login).get_or_insert_with(|| Login::calling(own, self.hub.clock));
         }
-        let result = tunnel.exchange(&mut tunnels.scratch, &mut answers);
-        if matches!(tunnel.state, State::Connecting(_)) {
+        let result = tunnel.exchange(now.mono, &mut tunnels.scratch, &mut answers);
+        if tunnel.state.has_deadline() {
             tunnels.connecting.insert(number);
         }
         if result.is_err() || (tunnel.is_finishing && tunnel.lease.bytes() == 0) {
@@ -253,6 +254,14 @@ impl State {
         let found = found.iter().rev();
         attempt.left = found.map(|ip| SocketAddr::new(*ip, address.port)).collect();
         Self::Connecting(attempt)
+    }
+
+    fn has_deadline(&self) -> bool {
+        match self {
+            Self::Connecting(_) => true,
+            Self::Open(connection) => connection.deadline().is_some(),
+            Self::Resolving(_) | Self::Failed(_) => false,
+        }
     }
 }
 
@@ -297,7 +306,12 @@ impl Tunnel {
     ///
     /// # Errors
     /// Why the tunnel has ended.
-    fn exchange(&mut self, scratch: &mut BytesMut, answers: &mut Vec<Bytes>) -> Result<(), String> {
+    fn exchange(
+        &mut self,
+        now: Mono,
+        scratch: &mut BytesMut,
+        answers: &mut Vec<Bytes>,
+    ) -> Result<(), String> {
         let connection = match &mut self.state {
             State::Open(connection) => connection,
             State::Failed(reason) => return Err(reason.clone()),
@@ -311,6 +325,9 @@ impl Tunnel {
                 Read::Drained => self.is_readable = false,
                 Read::Ended(reason) | Read::Garbage(reason) => return Err(reason),
             }
+        }
+        if connection.deadline().is_some_and(|due| due <= now) {
+            return Err("the TLS handshake or the login was not finished within 30 s".to_owned());
         }
         self.frames
             .drain(..)

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chronik_node::{Asker, ControllerRequest, LoginRequest, LoginRules, Logins, QuorumInput};
-use chronik_security::sasl::{DEFAULT_ITERATIONS, KeySet, Mechanism, ScramCredential, ScramHash};
+use chronik_security::sasl::{
+    DEFAULT_ITERATIONS, KeySet, Mechanism, ScramCredential, ScramHash, Secret,
+};
 
 use super::Failure;
 use super::process::{Process, spawn};
@@ -127,7 +129,8 @@ fn first_user(user: &str, file: Option<&Path>) -> Result<ControllerRequest, Stri
     let credentials = ScramHash::ALL.map(|hash| {
         ScramCredential::of_password(hash, password.as_bytes(), &seed(), DEFAULT_ITERATIONS)
     });
-    let request = LoginRequest::Bootstrap(user.to_owned(), Box::new(credentials));
+    let request =
+        LoginRequest::Bootstrap(user.to_owned(), Box::new(credentials), Secret::new(seed()));
     Ok(ControllerRequest::Login(request))
 }
 
