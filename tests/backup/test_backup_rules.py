@@ -48,14 +48,17 @@ def test_acls_and_quotas_come_back_where_they_touch_nothing_else(new_broker, tmp
 
         # The first ACL on the cluster takes all other rights on it away.
         grant(admin, Acl("ANONYMOUS", "DescribeConfigs", "Cluster"))
-        (note,) = backup("create", tmp_path, brokers=source.bootstrap)["notes"]
-        assert "no ACLs" in note
+        lacking = backup("create", tmp_path, brokers=source.bootstrap)
+        (note,) = lacking["notes"]
+        assert "no ACLs" in note and report["complete"] and not lacking["complete"]
+        assert "no ACLs" in str(backup("list", tmp_path))
 
     assert backup("restore", tmp_path, "--snapshot", 1, brokers=empty.bootstrap)["notes"] == []
     with connected(empty) as admin:
         assert (acls(admin), described(admin)) == (old_acls, old_quotas)
 
     create_topic(used.bootstrap, "other")
+    assert backup("create", tmp_path / "no-authorizer", brokers=used.bootstrap)["complete"]
     with connected(used) as admin:
         alter(admin, {"ip": "::1"}, connection_creation_rate=9)
         (note,) = backup("restore", tmp_path, "--snapshot", 1, brokers=used.bootstrap)["notes"]

@@ -41,6 +41,9 @@ def test_followers_are_never_throttled_and_a_forwarded_client_is_counted_at_its_
         answer = ask(raw.produce_request("t", partition, raw.record_batch(b"x" * 10_000)))
         assert raw.produce_error(answer) == 0 and struct.unpack(">i", answer[-4:])[0] > 900_000
     answer = ask(raw.fetch_request("t", partition, 0, 1 << 20))
-    assert len(answer) > 30_000 and struct.unpack_from(">i", answer)[0] > 2_900_000
+    # One batch is more than the burst. The next connection finds the debt.
+    assert 10_000 < len(answer) < 20_000 and struct.unpack_from(">i", answer)[0] > 900_000
+    answer = ask(raw.fetch_request("t", partition, 0, 1 << 20))
+    assert len(answer) < 100 and struct.unpack_from(">i", answer)[0] > 900_000
     accounts = [sum(name.startswith("chronik_throttled_total") for name in scrape(node)) for node in cluster.nodes]
     assert accounts == [2, 0, 0]

@@ -1,5 +1,6 @@
 """Quotas under librdkafka, Kafka's tool, and clients that take no notice of the delay."""
 
+import socket
 import struct
 import time
 from collections.abc import Iterator
@@ -123,6 +124,17 @@ def test_the_reply_leaves_at_once_and_the_connection_rests_until_the_quota_goes(
                 connection.receive()
             connection.sock.settimeout(PATIENCE_S)
         assert [connection.receive()[1][-4:] for _ in range(2)] == [bytes(4)] * 2
+
+
+@pytest.mark.chronik_only
+def test_a_client_that_hangs_up_during_its_pause_is_closed(broker: Broker, admin: Peer, topic: str):
+    create_topic(broker.bootstrap, topic)
+    with limited(admin, RAW, producer_byte_rate=10), wire.Connection(broker.port, PATIENCE_S) as connection:
+        connection.sock.sendall(raw.produce_request(topic, 0, raw.record_batch(VALUE)) * 2)
+        assert raw.produce_error(connection.receive()[1]) == 0
+        connection.sock.shutdown(socket.SHUT_WR)
+        with pytest.raises(ConnectionError):
+            connection.receive()
 
 
 @pytest.mark.chronik_only

@@ -98,6 +98,8 @@ mod tests {
 
         let records: Vec<_> = changes.into_iter().map(MetadataRecord::Quota).collect();
         assert_eq!(decode_batch(&encode_batch(&records)).unwrap(), records);
+        let kind = encode_batch(&records)[1];
+        assert!(kind >= 0x80, "a version without quotas skips them");
         let (mut image, mut delta) = (MetadataImage::default(), MetadataDelta::default());
         image
             .replay_entry(Offset(1), 1, &records, &mut delta)

@@ -58,7 +58,7 @@ pub enum MetadataRecord {
         /// The topic.
         topic_id: TopicId,
     },
-    /// One quota is set or removed.
+    /// One quota is set or removed. It may be skipped.
     Quota(quotas::Change),
     /// One config key is set or removed. Those of groups have a kind of their own, which may be skipped.
     ConfigSet(ConfigSet),
@@ -585,10 +585,10 @@ const BROKER_UNREGISTERED: u8 = 11;
 const TOPIC_RESTORED: u8 = 12;
 const ACL_CREATED: u8 = 13;
 const ACL_DELETED: u8 = 14;
-const QUOTA: u8 = 19;
 const GROUP_CONFIG_SET: u8 = IGNORABLE | 1;
 const EPOCH_RETIRED: u8 = IGNORABLE | 2;
 const CONFIG_CHANGED: u8 = IGNORABLE | 3;
+const QUOTA: u8 = IGNORABLE | 19;
 const HAPPENED: u8 = IGNORABLE | 25;
 
 const TARGET_TOPIC: u8 = 0;

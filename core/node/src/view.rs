@@ -250,8 +250,9 @@ impl Topics for ViewTopics<'_> {
     }
 
     fn for_each(&self, each: &mut dyn FnMut(TopicInfo<'_>)) {
-        let topics = self.0.image.topics();
-        for topic in topics.filter(|it| self.1.has(Describe, Resource::topic(it.name.as_str()))) {
+        // The result is kept under the version of this view, and the frontend may have had another one.
+        let (topics, rights) = (self.0.image.topics(), self.1.in_view(self.0));
+        for topic in topics.filter(|it| rights.has(Describe, Resource::topic(it.name.as_str()))) {
             each(info(topic));
         }
     }

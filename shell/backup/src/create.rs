@@ -266,7 +266,6 @@ fn within(mut groups: Vec<Group>, snapshot: &Snapshot) -> Vec<Group> {
 
 fn report(snapshot: &Snapshot, mut notes: Vec<String>, began: Instant) -> Report {
     notes.extend(snapshot.missing());
-    notes.extend(snapshot.rules_missing.clone());
     notes.extend(snapshot.held_back());
     let new_bytes = snapshot.new_bytes();
     let (time, partitions) = (

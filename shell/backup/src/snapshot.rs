@@ -198,7 +198,8 @@ impl Snapshot {
         let groups = self.groups_missing.iter();
         let groups = groups.map(|why| format!("some groups may be missing: {why}"));
         let partitions = self.topics.iter().flat_map(Topic::missing);
-        partitions.chain(groups).collect()
+        let rules = self.rules_missing.iter().cloned();
+        partitions.chain(groups).chain(rules).collect()
     }
 }
 

@@ -315,6 +315,7 @@ impl EventLoop {
         if event.is_readable() {
             self.read(now, id);
         }
+        self.close_if_abandoned(now, id, event);
     }
 
     fn read_the_unread(&mut self, now: Now) {

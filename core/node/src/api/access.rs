@@ -198,6 +198,12 @@ impl Permissions {
         Self(view.authorizer.clone().map(with))
     }
 
+    /// What the same client may do as another view has it.
+    pub(crate) fn in_view(&self, view: &ClusterView) -> Self {
+        let client = self.0.as_deref().map(|(_, _, client)| client);
+        client.map_or_else(Self::default, |client| Self::of(view, client))
+    }
+
     /// Whether the client may do this.
     pub(crate) fn has(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.0.as_deref().is_none_or(|(authorizer, acls, client)| {

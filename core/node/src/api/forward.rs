@@ -61,7 +61,8 @@ pub(crate) enum Manner {
 }
 
 /// The plan for a request; `None` if this node serves it as on any listener. `has_own_tunnel`: earlier batches of the
-/// connection may still be on their way to this node, and later ones must not overtake them.
+/// connection may still be on their way to this node, and later ones must not overtake them. `allowance`: the most
+/// bytes that the quota of the client lets one Fetch bring.
 ///
 /// # Errors
 /// The request is malformed.
@@ -73,6 +74,7 @@ pub(crate) fn plan(
     context: &Context<'_>,
     (request, frame): (&Request<'_>, &Bytes),
     has_own_tunnel: bool,
+    allowance: usize,
 ) -> Result<Option<Plan>, HandlerError> {
     let whole = Whole {
         context,
@@ -81,7 +83,7 @@ pub(crate) fn plan(
     };
     match request.api_key {
         ApiKey::Produce => records::produce(context, request, has_own_tunnel),
-        ApiKey::Fetch => records::fetch(context, request),
+        ApiKey::Fetch => records::fetch(context, request, allowance),
         ApiKey::ListOffsets => whole.for_owners::<ListOffsetsResponse>(),
         ApiKey::OffsetForLeaderEpoch => whole.for_owners::<OffsetForLeaderEpochResponse>(),
         ApiKey::DeleteRecords => whole.for_owners::<DeleteRecordsResponse>(),

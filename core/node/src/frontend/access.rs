@@ -108,6 +108,7 @@ impl Frontend {
         let connection = self.connection(id).expect("a request has a connection");
         connection.barrier = client.is_err();
         connection.client = Arc::new(client.map_err(CloseReason::Malformed)?);
+        connection.is_introduced = true;
         Ok(())
     }
 

@@ -26,6 +26,8 @@ pub(crate) struct Connection {
     pub(super) gate: Option<Box<Gate>>,
     /// Another node has fetched on it. Clients may use the same listener.
     pub(super) is_of_node: bool,
+    /// It is a tunnel, and `client` is whom the other node has introduced.
+    pub(super) is_introduced: bool,
     /// It came in on a forwarding listener.
     pub(super) forwards: bool,
     /// A request waits for the controller or for other nodes: later ones go to the backlog.
@@ -57,6 +59,7 @@ impl Connection {
             client,
             gate: None,
             is_of_node: false,
+            is_introduced: false,
             forwards,
             barrier: false,
             backlog: VecDeque::new(),

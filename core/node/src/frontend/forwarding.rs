@@ -138,7 +138,7 @@ impl Frontend {
         out: &mut Vec<FrontendOutput>,
     ) -> Result<bool, HandlerError> {
         let has_own_tunnel = self.forwarding.tunnel(id, self.view.node_id).is_some();
-        let client = self.client(id);
+        let (client, allowance) = (self.client(id), self.fetch_allowance(id));
         let context = Context {
             departed: &[],
             view: &self.view,
@@ -149,7 +149,8 @@ impl Frontend {
             trail: Trail::default(),
             now,
         };
-        let Some(plan) = forward::plan(&context, (request, frame), has_own_tunnel)? else {
+        let Some(plan) = forward::plan(&context, (request, frame), has_own_tunnel, allowance)?
+        else {
             return Ok(false);
         };
         if let Manner::Unanswered(error) = plan.manner {
@@ -332,11 +333,11 @@ impl Frontend {
         if !request.is_complete {
             self.observe(Observation::ForwardingFailed);
         }
-        let reply = (request.merge)(request.answers).map(Pieces::One);
-        if let (true, Ok(reply)) = (self.throttles.is_on, &reply) {
-            self.count_forwarded(now, ticket, reply.len());
+        let mut reply = (request.merge)(request.answers);
+        if let (true, Ok(reply)) = (self.throttles.is_on, &mut reply) {
+            self.count_forwarded(now, (ticket, request.correlation_id), reply);
         }
-        self.fill(ticket, reply, out);
+        self.fill(ticket, reply.map(Pieces::One), out);
         if matches!(request.manner, Manner::Produce) {
             let took = Some(now.mono.since(request.began));
             self.observe(Observation::ProduceForwarded { took });

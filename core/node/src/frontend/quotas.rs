@@ -1,8 +1,8 @@
 //! Quotas at work: what a connection uses is counted, the reply names the delay, and the connection is not read meanwhile.
 //!
 //! The reply leaves at once (KIP-219). Nothing is counted while the cluster has no quotas. Other nodes are never counted:
-//! neither the listener for brokers nor the Fetch of a follower elsewhere. So a client of a forwarding listener is counted
-//! by the node that it is connected to.
+//! neither the listener `BROKER`, nor a tunnel with an introduction or the Fetch of a follower elsewhere. So a client of a
+//! forwarding listener is counted by the node that it is connected to.
 
 mod meter;
 mod mutations;
@@ -14,7 +14,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_model::{Mono, Now};
+use chronik_protocol::api_key::is_flexible;
 use chronik_protocol::fetch::FetchRequest;
+use chronik_protocol::messages::{FetchResponse, encode_response};
 use chronik_protocol::{ApiKey, RequestHeader};
 use chronik_security::quotas::{Key, Ledger, Limit, Windows};
 
@@ -111,6 +113,25 @@ impl Frontend {
         self.tally(now, id, key, |tally| tally.add(time.as_secs_f64()));
     }
 
+    /// Whether a quota keeps the connection from being read.
+    pub fn is_throttled(&mut self, id: ConnectionId) -> bool {
+        self.meter(id).is_some_and(|meter| meter.is_paused())
+    }
+
+    /// Whether a connection whose client has hung up is to be closed unread, because its pause lasts beyond a window.
+    /// A producer with `acks=0` is read to its end: it takes what it has sent for delivered.
+    pub fn is_not_worth_its_pause(&mut self, now: Now, id: ConnectionId) -> bool {
+        let (_, seconds) = self.view.broker.network.quota_windows;
+        let soon = now.mono + Duration::from_secs(seconds.into());
+        self.connection(id).is_some_and(|connection| {
+            connection.meter.as_ref().is_some_and(|meter| {
+                // A request without a reply leaves its number to the next one.
+                let is_answered = meter.api_of(connection.next()).is_none();
+                is_answered && meter.paused_until.is_some_and(|until| until > soon)
+            })
+        })
+    }
+
     /// Counts a request that is about to be handled, and pauses its connection if a quota is used up.
     #[cold]
     pub(super) fn count_request(&mut self, now: Now, id: ConnectionId, frame: &Bytes) {
@@ -151,7 +172,8 @@ impl Frontend {
             ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate
         );
         let listener = self.connection(id)?.client.listener;
-        if !is_served || is_login || self.is_for_brokers(listener) {
+        let is_tunnel = self.connection(id).is_some_and(|it| it.is_introduced);
+        if !is_served || is_login || is_tunnel || self.is_for_brokers(listener) {
             return None;
         }
         let is_of_follower = row.key == ApiKey::Fetch
@@ -195,19 +217,22 @@ impl Frontend {
         may_leave
     }
 
-    /// Counts a reply that other nodes have made, if it is to a Fetch. Its batches leave in any case.
+    /// Counts a reply that other nodes have made, if it is to a Fetch. An account in debt gets one without partitions
+    /// instead, as from Kafka.
     #[cold]
-    pub(super) fn count_forwarded(&mut self, now: Now, ticket: Ticket, bytes: usize) {
-        let id = ticket.connection;
-        let newest = self
-            .meter(id)
-            .and_then(|meter| meter.api_of(ticket.request));
-        if let Some(api @ (ApiKey::Fetch, _)) = newest {
-            let delay = self.tally(now, id, Key::ConsumerByteRate, |tally| {
-                tally.add(bytes as f64);
-                tally.impose(0.0)
-            });
-            self.throttle(now, ticket, api, delay.unwrap_or_default());
+    pub(super) fn count_forwarded(
+        &mut self,
+        now: Now,
+        (ticket, correlation_id): (Ticket, i32),
+        reply: &mut Bytes,
+    ) {
+        let meter = self.meter(ticket.connection);
+        if let Some((ApiKey::Fetch, version)) = meter.and_then(|it| it.api_of(ticket.request))
+            && !self.count_fetched(now, ticket, version, reply.len())
+        {
+            let header = is_flexible(ApiKey::Fetch.code(), version).into();
+            *reply = encode_response(header, correlation_id, version, &FetchResponse::default())
+                .expect("every version has a reply without partitions");
         }
     }
 
@@ -215,7 +240,7 @@ impl Frontend {
     /// when it is to be held, for [`Frontend::turn_away`].
     pub fn count_connection(&mut self, now: Now, client: &Client) -> Option<Mono> {
         let quotas = self.view.image.quotas();
-        if !quotas.has(Key::ConnectionCreationRate) || self.is_for_brokers(client.listener) {
+        if !quotas.has(Key::ConnectionCreationRate) || self.is_dedicated(client.listener) {
             return None;
         }
         let limit = quotas.of_address(client.host.parse().ok()?)?;
@@ -319,6 +344,17 @@ impl Frontend {
         let identity = &self.config.identity;
         let used = identity.listener(listener);
         identity.nodes > 1 && used.is_some_and(|used| used.listener == BROKER_LISTENER)
+    }
+
+    /// Whether a listener is set apart for nodes, and clients have another one.
+    fn is_dedicated(&self, listener: usize) -> bool {
+        let (identity, settings) = (&self.config.identity, &self.view.static_broker);
+        let is_set_apart = identity.nodes > 1
+            && identity.listeners.len() > 1
+            && settings.contains_key("inter.broker.listener.name");
+        let used = identity.listener(listener).filter(|_| is_set_apart);
+        used.is_some_and(|it| it.listener == self.tunnel_listener())
+            || self.is_for_brokers(listener)
     }
 }
 

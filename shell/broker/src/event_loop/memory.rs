@@ -233,8 +233,9 @@ impl EventLoop {
             if !self.hub.memory.is_wanted() {
                 return;
             }
-            // One that waits for its own earlier requests can not move.
-            if self.frontend.accepts(id) {
+            // One that waits for its own earlier requests can not move. One that a quota pauses can still read its replies.
+            let does_not_read = self.connection(id).is_some_and(|it| it.blocked);
+            if self.frontend.accepts(id) || does_not_read && self.frontend.is_throttled(id) {
                 let reason = "memory is short, and this client does not move";
                 self.log_close(self.client(id), reason.to_owned());
                 tracing::debug!(bytes, "a stalled connection gives its memory back");

@@ -1,7 +1,8 @@
-//! The time that a loop works for a connection, for `request_percentage`.
+//! The time that a loop works for a connection, for `request_percentage`, and clients that leave during a pause.
 
 use chronik_model::Now;
 use chronik_node::ConnectionId;
+use mio::event::Event;
 
 use super::EventLoop;
 
@@ -16,6 +17,14 @@ impl EventLoop {
             self.frontend.spent(now, id, now.mono.since(began));
         }
         result
+    }
+
+    /// Closes a connection whose client hangs up during a long pause. It is not read, so nothing else finds its end.
+    #[inline]
+    pub(super) fn close_if_abandoned(&mut self, now: Now, id: ConnectionId, event: &Event) {
+        if event.is_read_closed() && self.frontend.is_not_worth_its_pause(now, id) {
+            self.close(now, id);
+        }
     }
 
     /// Writes what a connection has waiting.

@@ -100,6 +100,7 @@ pub(super) fn produce(
 pub(super) fn fetch(
     context: &Context<'_>,
     request: &Request<'_>,
+    allowance: usize,
 ) -> Result<Option<Plan>, HandlerError> {
     let asked = fetch::FetchRequest::decode(request.body, request.version)?;
     let mut division = Division::default();
@@ -130,15 +131,16 @@ pub(super) fn fetch(
     }
     // An error is told at once.
     let max_wait_ms = division.refused.map_or(asked.max_wait_ms, |_| 0).max(0);
+    let max_bytes = i32::try_from(allowance).map_or(asked.max_bytes, |it| it.min(asked.max_bytes));
     let head = FetchRequest::default()
         .with_max_wait_ms(max_wait_ms)
         .with_min_bytes(asked.min_bytes)
-        .with_max_bytes(asked.max_bytes.min(MAX_FETCH_BYTES))
+        .with_max_bytes(max_bytes.min(MAX_FETCH_BYTES))
         .with_isolation_level(i8::from(
             asked.isolation_level == fetch::IsolationLevel::ReadCommitted,
         ));
     let (reply, owners) = (ReplyTo::new(request), division.owners);
-    let max_bytes = usize::try_from(asked.max_bytes).unwrap_or(0);
+    let max_bytes = usize::try_from(max_bytes).unwrap_or(0);
     let merge = move |answers: Frames| {
         for (node, frame) in answers {
             let mut answer = reply.decode(&frame)?;

@@ -6,19 +6,23 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_controller::{AlterAcls, ControllerRequest};
+use chronik_coordinator::Topics;
 use chronik_model::rights::Operation::{self, ClusterAction, Read, Write};
-use chronik_model::{ErrorCode, Principal};
+use chronik_model::{ErrorCode, Now, Principal};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::FetchResponse;
 use chronik_security::acl::{Acl, AclFields, CLUSTER_NAME};
 use chronik_security::audit::AuditKind;
 use chronik_security::authorizer::AUTHORIZER_CLASSES;
+use chronik_security::quotas::{Change, Entity};
 
 use super::replicated::{CONNECTION, VERSION, frame, produce, response, step};
 use super::{CLIENTS, Cluster, TABLE, read_reply};
+use crate::api::access::Permissions;
 use crate::frontend::{Frontend, FrontendConfig, FrontendInput, FrontendOutput, TunnelOrder};
 use crate::messages::{Client, ConnectionId, FrontendId, ShardRequest};
 use crate::quorum::QuorumInput;
+use crate::view::ViewTopics;
 
 const FORBIDDEN: i16 = ErrorCode::TopicAuthorizationFailed.code();
 /// The listeners of brokers and of clients that are forwarded.
@@ -221,6 +225,42 @@ fn a_tunnel_has_the_rights_of_its_client_and_only_nodes_have_tunnels() {
         assert!(matches!(outputs[0], FrontendOutput::Close(..)), "{user}");
         assert!(!reaches_a_log(&outputs), "{user}");
     }
+}
+
+#[test]
+fn quotas_spare_tunnels_and_new_connections_of_the_listener_for_nodes() {
+    let mut cluster = cluster();
+    allow(&mut cluster, "ann", Write, "t");
+    for (entity, key) in [
+        ("user", "producer_byte_rate"),
+        ("ip", "connection_creation_rate"),
+    ] {
+        let entity = Entity::parse([(entity, None)]).unwrap();
+        let changes = Change::parse(&entity, &[(key, Some(1.0))]).unwrap();
+        cluster.send(ControllerRequest::AlterQuotas(changes));
+    }
+    let mut leader = frontend(&cluster, "root", BROKERS);
+    for frame in tunnel_of_ann(&cluster) {
+        step(&mut leader, 0, FrontendInput::Frame(CONNECTION, frame));
+    }
+    assert!(!leader.is_throttled(CONNECTION));
+
+    for listener in [BROKERS, CLIENTS] {
+        let mut node = frontend(&cluster, "root", listener);
+        let (now, client) = (Now::default(), Client::anonymous(listener, "127.0.0.1"));
+        let is_any_refused = (0..30).any(|_| node.count_connection(now, &client).is_some());
+        assert_eq!(is_any_refused, listener == CLIENTS);
+    }
+}
+
+#[test]
+fn a_regular_expression_follows_the_acls_of_the_coordinator() {
+    let mut cluster = cluster();
+    let earlier = Permissions::of(&cluster.view, &Client::anonymous(CLIENTS, "127.0.0.1"));
+    allow(&mut cluster, "ANONYMOUS", Read, "t");
+    let mut found = Vec::new();
+    ViewTopics(&cluster.view, &earlier).for_each(&mut |it| found.push(it.name.to_owned()));
+    assert_eq!(found, ["t"]);
 }
 
 #[test]
