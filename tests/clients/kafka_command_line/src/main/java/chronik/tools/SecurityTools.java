@@ -56,14 +56,16 @@ final class SecurityTools {
         List<List<String>> rows = Console.rows(created);
         String id = rows.get(rows.size() - 1).get(0);
         String hmac = rows.get(rows.size() - 1).get(1);
-        Wait.until("the token to be described", () -> allTokens().contains(id));
+        String owner = rows.get(rows.size() - 1).get(2);
+        Wait.until("the token to be described", () -> tokensOf(owner).contains(id));
         Expect.contains(console.run(DelegationTokenCommand::main,
                 "--renew", "--renew-time-period", "-1", "--hmac", hmac), "Completed renew operation");
         console.run(DelegationTokenCommand::main, "--expire", "--expiry-time-period", "-1", "--hmac", hmac);
-        Wait.until("the token to be gone", () -> !allTokens().contains(id));
+        Wait.until("the token to be gone", () -> !tokensOf(owner).contains(id));
     }
 
-    private String allTokens() throws Exception {
-        return console.run(DelegationTokenCommand::main, "--describe");
+    /** Without an owner the tool sends an empty list of owners, to which Kafka answers with no token. */
+    private String tokensOf(String owner) throws Exception {
+        return console.run(DelegationTokenCommand::main, "--describe", "--owner-principal", owner);
     }
 }
