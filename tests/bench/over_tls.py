@@ -18,10 +18,11 @@ import sys
 import tempfile
 import threading
 import time
+import urllib.error
 import urllib.request
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 TESTS = Path(__file__).resolve().parents[1]
@@ -176,7 +177,9 @@ def beside_stalled(root: Path, ca: Authority, arguments: argparse.Namespace) -> 
         closed_s = time.monotonic() - began
     print(f"A stalled handshake was closed after {closed_s:.1f} s.\n")
     cells = [[row, *(spread(list(column), ".2f") for column in zip(*found[row]))] for row in rows]
-    print_table([f"{arguments.rate:,} records/s beside", "p50, ms", "p99, ms", "A new client, ms", "Memory, MiB"], cells)
+    print_table(
+        [f"{arguments.rate:,} records/s beside", "p50, ms", "p99, ms", "A new client, ms", "Memory, MiB"], cells
+    )
     alone, stopped, _arriving = (statistics.median(p99 for _, p99, *_ in found[row]) for row in rows)
     return stopped <= 1.5 * alone and 29 < closed_s < 32
 
@@ -218,6 +221,13 @@ def ask_every_port(load: Load, nodes: list[EncryptedNode], context: ssl.SSLConte
         with urllib.request.urlopen(f"https://localhost:{port}{path}", context=context, timeout=PATIENCE_S) as answer:
             answer.read()
 
+    def is_ready(one: EncryptedNode) -> bool:
+        with suppress(urllib.error.HTTPError):
+            get(one.ports["metrics"], "/readyz")
+            return True
+        return False
+
+    wait_until("all nodes to be ready", PATIENCE_S, lambda: all(map(is_ready, nodes)))
     steps = {
         "kafka": lambda port: shown(port, context),
         "wal": lambda port: shown(port, context),
