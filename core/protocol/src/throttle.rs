@@ -97,7 +97,7 @@ fn behind_produced_topics(frame: &Bytes, version: i16) -> Result<usize, WireErro
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{ApiKey, response_header_version, with_throttle_time};
     use crate::messages::produce_response::{
         BatchIndexAndErrorMessage, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
     };
