@@ -1,5 +1,6 @@
 """Nodes of one cluster on this machine, each started from a cluster file of its own."""
 
+import json
 import struct
 import subprocess
 from pathlib import Path
@@ -92,7 +93,7 @@ class Node(ChronikBroker):
 
 
 def toml_lines(values: dict[str, str]) -> list[str]:
-    return [f'"{key}" = "{value}"' if "." in key else f'{key} = "{value}"' for key, value in values.items()]
+    return [f"{json.dumps(key) if '.' in key else key} = {json.dumps(str(value))}" for key, value in values.items()]
 
 
 def make_nodes(root: Path, properties: dict[str, str] | None = None) -> list[Node]:

@@ -31,6 +31,8 @@ STEPS = {"memberEpoch", "groupEpoch", "assignmentEpoch"}
 # The quorum counts records of the metadata, which every broker writes in its own way.
 QUORUM = {"leaderEpoch", "highWatermark", "logEndOffset"}
 LEADER_EPOCHS = {"leaderEpoch", "committedLeaderEpoch", "epoch"}
+# Sets of ACLs, which have no names to be told apart by.
+UNORDERED = {"resources", "acls", "matchingAcls"}
 WORDS = {"errorMessage", "batchIndexErrorMessage"}
 # How Kafka says in words that nothing is wrong.
 NOTHING_WRONG = (None, "", "NONE")
@@ -84,7 +86,8 @@ def plain(value: Any, peer: Peer, api: str, name: str = "") -> Any:
     if isinstance(value, dict):
         return {key: plain(one, peer, api, key) for key, one in value.items()}
     if isinstance(value, list):
-        return [plain(one, peer, api, name) for one in value]
+        elements = [plain(one, peer, api, name) for one in value]
+        return sorted(elements, key=str) if name in UNORDERED else elements
     if name in WORDS:
         return None if value in NOTHING_WRONG else IN_WORDS
     if name in OWN or name in STEPS or (api == "DescribeQuorum" and name in QUORUM):

@@ -29,6 +29,8 @@ CHANGES_METADATA = {
     "AlterUserScramCredentials",
     "IncrementalAlterConfigs",
     "ElectLeaders",
+    "CreateAcls",
+    "DeleteAcls",
 }
 GROUP, TRANSACTION = 0, 1
 SETTLING_TOPIC = "settling"

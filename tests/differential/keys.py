@@ -57,7 +57,8 @@ def _key(peer: Peer, kind: int, name: str, config: dict[str, Any]) -> dict[str, 
 def _described(peer: Peer, kind: int, name: str) -> list[dict[str, Any]]:
     asked = resource(kind, name, configurationKeys=None)
     (result,) = peer.ask("DescribeConfigs", resources=[asked], includeSynonyms=True)["results"]
-    return result["configs"]
+    # Those of one listener are only there because the test has set them.
+    return [config for config in result["configs"] if not config["name"].startswith("listener.name.")]
 
 
 def _default(config: dict[str, Any]) -> str | None:

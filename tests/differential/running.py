@@ -44,7 +44,7 @@ def ask_scenario(
         if isinstance(step, AnswerOf):
             request, version, answer = peer.answer_of(step.on)
         else:
-            request = replace(step, body=_with_names(step.body, mark))
+            request = replace(step, body=with_names(step.body, mark))
             version = max(_version(versions[request.api], age), request.since)
             answer = peer.exchange(request, version)
             if request.later:
@@ -56,12 +56,12 @@ def _version(served: range, age: str) -> int:
     return {"newest": served[-1], "middle": served[len(served) // 2], "oldest": served[0]}[age]
 
 
-def _with_names(value: Any, mark: str) -> Any:
+def with_names(value: Any, mark: str) -> Any:
     """The value with names of this pass."""
     if isinstance(value, dict):
-        return {name: _with_names(one, mark) for name, one in value.items()}
+        return {name: with_names(one, mark) for name, one in value.items()}
     if isinstance(value, list):
-        return [_with_names(one, mark) for one in value]
+        return [with_names(one, mark) for one in value]
     if isinstance(value, TopicId):
         return TopicId(value.topic.replace(OWN_MARK, mark))
     return value.replace(OWN_MARK, mark) if isinstance(value, str) else value

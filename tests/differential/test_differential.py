@@ -8,13 +8,14 @@ import pytest
 from clients.harness import Broker, ChronikBroker, KafkaBroker
 from clients.serving import scratch
 from clients.tools import require_tool
-from differential import differences
+from differential import differences, rights
 from differential.comparing import compare
-from differential.exchange import Peer
+from differential.exchange import Peer, error_codes
 from differential.keys import SUBJECTS, ask_for_keys
 from differential.questions import Answers
 from differential.running import ask_everything, common_versions
 from differential.scenarios import SCENARIOS
+from security.acls import REFUSALS
 
 # Both get these. What takes its time in production has none to lose here.
 PROPERTIES = {
@@ -39,6 +40,7 @@ def brokers(
         both = (kafka, ChronikBroker(root / "chronik", PROPERTIES))
         try:
             for one in both:
+                rights.add_logins(one)
                 one.spawn()
             for one in both:
                 one.wait_ready()
@@ -77,6 +79,24 @@ def test_every_difference_that_is_meant_is_there(request: pytest.FixtureRequest,
     lines = list(compare(*answers))
     stale = [one.what for one in differences.MEANT if not any(one.explains(line.place, line.kafka) for line in lines)]
     assert not stale, f"no longer differ: {stale}"
+
+
+@pytest.mark.usefixtures("answers")
+def test_users_are_refused_what_kafka_refuses_them(brokers: tuple[Broker, Broker], record_property):
+    """After the scenarios, which would list its topics."""
+    peers = [Peer(one) for one in brokers]
+    for peer in peers:
+        peer.learn_versions()
+    versions = common_versions(*peers)
+    with ThreadPoolExecutor(len(brokers)) as side_by_side:
+        kafka, chronik = side_by_side.map(lambda one: rights.ask_matrix(one, versions), brokers)
+    assert versions.keys() - {question.api for question in kafka} <= rights.NOT_ASKED
+    refusals = sum(bool(REFUSALS.intersection(error_codes(answer))) for answer in kafka.values())
+    record_property("matrix of rights", f"{len(rights.cases())} users, {len(kafka)} requests, {refusals} refused")
+    assert 0 < refusals < len(kafka)
+    found = list(rights.compare_matrix(kafka, chronik))
+    if found:
+        pytest.fail("\n".join([f"{len(found)} fields differ:", *map(str, found)]), pytrace=False)
 
 
 def test_few_differences_are_meant():

@@ -78,14 +78,23 @@ def password(user: str) -> str:
     return f"{user}-of-tests"
 
 
-def plain_users(listener: str, users: list[str], own: str | None = None) -> dict[str, str]:
-    """The settings of a listener at which these users log in with PLAIN. A node is `own` to others."""
+def plain_users(listener: str, users: list[str]) -> dict[str, str]:
+    """The settings of a listener at which these users log in with PLAIN."""
     options = [f'user_{user}="{password(user)}"' for user in users]
-    options += [f'username="{own}"', f'password="{password(own)}"'] if own else []
     module = "org.apache.kafka.common.security.plain.PlainLoginModule"
     return {
         f"listener.name.{listener.lower()}.sasl.enabled.mechanisms": "PLAIN",
         f"listener.name.{listener.lower()}.plain.sasl.jaas.config": f"{module} required {' '.join(options)};",
+    }
+
+
+def librdkafka(port: int, user: str) -> dict[str, str]:
+    return {
+        "bootstrap.servers": f"127.0.0.1:{port}",
+        "security.protocol": "SASL_PLAINTEXT",
+        "sasl.mechanism": "PLAIN",
+        "sasl.username": user,
+        "sasl.password": password(user),
     }
 
 

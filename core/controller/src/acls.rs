@@ -27,7 +27,7 @@ pub enum AlterAcls {
 }
 
 pub(crate) fn alter(image: &MetadataImage, request: &AlterAcls) -> Outcome {
-    let (lists, record): (Vec<Vec<Acl>>, fn(Acl) -> MetadataRecord) = match request {
+    let (lists, record): (Vec<Vec<Acl>>, fn(_) -> _) = match request {
         AlterAcls::Create(acls) => {
             let new: BTreeSet<&Acl> = acls.iter().filter(|it| !image.acls.contains(it)).collect();
             let new = new.into_iter().cloned().collect();

@@ -305,7 +305,8 @@ impl Frontend {
             self.connections.resize_with(index + 1, || None);
         }
         if let Some(place) = self.connections.get_mut(index) {
-            *place = Some(Connection::new(id, Arc::new(client), addresses.forwards()));
+            let forwards = client.is_confined || addresses.forwards();
+            *place = Some(Connection::new(id, Arc::new(client), forwards));
         }
     }
 

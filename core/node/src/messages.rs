@@ -60,6 +60,8 @@ pub struct Client {
     pub principal: Principal,
     /// How it has proved that.
     pub login: Login,
+    /// It reaches this node only, whichever its listener is: its requests are forwarded.
+    pub is_confined: bool,
 }
 
 /// How a client has logged in.
@@ -82,6 +84,7 @@ impl Client {
             host: host.into(),
             principal: Principal::ANONYMOUS,
             login: Login::None,
+            is_confined: false,
         }
     }
 }

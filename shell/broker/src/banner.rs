@@ -32,6 +32,8 @@ pub(crate) struct Banner<'a> {
     pub(crate) search: Option<SocketAddr>,
     /// The ports that speak TLS.
     pub(crate) tls: &'a [TlsPort],
+    /// ACLs decide who may read and write.
+    pub(crate) has_authorizer: bool,
     /// Time since the process was started.
     pub(crate) ready_after: Duration,
 }
@@ -56,7 +58,11 @@ impl Banner<'_> {
                 "ready"
             );
         }
-        tracing::info!("{}", Reach(self.listeners));
+        if self.has_authorizer {
+            tracing::info!("ACLs decide who may read and write");
+        } else {
+            tracing::info!("{}", Reach(self.listeners));
+        }
         tracing::info!(
             "[BrokerLifecycleManager id={}] Transitioning from RECOVERY to RUNNING",
             self.node_id.0
@@ -308,6 +314,7 @@ mod tests {
             http: http.parse().ok(),
             search: None,
             tls: &[],
+            has_authorizer: false,
             ready_after: Duration::from_micros(41_900),
         }
     }

@@ -289,6 +289,7 @@ impl EventLoop {
         match message {
             LoopMessage::Frontend(input) => self.step(now, input),
             LoopMessage::Accepted(stream, peer, pass) => self.adopt(now, stream, peer, pass),
+            LoopMessage::Inside(stream, client) => self.adopt_inside(now, stream, client),
             LoopMessage::Granted(id, lease) => self.granted(now, id, lease),
             LoopMessage::Found(host, found) => self.tunnels.found(&host, &found),
             LoopMessage::CloseStalled => self.close_stalled(now),

@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
 use crate::metrics::{Form, Metrics, is_locked_up};
-pub(crate) use server::{Door, Threads, start};
+pub(crate) use server::{Caller, Door, Threads, start};
 
 /// The server, as the routes ask it. Neither call may block.
 pub(crate) trait Health: Send + Sync {

@@ -40,6 +40,8 @@ pub(crate) enum LoopMessage {
     Frontend(FrontendInput),
     /// A connection that another loop accepted.
     Accepted(mio::net::TcpStream, Client, Pass),
+    /// A connection of the search port for one of its callers.
+    Inside(mio::net::TcpStream, Client),
     /// The host of a tunnel has been looked up.
     Found(String, std::io::Result<Vec<std::net::IpAddr>>),
     /// A large request may be read now.

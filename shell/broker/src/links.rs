@@ -9,6 +9,7 @@ pub(crate) mod fetcher;
 mod handle;
 pub(crate) mod login;
 pub(crate) mod names;
+mod rights;
 mod troubles;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -33,6 +34,7 @@ use connection::{Attempt, Connection, Progress, Read};
 pub(crate) use handle::{LinkThreads, LinksHandle, LinksMessage};
 use login::{LinkLogins, Login};
 use names::Names;
+pub(crate) use rights::NodeRights;
 use troubles::Troubles;
 
 /// See the module.
@@ -45,6 +47,7 @@ pub(crate) struct Links {
     tls: Option<Arc<Port>>,
     /// Set if that listener has SASL.
     logins: Option<LinkLogins>,
+    rights: NodeRights,
     machine: Peers,
     /// Largest answer of another node.
     max_answer_bytes: u32,
@@ -78,6 +81,7 @@ impl Links {
         machine: Peers,
         (listeners, tls): (Vec<StdListener>, Option<Arc<Port>>),
         logins: Option<LinkLogins>,
+        rights: NodeRights,
         max_request_bytes: u32,
     ) -> io::Result<Self> {
         let poll = Poll::new()?;
@@ -101,6 +105,7 @@ impl Links {
             listeners,
             tls,
             logins,
+            rights,
             machine,
             max_answer_bytes: MAX_FRAME_BYTES.saturating_add(max_request_bytes),
             attempts: BTreeMap::new(),
@@ -441,6 +446,11 @@ impl Links {
             }
             let read = connection.read(&mut self.scratch, &mut frames);
             if !frames.is_empty() {
+                if matches!(id, LinkId::Accepted(_))
+                    && let Err(reason) = self.rights.check(&self.hub, connection)
+                {
+                    return self.refuse(id, &reason);
+                }
                 connection.last_read = self.hub.clock.mono();
             }
             for frame in &frames {

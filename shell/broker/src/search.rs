@@ -1,6 +1,7 @@
 //! The search port: who may ask, and how many at once. `chronik_search::elastic` says what the answers are.
 
 pub(crate) mod index;
+mod inside;
 mod queries;
 
 use std::io;
@@ -9,9 +10,9 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::to_bytes;
-use axum::extract::{Request, State};
+use axum::extract::{ConnectInfo, Request, State};
 use axum::http::uri::Authority;
-use axum::http::{HeaderMap, HeaderName, Method, StatusCode, Uri, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use chronik_node::Identity;
@@ -20,7 +21,8 @@ use percent_encoding::percent_decode_str;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::spawn_blocking;
 
-use crate::http::{Door, Threads, start};
+use crate::http::{Caller, Door, Threads, start};
+use inside::Asker;
 pub(crate) use queries::Queries;
 
 /// Queries that run at once.
@@ -67,14 +69,23 @@ pub(crate) fn serve(
     start(door, app, threads)
 }
 
-async fn handle(State(port): State<Arc<Port>>, request: Request) -> Response {
-    let answer = answer(port, request).await;
+async fn handle(
+    State(port): State<Arc<Port>>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    request: Request,
+) -> Response {
+    let answer = answer(port, caller, request).await;
     let status = StatusCode::from_u16(answer.status).expect("search has statuses of HTTP");
     let headers = [(header::CONTENT_TYPE, answer.content_type), PRODUCT];
-    (status, headers, answer.body).into_response()
+    let mut response = (status, headers, answer.body).into_response();
+    if status == StatusCode::UNAUTHORIZED {
+        let challenge = HeaderValue::from_static(r#"Basic realm="chronik", charset="UTF-8""#);
+        (response.headers_mut()).insert(header::WWW_AUTHENTICATE, challenge);
+    }
+    response
 }
 
-async fn answer(port: Arc<Port>, request: Request) -> Answer {
+async fn answer(port: Arc<Port>, caller: Caller, request: Request) -> Answer {
     let (head, body) = request.into_parts();
     if is_from_web_page(&head.headers, port.is_loopback) {
         let reason = "web pages may not search: send no Origin, and call a port on loopback by localhost or by its address";
@@ -97,10 +108,20 @@ async fn answer(port: Arc<Port>, request: Request) -> Answer {
         return Answer::error(413, "illegal_argument_exception", &reason);
     };
     let request = decoded(&head.method, &head.uri, body);
+    let mut authorization = head.headers.get(header::AUTHORIZATION).cloned();
+    authorization
+        .iter_mut()
+        .for_each(|it| it.set_sensitive(true));
+    let asker = Asker {
+        caller,
+        authorization,
+    };
     // When the client goes, this future is dropped, and the query sees that the channel is closed.
     let (sender, answered) = oneshot::channel();
     spawn_blocking(move || {
-        let answer = port.queries.answer(&request, &|| !sender.is_closed());
+        let answer = port
+            .queries
+            .answer(&request, &asker, &|| !sender.is_closed());
         drop((place, sender.send(answer)));
     });
     answered.await.expect("a panic ends the process")

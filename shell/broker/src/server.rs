@@ -8,6 +8,7 @@ mod listeners;
 mod logins;
 mod open_files;
 mod overruled;
+mod own_rights;
 mod process;
 pub(crate) mod recover;
 mod service;
@@ -20,6 +21,7 @@ use std::sync::mpsc::channel;
 use std::time::Instant;
 
 use chronik_node::Identity;
+use chronik_security::authorizer::Authorizer;
 
 use crate::args::ServerFlags;
 use crate::banner::{Banner, Disk};
@@ -100,6 +102,7 @@ fn serve(mut config: ServerConfig, started: Instant, to_people: bool) -> Result<
     let stores = tls::load(&config, clock.now().wall_ms / 1_000);
     let stores = stores.map_err(|problem| Failure::new(Failure::CONFIG, problem))?;
     let logins = logins::load(&config)?;
+    own_rights::check(&config, &stores)?;
     let directory = DataDirectory::open(&mut config)?;
     let sockets = listeners::bind(&mut config)?;
     let (events_in, events) = channel();
@@ -153,6 +156,7 @@ impl Running {
             http: Some(self.metrics),
             search: self.search,
             tls: &config.tls,
+            has_authorizer: Authorizer::of(&config.static_broker).is_some(),
             ready_after: started.elapsed(),
         };
         banner.announce(to_people);

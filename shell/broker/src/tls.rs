@@ -11,9 +11,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use chronik_model::Principal;
 use chronik_model::config::Layers;
 use chronik_security::tls::{
-    Acceptor, Session, TlsContext, TlsError, TlsFailure, TlsFiles, TlsSettings, try_handshake,
+    Acceptor, ClientAuth, Session, TlsContext, TlsError, TlsFailure, TlsFiles, TlsSettings,
+    try_handshake,
 };
 use rustls::ClientConfig;
 
@@ -107,6 +109,21 @@ pub(crate) fn load(config: &ServerConfig, now: i64) -> Result<Loaded, String> {
         ports: config.tls.iter().map(load).collect::<Result<_, String>>()?,
         settings: config.static_broker.clone(),
     })
+}
+
+impl Loaded {
+    /// Who this node is to a node with the same settings that it dials there; `None` for plain text.
+    pub(crate) fn own_principal(&self, place: Place) -> Option<Principal> {
+        let port = self
+            .ports
+            .iter()
+            .find(|it| it.plan.places.contains(&place))?;
+        let current = port.current();
+        let own = current.context.chain().first();
+        let shown = own.filter(|_| current.source.0.client_auth() != ClientAuth::None);
+        let mapped = shown.and_then(|it| current.acceptor.principal_of(&it.subject).ok());
+        Some(mapped.unwrap_or(Principal::ANONYMOUS))
+    }
 }
 
 impl TlsStore {

@@ -7,6 +7,8 @@ mod tests;
 mod tls;
 mod token;
 
+use std::io;
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -42,6 +44,17 @@ pub struct Login {
     tls: Option<Arc<ClientConfig>>,
     sasl: Option<Arc<Sasl>>,
     client_id: Option<Arc<str>>,
+    dial: Option<Dial>,
+}
+
+/// Makes connections in place of the network.
+#[derive(Clone)]
+struct Dial(Arc<dyn Fn() -> io::Result<TcpStream> + Send + Sync>);
+
+impl std::fmt::Debug for Dial {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Dial")
+    }
 }
 
 #[derive(Debug)]
@@ -74,7 +87,20 @@ impl Login {
             tls,
             sasl: credentials.map(|it| Arc::new(Sasl::Fixed(it))),
             client_id: None,
+            dial: None,
         }
+    }
+
+    /// The same login, with every connection made by `dial`, whatever the address.
+    #[must_use]
+    pub fn through(self, dial: impl Fn() -> io::Result<TcpStream> + Send + Sync + 'static) -> Self {
+        let dial = Some(Dial(Arc::new(dial)));
+        Self { dial, ..self }
+    }
+
+    /// A connection by [`Self::through`].
+    pub(crate) fn dialled(&self) -> Option<io::Result<TcpStream>> {
+        self.dial.as_ref().map(|dial| dial.0())
     }
 
     /// Kafka's name for the combination of TLS and SASL.
@@ -126,6 +152,7 @@ impl Login {
                 .transpose()?
                 .map(Arc::new),
             client_id: properties.client_id()?.map(Into::into),
+            dial: None,
         })
     }
 }

@@ -52,6 +52,22 @@ impl Stream {
         Err(failure)
     }
 
+    /// Connects as the login wants it.
+    pub(crate) fn open(
+        address: &BrokerAddress,
+        login: &Login,
+        timeout: Duration,
+    ) -> io::Result<Self> {
+        let Some(stream) = login.dialled().transpose()? else {
+            return Self::connect(address, timeout);
+        };
+        let deadline = Instant::now() + timeout;
+        Ok(Self {
+            socket: WithDeadline { stream, deadline },
+            encrypted: None,
+        })
+    }
+
     /// Makes the handshake with `host`, if the login has TLS.
     pub(crate) fn encrypt(&mut self, login: &Login, host: &str) -> io::Result<()> {
         let Some(config) = login.tls() else {

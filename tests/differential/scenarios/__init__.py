@@ -1,7 +1,7 @@
 """What is asked, by subject. Each scenario is a list of requests in the order in which they are sent."""
 
 from differential.exchange import Step
-from differential.scenarios import cluster, consumer_groups, groups, logins, records, settings, topics
+from differential.scenarios import acls, cluster, consumer_groups, groups, logins, records, settings, topics
 
 SCENARIOS: dict[str, list[Step]] = {
     f"{subject}: {name}": steps
@@ -13,6 +13,7 @@ SCENARIOS: dict[str, list[Step]] = {
         "new groups": consumer_groups,
         "logins": logins,
         "cluster": cluster,
+        "access": acls,
     }.items()
     for name, steps in module.SCENARIOS.items()
 }

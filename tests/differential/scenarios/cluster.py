@@ -1,23 +1,7 @@
 """The cluster itself: versions, brokers, its quorum, and what there is not in a cluster without security."""
 
-from typing import Any
-
 from differential.exchange import Request
 from differential.scenarios.writing import ask
-
-ANY, MATCH, LITERAL, ALLOW, ALL = 1, 2, 3, 3, 2
-TOPIC = 2
-
-
-def filtered(**more: Any) -> dict[str, Any]:
-    """A filter for every access rule."""
-    every = {"resourceTypeFilter": ANY, "resourceNameFilter": None, "patternTypeFilter": ANY, "principalFilter": None}
-    return every | {"hostFilter": None, "operation": ANY, "permissionType": ANY} | more
-
-
-def rule(**more: Any) -> dict[str, Any]:
-    one = {"resourceType": TOPIC, "resourceName": "~any", "principal": "User:any", "host": "*"}
-    return one | {"operation": ALL, "permissionType": ALLOW} | more
 
 
 def versions(about: str, name: str, version: str) -> Request:
@@ -53,14 +37,6 @@ SCENARIOS = {
         quorum("of another partition", "__cluster_metadata", 1),
         quorum("of another topic", "~other", 0),
         ask("DescribeQuorum", "of nothing", topics=[]),
-    ],
-    "access rules": [
-        ask("DescribeAcls", "all", **filtered()),
-        ask("DescribeAcls", "of an unknown kind", **filtered(resourceTypeFilter=77)),
-        ask("CreateAcls", "one", creations=[rule()]),
-        ask("CreateAcls", "none", creations=[]),
-        ask("DeleteAcls", "all", filters=[filtered()]),
-        ask("DeleteAcls", "none", filters=[]),
     ],
     "quotas and passwords": [
         quotas("all"),

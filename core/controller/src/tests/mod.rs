@@ -1,5 +1,6 @@
 //! A controller with a disk that a test flushes when it wants.
 
+mod acls;
 mod cluster;
 mod configs;
 mod failover;

@@ -34,7 +34,8 @@ pub struct AuditEvents {
     pub events: Vec<AuditEvent>,
     /// Refusals beyond those in `events`.
     pub unlisted: u64,
-    refusals: usize,
+    /// The refusals in `events`.
+    pub refusals: usize,
 }
 
 /// Gathers the events of a step. Handlers only read their context, so this is a cell.
@@ -90,7 +91,9 @@ impl<'a> Context<'a> {
         resource: Resource<'_>,
     ) -> Result<(), ErrorCode> {
         let is_allowed = self.allows(operation, resource);
-        is_allowed.then_some(()).ok_or(code_of(resource.kind))
+        is_allowed
+            .then_some(())
+            .ok_or_else(|| code_of(resource.kind))
     }
 
     /// Whether the client may create or delete a topic. The right on the cluster counts for all topics.

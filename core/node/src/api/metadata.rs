@@ -32,7 +32,7 @@ use chronik_protocol::messages::{
 };
 use chronik_security::authorizer::Resource;
 
-use super::access::Permissions;
+use super::access::{Permissions, is_refusal};
 use super::support::{
     OPERATIONS_NOT_ASKED, ReplyTo, broker_ids, cluster_operations, decode, results, text,
 };
@@ -219,14 +219,19 @@ impl Question {
         let partitions = partitions.map(|(index, partition)| {
             describe_partition(context, self.reply.version, topic, index, partition)
         });
-        let operations = self.topic_operations.as_ref();
-        let operations = operations.map(|it| it.operations(Resource::topic(topic.name.as_str())));
         MetadataResponseTopic::default()
             .with_name(Some(wire::TopicName(text(topic.name.as_str()))))
             .with_topic_id(uuid(topic.id))
             .with_is_internal(topic.name.is_internal())
             .with_partitions(partitions.collect())
-            .with_topic_authorized_operations(operations.unwrap_or(OPERATIONS_NOT_ASKED))
+            .with_topic_authorized_operations(self.operations(topic.name.as_str()))
+    }
+
+    fn operations(&self, name: &str) -> i32 {
+        let permissions = self.topic_operations.as_ref();
+        permissions.map_or(OPERATIONS_NOT_ASKED, |it| {
+            it.operations(Resource::topic(name))
+        })
     }
 
     fn unknown(&self, wanted: &Wanted, error: ErrorCode) -> MetadataResponseTopic {
@@ -235,6 +240,9 @@ impl Question {
             Wanted::Id(id) => (None, *id),
             Wanted::Unreadable(name) => (name.clone(), TopicId::ZERO),
         };
+        let is_told = matches!(wanted, Wanted::Name(_)) && !is_refusal(error);
+        let told = name.as_ref().filter(|_| is_told);
+        let operations = told.map_or(OPERATIONS_NOT_ASKED, |name| self.operations(name));
         // The name can be null where topics can be named by id.
         let name = if self.reply.version >= FIRST_VERSION_BY_ID {
             name
@@ -245,6 +253,7 @@ impl Question {
             .with_error_code(error.code())
             .with_name(name)
             .with_topic_id(uuid(id))
+            .with_topic_authorized_operations(operations)
     }
 }
 

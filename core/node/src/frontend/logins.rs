@@ -135,6 +135,11 @@ impl Frontend {
                 return false;
             }
             Verdict::Reply(reply) => reply,
+            // A tunnel that logs in again stays its client's, and must not get the rights of its node back.
+            Verdict::Admit(reply, _) if connection.client.login != Login::None => {
+                self.close_at(id, None);
+                reply
+            }
             Verdict::Admit(reply, admitted) => {
                 connection.client = Arc::new(Client {
                     principal: admitted.principal,

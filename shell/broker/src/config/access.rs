@@ -1,10 +1,13 @@
-//! Checks of the authorizer's settings, and of the ways around it.
+//! Checks of the authorizer's settings.
 
+use chronik_model::Principal;
+use chronik_model::config::Layers;
 use chronik_security::authorizer::{AUTHORIZER_CLASSES, Authorizer};
+use chronik_security::sasl::Mechanism;
 
-use super::ServerConfig;
 use super::failure::ConfigFailure;
 use super::settings::Settings;
+use super::{Listener, Place, ServerConfig};
 
 const CLASS: &str = "authorizer.class.name";
 const QUOTA_CLASS: &str = "client.quota.callback.class";
@@ -39,21 +42,45 @@ pub(super) fn check_keys(settings: &Settings, failure: &mut ConfigFailure) {
     }
 }
 
-/// # Errors
-/// Something would give out records without asking the authorizer.
-pub(super) fn check(config: &mut ServerConfig) -> Result<(), ConfigFailure> {
-    if Authorizer::of(&config.static_broker).is_none() {
+/// Warns of settings that protect less than they seem to.
+pub(super) fn warnings(config: &ServerConfig) -> Vec<String> {
+    let Some(authorizer) = Authorizer::of(&config.static_broker) else {
         let is_set = |key: &&str| config.static_broker.contains_key(*key);
         let idle = [SUPER_USERS, ALLOW_EVERYONE].into_iter().filter(is_set);
-        let warnings = idle
-            .map(|key| format!("{key} has no effect without {CLASS}: everybody may do everything"));
-        config.warnings.extend(warnings);
-        return Ok(());
+        let warning =
+            |key| format!("{key} has no effect without {CLASS}: nobody's rights are checked");
+        return idle.map(warning).collect();
+    };
+    if !authorizer.is_super_user(&Principal::ANONYMOUS) {
+        return Vec::new();
     }
-    if config.search.is_some() {
-        return Err(ConfigFailure::invalid(format!(
-            "the search port has no logins, so it would pass the ACLs: with {CLASS}, close it and use `chronik-server search`"
-        )));
+    let open = config.listeners.iter().enumerate().filter(|(index, _)| {
+        config.broker_listener() != Some(*index) && !config.asks_for_name(*index)
+    });
+    let warning = |(_, listener): (usize, &Listener)| {
+        format!(
+            "{SUPER_USERS} has User:ANONYMOUS, so whoever reaches the listener {} may do everything",
+            listener.name
+        )
+    };
+    open.map(warning).collect()
+}
+
+impl ServerConfig {
+    /// The mechanisms of a listener in their order; none without SASL.
+    pub(crate) fn mechanisms(&self, listener: usize) -> Vec<Mechanism> {
+        let rules = self.logins.listeners.get(&listener).into_iter();
+        rules
+            .flat_map(|(it, _)| it.mechanisms.keys().copied())
+            .collect()
     }
-    Ok(())
+
+    /// Whether nobody gets in there without a login or a certificate, by the settings of the start.
+    pub(crate) fn asks_for_name(&self, listener: usize) -> bool {
+        let mut ports = self.tls.iter();
+        let port = ports.find(|it| it.places.contains(&Place::Listener(listener)));
+        let layers = Layers::of_static(&self.static_broker);
+        let client_auth = port.and_then(|it| it.value(&layers, "ssl.client.auth"));
+        client_auth.as_deref() == Some("required") || !self.mechanisms(listener).is_empty()
+    }
 }

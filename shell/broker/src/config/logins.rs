@@ -338,11 +338,6 @@ fn check_nodes(
             "the listener between brokers has no logins: give it this protocol in listener.security.protocol.map",
         )));
     }
-    if config.search.is_some() && (logins.listeners.contains_key(&0) || logins.brokers.is_some()) {
-        return Err(ConfigFailure::invalid(
-            "the search port has no logins, so it would give out what SASL protects: close it and use `chronik-server search`",
-        ));
-    }
     let own = logins.quorum.as_ref().map(|(own, _)| own);
     match own.and_then(|own| lacks_rights(config, own)) {
         Some(user) => Err(ConfigFailure::invalid(format!(

@@ -219,7 +219,8 @@ fn load_from(
     config.warnings.extend(unreachable);
     let foreign = kraft::foreign_voter(&settings, &config);
     config.warnings.extend(foreign);
-    access::check(&mut config)?;
+    let open = access::warnings(&config);
+    config.warnings.extend(open);
     routing::check(config)
 }
 

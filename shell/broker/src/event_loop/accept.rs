@@ -81,6 +81,16 @@ impl EventLoop {
         }
     }
 
+    /// Takes a connection that was made within this process. It has no TLS, whatever its listener has.
+    pub(super) fn adopt_inside(&mut self, now: Now, stream: TcpStream, client: Client) {
+        let Some(view) = self.hub.view() else { return };
+        let most = self.config.max_connections;
+        match (self.hub.connections).enter(&client.host, most, &view.broker.network) {
+            Ok(pass) => _ = self.serve(now, stream, (client, pass), None),
+            Err(reason) => self.log_close(Some(client.host.into()), format!("refused: {reason}")),
+        }
+    }
+
     /// Serves a connection from here on, unless it can not be watched.
     pub(super) fn serve(
         &mut self,

@@ -3,15 +3,17 @@
 //! Connections are few and must get answers: whoever sends a request too slowly, or reads its answer too slowly, is dropped.
 
 use std::io;
-use std::net::{SocketAddr, TcpListener as StdListener};
+use std::net::{IpAddr, SocketAddr, TcpListener as StdListener};
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::thread;
 use std::time::Duration;
 
 use axum::Router;
-use axum::serve::Listener;
+use axum::extract::connect_info::Connected;
+use axum::serve::{IncomingStream, Listener};
+use chronik_model::Principal;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 use tokio::runtime;
@@ -37,6 +39,32 @@ pub(crate) struct Threads {
     pub(crate) name: &'static str,
     /// The name and the number of those that handlers may block.
     pub(crate) workers: (&'static str, usize),
+}
+
+/// Who is at the other end of a connection. Requests have it as their `ConnectInfo`.
+#[derive(Debug, Clone)]
+pub(crate) struct Caller {
+    pub(crate) address: IpAddr,
+    principal: Arc<OnceLock<Principal>>,
+}
+
+impl Caller {
+    /// That of its certificate; anonymous without one.
+    pub(crate) fn principal(&self) -> Principal {
+        self.principal
+            .get()
+            .cloned()
+            .unwrap_or(Principal::ANONYMOUS)
+    }
+}
+
+impl Connected<IncomingStream<'_, Bounded>> for Caller {
+    fn connect_info(incoming: IncomingStream<'_, Bounded>) -> Self {
+        Self {
+            address: incoming.remote_addr().ip().to_canonical(),
+            principal: Arc::clone(&incoming.io().stream.principal),
+        }
+    }
 }
 
 /// Starts to serve on `address` and returns the address that was bound.
@@ -83,7 +111,13 @@ async fn serve_all(
             free: Arc::clone(&free),
             tls: tls.clone(),
         };
-        served.spawn(axum::serve(listener, app.clone()).into_future());
+        served.spawn(
+            axum::serve(
+                listener,
+                app.clone().into_make_service_with_connect_info::<Caller>(),
+            )
+            .into_future(),
+        );
     }
     while let Some(ended) = served.join_next().await {
         ended??;

@@ -2,11 +2,12 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use bytes::BytesMut;
+use chronik_model::Principal;
 use chronik_security::tls::RECORD_BYTES;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
@@ -25,6 +26,8 @@ pub(super) struct Transport {
     tls: Option<(Channel, Arc<Port>)>,
     /// What TLS has decrypted for a read.
     plain: BytesMut,
+    /// Set by a handshake of TLS, before the first request is read.
+    pub(super) principal: Arc<OnceLock<Principal>>,
 }
 
 impl Transport {
@@ -35,6 +38,7 @@ impl Transport {
             stream,
             tls: tls.transpose().ok()?,
             plain: BytesMut::new(),
+            principal: Arc::default(),
         })
     }
 
@@ -49,7 +53,12 @@ impl Transport {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Self { stream, tls, plain } = self;
+        let Self {
+            stream,
+            tls,
+            plain,
+            principal,
+        } = self;
         let Some((channel, port)) = tls else {
             return Pin::new(stream).poll_read(context, buffer);
         };
@@ -68,6 +77,7 @@ impl Transport {
                 channel.receive(&*stream, plain, most)
             }) {
                 Ok(_) => {
+                    principal.get_or_init(|| channel.principal().clone());
                     buffer.put_slice(plain);
                     return Poll::Ready(Ok(()));
                 }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use chronik_model::Mono;
+use chronik_model::{Mono, Principal};
 use chronik_node::{FrameLimits, FrameReader, PeerAddress, Piece};
 use mio::net::TcpStream;
 
@@ -185,6 +185,12 @@ impl Connection {
             reader: FrameReader::new(FrameLimits { max_frame_bytes }),
             output: Output::default(),
         })
+    }
+
+    /// Who has dialled.
+    pub(crate) fn principal(&self) -> &Principal {
+        static ANONYMOUS: Principal = Principal::ANONYMOUS;
+        self.tls.as_ref().map_or(&ANONYMOUS, |tls| tls.principal())
     }
 
     /// When to give up, while a handshake of TLS is under way.

@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use chronik_cli::{BrokerAddress, Client, ClusterLogs, Route};
+use chronik_cli::{BrokerAddress, CliError, Client, ClusterLogs, Login, Route};
 use chronik_search::elastic::{self, Answer, Host, Request};
 
+use super::inside::{Asker, Inside};
 use crate::clock::Clock;
 use crate::config::ServerConfig;
+use crate::hub::Hub;
 use crate::memory::{Kind, Memory};
 use crate::metrics::JournalCounters;
 
@@ -29,6 +31,7 @@ pub(crate) struct Queries {
     /// Where this node reaches itself.
     own: BrokerAddress,
     route: Route,
+    inside: Option<Inside>,
     clock: Clock,
     memory: Arc<Memory>,
     journal: Arc<JournalCounters>,
@@ -45,14 +48,14 @@ struct Pace<'a> {
 }
 
 impl Queries {
-    /// In a cluster the queries use the listener for brokers, whose addresses every node reaches.
+    /// In a cluster where nothing is protected the queries use the listener for brokers, whose addresses every node reaches.
     pub(crate) fn new(
         config: &ServerConfig,
-        clock: Clock,
-        memory: Arc<Memory>,
+        hub: &Arc<Hub>,
         journal: Arc<JournalCounters>,
     ) -> Self {
-        let (index, route) = match &config.cluster {
+        let inside = Inside::of(config, hub);
+        let (index, route) = match config.cluster.as_ref().filter(|_| inside.is_none()) {
             Some(cluster) => (cluster.broker_listener.unwrap_or(0), Route::Leader),
             None => (0, Route::Bootstrap),
         };
@@ -69,16 +72,25 @@ impl Queries {
                 port: bind.port,
             },
             route,
-            clock,
-            memory,
+            inside,
+            clock: hub.clock,
+            memory: Arc::clone(&hub.memory),
             journal,
         }
     }
 
     /// Blocks until the request is answered, or until `is_wanted` is false.
-    pub(super) fn answer(&self, request: &Request, is_wanted: &dyn Fn() -> bool) -> Answer {
+    pub(super) fn answer(
+        &self,
+        request: &Request,
+        asker: &Asker,
+        is_wanted: &dyn Fn() -> bool,
+    ) -> Answer {
         let _lease = self.memory.take(Kind::Searches, QUERY_BYTES);
-        let mut client = Client::for_brokers(vec![self.own.clone()], REQUEST_TIMEOUT);
+        let mut client = match self.client(asker) {
+            Ok(client) => client,
+            Err(reason) => return Answer::error(401, "security_exception", &reason),
+        };
         let mut logs = ClusterLogs::new(&mut client, self.route);
         let mut pace = Pace {
             queries: self,
@@ -88,6 +100,20 @@ impl Queries {
             committed_bytes: self.journal.committed_bytes(),
         };
         elastic::answer(request, &mut logs, &mut pace)
+    }
+
+    /// # Errors
+    /// Why the asker is not let in.
+    fn client(&self, asker: &Asker) -> Result<Client, String> {
+        let login = self.inside.as_ref().map(|it| it.login(asker)).transpose()?;
+        let has_credentials = login.as_ref().is_some_and(|it| !Login::is_plain(it));
+        let client = Client::for_brokers(vec![self.own.clone()], REQUEST_TIMEOUT);
+        let mut client = client.with_login(login.unwrap_or_default());
+        // Any other failure comes again in the query, which has the words for it.
+        if has_credentials && let Err(CliError::Login { why, .. }) = client.nodes() {
+            return Err(why);
+        }
+        Ok(client)
     }
 }
 

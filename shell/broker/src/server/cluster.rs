@@ -14,7 +14,7 @@ use crate::hub::Hub;
 use crate::links::control::{self, Control};
 use crate::links::fetcher::{self, SHARDS_PER_FETCHER};
 use crate::links::login::LinkLogins;
-use crate::links::{LinkThreads, Links};
+use crate::links::{LinkThreads, Links, NodeRights};
 
 /// Lets other nodes in, and starts to talk to them. `first` is what the quorum wanted when it was opened.
 pub(super) fn start(
@@ -41,7 +41,15 @@ pub(super) fn start(
             authorizer: authorizer.clone(),
         });
         let tls = hub.tls.at(place).cloned();
-        let links = Links::new(Arc::clone(hub), machine, (sockets, tls), logins, most);
+        let rights = NodeRights(authorizer.clone().filter(|_| logins.is_none()));
+        let links = Links::new(
+            Arc::clone(hub),
+            machine,
+            (sockets, tls),
+            logins,
+            rights,
+            most,
+        );
         links.map_err(|error| Failure::new(Failure::RUNTIME, format!("links: {error}")))
     };
     let fetchers = (0..hub.shard_count().div_ceil(SHARDS_PER_FETCHER))

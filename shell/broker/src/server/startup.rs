@@ -368,7 +368,7 @@ fn serve_search(
     let for_lookups = Arc::clone(hub);
     spawn("lookups", move || answer_lookups(&for_lookups))?;
     let serve = |address| {
-        let queries = search::Queries::new(config, hub.clock, Arc::clone(&hub.memory), journal);
+        let queries = search::Queries::new(config, hub, journal);
         let tls = hub.tls.at(Place::Search).cloned();
         search::serve((address, tls), identity, queries).map_err(|error| {
             let message = format!(

@@ -40,7 +40,8 @@ impl Connection {
             address: address.clone(),
             reason,
         };
-        let stream = Stream::connect(address, timeout).map_err(|it| unconnected(describe(&it)))?;
+        let stream =
+            Stream::open(address, login, timeout).map_err(|it| unconnected(describe(&it)))?;
         let mut connection = Self::over(address, login, stream);
         if let Err(error) = connection.stream.encrypt(login, &address.host) {
             let protocol = protocol_name(false, login.has_sasl());

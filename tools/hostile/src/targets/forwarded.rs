@@ -4,12 +4,12 @@ use std::fmt;
 
 use bytes::Bytes;
 use chronik_controller::{
-    AllocateProducerIds, AlterConfigs, BrokerWish, Cause, ConfigChange, ConfigOp, ConfigResource,
-    ControllerReply, ControllerRequest, CreatePartitions, CreateTopics, CreatedTopic, DecodeError,
-    DeleteTopics, DeletedTopic, DirectoryId, ElectLeaders, Endpoint, Heartbeat, Hello,
-    IncarnationId, LogEnd, Member, Members, NewPartitions, NewTopic, PartitionEpoch, PartitionNews,
-    PartitionReport, PeerAddress, ProducerIdBlock, Reassign, RegisterBroker, RequestError,
-    ResourceChanges, Standing, TopicRef,
+    AllocateProducerIds, AlterAcls, AlterConfigs, BrokerWish, Cause, ConfigChange, ConfigOp,
+    ConfigResource, ControllerReply, ControllerRequest, CreatePartitions, CreateTopics,
+    CreatedTopic, DecodeError, DeleteTopics, DeletedTopic, DirectoryId, ElectLeaders, Endpoint,
+    Heartbeat, Hello, IncarnationId, LogEnd, Member, Members, NewPartitions, NewTopic,
+    PartitionEpoch, PartitionNews, PartitionReport, PeerAddress, ProducerIdBlock, Reassign,
+    RegisterBroker, RequestError, ResourceChanges, Standing, TopicRef,
 };
 use chronik_model::rng::Rng;
 use chronik_model::{
@@ -17,6 +17,7 @@ use chronik_model::{
     TopicPartition,
 };
 
+use super::metadata::acls;
 use crate::chance::{one_in, pick};
 use crate::mutate::mutate;
 use crate::target::{CONSTANT_BYTES, Failure, Handled, Target, handled};
@@ -203,6 +204,7 @@ fn requests() -> Vec<ControllerRequest> {
             partitions: vec![partition],
             is_unclean: false,
         }),
+        ControllerRequest::Acls(AlterAcls::Create(acls())),
         ControllerRequest::AllocateProducerIds(AllocateProducerIds {
             node_id: NodeId(1),
             count: 1_000,
@@ -242,6 +244,7 @@ fn replies() -> Vec<ControllerReply> {
             leader: Some(NodeId(1)),
         },
         ControllerReply::Partitions(vec![Ok(()), Err(refused())]),
+        ControllerReply::Acls(vec![acls(), Vec::new()]),
         ControllerReply::Overloaded,
         ControllerReply::TooLarge,
     ]

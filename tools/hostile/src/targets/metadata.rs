@@ -10,6 +10,7 @@ use chronik_model::rng::Rng;
 use chronik_model::{
     BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicId, TopicName,
 };
+use chronik_security::acl::Acl;
 
 use super::recovery::path_of_largest;
 use crate::chance::{index, one_in};
@@ -83,6 +84,8 @@ fn one_of_each() -> Vec<MetadataRecord> {
         },
         MetadataRecord::PartitionChanged(without_leader(partition)),
         MetadataRecord::ConfigChanged(changed_key()),
+        MetadataRecord::AclCreated(acls().remove(0)),
+        MetadataRecord::AclDeleted(acls().remove(1)),
         MetadataRecord::EpochRetired(LeaderEpoch(3)),
         MetadataRecord::TopicRestored {
             topic_id,
@@ -211,3 +214,7 @@ impl Target for Snapshot {
 
 /// Behind magic and version.
 const CHECKSUM_AT: usize = 5;
+
+pub(super) fn acls() -> Vec<Acl> {
+    Acl::allow_everything(&chronik_model::Principal::ANONYMOUS)
+}

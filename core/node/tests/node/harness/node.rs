@@ -239,6 +239,7 @@ impl Node {
             voters: Arc::clone(&view.voters),
             controller: view.controller,
             is_current: false,
+            authorizer: view.authorizer.clone(),
         }
     }
 

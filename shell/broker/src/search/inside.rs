@@ -1,0 +1,142 @@
+//! The way of a query into a node that has ACLs, TLS or logins: a connection within the process, as the caller's own.
+//!
+//! The frontend treats it as any other client, so logins, rights, quotas and the audit log need nothing of their own here.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::TcpStream;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+
+use axum::http::HeaderValue;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use chronik_cli::Login;
+use chronik_model::Principal;
+use chronik_node::Client;
+use chronik_security::authorizer::Authorizer;
+use chronik_security::sasl::{Accounts, Credentials, Mechanism};
+
+use crate::config::ServerConfig;
+use crate::http::Caller;
+use crate::hub::{Hub, LoopMessage};
+
+/// Who asks.
+#[derive(Debug)]
+pub(super) struct Asker {
+    pub(super) caller: Caller,
+    /// The header of that name.
+    pub(super) authorization: Option<HeaderValue>,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Inside {
+    hub: Arc<Hub>,
+    /// Whose rules hold: the first listener for clients that has SASL, or else the first.
+    listener: usize,
+    /// Its mechanisms; none without SASL.
+    mechanisms: Vec<Mechanism>,
+    /// Why a caller without a name is turned away, if it is.
+    no_strangers: Option<&'static str>,
+    is_cluster: bool,
+}
+
+impl Inside {
+    /// `None` if nothing is protected.
+    pub(super) fn of(config: &ServerConfig, hub: &Arc<Hub>) -> Option<Self> {
+        let authorizer = Authorizer::of(&config.static_broker);
+        let all = 0..config.listeners.len();
+        let has_sasl = |index: &usize| !config.mechanisms(*index).is_empty();
+        if authorizer.is_none() && config.tls.is_empty() && !all.clone().any(|it| has_sasl(&it)) {
+            return None;
+        }
+        let for_clients = all.filter(|it| config.broker_listener() != Some(*it));
+        let listener = for_clients.clone().find(has_sasl);
+        let listener = listener.or_else(|| for_clients.clone().next()).unwrap_or(0);
+        let no_strangers = if authorizer.is_some_and(|it| it.is_super_user(&Principal::ANONYMOUS)) {
+            Some(
+                "User:ANONYMOUS is a super user here, so this port serves only callers with a certificate",
+            )
+        } else if for_clients.into_iter().all(|it| config.asks_for_name(it)) {
+            Some(
+                "every listener asks for a name, so this port serves only callers with a certificate",
+            )
+        } else {
+            None
+        };
+        Some(Self {
+            hub: Arc::clone(hub),
+            listener,
+            mechanisms: config.mechanisms(listener),
+            no_strangers,
+            is_cluster: config.cluster.is_some(),
+        })
+    }
+
+    /// How a query of this asker gets in. The frontend checks the credentials.
+    ///
+    /// # Errors
+    /// What the asker must show.
+    pub(super) fn login(&self, asker: &Asker) -> Result<Login, String> {
+        let principal = asker.caller.principal();
+        let credentials = match (self.mechanisms.is_empty(), self.no_strangers) {
+            (false, _) => Some(self.credentials(asker.authorization.as_ref())?),
+            (true, Some(reason)) if principal == Principal::ANONYMOUS => return Err(reason.into()),
+            (true, _) => None,
+        };
+        let client = Client {
+            principal,
+            is_confined: self.is_cluster,
+            ..Client::anonymous(self.listener, &asker.caller.address.to_string())
+        };
+        let hub = Arc::clone(&self.hub);
+        Ok(Login::new(None, credentials).through(move || connect(&hub, client.clone())))
+    }
+
+    fn credentials(&self, header: Option<&HeaderValue>) -> Result<Credentials, String> {
+        let words = header.and_then(|it| it.to_str().ok()?.split_once(' '));
+        let found = words.and_then(
+            |(scheme, rest)| match scheme.to_ascii_lowercase().as_str() {
+                "basic" => self.password(rest.trim()),
+                "bearer" if self.mechanisms.contains(&Mechanism::OAuthBearer) => {
+                    Some(Credentials::bearer(rest.trim(), BTreeMap::new()))
+                }
+                _ => None,
+            },
+        );
+        found.ok_or_else(|| {
+            let names: Vec<&str> = self.mechanisms.iter().map(|it| it.name()).collect();
+            format!(
+                "log in as at a listener with {}: send Authorization with Basic for a password, with Bearer for a token",
+                names.join(", ")
+            )
+        })
+    }
+
+    /// SCRAM if the user has a credential for it, and otherwise PLAIN where there is that.
+    fn password(&self, encoded: &str) -> Option<Credentials> {
+        let text = String::from_utf8(STANDARD.decode(encoded).ok()?).ok()?;
+        let (user, password) = text.split_once(':')?;
+        let view = self.hub.view()?;
+        let has_account = |mechanism: &&Mechanism| match mechanism {
+            Mechanism::Scram(hash) => view.image.logins().user(*hash, user).is_some(),
+            Mechanism::Plain | Mechanism::OAuthBearer => false,
+        };
+        let known = self.mechanisms.iter().find(has_account);
+        let mechanism = known.or_else(|| self.mechanisms.first())?;
+        Credentials::password(*mechanism, user, password).ok()
+    }
+}
+
+/// Both ends are sockets, so the loop and the client read and write them as they do those of TCP.
+fn connect(hub: &Hub, client: Client) -> io::Result<TcpStream> {
+    let unready = || io::Error::other("the node does not serve yet");
+    let event_loop = hub.loops().last().ok_or_else(unready)?;
+    let (near, far) = UnixStream::pair()?;
+    far.set_nonblocking(true)?;
+    let far = mio::net::TcpStream::from_std(OwnedFd::from(far).into());
+    event_loop.send([LoopMessage::Inside(far, client)]);
+    Ok(OwnedFd::from(near).into())
+}

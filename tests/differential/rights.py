@@ -1,0 +1,308 @@
+"""The matrix of rights: users with different ACLs ask every API, and both brokers must refuse them the same.
+
+Each case has its own user, topics and groups. CHRONIK_MATRIX=full asks every case in every version. Otherwise each
+operation has one kind of ACL and each request one version, which change from case to case.
+"""
+
+import itertools
+import os
+import re
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import dataclass, replace
+from typing import Any
+
+from clients.deadline import wait_until
+from clients.harness import Broker, KafkaBroker, free_port
+from differential.batches import Batch
+from differential.comparing import Line, differences, plain
+from differential.exchange import Peer, Request, TopicId
+from differential.questions import Answers, Question
+from differential.running import with_names
+from differential.scenarios.writing import NEVER_USED, ask, create, delete, fetch, offsets_at, produce, topic
+from security.acls import AUTHORIZER, CLUSTER, EVERY_ACL, LITERAL, PREFIXED, REFUSALS, Acl, User, grant, plain_users
+
+FULL = os.environ.get("CHRONIK_MATRIX") == "full"
+OPERATIONS = {
+    "Topic": ["All", "Read", "Write", "Create", "Delete", "Alter", "Describe", "DescribeConfigs", "AlterConfigs"],
+    "Group": ["All", "Read", "Delete", "Describe", "DescribeConfigs", "AlterConfigs"],
+    "Cluster": ["All", "Create", "Delete", "Alter", "Describe", "ClusterAction", "DescribeConfigs", "AlterConfigs"]
+    + ["IdempotentWrite"],
+    "TransactionalId": ["All", "Write", "Describe"],
+}
+# An ALLOW of each pattern, and a DENY beside an ALLOW of everything.
+KINDS = ["literal", "prefixed", "wildcard", "denied"]
+# The names of a case. Only the first topic exists.
+TOPIC, MISSING, MADE, GROUP, MEMBERS, TRANSACTION = "~t", "~missing", "~made", "~g", "~members", "~x"
+NAMES = {
+    "Topic": [TOPIC, MISSING, MADE],
+    "Group": [GROUP, MEMBERS],
+    "Cluster": [CLUSTER],
+    "TransactionalId": [TRANSACTION],
+}
+# They need no right, or are about logins.
+NOT_ASKED = {"ApiVersions", "SaslHandshake", "SaslAuthenticate"} | {
+    f"{verb}DelegationToken" for verb in ("Create", "Renew", "Expire", "Describe")
+}
+# What differs, and why. The patterns are those of `Line.place`.
+MEANT = {
+    r"Metadata .*, made by asking: ": "A topic that is made because somebody asks for it is in the answer.",
+    r"Fetch .*, as a follower: ": "On a listener for clients a follower is served as a consumer.",
+}
+
+
+@dataclass(frozen=True)
+class Case:
+    """A user with ACLs of one operation."""
+
+    resource: str
+    operation: str
+    kind: str
+
+    @property
+    def user(self) -> str:
+        return f"{self.resource}-{self.operation}-{self.kind}".lower()
+
+    @property
+    def mark(self) -> str:
+        return f"rights-{self.user}-"
+
+    def acls(self) -> list[Acl]:
+        def named(operation: str, resource: str, kind: str) -> list[Acl]:
+            literal = [(name.replace("~", self.mark), LITERAL) for name in NAMES[resource]]
+            others = {"prefixed": [(self.mark, PREFIXED)], "wildcard": [("*", LITERAL)]}
+            patterns = literal if resource == "Cluster" else others.get(kind, literal)
+            return [Acl(self.user, operation, resource, *pattern) for pattern in patterns]
+
+        if self.kind == "none":
+            return []
+        own = named(self.operation, self.resource, self.kind)
+        if self.kind == "elsewhere":
+            own = [replace(one, host="192.0.2.1") for one in own]
+        if self.kind == "denied":
+            own = [one.denied() for one in own] + named("All", self.resource, "prefixed")
+        # Offsets need rights on both.
+        other = {"Topic": "Group", "Group": "Topic"}.get(self.resource)
+        return own + (named("All", other, "prefixed") if other else [])
+
+
+def cases() -> list[Case]:
+    found = [Case("Topic", "All", "none"), Case("Topic", "All", "elsewhere")]
+    turns = itertools.cycle(KINDS[:3])
+    for resource, operations in OPERATIONS.items():
+        for operation in operations:
+            allowing = ["literal"] if resource == "Cluster" else KINDS[:3] if FULL else [next(turns)]
+            denying = ["denied"] if FULL or operation == "Describe" else []
+            found += [Case(resource, operation, kind) for kind in allowing + denying]
+    return found
+
+
+def add_logins(broker: Broker) -> None:
+    """Gives a broker that has not started an authorizer, and a listener for the users.
+
+    Whoever comes to the first listener is a super user.
+    """
+    port = free_port()
+    others = f",CONTROLLER://:{broker.controller_port}" if isinstance(broker, KafkaBroker) else ""
+    listeners = f"PLAINTEXT://127.0.0.1:{broker.port},LOGIN://127.0.0.1:{port}"
+    broker.properties |= AUTHORIZER | plain_users("LOGIN", [case.user for case in cases()])
+    broker.properties |= {
+        "super.users": "User:ANONYMOUS",
+        "listeners": listeners + others,
+        "advertised.listeners": listeners,
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,LOGIN:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+    }
+
+
+def _named(name: str, **more: Any) -> list[dict[str, Any]]:
+    return [{"name": name, **more}]
+
+
+def _commit(about: str, name: str) -> Request:
+    topics = _named(name, topicId=TopicId(name), partitions=[{"partitionIndex": 0, "committedOffset": 0}])
+    return ask("OffsetCommit", about, groupId=GROUP, topics=topics)
+
+
+def _offsets(about: str, name: str | None) -> Request:
+    topics = name and _named(name, partitionIndexes=[0])
+    by_id = name and [topics[0] | {"topicId": TopicId(name)}]
+    request = ask("OffsetFetch", about, groupId=GROUP, topics=topics, groups=[{"groupId": GROUP, "topics": by_id}])
+    return request if name else replace(request, since=2)
+
+
+def _join(about: str, group: str, member: str) -> Request:
+    body = {"memberId": member, "rebalanceTimeoutMs": 60_000, "subscribedTopicNames": [TOPIC], "topicPartitions": []}
+    return ask("ConsumerGroupHeartbeat", about, groupId=group, **body)
+
+
+def _configs(about: str, kind: int, name: str, key: str, value: str) -> Iterator[Request]:
+    resource = {"resourceType": kind, "resourceName": name}
+    yield ask("DescribeConfigs", about, resources=[resource | {"configurationKeys": [key]}])
+    changed = [resource | {"configs": [{"name": key, "value": value}]}]
+    yield ask("IncrementalAlterConfigs", about, resources=changed, validateOnly=True)
+    if kind != 8:
+        yield ask("AlterConfigs", about, resources=changed, validateOnly=True)
+
+
+def _of_topic(about: str, name: str) -> Iterator[Request]:
+    yield produce(about, name, Batch())
+    yield fetch(about, name)
+    yield fetch(f"{about}, as a follower", name, replicaId=7, replicaState={"replicaId": 7})
+    yield offsets_at(about, name, -1)
+    described = {"allowAutoTopicCreation": False, "includeTopicAuthorizedOperations": True}
+    yield replace(ask("Metadata", about, topics=_named(name), **described), since=4)
+    yield replace(ask("Metadata", f"{about}, by id", topics=[{"name": None, "topicId": TopicId(name)}]), since=12)
+    yield ask("DescribeTopicPartitions", about, topics=_named(name))
+    yield ask("DescribeProducers", about, topics=_named(name, partitionIndexes=[0]))
+    yield ask("OffsetForLeaderEpoch", about, topics=[{"topic": name, "partitions": [{"partition": 0}]}])
+    yield ask("DeleteRecords", about, topics=_named(name, partitions=[{"offset": 0}]), timeoutMs=10_000)
+    grown = _named(name, count=2, assignments=None)
+    yield ask("CreatePartitions", about, topics=grown, validateOnly=True, timeoutMs=10_000)
+    yield create(about, topic(name), validateOnly=True)
+    yield from _configs(about, 2, name, "retention.ms", "100000")
+    yield _commit(about, name)
+    yield _offsets(about, name)
+
+
+def _of_groups() -> Iterator[Request]:
+    yield ask("FindCoordinator", "of a group", key=GROUP, coordinatorKeys=[GROUP])
+    stranger = {"groupId": GROUP, "memberId": "stranger"}
+    protocols = {"protocolType": "consumer", "protocols": [{"name": "range"}]}
+    yield ask("JoinGroup", "", **stranger, **protocols, sessionTimeoutMs=10_000, rebalanceTimeoutMs=10_000)
+    yield ask("SyncGroup", "", **stranger, protocolType="consumer", protocolName="range")
+    yield ask("Heartbeat", "", **stranger)
+    yield ask("LeaveGroup", "", **stranger, members=[{"memberId": "stranger"}])
+    yield ask("DescribeGroups", "", groups=[GROUP], includeAuthorizedOperations=True)
+    yield ask("ConsumerGroupDescribe", "", groupIds=[MEMBERS], includeAuthorizedOperations=True)
+    yield _join("", MEMBERS, "first")
+    yield ask("ListGroups", "")
+    yield _offsets("everything", None)
+    yield from _configs("a group", 32, GROUP, "consumer.session.timeout.ms", "50000")
+    yield ask("OffsetDelete", "", groupId=GROUP, topics=_named(TOPIC, partitions=[{"partitionIndex": 0}]))
+    yield ask("DeleteGroups", "", groupsNames=[MEMBERS])
+
+
+def _of_transactions() -> Iterator[Request]:
+    yield ask("InitProducerId", "idempotent", transactionalId=None)
+    yield ask("DescribeTransactions", "", transactionalIds=[TRANSACTION])
+    yield ask("ListTransactions", "")
+
+
+def _of_cluster() -> Iterator[Request]:
+    yield ask("DescribeCluster", "", includeClusterAuthorizedOperations=True)
+    yield replace(ask("Metadata", "the cluster", topics=[], includeClusterAuthorizedOperations=True), since=1)
+    nobody = EVERY_ACL | {"principalFilter": "User:nobody"}
+    yield ask("CreateAcls", "", creations=[Acl("somebody", "Read", "Topic", NEVER_USED).creation()])
+    yield ask("DescribeAcls", "", **nobody)
+    yield ask("DeleteAcls", "", filters=[nobody])
+    yield ask("DescribeLogDirs", "", topics=[{"topic": MISSING, "partitions": [0]}])
+    yield ask("AlterReplicaLogDirs", "", dirs=[{"path": "/nowhere", "topics": _named(TOPIC, partitions=[0])}])
+    yield ask("ElectLeaders", "", topicPartitions=[{"topic": TOPIC, "partitions": [0]}], timeoutMs=10_000)
+    yield ask("AlterPartitionReassignments", "", topics=_named(TOPIC, partitions=[{"replicas": None}]))
+    yield ask("ListPartitionReassignments", "", topics=_named(TOPIC, partitionIndexes=[0]))
+    yield ask("DescribeClientQuotas", "", components=[{"entityType": "user", "match": "nobody"}])
+    quota = {"entity": [{"entityType": "user", "entityName": "nobody"}], "ops": []}
+    yield ask("AlterClientQuotas", "", entries=[quota], validateOnly=True)
+    yield ask("DescribeUserScramCredentials", "", users=_named("nobody"))
+    yield ask("AlterUserScramCredentials", "", deletions=_named("nobody", mechanism=1))
+    yield ask("DescribeQuorum", "", topics=[{"topicName": "__cluster_metadata", "partitions": [{}]}])
+    yield ask("UnregisterBroker", "", brokerId=77)
+    yield ask("ListConfigResources", "", resourceTypes=[4])
+    yield from _configs("all brokers", 4, "", "log.retention.ms", "100000")
+    yield from _configs("loggers", 8, "1", "root", "WARN")
+
+
+def _of_creation() -> Iterator[Request]:
+    """They change what the others find, so they come last."""
+    yield replace(ask("Metadata", "all topics", topics=None), since=1)
+    yield ask("DescribeTopicPartitions", "all topics", topics=[], cursor={"topicName": "~"}, responsePartitionLimit=1)
+    yield delete("a missing topic", MISSING)
+    yield ask("Metadata", "made by asking", topics=_named(MADE))
+    yield replace(ask("DeleteTopics", "by id", topics=[{"topicId": TopicId(TOPIC)}], timeoutMs=10_000), since=6)
+    yield delete("by name", TOPIC)
+
+
+def requests(case: Case) -> list[Request]:
+    """The short run asks a user only what its ACLs have to do with."""
+    of_topics = [*_of_topic("a topic", TOPIC), *_of_topic("a missing topic", MISSING)]
+    everything = [*of_topics, *_of_groups(), *_of_transactions(), *_of_cluster()]
+    some = {
+        "Topic": [*of_topics, *_of_groups(), *_of_transactions()],
+        "Group": [_commit("a topic", TOPIC), _offsets("a topic", TOPIC), *_of_groups()],
+        "Cluster": [*_of_topic("a topic", TOPIC), ask("ListGroups", ""), *_of_transactions(), *_of_cluster()],
+        "TransactionalId": list(_of_transactions()),
+    }
+    asked = everything if FULL or case.kind == "none" else some[case.resource]
+    return asked + (list(_of_creation()) if FULL or case.resource in ("Topic", "Cluster") else [])
+
+
+def ask_matrix(broker: Broker, versions: dict[str, range]) -> Answers:
+    """What every user is told, as far as rights decide it."""
+    answers: Answers = {}
+    port = int(broker.properties["advertised.listeners"].rpartition(":")[2])
+    with closing(Peer(broker)) as admin:
+        admin.learn_versions()
+        grant(admin, *(acl for case in cases() for acl in case.acls()))
+        topics = [topic(TOPIC.replace("~", case.mark)) for case in cases()]
+        admin.ask("CreateTopics", topics=topics, timeoutMs=60_000)
+        admin.settle()
+        for number, case in enumerate(cases()):
+            _prepare(admin, case)
+            with closing(User(broker, port, case.user, admin)) as user:
+                answers |= _ask_case(user, case, number, versions)
+    return answers
+
+
+def _prepare(admin: Peer, case: Case) -> None:
+    """One group has an offset of the topic, and the other one a member that owns it."""
+    admin.ask("OffsetCommit", **with_names(_commit("", TOPIC).body, case.mark))
+    join = with_names(_join("", MEMBERS, "first").body, case.mark)
+    has_topic = lambda: (admin.ask("ConsumerGroupHeartbeat", **join)["assignment"] or {}).get("topicPartitions")
+    wait_until("a member with a partition", admin.patience_s, has_topic)
+
+
+def _ask_case(user: User, case: Case, number: int, versions: dict[str, range]) -> Answers:
+    answers: Answers = {}
+    for place, request in enumerate(requests(case)):
+        possible = [version for version in versions.get(request.api, ()) if version >= request.since]
+        turn = (number + place) % max(len(possible), 1)
+        # Without words about it nobody waits for a change: none of these is one that a later request depends on.
+        sent = replace(request, about="", body=with_names(request.body, case.mark))
+        for version in possible if FULL else possible[turn : turn + 1]:
+            answer = _decided(plain(user.exchange(sent, version), user, request.api), case.mark)
+            answers[Question(case.user, request.api, version, request.about)] = answer
+    return answers
+
+
+def _decided(value: Any, mark: str) -> Any:
+    """Codes, operations and names. Of the topics and groups of other cases it says only whether any is listed."""
+    if isinstance(value, dict):
+        is_kept = lambda name: re.search(r"(?i)(errorCode|operations|^connection|name|^topic|groupId|topicId)$", name)
+        kept = {name: one for name, one in value.items() if is_kept(name) or _has_structs(one)}
+        decided = {name: _decided(one, mark) for name, one in kept.items() if name not in DETAILS}
+        return {name: one for name, one in decided.items() if not isinstance(one, list) or any(one)}
+    if isinstance(value, list):
+        is_foreign = lambda one: {"topicId", "isInternal", "groupId"} & one.keys()
+        is_listed = lambda one: is_foreign(one) and not (one.get("name") or one.get("groupId") or mark).startswith(mark)
+        own = [_decided(one, mark) for one in value if not is_listed(one)]
+        return own + [{"name": "(of others)"}] * (len(own) < len(value))
+    return value
+
+
+def _has_structs(value: Any) -> bool:
+    return isinstance(value, list) and any(isinstance(one, dict) for one in value)
+
+
+# Lists that other scenarios compare.
+DETAILS = {"records", "configs", "nodes", "currentVoters", "abortedTransactions", "activeProducers"}
+
+
+def compare_matrix(kafka: Answers, chronik: Answers) -> Iterator[Line]:
+    """What differs and is not meant. A refusal that only one of them makes is never meant."""
+    assert kafka.keys() == chronik.keys()
+    for question, answer in kafka.items():
+        for difference in differences(answer, chronik[question]):
+            line = Line(question, *difference)
+            is_refusal = any(said.partition(" ")[0] in map(str, REFUSALS) for said in (line.kafka, line.chronik))
+            if is_refusal or not (line.is_meant() or any(re.search(pattern, line.place) for pattern in MEANT)):
+                yield line

@@ -1,0 +1,205 @@
+"""ACLs on three nodes: each obeys them, also for the clients that it forwards, and after a start from a snapshot."""
+
+import json
+import urllib.request
+from collections.abc import Iterator
+from contextlib import ExitStack, closing
+
+import pytest
+from certificates import Authority, Certificate
+from confluent_kafka.admin import (
+    AclBinding,
+    AclOperation,
+    AclPermissionType,
+    AdminClient,
+    NewTopic,
+    ResourcePatternType,
+    ResourceType,
+)
+from encrypted import connect, logged, round_trip
+from encrypted_nodes import make_encrypted_nodes
+from encrypted_nodes import start as start_encrypted
+from logins import plain_users as users_with_own
+from nodes import HOST, PATIENCE_S, Node, make_nodes
+from routes import CALM
+
+from clients.deadline import wait_until
+from clients.harness import free_port
+from clients.metrics import scrape
+from clients.serving import RUNNING, scratch
+from differential.batches import Batch
+from differential.exchange import Request
+from differential.scenarios.writing import ask, fetch, offsets_at, produce, topic
+from security.acls import (
+    AUTHORIZER,
+    CLUSTER_REFUSED,
+    EVERY_ACL,
+    GROUP_REFUSED,
+    TOPIC_REFUSED,
+    Acl,
+    User,
+    grant,
+    plain_users,
+    revoke,
+)
+
+pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
+
+USERS = ["root", "ann", "bob"]
+PROTOCOLS = "listener.security.protocol.map"
+SETTINGS = {
+    "super.users": "User:root;User:node",
+    PROTOCOLS: ",".join(f"{name}:SASL_PLAINTEXT" for name in ("LOGIN", "OUTSIDE", "BROKER", "CONTROLLER")),
+    "sasl.enabled.mechanisms": "PLAIN",
+    "sasl.mechanism.inter.broker.protocol": "PLAIN",
+    "sasl.mechanism.controller.protocol": "PLAIN",
+    "listener.name.broker.connections.max.reauth.ms": "1000",
+    "chronik.forwarding.listeners": "OUTSIDE",
+    "chronik.journal.bytes": str(32 << 20),
+    "metadata.log.max.snapshot.interval.ms": "100",
+    "offsets.topic.num.partitions": "3",
+}
+SETTINGS |= AUTHORIZER | CALM | plain_users("LOGIN", USERS) | plain_users("OUTSIDE", USERS)
+for between in ("BROKER", "CONTROLLER"):
+    SETTINGS |= users_with_own({"node": "node-of-tests"}, between, username="node", password="node-of-tests")
+PARTITIONS = range(3)
+
+
+@pytest.fixture
+def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
+    """Not started. Each forwards for the clients of its `outside` port."""
+    with scratch(request.session, tmp_path_factory, "acl-nodes") as root:
+        made = make_nodes(root, SETTINGS)
+        for node in made:
+            node.outside = free_port()
+            del node.addresses["kafka"]
+            node.peers[node.node_id].pop("kafka")
+            listeners = f"LOGIN://{node.bootstrap},OUTSIDE://{HOST}:{node.outside}"
+            node.properties |= {"listeners": listeners, "advertised.listeners": listeners}
+        request.config.stash[RUNNING].extend(made)
+        yield made
+        for node in made:
+            request.config.stash[RUNNING].remove(node)
+            if node.process is not None:
+                node.kill9()
+
+
+def start(nodes: list[Node]) -> None:
+    for node in nodes:
+        node.spawn()
+    for node in nodes:
+        node.wait_ready()
+
+
+def comes_to(user: User, request: Request, codes: set[int]) -> None:
+    """A node may learn of a change a moment after another one has answered."""
+    wait_until(f"{codes} for {request.api} of {user.name}", PATIENCE_S, lambda: user.codes(request) == codes)
+
+
+def test_every_node_obeys_the_acls_for_its_own_and_for_forwarded_clients(nodes: list[Node]):
+    with ExitStack() as stack:
+
+        def login(node: Node, name: str, port: int | None = None) -> User:
+            user = stack.enter_context(closing(User(node, port or node.port, name)))
+            user.patience_s = PATIENCE_S
+            return user
+
+        start(nodes)
+        root = login(nodes[0], "root")
+        spread = [
+            {"partitionIndex": index, "brokerIds": [1 + (index + step) % 3 for step in range(3)]}
+            for index in PARTITIONS
+        ]
+        comes_to(root, ask("CreateTopics", "", topics=[topic("t", -1, -1, assignments=spread)]), set())
+        for node, operation in zip(nodes, ("Write", "Read", "Describe"), strict=True):
+            grant(login(node, "root"), Acl("ann", operation, "Topic", "t", host=HOST))
+        grant(root, Acl("ann", "Read", "Group", "*"))
+        assert login(nodes[1], "ann").codes(ask("DeleteAcls", "", filters=[EVERY_ACL])) == {CLUSTER_REFUSED}
+
+        # The nodes are super users to each other. Their clients must not inherit that.
+        ann, bob = (login(nodes[0], name, nodes[0].outside) for name in ("ann", "bob"))
+        bob.admin = root
+        root.ask("FindCoordinator", coordinatorKeys=["a"])
+        for index, group in zip(PARTITIONS, "abc", strict=True):
+            for request, refusal in (
+                (produce("", "t", Batch(), partition=index), TOPIC_REFUSED),
+                (fetch("", "t", partition=index), TOPIC_REFUSED),
+                (offsets_at("", "t", -1, partition=index), TOPIC_REFUSED),
+                (ask("OffsetFetch", "", groups=[{"groupId": group, "topics": None}]), GROUP_REFUSED),
+            ):
+                comes_to(ann, request, set())
+                assert bob.codes(request) == {refusal}
+        nodes[2].wait_for_line('"refused"', "User:bob", "Describe on Topic:t")
+
+        # Not either when a tunnel logs in again: the followers' links, which do so too, serve as the clock.
+        repeated = lambda: scrape(nodes[1])['chronik_logins_total{listener="BROKER",kind="repeated",result="success"}']
+        before = repeated()
+
+        def stays_refused() -> bool:
+            assert bob.codes(offsets_at("", "t", -1, partition=1)) == {TOPIC_REFUSED}
+            return repeated() >= before + 6
+
+        wait_until("logins to be repeated", PATIENCE_S, stays_refused)
+
+        # The third node misses a deletion, and all start from snapshots.
+        snapshots = lambda: {path for node in nodes[:2] for path in node.data_dir.glob("metadata/*.checkpoint")}
+        nodes[2].stop()
+        before = snapshots()
+        revoke(root, "ann")
+        grant(root, Acl("bob", "Read", "Topic", "t"))
+        wait_until("new snapshots", PATIENCE_S, lambda: len({path.parent for path in snapshots() - before}) == 2)
+        for node in nodes[:2]:
+            node.kill9()
+        start(nodes)
+        for node in nodes:
+            (resource,) = login(node, "root").ask("DescribeAcls", **EVERY_ACL)["resources"]
+            assert [one["principal"] for one in resource["acls"]] == ["User:bob"]
+            ann, bob = (login(node, name, node.outside) for name in ("ann", "bob"))
+            ann.admin = bob
+            assert ann.codes(fetch("", "t")) == {TOPIC_REFUSED}
+            comes_to(bob, fetch("", "t"), set())
+
+
+def test_a_node_that_its_peers_would_refuse_says_which_line_is_missing(nodes: list[Node]):
+    nodes[0].properties |= {"super.users": "User:root", PROTOCOLS: "LOGIN:SASL_PLAINTEXT,OUTSIDE:SASL_PLAINTEXT"}
+    assert nodes[0].refused_start() != 0
+    assert "super.users=User:root;User:ANONYMOUS" in nodes[0].stderr()
+
+
+def test_certificates_name_nodes_and_those_who_search(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+):
+    with scratch(request.session, tmp_path_factory, "acl-certificates") as root, ExitStack() as stack:
+        ca = Authority(root / "certificates")
+        nodes = make_encrypted_nodes(root, ca)
+        users = ";".join(f"User:CN={name}" for name in ("root", "node-1", "node-2", "node-3"))
+        for one in nodes:
+            one.node.properties |= AUTHORIZER | {"super.users": users, "ssl.client.auth": "required"}
+            stack.callback(lambda node=one.node: node.process and node.kill9())
+        start_encrypted(nodes)
+        first, (admin, ann) = nodes[0], (ca.issue(f"/CN={name}") for name in ("root", "ann"))
+
+        # A certificate of the same authority does not make a node. These are a Ping and an introduction.
+        for kind, key in (("raft", 10_000), ("wal", 10_020)):
+            with connect(first.ports[kind], ca.context(ann)) as connection:
+                connection.send(key, 0, 1, b"\x05User\x08CN=root\x02x")
+                assert connection.closed_by_peer()
+        logged(first.node, "User:CN=ann lacks ClusterAction")
+        logged(first.node, "User:CN=ann may not forward requests")
+
+        client = AdminClient(ca.librdkafka(admin) | {"bootstrap.servers": first.node.bootstrap})
+        made = client.create_topics([NewTopic(name, 1, replica_assignment=[[2, 3, 1]]) for name in ("open", "shut")])
+        for name, done in made.items():
+            done.result(PATIENCE_S)
+            round_trip(first.node.bootstrap, name, [b"needle"], ca, admin)
+        rule = (ResourcePatternType.LITERAL, "User:CN=ann", HOST, AclOperation.READ, AclPermissionType.ALLOW)
+        (done,) = client.create_acls([AclBinding(ResourceType.TOPIC, "open", *rule)]).values()
+        done.result(PATIENCE_S)
+
+        def found(own: Certificate) -> set[str]:
+            url = f"https://localhost:{first.ports['search']}/*/_search?q=needle"
+            with urllib.request.urlopen(url, context=ca.context(own), timeout=PATIENCE_S) as answer:
+                return {hit["_index"] for hit in json.load(answer)["hits"]["hits"]}
+
+        assert found(admin) == {"open", "shut"}
+        wait_until("ann to find her topic only", PATIENCE_S, lambda: found(ann) == {"open"})
