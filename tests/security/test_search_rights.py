@@ -10,7 +10,8 @@ from typing import Any
 
 import pytest
 from acls import AUTHORIZER, Acl, grant
-from encrypted import logged
+from certificates import Authority
+from encrypted import add_listeners, logged
 from logins import (
     ADMIN,
     BEARER,
@@ -105,3 +106,13 @@ def test_a_caller_without_a_name_is_never_a_super_user(
             grant(peer, Acl("somebody", "Read", "Topic", "shut"))
         answer = search(server, "*")
         assert answer[0] == status and (status == 401 or answer[1] == {"open"}), answer
+
+
+def test_an_open_listener_on_loopback_does_not_open_search_to_the_network(
+    request: pytest.FixtureRequest, server: ChronikBroker
+):
+    ca = Authority(server.root / "certificates")
+    server.properties |= ca.broker_properties(ca.server()) | {"search.listener": f"0.0.0.0:{server.search_port}"}
+    add_listeners(server, {"MUTUAL": {"ssl.client.auth": "required"}})
+    for _ in serve(request.config, server):
+        assert search(server, "*")[0] == 401

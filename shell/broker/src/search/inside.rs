@@ -59,9 +59,9 @@ impl Inside {
             Some(
                 "User:ANONYMOUS is a super user here, so this port serves only callers with a certificate",
             )
-        } else if for_clients.into_iter().all(|it| config.asks_for_name(it)) {
+        } else if asks_callers_for_names(config, for_clients) {
             Some(
-                "every listener asks for a name, so this port serves only callers with a certificate",
+                "every listener that is as easy to reach asks for a name, so this port serves only callers with a certificate",
             )
         } else {
             None
@@ -128,6 +128,14 @@ impl Inside {
         let mechanism = known.or_else(|| self.mechanisms.first())?;
         Credentials::password(*mechanism, user, password).ok()
     }
+}
+
+/// An open listener on loopback is no reason to open a port that the network reaches.
+fn asks_callers_for_names(config: &ServerConfig, listeners: impl Iterator<Item = usize>) -> bool {
+    let (closed, open): (Vec<_>, Vec<_>) = listeners.partition(|it| config.asks_for_name(*it));
+    let is_public = config.search.as_ref().is_some_and(|it| !it.is_loopback());
+    let is_local = |index: &usize| config.listeners[*index].bind.is_loopback();
+    open.is_empty() || (is_public && !closed.is_empty() && open.iter().all(is_local))
 }
 
 /// Both ends are sockets, so the loop and the client read and write them as they do those of TCP.
