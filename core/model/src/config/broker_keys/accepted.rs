@@ -7,8 +7,8 @@ config_keys! { ACCEPTED:
         "Reports metrics over JMX.";
     "background.threads" Int ["10"] at_least(1), ClusterWide AcceptedNoEffect
         "Threads for background work.";
-    "client.quota.callback.class" Class [] ANY, ReadOnly AcceptedNoEffect
-        "Java class that sets client quotas.";
+    "client.quota.callback.class" Class [] ANY, ReadOnly Honoured
+        "Java class that decides quotas; any value stops the start.";
     "config.providers" List [""] ANY, ClusterWide Honoured(Never)
         "Names of those who look up values elsewhere when a broker starts. Only the value of the start counts.";
     "control.plane.listener.name" String [] ANY, ReadOnly AcceptedNoEffect
