@@ -26,8 +26,17 @@ FULL = os.environ.get("CHRONIK_MATRIX") == "full"
 OPERATIONS = {
     "Topic": ["All", "Read", "Write", "Create", "Delete", "Alter", "Describe", "DescribeConfigs", "AlterConfigs"],
     "Group": ["All", "Read", "Delete", "Describe", "DescribeConfigs", "AlterConfigs"],
-    "Cluster": ["All", "Create", "Delete", "Alter", "Describe", "ClusterAction", "DescribeConfigs", "AlterConfigs"]
-    + ["IdempotentWrite"],
+    "Cluster": [
+        "All",
+        "Create",
+        "Delete",
+        "Alter",
+        "Describe",
+        "ClusterAction",
+        "DescribeConfigs",
+        "AlterConfigs",
+        "IdempotentWrite",
+    ],
     "TransactionalId": ["All", "Write", "Describe"],
 }
 # An ALLOW of each pattern, and a DENY beside an ALLOW of everything.

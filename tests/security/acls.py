@@ -14,8 +14,22 @@ RESOURCES = {"Topic": 2, "Group": 3, "Cluster": 4, "TransactionalId": 5, "Delega
 OPERATIONS = {
     name: number
     for number, name in enumerate(
-        ["All", "Read", "Write", "Create", "Delete", "Alter", "Describe", "ClusterAction", "DescribeConfigs"]
-        + ["AlterConfigs", "IdempotentWrite", "CreateTokens", "DescribeTokens", "TwoPhaseCommit"],
+        [
+            "All",
+            "Read",
+            "Write",
+            "Create",
+            "Delete",
+            "Alter",
+            "Describe",
+            "ClusterAction",
+            "DescribeConfigs",
+            "AlterConfigs",
+            "IdempotentWrite",
+            "CreateTokens",
+            "DescribeTokens",
+            "TwoPhaseCommit",
+        ],
         start=2,
     )
 }

@@ -101,9 +101,12 @@ mod tests {
     const OU: &[u8] = b"\x55\x04\x0b";
     const MAIL: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x09\x01";
 
-    fn check(parts: &[&[(&[u8], u8, &[u8])]], expected: &str) {
+    /// Its type, the tag of its value, and the value.
+    type Attribute<'a> = (&'a [u8], u8, &'a [u8]);
+
+    fn check(parts: &[&[Attribute<'_>]], expected: &str) {
         let der = |tag, content: &[u8]| write(tag, &[content]).unwrap();
-        let pair = |(oid, tag, value): &(&[u8], u8, &[u8])| {
+        let pair = |(oid, tag, value): &Attribute<'_>| {
             der(SEQUENCE, &[der(OID, oid), der(*tag, value)].concat())
         };
         let set = |part: &&[_]| der(SET, &part.iter().flat_map(pair).collect::<Vec<_>>());

@@ -241,6 +241,7 @@ mod tests {
     fn requests_carry_stamped_records_in_their_order() {
         let template = Template {
             topic: topic(),
+            client_id: "chronik-bench".to_owned(),
             version: 9,
             acks: 1,
             timeout_ms: 30_000,
