@@ -7,8 +7,8 @@ mod ledger;
 #[cfg(test)]
 mod tests;
 
+use core::net::IpAddr;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 pub use entity::{Entity, EntityType, Filter, Name, Wanted};
 pub use ledger::{Account, Ledger, Limit, Throttled, Windows};

@@ -21,6 +21,8 @@ const PURE_CRATES: &[&str] = &[
     "raft",
     "rc2",
     "regex",
+    // Only its digests, ciphers and signatures: `ring::rand` is impure.
+    "ring",
     "rustc-hash",
     // It asks the system for the time and for random bytes. No machine of the simulator has a session.
     "rustls",
@@ -43,6 +45,7 @@ const IMPURE_PATHS: &[&str] = &[
     "std::time::Instant",
     "std::time::SystemTime",
     "getrandom",
+    "ring::rand",
     "tokio",
 ];
 

@@ -15,12 +15,15 @@ mod session;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use chronik_model::rights::Operation::Read;
 use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Now, TopicPartition};
 use chronik_protocol::ApiKey;
+use chronik_protocol::api_key::is_flexible;
 use chronik_protocol::fetch::{
     EpochEndOffset, FetchPartitionResponse, FetchPiece, FetchRequest, FetchResponseWriter,
 };
+use chronik_protocol::messages::{FetchResponse, encode_response};
 
 use super::{Frontend, FrontendOutput, Observation, Slot};
 use crate::api::addresses::Addresses;
@@ -525,4 +528,11 @@ fn response<'a>(wanted: &Wanted, found: &FetchedPart) -> FetchPartitionResponse<
         records_len: found.bytes,
         ..FetchPartitionResponse::failed(wanted.index, found.error)
     }
+}
+
+/// The frame of a reply without partitions.
+pub(super) fn empty_reply(correlation_id: i32, version: i16) -> Bytes {
+    let header = is_flexible(ApiKey::Fetch.code(), version).into();
+    encode_response(header, correlation_id, version, &FetchResponse::default())
+        .expect("every version has a reply without partitions")
 }

@@ -14,9 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_model::{Mono, Now};
-use chronik_protocol::api_key::is_flexible;
 use chronik_protocol::fetch::FetchRequest;
-use chronik_protocol::messages::{FetchResponse, encode_response};
 use chronik_protocol::{ApiKey, RequestHeader};
 use chronik_security::quotas::{Key, Ledger, Limit, Windows};
 
@@ -230,9 +228,7 @@ impl Frontend {
         if let Some((ApiKey::Fetch, version)) = meter.and_then(|it| it.api_of(ticket.request))
             && !self.count_fetched(now, ticket, version, reply.len())
         {
-            let header = is_flexible(ApiKey::Fetch.code(), version).into();
-            *reply = encode_response(header, correlation_id, version, &FetchResponse::default())
-                .expect("every version has a reply without partitions");
+            *reply = super::fetch::empty_reply(correlation_id, version);
         }
     }
 

@@ -1,6 +1,6 @@
 //! All ACLs of a cluster. A decision looks only at those of its resource and its principal.
 
-use std::net::IpAddr;
+use core::net::IpAddr;
 use std::sync::Arc;
 
 use chronik_model::Principal;

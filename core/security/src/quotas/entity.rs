@@ -1,6 +1,6 @@
 //! Whom a quota is for, and the filters that find entities.
 
-use std::net::IpAddr;
+use core::net::IpAddr;
 
 use super::{Invalid, Key};
 

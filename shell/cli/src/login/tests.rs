@@ -9,15 +9,15 @@ fn the_names_of_java_and_of_librdkafka_mean_the_same() {
     let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
     for text in [
         format!(
-            "security.protocol=SASL_PLAINTEXT | sasl.mechanism=SCRAM-SHA-512 | sasl.jaas.config={module} required \\\n username=\"zoë\" password=\"hunter2\";"
+            "security.protocol=SASL_PLAINTEXT | sasl.mechanism=SCRAM-SHA-512 | sasl.jaas.config={module} required \\\n username=\"zo\u{eb}\" password=\"hunter2\";"
         ),
-        "security.protocol=sasl_plaintext | sasl.mechanisms=SCRAM-SHA-512 | sasl.username=zoë | sasl.password=hunter2".to_owned(),
+        "security.protocol=sasl_plaintext | sasl.mechanisms=SCRAM-SHA-512 | sasl.username=zo\u{eb} | sasl.password=hunter2".to_owned(),
     ] {
         let login = login(&text).unwrap();
         assert_eq!(login.security_protocol(), "SASL_PLAINTEXT");
         let credentials = login.credentials().unwrap().unwrap();
         assert_eq!(credentials.mechanism().name(), "SCRAM-SHA-512");
-        assert_eq!(credentials.user(), Some("zoë"));
+        assert_eq!(credentials.user(), Some("zo\u{eb}"));
         assert!(!format!("{login:?}").contains("hunter2"));
     }
     let other = login("client.id=app | linger.ms=5").unwrap();
