@@ -148,8 +148,10 @@ const LOGGERS: &[&str] = &[
     "chronik_server::journal",
     "chronik_server::links",
     "chronik_server::logging",
+    "chronik_server::logins",
     "chronik_server::search",
     "chronik_server::server",
+    "chronik_server::tls",
 ];
 
 #[cfg(test)]
