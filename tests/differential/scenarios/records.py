@@ -4,7 +4,8 @@ from dataclasses import replace
 
 from differential.batches import FIRST_TIMESTAMP, Batch
 from differential.exchange import Kept, LeaderEpoch, Request, TopicId
-from differential.scenarios.writing import NEVER_USED, ask, create, fetch, offsets_at, produce, topic
+from differential.scenarios import writing
+from differential.scenarios.writing import NEVER_USED, ask, create, fetch, offsets_at, produce
 
 LATEST, EARLIEST, MAX_TIMESTAMP, EARLIEST_LOCAL, LATEST_TIERED = -1, -2, -3, -4, -5
 PLAIN = Batch()
@@ -36,6 +37,11 @@ def log_dirs(about: str, topics: list[dict] | None) -> Request:
 def numbered(sequence: int, epoch: int = 0, **more) -> Request:
     """Two records of an idempotent producer; the id is filled in when it is known."""
     return Batch(producer_id=4_000_000, producer_epoch=epoch, base_sequence=sequence, **more)
+
+
+def topic(name: str, partitions: int = 1, configs: list[dict] | None = None) -> dict:
+    """A topic without retention. The records are old, and a check of retention could come between any two requests."""
+    return writing.topic(name, partitions, configs=[config("retention.ms", "-1"), *(configs or [])])
 
 
 SCENARIOS = {

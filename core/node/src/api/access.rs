@@ -50,7 +50,7 @@ pub(crate) struct Trail<'a> {
     api: Option<ApiKey>,
 }
 
-/// What one client may do, as one view had it: for those who decide later and have no [`Context`]. Nothing is audited.
+/// What one client may do, as one view had it: for those who decide later and have no `Context`. Nothing is audited.
 #[derive(Debug, Clone, Default)]
 pub struct Permissions(Option<Arc<(Arc<Authorizer>, Acls, Client)>>);
 
