@@ -235,9 +235,9 @@ mod tests {
         check(
             &format!(
                 "```edges\n{}```\n",
-                lines.replace("cli -> model, protocol, status, search\n", "")
+                lines.replace("reference -> model, protocol\n", "")
             ),
-            4,
+            2,
         );
         // Drawn as an import of the crate itself, an import of its tests is a lie.
         check(
