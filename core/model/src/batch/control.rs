@@ -5,8 +5,11 @@
 //! value: version i16 (0) | coordinator epoch i32      (of transaction markers)
 //! ```
 
-use super::builder::{BatchBuilder, BatchSpec, BuildError};
-use super::record::RecordView;
+use super::builder::{BatchBuilder, BatchSpec, BuildError, ProducerState};
+use super::record::{RecordView, records};
+use super::view::BatchView;
+use crate::compression::{DecompressLimits, Decompressor};
+use crate::{ProducerEpoch, ProducerId};
 
 /// How a transaction ended: the type of its marker (KIP-98).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +29,53 @@ pub struct EndTxnMarker {
     pub coordinator_epoch: i32,
 }
 
+/// A marker that a transaction coordinator asks a partition to append.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Marker {
+    /// The producer whose transaction ends.
+    pub producer_id: ProducerId,
+    /// Its epoch.
+    pub producer_epoch: ProducerEpoch,
+    /// How the transaction ends.
+    pub kind: ControlKind,
+    /// Epoch of the transaction coordinator that decided.
+    pub coordinator_epoch: i32,
+    /// From 2 on, the coordinator has raised the producer's epoch for this marker (KIP-890). It is not stored.
+    pub transaction_version: i8,
+}
+
+impl Marker {
+    /// The control batch, with base offset 0. `timestamp_ms` is the time since the Unix epoch.
+    #[must_use]
+    pub fn to_batch(&self, timestamp_ms: i64) -> Vec<u8> {
+        let marker = EndTxnMarker {
+            kind: self.kind,
+            coordinator_epoch: self.coordinator_epoch,
+        };
+        let spec = BatchSpec {
+            producer: Some(ProducerState {
+                id: self.producer_id,
+                epoch: self.producer_epoch,
+                base_sequence: -1,
+            }),
+            ..BatchSpec::default()
+        };
+        end_txn_marker(marker, timestamp_ms, spec).expect("one small record makes a batch")
+    }
+}
+
 impl EndTxnMarker {
+    /// The marker in a batch. `None` for data, for other control records, and for a batch that compaction has emptied.
+    #[must_use]
+    pub fn of_batch(batch: &BatchView<'_>) -> Option<Self> {
+        if !batch.header().is_control() {
+            return None;
+        }
+        let mut scratch = Decompressor::new();
+        let mut records = records(batch, &mut scratch, MARKER_LIMITS).ok()?;
+        Self::parse(&records.next()?.ok()?)
+    }
+
     /// Reads the record of a control batch; `None` when it is no transaction marker. Later versions
     /// may append fields, which are skipped.
     #[must_use]
@@ -74,6 +123,11 @@ pub fn end_txn_marker(
     builder.finish()
 }
 
+/// No broker compresses a marker, and its record has less than 100 bytes.
+const MARKER_LIMITS: DecompressLimits = DecompressLimits {
+    max_bytes: 4_096,
+    max_ratio: 4_096,
+};
 const VERSION: i16 = 0;
 const ABORT: i16 = 0;
 const COMMIT: i16 = 1;

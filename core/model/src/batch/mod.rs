@@ -42,7 +42,7 @@ mod view;
 mod walk;
 
 pub use builder::{BatchBuilder, BatchSpec, BuildError, ProducerState};
-pub use control::{ControlKind, EndTxnMarker, end_txn_marker};
+pub use control::{ControlKind, EndTxnMarker, Marker, end_txn_marker};
 pub use error::{BatchError, RecordError};
 pub use header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, NO_TIMESTAMP, TimestampType};
 pub use partitioner::{murmur2, partition_for_group, partition_for_key};

@@ -116,6 +116,7 @@ fn transaction_markers_equal_those_of_kafka() {
         EndTxnMarker::parse(&records.next().unwrap().unwrap()),
         Some(marker)
     );
+    assert_eq!(EndTxnMarker::of_batch(&batch), Some(marker));
 }
 
 /// The three records of [`sample_builder`], once per codec.
