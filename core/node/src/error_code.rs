@@ -24,6 +24,7 @@ pub(crate) const fn of_sequence(error: &SequenceError) -> ErrorCode {
     match error {
         SequenceError::OutOfOrder { .. } => ErrorCode::OutOfOrderSequenceNumber,
         SequenceError::FencedEpoch { .. } => ErrorCode::InvalidProducerEpoch,
+        SequenceError::OpenTransaction => ErrorCode::InvalidTxnState,
     }
 }
 

@@ -12,16 +12,15 @@ use crate::journal::format::{ChainLink, MAX_COUNTER};
 use crate::journal::ring::JournalStart;
 use crate::log::cuts::CutState;
 use crate::log::producers::ProducerTable;
+use crate::log::transactions::TransactionsCheckpoint;
 use crate::log::{EpochHistory, PartitionLog, RecoveryPoint, SegmentCheckpoint};
 
 /// Version of the checkpoint file; earlier ones are read too.
-pub const CHECKPOINT_FORMAT_VERSION: u16 = 3;
+pub const CHECKPOINT_FORMAT_VERSION: u16 = 4;
 /// First bytes of the file: "CHCK".
 pub const CHECKPOINT_MAGIC: u32 = 0x4B43_4843;
 /// No log gets here in its life, and all offsets can be counted up from here.
 const MAX_OFFSET: Offset = Offset(i64::MAX / 2);
-/// Producer id, first offset and offset of the marker.
-const ABORTED_TRANSACTION_BYTES: usize = 24;
 /// The two generations; a new checkpoint replaces the older one.
 pub const CHECKPOINT_PATHS: [&str; 2] = ["checkpoint.0", "checkpoint.1"];
 
@@ -77,6 +76,8 @@ pub struct LogCheckpoint {
     pub producers: ProducerTable,
     /// The high watermark of a log with other replicas; may be ahead of the recovery point.
     pub high_watermark: Option<Offset>,
+    /// The producers' transactions.
+    pub transactions: TransactionsCheckpoint,
 }
 
 impl LogCheckpoint {
@@ -102,6 +103,7 @@ impl LogCheckpoint {
             segments: segments.collect(),
             epochs: log.epochs.clone(),
             high_watermark: log.high_watermark.map(|_| log.high_watermark()),
+            transactions: TransactionsCheckpoint::of(log),
             producers: if mutant!(ProducersNotInCheckpoint) {
                 ProducerTable::default()
             } else {
@@ -308,8 +310,7 @@ fn encode_log(log: &LogCheckpoint, out: &mut BytesMut) {
     }
     log.producers.encode(out);
     out.put_i64_le(log.high_watermark.map_or(-1, |known| known.0));
-    // Aborted transactions.
-    put_count(out, 0);
+    log.transactions.encode(out);
 }
 
 fn decode_log(reader: &mut Reader<'_>, version: u16) -> Result<LogCheckpoint, Truncated> {
@@ -350,9 +351,14 @@ fn decode_log(reader: &mut Reader<'_>, version: u16) -> Result<LogCheckpoint, Tr
     let mut high_watermark = None;
     if version >= 3 {
         high_watermark = Some(Offset(reader.i64()?)).filter(|known| known.0 >= 0);
-        let aborted = reader.count(ABORTED_TRANSACTION_BYTES)?;
-        reader.bytes(aborted * ABORTED_TRANSACTION_BYTES)?;
     }
+    if version == 3 {
+        let _unused_count = reader.u32()?;
+    }
+    let transactions = match version {
+        ..4 => TransactionsCheckpoint::none(recovery_point.offset),
+        4.. => TransactionsCheckpoint::decode(reader)?,
+    };
     Ok(LogCheckpoint {
         log_id,
         partition,
@@ -367,6 +373,7 @@ fn decode_log(reader: &mut Reader<'_>, version: u16) -> Result<LogCheckpoint, Tr
         epochs: EpochHistory::from_pairs(epochs),
         producers,
         high_watermark,
+        transactions,
     })
 }
 
@@ -408,10 +415,12 @@ mod tests {
                 max_timestamp_offset: Offset(60),
                 first_timestamp_ms: None,
                 dense_from: Offset(55),
+                aborted_count: 2,
             }],
             epochs: EpochHistory::from_pairs([(LeaderEpoch(1), Offset(0))]),
             producers: ProducerTable::default(),
             high_watermark: Some(Offset(70)),
+            transactions: TransactionsCheckpoint::none(Offset(90)),
         };
         Checkpoint {
             generation: 9,
@@ -481,6 +490,7 @@ mod tests {
             log.clean_end = Offset(i64::MIN);
             log.high_watermark = None;
             log.segments[0].dense_from = Offset(50);
+            log.segments[0].aborted_count = 0;
             log.segments[0].id = SegmentId::appended(Offset(50));
         }
         assert_eq!(Checkpoint::decode(&first_format()), Some(expected));

@@ -10,7 +10,7 @@ use crate::journal::format::FRAME_ALIGNMENT;
 
 /// Version of the directory as a whole; a directory of a later version is refused, one of an earlier
 /// version is read.
-pub const DIRECTORY_FORMAT_VERSION: u32 = 3;
+pub const DIRECTORY_FORMAT_VERSION: u32 = 4;
 /// Name of the file.
 pub const META_PROPERTIES_PATH: &str = "meta.properties";
 
@@ -179,7 +179,7 @@ mod tests {
     fn directories_of_an_earlier_version_are_read() {
         let text = sample()
             .encode()
-            .replace("format.version=3", "format.version=1");
+            .replace("format.version=4", "format.version=1");
         assert_eq!(MetaProperties::decode(&text), Ok(sample()));
     }
 
@@ -190,9 +190,9 @@ mod tests {
             assert_eq!(MetaProperties::decode(&text), Err(expected));
         };
         check(
-            "format.version=3",
             "format.version=4",
-            MetaPropertiesError::TooNew { found: 4 },
+            "format.version=5",
+            MetaPropertiesError::TooNew { found: 5 },
         );
         check(
             "incompatible=",

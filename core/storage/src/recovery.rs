@@ -17,6 +17,7 @@ mod rebuild;
 mod recovering;
 mod replayer;
 mod scan;
+mod transactions;
 
 use chronik_model::ids::base64_url;
 use chronik_model::{BrokerEpoch, mutant};

@@ -9,7 +9,7 @@ use chronik_model::LogId;
 
 use crate::compaction::Step;
 use crate::disk::DiskError;
-use crate::log::FileKey;
+use crate::log::{FileKey, IndexKind};
 use crate::select::{Selected, Selection, TimestampHit, TimestampQuery};
 
 /// Ties a completion to its request.
@@ -82,19 +82,23 @@ pub enum DiskOp {
         /// What to do with its batches.
         step: Box<Step>,
     },
-    /// Write the sealed segment's index file and make it durable.
+    /// Write an index file of a closed segment and make it durable.
     WriteIndex {
         /// The segment.
         file: FileKey,
+        /// Which index.
+        kind: IndexKind,
         /// Its size, which is final: space that is reserved behind it is free.
         segment_bytes: u64,
         /// Content of the index file.
         bytes: Bytes,
     },
-    /// Read the sealed segment's index file.
+    /// Read an index file of a closed segment.
     ReadIndex {
         /// The segment.
         file: FileKey,
+        /// Which index.
+        kind: IndexKind,
         /// What is going to be read of the segment then, in bytes: it takes memory as if it was under way.
         read_bytes: usize,
     },

@@ -12,10 +12,12 @@ use crate::log::placement::{NewBatch, Placement};
 use crate::log::{LogConfig, Mode, ModeSwitch, PartitionLog};
 use crate::request::{DiskOp, DiskRequest};
 
+mod aborted;
 mod bulk;
 mod compact;
 mod complete;
 mod cut;
+mod find;
 mod indexes;
 mod invariants;
 mod maintain;
@@ -29,22 +31,26 @@ mod resident;
 mod side_files;
 mod slots;
 mod space;
+mod transactions;
+mod walk;
 mod write_back;
 
 use crate::log::LogSlot;
 use compact::Compactor;
 pub use complete::Completion;
+pub use find::OnDisk;
 use indexes::Indexes;
 pub use maintain::{DELETION_UNDERWAY, TrimProgress};
 use outbox::Outbox;
 pub use past_journal::Keep;
 use past_journal::PastJournal;
 use pending::{Extent, Pending, Token};
-pub use read::{OnDisk, ReadOutcome, ReadRequest};
+pub use read::{ReadOutcome, ReadRequest};
 use removals::Removals;
 use resident::Resident;
 use slots::Slots;
 use space::Space;
+use transactions::Transactional;
 
 /// Directory of all partition logs.
 pub const TOPICS_DIRECTORY: &str = "topics";
@@ -144,6 +150,7 @@ pub struct LogStore {
     space: Space,
     removals: Removals,
     compactor: Compactor,
+    transactional: Transactional,
     /// See [`LogStore::take_advanced`].
     advanced: Vec<LogSlot>,
     /// The journal waits until the frames below this sequence are durable in the segments.
@@ -172,6 +179,7 @@ impl LogStore {
             trim: None,
             flushing: false,
             compactor: Compactor::default(),
+            transactional: Transactional::default(),
             offline: None,
         }
     }
@@ -279,6 +287,9 @@ impl LogStore {
             timestamp_type: append_time_ms
                 .map_or_else(|| header.timestamp_type(), |_| TimestampType::LogAppendTime),
         });
+        if header.is_transactional() {
+            log.note_transactional(append.batch, append.leader_epoch, append_time_ms);
+        }
         log.invariants();
         let log_id = log.log_id;
         let copy = self.copy_in((slot, log_id), placement, append.batch, past_journal);
@@ -524,11 +535,12 @@ impl LogStore {
         self.push_switch(slot);
     }
 
-    /// Continues the change of mode, the commit in bulk and the trim of a log, after a write, sync or commit.
+    /// Continues the change of mode, the commit in bulk, the trim and the transactions of a log, after a write, sync or commit.
     fn go_on(&mut self, slot: LogSlot) {
         self.push_switch(slot);
         self.push_bulk(slot);
         self.continue_trim(slot);
+        self.push_transactions(slot);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Everything that takes bytes from network or disk.
 
+mod aborted;
 mod batches;
 mod certificates;
 mod compression;
@@ -47,6 +48,7 @@ pub fn all() -> Vec<(Share, Box<dyn Target>)> {
         (12, Box::new(compression::Compression::new())),
         (12, Box::new(reads::Reads::new(&directory))),
         (10, Box::new(reads::Index::new(&directory))),
+        (3, Box::new(aborted::Aborted)),
         (12, Box::new(groups::Groups::new(&directory))),
         (12, Box::new(metadata::Records::new())),
         (12, Box::new(metadata::Snapshot::new(&directory))),

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use chronik_model::rng::Rng;
 use chronik_storage::compaction::Step as CompactionStep;
 use chronik_storage::disk::{Disk, DiskError, DiskErrorKind, replace_file};
-use chronik_storage::log::FileKey;
+use chronik_storage::log::{FileKey, IndexKind};
 use chronik_storage::request::{DiskData, DiskOp};
 use chronik_storage::select::{self, ReadAt, ReadFailure};
 
@@ -57,15 +57,21 @@ impl SimDisk {
                 self.with_reader(file, |read| step.run(read))?;
                 return Ok(DiskData::Compacted(step));
             }
-            DiskOp::WriteIndex { file, bytes, .. } => self.write_index(file, bytes)?,
-            DiskOp::ReadIndex { file, .. } => {
-                let bytes = self.read(&file.index_path(), 0, usize::MAX)?;
+            DiskOp::WriteIndex {
+                file, kind, bytes, ..
+            } => self.write_index(&file.index_path(*kind), bytes)?,
+            DiskOp::ReadIndex { file, kind, .. } => {
+                let bytes = self.read(&file.index_path(*kind), 0, usize::MAX)?;
                 return Ok(DiskData::File(bytes.into()));
             }
             DiskOp::Truncate { file, length } => self.truncate_segment(file, *length)?,
             DiskOp::RemoveSegment { file } => {
+                let aborted = file.index_path(IndexKind::Aborted);
+                if self.content(&aborted).is_some() {
+                    self.remove(&aborted)?;
+                }
                 self.remove(&file.log_path())?;
-                self.remove(&file.index_path())?;
+                self.remove(&file.index_path(IndexKind::Offsets))?;
                 self.sync_names(&file.directory)?;
             }
             DiskOp::ReplaceFile { path, bytes, .. } => replace_file(self, path, bytes)?,
@@ -114,18 +120,17 @@ impl SimDisk {
     }
 
     /// Index files are written as a whole: an older one is cut to nothing first.
-    fn write_index(&mut self, file: &FileKey, bytes: &Bytes) -> Result<(), DiskError> {
-        let path = file.index_path();
-        if self.content(&path).is_some_and(|old| !old.is_empty()) {
-            self.truncate(&path, 0)?;
+    fn write_index(&mut self, path: &str, bytes: &Bytes) -> Result<(), DiskError> {
+        if self.content(path).is_some_and(|old| !old.is_empty()) {
+            self.truncate(path, 0)?;
         }
-        self.write(&path, 0, bytes)?;
-        self.sync_with_names(&path)
+        self.write(path, 0, bytes)?;
+        self.sync_with_names(path)
     }
 
     fn truncate_segment(&mut self, file: &FileKey, length: u64) -> Result<(), DiskError> {
         let path = file.log_path();
-        self.remove(&file.index_path())?;
+        self.remove(&file.index_path(IndexKind::Offsets))?;
         if matches!(self.names.find(&path), Some(Entry::File(_))) {
             self.truncate(&path, length)?;
             self.sync(&path)?;

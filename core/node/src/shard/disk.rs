@@ -49,7 +49,7 @@ impl Shard {
         let was_online = self.store.offline().is_none();
         let was_out_of_space = self.store.is_out_of_space();
         match self.store.disk_done(done) {
-            Some(Completion::Read { ticket, result }) => {
+            Some(Completion::Read { ticket, result, .. }) => {
                 match self.loaded_by_read::<GroupCoordinator>(ticket) {
                     Some(slot) => {
                         self.load_read_done::<GroupCoordinator>(now, slot, result, out);
@@ -61,6 +61,7 @@ impl Shard {
                 ticket,
                 range,
                 next_offset,
+                ..
             }) => self.range_found(ticket, range, next_offset, out),
             Some(Completion::Timestamp { ticket, result }) => self.lookup_done(ticket, result, out),
             Some(Completion::Replaced { ticket, result }) => {
@@ -68,6 +69,7 @@ impl Shard {
             }
             None => {}
         }
+        out.warnings.extend(self.store.take_transaction_warnings());
         if self.store.take_ran_out() {
             out.messages
                 .push(Message::Directory(DirectoryInput::OutOfSpace));

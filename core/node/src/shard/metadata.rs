@@ -133,6 +133,9 @@ impl Shard {
             log = self.open_log(view, topic, partition);
         }
         self.note_written(now, log.slot);
+        if let Some(restore) = topic.restore {
+            self.store.note_restored(log.slot, restore.newest_epoch);
+        }
         // Views from before the registration of this process are history: their leader epochs may have ended.
         let leader = state.leader.filter(|_| view.is_current);
         let is_damaged = self.damage_of(log.slot, state).is_some();

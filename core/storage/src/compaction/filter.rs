@@ -23,8 +23,8 @@ pub struct Rules {
     pub now_ms: i64,
     /// `delete.retention.ms`.
     pub delete_retention_ms: i64,
-    /// Last offsets of batches that stay, at least without records: each is the last one of an
-    /// idempotent producer. In order.
+    /// Last offsets of batches that stay, at least without records: each is the last batch or the last
+    /// marker of a producer. In order.
     pub last_of_producers: Vec<Offset>,
 }
 
@@ -96,8 +96,7 @@ fn records_within_memory<'a>(
     }
 }
 
-/// Markers of control batches are no records at all. Batches of transactions are like any other: only a restore brings
-/// them here, and a backup has committed ones only.
+/// The key of a control record is never compared. Batches of committed transactions are like any other.
 const fn has_own_rules(header: &BatchHeader) -> bool {
     header.is_control()
 }
@@ -146,6 +145,41 @@ impl Rules {
         Ok(Remainder::Part(part))
     }
 
+    /// Decides what is left of a marker whose transaction has no batch any more. Like a tombstone it stays for
+    /// `delete.retention.ms`: a reader may have got the batches before they went.
+    pub(super) fn filter_lone_marker(
+        &self,
+        batch: &BatchView<'_>,
+        keep_offsets: bool,
+        scratch: &mut Decompressor,
+    ) -> Result<Remainder, FilterError> {
+        let header = batch.header();
+        if let Some(horizon) = header.delete_horizon_ms() {
+            let stays = horizon > self.now_ms || keep_offsets || self.is_last_of_producer(header);
+            return Ok(if stays {
+                Remainder::Whole
+            } else {
+                Remainder::Nothing
+            });
+        }
+        let records: Vec<_> =
+            batch::records(batch, scratch, STORED_BATCH)?.collect::<Result<_, _>>()?;
+        let spec = BatchSpec {
+            delete_horizon_ms: Some(self.now_ms.saturating_add(self.delete_retention_ms)),
+            ..spec_of(header)?
+        };
+        Ok(Remainder::Part(write(
+            spec,
+            &records,
+            header.last_offset(),
+        )?))
+    }
+
+    fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
+        let last = header.last_offset();
+        header.has_producer_id() && self.last_of_producers.binary_search(&last).is_ok()
+    }
+
     /// Whether a record is the newest of its key, and no tombstone whose time is over. Records that
     /// the map does not cover stay; those without a key have no place in a compacted log.
     fn stays(&self, map: &OffsetMap, header: &BatchHeader, record: &RecordView<'_>) -> bool {
@@ -160,15 +194,14 @@ impl Rules {
         newest && (record.value.is_some() || !expired) && !mutant!(CompactionDropsNewest)
     }
 
-    fn without_records(
+    /// Decides what is left of a batch of which no record stays.
+    pub(super) fn without_records(
         &self,
         header: &BatchHeader,
         keep_offsets: bool,
     ) -> Result<Remainder, FilterError> {
         let last = header.last_offset();
-        let of_producer =
-            header.has_producer_id() && self.last_of_producers.binary_search(&last).is_ok();
-        if !of_producer && !keep_offsets {
+        if !self.is_last_of_producer(header) && !keep_offsets {
             return Ok(Remainder::Nothing);
         }
         if header.record_count() == 0 {

@@ -18,6 +18,7 @@ pub mod filter;
 pub mod offset_map;
 mod plan;
 mod step;
+mod transactions;
 
 use std::fmt;
 
@@ -27,6 +28,7 @@ pub use offset_map::OffsetMap;
 pub(crate) use plan::group;
 pub use plan::{Dirt, MAX_REPLACED_SEGMENTS, Source};
 pub use step::{Kept, Step, Work};
+pub use transactions::SeenTransactions;
 
 /// Bounds of the compactions of one store.
 #[derive(Debug, Clone, Copy, PartialEq)]

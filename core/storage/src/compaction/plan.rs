@@ -102,7 +102,7 @@ impl PartitionLog {
             && active.base_offset > self.first_dirty()
     }
 
-    /// What there is to compact at wall time `now_ms`, of what consumers may see. `None` while the
+    /// What there is to compact at wall time `now_ms`, of what `read_committed` consumers may see. `None` while the
     /// log is not compacted, or its end is being taken back.
     #[must_use]
     pub fn dirt(&self, now_ms: i64, visible_end: Offset) -> Option<Dirt> {
@@ -120,7 +120,9 @@ impl PartitionLog {
             wait_ms: None,
             blocked: false,
         };
-        let durable_end = visible_end.min(self.stable_end()).min(self.synced_end());
+        // A transaction counts as ended once no crash can lose its marker.
+        let decided_end = visible_end.min(self.stable_end()).min(self.durable_end());
+        let durable_end = self.last_stable_offset(decided_end).min(self.synced_end());
         let mut oldest = None;
         for (segment, next) in self.segments.iter().zip(self.segments.iter().skip(1)) {
             let end = next.base_offset;

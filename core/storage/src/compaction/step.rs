@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_model::Offset;
-use chronik_model::batch::{BatchView, batches};
+use chronik_model::batch::{BatchView, EndTxnMarker, batches};
 use chronik_model::compression::Decompressor;
 
-use super::OffsetMap;
 use super::filter::{Remainder, Rules, learn};
+use super::{OffsetMap, SeenTransactions};
 use crate::log::placement::stored_timestamp_ms;
 use crate::log::segment::AppendedBatch;
 use crate::select::{Boundary, ReadAt, ReadFailure, Selection, read_batches};
@@ -20,6 +20,8 @@ pub struct Step {
     pub selection: Selection,
     /// Keys and their newest offsets.
     pub map: OffsetMap,
+    /// Which transactions were aborted, and which have batches that stay.
+    pub transactions: SeenTransactions,
     /// What is done with the batches.
     pub work: Work,
     /// Where the next step goes on; set by the step.
@@ -115,7 +117,13 @@ impl Step {
         at_end: bool,
         scratch: &mut Decompressor,
     ) -> Result<(), String> {
+        let header = view.header();
+        let is_aborted = self.transactions.is_aborted(header);
         match &mut self.work {
+            Work::Learn { .. } if is_aborted => {
+                self.map.cover(header.last_offset());
+                Ok(())
+            }
             Work::Learn { from, full } => {
                 let learned = learn(&mut self.map, view, *from, scratch);
                 *full = !learned.map_err(|error| error.to_string())?;
@@ -126,8 +134,19 @@ impl Step {
                 keep_end,
                 kept,
             } => {
-                let left = rules.filter(&self.map, view, *keep_end && at_end, scratch);
-                match left.map_err(|error| error.to_string())? {
+                let keep_offsets = *keep_end && at_end;
+                let left = if is_aborted {
+                    rules.without_records(header, keep_offsets)
+                } else if EndTxnMarker::of_batch(view).is_some() && !self.transactions.end(header) {
+                    rules.filter_lone_marker(view, keep_offsets, scratch)
+                } else {
+                    rules.filter(&self.map, view, keep_offsets, scratch)
+                };
+                let left = left.map_err(|error| error.to_string())?;
+                if left != Remainder::Nothing {
+                    self.transactions.keep(header);
+                }
+                match left {
                     Remainder::Whole => kept.push(bytes()),
                     Remainder::Unread => {
                         self.map.pass_unread();
@@ -170,6 +189,7 @@ mod tests {
                 max_bytes: 1,
             },
             map: OffsetMap::new(100, 10_000, 7),
+            transactions: SeenTransactions::default(),
             work: Work::Learn {
                 from: Offset(0),
                 full: false,

@@ -6,7 +6,8 @@ use chronik_model::{
 };
 
 use crate::codec::{Reader, Truncated, put_count, put_string};
-use crate::log::producers::RememberedBatch;
+use crate::log::producers::Entry;
+use crate::log::transactions::OpenTransaction;
 use crate::log::{RecoveryPoint, SegmentCheckpoint, SegmentId};
 
 /// Bytes of an operation's header.
@@ -86,14 +87,16 @@ pub enum Operation<'a> {
     },
     /// Compaction has put one segment in the place of others.
     SegmentsReplaced(Replacement),
-    /// What an idempotent producer wrote below the log start that follows: the segment that says so is
+    /// What a producer wrote below the log start that follows: the segment that says so is
     /// about to go.
-    ProducerBatch {
+    Producer {
         /// The producer.
         producer_id: ProducerId,
         /// What it wrote.
-        batch: RememberedBatch,
+        entry: Entry,
     },
+    /// A transaction that is open at the log start that follows.
+    OpenTransaction(OpenTransaction),
 }
 
 /// One segment in the place of others, by compaction. All that was in them lies below the recovery
@@ -122,7 +125,10 @@ const DELETE: u8 = 7;
 const RECOVERY_POINT: u8 = 8;
 const VOTE: u8 = 9;
 const SEGMENTS_REPLACED: u8 = 10;
+/// Not written any more.
 const PRODUCER_BATCH: u8 = 11;
+const PRODUCER: u8 = 12;
+const OPEN_TRANSACTION: u8 = 13;
 
 /// Version of the checkpoint whose layout of a segment SEGMENTS_REPLACED uses.
 const SEGMENT_LAYOUT: u16 = 2;
@@ -158,7 +164,8 @@ impl Operation<'_> {
             Self::RecoveryPoint { .. } => RECOVERY_POINT,
             Self::Vote { .. } => VOTE,
             Self::SegmentsReplaced(_) => SEGMENTS_REPLACED,
-            Self::ProducerBatch { .. } => PRODUCER_BATCH,
+            Self::Producer { .. } => PRODUCER,
+            Self::OpenTransaction(_) => OPEN_TRANSACTION,
         }
     }
 
@@ -232,10 +239,11 @@ impl Operation<'_> {
                 out.put_u64_le(*commit);
             }
             Self::SegmentsReplaced(replacement) => write_replacement(replacement, out),
-            Self::ProducerBatch { producer_id, batch } => {
+            Self::Producer { producer_id, entry } => {
                 out.put_i64_le(producer_id.0);
-                batch.encode(out);
+                entry.encode(out);
             }
+            Self::OpenTransaction(transaction) => transaction.encode(out),
         }
     }
 }
@@ -388,10 +396,15 @@ fn read_operation(kind: u8, mut body: Reader<'_>) -> Result<Option<Operation<'_>
             commit: body.u64()?,
         },
         SEGMENTS_REPLACED => Operation::SegmentsReplaced(read_replacement(&mut body)?),
-        PRODUCER_BATCH => Operation::ProducerBatch {
+        PRODUCER_BATCH => Operation::Producer {
             producer_id: ProducerId(body.i64()?),
-            batch: RememberedBatch::decode(&mut body)?,
+            entry: Entry::decode_batch(&mut body, false)?,
         },
+        PRODUCER => Operation::Producer {
+            producer_id: ProducerId(body.i64()?),
+            entry: Entry::decode(&mut body)?,
+        },
+        OPEN_TRANSACTION => Operation::OpenTransaction(OpenTransaction::decode(&mut body)?),
         _ => return Ok(None),
     };
     Ok(Some(operation))
@@ -422,6 +435,7 @@ mod tests {
     use super::*;
     use crate::compaction::MAX_REPLACED_SEGMENTS;
     use crate::journal::format::FRAME_ALIGNMENT;
+    use crate::log::producers::RememberedBatch;
 
     fn every_operation() -> Vec<Operation<'static>> {
         vec![
@@ -474,6 +488,7 @@ mod tests {
                     },
                     bytes: 77,
                     dense_from: Offset(0),
+                    aborted_count: 0,
                     max_timestamp_ms: 5,
                     max_timestamp_offset: Offset(3),
                     first_timestamp_ms: Some(4),
@@ -482,18 +497,39 @@ mod tests {
                 clean_end: Offset(100),
                 replaced: vec![SegmentId::appended(Offset(0)); MAX_REPLACED_SEGMENTS],
             }),
-            Operation::ProducerBatch {
+            producer(),
+            Operation::OpenTransaction(OpenTransaction {
                 producer_id: ProducerId(7),
-                batch: RememberedBatch {
-                    epoch: ProducerEpoch(1),
-                    first_sequence: 2,
-                    last_sequence: 4,
-                    base_offset: Offset(50),
-                    last_offset: Offset(52),
-                    timestamp_ms: 6,
-                },
-            },
+                first_offset: Offset(50),
+                timestamp_ms: 6,
+            }),
         ]
+    }
+
+    fn producer() -> Operation<'static> {
+        Operation::Producer {
+            producer_id: ProducerId(7),
+            entry: Entry::Batch(RememberedBatch {
+                epoch: ProducerEpoch(1),
+                is_transactional: false,
+                first_sequence: 2,
+                last_sequence: 4,
+                base_offset: Offset(50),
+                last_offset: Offset(52),
+                timestamp_ms: 6,
+            }),
+        }
+    }
+
+    #[test]
+    fn a_producer_batch_of_earlier_versions_is_still_read() {
+        let mut bytes = BytesMut::new();
+        producer().write(LogId(9), &mut bytes);
+        let mut bytes = bytes.to_vec();
+        bytes.remove(OPERATION_HEADER_BYTES + size_of::<ProducerId>());
+        (bytes[0], bytes[4]) = (bytes[0] - 1, PRODUCER_BATCH);
+        let read: Vec<_> = Operations::new(&bytes).collect();
+        assert_eq!(read, [Ok((LogId(9), producer()))]);
     }
 
     #[test]

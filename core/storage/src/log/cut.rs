@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use chronik_model::Offset;
+use chronik_model::{Offset, mutant};
 
 use super::cuts::{Cut, CutState};
 use super::placement::Placement;
@@ -91,6 +91,10 @@ impl PartitionLog {
             self.log_start < end && end < self.log_end,
             "a truncation lies inside the log"
         );
+        if !mutant!(TruncationKeepsProducers) {
+            self.producers.truncate_end(end);
+            self.cut_transactions(end);
+        }
         let is_in_flight =
             end > self.tail_end() || (end == self.written_end() && self.tail.newest().is_none());
         self.tail.truncate(end);
@@ -106,7 +110,6 @@ impl PartitionLog {
         self.segments.push_back(Segment::new(end));
         self.lower_high_watermark(end);
         self.epochs.truncate_end(end);
-        self.producers.truncate_end(end);
         self.log_end = end;
         self.progress.truncate(end);
         self.note_cut(end, None, removed, shortened);
@@ -126,6 +129,7 @@ impl PartitionLog {
         self.restart_at(start);
         self.epochs = EpochHistory::default();
         self.producers = ProducerTable::default();
+        self.transactions.restart_at(start);
         self.note_cut(Offset(i64::MIN), Some(start), removed, None);
         if let Some(switch) = &mut self.switch {
             (switch.at, switch.since) = (start, start);

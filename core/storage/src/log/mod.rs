@@ -22,6 +22,7 @@ pub mod segment;
 mod segment_checkpoint;
 mod stored;
 mod tail;
+pub mod transactions;
 
 pub use age::Newest;
 pub use compacted::{CompactionConfig, CompactionState};
@@ -29,7 +30,7 @@ pub use config::LogConfig;
 pub use epochs::EpochHistory;
 pub use mode::{Mode, ModeSwitch, RecoveryPoint};
 pub use partition_log::PartitionLog;
-pub use place::{FileKey, LogSlot};
+pub use place::{FileKey, IndexKind, LogSlot};
 pub(crate) use progress::Progress;
 pub use retention::{Expired, Retention};
 pub use segment::{Segment, SegmentId};

@@ -24,6 +24,7 @@ use super::producers::{ProducerTable, Sequenced};
 use super::progress::Progress;
 use super::segment::{AppendedBatch, Segment, SegmentId, TailRun};
 use super::tail::Tail;
+use super::transactions::Transactions;
 use crate::log::{CompactionState, FileKey, LogConfig, Mode, ModeSwitch, RecoveryPoint};
 use crate::select::Offsets;
 
@@ -79,8 +80,10 @@ pub struct PartitionLog {
     pub cuts: Cuts,
     /// Leader epochs.
     pub epochs: EpochHistory,
-    /// Idempotent producers.
+    /// Idempotent and transactional producers.
     pub producers: ProducerTable,
+    /// Their transactions.
+    pub(crate) transactions: Transactions,
     /// The newest LogAppendTime in ms. A start knows it only if it replays such a batch.
     append_time_ms: Option<i64>,
     /// How far the log is compacted.
@@ -119,6 +122,7 @@ impl PartitionLog {
             cuts: Cuts::default(),
             epochs: EpochHistory::default(),
             producers: ProducerTable::default(),
+            transactions: Transactions::default(),
             append_time_ms: None,
             compaction: CompactionState::default(),
             failed: None,
@@ -148,6 +152,10 @@ impl PartitionLog {
 
     /// Records a batch of an idempotent producer.
     pub(crate) fn remember(&mut self, batch: &NewBatch<'_>) {
+        if batch.header.is_transactional() {
+            let seen = &mut self.transactions.newest_seen;
+            *seen = (*seen).max(Some(batch.appended().last_offset));
+        }
         if let Some(mut sequenced) = sequenced(batch.header) {
             let last_offset = batch.base_offset + i64::from(batch.header.last_offset_delta());
             let offsets = (batch.base_offset, last_offset);
@@ -376,6 +384,7 @@ impl PartitionLog {
         let removed: Vec<SegmentId> = removed.map(|segment| segment.id()).collect();
         self.compaction.note_generation(segment.id());
         self.segments.insert(first, segment);
+        self.transactions.ledger.forget_before(end);
         removed
     }
 
@@ -438,6 +447,7 @@ impl PartitionLog {
             .front()
             .map_or(self.log_start, |segment| segment.base_offset);
         self.tail.evict_below(kept);
+        self.drop_transactions_of_removed();
         gone
     }
 }
@@ -448,6 +458,7 @@ pub fn sequenced(header: &BatchHeader) -> Option<Sequenced> {
     (header.has_producer_id() && header.base_sequence() >= 0).then(|| Sequenced {
         producer_id: header.producer_id(),
         epoch: header.producer_epoch(),
+        is_transactional: header.is_transactional(),
         first_sequence: header.base_sequence(),
         last_sequence: header.last_sequence(),
         timestamp_ms: header.max_timestamp(),

@@ -27,6 +27,15 @@ pub struct FileKey {
     pub segment: SegmentId,
 }
 
+/// The indexes that a closed segment may have beside it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IndexKind {
+    /// Where its offsets and timestamps lie.
+    Offsets,
+    /// The aborted transactions that overlap it.
+    Aborted,
+}
+
 impl FileKey {
     /// Path of the record batches, named as Kafka names them; compaction's have a generation more.
     #[must_use]
@@ -34,10 +43,13 @@ impl FileKey {
         self.path("log")
     }
 
-    /// Path of our index beside it.
+    /// Path of one of our indexes beside it.
     #[must_use]
-    pub fn index_path(&self) -> String {
-        self.path("cidx")
+    pub fn index_path(&self, kind: IndexKind) -> String {
+        self.path(match kind {
+            IndexKind::Offsets => "cidx",
+            IndexKind::Aborted => "ctxn",
+        })
     }
 
     fn path(&self, suffix: &str) -> String {

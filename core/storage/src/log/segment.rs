@@ -7,6 +7,7 @@ use chronik_model::Offset;
 use chronik_model::batch::{BatchView, batches};
 
 use super::index::{IndexEntry, SegmentIndex, start_of};
+use super::transactions::AbortedList;
 use crate::select::Boundary;
 
 /// A segment's identity in its log. Where compaction has replaced several segments by one, the new
@@ -82,6 +83,10 @@ pub struct Segment {
     pub sealed: bool,
     /// Whether its index was in memory, and had to make room for others.
     pub index_evicted: bool,
+    /// Aborted transactions in its list; 0 if it has no such file.
+    pub aborted_count: u32,
+    /// That list, while it is in memory.
+    pub aborted: Option<AbortedList>,
 }
 
 /// How much of a segment's index is in memory.
@@ -116,6 +121,8 @@ impl Segment {
             index_state: IndexState::Complete,
             sealed: false,
             index_evicted: false,
+            aborted_count: 0,
+            aborted: None,
         }
     }
 

@@ -21,6 +21,8 @@ pub struct SegmentCheckpoint {
     pub first_timestamp_ms: Option<i64>,
     /// See [`Segment::dense_from`].
     pub dense_from: Offset,
+    /// See [`Segment::aborted_count`].
+    pub aborted_count: u32,
 }
 
 impl SegmentCheckpoint {
@@ -34,6 +36,7 @@ impl SegmentCheckpoint {
             max_timestamp_offset: segment.max_timestamp_offset,
             first_timestamp_ms: segment.first_timestamp_ms,
             dense_from: segment.dense_from,
+            aborted_count: segment.aborted_count,
         }
     }
 
@@ -46,8 +49,7 @@ impl SegmentCheckpoint {
         out.put_i64_le(self.first_timestamp_ms.unwrap_or(i64::MIN));
         if version >= 3 {
             out.put_i64_le(self.dense_from.0);
-            // Aborted transactions.
-            out.put_u32_le(0);
+            out.put_u32_le(self.aborted_count);
         }
     }
 
@@ -55,6 +57,7 @@ impl SegmentCheckpoint {
         let base_offset = Offset(reader.i64()?);
         let mut segment = Self {
             dense_from: base_offset,
+            aborted_count: 0,
             id: SegmentId {
                 base_offset,
                 generation: if version < 2 { 0 } else { reader.u32()? },
@@ -66,7 +69,7 @@ impl SegmentCheckpoint {
         };
         if version >= 3 {
             segment.dense_from = Offset(reader.i64()?);
-            let _aborted_transactions = reader.u32()?;
+            segment.aborted_count = reader.u32()?;
         }
         Ok(segment)
     }

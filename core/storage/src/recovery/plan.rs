@@ -10,6 +10,7 @@ use chronik_model::{LogId, Offset, TopicPartition, mutant};
 use crate::checkpoint::CutCheckpoint;
 use crate::journal::{Operation, Replacement};
 use crate::log::RecoveryPoint;
+use crate::log::transactions::OpenTransaction;
 
 /// The plans of all logs that the journal names.
 #[derive(Debug, Default)]
@@ -28,6 +29,10 @@ pub(super) struct LogPlan {
     pub(super) point: Option<(u32, RecoveryPoint)>,
     /// Highest log start since the last reset.
     pub(super) log_start: Option<Offset>,
+    /// The transactions that were open there.
+    open_at_start: Vec<OpenTransaction>,
+    /// Those of a log start that is still to come.
+    open_at_next: Vec<OpenTransaction>,
     /// Lowest offset that was appended.
     first_append: Option<Offset>,
     /// What the log id means.
@@ -125,9 +130,8 @@ impl Plans {
                 log.point = Some((generation, point));
             }
             Operation::LogStart { .. } if mutant!(LogStartForgotten) => {}
-            Operation::LogStart { start_offset } => {
-                log.log_start = log.log_start.max(Some(start_offset));
-            }
+            Operation::LogStart { start_offset } => log.start_at(start_offset),
+            Operation::OpenTransaction(transaction) => log.open_at_next.push(transaction),
             Operation::Delete => log.deleted = true,
             Operation::Open {
                 partition,
@@ -137,9 +141,7 @@ impl Plans {
                 let first = log.first_append.unwrap_or(base_offset);
                 log.first_append = Some(first.min(base_offset));
             }
-            Operation::EpochStart { .. }
-            | Operation::Vote { .. }
-            | Operation::ProducerBatch { .. } => {}
+            Operation::EpochStart { .. } | Operation::Vote { .. } | Operation::Producer { .. } => {}
         }
     }
 
@@ -159,6 +161,22 @@ impl Plans {
 }
 
 impl LogPlan {
+    fn start_at(&mut self, start: Offset) {
+        let open = std::mem::take(&mut self.open_at_next);
+        if Some(start) >= self.log_start {
+            (self.log_start, self.open_at_start) = (Some(start), open);
+        }
+    }
+
+    /// The transactions that were open at `start`, if the journal says so.
+    pub(super) fn open_at(&self, start: Offset) -> &[OpenTransaction] {
+        if self.log_start == Some(start) {
+            &self.open_at_start
+        } else {
+            &[]
+        }
+    }
+
     fn cut(&mut self, order: u64, generation: u32, end: Offset, restart: Option<Offset>) {
         for earlier in &mut self.cuts {
             earlier.lowest = earlier.lowest.min(end);

@@ -12,6 +12,7 @@ use super::{DirectoryShape, RecoveryReport, first_checkpoint};
 use crate::checkpoint::{Checkpoint, LogCheckpoint};
 use crate::disk::{Disk, DiskError};
 use crate::journal::replay::{Replay, ReplayError};
+use crate::log::transactions::TransactionsCheckpoint;
 use crate::log::{LogConfig, PartitionLog, Segment, SegmentId};
 use crate::store::{METADATA_DIRECTORY, METADATA_PARTITION, TOPICS_DIRECTORY};
 
@@ -145,7 +146,10 @@ fn scan(
         segment.synced_bytes = segment.bytes;
     }
     log.progress.sync(log.log_end.max(Offset::ZERO));
-    Ok(LogCheckpoint::of(&log))
+    Ok(LogCheckpoint {
+        transactions: TransactionsCheckpoint::unread(&log),
+        ..LogCheckpoint::of(&log)
+    })
 }
 
 /// Reads `NAME-PARTITION.LOGID.TOPICID` back; the name itself is for people.

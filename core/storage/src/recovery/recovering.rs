@@ -14,13 +14,16 @@ use chronik_model::{Offset, mutant};
 
 use super::plan::{Change, LogPlan, Remains};
 use super::scan::{Scan, position_of, segment_files, walk_headers};
+use super::transactions::reread;
 use crate::checkpoint::LogCheckpoint;
 use crate::disk::{Disk, DiskError, Steady, Unsynced};
 use crate::journal::Replacement;
 use crate::log::placement::NewBatch;
 use crate::log::segment::{Checked, IndexState};
+use crate::log::transactions::Transactions;
 use crate::log::{
-    LogConfig, Mode, PartitionLog, Progress, RecoveryPoint, Segment, SegmentCheckpoint, SegmentId,
+    IndexKind, LogConfig, Mode, PartitionLog, Progress, RecoveryPoint, Segment, SegmentCheckpoint,
+    SegmentId,
 };
 
 /// Bytes gathered per log before they are written.
@@ -44,6 +47,8 @@ pub(super) struct Recovering {
     may_lack_batches: bool,
     /// Whether the checkpoint has a high watermark for the log.
     has_high_watermark: bool,
+    /// Lowest end of a truncation that the checkpoint's transactions may not reflect.
+    lowest_cut: Offset,
     rebuilt: bool,
 }
 
@@ -67,6 +72,7 @@ impl Recovering {
         log.log_start = from.log_start;
         log.epochs = from.epochs.clone();
         log.producers = from.producers.clone();
+        log.transactions = Transactions::recovering(&from.transactions);
         // The log may have got other replicas since the checkpoint: producer state is kept for any truncation.
         log.high_watermark = from.high_watermark.or(Some(Offset::ZERO));
         log.segments = from.segments.iter().map(restore_segment).collect();
@@ -86,6 +92,7 @@ impl Recovering {
             start: from.log_start,
             may_lack_batches: false,
             has_high_watermark: from.high_watermark.is_some(),
+            lowest_cut: Offset(i64::MAX),
             rebuilt,
         };
         this.set_end(from.recovery_point.offset);
@@ -160,6 +167,7 @@ impl Recovering {
                         self.log.fail_inside_batch(end);
                     }
                     learned = learned.min(end);
+                    self.lowest_cut = self.lowest_cut.min(end);
                 }
                 Change::Restart(start) => {
                     self.log.restart_at(start);
@@ -168,7 +176,8 @@ impl Recovering {
                     self.log.epochs.truncate_end(Offset(i64::MIN));
                     self.log.producers.truncate_end(Offset(i64::MIN));
                     self.log.compaction.taken_back(Offset(i64::MIN));
-                    learned = start;
+                    self.log.transactions.restart_at(start);
+                    (learned, self.lowest_cut) = (start, Offset(i64::MAX));
                 }
                 Change::Replaced(replacement) => self.replace(replacement),
             }
@@ -382,13 +391,14 @@ impl Recovering {
         for (id, size) in segment_files(disk, &log.directory)? {
             let file = log.file_of(id);
             let Some(segment) = log.segment(id) else {
+                disk.remove(&file.index_path(IndexKind::Aborted))?;
                 disk.remove(&file.log_path())?;
-                disk.remove(&file.index_path())?;
+                disk.remove(&file.index_path(IndexKind::Offsets))?;
                 changed = true;
                 continue;
             };
             if size > segment.bytes {
-                disk.remove(&file.index_path())?;
+                disk.remove(&file.index_path(IndexKind::Offsets))?;
                 disk.truncate(&file.log_path(), segment.bytes)?;
                 // An old end that came back after the next crash could pass for a new one.
                 unsynced.files.push(file.log_path());
@@ -524,6 +534,9 @@ impl Recovering {
             self.log.producers.truncate_end(Offset(i64::MIN));
         }
         self.log.lower_high_watermark(self.log.log_end);
+        let open = self.plan.open_at(self.log.log_start);
+        self.log.resume_transactions(self.lowest_cut, open);
+        reread(disk, &mut self.log, self.has_high_watermark)?;
         if self.has_high_watermark {
             self.log.producers.settle(self.log.high_watermark());
         } else {
@@ -576,6 +589,7 @@ fn restore_segment(from: &SegmentCheckpoint) -> Segment {
         sealed: true,
         generation: from.id.generation,
         dense_from: from.dense_from,
+        aborted_count: from.aborted_count,
         ..Segment::new(from.id.base_offset)
     }
 }

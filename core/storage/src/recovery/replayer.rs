@@ -128,14 +128,14 @@ impl Replayer {
                 }
                 Ok(())
             }
-            Operation::ProducerBatch { producer_id, batch } => {
+            Operation::Producer { producer_id, entry } => {
                 if let Some(recovering) = self.logs.get_mut(&log_id)
-                    && recovering.plan.survives(self.order, batch.last_offset)
+                    && recovering.plan.survives(self.order, entry.last_offset())
                 {
                     let log = &mut recovering.log;
 
                     log.producers
-                        .remember(*producer_id, *batch, log.final_end());
+                        .remember(*producer_id, *entry, log.final_end());
                 }
                 Ok(())
             }
@@ -145,6 +145,7 @@ impl Replayer {
             | Operation::Truncate { .. }
             | Operation::Reset { .. }
             | Operation::LogStart { .. }
+            | Operation::OpenTransaction(_)
             | Operation::RecoveryPoint { .. }
             | Operation::SegmentsReplaced(_) => Ok(()),
         }

@@ -193,7 +193,10 @@ fn is_intact(bytes: &[u8], header: &BatchHeader) -> bool {
 }
 
 /// Reads from one file.
-fn reader(disk: &mut dyn Disk, path: &str) -> impl FnMut(u64, usize) -> Result<Bytes, ReadFailure> {
+pub(super) fn reader(
+    disk: &mut dyn Disk,
+    path: &str,
+) -> impl FnMut(u64, usize) -> Result<Bytes, ReadFailure> {
     move |position, length| {
         disk.read(path, position, length)
             .map(Bytes::from)

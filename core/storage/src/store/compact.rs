@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use chronik_model::{Mono, Now, Offset};
 
+use super::aborted::Waiter;
 use super::removals::Doomed;
 use super::{LogStore, Pending, Token};
 use crate::compaction::{
@@ -22,7 +23,7 @@ use crate::compaction::{
 use crate::disk::{DiskError, DiskErrorKind};
 use crate::journal::{Operation, Replacement};
 use crate::log::segment::IndexState;
-use crate::log::{FileKey, LogSlot, PartitionLog, Segment, SegmentCheckpoint};
+use crate::log::{FileKey, IndexKind, LogSlot, PartitionLog, Segment, SegmentCheckpoint};
 use crate::request::{DiskData, DiskOp};
 use crate::select::Selection;
 use run::{Asked, Phase, Run};
@@ -223,6 +224,10 @@ impl LogStore {
     fn take_step(&mut self, run: &mut Run) {
         loop {
             run.skip_read_segments();
+            if let Err(segment) = run.enter_segment(self.held(run.slot)) {
+                run.asked = Some(Asked::List);
+                return self.load_list(run.slot, segment, Waiter::Compaction { run: run.number });
+            }
             match (run.phase, run.sources.front().copied()) {
                 (Phase::Learn, Some(source)) => {
                     let work = Work::Learn {
@@ -273,6 +278,7 @@ impl LogStore {
                 max_bytes: STEP_BYTES,
             },
             map,
+            transactions: std::mem::take(&mut run.transactions),
             work,
             next: run.at,
         };
@@ -326,6 +332,8 @@ impl LogStore {
             (Some(Asked::Step), Ok(DiskData::Compacted(step))) => self.step_done(&mut run, *step),
             (Some(Asked::Sync), Ok(_)) => self.put_in_place(&mut run),
             (Some(Asked::Write), Ok(_)) => {}
+            // The list may be evicted before the next step. If it is not there, that step asks again.
+            (Some(Asked::List), Ok(_)) => run.enter_segment(self.held(run.slot)).unwrap_or(()),
             (Some(Asked::Step) | None, Ok(_)) => {
                 self.abandon(run);
                 return;
@@ -342,6 +350,7 @@ impl LogStore {
         );
         let read = step.next.position - step.selection.start.position;
         run.map = Some(step.map);
+        run.transactions = step.transactions;
         run.at = step.next;
         run.owed_bytes += read;
         self.compactor.stats.bytes_read += read;
@@ -423,6 +432,7 @@ impl LogStore {
         self.journal_replacement(run.slot, replacement);
         let op = DiskOp::WriteIndex {
             file,
+            kind: IndexKind::Offsets,
             segment_bytes,
             bytes: index,
         };
@@ -462,7 +472,7 @@ impl LogStore {
         match asked {
             Some(Asked::Write) if error.kind == DiskErrorKind::Full => return self.starved(run),
             Some(Asked::Write | Asked::Sync) => self.go_offline(&error.to_string()),
-            Some(Asked::Step) | None => {
+            Some(Asked::List | Asked::Step) | None => {
                 self.compactor.warnings.push(format!(
                     "{error}: {} is not compacted until the server is started again; nothing of it was dropped",
                     run.report.directory

@@ -10,7 +10,8 @@ use crate::disk::{DiskError, DiskErrorKind};
 use crate::journal::Operation;
 use crate::log::index::SegmentIndex;
 use crate::log::segment::IndexState;
-use crate::log::{Mode, PartitionLog, Segment, SegmentId};
+use crate::log::transactions::AbortedTransaction;
+use crate::log::{IndexKind, Mode, PartitionLog, Segment, SegmentId};
 use crate::request::{DiskData, DiskDone, DiskOp, FileRange, PinnedFile};
 use crate::select::{Boundary, Selected, TimestampHit};
 
@@ -23,6 +24,8 @@ pub enum Completion {
         ticket: u64,
         /// The batches.
         result: Result<Selected, DiskError>,
+        /// After [`LogStore::read_committed`], the aborted transactions that overlap them.
+        aborted: Vec<AbortedTransaction>,
     },
     /// A read of [`LogStore::read`] that took a range is back with one.
     Range {
@@ -32,6 +35,8 @@ pub enum Completion {
         range: FileRange,
         /// Offset behind the last of them.
         next_offset: Offset,
+        /// After [`LogStore::read_committed`], the aborted transactions that overlap them.
+        aborted: Vec<AbortedTransaction>,
     },
     /// A timestamp lookup is back.
     Timestamp {
@@ -49,11 +54,33 @@ pub enum Completion {
     },
 }
 
+impl Completion {
+    pub(super) const fn read(ticket: u64, result: Result<Selected, DiskError>) -> Self {
+        Self::Read {
+            ticket,
+            result,
+            aborted: Vec::new(),
+        }
+    }
+}
+
 impl LogStore {
     /// Takes in a finished operation.
     pub fn disk_done(&mut self, done: DiskDone) -> Option<Completion> {
-        let result = done.result;
-        match self.outbox.complete(done.token) {
+        let pending = self.outbox.complete(done.token);
+        if let Pending::Transactions(job) = pending {
+            return self.job_done(*job, done.result);
+        }
+        let completion = self.complete(pending, done.result)?;
+        self.add_aborted(completion)
+    }
+
+    fn complete(
+        &mut self,
+        pending: Pending,
+        result: Result<DiskData, DiskError>,
+    ) -> Option<Completion> {
+        match pending {
             Pending::Read {
                 slot,
                 log_id,
@@ -114,6 +141,7 @@ impl LogStore {
                 self.chore_done(chore, result);
                 None
             }
+            Pending::Transactions(_) => unreachable!("a job completes by itself"),
         }
     }
 
@@ -145,7 +173,7 @@ impl LogStore {
                 }
             }
         }
-        Some(Completion::Read { ticket, result })
+        Some(Completion::read(ticket, result))
     }
 
     /// Takes in an operation that nobody outside the store waits for.
@@ -193,6 +221,7 @@ impl LogStore {
             | Pending::Timestamp { .. }
             | Pending::Index { .. }
             | Pending::Outdated { .. }
+            | Pending::Transactions(_)
             | Pending::Replace { .. } => unreachable!("a caller waits for {pending:?}"),
         }
     }
@@ -291,6 +320,7 @@ impl LogStore {
             segment.index_state = IndexState::OnDisk;
             let op = DiskOp::WriteIndex {
                 file,
+                kind: IndexKind::Offsets,
                 segment_bytes,
                 bytes,
             };
@@ -434,25 +464,30 @@ impl LogStore {
             slot,
             log_id,
             segment: id,
+            kind: IndexKind::Offsets,
             bytes,
         });
         self.let_go_of_indexes();
     }
 
-    fn let_go_of_indexes(&mut self) {
+    pub(super) fn let_go_of_indexes(&mut self) {
         while let Some(oldest) = self.indexes.pop_above(self.limits.index_bytes) {
             let segment = self.same_segment(oldest.slot, oldest.log_id, oldest.segment);
-            // A segment that takes appends again after a truncation has no index file.
-            if let Some(segment) = segment.filter(|segment| segment.sealed) {
-                segment.index = SegmentIndex::default();
-                segment.index_state = IndexState::OnDisk;
-                segment.index_evicted = true;
+            match (segment, oldest.kind) {
+                (Some(segment), IndexKind::Aborted) => segment.aborted = None,
+                // A segment that takes appends again after a truncation has no index file.
+                (Some(segment), IndexKind::Offsets) if segment.sealed => {
+                    segment.index = SegmentIndex::default();
+                    segment.index_state = IndexState::OnDisk;
+                    segment.index_evicted = true;
+                }
+                (Some(_) | None, _) => {}
             }
         }
     }
 
     /// The segment, if neither its log nor compaction has let go of it meanwhile.
-    fn same_segment(
+    pub(super) fn same_segment(
         &mut self,
         slot: LogSlot,
         log_id: LogId,
@@ -472,7 +507,7 @@ fn unexpected() -> DiskError {
     )
 }
 
-fn expect_batches(data: DiskData) -> Result<Selected, DiskError> {
+pub(super) fn expect_batches(data: DiskData) -> Result<Selected, DiskError> {
     match data {
         DiskData::Batches(selected) => Ok(selected),
         DiskData::Done

@@ -45,15 +45,16 @@ impl LogStore {
         }
     }
 
-    /// Empties the log, but keeps the state of producers whose batches lie below `end`.
+    /// Empties the log, but keeps the state of producers whose batches lie below `end`. Open transactions are forgotten, as none
+    /// of their records is left.
     fn truncate_all(&mut self, slot: LogSlot, end: Offset, token: Option<u64>) {
-        let kept = self.held(slot).producers.batches_in(Offset::ZERO..end);
+        let kept = self.held(slot).producers.entries_in(Offset::ZERO..end);
         self.reset(slot, end, token);
-        for (producer_id, batch) in kept {
+        for (producer_id, entry) in kept {
             self.held_mut(slot)
                 .producers
-                .remember(producer_id, batch, end);
-            self.journal_control(slot, &Operation::ProducerBatch { producer_id, batch }, None);
+                .remember(producer_id, entry, end);
+            self.journal_control(slot, &Operation::Producer { producer_id, entry }, None);
         }
     }
 
@@ -81,6 +82,9 @@ impl LogStore {
         self.space.release(before);
         self.resident.truncate(log_id, end);
         self.outbox.truncate(log_id, end);
+        for read in self.transactional.reads.values_mut() {
+            read.truncate(log_id, end);
+        }
         self.advanced.push(slot);
     }
 

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use chronik_model::LogId;
 
-use crate::log::{LogSlot, SegmentId};
+use crate::log::{IndexKind, LogSlot, SegmentId};
 
 /// The index of a closed segment, in memory.
 #[derive(Debug)]
@@ -14,6 +14,7 @@ pub(super) struct LoadedIndex {
     pub(super) slot: LogSlot,
     pub(super) log_id: LogId,
     pub(super) segment: SegmentId,
+    pub(super) kind: IndexKind,
     pub(super) bytes: usize,
 }
 

@@ -78,6 +78,10 @@ fn check(log: &PartitionLog) -> Result<(), String> {
             "producers have written below the end",
             log.producers.lie_below(log.log_end),
         ),
+        (
+            "transactions lie below the end",
+            log.transactions_lie_below_end(),
+        ),
     ];
     holds(&log.rules_of_ends())?;
     holds(&rules)

@@ -174,13 +174,16 @@ impl LogStore {
         }
     }
 
-    /// Journals the producers' batches that a new log start removes. The last checkpoint may lack them, and a start
-    /// would then refuse the next sequences.
+    /// Journals the producers' batches that a new log start removes, and the transactions that are open there. The last
+    /// checkpoint may lack them. A start would then refuse the next sequences, and take the transactions for ended.
     fn journal_producers_below(&mut self, slot: LogSlot, start_offset: Offset) {
         let log = self.held(slot);
-        for (producer_id, batch) in log.producers.batches_in(log.log_start..start_offset) {
-            let operation = Operation::ProducerBatch { producer_id, batch };
-            self.journal_control(slot, &operation, None);
+        let open = log.transactions_open_at(start_offset);
+        for (producer_id, entry) in log.producers.entries_in(log.log_start..start_offset) {
+            self.journal_control(slot, &Operation::Producer { producer_id, entry }, None);
+        }
+        for transaction in open {
+            self.journal_control(slot, &Operation::OpenTransaction(transaction), None);
         }
     }
 
@@ -254,11 +257,10 @@ impl LogStore {
         }
     }
 
-    /// Forgets producers that have been idle since `before_ms`.
+    /// Forgets producers that have been idle since `before_ms`, unless they have an open transaction.
     pub fn expire_producers(&mut self, slot: LogSlot, before_ms: i64) {
-        let log = self.held_mut(slot);
-        log.producers.expire(before_ms);
-        log.producers.settle(log.final_end());
+        self.held_mut(slot).expire_producers(before_ms);
+        self.push_transactions(slot);
     }
 
     /// Removes a log for good. Its id is never used again.

@@ -4,6 +4,7 @@ use chronik_model::{LogId, Offset};
 
 use super::ReadRequest;
 use super::read::{Question, WantedRange};
+use super::transactions::Job;
 use crate::log::{LogSlot, SegmentId};
 use crate::select::{TimestampHit, TimestampQuery};
 
@@ -79,6 +80,8 @@ pub(super) enum Pending {
         question: Question,
         ticket: u64,
     },
+    /// Reads or writes for the transactions of a log.
+    Transactions(Box<Job>),
     /// A step of a compaction.
     Compact { run: u64 },
     /// Removes a segment that compaction has replaced.
@@ -131,6 +134,7 @@ impl Pending {
             | Self::Cut { .. }
             | Self::Replace { .. }
             | Self::Removal { .. }
+            | Self::Transactions(_)
             | Self::Compact { .. }
             | Self::Superseded
             | Self::SyncName

@@ -26,6 +26,9 @@ impl LogStore {
         log.high_watermark.get_or_insert(Offset::ZERO);
         let past_journal = goes_past_journal(log, &limits, batch);
         let placement = log.place(&NewBatch::stored(header));
+        if header.is_transactional() {
+            log.note_transactional(batch, header.leader_epoch(), None);
+        }
         log.invariants();
         let log_id = log.log_id;
         self.copy_in((slot, log_id), placement, batch, past_journal);

@@ -213,7 +213,9 @@ impl Reader {
 
     fn take(&mut self, story: &mut Story) {
         match story.shell.completions.pop() {
-            Some(Completion::Read { result, ticket: 4 }) => {
+            Some(Completion::Read {
+                result, ticket: 4, ..
+            }) => {
                 self.asked = false;
                 self.seen(result.unwrap().bytes.to_vec());
             }

@@ -15,3 +15,4 @@ mod replica;
 mod rules;
 mod shell;
 mod sync_failure;
+mod transactions;

@@ -90,7 +90,7 @@ fn live(shell: &mut Shell, model: &mut Model, rng: &mut Rng, steps: u64) -> Resu
         model.note(shell);
         done?;
         for completion in std::mem::take(&mut shell.completions) {
-            let Completion::Read { ticket, result } = completion else {
+            let Completion::Read { ticket, result, .. } = completion else {
                 panic!("{completion:?}")
             };
             check_read(

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use chronik_storage::disk::{DiskError, DiskErrorKind};
-use chronik_storage::log::FileKey;
+use chronik_storage::log::{FileKey, IndexKind};
 use chronik_storage::request::{DiskData, DiskOp, PinnedFile};
 use chronik_storage::select::{self, ReadFailure, Selection};
 
@@ -68,20 +68,24 @@ pub(super) fn execute(
         }
         DiskOp::WriteIndex {
             file,
+            kind,
             segment_bytes,
             bytes,
         } => {
             let segment = locked(files).opened(&file.log_path());
             segment.inspect(|segment| reservation::release(segment, segment_bytes));
-            write_index(files, &file, &bytes).map(|()| DiskData::Done)
+            write_index(files, &file.index_path(kind), &bytes).map(|()| DiskData::Done)
         }
-        DiskOp::ReadIndex { file, .. } => read_index(files, &file).map(DiskData::File),
+        DiskOp::ReadIndex { file, kind, .. } => {
+            read_index(files, &file.index_path(kind)).map(DiskData::File)
+        }
         DiskOp::Truncate { file, length } => {
             truncate(files, &file, length).map(|()| DiskData::Done)
         }
         DiskOp::RemoveSegment { file } => {
+            remove(files, &file.index_path(IndexKind::Aborted))?;
             remove_large(files, &background.reclaimer, &file.log_path())?;
-            remove(files, &file.index_path())?;
+            remove(files, &file.index_path(IndexKind::Offsets))?;
             sync_names(files, &file.directory).map(|()| DiskData::Done)
         }
         DiskOp::ReplaceFile {
@@ -123,7 +127,7 @@ fn read_batches(
 /// as short as can be.
 fn truncate(files: &Mutex<FileTable>, file: &FileKey, length: u64) -> Result<(), DiskError> {
     let path = file.log_path();
-    remove(files, &file.index_path())?;
+    remove(files, &file.index_path(IndexKind::Offsets))?;
     let opened = locked(files).open(&path, Access::Change);
     match opened {
         Ok(handle) => {
@@ -206,8 +210,8 @@ fn read(handle: &File, path: &str, position: u64, length: usize) -> Result<Bytes
 }
 
 /// Index files are written once and read rarely: they stay out of the table of open files.
-fn write_index(files: &Mutex<FileTable>, file: &FileKey, bytes: &Bytes) -> Result<(), DiskError> {
-    write_whole(files, &file.index_path(), bytes)
+fn write_index(files: &Mutex<FileTable>, path: &str, bytes: &Bytes) -> Result<(), DiskError> {
+    write_whole(files, path, bytes)
 }
 
 /// Writes a file from its beginning and makes it durable.
@@ -218,16 +222,15 @@ fn write_whole(files: &Mutex<FileTable>, path: &str, bytes: &Bytes) -> Result<()
     sync(files, &plan)
 }
 
-fn read_index(files: &Mutex<FileTable>, file: &FileKey) -> Result<Bytes, DiskError> {
-    let path = file.index_path();
-    let failed = |error: io::Error| disk_error(&path, &error);
-    let full_path = locked(files).full_path(&path);
+fn read_index(files: &Mutex<FileTable>, path: &str) -> Result<Bytes, DiskError> {
+    let failed = |error: io::Error| disk_error(path, &error);
+    let full_path = locked(files).full_path(path);
     let index = File::open(full_path).map_err(failed)?;
     let length = index.metadata().map_err(failed)?.len();
     if length > MAX_INDEX_BYTES {
         let detail =
             format!("{length} bytes are more than the {MAX_INDEX_BYTES} an index may have");
-        return Err(DiskError::new(&path, DiskErrorKind::Corrupt, detail));
+        return Err(DiskError::new(path, DiskErrorKind::Corrupt, detail));
     }
     file_io::read_at(&index, 0, usize::MAX)
         .map(Bytes::from)

@@ -12,8 +12,8 @@ use bytes::Bytes;
 use chronik_model::batch::{BatchBuilder, BatchSpec};
 use chronik_model::{LogId, Offset};
 use chronik_storage::disk::DiskErrorKind;
-use chronik_storage::log::FileKey;
 use chronik_storage::log::SegmentId;
+use chronik_storage::log::{FileKey, IndexKind};
 use chronik_storage::request::{DiskData, DiskDone, DiskOp, DiskRequest, DiskToken};
 use chronik_storage::select::{Boundary, Offsets, Selection, TimestampQuery};
 use rustix::fs::{CWD, FallocateFlags, FileType, Mode, fallocate, mknodat};
@@ -238,6 +238,7 @@ fn an_index_is_replaced_and_read_back() {
     let file = key(1, 0);
     let read = || DiskOp::ReadIndex {
         file: key(1, 0),
+        kind: IndexKind::Offsets,
         read_bytes: 0,
     };
     assert_eq!(
@@ -248,6 +249,7 @@ fn an_index_is_replaced_and_read_back() {
         let bytes = Bytes::copy_from_slice(content);
         fixture.run_all(vec![DiskOp::WriteIndex {
             file: file.clone(),
+            kind: IndexKind::Offsets,
             segment_bytes: 0,
             bytes,
         }]);
@@ -276,6 +278,7 @@ fn a_segment_keeps_no_reserved_space_once_it_is_sealed() {
     for (segment_bytes, expected) in [(length - 1, reserved), (length, length)] {
         fixture.run_all(vec![DiskOp::WriteIndex {
             file: file.clone(),
+            kind: IndexKind::Offsets,
             segment_bytes,
             bytes: Bytes::new(),
         }]);
@@ -390,11 +393,15 @@ fn appends_do_not_wait_for_the_disk_to_settle() {
     let (full, next, other) = (key(1, 0), key(1, 55), key(2, 0));
     fixture.run_all(vec![write(&full, 0, b"full")]);
     // What settles waits for somebody to write into a pipe in the place of an index.
-    let pipe = fixture.directory.path().join(full.index_path());
+    let pipe = fixture
+        .directory
+        .path()
+        .join(full.index_path(IndexKind::Offsets));
     mknodat(CWD, &pipe, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0).unwrap();
     let ops = [
         DiskOp::ReadIndex {
             file: full.clone(),
+            kind: IndexKind::Offsets,
             read_bytes: 0,
         },
         sync(&full),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use chronik_storage::disk::{DirEntry, Disk, DiskError, DiskErrorKind, replace_file};
+use chronik_storage::log::IndexKind;
 use chronik_storage::request::{DiskData, DiskOp};
 use chronik_storage::select::{self, ReadFailure};
 
@@ -96,20 +97,23 @@ impl MemoryDisk {
                 run.map_err(|failure| failed(&path, failure))?;
                 return Ok(DiskData::Compacted(step));
             }
-            DiskOp::WriteIndex { file, bytes, .. } => self.write(&file.index_path(), 0, bytes)?,
-            DiskOp::ReadIndex { file, .. } => {
-                let content = self.read(&file.index_path(), 0, usize::MAX)?;
+            DiskOp::WriteIndex {
+                file, kind, bytes, ..
+            } => self.write(&file.index_path(*kind), 0, bytes)?,
+            DiskOp::ReadIndex { file, kind, .. } => {
+                let content = self.read(&file.index_path(*kind), 0, usize::MAX)?;
                 return Ok(DiskData::File(content.into()));
             }
             DiskOp::Truncate { file, length } => {
-                self.remove(&file.index_path())?;
+                self.remove(&file.index_path(IndexKind::Offsets))?;
                 if self.files.contains_key(&file.log_path()) {
                     self.truncate(&file.log_path(), *length)?;
                 }
             }
             DiskOp::RemoveSegment { file } => {
+                self.remove(&file.index_path(IndexKind::Aborted))?;
                 self.remove(&file.log_path())?;
-                self.remove(&file.index_path())?;
+                self.remove(&file.index_path(IndexKind::Offsets))?;
             }
             DiskOp::ReplaceFile { path, bytes, .. } => replace_file(self, path, bytes)?,
             DiskOp::RemoveFile { path, .. } => self.remove(path)?,

@@ -8,8 +8,10 @@ use chronik_model::rng::Rng;
 use chronik_model::{LogId, Mono, Now, Offset};
 
 use crate::compaction::filter::Rules;
-use crate::compaction::{CompactionReport, CompactionSettings, Dirt, OffsetMap, Source, group};
-use crate::log::{LogSlot, PartitionLog, Segment};
+use crate::compaction::{
+    CompactionReport, CompactionSettings, Dirt, OffsetMap, SeenTransactions, Source, group,
+};
+use crate::log::{LogSlot, PartitionLog, Segment, SegmentId};
 use crate::select::Boundary;
 
 /// A compaction of one log.
@@ -33,6 +35,10 @@ pub(super) struct Run {
     pub(super) groups: VecDeque<Vec<Source>>,
     /// The map, unless a step has it.
     pub(super) map: Option<OffsetMap>,
+    /// What is known of transactions, unless a step has it.
+    pub(super) transactions: SeenTransactions,
+    /// The segment whose aborted transactions that has.
+    entered: Option<SegmentId>,
     /// The map could not take all keys.
     pub(super) full: bool,
     pub(super) rules: Arc<Rules>,
@@ -56,6 +62,7 @@ pub(super) enum Phase {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Asked {
+    List,
     Step,
     Write,
     Sync,
@@ -95,6 +102,8 @@ impl Run {
             sources,
             groups: VecDeque::new(),
             map: Some(map),
+            transactions: SeenTransactions::default(),
+            entered: None,
             full: false,
             rules: Arc::new(rules),
             output: None,
@@ -125,6 +134,21 @@ impl Run {
             self.sources.pop_front();
             self.at = start_of(self.sources.front());
         }
+    }
+
+    /// Learns the aborted transactions of the segment that is read next.
+    ///
+    /// # Errors
+    /// The list of this segment has to be loaded first.
+    pub(super) fn enter_segment(&mut self, log: &PartitionLog) -> Result<(), SegmentId> {
+        let next = self.sources.front();
+        if let Some(source) = next.filter(|it| Some(it.id) != self.entered) {
+            let mut aborted = Vec::new();
+            log.find_aborted(&mut (source.id.base_offset..source.end), &mut aborted)?;
+            self.transactions.enter_segment(aborted);
+            self.entered = Some(source.id);
+        }
+        Ok(())
     }
 
     /// All keys are learned, or as many as fit: what they cover is copied.

@@ -6,6 +6,7 @@ use chronik_model::Offset;
 use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec, batches};
 use chronik_model::compression::Codec;
 use chronik_sim_disk::Crash;
+use chronik_storage::log::IndexKind;
 use chronik_storage::request::{DiskData, DiskDone, DiskOp, DiskRequest};
 use chronik_storage::select::TimestampHit;
 use chronik_storage::store::{Completion, OnDisk, ReadOutcome, ReadRequest};
@@ -27,7 +28,7 @@ fn j15_an_index_with_any_byte_changed_costs_a_scan_but_no_data() {
     let index = story
         .shell
         .disk
-        .content(&file.index_path())
+        .content(&file.index_path(IndexKind::Offsets))
         .unwrap()
         .to_vec();
     for byte in 0..=index.len() {
@@ -36,7 +37,7 @@ fn j15_an_index_with_any_byte_changed_costs_a_scan_but_no_data() {
         if let Some(byte) = damaged.get_mut(byte) {
             *byte ^= 0x20;
         }
-        disk.plant(&file.index_path(), &damaged);
+        disk.plant(&file.index_path(IndexKind::Offsets), &damaged);
         let mut shell = start(disk).unwrap();
         for _ in 0..2 {
             read_through(&mut shell, id, 12);
@@ -61,7 +62,9 @@ fn read_through(shell: &mut Shell, id: u64, end: i64) {
             ReadOutcome::OnDisk => {
                 shell.work(10).unwrap();
                 match shell.completions.pop() {
-                    Some(Completion::Read { result, ticket: 4 }) => result.unwrap().bytes.to_vec(),
+                    Some(Completion::Read {
+                        result, ticket: 4, ..
+                    }) => result.unwrap().bytes.to_vec(),
                     other => panic!("{other:?}"),
                 }
             }

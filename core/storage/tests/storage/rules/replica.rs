@@ -292,6 +292,6 @@ fn j15_a_start_raises_the_version_of_an_earlier_directory() {
     let shell = start(disk).unwrap();
     assert_eq!(
         shell.disk.content(META_PROPERTIES_PATH),
-        Some(text(3).as_bytes())
+        Some(text(4).as_bytes())
     );
 }

@@ -1,0 +1,112 @@
+//! The newest entries of one producer. Its epoch and its next sequence follow from them.
+
+use std::collections::VecDeque;
+
+use chronik_model::{Offset, ProducerEpoch};
+
+use super::BATCHES_REMEMBERED;
+use super::entry::{Entry, RememberedBatch, Unsequenced};
+use super::forgotten::Forgotten;
+
+/// Entries of each sort that are remembered per producer at most.
+const MAX_ENTRIES: usize = 64;
+
+/// See the module. The two sorts are kept apart, so that markers do not push batches out of the window.
+#[derive(Debug, Clone, Default, Eq)]
+pub(super) struct Producer {
+    pub(super) batches: VecDeque<RememberedBatch>,
+    pub(super) unsequenced: Vec<Unsequenced>,
+    pub(super) forgotten: Forgotten,
+}
+
+/// Compares what a checkpoint keeps.
+impl PartialEq for Producer {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.batches, &self.unsequenced) == (&other.batches, &other.unsequenced)
+    }
+}
+
+impl Producer {
+    /// The entry with the highest offset. Each producer in a table has one.
+    #[inline]
+    pub(super) fn newest(&self) -> Option<Entry> {
+        let batch = self.batches.back();
+        match self.unsequenced.last() {
+            Some(entry) if batch.is_none_or(|it| it.last_offset < entry.last_offset) => {
+                Some(Entry::Unsequenced(*entry))
+            }
+            Some(_) | None => batch.copied().map(Entry::Batch),
+        }
+    }
+
+    #[inline]
+    pub(super) fn epoch(&self) -> ProducerEpoch {
+        self.newest().map_or(ProducerEpoch(-1), |it| it.epoch())
+    }
+
+    #[inline]
+    pub(super) fn is_in_transaction(&self) -> bool {
+        self.newest().is_some_and(|it| it.is_in_transaction())
+    }
+
+    /// Highest epoch of a coordinator that has written a marker; -1 for none.
+    pub(super) fn coordinator_epoch(&self) -> i32 {
+        let epochs = self.unsequenced.iter().map(|it| it.coordinator_epoch);
+        epochs.max().unwrap_or(-1)
+    }
+
+    pub(super) fn entries(&self) -> impl Iterator<Item = Entry> {
+        let unsequenced = self.unsequenced.iter().copied().map(Entry::Unsequenced);
+        let batches = self.batches.iter().copied().map(Entry::Batch);
+        batches.chain(unsequenced)
+    }
+
+    /// Takes in an entry, unless it is known. Replay may meet entries behind others that a scan of the segments found first.
+    #[inline]
+    pub(super) fn insert(&mut self, entry: Entry) {
+        match entry {
+            Entry::Batch(batch) => {
+                let batches = &mut self.batches;
+                let at = batches.partition_point(|known| known.last_offset < batch.base_offset);
+                let next = batches.get(at);
+                if next.is_some_and(|known| known.base_offset <= batch.last_offset) {
+                    return;
+                }
+                if at == 0 {
+                    self.forgotten = Forgotten::default();
+                }
+                batches.insert(at, batch);
+            }
+            Entry::Unsequenced(entry) => {
+                let entries = &mut self.unsequenced;
+                let found = entries.binary_search_by_key(&entry.last_offset, |it| it.last_offset);
+                if let Err(at) = found {
+                    entries.insert(at, entry);
+                }
+            }
+        }
+    }
+
+    /// Keeps the newest entries and, as long as any of them may be lost, those before them.
+    pub(super) fn forget_old(&mut self, final_end: Offset) {
+        let newer_are_final = |batches: &VecDeque<RememberedBatch>| {
+            let newer = batches.get(BATCHES_REMEMBERED);
+            newer.is_some_and(|newer| newer.last_offset < final_end)
+        };
+        while newer_are_final(&self.batches) || self.batches.len() > MAX_ENTRIES {
+            let gone = self.batches.pop_front().expect("there are too many");
+            self.forgotten
+                .add(&gone, self.batches.front().expect("the window stays"));
+        }
+        loop {
+            let is_full = self.unsequenced.len() > MAX_ENTRIES;
+            match self.unsequenced.as_mut_slice() {
+                [gone, next, ..] if next.last_offset < final_end || is_full => {
+                    next.coordinator_epoch = next.coordinator_epoch.max(gone.coordinator_epoch);
+                }
+                _ => return,
+            }
+            self.unsequenced.remove(0);
+        }
+    }
+}

@@ -1,0 +1,264 @@
+use bytes::{BufMut, BytesMut};
+use chronik_model::batch::{ControlKind, Marker};
+
+use super::*;
+use crate::codec::{Reader, put_count};
+
+pub(super) fn batch(epoch: i16, first: i32, last: i32) -> Sequenced {
+    Sequenced {
+        producer_id: ProducerId(7),
+        epoch: ProducerEpoch(epoch),
+        first_sequence: first,
+        last_sequence: last,
+        is_transactional: false,
+        timestamp_ms: 0,
+    }
+}
+
+/// A producer that wrote six batches of ten in epoch 1, at offsets equal to its sequences.
+fn table() -> ProducerTable {
+    let mut table = ProducerTable::default();
+    for first in (0..60).step_by(10) {
+        let offset = Offset(i64::from(first));
+        table.record(
+            &batch(1, first, first + 9),
+            (offset, offset + 9),
+            offset + 10,
+        );
+    }
+    table
+}
+
+#[test]
+fn the_window_decides_between_new_duplicate_and_gap() {
+    let check = |epoch, first, last, expected: &str| {
+        let outcome = match table().check(&batch(epoch, first, last)) {
+            Ok(SequenceCheck::New) => "new".to_owned(),
+            Ok(SequenceCheck::Duplicate(known)) => {
+                format!("duplicate at {}", known.base_offset)
+            }
+            Err(error) => error.to_string(),
+        };
+        assert_eq!(outcome, expected, "epoch {epoch}, {first}..={last}");
+    };
+    check(1, 60, 69, "new");
+    check(1, 50, 59, "duplicate at 50");
+    check(1, 10, 19, "duplicate at 10");
+    check(1, 0, 9, "sequence 0 does not follow 60");
+    check(1, 61, 61, "sequence 61 does not follow 60");
+    check(1, 50, 58, "sequence 50 does not follow 60");
+    check(0, 60, 60, "producer epoch 0 is older than 1");
+    check(2, 0, 0, "new");
+    check(2, 60, 60, "sequence 60 does not follow 0");
+}
+
+#[test]
+fn sequences_wrap_behind_the_largest() {
+    let mut table = ProducerTable::default();
+    table.record(
+        &batch(0, i32::MAX - 1, 1),
+        (Offset(0), Offset(3)),
+        Offset(0),
+    );
+    assert_eq!(table.check(&batch(0, 2, 2)), Ok(SequenceCheck::New));
+}
+
+#[test]
+fn a_checkpoint_gives_the_table_back_and_replay_changes_nothing() {
+    let mut bytes = BytesMut::new();
+    table().encode(&mut bytes);
+    let mut restored = ProducerTable::decode(&mut Reader::new(&bytes), 4).unwrap();
+    assert_eq!(restored, table());
+    restored.record(&batch(1, 50, 59), (Offset(50), Offset(59)), Offset(0));
+    assert_eq!(restored, table());
+    for length in 0..bytes.len() {
+        assert!(ProducerTable::decode(&mut Reader::new(&bytes[..length]), 4).is_err());
+    }
+}
+
+#[test]
+fn the_first_format_is_still_read() {
+    let mut bytes = BytesMut::new();
+    put_count(&mut bytes, 1);
+    bytes.put_i64_le(7);
+    put_count(&mut bytes, 1);
+    bytes.put_i16_le(1);
+    bytes.put_i32_le(50);
+    bytes.put_i32_le(59);
+    for field in [50, 59, 0] {
+        bytes.put_i64_le(field);
+    }
+    let restored = ProducerTable::decode(&mut Reader::new(&bytes), 1).unwrap();
+    let known = restored.check(&batch(1, 50, 59));
+    assert!(matches!(known, Ok(SequenceCheck::Duplicate(_))));
+}
+
+#[test]
+fn the_last_batch_of_each_producer_below_an_end_is_told() {
+    let check = |end, expected: &[i64]| {
+        let expected: Vec<Offset> = expected.iter().map(|offset| Offset(*offset)).collect();
+        assert_eq!(table().last_offsets(Offset(end)), expected);
+    };
+    check(100, &[59]);
+    check(59, &[49]);
+    check(5, &[]);
+}
+
+#[test]
+fn a_crash_that_loses_the_newest_batches_still_knows_the_older_ones() {
+    let mut table = ProducerTable::default();
+    for first in 0..8 {
+        let offset = Offset(i64::from(first));
+        let epoch = if first < 6 { 1 } else { 2 };
+        table.record(&batch(epoch, first, first), (offset, offset), Offset(1));
+    }
+    table.truncate_end(Offset(2));
+    for first in 0..2 {
+        let known = table.check(&batch(1, first, first));
+        assert!(matches!(known, Ok(SequenceCheck::Duplicate(_))), "{first}");
+    }
+    assert_eq!(table.check(&batch(1, 2, 2)), Ok(SequenceCheck::New));
+}
+
+#[test]
+fn a_full_table_lets_go_of_those_idle_for_longest() {
+    let mut table = ProducerTable::default();
+    let most = i64::try_from(MAX_PRODUCERS).unwrap();
+    let newest = 3 * most;
+    let by = |id| Sequenced {
+        producer_id: ProducerId(id),
+        ..batch(1, 0, 0)
+    };
+    for id in 0..=newest {
+        table.record(&by(id), (Offset(id), Offset(id)), Offset(0));
+    }
+    assert!((MAX_PRODUCERS * 3 / 4..=MAX_PRODUCERS).contains(&table.len()));
+    for known in [newest, newest - most / 2] {
+        let again = table.check(&by(known));
+        assert!(matches!(again, Ok(SequenceCheck::Duplicate(_))), "{known}");
+    }
+    assert_eq!(table.check(&by(0)), Ok(SequenceCheck::New));
+}
+
+#[test]
+fn truncated_records_are_forgotten() {
+    let mut cut = table();
+    cut.truncate_end(Offset(40));
+    assert_eq!(cut.check(&batch(1, 40, 49)), Ok(SequenceCheck::New));
+    cut.truncate_end(Offset(0));
+    assert!(cut.is_empty());
+}
+
+fn transactional(epoch: i16, first: i32, last: i32) -> Sequenced {
+    Sequenced {
+        is_transactional: true,
+        ..batch(epoch, first, last)
+    }
+}
+
+fn end_transaction(table: &mut ProducerTable, epoch: i16, coordinator_epoch: i32, offset: i64) {
+    let marker = Unsequenced {
+        epoch: ProducerEpoch(epoch),
+        is_marker: true,
+        coordinator_epoch,
+        last_offset: Offset(offset),
+        timestamp_ms: 0,
+    };
+    table.remember(ProducerId(7), Entry::Unsequenced(marker), Offset(0));
+}
+
+/// A producer in epoch 1 whose second transaction is open. Coordinator 3 has ended its first one.
+fn in_transaction() -> ProducerTable {
+    let mut table = ProducerTable::default();
+    table.record(&transactional(1, 0, 0), (Offset(0), Offset(0)), Offset(0));
+    end_transaction(&mut table, 1, 3, 1);
+    table.record(&transactional(1, 1, 1), (Offset(2), Offset(2)), Offset(0));
+    table
+}
+
+#[test]
+fn a_marker_needs_the_epochs_of_its_protocol() {
+    let check = |table: &ProducerTable, (version, epoch, coordinator_epoch), expected: &str| {
+        let marker = Marker {
+            producer_id: ProducerId(7),
+            producer_epoch: ProducerEpoch(epoch),
+            kind: ControlKind::Commit,
+            coordinator_epoch,
+            transaction_version: version,
+        };
+        let outcome = table.check_marker(&marker).map_err(|it| it.to_string());
+        assert_eq!(outcome.err().unwrap_or_default(), expected, "{marker:?}");
+    };
+    let mut table = in_transaction();
+    check(&table, (1, 1, 3), "");
+    check(&table, (1, 0, 3), "producer epoch 0 is fenced by 1");
+    check(&table, (1, 1, 2), "coordinator epoch 2 is older than 3");
+    check(&table, (2, 1, 3), "producer epoch 1 is fenced by 1");
+    check(&table, (2, 2, 3), "");
+    end_transaction(&mut table, 2, 3, 3);
+    check(&table, (2, 2, 4), "");
+    let last = transactional(i16::MAX, 0, 0);
+    table.record(&last, (Offset(4), Offset(4)), Offset(0));
+    check(&table, (2, i16::MAX, 3), "");
+    check(&ProducerTable::default(), (2, 0, 0), "");
+}
+
+#[test]
+fn a_marker_with_a_higher_epoch_begins_the_sequences_anew() {
+    let mut table = in_transaction();
+    assert_eq!(
+        table.check(&batch(1, 2, 2)),
+        Err(SequenceError::OpenTransaction)
+    );
+    end_transaction(&mut table, 1, 3, 3);
+    assert_eq!(table.check(&transactional(1, 2, 2)), Ok(SequenceCheck::New));
+    end_transaction(&mut table, 2, 4, 4);
+    assert_eq!(table.check(&transactional(2, 0, 0)), Ok(SequenceCheck::New));
+    assert!(table.check(&transactional(2, 2, 2)).is_err());
+    assert!(table.check(&transactional(1, 2, 2)).is_err());
+    table.truncate_end(Offset(3));
+    assert_eq!(table, in_transaction());
+}
+
+#[test]
+fn entries_of_transactions_come_back_as_they_were_written() {
+    let mut bytes = BytesMut::new();
+    in_transaction().encode(&mut bytes);
+    let restored = ProducerTable::decode(&mut Reader::new(&bytes), 4);
+    assert_eq!(restored, Ok(in_transaction()));
+}
+
+#[test]
+fn the_third_format_is_still_read() {
+    let mut bytes = BytesMut::new();
+    put_count(&mut bytes, 1);
+    bytes.put_i64_le(7);
+    bytes.put_i16_le(1);
+    bytes.put_i64_le(-1);
+    bytes.put_i32_le(-1);
+    put_count(&mut bytes, 1);
+    bytes.put_u8(0);
+    bytes.put_i16_le(1);
+    bytes.put_i32_le(50);
+    bytes.put_i32_le(59);
+    for field in [50, 59, 0] {
+        bytes.put_i64_le(field);
+    }
+    let restored = ProducerTable::decode(&mut Reader::new(&bytes), 3).unwrap();
+    let known = restored.check(&batch(1, 50, 59));
+    assert!(matches!(known, Ok(SequenceCheck::Duplicate(_))));
+}
+
+#[test]
+fn a_full_table_keeps_producers_with_an_open_transaction() {
+    let mut table = in_transaction();
+    for id in (10..).take(MAX_PRODUCERS + 1) {
+        let other = Sequenced {
+            producer_id: ProducerId(id),
+            ..batch(1, 0, 0)
+        };
+        table.record(&other, (Offset(id), Offset(id)), Offset(0));
+    }
+    assert!(table.len() < MAX_PRODUCERS);
+    assert!(table.has_batches(ProducerId(7)));
+}

@@ -1,0 +1,170 @@
+//! The rules of transactions in a log, one story each.
+
+use chronik_model::batch::ControlKind::{Abort, Commit};
+use chronik_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use chronik_sim_disk::Crash;
+use chronik_storage::log::transactions::InTransaction;
+
+use super::{World, request};
+
+fn keys(world: &mut World, from: i64) -> Vec<String> {
+    let keys = world.consume(from).into_iter().map(|(_, key)| key);
+    keys.filter(|key| key != "filler").collect()
+}
+
+fn markers(world: &mut World) -> Vec<i64> {
+    let markers = world.stored().into_iter().filter(|it| it.marker.is_some());
+    markers.map(|it| it.base).collect()
+}
+
+#[test]
+fn a_transaction_is_stable_once_its_marker_is_below_the_high_watermark() {
+    let mut world = World::new(1, false, 1);
+    let check = |world: &World, epoch| {
+        let log = world.log();
+        log.check_transaction(ProducerId(1), ProducerEpoch(epoch))
+    };
+    world.shell.store.set_high_watermark(world.slot, Offset(0));
+    world.put(None, &["plain"], 1);
+    assert_eq!(check(&world, 0), Ok(InTransaction::First));
+    let first = world.write(1, "a");
+    assert_eq!(check(&world, 0), Ok(InTransaction::Open));
+    assert_eq!(check(&world, 1), Ok(InTransaction::First));
+    let marker = world.end(1, Commit, 2);
+    assert!(check(&world, 0).is_err());
+    world.shell.drain().unwrap();
+    let stable = |high_watermark| world.log().last_stable_offset(Offset(high_watermark)).0;
+    assert_eq!([0, marker, marker + 1].map(stable), [0, first, marker + 1]);
+    world.truncate(marker);
+    assert_eq!(check(&world, 0), Ok(InTransaction::Open));
+}
+
+#[test]
+fn an_open_transaction_outlives_its_records_and_the_expiry_of_its_producer() {
+    let mut world = World::new(1, false, 1000);
+    world.write(1, "open");
+    world.write(2, "ended");
+    world.end(2, Commit, 1);
+    world.roll();
+    let start = world.log().log_end;
+    world.shell.store.delete_records(world.slot, start, None);
+    world.shell.drain().unwrap();
+    world.crash(Crash::Power);
+    world.shell.store.expire_producers(world.slot, i64::MAX);
+    let producers = world.log().describe_producers().into_iter();
+    let producers = producers.map(|it| (it.producer_id.0, it.transaction_start));
+    assert_eq!(producers.collect::<Vec<_>>(), [(1, Some(Offset(0)))]);
+    world.put(None, &["later"], 1);
+    assert_eq!(world.last_stable_offset(), start.0);
+    world.end(1, Abort, 1);
+    world.shell.drain().unwrap();
+    assert_eq!(keys(&mut world, start.0), ["later"]);
+}
+
+/// An aborted transaction over two closed segments, a committed one behind it, and a new start.
+fn with_lists(compacts: bool) -> World {
+    let mut world = World::new(1, compacts, 1);
+    world.write(1, "aborted");
+    world.roll();
+    world.write(1, "aborted too");
+    world.roll();
+    world.end(1, Abort, 1);
+    world.write(1, "committed");
+    world.end(1, Commit, 1);
+    world.roll();
+    world.shell.stop().unwrap();
+    world.crash(Crash::Power);
+    assert_eq!(world.list_files().len(), 3);
+    world
+}
+
+#[test]
+fn a_lost_list_is_made_again_once() {
+    let mut world = with_lists(false);
+    let path = world.list_files().remove(0);
+    world.shell.disk.unplant(&path);
+    assert_eq!(keys(&mut world, 0), ["committed"]);
+    let warnings = world.shell.store.take_transaction_warnings();
+    assert!(matches!(&warnings[..], [one] if one.starts_with(&path)));
+    world.crash(Crash::Power);
+    assert_eq!(keys(&mut world, 0), ["committed"]);
+    assert!(world.shell.store.take_transaction_warnings().is_empty());
+    let end = world.log().log_end;
+    world.shell.store.delete_records(world.slot, end, None);
+    world.shell.drain().unwrap();
+    assert!(world.list_files().is_empty());
+}
+
+#[test]
+fn a_read_that_a_compaction_overtakes_gets_no_aborted_record() {
+    for steps in 0..30 {
+        let mut world = with_lists(true);
+        for _ in 0..steps {
+            world.compact_a_step(1 << 20);
+            world.shell.work(1).unwrap();
+        }
+        world.compact_a_step(1 << 20);
+        let asked = world.ask(&request(0, world.last_stable_offset(), 1 << 20), true);
+        let fetched = asked.unwrap_or_else(|| world.answer());
+        let records = fetched.committed();
+        assert!(records.iter().all(|(_, key)| !key.starts_with("aborted")));
+        assert!(!fetched.batches.is_empty());
+    }
+}
+
+#[test]
+fn a_marker_goes_only_after_its_batches_and_its_own_time() {
+    let mut world = World::new(1, true, 1);
+    world.write(1, "stays");
+    world.roll();
+    let needed = world.end(1, Commit, 1);
+    world.write(1, "stays");
+    let of_aborted = world.end(1, Abort, 1);
+    world.write(1, "replaced");
+    let of_replaced = world.end(1, Commit, 1);
+    world.write(1, "replaced");
+    let last = world.end(1, Commit, 1);
+    world.roll();
+    world.compact();
+    let all = [needed, of_aborted, of_replaced, last];
+    assert_eq!(markers(&mut world), all);
+    assert_eq!(keys(&mut world, 0), ["stays", "replaced"]);
+    world.put(None, &["filler"], 1_000);
+    world.roll();
+    world.compact();
+    assert_eq!(markers(&mut world), [needed, last]);
+    assert_eq!(keys(&mut world, 0), ["stays", "replaced"]);
+}
+
+#[test]
+fn compaction_stops_at_an_open_transaction() {
+    let mut world = World::new(1, true, 1);
+    let committed = world.put(None, &["a"], 100);
+    world.roll();
+    world.write(1, "a");
+    world.roll();
+    world.compact();
+    world.end(1, Abort, 1);
+    world.roll();
+    world.compact();
+    assert_eq!(world.consume(0)[0], (committed, "a".to_owned()));
+    assert_eq!(keys(&mut world, 0), ["a"]);
+}
+
+#[test]
+fn restored_batches_open_no_transaction_even_after_the_loss_of_the_checkpoints() {
+    let mut world = World::new(1, false, 1);
+    world.shell.store.note_restored(world.slot, LeaderEpoch(1));
+    world.write(1, "restored without its marker");
+    assert_eq!(world.log().open_transactions().count(), 0);
+    world.leader_epoch = LeaderEpoch(2);
+    world.write(1, "aborted");
+    world.end(1, Abort, 1);
+    world.roll();
+    world.shell.stop().unwrap();
+    world.lose_checkpoints();
+    world.crash(Crash::Power);
+    world.shell.store.note_restored(world.slot, LeaderEpoch(1));
+    world.shell.drain().unwrap();
+    assert_eq!(keys(&mut world, 0), ["restored without its marker"]);
+}
