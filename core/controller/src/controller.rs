@@ -26,15 +26,13 @@ use crate::controller_io::{
 use crate::delta::MetadataDelta;
 use crate::failover::Failover;
 use crate::heartbeat::Heartbeat;
-use crate::image::{MIN_INSYNC_REPLICAS, MetadataImage};
+use crate::image::MetadataImage;
 use crate::members::Member;
 use crate::members::unregister::unregister;
 use crate::moves::growth::Factors;
 use crate::moves::requests::{elect_leaders, reassign};
 use crate::raft_consensus::RaftConsensus;
-use crate::record::{
-    ConfigSet, ConfigTarget, MetadataRecord, decode_batch, encode_batch, members_of_entry,
-};
+use crate::record::{MetadataRecord, decode_batch, encode_batch, members_of_entry};
 use crate::replay::ReplayError;
 use crate::request::{ConfigValidator, ControllerReply, ControllerRequest, ControllerSettings};
 use crate::snapshot::{decode_with_delta, encode_snapshot};
@@ -602,15 +600,7 @@ impl Controller {
         });
         let mut records = Vec::from_iter(self.first_members());
         if self.image.cluster_id().is_none() {
-            let cluster_id = self.config.cluster_id.clone();
-            records.push(MetadataRecord::ClusterCreated { cluster_id });
-            records.extend(failover.map(|settings| {
-                MetadataRecord::ConfigSet(ConfigSet {
-                    target: ConfigTarget::Broker(None),
-                    key: MIN_INSYNC_REPLICAS.to_owned(),
-                    value: Some(settings.min_insync_replicas.to_string()),
-                })
-            }));
+            records.extend(self.founding_records());
         }
         if !records.is_empty() {
             self.propose(encode_batch(&records), &records, out);
@@ -726,6 +716,7 @@ fn handle(
         }
         ControllerRequest::FinishRestore(topics) => crate::restore::finish(context, topics),
         ControllerRequest::AlterQuotas(changes) => crate::quotas::alter(context, changes),
+        ControllerRequest::SetTransactionVersion(version) => crate::features::set(*version),
         ControllerRequest::Reassign(request) => reassign(context, request),
         ControllerRequest::Login(request) => crate::logins::requests::decide(context, request),
         ControllerRequest::ElectLeaders(request) => elect_leaders(context, request),

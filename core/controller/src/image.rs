@@ -13,6 +13,7 @@ use imbl::OrdMap;
 
 use crate::cause::Cause;
 use crate::config_history::ConfigHistory;
+use crate::features::TransactionVersion;
 use crate::history::History;
 use crate::logins::Logins;
 use crate::members::Members;
@@ -51,6 +52,7 @@ pub struct MetadataImage {
     pub(crate) next_producer_id: ProducerId,
     /// The highest leader epoch that a deleted topic had, or that a restored one began with.
     pub(crate) retired_epoch: LeaderEpoch,
+    pub(crate) transaction_version: TransactionVersion,
 }
 
 /// A registered broker.
@@ -197,6 +199,7 @@ impl Default for MetadataImage {
             offset: Offset::ZERO,
             term: 0,
             cluster_id: None,
+            transaction_version: TransactionVersion::default(),
             acls: Acls::default(),
             members: None,
             brokers: OrdMap::new(),

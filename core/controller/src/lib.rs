@@ -18,6 +18,7 @@ mod controller;
 mod controller_io;
 mod delta;
 mod failover;
+mod features;
 mod heartbeat;
 mod history;
 mod image;
@@ -58,6 +59,7 @@ pub use controller_io::{
 };
 pub use delta::MetadataDelta;
 pub use failover::FailoverSettings;
+pub use features::TransactionVersion;
 pub use heartbeat::{BrokerWish, Heartbeat, LogEnd, PartitionNews, PartitionReport};
 pub use history::{Election, Event, History, Office};
 pub use image::{

@@ -9,6 +9,8 @@
 //! not know it; any other unknown kind, and any unknown version of a known kind, is refused. An
 //! empty entry is what consensus itself writes when a leader begins.
 
+mod partition;
+
 use bytes::Bytes;
 use chronik_model::{
     BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicId, TopicName,
@@ -20,13 +22,14 @@ use crate::acls::{decode_acl, encode_acl};
 use crate::cause::Cause;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::config_history::ChangedKey;
+use crate::features::TransactionVersion;
 use crate::history::Event;
-use crate::image::{PartitionEpoch, PartitionImage};
+use crate::image::PartitionImage;
 use crate::logins::LoginRecord;
 use crate::logins::codec::{FIRST_LOGIN_RECORD, LAST_LOGIN_RECORD};
 use crate::members::Members;
-use crate::moves::Move;
 use crate::restore::Restore;
+use partition::{decode_partition, encode_partition, has_failover_fields, has_move_fields};
 
 /// One change of cluster metadata. The records of one log entry are applied together or not at all.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,6 +94,8 @@ pub enum MetadataRecord {
     Login(LoginRecord),
     /// New partitions begin with this leader epoch at least: a deleted topic had it, or a restored one began with it.
     EpochRetired(LeaderEpoch),
+    /// The level of `transaction.version` from here on. It may be skipped.
+    TransactionVersion(TransactionVersion),
     /// The restore of a topic begins or finishes.
     TopicRestored {
         /// The topic.
@@ -242,14 +247,6 @@ fn version_of(record: &MetadataRecord) -> u8 {
     }
 }
 
-const fn has_move_fields(state: &PartitionImage) -> bool {
-    state.moving.is_some() || state.is_short
-}
-
-fn has_failover_fields(state: &PartitionImage) -> bool {
-    state.cause != Cause::Created || !state.elr.is_empty() || !state.crashed.is_empty()
-}
-
 /// The newest version of a kind; `None` for an unknown kind.
 const fn newest_version(kind: u8) -> Option<u8> {
     match kind {
@@ -271,6 +268,7 @@ const fn newest_version(kind: u8) -> Option<u8> {
         | GROUP_CONFIG_SET
         | CONFIG_CHANGED
         | FIRST_LOGIN_RECORD..=LAST_LOGIN_RECORD
+        | TRANSACTION_VERSION
         | EPOCH_RETIRED => Some(VERSION),
         _ => None,
     }
@@ -300,6 +298,7 @@ const fn kind_of(record: &MetadataRecord) -> u8 {
         MetadataRecord::BrokerChanged { .. } => BROKER_CHANGED,
         MetadataRecord::Login(record) => record.kind(),
         MetadataRecord::EpochRetired(_) => EPOCH_RETIRED,
+        MetadataRecord::TransactionVersion(_) => TRANSACTION_VERSION,
     }
 }
 
@@ -347,6 +346,7 @@ fn encode_body(record: &MetadataRecord, out: &mut Writer) {
         }
         MetadataRecord::Login(record) => record.encode(out),
         MetadataRecord::EpochRetired(epoch) => out.i32(epoch.0),
+        MetadataRecord::TransactionVersion(version) => version.encode(out),
     }
 }
 
@@ -365,29 +365,6 @@ pub(crate) fn encode_endpoint(endpoint: &Endpoint, out: &mut Writer) {
     out.string(&endpoint.listener);
     out.string(&endpoint.host);
     out.u16(endpoint.port);
-}
-
-fn encode_partition(partition: &PartitionRecord, out: &mut Writer) {
-    out.raw(&partition.topic_id.0);
-    out.i32(partition.partition.0);
-    let state = &partition.state;
-    out.i32(state.leader.map_or(NO_NODE, |leader| leader.0));
-    out.i32(state.leader_epoch.0);
-    out.i32(state.partition_epoch.0);
-    out.node_ids(&state.replicas);
-    out.node_ids(&state.isr);
-    if has_failover_fields(state) || has_move_fields(state) {
-        out.node_ids(&state.elr);
-        out.node_ids(&state.crashed);
-        out.u8(state.cause as u8);
-    }
-    if has_move_fields(state) {
-        out.bool(state.is_short);
-        out.bool(state.moving.is_some());
-        if let Some(moving) = &state.moving {
-            moving.encode(out);
-        }
-    }
 }
 
 fn encode_target(target: &ConfigTarget, out: &mut Writer) {
@@ -473,6 +450,7 @@ fn decode_body(
             MetadataRecord::Login(LoginRecord::decode(kind, body)?)
         }
         EPOCH_RETIRED => MetadataRecord::EpochRetired(LeaderEpoch(body.i32()?)),
+        TRANSACTION_VERSION => MetadataRecord::TransactionVersion(TransactionVersion::decode(body)?),
         unknown => return Err(DecodeError::UnknownKind(unknown)),
     })
 }
@@ -517,40 +495,6 @@ pub(crate) fn decode_endpoint(body: &mut Reader<'_>) -> Result<Endpoint, DecodeE
     })
 }
 
-fn decode_partition(version: u8, body: &mut Reader<'_>) -> Result<PartitionRecord, DecodeError> {
-    let (topic_id, partition) = (body.topic_id()?, PartitionIndex(body.i32()?));
-    let mut state = PartitionImage {
-        leader: Some(body.i32()?)
-            .filter(|leader| *leader != NO_NODE)
-            .map(NodeId),
-        leader_epoch: LeaderEpoch(body.i32()?),
-        partition_epoch: PartitionEpoch(body.i32()?),
-        replicas: body.node_ids()?,
-        isr: body.node_ids()?,
-        elr: Vec::new(),
-        crashed: Vec::new(),
-        cause: Cause::Created,
-        moving: None,
-        is_short: false,
-    };
-    if version >= CLUSTER_VERSION {
-        state.elr = body.node_ids()?;
-        state.crashed = body.node_ids()?;
-        state.cause = Cause::decode(body.u8()?)?;
-    }
-    if version >= MOVE_VERSION {
-        state.is_short = body.bool("short")?;
-        if body.bool("moving")? {
-            state.moving = Some(Move::decode(body)?.into());
-        }
-    }
-    Ok(PartitionRecord {
-        topic_id,
-        partition,
-        state,
-    })
-}
-
 fn decode_target(body: &mut Reader<'_>) -> Result<ConfigTarget, DecodeError> {
     match body.u8()? {
         TARGET_TOPIC => body.topic_id().map(ConfigTarget::Topic),
@@ -589,11 +533,11 @@ const GROUP_CONFIG_SET: u8 = IGNORABLE | 1;
 const EPOCH_RETIRED: u8 = IGNORABLE | 2;
 const CONFIG_CHANGED: u8 = IGNORABLE | 3;
 const QUOTA: u8 = IGNORABLE | 19;
+const TRANSACTION_VERSION: u8 = IGNORABLE | 20;
 const HAPPENED: u8 = IGNORABLE | 25;
 
 const TARGET_TOPIC: u8 = 0;
 const TARGET_BROKER: u8 = 1;
 const TARGET_ALL_BROKERS: u8 = 2;
 
-const NO_NODE: i32 = -1;
 const NO_EPOCH: i64 = -1;

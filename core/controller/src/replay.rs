@@ -123,6 +123,10 @@ impl MetadataImage {
                 self.logins.replay(record);
                 Ok(())
             }
+            MetadataRecord::TransactionVersion(version) => {
+                self.transaction_version = *version;
+                Ok(())
+            }
             MetadataRecord::EpochRetired(epoch) => {
                 self.retired_epoch = self.retired_epoch.max(*epoch);
                 Ok(())

@@ -12,6 +12,7 @@ use crate::failover::FailoverSettings;
 use crate::image::{ConfigMap, MetadataImage};
 use crate::logins::requests::LoginRequest;
 use crate::moves::requests::{ElectLeaders, Reassign};
+use crate::features::TransactionVersion;
 use crate::record::{DirectoryId, Endpoint, IncarnationId};
 use crate::restore::Restore;
 
@@ -38,6 +39,8 @@ pub enum ControllerRequest {
     CreatePartitions(CreatePartitions),
     /// AlterClientQuotas, with at most one change for each entity and key; the reply is `Partitions`, with one result.
     AlterQuotas(Vec<chronik_security::quotas::Change>),
+    /// UpdateFeatures; the reply is `Partitions`, with one result.
+    SetTransactionVersion(TransactionVersion),
     /// AlterPartitionReassignments.
     Reassign(Reassign),
     /// ElectLeaders.

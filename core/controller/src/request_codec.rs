@@ -14,6 +14,7 @@ use chronik_model::{BrokerEpoch, NodeId, PartitionIndex};
 
 use crate::acls::AlterAcls;
 use crate::codec::{DecodeError, Reader, Writer};
+use crate::features::TransactionVersion;
 use crate::logins::codec::{FIRST_LOGIN_REQUEST, LAST_LOGIN_REQUEST};
 use crate::logins::requests::LoginRequest;
 use crate::moves::requests::{ElectLeaders, Reassign};
@@ -70,6 +71,10 @@ impl ControllerRequest {
             Self::AlterQuotas(changes) => {
                 out.u8(ALTER_QUOTAS);
                 out.list(changes, crate::quotas::encode);
+            }
+            Self::SetTransactionVersion(version) => {
+                out.u8(SET_TRANSACTION_VERSION);
+                version.encode(&mut out);
             }
             Self::Reassign(request) => {
                 out.u8(REASSIGN);
@@ -132,6 +137,9 @@ fn decode_request(reader: &mut Reader<'_>) -> Result<ControllerRequest, DecodeEr
             validate_only: reader.bool("validate only")?,
         }),
         ALTER_QUOTAS => ControllerRequest::AlterQuotas(reader.list(crate::quotas::decode)?),
+        SET_TRANSACTION_VERSION => {
+            ControllerRequest::SetTransactionVersion(TransactionVersion::decode(reader)?)
+        }
         REASSIGN => ControllerRequest::Reassign(Reassign::decode(reader)?),
         ELECT_LEADERS => ControllerRequest::ElectLeaders(ElectLeaders::decode(reader)?),
         kind @ FIRST_LOGIN_REQUEST..=LAST_LOGIN_REQUEST => {
@@ -375,6 +383,7 @@ pub(crate) const ALLOCATE_PRODUCER_IDS: u8 = 6;
 const ALTER_CONFIGS_FROM: u8 = 30;
 pub(crate) const ACLS: u8 = 40;
 const ALTER_QUOTAS: u8 = 53;
+const SET_TRANSACTION_VERSION: u8 = 57;
 const REASSIGN: u8 = 15;
 const ELECT_LEADERS: u8 = 16;
 const BEGIN_RESTORE: u8 = 20;

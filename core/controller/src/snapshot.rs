@@ -126,6 +126,10 @@ fn write_records(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
     for changed in image.config_history().keys() {
         write(MetadataRecord::ConfigChanged(changed.clone()));
     }
+    let version = image.transaction_version();
+    if version.level() > 0 {
+        write(MetadataRecord::TransactionVersion(version));
+    }
     if image.retired_epoch.0 > 0 {
         write(MetadataRecord::EpochRetired(image.retired_epoch));
     }

@@ -104,6 +104,7 @@ mod chosen {
         StaleMemberCommits: "a member of an earlier generation or epoch may commit",
         HandedOutBeforeRevoked: "a member is given partitions that another has not given back",
         GroupReplyForgotten: "a group's reply waits for the next record even if it is safe already",
+        MarkerAnsweredBeforeOffsets: "a commit marker is answered although its group has not taken the offsets yet",
         MetadataAnsweredEarly: "the controller answers before its records are durable",
         ProducerIdsAnsweredEarly: "producer ids are handed out before their block is durable",
         StopForgetsLateWrites: "a stop ends the journal while clients still write",

@@ -85,6 +85,7 @@ pub(crate) mod support;
 mod sync_group;
 pub(crate) mod tokens;
 mod unregister_broker;
+mod update_features;
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -312,6 +313,7 @@ pub(crate) const TABLE: &[Row] = &[
     row(ApiKey::AlterUserScramCredentials, 0, 0, &[Clients], alter_user_scram_credentials::handle,
         &[Alter.on(Cluster)]),
     row(ApiKey::DescribeQuorum, 0, 2, &[Clients], describe_quorum::handle, &[Describe.on(Cluster)]),
+    row(ApiKey::UpdateFeatures, 0, 2, &[Clients], update_features::handle, &[Alter.on(Cluster)]),
     row(ApiKey::DescribeCluster, 0, 2, &[Clients], describe_cluster::handle, &[Describe.on(Cluster)]),
     row(ApiKey::DescribeProducers, 0, 0, &[Clients], describe_producers::handle, &[Read.on(Topic)]),
     row(ApiKey::UnregisterBroker, 0, 0, &[Clients], unregister_broker::handle, &[Alter.on(Cluster)]),

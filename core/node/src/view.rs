@@ -84,6 +84,12 @@ impl ClusterView {
         })
     }
 
+    /// The level of `transaction.version`.
+    #[must_use]
+    pub fn transaction_version(&self) -> chronik_controller::TransactionVersion {
+        self.image.transaction_version()
+    }
+
     /// Broker settings by source.
     #[must_use]
     pub fn layers(&self) -> Layers<'_> {

@@ -120,6 +120,7 @@ const BODIES: &[(ApiKey, &str)] = &[
     ),
     (ApiKey::DescribeUserScramCredentials, "[text]?"),
     (ApiKey::DescribeQuorum, "[topic [part]]"),
+    (ApiKey::UpdateFeatures, "ms [text epoch16 flag@-0 small@1-] flag@1-"),
     (ApiKey::DescribeCluster, "flag small@1- flag@2-"),
     (ApiKey::DescribeProducers, "[topic <part>]"),
     (ApiKey::UnregisterBroker, "part"),

@@ -5,10 +5,12 @@ use chronik_model::NodeId;
 use super::{Controller, index_of};
 use crate::consensus::LogPosition;
 use crate::controller_io::ControllerOutput;
+use crate::features::TransactionVersion;
+use crate::image::MIN_INSYNC_REPLICAS;
 use crate::members::steering::{Health, Step, admit, next_step};
 use crate::members::{MAX_MEMBERS, Member, Members, Roles};
 use crate::peer_message::PeerMessage;
-use crate::record::{DirectoryId, MetadataRecord, encode_batch};
+use crate::record::{ConfigSet, ConfigTarget, DirectoryId, MetadataRecord, encode_batch};
 use crate::request::ControllerReply;
 
 impl Controller {
@@ -63,6 +65,23 @@ impl Controller {
             origin,
             self.seats().to_vec(),
         )))
+    }
+
+    /// The records with which a cluster begins to exist.
+    pub(super) fn founding_records(&self) -> Vec<MetadataRecord> {
+        let cluster_id = self.config.cluster_id.clone();
+        let mut records = vec![
+            MetadataRecord::ClusterCreated { cluster_id },
+            MetadataRecord::TransactionVersion(TransactionVersion::NEWEST),
+        ];
+        records.extend(self.config.settings.failover.map(|settings| {
+            MetadataRecord::ConfigSet(ConfigSet {
+                target: ConfigTarget::Broker(None),
+                key: MIN_INSYNC_REPLICAS.to_owned(),
+                value: Some(settings.min_insync_replicas.to_string()),
+            })
+        }));
+        records
     }
 
     pub(super) fn introduce(&mut self, node: Member) {

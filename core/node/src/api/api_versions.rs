@@ -4,14 +4,17 @@
 //!   is told of Chronik's own requests.
 //! - v3 brings the client's software name and version (KIP-511), which must look like such, and the
 //!   levels of features (KIP-584). `metadata.version` is that of Kafka 4.3, which clients and tools
-//!   ask for, and `group.version` says that there are consumer groups of KIP-848; `transaction.version` is not there,
-//!   so clients take it for 0.
+//!   ask for, and `group.version` says that there are consumer groups of KIP-848. `transaction.version` is the
+//!   cluster's choice. A feature at level 0 is not among the finalized ones.
 //! - Before v4, features whose lowest level is 0 are not among those that are supported: clients could not read them.
 //! - v5 may name the cluster and the node that the client means to reach (KIP-1242): both or neither. Any other cluster
 //!   or node answers REBOOTSTRAP_REQUIRED.
 //! - The response header is v0 in every version. Unknown versions are answered by
 //!   [`chronik_protocol::unsupported`], before any handler is asked.
 
+use std::ops::RangeInclusive;
+
+use chronik_controller::TransactionVersion;
 use chronik_model::ErrorCode;
 use chronik_protocol::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
@@ -22,21 +25,43 @@ use chronik_protocol::{Reader, WireError};
 
 use super::support::ReplyTo;
 use super::{Context, HandlerError, Outcome, Request, all_versions};
+use crate::view::ClusterView;
 
 /// 3.3-IV3, the oldest level of Kafka 4.
 const OLDEST_METADATA_VERSION: i16 = 7;
 /// 4.3-IV0.
 const CURRENT_METADATA_VERSION: i16 = 30;
 
-/// Name of a feature, its lowest level and its highest one, which is also the one that is in use.
-const FEATURES: [(&str, i16, i16); 2] = [
-    (
-        "metadata.version",
-        OLDEST_METADATA_VERSION,
-        CURRENT_METADATA_VERSION,
-    ),
-    ("group.version", 0, 1),
-];
+/// The feature whose level UpdateFeatures changes.
+pub(super) const TRANSACTION_VERSION: &str = "transaction.version";
+
+/// A feature with the levels that are supported, and the one that is in use.
+pub(super) struct Feature {
+    pub(super) name: &'static str,
+    pub(super) supported: RangeInclusive<i16>,
+    pub(super) level: i16,
+}
+
+/// All features that are reported.
+pub(super) fn features(view: &ClusterView) -> [Feature; 3] {
+    [
+        Feature {
+            name: "metadata.version",
+            supported: OLDEST_METADATA_VERSION..=CURRENT_METADATA_VERSION,
+            level: CURRENT_METADATA_VERSION,
+        },
+        Feature {
+            name: "group.version",
+            supported: 0..=1,
+            level: 1,
+        },
+        Feature {
+            name: TRANSACTION_VERSION,
+            supported: 0..=TransactionVersion::NEWEST.level(),
+            level: view.transaction_version().level(),
+        },
+    ]
+}
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -65,20 +90,19 @@ fn response(context: &Context<'_>, version: i16, is_own_client: bool) -> ApiVers
     if version < 3 {
         return response;
     }
-    let readable = FEATURES
-        .iter()
-        .filter(|(_, lowest, _)| *lowest > 0 || version >= 4);
-    let supported = readable.map(|(name, lowest, highest)| {
+    let features = features(context.view);
+    let readable = (features.iter()).filter(|it| *it.supported.start() > 0 || version >= 4);
+    let supported = readable.map(|feature| {
         SupportedFeatureKey::default()
-            .with_name(StrBytes::from_static_str(name))
-            .with_min_version(*lowest)
-            .with_max_version(*highest)
+            .with_name(StrBytes::from_static_str(feature.name))
+            .with_min_version(*feature.supported.start())
+            .with_max_version(*feature.supported.end())
     });
-    let finalized = FEATURES.iter().map(|(name, _, level)| {
+    let finalized = features.iter().filter(|it| it.level > 0).map(|feature| {
         FinalizedFeatureKey::default()
-            .with_name(StrBytes::from_static_str(name))
-            .with_min_version_level(*level)
-            .with_max_version_level(*level)
+            .with_name(StrBytes::from_static_str(feature.name))
+            .with_min_version_level(feature.level)
+            .with_max_version_level(feature.level)
     });
     response
         .with_supported_features(supported.collect())

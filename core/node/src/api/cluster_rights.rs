@@ -86,6 +86,7 @@ fn refuse(request: &Request<'_>) -> Result<Bytes, HandlerError> {
         }
         ApiKey::AlterUserScramCredentials => reply.encode(&altered_users(decode(request)?)),
         ApiKey::DescribeQuorum => reply.encode(&refused!(wire::DescribeQuorumResponse)),
+        ApiKey::UpdateFeatures => reply.encode(&refused!(wire::UpdateFeaturesResponse)),
         ApiKey::UnregisterBroker => reply.encode(&refused!(wire::UnregisterBrokerResponse)),
         ApiKey::ListConfigResources => {
             reply.encode(&wire::ListConfigResourcesResponse::default().with_error_code(CODE))

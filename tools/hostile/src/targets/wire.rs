@@ -74,6 +74,7 @@ generated! {
     AlterUserScramCredentials AlterUserScramCredentialsRequest AlterUserScramCredentialsResponse,
     DescribeUserScramCredentials DescribeUserScramCredentialsRequest DescribeUserScramCredentialsResponse,
     DescribeQuorum DescribeQuorumRequest DescribeQuorumResponse,
+    UpdateFeatures UpdateFeaturesRequest UpdateFeaturesResponse,
     DescribeCluster DescribeClusterRequest DescribeClusterResponse,
     DescribeProducers DescribeProducersRequest DescribeProducersResponse,
     UnregisterBroker UnregisterBrokerRequest UnregisterBrokerResponse,

@@ -6,6 +6,7 @@ mod coordinator;
 mod describing;
 mod failover;
 mod farewell;
+mod features;
 mod forwarding;
 mod groups;
 mod listeners;

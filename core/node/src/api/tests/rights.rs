@@ -52,6 +52,7 @@ AlterClientQuotas: AlterConfigs Cluster
 DescribeUserScramCredentials: Describe Cluster
 AlterUserScramCredentials: Alter Cluster
 DescribeQuorum: Describe Cluster
+UpdateFeatures: Alter Cluster
 DescribeCluster: Describe Cluster
 DescribeProducers: Read Topic
 UnregisterBroker: Alter Cluster

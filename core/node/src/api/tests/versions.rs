@@ -87,6 +87,7 @@ fn exercise(cluster: &mut Cluster, key: ApiKey, version: i16) {
         ApiKey::CreatePartitions => create_partitions(cluster, version),
         ApiKey::IncrementalAlterConfigs => incremental_alter_configs(cluster, version),
         ApiKey::DescribeCluster => describe_cluster(cluster, version),
+        ApiKey::UpdateFeatures => super::features::lower_and_raise(cluster, version),
         unsampled => panic!("no sample for {unsampled}"),
     }
 }
@@ -205,7 +206,7 @@ fn api_versions(cluster: &mut Cluster, version: i16) {
         .map(|feature| (feature.name.to_string(), feature.max_version_level))
         .collect();
     if version >= 3 {
-        let expected = [("metadata.version", 30), ("group.version", 1)];
+        let expected = [("metadata.version", 30), ("group.version", 1), ("transaction.version", 2)];
         assert_eq!(
             levels,
             expected.map(|(name, level)| (name.to_owned(), level))
@@ -213,7 +214,7 @@ fn api_versions(cluster: &mut Cluster, version: i16) {
         let supported = response.supported_features.iter();
         let lowest: Vec<i16> = supported.map(|feature| feature.min_version).collect();
         // Clients of v3 do not read a 0.
-        assert_eq!(lowest, if version == 3 { vec![7] } else { vec![7, 0] });
+        assert_eq!(lowest, if version == 3 { vec![7] } else { vec![7, 0, 0] });
         assert_eq!(
             response.finalized_features_epoch,
             cluster.view.image.offset().0

@@ -85,6 +85,7 @@ pub(super) fn of(cluster: &Cluster, row: &Row) -> Option<Bytes> {
         ApiKey::DescribeUserScramCredentials => ask!(DescribeUserScramCredentialsRequest),
         ApiKey::AlterUserScramCredentials => ask!(AlterUserScramCredentialsRequest, deletions: one()),
         ApiKey::DescribeQuorum => ask!(DescribeQuorumRequest),
+        ApiKey::UpdateFeatures => ask!(UpdateFeaturesRequest),
         ApiKey::UnregisterBroker => ask!(UnregisterBrokerRequest),
         ApiKey::ListConfigResources => ask!(ListConfigResourcesRequest),
         // They need a login first. The tests of logins ask for the tokens of others.
