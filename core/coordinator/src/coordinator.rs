@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use chronik_model::batch::ControlKind;
 use chronik_model::rng::Rng;
-use chronik_model::{ErrorCode, Mono, Now, mutant};
+use chronik_model::{ErrorCode, Mono, Now, ProducerId, mutant};
 
 use crate::classic::{ClassicGroup, start_session};
 use crate::config::GroupConfig;
 use crate::group::Group;
 use crate::machine::{Appends, Coordinator};
-use crate::offsets::Offsets;
+use crate::offsets::{Offsets, Pending};
 use crate::outcome::{Outcome, Record, Waiter};
 use crate::record::{CoordinatorRecord, OffsetValue};
 use crate::request::{GroupRequest, JoinGroup, ListGroups};
@@ -26,6 +27,7 @@ pub struct GroupCoordinator {
     pub(crate) config: GroupConfig,
     pub(crate) groups: BTreeMap<Arc<str>, Group>,
     pub(crate) offsets: Offsets,
+    pub(crate) pending: Pending,
     pub(crate) timers: Timers,
     pub(crate) sweeps: VecDeque<Sweep>,
     pub(crate) rng: Rng,
@@ -43,6 +45,7 @@ impl GroupCoordinator {
             config,
             groups: BTreeMap::new(),
             offsets: Offsets::default(),
+            pending: Pending::default(),
             timers: Timers::default(),
             sweeps: VecDeque::new(),
             rng: Rng::new(seed),
@@ -77,6 +80,15 @@ impl Coordinator for GroupCoordinator {
             return Ok(());
         }
         self.apply(record, written_ms)
+    }
+
+    fn replay_pending(&mut self, producer_id: ProducerId, record: &Record) -> Result<(), String> {
+        let record = CoordinatorRecord::decode(record).map_err(|error| error.to_string())?;
+        self.apply_pending(producer_id, record)
+    }
+
+    fn replay_marker(&mut self, producer_id: ProducerId, kind: ControlKind) {
+        self.end_transaction(producer_id, kind);
     }
 
     fn loaded(&mut self, now: Now, topics: &dyn Topics) {
@@ -160,6 +172,9 @@ impl Coordinator for GroupCoordinator {
             }
             GroupRequest::Delete { group_id } => self.delete_group(step, waiter, &group_id),
             GroupRequest::CommitOffsets(request) => self.commit_offsets(step, waiter, &request),
+            GroupRequest::CommitTransactional(request) => {
+                self.commit_transactional(step, waiter, &request);
+            }
             GroupRequest::FetchOffsets(request) => self.fetch_offsets(step, waiter, &request),
             GroupRequest::DeleteOffsets(request) => self.delete_offsets(step, waiter, &request),
             GroupRequest::ConsumerHeartbeat(request) => {
@@ -327,18 +342,24 @@ impl GroupCoordinator {
     ) {
         let Some(value) = value else {
             self.offsets.remove(&group_id, &topic, partition);
+            self.pending.remove(&group_id, &topic, partition);
             return;
         };
-        let known = self.groups.get_key_value(&group_id);
-        let group_id = match known {
+        self.pending.overtake(&group_id, &topic, partition);
+        let group_id = self.keeper_of_offsets(group_id);
+        self.offsets.set(group_id, topic, partition, value);
+    }
+
+    /// The id as its group has it. If there is no such group, one is made that only keeps offsets.
+    pub(crate) fn keeper_of_offsets(&mut self, group_id: Arc<str>) -> Arc<str> {
+        match self.groups.get_key_value(&group_id) {
             Some((known, _)) => Arc::clone(known),
             None => {
                 let group = Group::Classic(ClassicGroup::new(Arc::clone(&group_id)));
                 self.groups.insert(Arc::clone(&group_id), group);
                 group_id
             }
-        };
-        self.offsets.set(group_id, topic, partition, value);
+        }
     }
 
     /// Removes a group, and what is due for it.

@@ -36,7 +36,7 @@ pub use outcome::{Outcome, Record, Waiter};
 pub use request::{
     CommitOffsets, CommittedPartition, ConsumerHeartbeat, DeleteOffsets, FetchOffsets,
     GroupRequest, Heartbeat, JoinGroup, LeaveGroup, LeavingMember, ListGroups, OffsetsFence,
-    SyncGroup, TopicAssignment,
+    SyncGroup, TopicAssignment, TransactionalCommit,
 };
 pub use response::{
     AssignedTopic, ClassicDescription, ClassicMemberDescription, ConsumerDescription,

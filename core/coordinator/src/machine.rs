@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use chronik_model::{Mono, Now};
+use chronik_model::batch::ControlKind;
+use chronik_model::{Mono, Now, ProducerId};
 
 use crate::outcome::{Outcome, Record, Waiter};
 use crate::topics::Topics;
@@ -29,6 +30,17 @@ pub trait Coordinator {
     /// # Errors
     /// The record is of no known kind, or damaged.
     fn replay(&mut self, record: &Record, written_ms: i64) -> Result<(), String>;
+
+    /// The same for a record of a transactional batch.
+    ///
+    /// # Errors
+    /// The record is damaged, or of a kind that no transaction writes.
+    fn replay_pending(&mut self, _producer_id: ProducerId, _record: &Record) -> Result<(), String> {
+        Err("it belongs to a transaction".to_owned())
+    }
+
+    /// Takes in a marker of the partition, in the order of the records.
+    fn replay_marker(&mut self, _producer_id: ProducerId, _kind: ControlKind) {}
 
     /// All records were replayed. Who is in them has a whole session from now on to be heard of.
     fn loaded(&mut self, now: Now, topics: &dyn Topics);

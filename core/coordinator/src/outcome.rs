@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_model::{ProducerEpoch, ProducerId};
 
 /// The request that a reply belongs to, chosen by the caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -23,6 +24,8 @@ pub struct Record {
 pub struct Outcome<R> {
     /// To be appended.
     pub records: Vec<Record>,
+    /// Set if the records belong to the transaction of this producer.
+    pub producer: Option<(ProducerId, ProducerEpoch)>,
     /// Of whom the records are: groups, for group coordinators. Some may be named more than once.
     pub subjects: Vec<Arc<str>>,
     /// To be sent after that.
@@ -33,6 +36,7 @@ impl<R> Default for Outcome<R> {
     fn default() -> Self {
         Self {
             records: Vec::new(),
+            producer: None,
             subjects: Vec::new(),
             replies: Vec::new(),
         }

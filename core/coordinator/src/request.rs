@@ -1,7 +1,9 @@
 //! Requests in the coordinator's own words. A handler makes them of what is on the wire.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use chronik_model::{Offset, TopicId};
+use chronik_model::{Offset, ProducerEpoch, ProducerId, TopicId};
 
 use crate::machine::Appends;
 
@@ -30,6 +32,8 @@ pub enum GroupRequest {
     },
     /// OffsetCommit.
     CommitOffsets(CommitOffsets),
+    /// TxnOffsetCommit; the response is that of OffsetCommit.
+    CommitTransactional(TransactionalCommit),
     /// OffsetFetch, for one group.
     FetchOffsets(FetchOffsets),
     /// OffsetDelete.
@@ -52,6 +56,7 @@ impl GroupRequest {
             Self::Heartbeat(request) => &request.group_id,
             Self::Leave(request) => &request.group_id,
             Self::CommitOffsets(request) => &request.group_id,
+            Self::CommitTransactional(request) => &request.offsets.group_id,
             Self::FetchOffsets(request) => &request.group_id,
             Self::DeleteOffsets(request) => &request.group_id,
             Self::ConsumerHeartbeat(request) => &request.group_id,
@@ -71,6 +76,7 @@ impl GroupRequest {
             | Self::Leave(_)
             | Self::Delete { .. }
             | Self::CommitOffsets(_)
+            | Self::CommitTransactional(_)
             | Self::DeleteOffsets(_) => Appends::Records,
             Self::ConsumerHeartbeat(request) if request.member_epoch == 0 => Appends::Records,
             Self::ConsumerHeartbeat(_) | Self::Heartbeat(_) => Appends::Little,
@@ -196,6 +202,21 @@ pub struct CommitOffsets {
     pub partitions: Vec<CommittedPartition>,
     /// The API version, for codes that older clients do not know (STALE_MEMBER_EPOCH before v9).
     pub api_version: i16,
+}
+
+/// TxnOffsetCommit. Its offsets are pending until a marker of the producer follows them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TransactionalCommit {
+    /// Whose coordinator the host asks whether the producer may write here.
+    pub transactional_id: Arc<str>,
+    /// The producer.
+    pub producer_id: ProducerId,
+    /// Its epoch.
+    pub producer_epoch: ProducerEpoch,
+    /// Whether the host has the partition added to the transaction (protocol 2).
+    pub joins: bool,
+    /// What is committed.
+    pub offsets: CommitOffsets,
 }
 
 /// One committed offset.

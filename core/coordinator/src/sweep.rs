@@ -103,7 +103,8 @@ impl GroupCoordinator {
                 return Progress::Full;
             }
             let is_over = (self.groups.get(&group_id)).is_some_and(Group::is_empty)
-                && self.offsets.of_group(&group_id).is_none();
+                && self.offsets.of_group(&group_id).is_none()
+                && self.pending.of_group(&group_id).is_none();
             if is_over && self.remove_group(step, &group_id) == Progress::Full {
                 return Progress::Full;
             }
@@ -120,7 +121,7 @@ impl GroupCoordinator {
     ) -> Progress {
         while let Some(group_id) = self.next_group(done.as_ref()) {
             let topics = step.topics;
-            let gone = self.tombstones_where(&group_id, |topic, value| match value.topic_id {
+            let gone = self.tombstones_where(&group_id, |topic, _, value| match value.topic_id {
                 TopicId::ZERO => deleted.contains(topic),
                 id => topics.by_id(id).is_none(),
             });
@@ -142,7 +143,7 @@ impl GroupCoordinator {
             None => ErrorCode::GroupIdNotFound,
             Some(group) if !group.is_empty() => ErrorCode::NonEmptyGroup,
             Some(_) => {
-                let offsets = self.tombstones_where(group_id, |_, _| true);
+                let offsets = self.tombstones_where(group_id, |_, _, _| true);
                 if self.emit_until_full(step, offsets) == Progress::Full
                     || self.remove_group(step, group_id) == Progress::Full
                 {
@@ -208,29 +209,40 @@ impl GroupCoordinator {
         let unread: BTreeMap<&str, bool> = (topics.iter().flat_map(|topics| topics.keys()))
             .map(|topic| (&**topic, !group.is_subscribed_to(topic)))
             .collect();
-        self.tombstones_where(group_id, |topic, value| {
-            unread.get(topic).copied().unwrap_or_default() && is_over(value)
+        self.tombstones_where(group_id, |topic, partition, value| {
+            unread.get(topic).copied().unwrap_or_default() && is_over(value) && !self.pending.has(group_id, topic, partition)
         })
     }
 
+    /// Tombstones of the partitions whose offsets are all chosen. A tombstone takes the valid offset and the pending ones.
     fn tombstones_where(
         &self,
         group_id: &Arc<str>,
-        chosen: impl Fn(&str, &OffsetValue) -> bool,
+        chosen: impl Fn(&str, i32, &OffsetValue) -> bool,
     ) -> Vec<CoordinatorRecord> {
-        let mut tombstones = Vec::new();
-        for (topic, partitions) in self.offsets.of_group(group_id).into_iter().flatten() {
-            for (partition, value) in partitions {
-                if chosen(topic, value) {
-                    tombstones.push(CoordinatorRecord::OffsetCommit {
-                        group_id: Arc::clone(group_id),
-                        topic: Arc::clone(topic),
-                        partition: *partition,
-                        value: None,
-                    });
-                }
-            }
-        }
-        tombstones
+        let valid_of = |topic: &str, partition| self.offsets.get(group_id, topic, partition);
+        let only_pending = partitions(self.pending.of_group(group_id))
+            .filter(|(topic, partition)| valid_of(topic, *partition).is_none());
+        let all = partitions(self.offsets.of_group(group_id)).chain(only_pending);
+        let gone = all.filter(|(topic, partition)| {
+            let pending = self.pending.values(group_id, topic, *partition);
+            let mut values = valid_of(topic, *partition).into_iter().chain(pending);
+            values.all(|value| chosen(topic, *partition, value))
+        });
+        let tombstones = gone.map(|(topic, partition)| CoordinatorRecord::OffsetCommit {
+            group_id: Arc::clone(group_id),
+            topic: Arc::clone(topic),
+            partition,
+            value: None,
+        });
+        tombstones.collect()
     }
+}
+
+/// Topic and index of each partition.
+fn partitions<T>(
+    topics: Option<&BTreeMap<Arc<str>, BTreeMap<i32, T>>>,
+) -> impl Iterator<Item = (&Arc<str>, i32)> {
+    let topics = topics.into_iter().flatten();
+    topics.flat_map(|(topic, partitions)| partitions.keys().map(move |index| (topic, *index)))
 }

@@ -84,6 +84,7 @@ mod search;
 pub(crate) mod support;
 mod sync_group;
 pub(crate) mod tokens;
+mod txn_offset_commit;
 mod unregister_broker;
 mod update_features;
 
@@ -281,6 +282,8 @@ pub(crate) const TABLE: &[Row] = &[
         &[Write.on(TransactionalId), IdempotentWrite.on(Cluster), Write.on(Topic)]),
     row(ApiKey::OffsetForLeaderEpoch, 2, 4, &[Clients], offset_for_leader_epoch::handle,
         &[ClusterAction.on(Cluster), Describe.on(Topic)]),
+    row(ApiKey::TxnOffsetCommit, 0, 5, &[Clients], txn_offset_commit::handle,
+        &[Write.on(TransactionalId), Read.on(Group), Read.on(Topic)]),
     row(ApiKey::DescribeAcls, 1, 3, &[Clients], describe_acls::handle, &[Describe.on(Cluster)]),
     row(ApiKey::CreateAcls, 1, 3, &[Clients], create_acls::handle, &[Alter.on(Cluster)]),
     row(ApiKey::DeleteAcls, 1, 3, &[Clients], delete_acls::handle, &[Alter.on(Cluster)]),

@@ -65,6 +65,7 @@ const BODIES: &[(ApiKey, &str)] = &[
         ApiKey::OffsetForLeaderEpoch,
         "replica@3- [topic [part epoch epoch]]",
     ),
+    (ApiKey::TxnOffsetCommit, "txn group long epoch16 epoch@3- member@3- instance?@3- [topic [part offset epoch@2- text?]]"),
     (
         ApiKey::DescribeAcls,
         "small text? small text? text? small small",

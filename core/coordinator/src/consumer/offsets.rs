@@ -31,6 +31,15 @@ impl ConsumerGroup {
         Ok(())
     }
 
+    /// Checks the member that a commit in a transaction names.
+    ///
+    /// # Errors
+    /// UNKNOWN_MEMBER_ID; ILLEGAL_GENERATION.
+    pub(crate) fn check_transactional_commit(&self, fence: &OffsetsFence) -> Result<(), ErrorCode> {
+        let is_known = fence.generation_or_epoch <= self.fenced(fence)?.current.epoch;
+        is_known.then_some(()).ok_or(ErrorCode::IllegalGeneration)
+    }
+
     /// Checks one partition of a commit that passed [`ConsumerGroup::check_commit`]: a member that
     /// has not heard of its newest epoch may commit what it was given before (KIP-1251).
     ///

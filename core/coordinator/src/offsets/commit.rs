@@ -25,10 +25,13 @@ impl GroupCoordinator {
         waiter: Waiter,
         request: &CommitOffsets,
     ) {
-        let codes = match self.check_commit(step, request) {
-            Ok(()) => self.commit_partitions(step, request),
-            Err(error) => vec![error; request.partitions.len()],
+        let (codes, records) = match self.check_commit(step, request) {
+            Ok(()) => self.commit_records(step, request),
+            Err(error) => (vec![error; request.partitions.len()], Vec::new()),
         };
+        for (record, encoded) in records {
+            self.emit_encoded(step, record, encoded);
+        }
         step.reply(waiter, GroupResponse::CommitOffsets(codes));
     }
 
@@ -61,11 +64,12 @@ impl GroupCoordinator {
         }
     }
 
-    fn commit_partitions(
-        &mut self,
-        step: &mut Step<'_>,
+    /// The code of each partition, and the records of those that are committed with their bytes.
+    pub(super) fn commit_records(
+        &self,
+        step: &Step<'_>,
         request: &CommitOffsets,
-    ) -> Vec<ErrorCode> {
+    ) -> (Vec<ErrorCode>, Vec<(CoordinatorRecord, Record)>) {
         let mut codes = Vec::with_capacity(request.partitions.len());
         let mut records = Vec::new();
         let mut topics: BTreeMap<&str, Arc<str>> = BTreeMap::new();
@@ -79,27 +83,26 @@ impl GroupCoordinator {
             if code.is_none() {
                 let topic = (topics.entry(&partition.topic))
                     .or_insert_with(|| partition.topic.as_str().into());
-                records.push(CoordinatorRecord::OffsetCommit {
+                let record = CoordinatorRecord::OffsetCommit {
                     group_id: Arc::clone(&group_id),
                     topic: Arc::clone(topic),
                     partition: partition.partition,
                     value: Some(committed(step, request, partition)),
-                });
+                };
+                let encoded = record.encode();
+                records.push((record, encoded));
             }
         }
-        let encoded: Vec<Record> = records.iter().map(CoordinatorRecord::encode).collect();
         let before = batch_bytes(&step.out.records);
-        let bytes = encoded
+        let bytes = records
             .iter()
-            .map(record_bytes)
+            .map(|(_, encoded)| record_bytes(encoded))
             .fold(before, usize::saturating_add);
         if bytes > self.config.max_batch_bytes {
-            return vec![ErrorCode::UnknownServerError; request.partitions.len()];
+            codes.fill(ErrorCode::UnknownServerError);
+            records.clear();
         }
-        for (record, encoded) in records.into_iter().zip(encoded) {
-            self.emit_encoded(step, record, encoded);
-        }
-        codes
+        (codes, records)
     }
 
     fn check_partition(

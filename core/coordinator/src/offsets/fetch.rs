@@ -76,7 +76,7 @@ impl GroupCoordinator {
     ) -> FetchedTopic {
         let offset = |partition| {
             let unstable = request.require_stable
-                && (self.offsets).is_unstable(&request.group_id, topic, partition);
+                && self.pending.has(&request.group_id, topic, partition);
             if unstable {
                 return no_offset(partition, ErrorCode::UnstableOffsetCommit);
             }

@@ -3,6 +3,9 @@
 mod commit;
 mod delete;
 mod fetch;
+mod pending;
 mod store;
+mod transactional;
 
+pub(crate) use pending::Pending;
 pub(crate) use store::{GroupOffsets, Offsets};

@@ -52,14 +52,4 @@ impl Offsets {
             self.by_group.remove(group_id);
         }
     }
-
-    /// Whether an open transaction has an offset for the partition, so that the one that is kept is
-    /// not the last word (KIP-447). No request brings such offsets to this coordinator yet.
-    #[expect(
-        clippy::unused_self,
-        reason = "offsets of transactions will be kept here"
-    )]
-    pub(crate) const fn is_unstable(&self, _group_id: &str, _topic: &str, _partition: i32) -> bool {
-        false
-    }
 }

@@ -16,3 +16,4 @@ mod records;
 mod retention;
 mod statics;
 mod syncs;
+mod transactions;

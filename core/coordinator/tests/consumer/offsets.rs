@@ -1,8 +1,9 @@
 use chronik_coordinator::{
     CommitOffsets, CommittedPartition, DeleteOffsets, FetchOffsets, FetchedTopic, GroupConfig,
-    GroupRequest, GroupResponse, OffsetsFence,
+    GroupRequest, GroupResponse, OffsetsFence, TransactionalCommit,
 };
-use chronik_model::{ErrorCode, Offset, TopicId};
+use chronik_model::batch::ControlKind;
+use chronik_model::{ErrorCode, Offset, ProducerEpoch, ProducerId, TopicId};
 
 use crate::harness::{PAUSE_MS, World, join, owning, stay, topic_id};
 
@@ -22,9 +23,13 @@ fn committed_as(
     world: &mut World,
     fence: OffsetsFence,
     version: i16,
-    (topic_id, partition): (TopicId, i32),
+    partition: (TopicId, i32),
 ) -> ErrorCode {
-    let request = CommitOffsets {
+    code(world, GroupRequest::CommitOffsets(request(fence, version, partition)))
+}
+
+fn request(fence: OffsetsFence, version: i16, (topic_id, partition): (TopicId, i32)) -> CommitOffsets {
+    CommitOffsets {
         group_id: "g".to_owned(),
         fence,
         retention_ms: None,
@@ -37,8 +42,11 @@ fn committed_as(
             metadata: String::new(),
         }],
         api_version: version,
-    };
-    match world.ask(GroupRequest::CommitOffsets(request)) {
+    }
+}
+
+fn code(world: &mut World, request: GroupRequest) -> ErrorCode {
+    match world.ask(request) {
         GroupResponse::CommitOffsets(codes) => codes[0],
         other => panic!("{other:?}"),
     }
@@ -128,6 +136,32 @@ fn what_was_given_before_the_newest_epoch_may_be_committed() {
         commit(&mut world, fence("2", 2), 9, 1 - kept),
         ErrorCode::None
     );
+}
+
+#[test]
+fn a_transaction_commits_with_a_member_or_without_any() {
+    let mut world = World::new(&[("a", 1)]);
+    world.ok(join("g", "m", &["a"]));
+    for (fence, expected) in [
+        (fence("m", 1), ErrorCode::None),
+        // KAFKA-18060: old producers name no member, although the group has some.
+        (fence("", -1), ErrorCode::None),
+        (fence("m", 0), ErrorCode::IllegalGeneration),
+        (fence("m", 2), ErrorCode::IllegalGeneration),
+        (fence("other", 1), ErrorCode::UnknownMemberId),
+    ] {
+        let request = GroupRequest::CommitTransactional(TransactionalCommit {
+            transactional_id: "id".into(),
+            producer_id: ProducerId(1),
+            producer_epoch: ProducerEpoch(0),
+            joins: false,
+            offsets: request(fence, 3, (topic_id("a", 0), 0)),
+        });
+        assert_eq!(code(&mut world, request), expected);
+    }
+    assert!(committed(&mut world).is_empty());
+    (world.coordinator).end_transaction(ProducerId(1), ControlKind::Commit);
+    assert_eq!(committed(&mut world), ["a"]);
 }
 
 #[test]

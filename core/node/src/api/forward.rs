@@ -103,6 +103,7 @@ pub(crate) fn plan(
         | ApiKey::OffsetCommit
         | ApiKey::OffsetFetch
         | ApiKey::OffsetDelete
+        | ApiKey::TxnOffsetCommit
         | ApiKey::ConsumerGroupHeartbeat => whole.for_coordinator(ANSWER_MS),
         ApiKey::ListGroups => whole.for_all_coordinators(),
         _ => Ok(None),
@@ -120,7 +121,12 @@ impl Whole<'_> {
     /// For requests that begin with the id of their only group.
     fn for_coordinator(&self, wait_ms: i64) -> Result<Option<Plan>, HandlerError> {
         let flexible = is_flexible(self.request.api_key.code(), self.request.version);
-        let group_id = Reader::new(self.request.body, flexible).string()?;
+        let mut reader = Reader::new(self.request.body, flexible);
+        if self.request.api_key == ApiKey::TxnOffsetCommit {
+            // Its transactional id comes first.
+            reader.string()?;
+        }
+        let group_id = reader.string()?;
         let owner = coordinator(self.context.view, group_id);
         let refusal = self.refusal()?;
         let merge = |answers: Frames| {

@@ -157,7 +157,7 @@ fn keep<N: Naming + Send + 'static>(
     })
 }
 
-fn pick(response: GroupResponse) -> Option<Vec<ErrorCode>> {
+pub(super) fn pick(response: GroupResponse) -> Option<Vec<ErrorCode>> {
     if let GroupResponse::CommitOffsets(codes) = response {
         Some(codes)
     } else {

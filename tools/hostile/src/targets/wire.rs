@@ -49,6 +49,7 @@ generated! {
     DeleteRecords DeleteRecordsRequest DeleteRecordsResponse,
     InitProducerId InitProducerIdRequest InitProducerIdResponse,
     OffsetForLeaderEpoch OffsetForLeaderEpochRequest OffsetForLeaderEpochResponse,
+    TxnOffsetCommit TxnOffsetCommitRequest TxnOffsetCommitResponse,
     DescribeAcls DescribeAclsRequest DescribeAclsResponse,
     CreateAcls CreateAclsRequest CreateAclsResponse,
     DeleteAcls DeleteAclsRequest DeleteAclsResponse,

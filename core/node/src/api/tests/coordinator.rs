@@ -43,6 +43,7 @@ pub(super) fn answer(request: GroupRequest) -> GroupResponse {
         }]),
         GroupRequest::Delete { group_id } => GroupResponse::Delete(exists(&group_id)),
         GroupRequest::CommitOffsets(commit) => committed(&commit),
+        GroupRequest::CommitTransactional(commit) => committed(&commit.offsets),
         GroupRequest::FetchOffsets(fetch) => {
             let everything = || vec![("orders".to_owned(), vec![0, 1])];
             let topics = fetch.topics.unwrap_or_else(everything).into_iter();
@@ -63,6 +64,7 @@ fn group_of(request: &GroupRequest) -> Option<&str> {
         GroupRequest::Heartbeat(beat) => &beat.group_id,
         GroupRequest::Leave(leave) => &leave.group_id,
         GroupRequest::CommitOffsets(commit) => &commit.group_id,
+        GroupRequest::CommitTransactional(commit) => &commit.offsets.group_id,
         GroupRequest::FetchOffsets(fetch) => &fetch.group_id,
         GroupRequest::DeleteOffsets(delete) => &delete.group_id,
         GroupRequest::ConsumerHeartbeat(beat) => &beat.group_id,

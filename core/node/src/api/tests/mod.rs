@@ -18,6 +18,7 @@ mod replicated;
 mod rights;
 mod suspects;
 mod topics;
+mod txn_offsets;
 mod versions;
 
 use std::collections::BTreeMap;

@@ -28,6 +28,7 @@ DeleteTopics: Delete Topic
 DeleteRecords: Delete Topic
 InitProducerId: Write TransactionalId, IdempotentWrite Cluster
 OffsetForLeaderEpoch: ClusterAction Cluster, Describe Topic
+TxnOffsetCommit: Write TransactionalId, Read Group, Read Topic
 DescribeAcls: Describe Cluster
 CreateAcls: Alter Cluster
 DeleteAcls: Alter Cluster

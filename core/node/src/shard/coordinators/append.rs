@@ -1,7 +1,7 @@
 //! Records of coordinators on their way into the log.
 
-use chronik_coordinator::Record;
-use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec};
+use chronik_coordinator::Outcome;
+use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec, ProducerState};
 use chronik_model::{LeaderEpoch, Now};
 use chronik_storage::LogSlot;
 use chronik_storage::store::Append;
@@ -14,20 +14,23 @@ const RECORD_OVERHEAD: usize = 32;
 impl Shard {
     /// Appends what the coordinator of `leader_epoch` emitted: one batch, unless that would be larger
     /// than `most` bytes. After an error the log may have some of it.
-    pub(super) fn append_records(
+    pub(super) fn append_records<R>(
         &mut self,
         (now, most): (Now, usize),
         (slot, leader_epoch): (LogSlot, LeaderEpoch),
-        records: &[Record],
+        outcome: &Outcome<R>,
     ) -> Result<(), String> {
-        if records.is_empty() {
+        if outcome.records.is_empty() {
             return Ok(());
         }
-        let mut builder = BatchBuilder::new(BatchSpec::default());
-        for record in records {
+        // A batch of a transaction has no sequence here: the producer did not write it.
+        let producer = outcome.producer.map(|(id, epoch)| ProducerState { id, epoch, base_sequence: -1 });
+        let spec = BatchSpec { producer, transactional: producer.is_some(), ..BatchSpec::default() };
+        let mut builder = BatchBuilder::new(spec);
+        for record in &outcome.records {
             let bytes = record.key.len() + record.value.as_ref().map_or(0, bytes::Bytes::len);
             if builder.record_count() > 0 && builder.size_bytes() + bytes + RECORD_OVERHEAD > most {
-                let full = std::mem::replace(&mut builder, BatchBuilder::new(BatchSpec::default()));
+                let full = std::mem::replace(&mut builder, BatchBuilder::new(spec));
                 self.append_batch(slot, leader_epoch, full)?;
             }
             let (key, value) = (Some(&*record.key), record.value.as_deref());

@@ -1,6 +1,7 @@
 //! Group coordinators: those of the partitions of `__consumer_offsets`.
 
 mod status;
+mod transactions;
 
 use std::sync::Arc;
 

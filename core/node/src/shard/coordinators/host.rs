@@ -234,7 +234,7 @@ impl Shard {
         );
         let place = (slot, hosted.leader_epoch);
         let most = C::max_batch_bytes(&view);
-        match self.append_records((now, most), place, &outcome.records) {
+        match self.append_records((now, most), place, &outcome) {
             Ok(()) => {
                 self.park_replies::<C>(now.mono.plus_ms(C::timeout_ms(&view)), slot, outcome, out)
             }

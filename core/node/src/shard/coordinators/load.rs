@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use chronik_coordinator::Record;
-use chronik_model::batch::{BatchView, batches, records};
+use chronik_model::batch::{BatchView, EndTxnMarker, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::{Now, Offset};
 use chronik_storage::LogSlot;
@@ -219,12 +219,16 @@ fn replay_batch<C: Kind>(
     scratch: &mut Decompressor,
     out: &mut ShardOutputs,
 ) -> Result<(), String> {
-    if batch.header().is_control() {
-        return Ok(());
-    }
+    let header = batch.header();
     let found = records(batch, scratch, DecompressLimits::default());
     for record in found.map_err(|error| error.to_string())? {
         let record = record.map_err(|error| error.to_string())?;
+        if header.is_control() {
+            if let Some(marker) = EndTxnMarker::parse(&record) {
+                hosted.machine.replay_marker(header.producer_id(), marker.kind);
+            }
+            continue;
+        }
         // A record without a key is about nothing.
         let Some(key) = record.key else { continue };
         let written_ms = record.timestamp;
@@ -232,7 +236,12 @@ fn replay_batch<C: Kind>(
             key: Bytes::copy_from_slice(key),
             value: record.value.map(Bytes::copy_from_slice),
         };
-        if let Err(error) = hosted.machine.replay(&record, written_ms) {
+        let replayed = if header.is_transactional() {
+            hosted.machine.replay_pending(header.producer_id(), &record)
+        } else {
+            hosted.machine.replay(&record, written_ms)
+        };
+        if let Err(error) = replayed {
             out.warnings
                 .push(format!("{}: a record was skipped: {error}", C::TOPIC));
         }

@@ -44,6 +44,7 @@ pub(super) fn of(cluster: &Cluster, row: &Row) -> Option<Bytes> {
         ApiKey::ListOffsets => ask!(ListOffsetsRequest, topics: vec![of!(list_offsets_request::ListOffsetsTopic, name: name("t"), partitions: one())]),
         ApiKey::Metadata => ask!(MetadataRequest, topics: Some(vec![of!(metadata_request::MetadataRequestTopic, name: Some(name("new")))])),
         ApiKey::OffsetCommit => ask!(OffsetCommitRequest, group_id: GROUP, topics: vec![of!(offset_commit_request::OffsetCommitRequestTopic, name: name("t"), partitions: one())]),
+        ApiKey::TxnOffsetCommit => ask!(TxnOffsetCommitRequest, group_id: GROUP, topics: vec![of!(txn_offset_commit_request::TxnOffsetCommitRequestTopic, name: name("t"), partitions: one())]),
         ApiKey::OffsetFetch => ask!(OffsetFetchRequest, group_id: GROUP),
         ApiKey::FindCoordinator => ask!(FindCoordinatorRequest, key: WORD),
         ApiKey::JoinGroup => ask!(JoinGroupRequest, group_id: GROUP),
