@@ -8,6 +8,7 @@ import time
 import pytest
 from benching import BOUND_MISSED, OK, Bench, bench, measured, wait_for_records
 
+from clients.deadline import wait_until
 from clients.harness import Broker
 from clients.reading import create_topic
 
@@ -123,3 +124,14 @@ def test_the_warm_up_is_not_counted(broker: Broker, topic: str, tmp_path):
     read = measured(tmp_path, *load, "--mode", "consume")
     assert found["results"]["records"] == 100
     assert read["results"]["records"] > 100
+
+
+@pytest.mark.parametrize("driver", DRIVERS)
+def test_transactions_are_counted_and_read_back(broker: Broker, topic: str, tmp_path, driver: str):
+    common = ["-b", broker.bootstrap, "--topic", topic, "--driver", driver]
+    load = ["--mode", "transaction", "--transaction-records", 30, "--connections", 2, "--batch-size", 4_000]
+    results = measured(tmp_path, *common, *load, "--partitions", 2, "--message-count", 200, "--validate")["results"]
+    # Each producer has three whole transactions and one of 10 records.
+    assert (results["records"], round(results["transactions_per_s"] * results["seconds"])) == (200, 8)
+    read = [*common, "--mode", "consume", "--isolation-level", "read_committed"]
+    wait_until("the last markers", 30, lambda: measured(tmp_path, *read)["results"]["records"] == 200)

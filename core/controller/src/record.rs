@@ -450,7 +450,9 @@ fn decode_body(
             MetadataRecord::Login(LoginRecord::decode(kind, body)?)
         }
         EPOCH_RETIRED => MetadataRecord::EpochRetired(LeaderEpoch(body.i32()?)),
-        TRANSACTION_VERSION => MetadataRecord::TransactionVersion(TransactionVersion::decode(body)?),
+        TRANSACTION_VERSION => {
+            MetadataRecord::TransactionVersion(TransactionVersion::decode(body)?)
+        }
         unknown => return Err(DecodeError::UnknownKind(unknown)),
     })
 }

@@ -9,10 +9,10 @@ use crate::acls::AlterAcls;
 use crate::consensus::LogPosition;
 use crate::controller_io::SnapshotPolicy;
 use crate::failover::FailoverSettings;
+use crate::features::TransactionVersion;
 use crate::image::{ConfigMap, MetadataImage};
 use crate::logins::requests::LoginRequest;
 use crate::moves::requests::{ElectLeaders, Reassign};
-use crate::features::TransactionVersion;
 use crate::record::{DirectoryId, Endpoint, IncarnationId};
 use crate::restore::Restore;
 

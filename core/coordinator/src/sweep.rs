@@ -210,7 +210,9 @@ impl GroupCoordinator {
             .map(|topic| (&**topic, !group.is_subscribed_to(topic)))
             .collect();
         self.tombstones_where(group_id, |topic, partition, value| {
-            unread.get(topic).copied().unwrap_or_default() && is_over(value) && !self.pending.has(group_id, topic, partition)
+            unread.get(topic).copied().unwrap_or_default()
+                && is_over(value)
+                && !self.pending.has(group_id, topic, partition)
         })
     }
 

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use chronik_cli::{
-    Acks, BrokerAddress, Client, CompressionArg, KeyValue, Login, LoginArgs, parse_duration,
-    parse_topic,
+    Acks, BrokerAddress, Client, CompressionArg, Isolation, KeyValue, Login, LoginArgs,
+    parse_duration, parse_topic,
 };
 use chronik_model::TopicName;
 use chronik_model::compression::Codec;
@@ -99,6 +99,13 @@ pub(crate) struct Args {
     /// Idempotent producers of librdkafka.
     #[arg(long)]
     pub(crate) idempotent: bool,
+    /// Records in each transaction of --mode transaction [default: 100].
+    #[arg(long, value_parser = positive, value_name = "RECORDS")]
+    pub(crate) transaction_records: Option<usize>,
+    /// Which records of transactions are read [default: read_committed, which is librdkafka's own; with
+    /// --driver native read_uncommitted].
+    #[arg(long, value_enum)]
+    pub(crate) isolation_level: Option<Isolation>,
     /// Property of librdkafka, repeatable.
     #[arg(short = 'X', long = "property", value_name = "KEY=VALUE")]
     pub(crate) properties: Vec<KeyValue>,
@@ -135,6 +142,10 @@ pub(crate) enum Mode {
     /// Writing; latency from sending a record to its acknowledgement.
     #[default]
     Produce,
+    /// Writing in transactions, one after the other in each of --connections producers [default: 1];
+    /// latency from the beginning of a transaction to the answer to its commit. librdkafka speaks
+    /// transaction protocol 1, --driver native protocol 2.
+    Transaction,
     /// Reading what the topic holds, from its start to the end it has at the start.
     Consume,
     /// Writing and reading; latency from sending a record to receiving it.
@@ -189,7 +200,11 @@ impl Args {
     /// # Errors
     /// [`Failure::Usage`] with what to change.
     pub(crate) fn plan(mut self) -> Result<Plan, Failure> {
-        if let Some(problem) = self.contradiction().or_else(|| self.impossible_size()) {
+        if let Some(problem) = self
+            .contradiction()
+            .or_else(|| self.misplaced_transactions())
+            .or_else(|| self.impossible_size())
+        {
             return Err(Failure::Usage(problem));
         }
         let login = self.login.load()?;
@@ -203,6 +218,7 @@ impl Args {
             let (key, value) = ("client.id".to_owned(), id.to_owned());
             self.properties.insert(0, KeyValue { key, value });
         }
+        self.idempotent |= self.mode == Mode::Transaction;
         let records = (self.message_count > 0).then_some(self.message_count);
         let finite = records.is_some() || self.mode == Mode::Consume;
         let duration = match self.duration {
@@ -226,7 +242,7 @@ impl Args {
 
     fn contradiction(&self) -> Option<String> {
         let native = self.driver == Driver::Native;
-        let produces = matches!(self.mode, Mode::Produce);
+        let produces = matches!(self.mode, Mode::Produce | Mode::Transaction);
         let secured = self.properties.iter().any(|property| {
             property.key == "security.protocol" && !property.value.eq_ignore_ascii_case("plaintext")
         });
@@ -264,11 +280,13 @@ impl Args {
                 "--threads is for --driver native; librdkafka has --connections",
             ),
             (
-                !native && self.mode != Mode::Consume && self.connections() > self.concurrency,
+                !native
+                    && !matches!(self.mode, Mode::Consume | Mode::Transaction)
+                    && self.connections() > self.concurrency,
                 "--connections is more than --concurrency: each needs a record in flight",
             ),
             (
-                self.rate.is_some() && matches!(self.mode, Mode::Consume | Mode::Metadata),
+                self.rate.is_some() && !matches!(self.mode, Mode::Produce | Mode::RoundTrip),
                 "--rate is for --mode produce and round-trip",
             ),
             (
@@ -290,6 +308,27 @@ impl Args {
         ];
         let broken = rules.iter().find(|(broken, _)| *broken);
         broken.map(|(_, problem)| (*problem).to_owned())
+    }
+
+    fn misplaced_transactions(&self) -> Option<String> {
+        let transacts = self.mode == Mode::Transaction;
+        let problem = if self.transaction_records.is_some() && !transacts {
+            "--transaction-records is for --mode transaction"
+        } else if transacts && self.acks != Acks::All {
+            "--mode transaction needs --acks all"
+        } else if transacts
+            && self.driver == Driver::Native
+            && (self.threads > 1 || self.pipeline.is_some())
+        {
+            "each producer of --mode transaction has a thread and one request: leave out --threads and --pipeline"
+        } else if self.isolation_level.is_some()
+            && !matches!(self.mode, Mode::Consume | Mode::RoundTrip)
+        {
+            "--isolation-level is for --mode consume and round-trip"
+        } else {
+            return None;
+        };
+        Some(problem.to_owned())
     }
 
     fn impossible_size(&self) -> Option<String> {
@@ -333,14 +372,29 @@ impl Args {
     /// Client handles, or connections of the native driver.
     pub(crate) fn connections(&self) -> usize {
         self.connections.unwrap_or(match self.driver {
-            Driver::Librdkafka => 1,
-            Driver::Native => self.concurrency,
+            Driver::Native if self.mode != Mode::Transaction => self.concurrency,
+            Driver::Librdkafka | Driver::Native => 1,
+        })
+    }
+
+    /// Records in each transaction.
+    pub(crate) fn transaction_size(&self) -> usize {
+        self.transaction_records
+            .unwrap_or(DEFAULT_TRANSACTION_RECORDS)
+    }
+
+    /// The isolation level of readers.
+    pub(crate) fn isolation(&self) -> Isolation {
+        self.isolation_level.unwrap_or(match self.driver {
+            Driver::Librdkafka => Isolation::ReadCommitted,
+            Driver::Native => Isolation::ReadUncommitted,
         })
     }
 
     /// Requests that are in flight at most.
     pub(crate) fn in_flight(&self) -> usize {
         match self.driver {
+            _ if self.mode == Mode::Transaction => self.connections(),
             Driver::Librdkafka => self.concurrency,
             Driver::Native => self.connections() * self.pipeline.unwrap_or(1),
         }
@@ -363,6 +417,7 @@ fn linger(text: &str) -> Result<f64, String> {
 
 const DEFAULT_DURATION: Duration = Duration::from_secs(10);
 const DEFAULT_WARMUP: Duration = Duration::from_secs(1);
+const DEFAULT_TRANSACTION_RECORDS: usize = 100;
 const MAX_COUNT: usize = 10_000_000;
 const MAX_MESSAGE_BYTES: usize = 64 << 20;
 

@@ -77,6 +77,7 @@ fn differences(old: &Value, new: &Value) -> Vec<String> {
 const FIGURES: &[(&str, &str)] = &[
     ("records/s", "/results/records_per_s"),
     ("bytes/s", "/results/bytes_per_s"),
+    ("transactions/s", "/results/transactions_per_s"),
     ("p50 ms", "/results/latency/p50_ms"),
     ("p95 ms", "/results/latency/p95_ms"),
     ("p99 ms", "/results/latency/p99_ms"),

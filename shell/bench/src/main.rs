@@ -15,6 +15,7 @@ mod report;
 mod run;
 mod sequences;
 mod stats;
+mod transaction;
 mod units;
 mod validate;
 
@@ -24,7 +25,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use chronik_cli::{Acks, EARLIEST, LATEST, list_offset};
+use chronik_cli::{Acks, EARLIEST, Isolation, LATEST, list_offset, list_offset_as};
 use chronik_model::rng::Rng;
 use clap::Parser;
 use serde_json::Value;
@@ -210,12 +211,19 @@ fn ranges(plan: &Plan, cluster: &Cluster) -> Result<Vec<Range>, Failure> {
     if !reads {
         return Ok(Vec::new());
     }
+    // Others begin at the end, and must not meet records of an open transaction there.
+    let isolation = match args.mode {
+        Mode::Consume => args.isolation(),
+        Mode::Produce | Mode::Transaction | Mode::RoundTrip | Mode::Metadata => {
+            Isolation::ReadUncommitted
+        }
+    };
     let mut ranges = Vec::with_capacity(cluster.topic.partitions.len());
     for partition in &cluster.topic.partitions {
         ranges.push(Range {
             partition: partition.index,
             begin: list_offset(client, &args.topic, partition.index, EARLIEST)?,
-            end: list_offset(client, &args.topic, partition.index, LATEST)?,
+            end: list_offset_as(client, &args.topic, partition.index, LATEST, isolation)?,
         });
     }
     let empty = ranges.iter().all(|range| range.begin >= range.end);

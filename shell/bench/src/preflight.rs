@@ -173,7 +173,7 @@ fn create_topic(args: &Args, client: &mut Client, wait: &mut Wait<'_>) -> Result
 /// The topic, once every partition has a leader. Brokers may create one that is written to on being asked.
 fn led_topic(args: &Args, client: &mut Client, wait: &mut Wait<'_>) -> Result<Topic, Failure> {
     let if_missing = match args.mode {
-        Mode::Produce | Mode::RoundTrip => IfMissing::Create,
+        Mode::Produce | Mode::Transaction | Mode::RoundTrip => IfMissing::Create,
         Mode::Consume | Mode::Metadata => IfMissing::Fail,
     };
     loop {

@@ -68,6 +68,12 @@ impl Entry<'_> {
         self.in_time(records, bytes);
     }
 
+    /// The records of one transaction that began at `began_ns`, and whose commit is answered now.
+    pub(crate) fn committed(&mut self, began_ns: u64, records: u64, bytes: u64) {
+        self.answered(began_ns, records, bytes);
+        self.tally.transactions += u64::from(self.now_ns >= self.measure_from_ns);
+    }
+
     /// Records that were received now and have no latency.
     pub(crate) fn received(&mut self, records: u64, bytes: u64) {
         if self.now_ns >= self.measure_from_ns {
@@ -145,6 +151,8 @@ pub(crate) struct Tally {
     /// What the rate is made of: with the records of the warm-up that were still in flight at its end. They took a part
     /// of the time that is measured.
     pub(crate) in_time: InTime,
+    /// Transactions that were committed within the measurement.
+    pub(crate) transactions: u64,
     /// Failed, in the warm-up too.
     pub(crate) failed: u64,
     /// Those of them to which the cluster said no.
@@ -166,6 +174,7 @@ impl Default for Tally {
             bytes: 0,
             warm_up_records: 0,
             in_time: InTime::default(),
+            transactions: 0,
             failed: 0,
             refused: 0,
             reasons: BTreeMap::new(),
@@ -186,6 +195,7 @@ impl Tally {
         self.warm_up_records += other.warm_up_records;
         self.in_time.records += other.in_time.records;
         self.in_time.bytes += other.in_time.bytes;
+        self.transactions += other.transactions;
         self.failed += other.failed;
         self.refused += other.refused;
         for (reason, count) in &other.reasons {

@@ -12,11 +12,12 @@ use chronik_protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest,
     DescribeConfigsResponse, DescribeGroupsRequest, DescribeGroupsResponse, DescribeLogDirsRequest,
     DescribeLogDirsResponse, DescribeQuorumRequest, DescribeQuorumResponse, ElectLeadersRequest,
-    ElectLeadersResponse, Encodable, FetchRequest, FetchResponse, FindCoordinatorRequest,
-    FindCoordinatorResponse, HeaderVersion, HeartbeatRequest, HeartbeatResponse,
-    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, JoinGroupRequest,
-    JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest,
-    ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse, ListPartitionReassignmentsRequest,
+    ElectLeadersResponse, Encodable, EndTxnRequest, EndTxnResponse, FetchRequest, FetchResponse,
+    FindCoordinatorRequest, FindCoordinatorResponse, HeaderVersion, HeartbeatRequest,
+    HeartbeatResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    InitProducerIdRequest, InitProducerIdResponse, JoinGroupRequest, JoinGroupResponse,
+    LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest, ListGroupsResponse,
+    ListOffsetsRequest, ListOffsetsResponse, ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsResponse, MetadataRequest, MetadataResponse, OffsetCommitRequest,
     OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, OffsetForLeaderEpochRequest,
     OffsetForLeaderEpochResponse, ProduceRequest, ProduceResponse, SaslAuthenticateRequest,
@@ -108,6 +109,8 @@ apis! {
     SyncGroupRequest => SyncGroupResponse, reads SyncGroup 0..=5;
     HeartbeatRequest => HeartbeatResponse, reads Heartbeat 0..=4;
     LeaveGroupRequest => LeaveGroupResponse, reads LeaveGroup 0..=2;
+    InitProducerIdRequest => InitProducerIdResponse, changes InitProducerId 0..=4;
+    EndTxnRequest => EndTxnResponse, changes EndTxn 5..=5;
     DescribeAclsRequest => DescribeAclsResponse, reads DescribeAcls 1..=3;
     CreateAclsRequest => CreateAclsResponse, changes CreateAcls 1..=3;
     DescribeClientQuotasRequest => DescribeClientQuotasResponse, reads DescribeClientQuotas 0..=1;

@@ -9,6 +9,7 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use crate::cluster::ClusterCommand;
 use crate::config::{ChangeArgs, RevertArgs};
+use crate::consume::ConsumeArgs;
 use crate::search::SearchArgs;
 use crate::time::{parse_datetime, parse_iso_duration};
 
@@ -204,48 +205,6 @@ pub enum CompressionArg {
     Lz4,
     /// Zstandard (KIP-110).
     Zstd,
-}
-
-/// Arguments of `consume`.
-#[derive(Debug, Clone, Args)]
-pub struct ConsumeArgs {
-    /// Topic to read.
-    #[arg(value_parser = parse_topic)]
-    pub topic: TopicName,
-    /// Start at the oldest record; the same as `--offset earliest`.
-    #[arg(short = 'b', long, conflicts_with = "offset")]
-    pub from_beginning: bool,
-    /// Partition to read, repeatable; without it all of them.
-    #[arg(short, long, value_parser = parse_partition)]
-    pub partition: Vec<PartitionIndex>,
-    /// Read as a member of this consumer group: partitions are shared with its other members, and
-    /// reading goes on where the group left off.
-    #[arg(short, long, conflicts_with = "partition", value_parser = parse_non_empty)]
-    pub group: Option<String>,
-    /// Where to start: an offset, `earliest` or `latest`; in a group, where it has committed nothing.
-    #[arg(long, default_value = "latest")]
-    pub offset: StartOffset,
-    /// End after this many records.
-    #[arg(short = 'n', long, value_parser = clap::value_parser!(u64).range(1..))]
-    pub count: Option<u64>,
-    /// End where the partitions end at the start of this command, instead of waiting for more.
-    #[arg(short, long)]
-    pub exit_at_end: bool,
-    /// How a record is printed; `-o json` implies `json`.
-    #[arg(short, long, value_enum, default_value_t)]
-    pub format: RecordFormat,
-}
-
-impl ConsumeArgs {
-    /// Where reading starts.
-    #[must_use]
-    pub const fn start(&self) -> StartOffset {
-        if self.from_beginning {
-            StartOffset::Earliest
-        } else {
-            self.offset
-        }
-    }
 }
 
 /// How a consumed record is printed.
@@ -613,7 +572,7 @@ pub fn parse_topic(text: &str) -> Result<TopicName, String> {
     TopicName::new(text).map_err(|error| error.to_string())
 }
 
-fn parse_partition(text: &str) -> Result<PartitionIndex, String> {
+pub(crate) fn parse_partition(text: &str) -> Result<PartitionIndex, String> {
     parse_from_zero(text).map(PartitionIndex)
 }
 
@@ -635,7 +594,7 @@ fn parse_offset(text: &str) -> Result<Offset, String> {
     }
 }
 
-fn parse_non_empty(text: &str) -> Result<String, String> {
+pub(crate) fn parse_non_empty(text: &str) -> Result<String, String> {
     if text.is_empty() {
         Err("it can not be empty".to_owned())
     } else {

@@ -1,5 +1,6 @@
-//! `consume`: reads partitions from their leaders and prints the records. Records of transactions
-//! that are still open or were aborted are printed too (isolation level `read_uncommitted`).
+//! `consume`: reads partitions from their leaders and prints the records.
+
+mod args;
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -7,18 +8,20 @@ use std::time::{Duration, Instant};
 
 use chronik_model::batch::{BatchError, BatchView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
-use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
+use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, ProducerId, TopicName};
 use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use chronik_protocol::messages::fetch_response::PartitionData;
 use chronik_protocol::messages::{BrokerId, FetchRequest};
+use chronik_search::Aborted;
 
-use crate::args::{ConsumeArgs, GlobalArgs, OutputFormat, RecordFormat, StartOffset};
+use crate::args::{GlobalArgs, OutputFormat, RecordFormat, StartOffset};
 use crate::client::{Client, IfMissing, Target, no_such_partition, wire_name};
 use crate::error::{CliError, is_transient};
 use crate::member::{Member, Standing};
-use crate::offsets::{EARLIEST, LATEST, list_offset};
+use crate::offsets::{EARLIEST, LATEST, list_offset_as};
 use crate::record_format::write_record;
 use crate::retry::Retry;
+pub use args::{ConsumeArgs, Isolation};
 
 /// Runs `consume` until its count, its end or its timeout is reached; for ever without any of them.
 pub(crate) fn run(
@@ -318,13 +321,20 @@ impl Consumer<'_> {
     }
 
     fn list_offset(&mut self, index: PartitionIndex, timestamp: i64) -> Result<Offset, CliError> {
-        list_offset(self.client, &self.args.topic, index, timestamp)
+        list_offset_as(
+            self.client,
+            &self.args.topic,
+            index,
+            timestamp,
+            self.args.isolation_level,
+        )
     }
 
     fn fetch_request(&self, indexes: &[PartitionIndex], wait: Duration) -> FetchRequest {
         let from = |index: &PartitionIndex| Some((*index, self.positions.get(index)?.next));
         let from = indexes.iter().filter_map(from);
         fetch_request(&self.args.topic, from, PARTITION_MAX_BYTES, wait)
+            .with_isolation_level(self.args.isolation_level.code())
     }
 
     /// Prints what a partition sent and moves its position; whether there were records.
@@ -342,11 +352,15 @@ impl Consumer<'_> {
         self.failing.remove(&index);
         position.started = true;
         let printed_before = self.printed;
+        let mut aborted = aborted_in(data);
         for batch in batches(data.records.as_deref().unwrap_or_default()) {
             let unreadable = unreadable(&self.args.topic, index, position.next);
             let batch = batch.map_err(unreadable)?;
             batch.check_crc().map_err(unreadable)?;
-            let next = self.print_batch(index, position, &batch)?;
+            let next = match Aborted::covers(&mut aborted, batch.header()) {
+                true => batch.header().next_offset(),
+                false => self.print_batch(index, position, &batch)?,
+            };
             position.next = position.next.max(next);
             if self.is_interrupted() {
                 break;
@@ -469,6 +483,17 @@ pub fn fetch_request(
     request.session_epoch = NO_SESSION;
     request.topics = vec![topic];
     request
+}
+
+/// The aborted transactions among the batches of a partition. Only a `read_committed` Fetch is told of any.
+#[must_use]
+pub fn aborted_in(data: &PartitionData) -> Vec<Aborted> {
+    let listed = data.aborted_transactions.iter().flatten();
+    let aborted = listed.map(|it| Aborted {
+        producer_id: ProducerId(it.producer_id.0),
+        first_offset: Offset(it.first_offset),
+    });
+    aborted.collect()
 }
 
 /// Makes errors about bytes that are no batches.

@@ -29,20 +29,21 @@ mod topic;
 
 pub use api::{Api, Versions};
 pub use args::{
-    Acks, BrokerAddress, ClientCommand, CompressionArg, ConfigCommand, ConfigResource, ConsumeArgs,
-    GlobalArgs, GroupCommand, GroupResetArgs, KeyValue, OutputFormat, ProduceArgs, RecordFormat,
-    ResetTo, ResourceArgs, StartOffset, TopicCommand, TopicCreateArgs, TopicDeleteArgs,
-    TopicSelection, parse_duration, parse_rate, parse_topic,
+    Acks, BrokerAddress, ClientCommand, CompressionArg, ConfigCommand, ConfigResource, GlobalArgs,
+    GroupCommand, GroupResetArgs, KeyValue, OutputFormat, ProduceArgs, RecordFormat, ResetTo,
+    ResourceArgs, StartOffset, TopicCommand, TopicCreateArgs, TopicDeleteArgs, TopicSelection,
+    parse_duration, parse_rate, parse_topic,
 };
+pub use chronik_search::Aborted;
 pub use client::{Client, IfMissing, Partition, Target, Topic, wire_name};
 pub use cluster::ClusterCommand;
 pub use config::{ChangeArgs, RevertArgs};
 pub use connection::{Connection, Opened};
-pub use consume::fetch_request;
+pub use consume::{ConsumeArgs, Isolation, aborted_in, fetch_request};
 pub use error::{CliError, is_transient, is_unknown_topic};
 pub use group::{call_coordinator, wire_group};
 pub use login::{Login, LoginArgs, SaslExchange, SaslStep, TLS_SCRATCH_BYTES, Tls};
-pub use offsets::{EARLIEST, LATEST, list_offset, list_offsets_request};
+pub use offsets::{EARLIEST, LATEST, list_offset, list_offset_as, list_offsets_request};
 pub use output::{Table, plain};
 pub use retry::Retry;
 pub use run::{commands, run};

@@ -5,6 +5,7 @@ use chronik_protocol::messages::list_offsets_request::{ListOffsetsPartition, Lis
 use chronik_protocol::messages::{BrokerId, ListOffsetsRequest};
 
 use crate::client::{Client, Target, wire_name};
+use crate::consume::Isolation;
 use crate::error::{CliError, is_transient};
 use crate::retry::Retry;
 
@@ -23,7 +24,22 @@ pub fn list_offset(
     index: PartitionIndex,
     timestamp: i64,
 ) -> Result<Offset, CliError> {
-    let request = list_offsets_request(topic, &[index], timestamp);
+    list_offset_as(client, topic, index, timestamp, Isolation::ReadUncommitted)
+}
+
+/// The same for a reader of this isolation level. Under `read_committed`, [`LATEST`] is the last stable offset.
+///
+/// # Errors
+/// As [`list_offset`].
+pub fn list_offset_as(
+    client: &mut Client,
+    topic: &TopicName,
+    index: PartitionIndex,
+    timestamp: i64,
+    isolation: Isolation,
+) -> Result<Offset, CliError> {
+    let mut request = list_offsets_request(topic, &[index], timestamp);
+    request.isolation_level = isolation.code();
     let mut retry = Retry::within(client.timeout());
     loop {
         let leader = client.leader(topic, index)?;

@@ -65,7 +65,10 @@ const BODIES: &[(ApiKey, &str)] = &[
         ApiKey::OffsetForLeaderEpoch,
         "replica@3- [topic [part epoch epoch]]",
     ),
-    (ApiKey::TxnOffsetCommit, "txn group long epoch16 epoch@3- member@3- instance?@3- [topic [part offset epoch@2- text?]]"),
+    (
+        ApiKey::TxnOffsetCommit,
+        "txn group long epoch16 epoch@3- member@3- instance?@3- [topic [part offset epoch@2- text?]]",
+    ),
     (
         ApiKey::DescribeAcls,
         "small text? small text? text? small small",
@@ -121,7 +124,10 @@ const BODIES: &[(ApiKey, &str)] = &[
     ),
     (ApiKey::DescribeUserScramCredentials, "[text]?"),
     (ApiKey::DescribeQuorum, "[topic [part]]"),
-    (ApiKey::UpdateFeatures, "ms [text epoch16 flag@-0 small@1-] flag@1-"),
+    (
+        ApiKey::UpdateFeatures,
+        "ms [text epoch16 flag@-0 small@1-] flag@1-",
+    ),
     (ApiKey::DescribeCluster, "flag small@1- flag@2-"),
     (ApiKey::DescribeProducers, "[topic <part>]"),
     (ApiKey::UnregisterBroker, "part"),

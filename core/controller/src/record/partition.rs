@@ -39,7 +39,10 @@ pub(super) fn encode_partition(partition: &PartitionRecord, out: &mut Writer) {
     }
 }
 
-pub(super) fn decode_partition(version: u8, body: &mut Reader<'_>) -> Result<PartitionRecord, DecodeError> {
+pub(super) fn decode_partition(
+    version: u8,
+    body: &mut Reader<'_>,
+) -> Result<PartitionRecord, DecodeError> {
     let (topic_id, partition) = (body.topic_id()?, PartitionIndex(body.i32()?));
     let mut state = PartitionImage {
         leader: Some(body.i32()?)

@@ -53,7 +53,8 @@ impl GroupCoordinator {
             codes.resize(codes.len() + partitions.len(), ErrorCode::None);
             for partition in partitions {
                 if self.offsets.get(&group_id, topic, *partition).is_some()
-|| self.pending.has(&group_id, topic, *partition) {
+                    || self.pending.has(&group_id, topic, *partition)
+                {
                     let record = CoordinatorRecord::OffsetCommit {
                         group_id: Arc::clone(&group_id),
                         topic: topic.as_str().into(),

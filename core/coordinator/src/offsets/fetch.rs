@@ -75,8 +75,8 @@ impl GroupCoordinator {
         kept: &BTreeMap<i32, &OffsetValue>,
     ) -> FetchedTopic {
         let offset = |partition| {
-            let unstable = request.require_stable
-                && self.pending.has(&request.group_id, topic, partition);
+            let unstable =
+                request.require_stable && self.pending.has(&request.group_id, topic, partition);
             if unstable {
                 return no_offset(partition, ErrorCode::UnstableOffsetCommit);
             }

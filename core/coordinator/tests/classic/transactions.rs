@@ -41,18 +41,21 @@ impl Story {
 
     /// Takes what the coordinator has appended since the last call.
     fn note(&mut self, entry: impl Fn(Record) -> Entry) {
-        self.log.extend(self.bench.log.drain(..).flatten().map(entry));
+        self.log
+            .extend(self.bench.log.drain(..).flatten().map(entry));
     }
 
     fn send(&mut self, producer: i64, offsets: CommitOffsets) -> Vec<ErrorCode> {
         self.note(Entry::Plain);
-        let response = self.bench.ask(GroupRequest::CommitTransactional(TransactionalCommit {
-            transactional_id: "id".into(),
-            producer_id: ProducerId(producer),
-            producer_epoch: ProducerEpoch(0),
-            joins: false,
-            offsets,
-        }));
+        let response = self
+            .bench
+            .ask(GroupRequest::CommitTransactional(TransactionalCommit {
+                transactional_id: "id".into(),
+                producer_id: ProducerId(producer),
+                producer_epoch: ProducerEpoch(0),
+                joins: false,
+                offsets,
+            }));
         self.note(|record| Entry::Pending(ProducerId(producer), record));
         match response {
             GroupResponse::CommitOffsets(codes) => codes,

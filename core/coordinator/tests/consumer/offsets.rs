@@ -25,10 +25,17 @@ fn committed_as(
     version: i16,
     partition: (TopicId, i32),
 ) -> ErrorCode {
-    code(world, GroupRequest::CommitOffsets(request(fence, version, partition)))
+    code(
+        world,
+        GroupRequest::CommitOffsets(request(fence, version, partition)),
+    )
 }
 
-fn request(fence: OffsetsFence, version: i16, (topic_id, partition): (TopicId, i32)) -> CommitOffsets {
+fn request(
+    fence: OffsetsFence,
+    version: i16,
+    (topic_id, partition): (TopicId, i32),
+) -> CommitOffsets {
     CommitOffsets {
         group_id: "g".to_owned(),
         fence,

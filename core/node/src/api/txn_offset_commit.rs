@@ -70,9 +70,13 @@ pub(super) fn handle(
     }
     let commit = commit(&body, reply.version, partitions);
     let commit = commit.and_then(|commit| named(&body.group_id, commit));
-    ask(context, Read, (body.group_id, commit), pick, move |answer| {
-        finish(answer.unwrap_or_else(|error| vec![error; asked]))
-    })
+    ask(
+        context,
+        Read,
+        (body.group_id, commit),
+        pick,
+        move |answer| finish(answer.unwrap_or_else(|error| vec![error; asked])),
+    )
 }
 
 fn commit(

@@ -51,7 +51,9 @@ fn check(
         SAFE_DOWNGRADE | UNSAFE_DOWNGRADE => true,
         _ => return Err("The type of upgrade is not known.".to_owned()),
     };
-    let known = features(context.view).into_iter().find(|it| it.name == name);
+    let known = features(context.view)
+        .into_iter()
+        .find(|it| it.name == name);
     let current = match known {
         Some(feature) => feature.level,
         None if ABSENT.contains(&name) => 0,
@@ -83,7 +85,9 @@ fn response(
     result: &Result<(), RequestError>,
 ) -> UpdateFeaturesResponse {
     let (code, message) = verdict(result);
-    let told = updates.into_iter().filter(|_| result.is_ok() && version < 2);
+    let told = updates
+        .into_iter()
+        .filter(|_| result.is_ok() && version < 2);
     let results = told.map(|update| {
         UpdatableFeatureResult::default()
             .with_feature(update.feature)

@@ -135,12 +135,7 @@ impl Window {
                 self.done = start..start;
             }
             self.read_bytes += header.size_bytes();
-            let is_own = |it: &Aborted| {
-                it.producer_id == header.producer_id() && it.first_offset <= header.last_offset()
-            };
-            if header.is_control() {
-                aborted.retain(|it| !is_own(it));
-            } else if !(header.is_transactional() && aborted.iter().any(is_own)) {
+            if !Aborted::covers(&mut aborted, header) && !header.is_control() {
                 self.match_batch(&batch, scratch, &matches)
                     .map_err(damaged)?;
             }

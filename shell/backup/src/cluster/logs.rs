@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_cli::{
-    CliError, EARLIEST, IfMissing, LATEST, Target, Topic, fetch_request, list_offsets_request,
-    wire_name,
+    Aborted, CliError, EARLIEST, IfMissing, LATEST, Target, Topic, aborted_in, fetch_request,
+    list_offsets_request, wire_name,
 };
 use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
 use chronik_protocol::messages::offset_for_leader_epoch_request::{
@@ -44,13 +44,6 @@ pub(crate) enum Read {
     /// The leader has the offsets, but no batch at or behind them.
     Nothing,
     OutOfRange,
-}
-
-/// A transaction whose records no `read_committed` consumer sees.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Aborted {
-    pub(crate) producer_id: i64,
-    pub(crate) first_offset: i64,
 }
 
 impl Cluster {
@@ -172,16 +165,9 @@ impl Cluster {
                 return Ok(Read::OutOfRange);
             }
             check(data.error_code, None, what)?;
-            let aborted = data
-                .aborted_transactions
-                .iter()
-                .flatten()
-                .map(|it| Aborted {
-                    producer_id: it.producer_id.0,
-                    first_offset: it.first_offset,
-                });
+            let aborted = aborted_in(&data);
             match data.records.filter(|it| !it.is_empty()) {
-                Some(batches) => Ok(Read::Batches(batches, aborted.collect())),
+                Some(batches) => Ok(Read::Batches(batches, aborted)),
                 None if may_be_empty && from < data.last_stable_offset => Ok(Read::Nothing),
                 None => Err(passing(what(), "its leader sends no records")),
             }

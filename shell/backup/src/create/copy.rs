@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use chronik_cli::{EARLIEST, LATEST, now_ms};
+use chronik_cli::{Aborted, EARLIEST, LATEST, now_ms};
 use chronik_model::TopicName;
-use chronik_model::batch::{BatchHeader, batches};
+use chronik_model::batch::batches;
 
 use super::reuse::{is_compacted, is_outdated};
 use crate::args::CreateArgs;
 use crate::backup::Backup;
-use crate::cluster::{Aborted, Cluster, Read};
+use crate::cluster::{Cluster, Read};
 use crate::data_file::{DataFile, FILE_BYTES, join_from};
 use crate::error::BackupError;
 use crate::snapshot::{Partition, Topic};
@@ -275,7 +275,7 @@ impl Copy<'_> {
                     return Ok(Some(Pass::HistoryCut));
                 }
             }
-            if !is_aborted(header, &mut aborted) {
+            if !Aborted::covers(&mut aborted, header) {
                 if self.open.len() + batch.bytes().len() > FILE_BYTES {
                     self.close_file()?;
                 }
@@ -341,17 +341,6 @@ fn lost(from: i64, end: i64) -> String {
         "has lost the offsets {from} to {} before a snapshot had them",
         end - 1
     )
-}
-
-/// Whether a batch is of an aborted transaction. A marker ends the transaction that its producer has open.
-fn is_aborted(header: &BatchHeader, aborted: &mut Vec<Aborted>) -> bool {
-    let is_own = |it: &Aborted| {
-        it.producer_id == header.producer_id().0 && it.first_offset <= header.last_offset().0
-    };
-    if header.is_control() {
-        aborted.retain(|it| !is_own(it));
-    }
-    header.is_transactional() && aborted.iter().any(is_own)
 }
 
 /// The error of a run that can not read all of the cluster.

@@ -6,6 +6,7 @@ mod native_calls;
 mod open_loop;
 mod produce;
 mod round_trip;
+mod transaction;
 
 use rdkafka::ClientConfig;
 
@@ -21,6 +22,7 @@ use crate::run::Job;
 pub(crate) fn jobs(setup: &Setup) -> Result<Vec<Job>, Failure> {
     match setup.plan.args.mode {
         Mode::Produce => produce::jobs(setup),
+        Mode::Transaction => transaction::jobs(setup),
         Mode::Consume => consume::jobs(setup),
         Mode::RoundTrip => round_trip::jobs(setup),
         Mode::Metadata => metadata::jobs(setup),
@@ -95,6 +97,7 @@ fn producer_config(args: &Args, in_flight: usize) -> ClientConfig {
 fn consumer_config(args: &Args) -> ClientConfig {
     let mut config = common(args);
     config
+        .set("isolation.level", args.isolation().name())
         .set("enable.partition.eof", "true")
         .set("auto.offset.reset", "error")
         .set("fetch.message.max.bytes", "4194304")

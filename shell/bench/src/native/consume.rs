@@ -4,7 +4,7 @@
 use std::io;
 
 use bytes::{Bytes, BytesMut};
-use chronik_cli::wire_name;
+use chronik_cli::{Aborted, Isolation, aborted_in, wire_name};
 use chronik_model::batch::batches;
 use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use chronik_protocol::messages::{
@@ -21,6 +21,7 @@ pub(super) struct Consuming {
     topic: TopicName,
     version: i16,
     client_id: String,
+    isolation: Isolation,
     /// What each connection has left to read.
     ranges: Vec<Vec<Range>>,
 }
@@ -36,6 +37,7 @@ impl Consuming {
         Self {
             topic: wire_name(&setup.plan.args.topic),
             client_id: setup.plan.client_id().to_owned(),
+            isolation: setup.plan.args.isolation(),
             version: setup.cluster.versions.fetch,
             ranges: numbers.iter().map(unread).collect(),
         }
@@ -56,6 +58,7 @@ impl Consuming {
         request.replica_id = BrokerId(-1);
         request.max_wait_ms = WAIT_MS;
         request.min_bytes = 1;
+        request.isolation_level = self.isolation.code();
         request.max_bytes = FETCH_BYTES;
         request.session_epoch = NO_SESSION;
         request.topics = vec![topic];
@@ -105,10 +108,14 @@ impl Load for Consuming {
                 ranges.find(|range| range.partition.0 == partition.partition_index)
             });
             let Some(range) = range else { continue };
+            let mut aborted = aborted_in(partition);
             for batch in batches(partition.records.as_deref().unwrap_or_default()) {
                 let batch = batch.map_err(invalid)?;
                 let header = batch.header();
                 range.begin = range.begin.max(header.next_offset());
+                if Aborted::covers(&mut aborted, header) || header.is_control() {
+                    continue;
+                }
                 records += u64::try_from(header.record_count()).unwrap_or(0);
                 bytes += batch.bytes().len() as u64;
             }

@@ -8,6 +8,7 @@ mod metadata;
 mod produce;
 mod secured;
 mod timer;
+mod transaction;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -32,6 +33,10 @@ pub(crate) fn jobs(setup: &Setup) -> Result<Vec<Job>, Failure> {
     let args = &setup.plan.args;
     let connections = match args.mode {
         Mode::Consume => args.connections().min(setup.ranges.len()),
+        Mode::Transaction => {
+            allow_open_files(3 * args.connections());
+            return transaction::jobs(setup);
+        }
         Mode::Produce | Mode::Metadata | Mode::RoundTrip => args.connections(),
     };
     if args.mode == Mode::Consume && connections < setup.ranges.len() && leaders(setup) > 1 {
@@ -58,6 +63,7 @@ pub(crate) fn jobs(setup: &Setup) -> Result<Vec<Job>, Failure> {
             .collect::<Result<Vec<_>, _>>()?;
         let load: Box<dyn Load + Send> = match args.mode {
             Mode::Produce | Mode::RoundTrip => Box::new(produce::Producing::new(setup, &numbers)?),
+            Mode::Transaction => unreachable!("its producers have no event loop"),
             Mode::Consume => Box::new(consume::Consuming::new(setup, &numbers, connections)),
             Mode::Metadata => Box::new(metadata::Asking::new(setup)?),
         };

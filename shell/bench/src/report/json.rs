@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::Figures;
-use crate::args::Plan;
+use crate::args::{Mode, Plan};
 use crate::failure::Failure;
 use crate::machine::Machine;
 use crate::preflight::Cluster;
@@ -77,7 +77,7 @@ fn settings(plan: &Plan, cluster: &Cluster) -> Value {
         .iter()
         .map(|property| format!("{}={}", property.key, property.value))
         .collect();
-    json!({
+    let mut settings = json!({
         "bootstrap_servers": servers,
         "brokers": cluster.brokers.len(),
         "security_protocol": plan.login.security_protocol(),
@@ -103,5 +103,17 @@ fn settings(plan: &Plan, cluster: &Cluster) -> Value {
         "properties": properties,
         "validate": args.validate,
         "timeout_s": args.timeout.as_secs_f64(),
-    })
+    });
+    // Only where they apply: a comparison with an earlier file would name them as differences.
+    let records = (args.mode == Mode::Transaction).then(|| json!(args.transaction_size()));
+    let isolation = args.isolation_level.map(|level| json!(level.name()));
+    for (key, value) in [
+        ("transaction_records", records),
+        ("isolation_level", isolation),
+    ] {
+        if let Some((settings, value)) = settings.as_object_mut().zip(value) {
+            settings.insert(key.to_owned(), value);
+        }
+    }
+    settings
 }

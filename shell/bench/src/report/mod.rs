@@ -33,6 +33,9 @@ pub(crate) struct Figures {
     pub(crate) seconds: f64,
     /// Rate of records, with those of the warm-up that were answered after it.
     pub(crate) records_per_s: f64,
+    /// Rate of commits, in a run that has any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) transactions_per_s: Option<f64>,
     /// Bytes of values.
     pub(crate) bytes: u64,
     /// Their rate.
@@ -93,6 +96,7 @@ impl Figures {
             },
             seconds,
             records_per_s: rate(total.in_time.records),
+            transactions_per_s: (total.transactions > 0).then(|| rate(total.transactions)),
             bytes: total.bytes,
             bytes_per_s: rate(total.in_time.bytes),
             latency: Latency::of(total),

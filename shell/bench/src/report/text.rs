@@ -36,6 +36,10 @@ pub(crate) fn print(
             figures.bytes_per_s / 1e6
         ),
     )?;
+    if let Some(rate) = figures.transactions_per_s {
+        let (rate, size) = (grouped(rate), plan.args.transaction_size());
+        row("transactions", format!("{rate}/s, of {size} records each"))?;
+    }
     match &figures.latency {
         Some(latency) => row(
             "latency",

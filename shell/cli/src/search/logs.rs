@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, ProducerId, TopicName};
+use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
 use chronik_search::index::{Answer, Candidates, Question};
-use chronik_search::{Aborted, Extent, Logs, Read, Topic};
+use chronik_search::{Extent, Logs, Read, Topic};
 
 use crate::api::Api;
 use crate::client::{Client, IfMissing, Target};
-use crate::consume::fetch_request;
+use crate::consume::{aborted_in, fetch_request};
 use crate::error::{CliError, is_transient};
 use crate::offsets::{EARLIEST, LATEST, list_offsets_request};
 use crate::retry::Retry;
@@ -227,16 +227,9 @@ impl<'a> ClusterLogs<'a> {
             return Ok(None);
         }
         check(data.error_code)?;
+        let aborted = aborted_in(&data);
         let batches = data.records.filter(|it| !it.is_empty()).ok_or_else(empty)?;
-        let aborted = data
-            .aborted_transactions
-            .iter()
-            .flatten()
-            .map(|it| Aborted {
-                producer_id: ProducerId(it.producer_id.0),
-                first_offset: Offset(it.first_offset),
-            });
-        Ok(Some(Read::Batches(batches, aborted.collect())))
+        Ok(Some(Read::Batches(batches, aborted)))
     }
 }
 

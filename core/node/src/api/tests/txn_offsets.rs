@@ -39,9 +39,17 @@ fn each_version_commits_what_exists() {
         };
         let cluster = &mut with_groups(&[1]);
         check(cluster, request(), NONE);
-        check(cluster, request().with_group_id(group("")), INVALID_GROUP_ID);
+        check(
+            cluster,
+            request().with_group_id(group("")),
+            INVALID_GROUP_ID,
+        );
         let unmapped = ErrorCode::InvalidProducerIdMapping.code();
-        check(cluster, request().with_producer_id(ProducerId(-1)), unmapped);
+        check(
+            cluster,
+            request().with_producer_id(ProducerId(-1)),
+            unmapped,
+        );
         check(&mut with_groups(&[2]), request(), NOT_COORDINATOR);
         let asked = cluster.asked(KEY, version, &request());
         let GroupRequest::CommitTransactional(commit) = &asked[0].1 else {

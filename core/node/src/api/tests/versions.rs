@@ -207,7 +207,11 @@ fn api_versions(cluster: &mut Cluster, version: i16) {
         .map(|feature| (feature.name.to_string(), feature.max_version_level))
         .collect();
     if version >= 3 {
-        let expected = [("metadata.version", 30), ("group.version", 1), ("transaction.version", 2)];
+        let expected = [
+            ("metadata.version", 30),
+            ("group.version", 1),
+            ("transaction.version", 2),
+        ];
         assert_eq!(
             levels,
             expected.map(|(name, level)| (name.to_owned(), level))

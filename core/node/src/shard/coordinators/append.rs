@@ -24,8 +24,16 @@ impl Shard {
             return Ok(());
         }
         // A batch of a transaction has no sequence here: the producer did not write it.
-        let producer = outcome.producer.map(|(id, epoch)| ProducerState { id, epoch, base_sequence: -1 });
-        let spec = BatchSpec { producer, transactional: producer.is_some(), ..BatchSpec::default() };
+        let producer = outcome.producer.map(|(id, epoch)| ProducerState {
+            id,
+            epoch,
+            base_sequence: -1,
+        });
+        let spec = BatchSpec {
+            producer,
+            transactional: producer.is_some(),
+            ..BatchSpec::default()
+        };
         let mut builder = BatchBuilder::new(spec);
         for record in &outcome.records {
             let bytes = record.key.len() + record.value.as_ref().map_or(0, bytes::Bytes::len);

@@ -225,7 +225,9 @@ fn replay_batch<C: Kind>(
         let record = record.map_err(|error| error.to_string())?;
         if header.is_control() {
             if let Some(marker) = EndTxnMarker::parse(&record) {
-                hosted.machine.replay_marker(header.producer_id(), marker.kind);
+                hosted
+                    .machine
+                    .replay_marker(header.producer_id(), marker.kind);
             }
             continue;
         }

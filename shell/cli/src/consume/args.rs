@@ -1,0 +1,81 @@
+//! The options of `consume`.
+
+use chronik_model::{PartitionIndex, TopicName};
+use clap::{Args, ValueEnum};
+
+use crate::args::{RecordFormat, StartOffset, parse_non_empty, parse_partition, parse_topic};
+
+/// Arguments of `consume`.
+#[derive(Debug, Clone, Args)]
+pub struct ConsumeArgs {
+    /// Topic to read.
+    #[arg(value_parser = parse_topic)]
+    pub topic: TopicName,
+    /// Start at the oldest record; the same as `--offset earliest`.
+    #[arg(short = 'b', long, conflicts_with = "offset")]
+    pub from_beginning: bool,
+    /// Partition to read, repeatable; without it all of them.
+    #[arg(short, long, value_parser = parse_partition)]
+    pub partition: Vec<PartitionIndex>,
+    /// Read as a member of this consumer group: partitions are shared with its other members, and
+    /// reading goes on where the group left off.
+    #[arg(short, long, conflicts_with = "partition", value_parser = parse_non_empty)]
+    pub group: Option<String>,
+    /// Where to start: an offset, `earliest` or `latest`; in a group, where it has committed nothing.
+    #[arg(long, default_value = "latest")]
+    pub offset: StartOffset,
+    /// End after this many records.
+    #[arg(short = 'n', long, value_parser = clap::value_parser!(u64).range(1..))]
+    pub count: Option<u64>,
+    /// End where the partitions end at the start of this command, instead of waiting for more.
+    #[arg(short, long)]
+    pub exit_at_end: bool,
+    /// Which records of transactions are printed.
+    #[arg(long, value_enum, default_value_t)]
+    pub isolation_level: Isolation,
+    /// How a record is printed; `-o json` implies `json`.
+    #[arg(short, long, value_enum, default_value_t)]
+    pub format: RecordFormat,
+}
+
+impl ConsumeArgs {
+    /// Where reading starts.
+    #[must_use]
+    pub const fn start(&self) -> StartOffset {
+        if self.from_beginning {
+            StartOffset::Earliest
+        } else {
+            self.offset
+        }
+    }
+}
+
+/// Kafka's `isolation.level`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
+#[value(rename_all = "snake_case")]
+pub enum Isolation {
+    /// All records, also those of open and of aborted transactions.
+    #[default]
+    #[value(alias = "read-uncommitted")]
+    ReadUncommitted,
+    /// No aborted records, and nothing from the first open transaction on.
+    #[value(alias = "read-committed")]
+    ReadCommitted,
+}
+
+impl Isolation {
+    /// The number in Fetch and ListOffsets.
+    #[must_use]
+    pub const fn code(self) -> i8 {
+        self as i8
+    }
+
+    /// The value of `isolation.level`.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::ReadUncommitted => "read_uncommitted",
+            Self::ReadCommitted => "read_committed",
+        }
+    }
+}

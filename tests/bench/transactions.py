@@ -1,0 +1,102 @@
+"""Transactions of 100 records, on Chronik and on Apache Kafka with its defaults, in turns. Prints a table in Markdown.
+
+    target/venv/bin/python tests/bench/transactions.py [--nodes 1 3] [--producers 1 16] [--rounds 3] [--seconds 5]
+
+Chronik syncs before it acknowledges, and Kafka does not. Protocol 1 is spoken by librdkafka, protocol 2 by the native driver.
+The exit status is 1 if a row has less than twice Kafka's rate, or more than half of its p99.
+"""
+
+import argparse
+import itertools
+import os
+import statistics
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+TESTS = Path(__file__).resolve().parents[1]
+sys.path[:0] = [str(TESTS / folder) for folder in (".", "bench_tool", "cluster")]
+
+from benching import measured  # noqa: E402
+from systems import print_table, progress, running  # noqa: E402
+
+from clients.harness import ChronikBroker, KafkaBroker  # noqa: E402
+
+SYSTEMS = ("Chronik", "Kafka")
+DRIVERS = {1: "librdkafka", 2: "native"}
+PARTITIONS = 6
+LEAST_RATE, MOST_P99 = 2.0, 0.5
+
+
+@contextmanager
+def serving(system: str, nodes: int, root: Path) -> Iterator[str]:
+    """Yields the addresses."""
+    if nodes == 3:
+        with running(system) as cluster:
+            yield cluster.bootstrap
+        return
+    broker = {"Chronik": ChronikBroker, "Kafka": KafkaBroker}[system](root / system)
+    broker.properties.pop("chronik.journal.bytes", None)
+    try:
+        broker.start()
+        yield broker.bootstrap
+    finally:
+        if broker.process is not None:
+            broker.kill9()
+
+
+def measure(nodes: int, root: Path, arguments: argparse.Namespace) -> dict[tuple, tuple[list, list]]:
+    """Rate and p99 of each round, by row and system. The first round only warms Kafka's JVM."""
+    found = {(nodes, *row): ([], []) for row in itertools.product(DRIVERS, arguments.producers)}
+    with serving(SYSTEMS[0], nodes, root) as ours, serving(SYSTEMS[1], nodes, root) as theirs:
+        for number, row in itertools.product(range(arguments.rounds + 1), found):
+            _, protocol, producers = row
+            load = ["--mode", "transaction", "--transaction-records", arguments.records, "--connections", producers]
+            load += ["--driver", DRIVERS[protocol], "-d", f"{arguments.seconds}s", "--timeout", "60s"]
+            load += ["--topic", "transactions", "--partitions", PARTITIONS, "--replication-factor", nodes]
+            for system, bootstrap, figures in zip(SYSTEMS, (ours, theirs), found[row]):
+                results = measured(root, "-b", bootstrap, *load)["results"]
+                rate, p99 = results["transactions_per_s"], results["latency"]["p99_ms"]
+                progress(f"round {number}, {row}, {system}: {rate:,.0f} transactions/s, p99 {p99:.2f} ms")
+                figures += [(rate, p99)] if number else []
+    return found
+
+
+def compared(ours: tuple[float, ...], theirs: tuple[float, ...], form: str) -> tuple[list[str], float]:
+    """Three cells, and the ratio of the medians."""
+    ratio = statistics.median(ours) / statistics.median(theirs)
+    cells = [f"{statistics.median(it):{form}} ({min(it):{form}} to {max(it):{form}})" for it in (ours, theirs)]
+    return [*cells, f"{ratio:.2f}"], ratio
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--nodes", type=int, nargs="+", choices=[1, 3], default=[1, 3])
+    parser.add_argument("--producers", type=int, nargs="+", default=[1, 16])
+    parser.add_argument("--records", type=int, default=100, help="of 256 B, in each transaction")
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--seconds", type=int, default=5)
+    arguments = parser.parse_args()
+    cores, load = len(os.sched_getaffinity(0)), os.getloadavg()[0]
+    found = {}
+    with tempfile.TemporaryDirectory(prefix="chronik-transactions-") as folder:
+        for nodes in arguments.nodes:
+            found |= measure(nodes, Path(folder), arguments)
+    rows, is_kept = [], True
+    for row, (ours, theirs) in found.items():
+        (our_rates, our_p99s), (their_rates, their_p99s) = zip(*ours), zip(*theirs)
+        rates, rate_ratio = compared(our_rates, their_rates, ",.0f")
+        p99s, p99_ratio = compared(our_p99s, their_p99s, ".1f")
+        rows.append([*map(str, row), *rates, *p99s])
+        is_kept &= rate_ratio >= LEAST_RATE and p99_ratio <= MOST_P99
+    print(f"{arguments.records} records a transaction; medians and ranges of {arguments.rounds} rounds.")
+    print(f"All nodes and the client share {cores} cores; load average before the run: {load:.1f}.\n")
+    head = ["Nodes", "Protocol", "Producers", "Chronik, transactions/s", "Kafka", "Ratio"]
+    print_table([*head, "Chronik, p99 in ms", "Kafka", "Ratio"], rows)
+    return 0 if is_kept else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
