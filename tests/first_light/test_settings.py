@@ -67,7 +67,7 @@ def test_kafkas_own_file_starts_a_server(new_broker):
 
     assert wire.api_versions(broker.port)
     (idle,) = [line for line in broker.stderr().splitlines() if "accepted without effect" in line]
-    for key in ("num.network.threads", "transaction.state.log.min.isr", "share.coordinator.state.topic.min.isr"):
+    for key in ("num.network.threads", "share.coordinator.state.topic.min.isr"):
         assert key in idle
     assert "log.retention.hours" not in idle
 

@@ -4,7 +4,7 @@ import socket
 import ssl
 
 import pytest
-from confluent_kafka import KafkaError, KafkaException, Producer
+from confluent_kafka import KafkaError, Producer
 
 from clients.deadline import Deadline, wait_until
 from clients.harness import Broker, ChronikBroker
@@ -51,18 +51,6 @@ def test_requests_are_logged_at_level_debug_only(new_broker, level: str):
     broker.start()
     broker.stop()
     assert ('"api":"ApiVersions"' in broker.stderr()) == (level == "debug")
-
-
-def test_a_transactional_producer_learns_why_it_is_refused(new_broker):
-    broker = new_broker()
-    broker.start()
-    producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "payments", "client.id": "till"})
-
-    with pytest.raises(KafkaException, match=r"remove transactional\.id"):
-        producer.init_transactions(DEADLINE_S)
-
-    (line,) = (line for line in broker.stderr().splitlines() if "wants transactions" in line)
-    assert "payments" in line and "till" in line
 
 
 def test_traffic_is_counted_by_topic(broker: Broker, topic: str):

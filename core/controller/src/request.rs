@@ -301,6 +301,8 @@ pub struct ControllerSettings {
     pub default_replication_factor: i16,
     /// `offsets.topic.replication.factor`.
     pub offsets_replication_factor: i16,
+    /// `transaction.state.log.replication.factor`.
+    pub transactions_replication_factor: i16,
     /// `delete.topic.enable`.
     pub delete_topic_enable: bool,
     /// Bytes of an entry, at most: it has to fit in one frame of the journal.
@@ -315,6 +317,7 @@ impl Default for ControllerSettings {
             num_partitions: 1,
             default_replication_factor: 1,
             offsets_replication_factor: 3,
+            transactions_replication_factor: 3,
             delete_topic_enable: true,
             max_entry_bytes: MAX_ENTRY_BYTES,
             failover: None,

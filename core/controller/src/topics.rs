@@ -130,7 +130,7 @@ fn add_partitions(
     })?;
     if topic.name.is_internal() {
         // Kafka takes it, and loses what it coordinates with its next restart.
-        let message = "its partitions can not be more: their number says which of them has a group";
+        let message = "its partitions can not be more: their number says which of them has a group or a transactional id";
         return Err(RequestError::new(ErrorCode::InvalidRequest, message));
     }
     let current = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);

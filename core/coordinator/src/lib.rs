@@ -1,5 +1,5 @@
 //! Consumer groups and their committed offsets: one [`GroupCoordinator`] per partition of
-//! `__consumer_offsets`.
+//! `__consumer_offsets`. Transactions: one [`TransactionCoordinator`] per partition of `__transaction_state`.
 //!
 //! A request is turned into records and replies; durable state changes only in
 //! `GroupCoordinator::apply`, which serves loading and service alike. The host appends the
@@ -28,6 +28,7 @@ mod step;
 mod sweep;
 mod timers;
 mod topics;
+mod transaction;
 
 pub use config::GroupConfig;
 pub use coordinator::GroupCoordinator;
@@ -45,3 +46,8 @@ pub use response::{
 };
 pub use status::{CommittedOffset, GroupStatus};
 pub use topics::{NoTopics, TopicInfo, Topics};
+pub use transaction::{
+    AddPartitions, EndTxn, IdPattern, InitProducer, Joining, ListTransactions, ListedTransaction,
+    Markers, NO_TIMEOUT, Producer, TransactionConfig, TransactionCoordinator, TransactionCounts,
+    TxnDescription, TxnPartition, TxnRequest, TxnResponse, TxnState,
+};

@@ -9,7 +9,7 @@ use chronik_model::{ProducerEpoch, ProducerId};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Waiter(pub u64);
 
-/// One record of `__consumer_offsets`, in Kafka's own key and value formats.
+/// One record of a coordinator's topic, in Kafka's own key and value formats.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
     /// Key, version first.
@@ -26,7 +26,7 @@ pub struct Outcome<R> {
     pub records: Vec<Record>,
     /// Set if the records belong to the transaction of this producer.
     pub producer: Option<(ProducerId, ProducerEpoch)>,
-    /// Of whom the records are: groups, for group coordinators. Some may be named more than once.
+    /// Of whom the records are: groups, or transactional ids. Some may be named more than once.
     pub subjects: Vec<Arc<str>>,
     /// To be sent after that.
     pub replies: Vec<(Waiter, R)>,

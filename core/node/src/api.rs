@@ -3,10 +3,10 @@
 
 use bytes::Bytes;
 use chronik_controller::{ControllerReply, ControllerRequest};
-use chronik_coordinator::GroupRequest;
+use chronik_coordinator::{GroupRequest, TxnRequest};
 use chronik_model::rights::Operation::{
     Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe, DescribeConfigs,
-    DescribeTokens, IdempotentWrite, Read, Write,
+    DescribeTokens, IdempotentWrite, Read, TwoPhaseCommit, Write,
 };
 use chronik_model::rights::ResourceType::{
     Cluster, DelegationToken, Group, Topic, TransactionalId, User,
@@ -16,7 +16,6 @@ use chronik_model::{ErrorCode, NodeId, Now, TopicPartition};
 use chronik_protocol::messages::{DecodeError, EncodeError};
 use chronik_protocol::{ApiKey, ApiVersionRange, WireError};
 
-use crate::frontend::Notice;
 use crate::loggers::{LoggerChange, Loggers};
 use crate::messages::{Client, PartitionAnswer, PartitionOp};
 use crate::view::{ClusterView, Identity};
@@ -24,6 +23,8 @@ use Purpose::Clients;
 pub(crate) use cluster_rights::serve;
 
 pub(crate) mod access;
+mod add_offsets_to_txn;
+mod add_partitions_to_txn;
 pub(crate) mod addresses;
 mod alter_client_quotas;
 mod alter_configs;
@@ -35,6 +36,7 @@ mod cluster_rights;
 mod config_resources;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
+mod coordinator_topics;
 mod create_acls;
 mod create_delegation_token;
 mod create_partitions;
@@ -56,6 +58,7 @@ mod describe_topic_partitions;
 mod describe_transactions;
 mod describe_user_scram_credentials;
 mod elect_leaders;
+mod end_txn;
 mod expire_delegation_token;
 mod find_coordinator;
 pub(crate) mod forward;
@@ -84,6 +87,7 @@ mod search;
 pub(crate) mod support;
 mod sync_group;
 pub(crate) mod tokens;
+pub(crate) mod transactions;
 mod txn_offset_commit;
 mod unregister_broker;
 mod update_features;
@@ -140,8 +144,6 @@ pub(crate) type AfterProducerId =
 pub(crate) enum Outcome {
     /// The whole reply frame, length prefix included.
     Reply(Bytes),
-    /// The same, with what the operator should know of it.
-    Refusal(Bytes, Notice),
     /// Ask the controller; later requests of this connection wait.
     Controller(ControllerRequest, AfterController),
     /// Ask the shards that own the partitions.
@@ -154,6 +156,8 @@ pub(crate) enum Outcome {
     Search(Bytes, AfterPartitions),
     /// Ask the group coordinators of these partitions of `__consumer_offsets`.
     Groups(Vec<(TopicPartition, Box<GroupRequest>)>, AfterPartitions),
+    /// Ask the transaction coordinators of these partitions of `__transaction_state`.
+    Transactions(Vec<(TopicPartition, Box<TxnRequest>)>, AfterPartitions),
     /// Take an id from this node's block of producer ids; the function makes the reply of the id.
     ProducerId(AfterProducerId),
     /// Draw random bytes, and go on.
@@ -198,6 +202,14 @@ pub(crate) struct Row {
     /// All that its requests may be checked for. Which of these one request needs depends on what it names.
     /// A single right on the cluster is checked before the handler runs. The handler asks its [`Context`] for all others.
     pub(crate) rights: &'static [Right],
+}
+
+impl Row {
+    /// Whether a version is served: one of the row, or one that a setting adds.
+    pub(crate) fn serves(&self, view: &ClusterView, version: i16) -> bool {
+        (self.min_version..=self.max_version).contains(&version)
+            || init_producer_id::opted_version(view, self.key) == Some(version)
+    }
 }
 
 /// Who serves an API.
@@ -279,9 +291,13 @@ pub(crate) const TABLE: &[Row] = &[
         &[Delete.on(Cluster), Delete.on(Topic), Describe.on(Topic)]),
     row(ApiKey::DeleteRecords, 0, 2, &[Clients], delete_records::handle, &[Delete.on(Topic)]),
     row(ApiKey::InitProducerId, 0, 5, &[Clients], init_producer_id::handle,
-        &[Write.on(TransactionalId), IdempotentWrite.on(Cluster), Write.on(Topic)]),
+        &[Write.on(TransactionalId), IdempotentWrite.on(Cluster), Write.on(Topic), TwoPhaseCommit.on(TransactionalId)]),
     row(ApiKey::OffsetForLeaderEpoch, 2, 4, &[Clients], offset_for_leader_epoch::handle,
         &[ClusterAction.on(Cluster), Describe.on(Topic)]),
+    row(ApiKey::AddPartitionsToTxn, 0, 5, &[Clients], add_partitions_to_txn::handle,
+        &[Write.on(TransactionalId), Write.on(Topic), ClusterAction.on(Cluster)]),
+    row(ApiKey::AddOffsetsToTxn, 0, 4, &[Clients], add_offsets_to_txn::handle, &[Write.on(TransactionalId), Read.on(Group)]),
+    row(ApiKey::EndTxn, 0, 5, &[Clients], end_txn::handle, &[Write.on(TransactionalId)]),
     row(ApiKey::TxnOffsetCommit, 0, 5, &[Clients], txn_offset_commit::handle,
         &[Write.on(TransactionalId), Read.on(Group), Read.on(Topic)]),
     row(ApiKey::DescribeAcls, 1, 3, &[Clients], describe_acls::handle, &[Describe.on(Cluster)]),

@@ -245,6 +245,7 @@ pub fn controller_settings(static_broker: &BTreeMap<String, String>) -> Controll
         num_partitions: broker.num_partitions,
         default_replication_factor: broker.default_replication_factor,
         offsets_replication_factor: broker.groups.offsets_topic_replication_factor,
+        transactions_replication_factor: broker.transactions.topic_replication_factor,
         delete_topic_enable: broker.delete_topic_enable,
         ..Default::default()
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_coordinator::{GroupRequest, GroupResponse};
+use chronik_coordinator::{GroupRequest, GroupResponse, TxnRequest, TxnResponse};
 use chronik_model::batch::BatchHeader;
 use chronik_model::{
     BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, Principal, ProducerEpoch, ProducerId,
@@ -127,6 +127,8 @@ pub enum Asker {
     Request(Ticket),
     /// A frontend that has no producer ids left.
     Frontend(FrontendId),
+    /// A shard that needs producer ids for transactions.
+    Shard(ShardId),
     /// The quorum, which registers this broker; or the process, which makes the first user.
     Quorum,
     /// Another node, which takes this one for the controller.
@@ -232,6 +234,15 @@ pub enum ShardRequest {
         request: Box<GroupRequest>,
         /// Of the client that asks.
         permissions: Permissions,
+    },
+    /// Ask the transaction coordinator of a partition of `__transaction_state`.
+    Transaction {
+        /// Where the answer goes.
+        asker: Asker,
+        /// The partition.
+        partition: TopicPartition,
+        /// What it is asked.
+        request: Box<TxnRequest>,
     },
 }
 
@@ -409,6 +420,8 @@ pub enum PartitionAnswer {
     Retention(Box<RetentionPreview>),
     /// What the group coordinator says.
     Group(Box<GroupResponse>),
+    /// What the transaction coordinator says.
+    Transaction(Box<TxnResponse>),
     /// No partition's, but the answer to [`crate::FrontendOutput::Volume`].
     Volume(VolumeBytes),
     /// No partition's, but the answer to [`crate::FrontendOutput::Status`]: the status as JSON.

@@ -475,6 +475,15 @@ fn refusal(asker: Asker) -> Message {
     answer(asker, refused, Offset::ZERO)
 }
 
+/// Empty if there are none to be had now.
+fn producer_ids(reply: &ControllerReply) -> std::ops::Range<i64> {
+    if let ControllerReply::AllocateProducerIds(Ok(block)) = reply {
+        block.first.0..block.first.0 + i64::from(block.count)
+    } else {
+        0..0
+    }
+}
+
 fn answer(asker: Asker, reply: ControllerReply, offset: Offset) -> Message {
     match (asker, reply) {
         (Asker::Request(ticket), reply) => {
@@ -482,13 +491,10 @@ fn answer(asker: Asker, reply: ControllerReply, offset: Offset) -> Message {
             Message::Frontend(ticket.frontend, input)
         }
         (Asker::Frontend(frontend), reply) => {
-            let ids = if let ControllerReply::AllocateProducerIds(Ok(block)) = reply {
-                block.first.0..block.first.0 + i64::from(block.count)
-            } else {
-                // There are none to be had now.
-                0..0
-            };
-            Message::Frontend(frontend, FrontendInput::ProducerIds(ids))
+            Message::Frontend(frontend, FrontendInput::ProducerIds(producer_ids(&reply)))
+        }
+        (Asker::Shard(shard), reply) => {
+            Message::Shard(shard, ShardInput::ProducerIds(producer_ids(&reply)))
         }
         (Asker::Node(ticket), reply) => Message::Peers(PeersInput::Answer(ticket, reply, offset)),
         (Asker::Quorum, reply) => {

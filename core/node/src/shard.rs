@@ -22,6 +22,7 @@ mod report;
 mod restore;
 mod throttle;
 mod traffic;
+mod transactions;
 mod wall_clock;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -29,7 +30,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_controller::{MetadataDelta, PartitionReport};
-use chronik_coordinator::GroupCoordinator;
+use chronik_coordinator::{GroupCoordinator, TransactionCoordinator};
 use chronik_model::{LeaderEpoch, Mono, NodeId, Now, Offset, TopicPartition};
 use chronik_storage::checkpoint::{CheckpointPart, LogCheckpoint, Vote};
 use chronik_storage::journal::SealedFrame;
@@ -40,6 +41,7 @@ use chronik_storage::store::{DELETION_UNDERWAY, Keep, StoreLimits, TrimProgress}
 use chronik_storage::{LogSlot, LogStore};
 use rustc_hash::FxHashMap;
 
+use crate::api::access::Permissions;
 use crate::directory::DirectoryInput;
 use crate::messages::{Asker, PartitionAnswer, ShardId, ShardReply, ShardRequest};
 use crate::metadata_log::MetadataWrite;
@@ -47,9 +49,9 @@ use crate::metadata_snapshot::{MetadataTrim, SnapshotId};
 use crate::quorum::QuorumInput;
 use crate::view::ClusterView;
 use crate::wiring::Message;
-use coordinators::Coordinators;
-pub(crate) use coordinators::OFFSETS_TOPIC;
 pub use coordinators::{Ahead, GroupCursor};
+use coordinators::{Coordinators, TxnCoordinators};
+pub(crate) use coordinators::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use damage::Damage;
 use feeds::Feeds;
 use fetch::{ColdReads, Watches};
@@ -127,6 +129,8 @@ pub enum ShardInput {
     DiskFull(bool),
     /// What a segment had no space for is to be tried again.
     RetryWrites,
+    /// A block of producer ids for transactions; empty if there is none to be had now.
+    ProducerIds(std::ops::Range<i64>),
     /// A deadline passed.
     Tick,
 }
@@ -151,7 +155,7 @@ impl ShardOutputs {
     fn answer(&mut self, asker: Asker, answer: PartitionAnswer) {
         match asker {
             Asker::Request(ticket) => self.replies.push(ShardReply::Partition { ticket, answer }),
-            Asker::Frontend(_) | Asker::Quorum | Asker::Node(_) => {
+            Asker::Frontend(_) | Asker::Shard(_) | Asker::Quorum | Asker::Node(_) => {
                 panic!("{asker:?} asks the controller only")
             }
         }
@@ -196,6 +200,7 @@ pub struct Shard {
     cold: ColdReads,
     lookups: Lookups,
     groups: Coordinators<GroupCoordinator>,
+    txn_coordinators: TxnCoordinators,
     leading: Leading,
     following: Following,
     /// News for the controller from this step.
@@ -281,6 +286,7 @@ impl Shard {
             cold: ColdReads::default(),
             lookups: Lookups::default(),
             groups: Coordinators::default(),
+            txn_coordinators: TxnCoordinators::default(),
             logs: BTreeMap::new(),
             leading: Leading::default(),
             following: Following::default(),
@@ -339,13 +345,15 @@ impl Shard {
             }
             ShardInput::Flush => {
                 self.flushing = true;
+                self.stop_transactions();
                 self.store.flush_all();
             }
             ShardInput::DiskFull(full) => self.store.set_disk_full(full),
             ShardInput::RetryWrites => self.store.retry_writes(),
+            ShardInput::ProducerIds(ids) => self.take_producer_ids(now, ids),
             ShardInput::Tick => {
                 self.maintain(now, out);
-                self.tick_coordinators::<GroupCoordinator>(now, out);
+                self.tick_all_coordinators(now, out);
                 self.check_lag(now, out);
                 self.release_copies(now.mono, out);
                 self.feel_pulse(now, out);
@@ -383,7 +391,7 @@ impl Shard {
             .maintenance
             .next()
             .into_iter()
-            .chain(self.groups.deadline());
+            .chain(self.coordinators_deadline());
         if self.pulse.due.is_none() {
             // No partition has a second replica.
             return own.min();
@@ -447,6 +455,16 @@ impl Shard {
             } => {
                 let asker = (asker, &permissions);
                 self.ask_coordinator::<GroupCoordinator>(now, asker, partition, *request, out);
+            }
+            ShardRequest::Transaction {
+                asker,
+                partition,
+                request,
+            } => {
+                let asker = (asker, &Permissions::default());
+                self.ask_coordinator::<TransactionCoordinator>(
+                    now, asker, partition, *request, out,
+                );
             }
         }
     }

@@ -481,20 +481,10 @@ impl EventLoop {
         }
     }
 
-    /// Says what a client asked for in vain, or how its login has ended.
+    /// Says how the login of a client has ended.
     fn log_notice(&mut self, id: ConnectionId, notice: &Notice) {
         match notice {
             Notice::Login(client, report) => self.login_ended(id, client, report),
-            Notice::NoTransactions {
-                client_id,
-                transactional_id,
-            } => {
-                let (what, now) = (notice.to_string(), std::time::Instant::now());
-                if let Some(suppressed) = self.repeats.admit(what.clone(), now) {
-                    let client = self.client(id);
-                    tracing::warn!(client, client_id, transactional_id, suppressed, "{what}");
-                }
-            }
         }
     }
 

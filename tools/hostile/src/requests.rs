@@ -66,6 +66,12 @@ const BODIES: &[(ApiKey, &str)] = &[
         "replica@3- [topic [part epoch epoch]]",
     ),
     (
+        ApiKey::AddPartitionsToTxn,
+        "[txn long epoch16 flag [topic <part>]]@4- txn@-3 long@-3 epoch16@-3 [topic <part>]@-3",
+    ),
+    (ApiKey::AddOffsetsToTxn, "txn long epoch16 group"),
+    (ApiKey::EndTxn, "txn long epoch16 flag"),
+    (
         ApiKey::TxnOffsetCommit,
         "txn group long epoch16 epoch@3- member@3- instance?@3- [topic [part offset epoch@2- text?]]",
     ),

@@ -19,6 +19,7 @@ const THROTTLE: u64 = 64 << 20;
 pub(crate) struct Factors {
     default: usize,
     internal: usize,
+    transactions: usize,
 }
 
 impl Factors {
@@ -27,11 +28,14 @@ impl Factors {
         Self {
             default: count(settings.default_replication_factor),
             internal: count(settings.offsets_replication_factor),
+            transactions: count(settings.transactions_replication_factor),
         }
     }
 
     pub(crate) fn of(self, topic: &TopicName) -> usize {
-        if topic.is_internal() {
+        if topic.as_str() == "__transaction_state" {
+            self.transactions
+        } else if topic.is_internal() {
             self.internal
         } else {
             self.default

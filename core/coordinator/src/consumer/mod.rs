@@ -35,6 +35,7 @@ use chronik_model::ids::base64_url;
 pub(crate) use group::ConsumerGroup;
 pub(crate) use member::{ClassicMetadata, CurrentAssignment, MemberMetadata, MemberState};
 pub(crate) use partitions::{Owned, Target};
+pub(crate) use regex::Pattern;
 pub(crate) use timers::ConsumerTimer;
 
 use crate::coordinator::GroupCoordinator;

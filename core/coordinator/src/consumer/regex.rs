@@ -39,11 +39,16 @@ impl Pattern {
         compile(&format!(r"\A(?:{pattern})\z")).map(Self)
     }
 
+    /// Whether it matches the whole of `name`.
+    pub(crate) fn matches(&self, name: &str) -> bool {
+        self.0.is_match(name)
+    }
+
     /// Names of the topics that match.
     pub(crate) fn resolve(&self, topics: &dyn Topics) -> BTreeSet<String> {
         let mut names = BTreeSet::new();
         topics.for_each(&mut |topic| {
-            if self.0.is_match(topic.name) {
+            if self.matches(topic.name) {
                 names.insert(topic.name.to_owned());
             }
         });

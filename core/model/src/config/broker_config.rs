@@ -51,6 +51,8 @@ pub struct BrokerConfig {
     pub selects_replica_by_rack: bool,
     /// Groups and their offsets.
     pub groups: GroupSettings,
+    /// Transactional ids and their topic.
+    pub transactions: TransactionSettings,
     /// Sockets and requests.
     pub network: NetworkSettings,
     /// Sessions, ISRs and elections.
@@ -196,6 +198,27 @@ pub struct GroupSettings {
     pub offsets_topic_segment_bytes: u64,
 }
 
+/// Transactional ids and their topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TransactionSettings {
+    /// Time after which an id without an open transaction is forgotten.
+    pub id_expiration_ms: i64,
+    /// Largest timeout that a producer may ask for.
+    pub max_timeout_ms: i64,
+    /// Time that a request waits at the coordinator for the end of the last transaction.
+    pub question_wait_ms: i64,
+    /// `min.insync.replicas` of the transaction topic.
+    pub topic_min_isr: i32,
+    /// Partitions of the transaction topic.
+    pub topic_num_partitions: i32,
+    /// Replicas of the transaction topic.
+    pub topic_replication_factor: i16,
+    /// Segment size of the transaction topic.
+    pub topic_segment_bytes: u64,
+    /// Producers may leave the end of their transactions to another system (KIP-939).
+    pub two_phase_commit: bool,
+}
+
 impl BrokerConfig {
     /// The effective values. Values that do not validate are passed over.
     #[must_use]
@@ -228,6 +251,7 @@ impl BrokerConfig {
             selects_replica_by_rack: broker.text("replica.selector.class").rsplit('.').next()
                 == Some("RackAwareReplicaSelector"),
             groups: groups(&broker),
+            transactions: transactions(&broker),
             network: network(&broker),
             cluster: cluster(&broker),
         }
@@ -266,6 +290,20 @@ fn network(broker: &Broker<'_>) -> NetworkSettings {
             .number("max.incremental.fetch.session.cache.slots"),
         max_request_partition_size_limit: broker.number("max.request.partition.size.limit"),
         socket_request_max_bytes: broker.number("socket.request.max.bytes"),
+    }
+}
+
+fn transactions(broker: &Broker<'_>) -> TransactionSettings {
+    TransactionSettings {
+        id_expiration_ms: broker.number("transactional.id.expiration.ms"),
+        max_timeout_ms: broker.number("transaction.max.timeout.ms"),
+        question_wait_ms: broker.number("add.partitions.to.txn.retry.backoff.max.ms"),
+        topic_min_isr: broker.number("transaction.state.log.min.isr"),
+        topic_num_partitions: broker.number("transaction.state.log.num.partitions"),
+        topic_replication_factor: broker.number("transaction.state.log.replication.factor"),
+        topic_segment_bytes: (broker.number::<u64>("transaction.state.log.segment.bytes"))
+            .max(super::key::MIN_SEGMENT_BYTES.unsigned_abs()),
+        two_phase_commit: broker.flag("transaction.two.phase.commit.enable"),
     }
 }
 

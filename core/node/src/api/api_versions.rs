@@ -81,10 +81,11 @@ pub(super) fn handle(
 fn response(context: &Context<'_>, version: i16, is_own_client: bool) -> ApiVersionsResponse {
     let told = all_versions().filter(|range| is_own_client || !range.api_key.is_own());
     let ranges = told.map(|range| {
+        let opted = super::init_producer_id::opted_version(context.view, range.api_key);
         ApiVersion::default()
             .with_api_key(range.api_key.code())
             .with_min_version(range.min_version)
-            .with_max_version(range.max_version)
+            .with_max_version(opted.unwrap_or(range.max_version))
     });
     let response = ApiVersionsResponse::default().with_api_keys(ranges.collect());
     if version < 3 {

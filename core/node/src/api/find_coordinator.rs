@@ -1,15 +1,10 @@
 //! FindCoordinator (API 10), v0 to v6: which broker coordinates groups and transactions.
 //!
 //! - v0 knows groups only, v1 adds key types, v4 takes many keys (KIP-699), v6 share groups.
-//! - A group's coordinator is the leader of its partition of `__consumer_offsets`. The first request
-//!   for any group creates that topic and is answered once it is there.
-//! - Transactions are not coordinated yet. Producers ask here first, and this answer has room for words
-//!   where that of InitProducerId has none, so they are refused here. librdkafka (v2) shows the words with
-//!   TRANSACTIONAL_ID_AUTHORIZATION_FAILED only, and tries again after most other codes; the Java client
-//!   (v4 and later) shows them with any code but that one. So the version decides on the code.
+//! - A group's coordinator is the leader of its partition of `__consumer_offsets`, and that of a transactional id the leader of
+//!   its partition of `__transaction_state`. The first request for either creates the topic and is answered once it is there.
 //! - Share groups and unknown key types are INVALID_REQUEST.
 
-use chronik_controller::{ControllerReply, ControllerRequest, CreateTopics, NewTopic};
 use chronik_model::ErrorCode;
 use chronik_model::batch::partition_for_group;
 use chronik_model::rights::Operation::{ClusterAction, Describe};
@@ -21,9 +16,9 @@ use chronik_protocol::messages::{
 use chronik_security::authorizer::Resource;
 
 use super::access::NOT_ALLOWED;
-use super::support::{NO_TRANSACTIONS, ReplyTo, decode, no_transactions, results, text};
-use super::{Context, HandlerError, Outcome, Request};
-use crate::shard::OFFSETS_TOPIC;
+use super::support::{ReplyTo, decode, text};
+use super::{Context, HandlerError, Outcome, Request, coordinator_topics};
+use crate::shard::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -54,32 +49,21 @@ pub(super) fn handle(
         key_type: body.key_type,
         keys,
     };
-    if body.key_type == TRANSACTION && !is_refused {
-        let notice = no_transactions(request, question.keys.first().map(|(key, _)| key));
-        return Ok(Outcome::Refusal(question.answer(context)?, notice));
-    }
     // A request without keys proves no right to have the topic made.
     let (is_idle, is_guarded) = (question.keys.is_empty(), context.view.authorizer.is_some());
-    let missing = context.view.image.topic_by_name(OFFSETS_TOPIC).is_none();
-    if body.key_type != GROUP || !missing || is_refused || (is_idle && is_guarded) {
-        return Ok(Outcome::Reply(question.answer(context)?));
-    }
-    let create = ControllerRequest::CreateTopics(CreateTopics {
-        topics: vec![offsets_topic(context)],
-        validate_only: false,
-    });
-    let finish = move |context: &Context<'_>, reply: ControllerReply| {
-        // Whether it was created now, by somebody else, or not at all is seen in the view.
-        results(reply, [OFFSETS_TOPIC.to_owned()], |reply| {
-            if let ControllerReply::CreateTopics(results) = reply {
-                Some(results)
-            } else {
-                None
-            }
-        })?;
-        question.answer(context)
+    let is_missing = |name| context.view.image.topic_by_name(name).is_none();
+    let missing = match body.key_type {
+        _ if is_refused || (is_idle && is_guarded) => None,
+        GROUP if is_missing(OFFSETS_TOPIC) => Some(coordinator_topics::of_groups(context)),
+        TRANSACTION if is_missing(TRANSACTIONS_TOPIC) => {
+            Some(coordinator_topics::of_transactions(context))
+        }
+        _ => None,
     };
-    Ok(Outcome::Controller(create, Box::new(finish)))
+    Ok(match missing {
+        Some(topic) => coordinator_topics::create(topic, |context| question.answer(context)),
+        None => Outcome::Reply(question.answer(context)?),
+    })
 }
 
 fn check_rights(context: &Context<'_>, key_type: i8, key: &str) -> Result<(), ErrorCode> {
@@ -88,31 +72,6 @@ fn check_rights(context: &Context<'_>, key_type: i8, key: &str) -> Result<(), Er
         TRANSACTION => context.require(Describe, Resource::transactional_id(key)),
         SHARE => context.require(ClusterAction, Resource::CLUSTER),
         _ => Ok(()),
-    }
-}
-
-/// `__consumer_offsets` as Kafka makes it; in a cluster of fewer nodes than replicas wanted, on all of them. The controller
-/// adds replicas when more brokers have registered.
-fn offsets_topic(context: &Context<'_>) -> NewTopic {
-    let settings = &context.view.broker.groups;
-    let brokers = i16::try_from(context.view.nodes(context.identity)).unwrap_or(i16::MAX);
-    let configs = [
-        ("cleanup.policy", "compact".to_owned()),
-        ("compression.type", "producer".to_owned()),
-        (
-            "segment.bytes",
-            settings.offsets_topic_segment_bytes.to_string(),
-        ),
-    ];
-    NewTopic {
-        name: OFFSETS_TOPIC.to_owned(),
-        partitions: settings.offsets_topic_num_partitions,
-        replication_factor: settings.offsets_topic_replication_factor.min(brokers),
-        assignments: Vec::new(),
-        configs: configs
-            .into_iter()
-            .map(|(key, value)| (key.to_owned(), Some(value)))
-            .collect(),
     }
 }
 
@@ -130,7 +89,7 @@ impl Question {
         let found = self
             .keys
             .into_iter()
-            .map(|key| find(context, (self.key_type, self.many), key));
+            .map(|key| find(context, self.key_type, key));
         let mut response = FindCoordinatorResponse::default().with_error_message(None);
         if self.many {
             response.coordinators = found.collect();
@@ -149,17 +108,13 @@ impl Question {
 
 fn find(
     context: &Context<'_>,
-    (key_type, many): (i8, bool),
+    key_type: i8,
     (key, allowed): (StrBytes, Result<(), ErrorCode>),
 ) -> Coordinator {
     let address = match key_type {
         _ if let Err(error) = allowed => Err((error, NOT_ALLOWED.to_owned())),
-        GROUP => leader_of_group(context, &key),
-        TRANSACTION if many => Err((ErrorCode::InvalidRequest, NO_TRANSACTIONS.to_owned())),
-        TRANSACTION => Err((
-            ErrorCode::TransactionalIdAuthorizationFailed,
-            NO_TRANSACTIONS.to_owned(),
-        )),
+        GROUP => leader(context, (OFFSETS_TOPIC, "group"), &key),
+        TRANSACTION => leader(context, (TRANSACTIONS_TOPIC, "transaction"), &key),
         SHARE => Err((
             ErrorCode::InvalidRequest,
             "share groups are not supported".to_owned(),
@@ -186,22 +141,19 @@ fn find(
     }
 }
 
-fn leader_of_group<'a>(
+/// `kind` is what the topic keeps, for the message.
+fn leader<'a>(
     context: &Context<'a>,
-    group_id: &str,
+    (topic, kind): (&str, &str),
+    key: &str,
 ) -> Result<NodeEndpoint<'a>, (ErrorCode, String)> {
-    let topic = context
-        .view
-        .image
-        .topic_by_name(OFFSETS_TOPIC)
-        .ok_or_else(|| unavailable("the topic of groups can not be created at the moment"))?;
-    let index = partition_for_group(group_id, topic.partitions.len());
-    let partition = topic.partition(index);
-    partition
-        .and_then(|partition| context.addresses().leader(partition).ok())
-        .ok_or_else(|| unavailable("the group's partition has no leader at the moment"))
-}
-
-fn unavailable(message: &str) -> (ErrorCode, String) {
-    (ErrorCode::CoordinatorNotAvailable, message.to_owned())
+    let unavailable = |message| (ErrorCode::CoordinatorNotAvailable, message);
+    let Some(topic) = context.view.image.topic_by_name(topic) else {
+        let message = format!("the topic of {kind}s can not be created at the moment");
+        return Err(unavailable(message));
+    };
+    let partition = topic.partition(partition_for_group(key, topic.partitions.len()));
+    let leader = partition.and_then(|partition| context.addresses().leader(partition).ok());
+    let message = || format!("the {kind}'s partition has no leader at the moment");
+    leader.ok_or_else(|| unavailable(message()))
 }

@@ -15,18 +15,20 @@ use chronik_protocol::api_key::is_flexible;
 use chronik_protocol::frame::{seal_frame, start_frame};
 use chronik_protocol::messages::{
     ConsumerGroupDescribeResponse, DeleteGroupsResponse, DeleteRecordsResponse,
-    DescribeGroupsResponse, DescribeProducersResponse, ListGroupsResponse, ListOffsetsResponse,
-    OffsetFetchResponse, OffsetForLeaderEpochResponse,
+    DescribeGroupsResponse, DescribeProducersResponse, DescribeTransactionsResponse,
+    ListGroupsResponse, ListOffsetsResponse, ListTransactionsResponse, OffsetFetchResponse,
+    OffsetForLeaderEpochResponse,
 };
 use chronik_protocol::offsets::BY_ID_VERSION;
 use chronik_protocol::{ApiKey, Reader, TopicRef};
 
+use super::add_partitions_to_txn::BROKERS_VERSION;
 use super::offset_fetch::MANY_GROUPS;
 use super::support::{ReplyTo, find_topic};
 use super::{Context, HandlerError, Outcome, Request, Way};
-use crate::shard::OFFSETS_TOPIC;
+use crate::shard::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::view::ClusterView;
-use entries::{Entries, OffsetsById};
+use entries::{Entries, List, OffsetsById};
 
 /// Time for an answer, beyond what its request asks to wait. A leader gives its own disk 30 s.
 const ANSWER_MS: i64 = 35_000;
@@ -97,15 +99,22 @@ pub(crate) fn plan(
         ApiKey::OffsetFetch if request.version >= MANY_GROUPS => {
             whole.for_owners::<OffsetFetchResponse>()
         }
-        ApiKey::JoinGroup | ApiKey::SyncGroup => whole.for_coordinator(REBALANCE_MS),
+        ApiKey::JoinGroup | ApiKey::SyncGroup => whole.for_coordinator(OFFSETS_TOPIC, REBALANCE_MS),
         ApiKey::Heartbeat
         | ApiKey::LeaveGroup
         | ApiKey::OffsetCommit
         | ApiKey::OffsetFetch
         | ApiKey::OffsetDelete
         | ApiKey::TxnOffsetCommit
-        | ApiKey::ConsumerGroupHeartbeat => whole.for_coordinator(ANSWER_MS),
-        ApiKey::ListGroups => whole.for_all_coordinators(),
+        | ApiKey::ConsumerGroupHeartbeat => whole.for_coordinator(OFFSETS_TOPIC, ANSWER_MS),
+        ApiKey::ListGroups => whole.for_all_coordinators::<ListGroupsResponse>(),
+        ApiKey::AddPartitionsToTxn if request.version >= BROKERS_VERSION => Ok(None),
+        ApiKey::InitProducerId
+        | ApiKey::AddPartitionsToTxn
+        | ApiKey::AddOffsetsToTxn
+        | ApiKey::EndTxn => whole.for_coordinator(TRANSACTIONS_TOPIC, ANSWER_MS),
+        ApiKey::DescribeTransactions => whole.for_owners::<DescribeTransactionsResponse>(),
+        ApiKey::ListTransactions => whole.for_all_coordinators::<ListTransactionsResponse>(),
         _ => Ok(None),
     }
 }
@@ -118,16 +127,19 @@ struct Whole<'a> {
 }
 
 impl Whole<'_> {
-    /// For requests that begin with the id of their only group.
-    fn for_coordinator(&self, wait_ms: i64) -> Result<Option<Plan>, HandlerError> {
+    /// For requests that begin with the id of their only group or transaction, which `topic` keeps.
+    fn for_coordinator(&self, topic: &str, wait_ms: i64) -> Result<Option<Plan>, HandlerError> {
         let flexible = is_flexible(self.request.api_key.code(), self.request.version);
         let mut reader = Reader::new(self.request.body, flexible);
         if self.request.api_key == ApiKey::TxnOffsetCommit {
             // Its transactional id comes first.
             reader.string()?;
         }
-        let group_id = reader.string()?;
-        let owner = coordinator(self.context.view, group_id);
+        // Any node gives an id to a producer without transactions.
+        let Some(id) = reader.nullable_string()? else {
+            return Ok(None);
+        };
+        let owner = coordinator_in(self.context.view, topic, id);
         let refusal = self.refusal()?;
         let merge = |answers: Frames| {
             answers
@@ -153,26 +165,26 @@ impl Whole<'_> {
         self.plan(nodes, ANSWER_MS, Box::new(merge))
     }
 
-    /// ListGroups. A list that lacks the groups of one node would look like a whole one, so it is an error.
-    fn for_all_coordinators(&self) -> Result<Option<Plan>, HandlerError> {
+    /// A list that lacks the entries of one node would look like a whole one, so it is an error.
+    fn for_all_coordinators<L: List>(&self) -> Result<Option<Plan>, HandlerError> {
         // This finds a malformed request.
         self.refusal()?;
-        let topic = self.context.view.image.topic_by_name(OFFSETS_TOPIC);
+        let topic = self.context.view.image.topic_by_name(L::TOPIC);
         let partitions = topic.into_iter().flat_map(|topic| &topic.partitions);
         let nodes: BTreeSet<NodeId> = partitions.filter_map(|state| state.leader).collect();
         let (reply, asked) = (ReplyTo::new(self.request), nodes.len());
         let merge = move |answers: Frames| {
-            let mut all = ListGroupsResponse::default();
+            let mut all = L::default();
             if answers.len() < asked {
-                return reply
-                    .encode(&all.with_error_code(ErrorCode::CoordinatorNotAvailable.code()));
+                *all.error_code() = ErrorCode::CoordinatorNotAvailable.code();
+                return reply.encode(&all);
             }
             for (_, frame) in answers {
-                let listed: ListGroupsResponse = reply.decode(&frame)?;
-                if listed.error_code != ErrorCode::None.code() {
+                let mut listed: L = reply.decode(&frame)?;
+                if *listed.error_code() != ErrorCode::None.code() {
                     return reply.encode(&listed);
                 }
-                all.groups.extend(listed.groups);
+                all.extend(listed);
             }
             reply.encode(&all)
         };
@@ -251,9 +263,13 @@ fn leaders<'a>(
 }
 
 fn coordinator(view: &ClusterView, group_id: &str) -> Option<NodeId> {
-    let topic = view.image.topic_by_name(OFFSETS_TOPIC)?;
+    coordinator_in(view, OFFSETS_TOPIC, group_id)
+}
+
+fn coordinator_in(view: &ClusterView, topic: &str, id: &str) -> Option<NodeId> {
+    let topic = view.image.topic_by_name(topic)?;
     topic
-        .partition(partition_for_group(group_id, topic.partitions.len()))?
+        .partition(partition_for_group(id, topic.partitions.len()))?
         .leader
 }
 

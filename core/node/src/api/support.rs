@@ -17,7 +17,6 @@ use chronik_security::authorizer::Resource;
 
 use super::{Context, HandlerError, Request};
 use crate::error_code;
-use crate::frontend::Notice;
 use crate::view::ClusterView;
 
 /// `authorized_operations` when the client did not ask for them (KIP-430).
@@ -26,18 +25,6 @@ pub(super) const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
 /// What is said with SECURITY_DISABLED.
 pub(super) const NO_AUTHORIZER: &str =
     "there is no authorizer, so there are no access rules: set authorizer.class.name";
-
-/// What is said to producers with a transactional id.
-pub(super) const NO_TRANSACTIONS: &str = "this server has no transactions yet: remove transactional.id from the \
-     producer's settings (enable.idempotence works without it)";
-
-/// What the operator is told of such a producer.
-pub(super) fn no_transactions(request: &Request<'_>, id: Option<&StrBytes>) -> Notice {
-    Notice::NoTransactions {
-        client_id: request.client_id.unwrap_or_default().to_owned(),
-        transactional_id: id.map(|id| id.to_string()).unwrap_or_default(),
-    }
-}
 
 /// `cluster_authorized_operations`. Whoever may not describe the cluster is told of none.
 pub(super) fn cluster_operations(context: &Context<'_>, is_asked: bool) -> i32 {

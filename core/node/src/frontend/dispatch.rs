@@ -56,8 +56,7 @@ impl Frontend {
         }
         let (header, body) = RequestHeader::decode(frame).map_err(|error| malformed(&error))?;
         let row = crate::api::find(header.api_key);
-        let known =
-            row.filter(|row| (row.min_version..=row.max_version).contains(&header.api_version));
+        let known = row.filter(|row| row.serves(&self.view, header.api_version));
         let Some(row) = known else {
             if (header.api_key, header.api_version) == (INTRODUCTION, 0) {
                 return self.take_introduction((now, id), &body);
@@ -151,10 +150,6 @@ impl Frontend {
                 let random = self.logins.random();
                 self.start(now, id, then(random), out);
             }
-            Outcome::Refusal(frame, notice) => {
-                out.push(FrontendOutput::Notice(id, notice));
-                self.push(id, Slot::Ready(Pieces::One(frame)));
-            }
             Outcome::Controller(mut request, finish) => {
                 if let Some(ticket) = self.push(id, Slot::Controller(finish)) {
                     if let Some(connection) = self.connection(id) {
@@ -186,6 +181,9 @@ impl Frontend {
                 let permissions = self.permissions(id);
                 let with_rights = |(partition, it)| (partition, (it, permissions.clone()));
                 let requests = requests.into_iter().map(with_rights).collect();
+                self.start_partitions(now, id, requests, finish, out);
+            }
+            Outcome::Transactions(requests, finish) => {
                 self.start_partitions(now, id, requests, finish, out);
             }
             Outcome::ProducerId(finish) => {

@@ -87,16 +87,6 @@ pub enum Notice {
     /// A login has succeeded or failed.
     #[error("a login has ended")]
     Login(Arc<Client>, Box<LoginReport>),
-    /// A producer has a transactional id.
-    #[error(
-        "a producer wants transactions, which this server does not have yet: remove transactional.id from its settings"
-    )]
-    NoTransactions {
-        /// What the client calls itself.
-        client_id: String,
-        /// What it calls its transactions.
-        transactional_id: String,
-    },
 }
 
 /// Why a frontend closes a connection, for the log.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use chronik_coordinator::GroupRequest;
+use chronik_coordinator::{GroupRequest, TxnRequest};
 use chronik_model::{Now, TopicPartition};
 
 use super::fetch::FetchSlot;
@@ -78,6 +78,16 @@ impl AskPartition for (Box<GroupRequest>, Permissions) {
             partition,
             request: self.0,
             permissions: self.1,
+        }
+    }
+}
+
+impl AskPartition for Box<TxnRequest> {
+    fn request(self, ticket: Ticket, partition: TopicPartition) -> ShardRequest {
+        ShardRequest::Transaction {
+            asker: Asker::Request(ticket),
+            partition,
+            request: self,
         }
     }
 }

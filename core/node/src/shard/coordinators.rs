@@ -13,16 +13,18 @@
 mod append;
 mod groups;
 mod host;
+mod kinds;
 mod load;
 #[cfg(test)]
 mod tests;
+mod transactions;
 mod written;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_coordinator::{Coordinator, Waiter};
-use chronik_model::{ErrorCode, LeaderEpoch, Mono, Offset};
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicId};
 use chronik_storage::LogSlot;
 
 use super::{Shard, ShardOutputs};
@@ -30,7 +32,10 @@ use crate::messages::{Asker, PartitionAnswer};
 use crate::view::ClusterView;
 pub(crate) use groups::OFFSETS_TOPIC;
 pub use groups::{Ahead, GroupCursor};
+pub(super) use kinds::has_coordinators;
 use load::Reading;
+pub(crate) use transactions::TRANSACTIONS_TOPIC;
+pub(super) use transactions::TxnCoordinators;
 use written::Written;
 
 /// What is special about one kind of coordinator.
@@ -41,14 +46,35 @@ pub(super) trait Kind: Coordinator<Response: Into<PartitionAnswer>> + Sized {
     /// One without state. `seed` makes the ids that it gives, and is never the same twice.
     fn start(view: &ClusterView, seed: u64) -> Self;
 
-    /// Largest batch that its partition takes.
-    fn max_batch_bytes(view: &ClusterView) -> usize;
+    /// Largest batch that its partition takes: the topic's `max.message.bytes`, as in Kafka. Who has larger groups or
+    /// transactions raises that.
+    fn max_batch_bytes(view: &ClusterView) -> usize {
+        /// Without room for a few records nobody could do anything.
+        const LEAST: usize = 16 << 10;
+        let topic = view.image.topic_by_name(Self::TOPIC);
+        let topic_id = topic.map_or(TopicId::ZERO, |topic| topic.id);
+        view.topic_config(topic_id).max_message_bytes.max(LEAST)
+    }
 
     /// How long a reply may wait for followers.
     fn timeout_ms(view: &ClusterView) -> i64;
 
     /// Those of a shard.
     fn home(shard: &mut Shard) -> &mut Coordinators<Self>;
+
+    /// Lets the coordinator of `slot` decide, with whatever it borrows from the shard.
+    fn step(shard: &mut Shard, slot: LogSlot, step: impl FnOnce(&mut Self)) {
+        step(&mut Self::home(shard).get_mut(slot).machine);
+    }
+
+    /// The records of a step are appended, and its replies sent or parked.
+    fn stepped(_shard: &mut Shard, _slot: LogSlot, _out: &mut ShardOutputs) {}
+
+    /// Its timers are put off, because its partition takes no records.
+    fn put_off(_shard: &mut Shard, _slot: LogSlot, _out: &mut ShardOutputs) {}
+
+    /// The coordinator of `slot` decides nothing any more: it has resigned or failed, or is loaded anew.
+    fn dropped(_shard: &mut Shard, _slot: LogSlot) {}
 }
 
 /// The coordinators of one kind on one shard.
@@ -110,7 +136,11 @@ impl<C> Default for Coordinators<C> {
 
 impl<C: Coordinator> Coordinators<C> {
     /// When one of them wants a tick.
+    #[inline]
     pub(super) fn deadline(&self) -> Option<Mono> {
+        if self.hosted.is_empty() {
+            return None;
+        }
         let deadlines = |hosted: &Hosted<C>| hosted.deadline().into_iter().chain(hosted.expire_at);
         self.hosted.values().flat_map(deadlines).min()
     }

@@ -1,6 +1,5 @@
 //! What a shard makes of the journal's and the disk's answers.
 
-use chronik_coordinator::GroupCoordinator;
 use chronik_model::{ErrorCode, Now};
 use chronik_storage::journal::frame::CommittedFrame;
 use chronik_storage::request::DiskDone;
@@ -50,11 +49,8 @@ impl Shard {
         let was_out_of_space = self.store.is_out_of_space();
         match self.store.disk_done(done) {
             Some(Completion::Read { ticket, result, .. }) => {
-                match self.loaded_by_read::<GroupCoordinator>(ticket) {
-                    Some(slot) => {
-                        self.load_read_done::<GroupCoordinator>(now, slot, result, out);
-                    }
-                    None => self.cold_read_done(ticket, result, out),
+                if let Some(result) = self.load_read(now, ticket, result, out) {
+                    self.cold_read_done(ticket, result, out);
                 }
             }
             Some(Completion::Range {
@@ -106,7 +102,7 @@ impl Shard {
         for partition in self.partitions.iter_mut().flatten() {
             partition.refuse_waiting(ErrorCode::KafkaStorageError, out);
         }
-        self.fail_coordinators::<GroupCoordinator>(out);
+        self.fail_all_coordinators(out);
         let mut controls: Vec<_> = self.controls.drain().collect();
         controls.sort_unstable_by_key(|(token, _)| *token);
         for (_, control) in controls {

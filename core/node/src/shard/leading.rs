@@ -6,15 +6,15 @@ use std::time::Duration;
 use chronik_controller::{
     Cause, PartitionEpoch, PartitionImage, PartitionNews, PartitionReport, TopicImage,
 };
-use chronik_coordinator::GroupCoordinator;
 use chronik_model::{
     BrokerEpoch, ErrorCode, LeaderEpoch, Mono, NodeId, Now, TopicPartition, mutant,
 };
 use chronik_replication::{Member, Membership, Position, Replica};
 use chronik_storage::LogSlot;
 
+use super::coordinators::has_coordinators;
 use super::partition::Partition;
-use super::{OFFSETS_TOPIC, Shard, ShardOutputs};
+use super::{Shard, ShardOutputs};
 use crate::messages::ShardReply;
 use crate::view::ClusterView;
 
@@ -64,7 +64,7 @@ impl Shard {
             .leader_epoch(slot)
             .is_some_and(|own| own.0 + 1 == state.leader_epoch.0);
         // A coordinator lives for one epoch.
-        if is_next && state.cause == Cause::Moved && topic.name.as_str() != OFFSETS_TOPIC {
+        if is_next && state.cause == Cause::Moved && !has_coordinators(topic.name.as_str()) {
             return self.lead_on(now, slot, state.leader_epoch, &membership, out);
         }
         let partition = self.held_log(slot).partition;
@@ -87,9 +87,7 @@ impl Shard {
         replica.advance(log.stable_end());
         self.begin_epoch(now, slot, &replica);
         self.host(slot, Partition::new(partition, replica));
-        if topic.name.as_str() == OFFSETS_TOPIC {
-            self.lead_coordinator::<GroupCoordinator>(slot, view, out);
-        }
+        self.lead_coordinators((topic.name.as_str(), slot), view, out);
     }
 
     /// A move has begun the next epoch. Nobody else has led meanwhile, so requests wait on. Only the
@@ -134,7 +132,7 @@ impl Shard {
         out: &mut ShardOutputs,
     ) {
         if let Some(slot) = self.slots.remove(&partition) {
-            self.resign_coordinator::<GroupCoordinator>(slot, out);
+            self.resign_coordinators(slot, out);
             let led = self
                 .partitions
                 .get_mut(slot.0 as usize)

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use chronik_controller::{
     MetadataDelta, PartitionImage, PartitionNews, PartitionReport, TopicImage,
 };
-use chronik_coordinator::GroupCoordinator;
 use chronik_model::config::TopicConfig;
 use chronik_model::{ErrorCode, LeaderEpoch, Now, TopicPartition};
 use chronik_storage::LogSlot;
@@ -78,8 +77,7 @@ impl Shard {
             self.follow_settings(now.mono, &view);
         }
         self.review_throttles(now.mono, &view);
-        self.load_coordinators::<GroupCoordinator>(now, out);
-        self.groups_see(now, &view, delta, out);
+        self.coordinators_see(now, &view, delta, out);
         let taken = QuorumInput::ViewTaken(self.config.id);
         out.messages.push(Message::Quorum(taken));
     }

@@ -1,6 +1,5 @@
 //! What a shard keeps of a partition beside its log.
 
-use chronik_coordinator::GroupCoordinator;
 use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, TopicName, TopicPartition, mutant};
 use chronik_replication::Replica;
 use chronik_storage::LogSlot;
@@ -197,7 +196,7 @@ impl Shard {
         }
         self.following.note_progress(&self.store, log.partition);
         self.note_written(now, slot);
-        self.load_further::<GroupCoordinator>(now, slot, out);
+        self.load_any_further(now, slot, out);
         // Only consumers wait at a follower, and the leader tells it how far they may read.
         let Some(partition) = self.partition_mut(slot) else {
             return;
@@ -229,6 +228,7 @@ impl Shard {
         let due: Vec<ParkedLookup> = partition.lookups.extract_if(.., is_due).collect();
         let partition = partition.partition;
         self.feeds.mark(partition);
+        self.release_markers(slot, high_watermark);
         for lookup in due {
             self.look_up(lookup, slot, out);
         }

@@ -128,7 +128,8 @@ impl EventLoop {
             | ShardRequest::EndSession(..)
             | ShardRequest::Count(_)
             | ShardRequest::Partition { .. }
-            | ShardRequest::Group { .. }) => {
+            | ShardRequest::Group { .. }
+            | ShardRequest::Transaction { .. }) => {
                 return Some(other);
             }
         };

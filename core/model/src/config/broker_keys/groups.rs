@@ -13,8 +13,8 @@ const CONSUMER_ASSIGNORS: &[&str] = &[
 const MIGRATION_POLICIES: &[&str] = &["DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"];
 
 config_keys! { GROUPS:
-    "add.partitions.to.txn.retry.backoff.max.ms" Int ["100"] at_least(0), ReadOnly AcceptedNoEffect
-        "Longest wait in milliseconds before a partition is added to a transaction again.";
+    "add.partitions.to.txn.retry.backoff.max.ms" Int ["100"] at_least(0), ReadOnly Honoured
+        "Milliseconds that a request waits at the coordinator for the markers of the last transaction.";
     "add.partitions.to.txn.retry.backoff.ms" Int ["20"] at_least(1), ReadOnly AcceptedNoEffect
         "First wait in milliseconds before a partition is added to a transaction again.";
     "group.consumer.assignment.interval.ms" Int ["1000"] at_least(0), ClusterWide Honoured(NextHeartbeat)
@@ -87,7 +87,7 @@ config_keys! { GROUPS:
         "Milliseconds after which a partition forgets an idle idempotent producer.";
     "transaction.abort.timed.out.transaction.cleanup.interval.ms" Int ["10000"] at_least(1), ReadOnly AcceptedNoEffect
         "Milliseconds between two looks for transactions to abort.";
-    "transaction.max.timeout.ms" Int ["900000"] at_least(1), ReadOnly AcceptedNoEffect
+    "transaction.max.timeout.ms" Int ["900000"] at_least(1), ReadOnly Honoured
         "Largest transaction timeout that a producer may ask for, in milliseconds.";
     "transaction.partition.verification.enable" Boolean ["true"] ANY, ClusterWide AcceptedNoEffect
         "Checks with the coordinator that a partition belongs to the transaction (KIP-890).";
@@ -95,16 +95,16 @@ config_keys! { GROUPS:
         "Milliseconds between two looks for expired transactional ids.";
     "transaction.state.log.load.buffer.size" Int ["5242880"] at_least(1), ReadOnly AcceptedNoEffect
         "Bytes read at once when the transaction coordinator loads a partition.";
-    "transaction.state.log.min.isr" Int ["2"] at_least(1), ReadOnly AcceptedNoEffect
+    "transaction.state.log.min.isr" Int ["2"] at_least(1), ReadOnly Honoured
         "min.insync.replicas of the transaction topic.";
-    "transaction.state.log.num.partitions" Int ["50"] at_least(1), ReadOnly AcceptedNoEffect
+    "transaction.state.log.num.partitions" Int ["50"] at_least(1), ReadOnly Honoured
         "Partitions of the transaction topic.";
-    "transaction.state.log.replication.factor" Short ["3"] at_least(1), ReadOnly AcceptedNoEffect
+    "transaction.state.log.replication.factor" Short ["3"] at_least(1), ReadOnly Honoured
         "Replicas of the transaction topic.";
-    "transaction.state.log.segment.bytes" Int ["104857600"] at_least(1), ReadOnly AcceptedNoEffect
+    "transaction.state.log.segment.bytes" Int ["104857600"] at_least(1), ReadOnly Honoured
         "Size in bytes at which a segment of the transaction topic is closed.";
-    "transaction.two.phase.commit.enable" Boolean ["false"] ANY, ReadOnly AcceptedNoEffect
+    "transaction.two.phase.commit.enable" Boolean ["false"] ANY, ReadOnly Honoured
         "Lets producers leave the end of a transaction to another system (KIP-939).";
-    "transactional.id.expiration.ms" Int ["604800000"] at_least(1), ReadOnly AcceptedNoEffect
+    "transactional.id.expiration.ms" Int ["604800000"] at_least(1), ReadOnly Honoured
         "Milliseconds after which an unused transactional id is forgotten.";
 }

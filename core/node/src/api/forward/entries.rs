@@ -5,9 +5,10 @@ use chronik_model::NodeId;
 use chronik_protocol::messages as wire;
 use chronik_protocol::{Reader, TopicRef, WireError, Writer};
 
-use super::{coordinator, leaders};
+use super::{coordinator, coordinator_in, leaders};
 use crate::api::HandlerError;
 use crate::api::support::ReplyTo;
+use crate::shard::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::view::ClusterView;
 
 /// See the module.
@@ -89,6 +90,56 @@ of_groups! {
     ConsumerGroupDescribeResponse consumer_group_describe_response::DescribedGroup groups;
     DeleteGroupsResponse delete_groups_response::DeletableGroupResult results;
     OffsetFetchResponse offset_fetch_response::OffsetFetchResponseGroup groups;
+}
+
+impl Entries for wire::DescribeTransactionsResponse {
+    type Entry = wire::describe_transactions_response::TransactionState;
+
+    generated_codec!();
+
+    fn entries(&mut self) -> Vec<&mut Self::Entry> {
+        self.transaction_states.iter_mut().collect()
+    }
+
+    fn owners(&self, view: &ClusterView) -> Vec<Option<NodeId>> {
+        let ids = (self.transaction_states.iter()).map(|state| &state.transactional_id);
+        ids.map(|id| coordinator_in(view, TRANSACTIONS_TOPIC, id))
+            .collect()
+    }
+}
+
+/// A response to which every coordinator adds what it has.
+pub(super) trait List: wire::Encodable + wire::Decodable + Default + 'static {
+    /// Its leaders are asked.
+    const TOPIC: &'static str;
+
+    fn error_code(&mut self) -> &mut i16;
+    fn extend(&mut self, other: Self);
+}
+
+impl List for wire::ListGroupsResponse {
+    const TOPIC: &'static str = OFFSETS_TOPIC;
+
+    fn error_code(&mut self) -> &mut i16 {
+        &mut self.error_code
+    }
+
+    fn extend(&mut self, other: Self) {
+        self.groups.extend(other.groups);
+    }
+}
+
+impl List for wire::ListTransactionsResponse {
+    const TOPIC: &'static str = TRANSACTIONS_TOPIC;
+
+    fn error_code(&mut self) -> &mut i16 {
+        &mut self.error_code
+    }
+
+    fn extend(&mut self, other: Self) {
+        self.transaction_states.extend(other.transaction_states);
+        self.unknown_state_filters = other.unknown_state_filters;
+    }
 }
 
 /// OffsetFetch v10, which the generated structs lack: the id and the bytes of each group.

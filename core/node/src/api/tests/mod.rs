@@ -18,6 +18,7 @@ mod replicated;
 mod rights;
 mod suspects;
 mod topics;
+mod transactions;
 mod txn_offsets;
 mod versions;
 
@@ -269,7 +270,7 @@ impl Cluster {
 
     fn finish(&mut self, outcome: Outcome) -> Result<Bytes, HandlerError> {
         match outcome {
-            Outcome::Reply(frame) | Outcome::Refusal(frame, _) => Ok(frame),
+            Outcome::Reply(frame) => Ok(frame),
             Outcome::Controller(request, after) => {
                 let reply = self.canned.clone().unwrap_or_else(|| self.ask(request));
                 after(&context(&self.view, &self.identity), reply)
@@ -293,6 +294,10 @@ impl Cluster {
                 let answers = requests.into_iter().map(|(_, request)| {
                     PartitionAnswer::Group(Box::new(coordinator::answer(*request)))
                 });
+                after(&context(&self.view, &self.identity), answers.collect())
+            }
+            Outcome::Transactions(requests, after) => {
+                let answers = requests.iter().map(|_| transactions::answer());
                 after(&context(&self.view, &self.identity), answers.collect())
             }
             Outcome::Status(after) | Outcome::Search(_, after) => {

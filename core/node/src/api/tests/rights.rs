@@ -28,6 +28,9 @@ DeleteTopics: Delete Topic
 DeleteRecords: Delete Topic
 InitProducerId: Write TransactionalId, IdempotentWrite Cluster
 OffsetForLeaderEpoch: ClusterAction Cluster, Describe Topic
+AddPartitionsToTxn: Write TransactionalId, Write Topic
+AddOffsetsToTxn: Write TransactionalId, Read Group
+EndTxn: Write TransactionalId
 TxnOffsetCommit: Write TransactionalId, Read Group, Read Topic
 DescribeAcls: Describe Cluster
 CreateAcls: Alter Cluster
@@ -78,8 +81,13 @@ const CHECKED: &[(ApiKey, &str)] = &[
     (ApiKey::CreateTopics, "+DescribeConfigs Topic"),
     // Whoever may not see a topic is not told whether it exists.
     (ApiKey::DeleteTopics, "+Delete Cluster, +Describe Topic"),
-    // Whoever may write to a topic may do so idempotently (KIP-679).
-    (ApiKey::InitProducerId, "+Write Topic"),
+    // Whoever may write to a topic may do so idempotently (KIP-679). Two-phase commit has a right of its own (KIP-939).
+    (
+        ApiKey::InitProducerId,
+        "+Write Topic, +TwoPhaseCommit TransactionalId",
+    ),
+    // Its newer versions are for brokers (KIP-890).
+    (ApiKey::AddPartitionsToTxn, "+ClusterAction Cluster"),
     // Groups have settings as well (KIP-848).
     (ApiKey::DescribeConfigs, "+DescribeConfigs Group"),
     (ApiKey::AlterConfigs, "+AlterConfigs Group"),

@@ -321,7 +321,7 @@ fn producer_ids_are_for_idempotent_producers() {
         Some("tx"),
         -1,
         -1,
-        ErrorCode::TransactionalIdAuthorizationFailed.code(),
+        ErrorCode::InvalidTransactionTimeout.code(),
     );
 
     let body = chronik_protocol::messages::encode_body(

@@ -64,7 +64,11 @@ fn exercise(cluster: &mut Cluster, key: ApiKey, version: i16) {
         | ApiKey::DescribeUserScramCredentials
         | ApiKey::ElectLeaders
         | ApiKey::AlterPartitionReassignments
-        | ApiKey::ListPartitionReassignments
+        | ApiKey::ListPartitionReassignments => {}
+        // `transactions` does for these.
+        ApiKey::AddPartitionsToTxn
+        | ApiKey::AddOffsetsToTxn
+        | ApiKey::EndTxn
         | ApiKey::DescribeTransactions
         | ApiKey::ListTransactions => {}
         // They need a connection that logs in: `tests/security` goes through all their versions.

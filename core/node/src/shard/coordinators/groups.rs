@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use chronik_controller::MetadataDelta;
 use chronik_coordinator::{Coordinator, GroupConfig, GroupCoordinator};
+use chronik_model::Now;
 use chronik_model::config::ConsumerTimes;
-use chronik_model::{Now, TopicId};
 
 use super::{Coordinators, Kind, State};
 use crate::shard::{Shard, ShardOutputs};
@@ -23,15 +23,6 @@ impl Kind for GroupCoordinator {
 
     fn start(view: &ClusterView, seed: u64) -> Self {
         Self::new(config(view), seed)
-    }
-
-    /// Bounded by the topic's `max.message.bytes`, as in Kafka: who has larger groups raises that.
-    fn max_batch_bytes(view: &ClusterView) -> usize {
-        /// Without room for a few records no group could do anything.
-        const LEAST: usize = 16 << 10;
-        let topic = view.image.topic_by_name(OFFSETS_TOPIC);
-        let topic_id = topic.map_or(TopicId::ZERO, |topic| topic.id);
-        view.topic_config(topic_id).max_message_bytes.max(LEAST)
     }
 
     fn timeout_ms(view: &ClusterView) -> i64 {

@@ -48,6 +48,7 @@ impl Shard {
         let home = C::home(self);
         if home.hosted.remove(&slot).is_some() {
             home.refuse_waiting(Some(slot), ErrorCode::NotCoordinator, out);
+            C::dropped(self, slot);
         }
     }
 
@@ -59,6 +60,9 @@ impl Shard {
             (hosted.state, hosted.resume_at) = (State::Failed, None);
         }
         home.refuse_waiting(None, ErrorCode::CoordinatorNotAvailable, out);
+        for slot in home.slots_where(|_| true) {
+            C::dropped(self, slot);
+        }
     }
 
     /// Puts a coordinator without state in the place of the one that is there, if there is one.
@@ -77,6 +81,7 @@ impl Shard {
         let leader_epoch = partition.replica.leader_epoch();
         let index = u64::from(partition.partition.partition.0.unsigned_abs());
         let seed = self.config.seed.wrapping_add(index);
+        C::dropped(self, slot);
         let home = C::home(self);
         home.refuse_waiting(Some(slot), ErrorCode::CoordinatorNotAvailable, out);
         // A successor must not give ids that its predecessor gave.
@@ -193,7 +198,7 @@ impl Shard {
         if !self.takes(slot, Appends::Records) {
             let retry = now.mono.plus_ms(RETRY_MS);
             C::home(self).get_mut(slot).resume_at = Some(retry);
-            return;
+            return C::put_off(self, slot, out);
         }
         let tick = |machine: &mut C, topics: &dyn Topics, outcome: &mut _| {
             machine.tick(now, topics, outcome);
@@ -222,21 +227,20 @@ impl Shard {
             "only a loaded coordinator decides"
         );
         hosted.machine.expire_by(expiry_ms);
-        step(
-            &mut hosted.machine,
-            &ViewTopics(&view, permissions),
-            &mut outcome,
-        );
+        let place = (slot, hosted.leader_epoch);
+        C::step(self, slot, |machine| {
+            step(machine, &ViewTopics(&view, permissions), &mut outcome);
+        });
         assert_eq!(
             outcome.records.is_empty(),
             outcome.subjects.is_empty(),
             "replies wait for records by their subjects"
         );
-        let place = (slot, hosted.leader_epoch);
         let most = C::max_batch_bytes(&view);
         match self.append_records((now, most), place, &outcome) {
             Ok(()) => {
-                self.park_replies::<C>(now.mono.plus_ms(C::timeout_ms(&view)), slot, outcome, out)
+                self.park_replies::<C>(now.mono.plus_ms(C::timeout_ms(&view)), slot, outcome, out);
+                C::stepped(self, slot, out);
             }
             Err(reason) => {
                 // It goes on from what is not written.
