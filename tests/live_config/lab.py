@@ -132,12 +132,15 @@ class Lab:
         at: Node | None = None,
         partition: int = 0,
         acks: int = -1,
+        transactional_id: str | None = None,
         **batch: Any,
     ) -> dict:
         """The answer to one batch."""
         records = Batch(values or (b"value",), first_timestamp=now_ms() - age_ms, **batch).encode()
         data = [{"name": topic, "partitionData": [{"index": partition, "records": records}]}]
-        answer = self.ask("Produce", at, 9, transactionalId=None, acks=acks, timeoutMs=30_000, topicData=data)
+        answer = self.ask(
+            "Produce", at, 9, transactionalId=transactional_id, acks=acks, timeoutMs=30_000, topicData=data
+        )
         return answer["responses"][0]["partitionResponses"][0]
 
     def write(self, topic: str, *values: bytes, **more: Any) -> int:

@@ -11,7 +11,7 @@ from live_config.lab import EFFECT_S, HOUR_MS, LAZY, Lab, unique
 from live_config.probes import probe, probe_each
 
 MESSAGE_TOO_LARGE, INVALID_TIMESTAMP, INVALID_RECORD = 10, 32, 87
-CODEC_BITS, ZSTD = 7, 4
+CODEC_BITS, ZSTD, TRANSACTIONAL = 7, 4, 16
 QUICK_RETENTION = {"log.retention.check.interval.ms": 20}
 QUICK_CLEANER = {"log.cleaner.backoff.ms": 20}
 # Each batch of `overwrite` closes a segment.
@@ -35,6 +35,14 @@ def retention_check(lab: Lab):
     lab.write(topic, age_ms=HOUR_MS)
     lab.set(QUICK_RETENTION)
     wait_until("the deletion", EFFECT_S, lambda: lab.start_of(topic) == 1)
+
+
+@probe("transaction.partition.verification.enable")
+def a_transaction_that_no_coordinator_knows(lab: Lab):
+    topic = lab.topic()
+    batch = {"attributes": TRANSACTIONAL, "producer_id": 778, "producer_epoch": 0, "base_sequence": 0}
+    is_taken = lambda: lab.produce(topic, transactional_id=unique("unknown"), **batch)["errorCode"] == 0
+    lab.turns("transaction.partition.verification.enable", "false", is_taken, False, True)
 
 
 @probe("producer.id.expiration.ms")

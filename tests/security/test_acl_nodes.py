@@ -7,6 +7,7 @@ from contextlib import ExitStack, closing
 
 import pytest
 from certificates import Authority, Certificate
+from confluent_kafka import Producer
 from confluent_kafka.admin import (
     AclBinding,
     AclOperation,
@@ -36,9 +37,11 @@ from security.acls import (
     EVERY_ACL,
     GROUP_REFUSED,
     TOPIC_REFUSED,
+    TRANSACTION_REFUSED,
     Acl,
     User,
     grant,
+    password,
     plain_users,
     revoke,
 )
@@ -58,11 +61,13 @@ SETTINGS = {
     "chronik.journal.bytes": str(32 << 20),
     "metadata.log.max.snapshot.interval.ms": "100",
     "offsets.topic.num.partitions": "3",
+    "transaction.state.log.num.partitions": "1",
 }
 SETTINGS |= AUTHORIZER | CALM | plain_users("LOGIN", USERS) | plain_users("OUTSIDE", USERS)
 for between in ("BROKER", "CONTROLLER"):
     SETTINGS |= users_with_own({"node": "node-of-tests"}, between, username="node", password="node-of-tests")
 PARTITIONS = range(3)
+TRANSACTIONAL = 16
 
 
 @pytest.fixture
@@ -94,6 +99,17 @@ def start(nodes: list[Node]) -> None:
 def comes_to(user: User, request: Request, codes: set[int]) -> None:
     """A node may learn of a change a moment after another one has answered."""
     wait_until(f"{codes} for {request.api} of {user.name}", PATIENCE_S, lambda: user.codes(request) == codes)
+
+
+def commit_twice(config: dict, name: str, partitions: int) -> None:
+    """The second transaction begins only when all partitions have the markers of the first."""
+    producer = Producer(config | {"transactional.id": "own"})
+    producer.init_transactions(PATIENCE_S)
+    for _ in range(2):
+        producer.begin_transaction()
+        for index in range(partitions):
+            producer.produce(name, b"value", partition=index)
+        producer.commit_transaction(PATIENCE_S)
 
 
 def test_every_node_obeys_the_acls_for_its_own_and_for_forwarded_clients(nodes: list[Node]):
@@ -141,6 +157,14 @@ def test_every_node_obeys_the_acls_for_its_own_and_for_forwarded_clients(nodes: 
 
         wait_until("logins to be repeated", PATIENCE_S, stays_refused)
 
+        # A batch needs the right on its transactional id. Questions and markers cross the logins between nodes.
+        batch = Batch(attributes=TRANSACTIONAL, producer_id=1, producer_epoch=0, base_sequence=0)
+        assert ann.codes(produce("", "t", batch, partition=1, transactionalId="own")) == {TRANSACTION_REFUSED}
+        for node in nodes:
+            grant(login(node, "root"), Acl("ann", "Write", "TransactionalId", "own"))
+        as_ann = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "ann"}
+        commit_twice(as_ann | {"sasl.password": password("ann"), "bootstrap.servers": nodes[0].bootstrap}, "t", 3)
+
         # The third node misses a deletion, and all start from snapshots.
         snapshots = lambda: {path for node in nodes[:2] for path in node.data_dir.glob("metadata/*.checkpoint")}
         nodes[2].stop()
@@ -175,6 +199,7 @@ def test_certificates_name_nodes_and_those_who_search(
         users = ";".join(f"User:CN={name}" for name in ("root", "node-1", "node-2", "node-3"))
         for one in nodes:
             one.node.properties |= AUTHORIZER | {"super.users": users, "ssl.client.auth": "required"}
+            one.node.properties["transaction.state.log.num.partitions"] = "1"
             stack.callback(lambda node=one.node: node.process and node.kill9())
         start_encrypted(nodes)
         first, (admin, ann) = nodes[0], (ca.issue(f"/CN={name}") for name in ("root", "ann"))
@@ -203,3 +228,8 @@ def test_certificates_name_nodes_and_those_who_search(
 
         assert found(admin) == {"open", "shut"}
         wait_until("ann to find her topic only", PATIENCE_S, lambda: found(ann) == {"open"})
+
+        # Questions and markers cross the encrypted links.
+        (done,) = client.create_topics([NewTopic("spread", 3, replica_assignment=[[1], [2], [3]])]).values()
+        done.result(PATIENCE_S)
+        commit_twice(ca.librdkafka(admin) | {"bootstrap.servers": first.node.bootstrap}, "spread", 3)

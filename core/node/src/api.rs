@@ -32,6 +32,7 @@ mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 mod alter_user_scram_credentials;
 mod api_versions;
+pub(crate) mod calls;
 mod cluster_rights;
 mod config_resources;
 mod consumer_group_describe;
@@ -91,6 +92,7 @@ pub(crate) mod transactions;
 mod txn_offset_commit;
 mod unregister_broker;
 mod update_features;
+mod write_txn_markers;
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -298,6 +300,8 @@ pub(crate) const TABLE: &[Row] = &[
         &[Write.on(TransactionalId), Write.on(Topic), ClusterAction.on(Cluster)]),
     row(ApiKey::AddOffsetsToTxn, 0, 4, &[Clients], add_offsets_to_txn::handle, &[Write.on(TransactionalId), Read.on(Group)]),
     row(ApiKey::EndTxn, 0, 5, &[Clients], end_txn::handle, &[Write.on(TransactionalId)]),
+    row(ApiKey::WriteTxnMarkers, 1, 2, &[Clients], write_txn_markers::handle,
+        &[ClusterAction.on(Cluster), Alter.on(Cluster)]),
     row(ApiKey::TxnOffsetCommit, 0, 5, &[Clients], txn_offset_commit::handle,
         &[Write.on(TransactionalId), Read.on(Group), Read.on(Topic)]),
     row(ApiKey::DescribeAcls, 1, 3, &[Clients], describe_acls::handle, &[Describe.on(Cluster)]),

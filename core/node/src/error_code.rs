@@ -6,8 +6,10 @@
 use chronik_controller::{ControllerReply, RequestError};
 use chronik_model::ErrorCode;
 use chronik_storage::disk::{DiskError, DiskErrorKind};
-use chronik_storage::log::producers::SequenceError;
+use chronik_storage::log::producers::{MarkerError, SequenceError};
 use chronik_storage::store::StoreError;
+
+use crate::frontend::JOINING_VERSION;
 
 /// The store takes no appends. Clients refresh their metadata and try again, which is right in all
 /// three cases: space may be freed, and another broker may take over.
@@ -25,6 +27,65 @@ pub(crate) const fn of_sequence(error: &SequenceError) -> ErrorCode {
         SequenceError::OutOfOrder { .. } => ErrorCode::OutOfOrderSequenceNumber,
         SequenceError::FencedEpoch { .. } => ErrorCode::InvalidProducerEpoch,
         SequenceError::OpenTransaction => ErrorCode::InvalidTxnState,
+    }
+}
+
+/// A marker comes from a coordinator or a producer that has a successor.
+pub(crate) const fn of_marker(error: &MarkerError) -> ErrorCode {
+    match error {
+        MarkerError::FencedCoordinator { .. } => ErrorCode::TransactionCoordinatorFenced,
+        MarkerError::FencedEpoch { .. } => ErrorCode::InvalidProducerEpoch,
+    }
+}
+
+/// What a write is told of the answer that its partition has from the transaction coordinator. Whatever says nothing about
+/// the producer means that the coordinator could not be asked.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "another node may send any code"
+)]
+pub(crate) const fn of_question(answer: ErrorCode) -> ErrorCode {
+    match answer {
+        ErrorCode::None
+        | ErrorCode::ConcurrentTransactions
+        | ErrorCode::InvalidProducerEpoch
+        | ErrorCode::InvalidProducerIdMapping
+        | ErrorCode::InvalidRequest
+        | ErrorCode::InvalidTxnState
+        | ErrorCode::TransactionAbortable => answer,
+        ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
+        // It is this node that lacks the right, and not the client.
+        ErrorCode::ClusterAuthorizationFailed => ErrorCode::InvalidTxnState,
+        _ => ErrorCode::CoordinatorNotAvailable,
+    }
+}
+
+/// The code and the words for a refused batch in a version of Produce. Producers do not know the codes of coordinators. They
+/// repeat a batch after NOT_ENOUGH_REPLICAS, without asking for metadata first.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "every version has the other codes"
+)]
+pub(crate) const fn for_producer(
+    error: ErrorCode,
+    version: i16,
+) -> (ErrorCode, Option<&'static str>) {
+    const ABORTABLE_VERSION: i16 = 11;
+    const NOT_ADDED: &str =
+        "the partition is not in a transaction of this producer: abort the transaction";
+    match error {
+        ErrorCode::CoordinatorNotAvailable => (
+            ErrorCode::NotEnoughReplicas,
+            Some("the transaction coordinator could not be asked: try again"),
+        ),
+        ErrorCode::ConcurrentTransactions if version < JOINING_VERSION => (
+            ErrorCode::NotEnoughReplicas,
+            Some("the producer's last transaction is still ending: try again"),
+        ),
+        ErrorCode::TransactionAbortable if version < ABORTABLE_VERSION => {
+            (ErrorCode::InvalidTxnState, Some(NOT_ADDED))
+        }
+        _ => (error, None),
     }
 }
 

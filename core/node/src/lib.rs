@@ -10,6 +10,7 @@
 pub mod api;
 mod config_validator;
 mod directory;
+mod errands;
 mod error_code;
 mod formation;
 mod founding;
@@ -38,6 +39,7 @@ pub use chronik_protocol::ApiKey;
 pub use chronik_protocol::frame::{FrameError, FrameLimits, FrameReader};
 pub use config_validator::{RegistryValidator, controller_settings, snapshot_policy};
 pub use directory::{Clients, Directory, DirectoryInput};
+pub use errands::{CallKind, Claim, Errand, SentMarker};
 pub use formation::{ClusterStart, FORMATION_TIMEOUT, Listed};
 pub use founding::Rescue;
 pub use frontend::{
@@ -50,10 +52,10 @@ pub use login::{
     Verdict,
 };
 pub use messages::{
-    Acks, ActiveProducer, Asker, Client, ConnectionId, FetchPart, FetchParts, FetchedPart,
-    FrontendId, Login, Noted, NotedTraffic, PartitionAnswer, PartitionOp, Piece, Pieces,
-    ProducePart, ProduceRun, Produced, RestoredBatches, RetentionPreview, SessionChange, ShardId,
-    ShardReply, ShardRequest, Ticket, VolumeBytes,
+    Acks, Asker, Client, ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, Login,
+    Noted, NotedTraffic, PartitionAnswer, PartitionOp, Piece, Pieces, ProducePart, ProduceRun,
+    Produced, RestoredBatches, RetentionPreview, SessionChange, ShardId, ShardReply, ShardRequest,
+    Ticket, VolumeBytes,
 };
 pub use metadata_snapshot::{MetadataTrim, SnapshotId, Snapshots};
 pub use peers::{LinkId, Peer, PeerTicket, Peers, PeersConfig, PeersInput, PeersOutput, Roster};

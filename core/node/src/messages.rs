@@ -1,19 +1,21 @@
 //! What the machines say to each other.
 
+mod fetch;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_coordinator::{GroupRequest, GroupResponse, TxnRequest, TxnResponse};
 use chronik_model::batch::BatchHeader;
-use chronik_model::{
-    BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, Principal, ProducerEpoch, ProducerId,
-    TopicPartition,
-};
+use chronik_model::{ErrorCode, LeaderEpoch, Offset, Principal, TopicPartition};
+use chronik_storage::log::producers::ProducerSummary;
 use chronik_storage::log::{Expired, Retention};
 use chronik_storage::request::FileRange;
 
 use crate::api::access::Permissions;
+use crate::errands::{Claim, SentMarker};
 use crate::peers::PeerTicket;
+pub use fetch::{FetchPart, FetchParts, FetchedPart, SessionChange};
 
 /// One event loop's frontend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -125,6 +127,8 @@ impl Ticket {
 pub enum Asker {
     /// A request on a connection, be it of a client or of another broker.
     Request(Ticket),
+    /// A shard of this node, by its errand with this number.
+    Errand(ShardId, i32),
     /// A frontend that has no producer ids left.
     Frontend(FrontendId),
     /// A shard that needs producer ids for transactions.
@@ -279,6 +283,8 @@ pub struct ProducePart {
     pub header: BatchHeader,
     /// Whether the broker's clock sets the timestamp (`message.timestamp.type=LogAppendTime`).
     pub append_time: bool,
+    /// Set if the batch is transactional.
+    pub claim: Option<Arc<Claim>>,
 }
 
 /// What a producer waits for.
@@ -292,53 +298,6 @@ pub enum Acks {
     All,
 }
 
-/// Partitions of a fetch that one shard owns.
-#[derive(Debug)]
-pub struct FetchParts {
-    /// Where the answer goes.
-    pub ticket: Ticket,
-    /// The partitions.
-    pub parts: Vec<FetchPart>,
-    /// The rack of a consumer that may read from followers (KIP-392); empty if it has none. `None`: only leaders serve.
-    pub rack: Option<Arc<str>>,
-    /// Most bytes over all of them; the first batch is returned even if it is larger.
-    pub max_bytes: usize,
-    /// Send [`ShardReply::FetchReady`] once when one of them can give more than it did now.
-    pub watch: bool,
-    /// The node whose replicas ask, and its epoch; `None` for consumers.
-    pub replica: Option<(NodeId, BrokerEpoch)>,
-    /// Set in a follower's session. Then `parts` has only new positions, and [`ShardReply::Fed`] answers.
-    pub session: Option<SessionChange>,
-}
-
-/// What a follower's Fetch changes in its session, beside positions.
-#[derive(Debug, Default)]
-pub struct SessionChange {
-    /// It replaces the session that its connection had.
-    pub is_new: bool,
-    /// Partitions that leave the session.
-    pub forgotten: Vec<TopicPartition>,
-}
-
-/// One partition of a fetch.
-#[derive(Debug, Clone, Copy)]
-pub struct FetchPart {
-    /// Place in the request.
-    pub part: u32,
-    /// The partition.
-    pub partition: TopicPartition,
-    /// First offset wanted.
-    pub offset: Offset,
-    /// Epoch that the client believes in, or [`LeaderEpoch::NONE`].
-    pub current_leader_epoch: LeaderEpoch,
-    /// Epoch of the record before `offset`, or [`LeaderEpoch::NONE`] (KIP-595).
-    pub last_fetched_epoch: LeaderEpoch,
-    /// Where a follower's log begins.
-    pub log_start: Offset,
-    /// Most bytes.
-    pub max_bytes: usize,
-}
-
 /// An operation on one partition that is neither produce nor fetch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PartitionOp {
@@ -347,6 +306,8 @@ pub enum PartitionOp {
         /// `-1` latest, `-2` earliest, `-3` largest timestamp, `-4` earliest local, `-5` latest
         /// tiered, `-6` earliest pending upload; others: first record at or after that time.
         timestamp: i64,
+        /// `read_committed`: the log ends at its last stable offset.
+        is_committed: bool,
         /// Epoch that the client believes in, or [`LeaderEpoch::NONE`].
         current_leader_epoch: LeaderEpoch,
     },
@@ -366,6 +327,8 @@ pub enum PartitionOp {
     Size,
     /// DescribeProducers: who writes with sequences.
     Producers,
+    /// WriteTxnMarkers: end a transaction.
+    WriteMarker(Box<SentMarker>),
     /// Restore: batches of a backup.
     Restore(Box<RestoredBatches>),
     /// A dry run: what retention would delete with these settings.
@@ -408,14 +371,14 @@ pub enum PartitionAnswer {
     },
     /// DeleteRecords is durable.
     LogStart(Offset),
-    /// Restored batches are committed up to here.
+    /// Restored batches, or a marker, are committed up to here.
     LogEnd(Offset),
     /// An epoch and the offset behind its last record; none for an epoch that is yet to come.
     EpochEnd(Option<(LeaderEpoch, Offset)>),
     /// Bytes of all segments.
     Size(u64),
     /// Idempotent producers, by id.
-    Producers(Vec<ActiveProducer>),
+    Producers(Vec<ProducerSummary>),
     /// The figures of a dry run.
     Retention(Box<RetentionPreview>),
     /// What the group coordinator says.
@@ -445,19 +408,6 @@ pub struct VolumeBytes {
     pub total: u64,
     /// What is left for this process.
     pub usable: u64,
-}
-
-/// What a partition remembers of an idempotent producer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ActiveProducer {
-    /// The producer.
-    pub producer_id: ProducerId,
-    /// Its epoch.
-    pub epoch: ProducerEpoch,
-    /// Sequence of its last record, or -1.
-    pub last_sequence: i32,
-    /// Largest timestamp of its last batch in ms, or -1.
-    pub last_timestamp_ms: i64,
 }
 
 /// What a shard answers to a frontend.
@@ -565,45 +515,4 @@ pub struct Produced {
     pub append_time_ms: i64,
     /// First offset of the partition.
     pub log_start: Offset,
-}
-
-/// What a fetch found in one partition.
-#[derive(Debug)]
-pub struct FetchedPart {
-    /// Place in the request.
-    pub part: u32,
-    /// What went wrong, or [`ErrorCode::None`].
-    pub error: ErrorCode,
-    /// End of what consumers may read.
-    pub high_watermark: Offset,
-    /// First offset of the partition.
-    pub log_start: Offset,
-    /// Where the reader's history departs from this log (KIP-595): epoch and its end.
-    pub diverging: Option<(LeaderEpoch, Offset)>,
-    /// Whether there are records behind these that another read would give: a read ends with the
-    /// segment that it began in.
-    pub more: bool,
-    /// The follower that the consumer should read from. There are no records then.
-    pub preferred_replica: Option<NodeId>,
-    /// Record batches.
-    pub records: Vec<Piece>,
-    /// Their size.
-    pub bytes: usize,
-}
-
-impl FetchedPart {
-    /// A part without records and offsets.
-    pub(crate) const fn empty(part: u32, error: ErrorCode) -> Self {
-        Self {
-            part,
-            error,
-            high_watermark: Offset(-1),
-            log_start: Offset(-1),
-            diverging: None,
-            more: false,
-            preferred_replica: None,
-            records: Vec::new(),
-            bytes: 0,
-        }
-    }
 }

@@ -1,4 +1,5 @@
-//! Connections between nodes: Raft's messages, heartbeats, questions for the controller, and the fetches of followers.
+//! Connections between nodes: Raft's messages, heartbeats, questions for the controller, the fetches of followers, and calls
+//! for transactions.
 //!
 //! One connection to each node always stands, and tells whether the node is there. The others are opened when there is
 //! something to send. When a connection ends, each request on it is answered with nothing: its sender decides whether to ask
@@ -6,6 +7,7 @@
 
 mod envelope;
 mod greetings;
+mod lane;
 mod roster;
 mod watch;
 
@@ -18,14 +20,13 @@ use chronik_controller::{
 };
 use chronik_model::{Mono, NodeId, Now, Offset};
 
+use crate::errands::CallKind;
 use crate::messages::ShardId;
 use crate::quorum::{Greeting, QuorumInput};
-use crate::shard::ShardInput;
 use crate::wiring::Message;
-use envelope::{
-    Envelope, Kind, encode_answer, encode_hello, encode_pong, envelope, read_answer, read_envelope,
-};
+use envelope::{Envelope, Kind, encode_answer, encode_hello, encode_pong, envelope, read_envelope};
 use greetings::Greetings;
+use lane::{Lane, answer};
 pub use roster::{Peer, Roster};
 use watch::Watch;
 
@@ -36,30 +37,6 @@ pub enum LinkId {
     Opened(u64),
     /// Another voter opened it, to the listener of the quorum; the host counts.
     Accepted(u64),
-}
-
-/// What a connection is for. What is small and urgent never waits behind what is large.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Lane {
-    /// Raft's messages, heartbeats and pings.
-    Votes,
-    /// Raft's snapshots.
-    Snapshots,
-    /// Requests that only the controller decides.
-    Controller,
-    /// Fetches of one shard.
-    Replication(ShardId),
-}
-
-impl Lane {
-    /// Where a node serves this lane; `None` if it does not, or is unknown.
-    fn address(self, peers: &[Peer], node_id: NodeId) -> Option<&PeerAddress> {
-        let peer = peers.iter().find(|peer| peer.node_id == node_id)?;
-        match self {
-            Self::Votes | Self::Snapshots | Self::Controller => Some(&peer.quorum),
-            Self::Replication(_) => peer.brokers.as_ref(),
-        }
-    }
 }
 
 /// Where the answer to another broker's request goes.
@@ -98,12 +75,25 @@ pub enum PeersInput {
     },
     /// The answer to a question of another node.
     Answer(PeerTicket, ControllerReply, Offset),
-    /// A Fetch for a leader on another node; [`ShardInput::Fetched`] follows.
+    /// A Fetch for a leader on another node; [`crate::ShardInput::Fetched`] follows.
     Fetch {
         /// The node.
         to: NodeId,
         /// The shard that asks.
         shard: ShardId,
+        /// The frame's correlation id.
+        number: i32,
+        /// The whole frame, length prefix included.
+        frame: Bytes,
+    },
+    /// A request for a transaction; [`crate::ShardInput::Called`] follows.
+    Call {
+        /// The node.
+        to: NodeId,
+        /// The shard that asks.
+        shard: ShardId,
+        /// What it wants.
+        kind: CallKind,
         /// The frame's correlation id.
         number: i32,
         /// The whole frame, length prefix included.
@@ -226,11 +216,7 @@ impl Peers {
                 out.push(PeersOutput::Send(ticket.link, answer));
             }
             PeersInput::Vote(message) => {
-                let lane = if message.is_snapshot() {
-                    Lane::Snapshots
-                } else {
-                    Lane::Votes
-                };
+                let lane = Lane::of(&message);
                 self.notify((message.to(), lane), Kind::Raft, &message.encode(), out);
             }
             PeersInput::Heartbeat(to, heartbeat) => {
@@ -243,11 +229,7 @@ impl Peers {
                 to,
                 number,
                 request,
-            } => {
-                let id = i32::try_from(number % (1 << 31)).expect("31 bits fit");
-                let frame = envelope(&self.config, Kind::Request, (to, id), &request.encode());
-                self.request(now, (to, Lane::Controller), (number, id), frame, out);
-            }
+            } => self.ask(now, (to, number), &request, out),
             PeersInput::Answer(ticket, reply, offset) => {
                 assert!(
                     matches!(ticket.link, LinkId::Accepted(_)),
@@ -261,9 +243,14 @@ impl Peers {
                 shard,
                 number,
                 frame,
-            } => {
-                self.request(now, (to, Lane::Replication(shard)), (0, number), frame, out);
-            }
+            } => self.request(now, (to, Lane::Replication(shard)), (0, number), frame, out),
+            PeersInput::Call {
+                to,
+                shard,
+                kind,
+                number,
+                frame,
+            } => self.request(now, (to, Lane::Calls(shard, kind)), (0, number), frame, out),
             PeersInput::Opened(id) => self.is_open(id, out),
             PeersInput::Lost(id) => self.lost(now, id, false, out),
             PeersInput::Refused(id) => self.lost(now, id, true, out),
@@ -271,6 +258,18 @@ impl Peers {
             PeersInput::Tick => self.give_up(now, out),
         }
         self.keep_watch(now, out);
+    }
+
+    fn ask(
+        &mut self,
+        now: Now,
+        (to, number): (NodeId, u64),
+        request: &ControllerRequest,
+        out: &mut Vec<PeersOutput>,
+    ) {
+        let id = i32::try_from(number % (1 << 31)).expect("31 bits fit");
+        let frame = envelope(&self.config, Kind::Request, (to, id), &request.encode());
+        self.request(now, (to, Lane::Controller), (number, id), frame, out);
     }
 
     /// Sends the pings that are due, and tells the quorum of nodes that came or went.
@@ -543,32 +542,6 @@ impl Link {
             self.queued.push_back(frame);
         }
     }
-}
-
-/// The answer for the machine that asked; without a frame if there will not be any.
-fn answer(
-    (from, lane): (NodeId, Lane),
-    waiting: &Waiting,
-    frame: Option<Bytes>,
-) -> Option<PeersOutput> {
-    Some(PeersOutput::Message(match lane {
-        Lane::Replication(shard) => {
-            let number = waiting.correlation_id;
-            Message::Shard(
-                shard,
-                ShardInput::Fetched {
-                    from,
-                    number,
-                    frame,
-                },
-            )
-        }
-        Lane::Controller => {
-            let reply = frame.and_then(|frame| read_answer(&frame));
-            Message::Quorum(QuorumInput::Answered(waiting.number, reply))
-        }
-        Lane::Votes | Lane::Snapshots => return None,
-    }))
 }
 
 /// The receiver of a greeting.

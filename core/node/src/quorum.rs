@@ -497,6 +497,7 @@ fn answer(asker: Asker, reply: ControllerReply, offset: Offset) -> Message {
             Message::Shard(shard, ShardInput::ProducerIds(producer_ids(&reply)))
         }
         (Asker::Node(ticket), reply) => Message::Peers(PeersInput::Answer(ticket, reply, offset)),
+        (Asker::Errand(..), _) => panic!("errands are for shards"),
         (Asker::Quorum, reply) => {
             let reason = if let ControllerReply::RegisterBroker(Err(error)) = reply {
                 error.message

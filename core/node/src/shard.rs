@@ -43,6 +43,7 @@ use rustc_hash::FxHashMap;
 
 use crate::api::access::Permissions;
 use crate::directory::DirectoryInput;
+use crate::errands::Errand;
 use crate::messages::{Asker, PartitionAnswer, ShardId, ShardReply, ShardRequest};
 use crate::metadata_log::MetadataWrite;
 use crate::metadata_snapshot::{MetadataTrim, SnapshotId};
@@ -67,6 +68,7 @@ pub use partition::PartitionStatus;
 use pulse::Pulse;
 use throttle::Throttles;
 pub use traffic::Traffic;
+use transactions::TxnTraffic;
 
 /// How a shard is set up.
 #[derive(Debug, Clone, Copy)]
@@ -112,6 +114,10 @@ pub enum ShardInput {
         /// The frame, without its length prefix.
         frame: Option<Bytes>,
     },
+    /// What another shard wants for a transaction, or answers.
+    Errands(Vec<Errand>),
+    /// The answer to the call with this number, without its length prefix; nothing if the connection is lost.
+    Called(i32, Option<Bytes>),
     /// All metadata, to be written beside the metadata log.
     Snapshot {
         /// Names it.
@@ -155,6 +161,7 @@ impl ShardOutputs {
     fn answer(&mut self, asker: Asker, answer: PartitionAnswer) {
         match asker {
             Asker::Request(ticket) => self.replies.push(ShardReply::Partition { ticket, answer }),
+            Asker::Errand(to, number) => self.send_errand(to, Errand::Answer(number, answer)),
             Asker::Frontend(_) | Asker::Shard(_) | Asker::Quorum | Asker::Node(_) => {
                 panic!("{asker:?} asks the controller only")
             }
@@ -194,6 +201,8 @@ pub struct Shard {
     slots: FxHashMap<TopicPartition, LogSlot>,
     partitions: Vec<Option<Partition>>,
     watches: Watches,
+    /// Fetches with `read_committed`. They wait for the last stable offset.
+    stable_watches: Watches,
     /// Fetches of followers without a session. They wait for the leader's disk only.
     follower_watches: Watches,
     feeds: Feeds,
@@ -201,6 +210,7 @@ pub struct Shard {
     lookups: Lookups,
     groups: Coordinators<GroupCoordinator>,
     txn_coordinators: TxnCoordinators,
+    txn: TxnTraffic,
     leading: Leading,
     following: Following,
     /// News for the controller from this step.
@@ -281,6 +291,7 @@ impl Shard {
             slots: FxHashMap::default(),
             partitions: Vec::new(),
             watches: Watches::default(),
+            stable_watches: Watches::default(),
             follower_watches: Watches::default(),
             feeds: Feeds::default(),
             cold: ColdReads::default(),
@@ -288,6 +299,7 @@ impl Shard {
             groups: Coordinators::default(),
             txn_coordinators: TxnCoordinators::default(),
             logs: BTreeMap::new(),
+            txn: TxnTraffic::default(),
             leading: Leading::default(),
             following: Following::default(),
             reports: Vec::new(),
@@ -337,6 +349,8 @@ impl Shard {
             } => {
                 self.fetched_from(now, (from, number), frame.as_ref(), out);
             }
+            ShardInput::Errands(errands) => self.run_errands(now, errands, out),
+            ShardInput::Called(number, frame) => self.called(now, number, frame.as_ref(), out),
             ShardInput::Snapshot { id, bytes } => self.write_snapshot(id, bytes),
             ShardInput::TrimMetadata(trim) => self.trim_metadata(&trim),
             ShardInput::Trim(sequence) => {
@@ -346,6 +360,7 @@ impl Shard {
             ShardInput::Flush => {
                 self.flushing = true;
                 self.stop_transactions();
+                self.stop_errands(out);
                 self.store.flush_all();
             }
             ShardInput::DiskFull(full) => self.store.set_disk_full(full),
@@ -354,6 +369,7 @@ impl Shard {
             ShardInput::Tick => {
                 self.maintain(now, out);
                 self.tick_all_coordinators(now, out);
+                self.tick_transactions(now, out);
                 self.check_lag(now, out);
                 self.release_copies(now.mono, out);
                 self.feel_pulse(now, out);
@@ -391,6 +407,7 @@ impl Shard {
             .maintenance
             .next()
             .into_iter()
+            .chain(self.txn.deadline())
             .chain(self.coordinators_deadline());
         if self.pulse.due.is_none() {
             // No partition has a second replica.
@@ -433,10 +450,12 @@ impl Shard {
             self.store.end_run();
         }
         match request {
+            ShardRequest::Produce(part) if part.claim.is_some() => self.admit_batch(now, part, out),
             ShardRequest::Produce(part) => self.produce(now, &part, out),
             ShardRequest::Fetch(parts) => self.fetch(now, parts, out),
             ShardRequest::CancelFetch(ticket) => {
                 self.watches.cancel(ticket);
+                self.stable_watches.cancel(ticket);
                 self.follower_watches.cancel(ticket);
                 self.feeds.cancel(ticket);
             }
@@ -452,10 +471,7 @@ impl Shard {
                 partition,
                 request,
                 permissions,
-            } => {
-                let asker = (asker, &permissions);
-                self.ask_coordinator::<GroupCoordinator>(now, asker, partition, *request, out);
-            }
+            } => self.ask_group(now, (asker, permissions), partition, request, out),
             ShardRequest::Transaction {
                 asker,
                 partition,
@@ -472,13 +488,15 @@ impl Shard {
     /// What follows from any input: replies whose condition holds now, disk operations, trims.
     fn settle(&mut self, now: Now, out: &mut ShardOutputs) {
         self.store.end_run();
-        let mut advanced = self.store.take_advanced();
-        // A load that ends here may append.
-        while !advanced.is_empty() {
+        // A load that ends here may append, and so may an errand.
+        loop {
+            let advanced = self.store.take_advanced();
+            if advanced.is_empty() && !(self.txn.is_busy() && self.run_own_errands(now, out)) {
+                break;
+            }
             for slot in advanced {
                 self.advance(now, slot, out);
             }
-            advanced = self.store.take_advanced();
         }
         self.report_damage(now, out);
         if !self.reports.is_empty() {

@@ -12,6 +12,7 @@ pub mod api_key;
 pub mod fetch;
 pub mod frame;
 pub mod header;
+pub mod markers;
 pub mod messages;
 pub mod offsets;
 pub mod own;

@@ -59,13 +59,16 @@ pub enum EncodeError {
 
 /// The version of the generated structs that has the fields of a served one: some end before what is served. The
 /// response of DescribeLogDirs v5 has one more, which its handler writes. The request of ApiVersions v5 has two more.
+/// That of WriteTxnMarkers v2 has one more, and is read and written by [`crate::markers`].
 #[must_use]
 pub const fn generated_version(api_key: i16, version: i16) -> i16 {
     const LIST_OFFSETS: i16 = crate::ApiKey::ListOffsets.code();
     const DESCRIBE_LOG_DIRS: i16 = crate::ApiKey::DescribeLogDirs.code();
     const API_VERSIONS: i16 = crate::ApiKey::ApiVersions.code();
+    const WRITE_TXN_MARKERS: i16 = crate::ApiKey::WriteTxnMarkers.code();
     let last = match api_key {
         LIST_OFFSETS => 10,
+        WRITE_TXN_MARKERS => 1,
         DESCRIBE_LOG_DIRS | API_VERSIONS => 4,
         _ => return version,
     };

@@ -135,6 +135,10 @@ const BODIES: &[(ApiKey, &str)] = &[
         "ms [text epoch16 flag@-0 small@1-] flag@1-",
     ),
     (ApiKey::DescribeCluster, "flag small@1- flag@2-"),
+    (
+        ApiKey::WriteTxnMarkers,
+        "[long epoch16 flag [topic <part>] epoch small@2-]",
+    ),
     (ApiKey::DescribeProducers, "[topic <part>]"),
     (ApiKey::UnregisterBroker, "part"),
     (ApiKey::DescribeTransactions, "<text>"),

@@ -49,6 +49,8 @@ pub struct BrokerConfig {
     pub rack: Option<String>,
     /// Leaders send consumers to a replica in their rack (KIP-392).
     pub selects_replica_by_rack: bool,
+    /// Under protocol 1 a partition asks the coordinator before the first write of a transaction (KIP-890).
+    pub verifies_transactions: bool,
     /// Groups and their offsets.
     pub groups: GroupSettings,
     /// Transactional ids and their topic.
@@ -250,6 +252,7 @@ impl BrokerConfig {
             rack: Some(broker.text("broker.rack").into_owned()).filter(|rack| !rack.is_empty()),
             selects_replica_by_rack: broker.text("replica.selector.class").rsplit('.').next()
                 == Some("RackAwareReplicaSelector"),
+            verifies_transactions: broker.flag("transaction.partition.verification.enable"),
             groups: groups(&broker),
             transactions: transactions(&broker),
             network: network(&broker),

@@ -1,8 +1,7 @@
-//! DescribeProducers (API 61), v0 (KIP-664): idempotent producers that partitions remember.
+//! DescribeProducers (API 61), v0 (KIP-664): the producers that partitions remember, and their open transactions.
 //!
 //! - Asked of the leader; NOT_LEADER_OR_FOLLOWER elsewhere. A name that no topic can have is
 //!   INVALID_TOPIC_EXCEPTION, which other APIs of partitions do not tell from an unknown one.
-//! - No transactions run here, so there is neither a coordinator's epoch nor a first offset of one.
 
 use chronik_model::rights::Operation::Read;
 use chronik_model::{ErrorCode, TopicName};
@@ -10,13 +9,13 @@ use chronik_protocol::messages::describe_producers_response::{
     PartitionResponse, ProducerState, TopicResponse,
 };
 use chronik_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse, ProducerId};
+use chronik_storage::log::producers::ProducerSummary;
 
 use super::partitions::{Answered, ByTopic, ask};
 use super::support::{ReplyTo, decode, text};
 use super::{Context, HandlerError, Outcome, Request};
-use crate::messages::{ActiveProducer, PartitionAnswer, PartitionOp};
+use crate::messages::{PartitionAnswer, PartitionOp};
 
-const NO_COORDINATOR_EPOCH: i32 = -1;
 const NO_TRANSACTION: i64 = -1;
 
 pub(super) fn handle(
@@ -41,7 +40,7 @@ pub(super) fn handle(
     })
 }
 
-fn pick(answer: PartitionAnswer) -> Option<Vec<ActiveProducer>> {
+fn pick(answer: PartitionAnswer) -> Option<Vec<ProducerSummary>> {
     if let PartitionAnswer::Producers(producers) = answer {
         Some(producers)
     } else {
@@ -49,7 +48,7 @@ fn pick(answer: PartitionAnswer) -> Option<Vec<ActiveProducer>> {
     }
 }
 
-fn topic_response(topic: ByTopic<Answered<Vec<ActiveProducer>>>) -> TopicResponse {
+fn topic_response(topic: ByTopic<Answered<Vec<ProducerSummary>>>) -> TopicResponse {
     let is_legal = TopicName::new(&topic.name).is_ok();
     let partitions = topic.partitions.into_iter().map(|(index, answer)| {
         let response = PartitionResponse::default()
@@ -76,12 +75,12 @@ fn topic_response(topic: ByTopic<Answered<Vec<ActiveProducer>>>) -> TopicRespons
         .with_partitions(partitions.collect())
 }
 
-fn producer_state(producer: ActiveProducer) -> ProducerState {
+fn producer_state(producer: ProducerSummary) -> ProducerState {
     ProducerState::default()
         .with_producer_id(ProducerId(producer.producer_id.0))
         .with_producer_epoch(i32::from(producer.epoch.0))
         .with_last_sequence(producer.last_sequence)
         .with_last_timestamp(producer.last_timestamp_ms)
-        .with_coordinator_epoch(NO_COORDINATOR_EPOCH)
-        .with_current_txn_start_offset(NO_TRANSACTION)
+        .with_coordinator_epoch(producer.coordinator_epoch)
+        .with_current_txn_start_offset(producer.transaction_start.map_or(NO_TRANSACTION, |it| it.0))
 }

@@ -17,7 +17,7 @@ use chronik_protocol::messages::{
     ConsumerGroupDescribeResponse, DeleteGroupsResponse, DeleteRecordsResponse,
     DescribeGroupsResponse, DescribeProducersResponse, DescribeTransactionsResponse,
     ListGroupsResponse, ListOffsetsResponse, ListTransactionsResponse, OffsetFetchResponse,
-    OffsetForLeaderEpochResponse,
+    OffsetForLeaderEpochResponse, WriteTxnMarkersResponse,
 };
 use chronik_protocol::offsets::BY_ID_VERSION;
 use chronik_protocol::{ApiKey, Reader, TopicRef};
@@ -90,6 +90,7 @@ pub(crate) fn plan(
         ApiKey::OffsetForLeaderEpoch => whole.for_owners::<OffsetForLeaderEpochResponse>(),
         ApiKey::DeleteRecords => whole.for_owners::<DeleteRecordsResponse>(),
         ApiKey::DescribeProducers => whole.for_owners::<DescribeProducersResponse>(),
+        ApiKey::WriteTxnMarkers => whole.for_owners::<WriteTxnMarkersResponse>(),
         ApiKey::DescribeGroups => whole.for_owners::<DescribeGroupsResponse>(),
         ApiKey::ConsumerGroupDescribe => whole.for_owners::<ConsumerGroupDescribeResponse>(),
         ApiKey::DeleteGroups => whole.for_owners::<DeleteGroupsResponse>(),

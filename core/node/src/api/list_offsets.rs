@@ -3,8 +3,7 @@
 //! - v2 adds the isolation level, v4 leader epochs (KIP-320), v7 the largest timestamp (KIP-734),
 //!   v8 the earliest local offset (KIP-405), v9 the latest tiered one (KIP-1005), v10 a timeout for
 //!   tiered reads (KIP-1075), which do not happen here, v11 the earliest offset that is to be tiered (KIP-1023).
-//! - Without transactions the last stable offset is the high watermark: both isolation levels see
-//!   the same.
+//! - With `read_committed` the log ends at its last stable offset. A search by time finds nothing at or behind it.
 //! - A special timestamp that the version does not have is UNSUPPORTED_VERSION; a partition that is
 //!   named twice is INVALID_REQUEST in all places.
 
@@ -22,7 +21,8 @@ use super::{Context, HandlerError, Outcome, Request};
 use crate::messages::{PartitionAnswer, PartitionOp};
 
 /// Read uncommitted and read committed.
-const ISOLATION_LEVELS: [i8; 2] = [0, 1];
+const ISOLATION_LEVELS: [i8; 2] = [0, READ_COMMITTED];
+const READ_COMMITTED: i8 = 1;
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -31,6 +31,7 @@ pub(super) fn handle(
     let body: ListOffsetsRequest = decode(request)?;
     let reply = ReplyTo::new(request);
     let isolation_is_known = ISOLATION_LEVELS.contains(&body.isolation_level);
+    let is_committed = body.isolation_level == READ_COMMITTED;
     let wanted = body.topics.into_iter().map(|topic| ByTopic {
         name: topic.name,
         partitions: topic
@@ -41,7 +42,7 @@ pub(super) fn handle(
     });
     let op = |_: &_, partition: ListOffsetsPartition| {
         if isolation_is_known {
-            operation(reply.version, &partition)
+            operation(reply.version, is_committed, &partition)
         } else {
             Err(ErrorCode::InvalidRequest)
         }
@@ -55,12 +56,17 @@ pub(super) fn handle(
     })
 }
 
-fn operation(version: i16, partition: &ListOffsetsPartition) -> Result<PartitionOp, ErrorCode> {
+fn operation(
+    version: i16,
+    is_committed: bool,
+    partition: &ListOffsetsPartition,
+) -> Result<PartitionOp, ErrorCode> {
     if version < first_version_of(partition.timestamp) {
         return Err(ErrorCode::UnsupportedVersion);
     }
     Ok(PartitionOp::ListOffset {
         timestamp: partition.timestamp,
+        is_committed,
         current_leader_epoch: LeaderEpoch(partition.current_leader_epoch),
     })
 }

@@ -112,7 +112,7 @@ impl Frontend {
         Ok(())
     }
 
-    fn with_context<T>(
+    pub(super) fn with_context<T>(
         &mut self,
         (now, id): (Now, ConnectionId),
         api: Option<ApiKey>,

@@ -24,7 +24,7 @@ pub(crate) struct Connection {
     pub(super) client: Arc<Client>,
     /// Set if its listener has SASL.
     pub(super) gate: Option<Box<Gate>>,
-    /// Another node has fetched on it. Clients may use the same listener.
+    /// Another node has fetched on it, or has called for a transaction. Clients may use the same listener.
     pub(super) is_of_node: bool,
     /// It is a tunnel, and `client` is whom the other node has introduced.
     pub(super) is_introduced: bool,

@@ -8,6 +8,7 @@ use chronik_protocol::{ApiKey, RequestHeader};
 
 use super::access::INTRODUCTION;
 use super::{CloseReason, Frontend, FrontendOutput, Observation, Slot};
+use crate::api::calls::is_call;
 use crate::api::{Context, HandlerError, Outcome, Request, Way, serve};
 use crate::messages::{Asker, ConnectionId, Pieces};
 use crate::quorum::QuorumInput;
@@ -94,6 +95,7 @@ impl Frontend {
             Way::Produce => self.produce(now, (id, frame), &request, out)?,
             Way::Fetch => self.fetch(now, id, &request),
             Way::Handler(handler) => {
+                self.note_call(id, &header);
                 let (view, client) = (Arc::clone(&self.view), self.client(id));
                 let departed = self.departed(now, id);
                 let context = Context {
@@ -110,6 +112,16 @@ impl Frontend {
             }
         };
         handled.map_err(failed)
+    }
+
+    /// Nodes may call on the listener of clients. They need no farewell.
+    fn note_call(&mut self, id: ConnectionId, header: &RequestHeader<'_>) {
+        if is_call(header)
+            && self.is_from_broker(id)
+            && let Some(connection) = self.connection(id)
+        {
+            connection.is_of_node = true;
+        }
     }
 
     /// Answers a request whose API or version is not served.

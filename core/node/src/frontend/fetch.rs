@@ -3,8 +3,8 @@
 //! A fetch is read in rounds: each shard involved reads what it has and, if asked, watches for more.
 //! Enough bytes, an error or the deadline end it. The batch that holds the wanted offset comes whole,
 //! and at least one batch comes whatever the limits say (KIP-74). Sessions (KIP-227) answer only
-//! partitions with news. Records end at the high watermark; without transactions the last stable
-//! offset is the same, so both isolation levels read alike.
+//! partitions with news. Records end at the high watermark. With `read_committed` they end at the last
+//! stable offset, and come with the aborted transactions among them, whose records the client leaves out.
 //!
 //! KIP-320 (leader epochs, v9), KIP-392 (v11; consumers may read from followers), KIP-516
 //! (topic ids, v13), KIP-595 (diverging epochs, v12), KIP-951 (v16).
@@ -22,6 +22,7 @@ use chronik_protocol::ApiKey;
 use chronik_protocol::api_key::is_flexible;
 use chronik_protocol::fetch::{
     EpochEndOffset, FetchPartitionResponse, FetchPiece, FetchRequest, FetchResponseWriter,
+    IsolationLevel,
 };
 use chronik_protocol::messages::{FetchResponse, encode_response};
 
@@ -53,6 +54,8 @@ pub(crate) struct FetchSlot {
     incremental: bool,
     /// See [`FetchParts::rack`].
     rack: Option<Arc<str>>,
+    /// See [`FetchParts::is_committed`].
+    is_committed: bool,
     min_bytes: usize,
     max_bytes: usize,
     wanted: Vec<Wanted>,
@@ -149,14 +152,8 @@ impl Frontend {
         let (opened, changes) = match self.open_session(now, id, &fetch, request.version) {
             Ok(opened) => opened,
             Err(error) => {
-                let writer = FetchResponseWriter::new(
-                    request.version,
-                    request.correlation_id,
-                    0,
-                    error,
-                    0,
-                    0,
-                );
+                let (version, correlation_id) = (request.version, request.correlation_id);
+                let writer = FetchResponseWriter::new(version, correlation_id, 0, error, 0, 0);
                 let frame = writer.finish(&[])?;
                 let pieces = frame.pieces().filter_map(|piece| match piece {
                     FetchPiece::Own(bytes) => Some(Piece::Memory(bytes)),
@@ -181,12 +178,16 @@ impl Frontend {
         let min_bytes = usize::try_from(fetch.min_bytes).unwrap_or(0).min(max_bytes);
         let may_follow =
             request.version >= FOLLOWER_VERSION && !fetch.is_from_follower() && !self.forwards(id);
+        let replica = (fetch.is_from_follower() && self.is_from_broker(id))
+            .then_some((fetch.replica_id, fetch.replica_epoch));
         let slot = FetchSlot {
             version: request.version,
             correlation_id: request.correlation_id,
             session_id,
             incremental,
             rack: may_follow.then(|| fetch.rack_id.into()),
+            is_committed: fetch.isolation_level == IsolationLevel::ReadCommitted
+                && replica.is_none(),
             min_bytes,
             max_bytes,
             found: wanted.iter().map(|_| None).collect(),
@@ -195,8 +196,7 @@ impl Frontend {
             moved: false,
             expired: false,
             max_wait_ms: fetch.max_wait_ms,
-            replica: (fetch.is_from_follower() && self.is_from_broker(id))
-                .then_some((fetch.replica_id, fetch.replica_epoch)),
+            replica,
             changes,
             deadline: None,
             shard_count: self.config().shard_count,
@@ -314,6 +314,7 @@ impl Frontend {
                 ticket,
                 parts,
                 rack: slot.rack.clone(),
+                is_committed: slot.is_committed,
                 max_bytes,
                 watch,
                 replica,
@@ -482,7 +483,7 @@ impl Frontend {
                     hinted.and_then(|it| addresses.leader_hint(it, found.error, &mut endpoints));
                 writer.partition(&FetchPartitionResponse {
                     current_leader,
-                    ..response(wanted, found)
+                    ..response(wanted, found, slot.is_committed)
                 });
             }
         }
@@ -516,10 +517,21 @@ fn part(number: u32, partition: TopicPartition, wanted: &Wanted) -> FetchPart {
     }
 }
 
-fn response<'a>(wanted: &Wanted, found: &FetchedPart) -> FetchPartitionResponse<'a> {
+fn response<'a>(
+    wanted: &Wanted,
+    found: &'a FetchedPart,
+    is_committed: bool,
+) -> FetchPartitionResponse<'a> {
+    // The answer may have had no room for the records.
+    let aborted = if found.bytes > 0 {
+        found.aborted.as_slice()
+    } else {
+        &[]
+    };
     FetchPartitionResponse {
         high_watermark: found.high_watermark,
-        last_stable_offset: found.high_watermark,
+        last_stable_offset: found.last_stable,
+        aborted_transactions: (is_committed && found.error.is_none()).then_some(aborted),
         log_start_offset: found.log_start,
         diverging_epoch: found
             .diverging

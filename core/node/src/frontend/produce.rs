@@ -6,20 +6,23 @@
 //! leaves when every partition's batch is as safe as its topic asks for. `acks=0` is answered by
 //! nothing, and a failure by closing the connection. Every record is looked at, compressed or not.
 //! Batches are stored as the producer made them, but for a largest timestamp that is wrong, unless
-//! `compression.type` names another codec. Transactions are refused.
+//! `compression.type` names another codec. A transactional batch needs Write on the transactional id of its request. The
+//! first one of a transaction waits at its shard for the coordinator (`shard/transactions/verify.rs`).
 //!
 //! `timeout_ms` bounds the wait for followers: partitions that are undecided by then get REQUEST_TIMED_OUT.
 //!
 //! KIP-98 (idempotence), KIP-110 (zstd from v7), KIP-467 (record errors, v8), KIP-516 (topic ids,
-//! v13), KIP-951 (leader hints, v10).
+//! v13), KIP-890 (TRANSACTION_ABORTABLE, v11; partitions join by themselves, v12), KIP-951 (leader hints, v10).
 
 mod check;
+mod claim;
 mod familiar;
 mod responses;
 mod setbacks;
 mod slot;
 
 use std::iter::repeat_n;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_controller::TopicImage;
@@ -32,10 +35,12 @@ use super::{CloseReason, Connection, Frontend, FrontendOutput, Observation, Slot
 use crate::api::addresses::Addresses;
 use crate::api::support::find_topic;
 use crate::api::{HandlerError, Request};
+use crate::errands::Claim;
 use crate::messages::{
     ConnectionId, Noted, NotedTraffic, Pieces, ProduceRun, Produced, ShardId, ShardRequest, Ticket,
 };
 use check::TopicChecks;
+pub(crate) use claim::JOINING_VERSION;
 pub(crate) use familiar::Familiar;
 pub(crate) use responses::Responses;
 pub(crate) use setbacks::Setbacks;
@@ -50,6 +55,15 @@ const MOST_UNPACKED_BYTES: u64 = 1 << 30;
 
 /// In Kafka `timeout_ms` never applies to the leader's own disk. After a timeout a client sends again what may be stored.
 const LEAST_WAIT_FOR_DISK_MS: i64 = 30_000;
+
+/// What holds for all batches of a request.
+#[derive(Debug)]
+struct Terms {
+    version: i16,
+    wait_ms: i64,
+    refused: Option<ErrorCode>,
+    claim: Option<Arc<Claim>>,
+}
 
 impl Frontend {
     /// Checks every partition's batch and hands them to the shards.
@@ -66,8 +80,16 @@ impl Frontend {
         };
         let ticket = self.next_ticket(id);
         let wait_ms = self.wait_ms(&produce);
-        let (parts, arrival) = self.hand_on(now, ticket, (request.version, wait_ms), &produce, out);
-        self.remember((id, frame), (request.version, wait_ms), &produce, &parts);
+        let claim = self.claim((now, id), request.version, &produce);
+        let terms = Terms {
+            version: request.version,
+            wait_ms,
+            refused: (claim.as_ref().err().copied())
+                .or_else(|| refuse_whole(request.version, &produce)),
+            claim: claim.ok().flatten(),
+        };
+        let (parts, arrival) = self.hand_on(now, ticket, &terms, &produce, out);
+        self.remember((id, frame), terms, &produce, &parts);
         let slot = ProduceSlot {
             version: request.version,
             correlation_id: request.correlation_id,
@@ -142,7 +164,7 @@ impl Frontend {
         &mut self,
         now: Now,
         ticket: Ticket,
-        (version, wait_ms): (i16, i64),
+        terms: &Terms,
         produce: &ProduceRequest<'_>,
         out: &mut Vec<FrontendOutput>,
     ) -> (Parts, Arrival) {
@@ -151,9 +173,8 @@ impl Frontend {
         let forbidden =
             self.refused_topics((now, ticket.connection), (ApiKey::Produce, Write), topics);
         let (view, scratch, _) = self.produce_tools();
-        let mut arrival = Arrival::new(now, produce.acks, wait_ms);
+        let mut arrival = Arrival::new(now, produce.acks, terms.wait_ms);
         let mut parts = Parts::NONE;
-        let refused = refuse_whole(version, produce);
         let mut number = 0;
         scratch.take_unpacked_bytes();
         let mut unpacked_bytes = 0;
@@ -162,7 +183,7 @@ impl Frontend {
                 Some(true) => Err(ErrorCode::TopicAuthorizationFailed),
                 Some(false) | None => find_topic(view, topic.topic),
             };
-            let checks = known.map(|known| TopicChecks::new(view, known, now, version));
+            let checks = known.map(|known| TopicChecks::new(view, known, now, terms));
             let labels = repeat_n(
                 TopicLabel::of(known.ok(), topic.topic),
                 topic.partitions.len(),
@@ -170,7 +191,7 @@ impl Frontend {
             for (partition, label) in topic.partitions.zip(labels) {
                 let index = partition.index;
                 unpacked_bytes += scratch.take_unpacked_bytes();
-                let checked = match (refused, &checks) {
+                let checked = match (terms.refused, &checks) {
                     (Some(error), _) => Err(PartResult::Failed(error)),
                     (None, Ok(_)) if unpacked_bytes > MOST_UNPACKED_BYTES => {
                         Err(PartResult::Failed(ErrorCode::MessageTooLarge))
@@ -330,9 +351,6 @@ impl Frontend {
 pub(crate) fn refuse_whole(version: i16, produce: &ProduceRequest<'_>) -> Option<ErrorCode> {
     if version < FIRST_BATCH_VERSION {
         return Some(ErrorCode::UnsupportedForMessageFormat);
-    }
-    if produce.transactional_id.is_some() {
-        return Some(ErrorCode::TransactionalIdAuthorizationFailed);
     }
     (!matches!(produce.acks, -1..=1)).then_some(ErrorCode::InvalidRequiredAcks)
 }

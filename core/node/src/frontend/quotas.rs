@@ -19,6 +19,7 @@ use chronik_protocol::{ApiKey, RequestHeader};
 use chronik_security::quotas::{Key, Ledger, Limit, Windows};
 
 use super::{BROKER_LISTENER, CloseReason, Connection, Frontend, FrontendOutput};
+use crate::api::calls::is_call;
 use crate::messages::{Client, ConnectionId, Ticket};
 use crate::view::ClusterView;
 pub(super) use meter::Meter;
@@ -174,10 +175,12 @@ impl Frontend {
         if !is_served || is_login || is_tunnel || self.is_for_brokers(listener) {
             return None;
         }
-        let is_of_follower = row.key == ApiKey::Fetch
-            && self.is_from_broker(id)
-            && FetchRequest::decode(&body, version).is_ok_and(|it| it.is_from_follower());
-        (!is_of_follower).then_some(((row.key, version), header.client_id.unwrap_or_default()))
+        let is_of_follower = || {
+            row.key == ApiKey::Fetch
+                && FetchRequest::decode(&body, version).is_ok_and(|it| it.is_from_follower())
+        };
+        let is_of_node = self.is_from_broker(id) && (is_call(&header) || is_of_follower());
+        (!is_of_node).then_some(((row.key, version), header.client_id.unwrap_or_default()))
     }
 
     /// The most bytes that one Fetch of the connection may bring: those of all windows.

@@ -48,17 +48,21 @@ impl Shard {
         let was_online = self.store.offline().is_none();
         let was_out_of_space = self.store.is_out_of_space();
         match self.store.disk_done(done) {
-            Some(Completion::Read { ticket, result, .. }) => {
+            Some(Completion::Read {
+                ticket,
+                result,
+                aborted,
+            }) => {
                 if let Some(result) = self.load_read(now, ticket, result, out) {
-                    self.cold_read_done(ticket, result, out);
+                    self.cold_read_done(ticket, result, aborted, out);
                 }
             }
             Some(Completion::Range {
                 ticket,
                 range,
                 next_offset,
-                ..
-            }) => self.range_found(ticket, range, next_offset, out),
+                aborted,
+            }) => self.range_found(ticket, range, (next_offset, aborted), out),
             Some(Completion::Timestamp { ticket, result }) => self.lookup_done(ticket, result, out),
             Some(Completion::Replaced { ticket, result }) => {
                 self.snapshot_done(ticket, result, out);

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, TopicPartition, mutant};
+use chronik_protocol::fetch::AbortedTransaction;
 use chronik_replication::Position;
 use chronik_storage::LogSlot;
 use chronik_storage::disk::DiskError;
+use chronik_storage::log::transactions;
 use chronik_storage::request::FileRange;
 use chronik_storage::select::Selected;
 use chronik_storage::store::{ReadOutcome, ReadRequest};
@@ -36,6 +38,10 @@ impl Watches {
         }
         let known = self.partitions.insert(ticket, partitions);
         assert!(known.is_none(), "a fetch has one watch at a time");
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.partitions.is_empty()
     }
 
     /// Forgets a fetch.
@@ -133,12 +139,12 @@ impl Shard {
                 parts.push(fetched);
                 continue;
             }
-            match self.read(part.partition, &request) {
-                Read::Memory(records, bytes, next_offset) => {
+            match self.read(part.partition, &request, fetch.is_committed) {
+                Read::Memory(records, bytes, next_offset, aborted) => {
                     // What is next had no room beside the others.
                     fetched.more = next_offset < bound && (bytes > 0 || found_any);
                     fetched.records = records.into_iter().map(Piece::Memory).collect();
-                    fetched.bytes = bytes;
+                    (fetched.bytes, fetched.aborted) = (bytes, told(aborted));
                     self.throttles.settle(grant, bytes);
                     budget = budget.saturating_sub(bytes);
                     found_any |= bytes > 0;
@@ -178,6 +184,7 @@ impl Shard {
         if fetch.watch {
             let watches = match fetch.replica {
                 Some(_) => &mut self.follower_watches,
+                None if fetch.is_committed => &mut self.stable_watches,
                 None => &mut self.watches,
             };
             watches.cancel(fetch.ticket);
@@ -226,7 +233,7 @@ impl Shard {
         let Some(&slot) = self.slots.get(&part.partition) else {
             let bound = self.bound_at_follower(part, fetch.rack.as_deref(), &mut fetched);
             fetched.error = bound.err().unwrap_or(ErrorCode::None);
-            return (fetched, bound.unwrap_or(Offset::ZERO));
+            return isolated(fetch, fetched, bound);
         };
         let replica = fetch
             .replica
@@ -253,10 +260,11 @@ impl Shard {
             };
             self.follower_has(now, slot, follower, position, out);
             fetched.high_watermark = self.led(slot).replica.high_watermark();
+            fetched.last_stable = (self.held_log(slot)).last_stable_offset(fetched.high_watermark);
             // A new log start is news, too.
             fetched.more = part.log_start < fetched.log_start;
         }
-        (fetched, bound.unwrap_or(Offset::ZERO))
+        isolated(fetch, fetched, bound)
     }
 
     /// Where reading ends: consumers see what is committed, followers what the leader has begun to write.
@@ -283,6 +291,7 @@ impl Shard {
         }
         let high_watermark = replica.high_watermark();
         fetched.high_watermark = high_watermark;
+        fetched.last_stable = log.last_stable_offset(high_watermark);
         fetched.log_start = log.log_start;
         if !is_follower && part.last_fetched_epoch > current {
             return Err(ErrorCode::OffsetOutOfRange);
@@ -314,15 +323,24 @@ impl Shard {
         Ok(high_watermark)
     }
 
-    fn read(&mut self, partition: TopicPartition, request: &ReadRequest) -> Read {
+    fn read(
+        &mut self,
+        partition: TopicPartition,
+        request: &ReadRequest,
+        is_committed: bool,
+    ) -> Read {
         let ticket = self.cold.next;
         let (slot, leader_epoch) = self.readable(partition).expect("the read was prepared");
-        match self.store.read(slot, request, ticket) {
+        let (outcome, aborted) = match is_committed {
+            true => self.store.read_committed(slot, request, ticket),
+            false => (self.store.read(slot, request, ticket), Vec::new()),
+        };
+        match outcome {
             ReadOutcome::Batches {
                 pieces,
                 bytes,
                 next_offset,
-            } => Read::Memory(pieces, bytes, next_offset),
+            } => Read::Memory(pieces, bytes, next_offset, aborted),
             ReadOutcome::OnDisk => {
                 self.cold.next += 1;
                 Read::Disk(ticket, leader_epoch)
@@ -335,6 +353,7 @@ impl Shard {
         &mut self,
         ticket: u64,
         result: Result<Selected, DiskError>,
+        aborted: Aborted,
         out: &mut ShardOutputs,
     ) {
         // It was the read of a coordinator that has resigned.
@@ -347,7 +366,7 @@ impl Shard {
         let (fetch_id, mut part) = (read.fetch, read.part);
         match result {
             Ok(selected) => {
-                part.bytes = selected.bytes.len();
+                (part.bytes, part.aborted) = (selected.bytes.len(), told(aborted));
                 self.throttles.settle(read.grant, part.bytes);
                 part.more = part.bytes > 0 && selected.next_offset < read.bound;
                 part.records = if part.bytes == 0 {
@@ -374,7 +393,7 @@ impl Shard {
         &mut self,
         ticket: u64,
         range: FileRange,
-        next_offset: Offset,
+        (next_offset, aborted): (Offset, Aborted),
         out: &mut ShardOutputs,
     ) {
         let mut read = self
@@ -386,7 +405,7 @@ impl Shard {
             return self.part_done(read.fetch, read.part, out);
         }
         let mut part = read.part;
-        part.bytes = range.length;
+        (part.bytes, part.aborted) = (range.length, told(aborted));
         self.throttles.settle(read.grant, part.bytes);
         part.more = next_offset < read.bound;
         part.records = vec![Piece::File(range)];
@@ -422,8 +441,32 @@ impl Shard {
     }
 }
 
+/// With `read_committed` a read ends at the last stable offset.
+fn isolated(
+    fetch: &FetchParts,
+    fetched: FetchedPart,
+    bound: Result<Offset, ErrorCode>,
+) -> (FetchedPart, Offset) {
+    let bound = match bound.unwrap_or(Offset::ZERO) {
+        bound if fetch.is_committed => bound.min(fetched.last_stable),
+        bound => bound,
+    };
+    (fetched, bound)
+}
+
+/// What consumers are told of aborted transactions.
+fn told(aborted: Aborted) -> Vec<AbortedTransaction> {
+    let told = aborted.into_iter().map(|it| AbortedTransaction {
+        producer_id: it.producer_id,
+        first_offset: it.first_offset,
+    });
+    told.collect()
+}
+
+type Aborted = Vec<transactions::AbortedTransaction>;
+
 enum Read {
-    /// Batches, their size, and the offset behind them.
-    Memory(Vec<Bytes>, usize, Offset),
+    /// Batches, their size, the offset behind them, and their aborted transactions.
+    Memory(Vec<Bytes>, usize, Offset, Aborted),
     Disk(u64, LeaderEpoch),
 }

@@ -44,6 +44,7 @@ impl Shard {
             }
         }
         (fetched.high_watermark, fetched.log_start) = (log.high_watermark(), log.log_start);
+        fetched.last_stable = log.last_stable_offset(fetched.high_watermark);
         if (log.log_start..=log.log_end).contains(&part.offset) {
             return Ok(fetched.high_watermark);
         }
@@ -83,8 +84,17 @@ impl Shard {
             .map(|(node_id, _)| node_id)
     }
 
-    /// Lets the waiting fetches of consumers look again.
-    pub(super) fn wake_consumers(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
+    /// Lets the waiting fetches of consumers look again. Those with `read_committed` do so only if there `is_stable_news`.
+    pub(super) fn wake_consumers(
+        &mut self,
+        partition: TopicPartition,
+        is_stable_news: bool,
+        out: &mut ShardOutputs,
+    ) {
+        if is_stable_news && !self.stable_watches.is_empty() {
+            let fired = self.stable_watches.fire(partition).into_iter();
+            out.replies.extend(fired.map(ShardReply::FetchReady));
+        }
         let fired = self.watches.fire(partition);
         out.replies
             .extend(fired.into_iter().map(ShardReply::FetchReady));

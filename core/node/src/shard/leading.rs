@@ -141,13 +141,14 @@ impl Shard {
             assert_eq!(led.partition, partition, "a slot stays with its partition");
             self.leading.replicated -= usize::from(led.replica.has_followers());
             led.refuse_waiting(error, out);
+            self.refuse_waits(partition, error, out);
             self.for_scrapes
                 .keep_traffic(partition.topic_id, led.traffic);
             self.wake_followers(partition, out);
             self.leading.restless.remove(&partition);
         }
         // Consumers also wait at followers.
-        self.wake_consumers(partition, out);
+        self.wake_consumers(partition, true, out);
     }
 
     fn update_isr(

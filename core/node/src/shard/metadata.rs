@@ -77,6 +77,7 @@ impl Shard {
             self.follow_settings(now.mono, &view);
         }
         self.review_throttles(now.mono, &view);
+        self.redirect_transactions();
         self.coordinators_see(now, &view, delta, out);
         let taken = QuorumInput::ViewTaken(self.config.id);
         out.messages.push(Message::Quorum(taken));

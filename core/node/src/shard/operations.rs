@@ -13,7 +13,7 @@ use super::following::epoch_end;
 use super::partition::{ParkedLookup, check_epoch};
 use super::{Control, Shard, ShardOutputs};
 use crate::error_code;
-use crate::messages::{ActiveProducer, Asker, PartitionAnswer, PartitionOp};
+use crate::messages::{Asker, PartitionAnswer, PartitionOp};
 
 /// ListOffsets' names for special places (KIP-734, KIP-405, KIP-1005).
 const LATEST: i64 = -1;
@@ -45,6 +45,9 @@ impl Shard {
         op: PartitionOp,
         out: &mut ShardOutputs,
     ) {
+        if let PartitionOp::WriteMarker(sent) = &op {
+            return self.write_marker(now, (asker, partition), sent, out);
+        }
         // Followers tell their size, too.
         let slot = if op == PartitionOp::Size {
             self.logs.get(&partition).map(|open| open.slot)
@@ -60,8 +63,9 @@ impl Shard {
         let answer = slot.and_then(|slot| match op {
             PartitionOp::ListOffset {
                 timestamp,
+                is_committed,
                 current_leader_epoch,
-            } => self.list_offset(asker, slot, timestamp, current_leader_epoch),
+            } => self.list_offset(asker, slot, (timestamp, is_committed), current_leader_epoch),
             PartitionOp::DeleteRecords { before } => self.delete_records(asker, slot, before),
             PartitionOp::EpochEnd {
                 epoch,
@@ -69,6 +73,7 @@ impl Shard {
             } => self.epoch_end(slot, epoch, current_leader_epoch),
             PartitionOp::Size => self.size(slot),
             PartitionOp::Producers => self.producers(slot),
+            PartitionOp::WriteMarker(_) => panic!("a marker finds its partition by itself"),
             PartitionOp::Restore(batches) => self.restore(asker, slot, &batches),
             PartitionOp::PreviewRetention(retention) => {
                 Ok(Some(self.preview_retention(now, slot, *retention, out)))
@@ -86,7 +91,7 @@ impl Shard {
         &mut self,
         asker: Asker,
         slot: LogSlot,
-        timestamp: i64,
+        (timestamp, is_committed): (i64, bool),
         stated_epoch: LeaderEpoch,
     ) -> Result<Option<PartitionAnswer>, ErrorCode> {
         let partition = self.led(slot);
@@ -100,6 +105,7 @@ impl Shard {
         if log.failed.is_some() {
             return Err(ErrorCode::KafkaStorageError);
         }
+        let end = readable_end(log, high_watermark, is_committed);
         let place = |offset: Offset, leader_epoch| {
             Ok(Some(PartitionAnswer::Offset {
                 offset,
@@ -110,7 +116,7 @@ impl Shard {
         match timestamp {
             // The high watermark may lie before what consumers have seen in the epoch before.
             LATEST | MAX_TIMESTAMP | 0.. if !is_caught_up => Err(ErrorCode::OffsetNotAvailable),
-            LATEST => place(high_watermark, current),
+            LATEST => place(end, current),
             EARLIEST | EARLIEST_LOCAL => place(
                 log.log_start,
                 log.epochs.of_offset(log.log_start).unwrap_or(current),
@@ -120,9 +126,9 @@ impl Shard {
             MAX_TIMESTAMP => {
                 let (newest, bound) = (log.newest(), log.log_end);
                 let is_stuck = self.store.offline().is_some() || self.store.is_out_of_space();
-                if bound <= high_watermark || is_stuck {
+                if bound <= high_watermark || end < high_watermark || is_stuck {
                     return Ok(self.find(asker, |store, lookup| {
-                        store.find_newest(slot, newest, high_watermark, lookup)
+                        store.find_newest(slot, newest, end, lookup)
                     }));
                 }
                 // It may be that of a record which nobody may see yet.
@@ -131,12 +137,13 @@ impl Shard {
                         asker,
                         newest,
                         bound,
+                        is_committed,
                     });
                 }
                 Ok(None)
             }
             time if time >= 0 => Ok(self.find(asker, |store, lookup| {
-                store.find_timestamp(slot, time, high_watermark, lookup)
+                store.find_timestamp(slot, time, end, lookup)
             })),
             _ => Err(ErrorCode::InvalidRequest),
         }
@@ -159,7 +166,14 @@ impl Shard {
             asker,
             newest,
             bound,
+            is_committed,
         } = parked;
+        let high_watermark = self.led(slot).replica.high_watermark();
+        let bound = bound.min(readable_end(
+            self.held_log(slot),
+            high_watermark,
+            is_committed,
+        ));
         let found = self.find(asker, |store, lookup| {
             store.find_newest(slot, newest, bound, lookup)
         });
@@ -239,14 +253,8 @@ impl Shard {
     }
 
     fn producers(&self, slot: LogSlot) -> Result<Option<PartitionAnswer>, ErrorCode> {
-        let known = self.online(slot)?.producers.newest();
-        let producers = known.map(|(producer_id, epoch, batch)| ActiveProducer {
-            producer_id,
-            epoch,
-            last_sequence: batch.map_or(-1, |batch| batch.last_sequence),
-            last_timestamp_ms: batch.map_or(-1, |batch| batch.timestamp_ms),
-        });
-        Ok(Some(PartitionAnswer::Producers(producers.collect())))
+        let producers = self.online(slot)?.describe_producers();
+        Ok(Some(PartitionAnswer::Producers(producers)))
     }
 
     /// A log that can be believed.
@@ -314,6 +322,14 @@ impl Shard {
         led.deletions.push((asker, start));
         led.answer_deletions(out);
         self.wake_followers(partition, out);
+    }
+}
+
+/// The end of what a consumer may see.
+fn readable_end(log: &PartitionLog, high_watermark: Offset, is_committed: bool) -> Offset {
+    match is_committed {
+        true => log.last_stable_offset(high_watermark),
+        false => high_watermark,
     }
 }
 

@@ -6,6 +6,7 @@ use chronik_storage::LogSlot;
 use chronik_storage::log::Newest;
 
 use super::parked::ParkedReplies;
+use super::transactions::Dispatches;
 use super::{Shard, ShardOutputs, Traffic};
 use crate::messages::{Asker, PartitionAnswer, ProduceRun, Produced};
 
@@ -22,6 +23,9 @@ pub(super) struct Partition {
     pub(super) lookups: Vec<ParkedLookup>,
     /// DeleteRecords that wait for the followers, each with its log start.
     pub(super) deletions: Vec<(Asker, Offset)>,
+    /// The last stable offset when waiting fetches were last told of it.
+    last_stable: Offset,
+    pub(super) dispatches: Dispatches,
     pub(super) traffic: Traffic,
     /// A restore is filling the log. Clients with old metadata are refused as by a follower.
     pub(super) is_restoring: bool,
@@ -34,6 +38,8 @@ pub(super) struct ParkedLookup {
     pub(super) newest: Newest,
     /// It starts when the high watermark is here, and looks no further.
     pub(super) bound: Offset,
+    /// Nor does it look beyond the last stable offset.
+    pub(super) is_committed: bool,
 }
 
 impl Partition {
@@ -45,6 +51,8 @@ impl Partition {
             parked_for_leader: ParkedReplies::default(),
             lookups: Vec::new(),
             deletions: Vec::new(),
+            last_stable: Offset(-1),
+            dispatches: Dispatches::default(),
             traffic: Traffic::default(),
             is_restoring: false,
         }
@@ -222,7 +230,10 @@ impl Shard {
         if replica.has_followers() {
             self.store.set_high_watermark(slot, high_watermark);
         }
+        let last_stable = self.held_log(slot).last_stable_offset(high_watermark);
         let partition = self.led_mut(slot);
+        let is_stable_news =
+            std::mem::replace(&mut partition.last_stable, last_stable) != last_stable;
         partition.parked.release(high_watermark, log_start, out);
         let is_due = |lookup: &mut ParkedLookup| lookup.bound <= high_watermark;
         let due: Vec<ParkedLookup> = partition.lookups.extract_if(.., is_due).collect();
@@ -232,7 +243,7 @@ impl Shard {
         for lookup in due {
             self.look_up(lookup, slot, out);
         }
-        self.wake_consumers(partition, out);
+        self.wake_consumers(partition, is_stable_news, out);
     }
 
     /// High watermark of the partition whose log is in `slot`.

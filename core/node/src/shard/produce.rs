@@ -21,40 +21,44 @@ struct Appended {
 }
 
 impl Shard {
+    #[inline]
     pub(super) fn produce(&mut self, now: Now, part: &ProducePart, out: &mut ShardOutputs) {
-        let appended = self.append(now, part);
-        let ticket = part.ticket;
-        if part.acks == Acks::None {
-            if let Err(error) = appended {
-                // The frontend counts what it answers.
-                let (partition, what) = (part.partition, NotedTraffic::Refused);
-                self.count(&[Noted { partition, what }]);
-                out.replies.push(ShardReply::Unanswered { ticket, error });
-            }
-            return;
+        let appended = match self.append(now, part) {
+            Ok(_) if part.acks == Acks::None => return,
+            Ok(appended) => appended,
+            Err(error) => return self.refuse_batch(part, error, out),
+        };
+        let run = run_of(part);
+        let parked = ParkedProduce {
+            run,
+            base_offset: appended.base_offset,
+            last_offset: appended.last_offset,
+            append_time_ms: appended.append_time_ms,
+            asked: self.asked,
+        };
+        if let Some(safe) = self.park(appended.slot, part.acks, parked) {
+            let result = Ok(safe);
+            out.replies.push(ShardReply::Produced { run, result });
         }
-        let run = ProduceRun {
-            ticket,
-            requests: 1,
-            records: i64::from(part.header.record_count()),
-        };
-        let result = match appended {
-            Ok(appended) => {
-                let parked = ParkedProduce {
-                    run,
-                    base_offset: appended.base_offset,
-                    last_offset: appended.last_offset,
-                    append_time_ms: appended.append_time_ms,
-                    asked: self.asked,
-                };
-                match self.park(appended.slot, part.acks, parked) {
-                    Some(safe) => Ok(safe),
-                    None => return,
-                }
-            }
-            Err(error) => Err(error),
-        };
-        out.replies.push(ShardReply::Produced { run, result });
+    }
+
+    #[cold]
+    pub(super) fn refuse_batch(
+        &mut self,
+        part: &ProducePart,
+        error: ErrorCode,
+        out: &mut ShardOutputs,
+    ) {
+        if part.acks == Acks::None {
+            // The frontend counts what it answers.
+            let (partition, what) = (part.partition, NotedTraffic::Refused);
+            self.count(&[Noted { partition, what }]);
+            let ticket = part.ticket;
+            out.replies.push(ShardReply::Unanswered { ticket, error });
+        } else {
+            let (run, result) = (run_of(part), Err(error));
+            out.replies.push(ShardReply::Produced { run, result });
+        }
     }
 
     fn append(&mut self, now: Now, part: &ProducePart) -> Result<Appended, ErrorCode> {
@@ -162,5 +166,13 @@ impl Shard {
         }
         queue.park(Parked::Produced(parked));
         None
+    }
+}
+
+fn run_of(part: &ProducePart) -> ProduceRun {
+    ProduceRun {
+        ticket: part.ticket,
+        requests: 1,
+        records: i64::from(part.header.record_count()),
     }
 }

@@ -19,3 +19,4 @@ mod retention;
 mod segment_failure;
 mod snapshots;
 mod topics;
+mod transactional_writes;

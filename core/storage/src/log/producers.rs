@@ -195,14 +195,6 @@ impl ProducerTable {
         Some(producer.coordinator_epoch()).filter(|epoch| *epoch >= 0)
     }
 
-    /// Each producer with its epoch and its newest batch, by id.
-    pub fn newest(
-        &self,
-    ) -> impl Iterator<Item = (ProducerId, ProducerEpoch, Option<&RememberedBatch>)> {
-        let producers = self.by_id().into_iter();
-        producers.map(|(id, producer)| (id, producer.epoch(), producer.batches.back()))
-    }
-
     /// Each producer, by id. `start_of` tells where its open transaction begins.
     pub(crate) fn summaries(
         &self,

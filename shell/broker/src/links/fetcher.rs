@@ -1,4 +1,4 @@
-//! A thread that fetches from leaders for some of the shards.
+//! A thread that fetches from leaders for some of the shards, and carries their calls for transactions.
 //!
 //! It reads a leader's answer, steps the shard with it, commits the journal if the disk is quick, and sends the shard's
 //! next Fetch. On a quick disk a follower thus acknowledges a batch without waking another thread.

@@ -40,14 +40,15 @@ pub(crate) struct LinkThreads {
 }
 
 impl LinkThreads {
-    /// A Fetch goes to the fetcher of its shard, everything else to the control thread.
+    /// A Fetch or a call goes to the fetcher of its shard, everything else to the control thread.
     pub(crate) fn send(&self, input: PeersInput) {
-        let thread = if let PeersInput::Fetch { shard, .. } = &input {
-            let fetcher = self.fetchers.get(usize::from(shard.0) / SHARDS_PER_FETCHER);
-            fetcher.expect("every shard has a fetcher")
-        } else {
-            &self.control
-        };
+        let thread =
+            if let PeersInput::Fetch { shard, .. } | PeersInput::Call { shard, .. } = &input {
+                let fetcher = self.fetchers.get(usize::from(shard.0) / SHARDS_PER_FETCHER);
+                fetcher.expect("every shard has a fetcher")
+            } else {
+                &self.control
+            };
         thread.inbox.send([LinksMessage::Peers(input)]);
     }
 

@@ -52,6 +52,7 @@ generated! {
     AddPartitionsToTxn AddPartitionsToTxnRequest AddPartitionsToTxnResponse,
     AddOffsetsToTxn AddOffsetsToTxnRequest AddOffsetsToTxnResponse,
     EndTxn EndTxnRequest EndTxnResponse,
+    WriteTxnMarkers WriteTxnMarkersRequest WriteTxnMarkersResponse,
     TxnOffsetCommit TxnOffsetCommitRequest TxnOffsetCommitResponse,
     DescribeAcls DescribeAclsRequest DescribeAclsResponse,
     CreateAcls CreateAclsRequest CreateAclsResponse,
@@ -139,6 +140,10 @@ pub(super) fn read_request(key: ApiKey, version: i16, body: &Bytes) -> Result<()
     }
     if key == ApiKey::OffsetFetch && version >= BY_ID_VERSION {
         let decoded = offsets::FetchRequest::decode(body);
+        return decoded.map(drop).map_err(|error| error.to_string());
+    }
+    if key == ApiKey::WriteTxnMarkers {
+        let decoded = chronik_protocol::markers::decode(body, version);
         return decoded.map(drop).map_err(|error| error.to_string());
     }
     if key == ApiKey::ApiVersions && version >= 5 {

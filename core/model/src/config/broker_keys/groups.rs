@@ -89,7 +89,7 @@ config_keys! { GROUPS:
         "Milliseconds between two looks for transactions to abort.";
     "transaction.max.timeout.ms" Int ["900000"] at_least(1), ReadOnly Honoured
         "Largest transaction timeout that a producer may ask for, in milliseconds.";
-    "transaction.partition.verification.enable" Boolean ["true"] ANY, ClusterWide AcceptedNoEffect
+    "transaction.partition.verification.enable" Boolean ["true"] ANY, ClusterWide Honoured
         "Checks with the coordinator that a partition belongs to the transaction (KIP-890).";
     "transaction.remove.expired.transaction.cleanup.interval.ms" Int ["3600000"] at_least(1), ReadOnly AcceptedNoEffect
         "Milliseconds between two looks for expired transactional ids.";

@@ -108,6 +108,26 @@ impl Entries for wire::DescribeTransactionsResponse {
     }
 }
 
+impl Entries for wire::WriteTxnMarkersResponse {
+    type Entry = wire::write_txn_markers_response::WritableTxnMarkerPartitionResult;
+
+    generated_codec!();
+
+    fn entries(&mut self) -> Vec<&mut Self::Entry> {
+        crate::api::write_txn_markers::results(self).collect()
+    }
+
+    fn owners(&self, view: &ClusterView) -> Vec<Option<NodeId>> {
+        let topics = self.markers.iter().flat_map(|marker| &marker.topics);
+        let owners = topics.flat_map(|topic| {
+            let leader = leaders(view, TopicRef::Name(&topic.name));
+            let partitions = topic.partitions.iter();
+            partitions.map(move |entry| leader(entry.partition_index).ok())
+        });
+        owners.collect()
+    }
+}
+
 /// A response to which every coordinator adds what it has.
 pub(super) trait List: wire::Encodable + wire::Decodable + Default + 'static {
     /// Its leaders are asked.

@@ -15,7 +15,7 @@ use chronik_protocol::messages::produce_response::{
 };
 use chronik_protocol::messages::{
     Encodable, FetchRequest, FetchResponse, ProduceRequest, ProduceResponse, TopicName,
-    encode_request, uuid,
+    TransactionalId, encode_request, uuid,
 };
 use chronik_protocol::{RequestHeader, TopicRef, fetch, produce};
 
@@ -67,6 +67,7 @@ pub(super) fn produce(
         return Ok(None);
     }
     let head = ProduceRequest::default()
+        .with_transactional_id(asked.transactional_id.map(|id| TransactionalId(text(id))))
         .with_acks(asked.acks)
         .with_timeout_ms(asked.timeout_ms);
     let (reply, owners) = (ReplyTo::new(request), division.owners);

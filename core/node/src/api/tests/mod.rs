@@ -28,8 +28,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_controller::{
     Controller, ControllerConfig, ControllerInput, ControllerOutput, ControllerReply,
-    ControllerRequest, ControllerSettings, CreateTopics, Endpoint, FailoverSettings, IncarnationId,
-    MetadataDelta, NewTopic, Recovered, RegisterBroker, SnapshotPolicy,
+    ControllerRequest, ControllerSettings, CreateTopics, DeleteTopics, Endpoint, FailoverSettings,
+    IncarnationId, MetadataDelta, NewTopic, Recovered, RegisterBroker, SnapshotPolicy,
 };
 use chronik_model::{
     ErrorCode, LeaderEpoch, NodeId, Now, Offset, ProducerEpoch, ProducerId, TopicId,
@@ -38,12 +38,13 @@ use chronik_protocol::messages::{
     Decodable, Encodable, StrBytes, TopicName, decode_response, encode_body, encode_request,
 };
 use chronik_protocol::{ApiKey, RequestHeader};
+use chronik_storage::log::producers::ProducerSummary;
 
 use super::access::Trail;
 use super::{Context, HandlerError, Outcome, Request, TABLE, Way};
 use crate::config_validator::RegistryValidator;
 use crate::loggers::{LogLevel, LoggerChange, Loggers};
-use crate::messages::{ActiveProducer, Client, PartitionAnswer, PartitionOp, VolumeBytes};
+use crate::messages::{Client, PartitionAnswer, PartitionOp, VolumeBytes};
 use crate::view::{ClusterView, Identity, ViewBuilder};
 
 const CORRELATION_ID: i32 = 4711;
@@ -186,6 +187,11 @@ impl Cluster {
             validate_only: false,
         }));
         self.view.image.topic_by_name(name).unwrap().id
+    }
+
+    pub(crate) fn delete(&mut self, topic_id: TopicId) {
+        let topics = vec![chronik_controller::TopicRef::Id(topic_id)];
+        self.send(ControllerRequest::DeleteTopics(DeleteTopics { topics }));
     }
 
     fn ask(&mut self, request: ControllerRequest) -> ControllerReply {
@@ -379,12 +385,15 @@ fn partition_answer(op: PartitionOp) -> PartitionAnswer {
         }
         PartitionOp::Restore(batches) => PartitionAnswer::LogEnd(batches.at),
         PartitionOp::PreviewRetention(_) => PartitionAnswer::Failed(ErrorCode::NotLeaderOrFollower),
+        PartitionOp::WriteMarker(_) => PartitionAnswer::LogEnd(Offset(1)),
         PartitionOp::Size => PartitionAnswer::Size(1000),
-        PartitionOp::Producers => PartitionAnswer::Producers(vec![ActiveProducer {
+        PartitionOp::Producers => PartitionAnswer::Producers(vec![ProducerSummary {
             producer_id: ProducerId(77),
             epoch: ProducerEpoch(3),
             last_sequence: 41,
             last_timestamp_ms: 1234,
+            coordinator_epoch: -1,
+            transaction_start: None,
         }]),
     }
 }

@@ -105,6 +105,7 @@ impl FetchSlot {
                 watch: self.watches && !self.expired,
                 replica: self.replica,
                 rack: None,
+                is_committed: false,
                 session: Some(change),
             };
             out.push(FrontendOutput::Shard(*shard, ShardRequest::Fetch(parts)));

@@ -1,5 +1,7 @@
 //! Checks of what a Produce request brings for one topic, before it reaches a shard.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use chronik_controller::TopicImage;
 use chronik_model::batch::{
@@ -11,7 +13,9 @@ use chronik_model::config::{TimestampType, TopicCompression, TopicConfig};
 use chronik_model::{ErrorCode, Now, Offset, TopicPartition};
 use chronik_protocol::produce::ProducePartition;
 
+use super::Terms;
 use super::slot::PartResult;
+use crate::errands::Claim;
 use crate::messages::{Acks, ProducePart, Ticket};
 use crate::view::ClusterView;
 
@@ -21,6 +25,7 @@ pub(super) struct TopicChecks<'a> {
     topic: &'a TopicImage,
     config: &'a TopicConfig,
     rules: ProduceRules,
+    claim: Option<&'a Arc<Claim>>,
 }
 
 impl<'a> TopicChecks<'a> {
@@ -28,14 +33,15 @@ impl<'a> TopicChecks<'a> {
         view: &'a ClusterView,
         topic: &'a TopicImage,
         now: Now,
-        version: i16,
+        terms: &'a Terms,
     ) -> Self {
         let config = view.topic_config(topic.id);
         Self {
             view,
             topic,
             config,
-            rules: rules(config, now, version),
+            rules: rules(config, now, terms.version),
+            claim: terms.claim.as_ref(),
         }
     }
 
@@ -59,7 +65,17 @@ impl<'a> TopicChecks<'a> {
         let records = partition.records.unwrap_or_default();
         let (batch, header) = check_batch(records, &self.rules, self.config, scratch)
             .map_err(|error| PartResult::Refused(Box::new(error)))?;
+        let claim = match (header.is_transactional(), self.claim) {
+            (false, _) => None,
+            (true, Some(claim)) => Some(Arc::clone(claim)),
+            (true, None) => {
+                return Err(PartResult::Failed(
+                    ErrorCode::TransactionalIdAuthorizationFailed,
+                ));
+            }
+        };
         Ok(ProducePart {
+            claim,
             ticket,
             acks,
             partition: TopicPartition {
@@ -86,7 +102,7 @@ fn rules(config: &TopicConfig, now: Now, version: i16) -> ProduceRules {
     ProduceRules {
         max_message_bytes: config.max_message_bytes,
         zstd_allowed: version >= ZSTD_VERSION,
-        transactional_allowed: false,
+        transactional_allowed: true,
         keys_required: config.cleanup_compact,
         timestamps,
         decompress: DecompressLimits::of_topic(config.max_message_bytes),

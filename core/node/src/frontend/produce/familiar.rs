@@ -8,6 +8,7 @@ use chronik_controller::TopicImage;
 use chronik_model::{Now, PartitionIndex};
 use chronik_protocol::produce::{ProduceEnvelope, ProducePartition, ProduceRequest};
 
+use super::Terms;
 use super::check::TopicChecks;
 use super::slot::{Arrival, Part, PartResult, Parts, ProduceSlot, TopicLabel};
 use crate::frontend::{CloseReason, Frontend, FrontendOutput};
@@ -17,9 +18,8 @@ use crate::messages::{Client, ConnectionId};
 #[derive(Debug)]
 pub(crate) struct Familiar {
     envelope: ProduceEnvelope,
-    version: i16,
+    terms: Terms,
     acks: i16,
-    wait_ms: i64,
     topic: Arc<TopicImage>,
     index: PartitionIndex,
     /// Who was allowed to write, where there is an authorizer. Another client has to be checked.
@@ -42,12 +42,12 @@ impl Frontend {
         let (view, scratch, familiar) = self.produce_tools();
         let familiar = familiar.as_ref()?;
         let (correlation_id, records) = familiar.envelope.open(frame)?;
-        let mut arrival = Arrival::new(now, familiar.acks, familiar.wait_ms);
+        let mut arrival = Arrival::new(now, familiar.acks, familiar.terms.wait_ms);
         let partition = ProducePartition {
             index: familiar.index,
             records: Some(records),
         };
-        let checks = TopicChecks::new(view, &familiar.topic, now, familiar.version);
+        let checks = TopicChecks::new(view, &familiar.topic, now, &familiar.terms);
         let checked = checks.check((ticket, arrival.waits_for()), partition, scratch);
         let part = Part {
             topic: TopicLabel::Known(Arc::clone(&familiar.topic)),
@@ -56,7 +56,7 @@ impl Frontend {
             result: arrival.hand_on(checked, shard_count, out),
         };
         let slot = ProduceSlot {
-            version: familiar.version,
+            version: familiar.terms.version,
             correlation_id,
             waiting: arrival.batches,
             parts: Parts::One(part),
@@ -75,7 +75,7 @@ impl Frontend {
     pub(super) fn remember(
         &mut self,
         (id, frame): (ConnectionId, &Bytes),
-        (version, wait_ms): (i16, i64),
+        terms: Terms,
         produce: &ProduceRequest<'_>,
         parts: &Parts,
     ) {
@@ -95,12 +95,11 @@ impl Frontend {
         let writer = self.view.authorizer.is_some().then(|| self.client(id));
         let (_, _, familiar) = self.produce_tools();
         let mut envelope = familiar.take().map(|it| it.envelope).unwrap_or_default();
-        envelope.take(frame, version, &records);
+        envelope.take(frame, terms.version, &records);
         *familiar = Some(Familiar {
             envelope,
-            version,
+            terms,
             acks: produce.acks,
-            wait_ms,
             topic: Arc::clone(topic),
             index: *index,
             writer,

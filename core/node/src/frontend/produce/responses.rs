@@ -11,6 +11,7 @@ use chronik_protocol::{CurrentLeader, TopicRef};
 use super::slot::{Part, PartResult, ProduceSlot, TopicLabel};
 use crate::api::HandlerError;
 use crate::api::addresses::Addresses;
+use crate::error_code;
 use crate::messages::Produced;
 
 /// Responses of one connection that leave together, one behind the other.
@@ -108,7 +109,7 @@ fn encode(
         writer.topic(reference(&first.topic, slot.version), group.len());
         for part in group {
             let hint = |error| addresses.leader_hint(part.partition()?, error, &mut endpoints);
-            write_part(&mut writer, part, hint);
+            write_part(&mut writer, (part, version), hint);
         }
     }
     Ok(writer.finish(0, &endpoints)?)
@@ -126,16 +127,20 @@ fn reference(label: &TopicLabel, version: i16) -> TopicRef<'_> {
 
 fn write_part(
     writer: &mut ProduceResponseWriter<'_>,
-    part: &Part,
+    (part, version): (&Part, i16),
     hint: impl FnOnce(ErrorCode) -> Option<CurrentLeader>,
 ) {
     let index = part.index;
     match &part.result {
         PartResult::Waiting => panic!("a response is written when all batches are decided"),
-        PartResult::Failed(error) => writer.partition(&ProducePartitionResponse {
-            current_leader: hint(*error),
-            ..ProducePartitionResponse::failed(index, *error)
-        }),
+        PartResult::Failed(error) => {
+            let (error, error_message) = error_code::for_producer(*error, version);
+            writer.partition(&ProducePartitionResponse {
+                current_leader: hint(error),
+                error_message,
+                ..ProducePartitionResponse::failed(index, error)
+            });
+        }
         PartResult::Done(produced) => writer.partition(&ProducePartitionResponse {
             index,
             error: ErrorCode::None,

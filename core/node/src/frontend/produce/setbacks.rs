@@ -65,6 +65,8 @@ impl Setbacks {
             ErrorCode::NotLeaderOrFollower
                 | ErrorCode::NotEnoughReplicas
                 | ErrorCode::KafkaStorageError
+                | ErrorCode::CoordinatorNotAvailable
+                | ErrorCode::ConcurrentTransactions
         ) {
             if request > self.newest + REQUESTS_BEHIND {
                 self.latest.clear();

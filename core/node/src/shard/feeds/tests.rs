@@ -88,6 +88,7 @@ impl Leader {
             max_bytes: 1,
             watch: true,
             rack: None,
+            is_committed: false,
             replica: Some((NodeId(2), epoch.unwrap())),
             session: Some(SessionChange {
                 is_new: false,

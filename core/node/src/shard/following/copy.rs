@@ -57,8 +57,10 @@ impl Shard {
         let log = self.held_log(slot);
         let committed = found.high_watermark.min(log.log_end);
         if committed > log.high_watermark() {
+            let before = log.last_stable_offset(log.high_watermark());
             self.store.set_high_watermark(slot, committed);
-            self.wake_consumers(found.partition, out);
+            let is_stable_news = self.held_log(slot).last_stable_offset(committed) != before;
+            self.wake_consumers(found.partition, is_stable_news, out);
         }
         if committed < found.high_watermark {
             self.for_scrapes.note_behind(

@@ -62,6 +62,8 @@ pub(super) fn of(cluster: &Cluster, row: &Row) -> Option<Bytes> {
         ApiKey::DeleteRecords => ask!(DeleteRecordsRequest, topics: vec![of!(delete_records_request::DeleteRecordsTopic, name: name("t"), partitions: one())]),
         ApiKey::OffsetForLeaderEpoch => ask!(OffsetForLeaderEpochRequest, topics: vec![of!(offset_for_leader_epoch_request::OffsetForLeaderTopic, topic: name("t"), partitions: one())]),
         ApiKey::DescribeProducers => ask!(DescribeProducersRequest, topics: vec![of!(describe_producers_request::TopicRequest, name: name("t"), partition_indexes: one())]),
+        ApiKey::WriteTxnMarkers => ask!(WriteTxnMarkersRequest, markers: vec![of!(write_txn_markers_request::WritableTxnMarker,
+            topics: vec![of!(write_txn_markers_request::WritableTxnMarkerTopic, name: name("t"), partition_indexes: one())])]),
         ApiKey::DescribeTopicPartitions => ask!(DescribeTopicPartitionsRequest, topics: vec![of!(describe_topic_partitions_request::TopicRequest, name: name("t"))]),
         ApiKey::InitProducerId => ask!(InitProducerIdRequest, transactional_id: None),
         ApiKey::AddPartitionsToTxn => ask!(AddPartitionsToTxnRequest, v3_and_below_transactional_id: TransactionalId(WORD)),
