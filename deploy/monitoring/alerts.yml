@@ -132,6 +132,14 @@ groups:
           summary: "{{ $labels.instance }} is near its limit of open files"
           description: Raise the limit, or find the client that leaks connections.
 
+      - alert: ChronikTransactionHangs
+        expr: sum by (job) (chronik_partitions_with_late_transactions) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "A transaction hangs in {{ $value }} partitions of {{ $labels.job }}"
+          description: read_committed consumers and compaction stand still there. `chronik-server cluster status` prints the command that aborts it.
+
       - alert: ChronikGroupLags
         expr: max by (job, group, topic) (chronik_group_topic_lag_seconds) > 600
         for: 10m

@@ -85,7 +85,9 @@ def check_commands_and_backups(source: Broker, started, place) -> None:
     (topic,) = read_snapshot(place, 1)["topics"]
     assert (topic["name"], topic["partitions"][0]["end"]) == ("orders", 5)
     assert topic["partitions"][0]["held_back"] >= 3
-    assert "__transaction_state" in refusal(2, "create", place, "--topics", "__transaction_state", brokers=source.bootstrap)
+    assert "__transaction_state" in refusal(
+        2, "create", place, "--topic", "__transaction_state", brokers=source.bootstrap
+    )
     assert backup("drill", place)["records"] == 2
 
     target = started(FEW)

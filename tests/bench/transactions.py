@@ -2,7 +2,7 @@
 
     target/venv/bin/python tests/bench/transactions.py [--nodes 1 3] [--producers 1 16] [--rounds 3] [--seconds 5]
 
-Chronik syncs before it acknowledges, and Kafka does not. Protocol 1 is spoken by librdkafka, protocol 2 by the native driver.
+Chronik syncs before it acknowledges, and Kafka does not. librdkafka speaks protocol 1, the native driver protocol 2.
 The exit status is 1 if a row has less than twice Kafka's rate, or more than half of its p99.
 """
 

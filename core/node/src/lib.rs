@@ -62,7 +62,7 @@ pub use peers::{LinkId, Peer, PeerTicket, Peers, PeersConfig, PeersInput, PeersO
 pub use quorum::{Greeting, Quorum, QuorumInput, SnapshotWritten};
 pub use shard::{
     Ahead, GroupCursor, PartitionStatus, Shard, ShardConfig, ShardGauges, ShardInput, ShardOutputs,
-    Traffic, TrimAnswer,
+    Traffic, TransactionGauges, TrimAnswer,
 };
 pub use start::{Start, StartError, Started, index_bytes, seed};
 pub use view::{ClusterView, Identity, ViewBuilder};

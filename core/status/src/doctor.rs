@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use crate::report::Vitals;
-use crate::status::{Blocker, ClusterStatus, Node, Reason, list};
+use crate::status::{Blocker, ClusterStatus, Node, Partitions, Reason, list};
 
 const SLOW_SYNC_P50_US: u64 = 10_000;
 const SLOW_SYNC_P99_US: u64 = 100_000;
@@ -78,7 +78,7 @@ impl Finding {
     }
 }
 
-/// The findings about peers, quorum, replicas, disks, clocks and open files.
+/// The findings about peers, quorum, replicas, transactions, disks, clocks and open files.
 #[must_use]
 pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings: Vec<Finding> = status.healed.blocked_by.iter().map(of_blocker).collect();
@@ -96,6 +96,7 @@ pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
         ));
     }
     findings.extend(replicas(status));
+    findings.extend(transactions(status));
     for node in &status.nodes {
         findings.extend(
             node.report
@@ -105,7 +106,15 @@ pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
     }
     findings.extend(clocks(status));
     let order = [
-        "nodes", "peers", "quorum", "replicas", "sync", "disk", "clocks", "files",
+        "nodes",
+        "peers",
+        "quorum",
+        "replicas",
+        "transactions",
+        "sync",
+        "disk",
+        "clocks",
+        "files",
     ];
     findings.sort_by_key(|finding| order.iter().position(|check| *check == finding.check));
     findings
@@ -219,6 +228,21 @@ fn replicas(status: &ClusterStatus) -> Vec<Finding> {
         )
     }));
     findings
+}
+
+fn transactions(status: &ClusterStatus) -> Option<Finding> {
+    let hanging = status.hanging_transactions.iter().map(|it| &it.transaction);
+    let names: BTreeSet<String> = hanging
+        .map(|it| format!("{}-{}", it.topic, it.partition))
+        .collect();
+    Some(Finding::problem(
+        "transactions",
+        format!(
+            "a transaction hangs in {}, so read_committed consumers stand still there",
+            Partitions::of(names)?
+        ),
+        "Confirm it with `kafka-transactions.sh find-hanging`. `cluster status` prints the command that aborts it.",
+    ))
 }
 
 fn machine(id: Node, vitals: Vitals) -> impl Iterator<Item = Finding> {

@@ -8,6 +8,7 @@ pub mod config;
 mod doctor;
 mod evidence;
 mod freeze;
+mod hanging;
 mod layout;
 mod report;
 mod status;
@@ -20,6 +21,7 @@ mod tests;
 
 pub use doctor::{Finding, Level, examine};
 pub use freeze::{LOOK_INTERVAL, Stillness};
+pub use hanging::{Hanging, HangingTransaction, MOST_HANGING};
 pub use layout::{Layout, NodeLayout, PartitionLayout};
 pub use report::{Backlog, Frozen, Pace, RaftReport, Report, ShardsReport, Vitals};
 pub use status::{

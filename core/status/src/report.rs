@@ -6,6 +6,7 @@ use std::time::Duration;
 use chronik_model::Mono;
 use serde::{Deserialize, Serialize};
 
+use crate::hanging::HangingTransaction;
 use crate::status::Node;
 
 /// See the module.
@@ -93,6 +94,9 @@ pub struct ShardsReport {
     pub catching_up: BTreeMap<Node, Backlog>,
     /// By follower: partitions led here that a move adds it to.
     pub moving: BTreeMap<Node, Backlog>,
+    /// Of partitions led here; at most [`crate::MOST_HANGING`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hanging: Vec<HangingTransaction>,
 }
 
 /// What a follower lacks of some partitions.

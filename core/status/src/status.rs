@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::hanging::Hanging;
 use crate::report::Report;
 
 /// A node's id, as JSON has it.
@@ -28,6 +29,9 @@ pub struct ClusterStatus {
     pub quorum: QuorumStatus,
     /// What is under way.
     pub work: Vec<Work>,
+    /// Transactions that seem to hang, oldest first. They change no verdict.
+    #[serde(default)]
+    pub hanging_transactions: Vec<Hanging>,
     /// The last 100, newest first.
     pub elections: Vec<Election>,
 }

@@ -7,7 +7,7 @@ use crate::layout::{NodeLayout, PartitionLayout};
 use crate::status::{
     Blocker, ClusterStatus, Node, NodeState, NodeStatus, Partitions, Reason, Verdict, list,
 };
-use crate::work;
+use crate::{hanging, work};
 
 /// The status, without what takes earlier questions or their times to know.
 pub(crate) fn judge(evidence: &Evidence<'_>, at_ms: i64) -> ClusterStatus {
@@ -32,6 +32,7 @@ pub(crate) fn judge(evidence: &Evidence<'_>, at_ms: i64) -> ClusterStatus {
             .iter()
             .flat_map(|node| work::of(evidence, node, at_ms)))
         .collect(),
+        hanging_transactions: hanging::of(&nodes),
         nodes,
         elections: layout.elections.clone(),
     }

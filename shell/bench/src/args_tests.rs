@@ -113,6 +113,10 @@ fn contradictions_are_refused_with_what_to_change() {
     check("--validate --acks 0", "--acks 1 or all");
     check("--idempotent --acks 1", "--acks all");
     check("--validate -s 10", "too small");
+    check("--transaction-records 5", "is for --mode transaction");
+    check("--mode transaction --acks 1", "--acks all");
+    check("--mode transaction --rate 5", "--rate is for");
+    check("--isolation-level read_committed", "is for --mode consume");
     check("-s 100000000", "at most");
     check("-c 0", "from 1");
     check("--linger-ms=-1", "--linger-ms");

@@ -239,7 +239,7 @@ impl StatusThread {
             left.retain(|index| {
                 let shard = self.hub.shard_if_free(*index);
                 shard
-                    .inspect(|it| it.add_to_report(clock.mono(), &mut report))
+                    .inspect(|it| it.add_to_report(clock.now(), &mut report))
                     .is_none()
             });
             if left.is_empty() || deadline <= clock.mono() {

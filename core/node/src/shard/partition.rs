@@ -5,6 +5,7 @@ use chronik_replication::Replica;
 use chronik_storage::LogSlot;
 use chronik_storage::log::Newest;
 
+use super::open_transactions::Beginnings;
 use super::parked::ParkedReplies;
 use super::transactions::Dispatches;
 use super::{Shard, ShardOutputs, Traffic};
@@ -26,6 +27,7 @@ pub(super) struct Partition {
     /// The last stable offset when waiting fetches were last told of it.
     last_stable: Offset,
     pub(super) dispatches: Dispatches,
+    pub(super) beginnings: Beginnings,
     pub(super) traffic: Traffic,
     /// A restore is filling the log. Clients with old metadata are refused as by a follower.
     pub(super) is_restoring: bool,
@@ -53,6 +55,7 @@ impl Partition {
             deletions: Vec::new(),
             last_stable: Offset(-1),
             dispatches: Dispatches::default(),
+            beginnings: Beginnings::default(),
             traffic: Traffic::default(),
             is_restoring: false,
         }

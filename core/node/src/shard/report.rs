@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use chronik_model::{Mono, Offset};
-use chronik_status::{Backlog, ShardsReport};
+use chronik_model::{Now, Offset};
+use chronik_status::{Backlog, MOST_HANGING, ShardsReport};
 use chronik_storage::log::PartitionLog;
 
 use super::Shard;
@@ -12,12 +12,14 @@ use super::Shard;
 const STALLED: Duration = Duration::from_secs(2);
 
 impl Shard {
-    /// Adds this shard's disk, logs and followers to the report.
-    pub fn add_to_report(&self, now: Mono, report: &mut ShardsReport) {
+    /// Adds this shard's disk, logs, followers and hanging transactions to the report.
+    pub fn add_to_report(&self, now: Now, report: &mut ShardsReport) {
         if report.offline.is_none() {
             report.offline = self.offline().map(str::to_owned);
         }
         report.disk_full |= self.store.is_short_of_space();
+        let room = MOST_HANGING.saturating_sub(report.hanging.len());
+        (report.hanging).extend(self.hanging_transactions(now).take(room));
         for open in self.logs.values() {
             let log = self.held_log(open.slot);
             report.failed_logs += u64::from(log.failed.is_some());
@@ -26,7 +28,7 @@ impl Shard {
             };
             let state = || self.view.as_ref()?.image.partition(led.partition);
             let is_added = |node| state().is_some_and(|it| it.adding().any(|id| id == node));
-            for (member, end, behind) in led.replica.arrears(now) {
+            for (member, end, behind) in led.replica.arrears(now.mono) {
                 let kind = if !member.is_in_sync && is_added(member.node_id) {
                     &mut report.moving
                 } else if !member.is_in_sync {

@@ -20,7 +20,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 
 use chronik_model::{Mono, Offset, PartitionIndex, TopicName};
-use chronik_node::ShardGauges;
+use chronik_node::{ShardGauges, TransactionGauges};
 use chronik_security::quotas::{Account, Throttled};
 use chronik_status::ClusterStatus;
 use chronik_storage::compaction::CompactionStats;
@@ -88,6 +88,7 @@ pub(crate) struct StoreSample {
     /// Size of that disk.
     pub(crate) disk_size_bytes: u64,
     pub(crate) shards: ShardGauges,
+    pub(crate) transactions: TransactionGauges,
     pub(crate) raft: RaftSample,
     /// What compactions have done.
     pub(crate) compaction: CompactionStats,

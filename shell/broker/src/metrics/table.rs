@@ -2,9 +2,11 @@
 //! `docs/metrics.md` is made of this table.
 
 mod logins;
+mod process;
 mod quotas;
 mod replication;
 mod tls;
+mod transactions;
 
 use super::Replicas;
 use super::family::{
@@ -37,6 +39,10 @@ pub(super) const TABLE: &[Section] = &[
     Section {
         question: "Which consumers are behind?",
         families: GROUPS,
+    },
+    Section {
+        question: "Do transactions end?",
+        families: transactions::TRANSACTIONS,
     },
     Section {
         question: "How full is it?",
@@ -72,7 +78,7 @@ pub(super) const TABLE: &[Section] = &[
     },
     Section {
         question: "What does the process use?",
-        families: PROCESS,
+        families: process::PROCESS,
     },
 ];
 
@@ -695,43 +701,4 @@ const COMPACTION: &[Family] = &[
         |s| s.store.compaction.longest_ms,
     )
     .also(&["kafka_log_logcleaner_max_clean_time_ms"]),
-];
-
-const PROCESS: &[Family] = &[
-    counters(
-        "process_cpu_seconds_total",
-        "Time on all processors",
-        &[],
-        |s, out| out.put(&[], s.process.cpu_seconds),
-    ),
-    gauge("process_resident_memory_bytes", "Memory in use", |s| {
-        s.process.resident_bytes
-    }),
-    gauge(
-        "process_virtual_memory_bytes",
-        "Address space in use",
-        |s| s.process.virtual_bytes,
-    ),
-    gauge("process_open_fds", "Open files and sockets", |s| {
-        s.process.open_files
-    }),
-    gauge("process_max_fds", "How many there may be", |s| {
-        s.process.most_files
-    }),
-    gauges(
-        "process_start_time_seconds",
-        "When it was started, in seconds since 1970",
-        &[],
-        |s, out| out.put(&[], s.process.start_seconds),
-    ),
-    gauge(
-        "kafka_server_kafkaserver_linux_disk_read_bytes",
-        "Read from disks, caches left out",
-        |s| s.process.disk_read_bytes,
-    ),
-    gauge(
-        "kafka_server_kafkaserver_linux_disk_write_bytes",
-        "Written to disks",
-        |s| s.process.disk_written_bytes,
-    ),
 ];

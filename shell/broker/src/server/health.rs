@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronik_model::{NodeId, PartitionIndex};
-use chronik_node::ShardGauges;
+use chronik_node::{ShardGauges, TransactionGauges};
 use chronik_status::{ClusterStatus, Want};
 use chronik_storage::compaction::CompactionStats;
 use chronik_storage::meta_properties::MetaProperties;
@@ -87,6 +87,8 @@ pub(super) fn store_sampler(
         let fetchers = hub.links().into_iter().flat_map(|links| &links.fetchers);
         let mut gauges = ShardGauges::default();
         shards().for_each(|shard| shard.add_gauges(hub.clock.mono(), &mut gauges));
+        let mut transactions = TransactionGauges::default();
+        shards().for_each(|shard| shard.add_transaction_gauges(hub.clock.now(), &mut transactions));
         let raft = lock(&hub.cluster.raft).sample();
         StoreSample {
             memory_used_bytes: memory.used(),
@@ -100,6 +102,7 @@ pub(super) fn store_sampler(
             disk_free_bytes: free_bytes(&data_dir).unwrap_or(0),
             disk_size_bytes: total_bytes(&data_dir).unwrap_or(0),
             shards: gauges,
+            transactions,
             raft,
             compaction: compactions.fold(CompactionStats::default(), CompactionStats::merge),
             max_dirty_percent: dirt.max().unwrap_or(0),

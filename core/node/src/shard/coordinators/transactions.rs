@@ -10,15 +10,16 @@ use std::sync::Arc;
 
 use chronik_controller::{AllocateProducerIds, ControllerRequest};
 use chronik_coordinator::{
-    Coordinator, Markers, TransactionConfig, TransactionCoordinator, TxnPartition, TxnResponse,
+    Coordinator, Markers, TransactionConfig, TransactionCoordinator, TransactionCounts,
+    TxnPartition, TxnResponse,
 };
 use chronik_model::{ErrorCode, Now, Offset, ProducerEpoch, mutant};
 use chronik_storage::LogSlot;
 
-use super::{Coordinators, Kind};
+use super::{Coordinators, Kind, State};
 use crate::messages::{Asker, PartitionAnswer};
 use crate::quorum::QuorumInput;
-use crate::shard::{Shard, ShardOutputs};
+use crate::shard::{Shard, ShardOutputs, TransactionGauges};
 use crate::view::ClusterView;
 use crate::wiring::Message;
 
@@ -45,6 +46,8 @@ pub(in crate::shard) struct TxnCoordinators {
     /// Decisions whose markers are on their way: of which coordinator, and of which transactional id.
     jobs: BTreeMap<u64, (LogSlot, Arc<str>)>,
     next_job: u64,
+    /// Decisions since the start, also of coordinators that have resigned. `open` stays 0.
+    decided: TransactionCounts,
     is_stopping: bool,
 }
 
@@ -68,7 +71,12 @@ impl Kind for TransactionCoordinator {
         let machine = &mut shared.hosted.get_mut(slot).machine;
         machine.start_epochs_at(ProducerEpoch(shared.first_epoch));
         machine.swap_producer_ids(std::mem::take(&mut shared.ids));
+        let before = machine.counts();
         step(machine);
+        let after = machine.counts();
+        shared.decided.committed += after.committed - before.committed;
+        shared.decided.aborted += after.aborted - before.aborted;
+        shared.decided.timed_out += after.timed_out - before.timed_out;
         shared.ids = machine.swap_producer_ids(0..0);
     }
 
@@ -105,6 +113,18 @@ impl Shard {
     /// Transactional ids that are new begin with this epoch, so that a simulation soon reaches the end of the epochs.
     pub const fn start_epochs_at(&mut self, epoch: i16) {
         self.txn_coordinators.first_epoch = epoch;
+    }
+
+    /// Adds what the coordinators have open, and what they have decided.
+    pub(in crate::shard) fn add_coordinated(&self, gauges: &mut TransactionGauges) {
+        let TxnCoordinators {
+            hosted, decided, ..
+        } = &self.txn_coordinators;
+        let ready = hosted.hosted.values().filter(|it| it.state == State::Ready);
+        gauges.open += ready.map(|it| it.machine.counts().open).sum::<u64>();
+        gauges.committed += decided.committed;
+        gauges.aborted += decided.aborted;
+        gauges.timed_out += decided.timed_out;
     }
 
     /// Tells the coordinators of new settings, and of the level of `transaction.version`.

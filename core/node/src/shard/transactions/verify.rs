@@ -341,6 +341,7 @@ impl Shard {
             epoch,
             content,
         } = write;
+        self.note_beginning(now, place, epoch);
         match content {
             Content::Batch(part) if self.is_newcomer(place) => {
                 let lowest = self.txn.waits.newcomers.get(&place);

@@ -43,6 +43,7 @@ pub(super) fn write(
         nodes(status),
         blockers(status),
         work(status),
+        hanging(status),
         elections(status, shown_elections),
     ] {
         if !table.is_empty() {
@@ -141,6 +142,20 @@ fn work(status: &ClusterStatus) -> Table {
             json!(work.partitions.count),
             json!(left(work)),
             json!((!blockers.ok).then(|| blockers.to_string())),
+        ]);
+    }
+    table
+}
+
+fn hanging(status: &ClusterStatus) -> Table {
+    let mut table = Table::new(["hanging", "producer", "for", "abort_with"]);
+    for hanging in &status.hanging_transactions {
+        let it = &hanging.transaction;
+        table.push(vec![
+            json!(format!("{}-{}", it.topic, it.partition)),
+            json!(it.producer_id),
+            json!(age(status, Some(it.since_ms))),
+            json!(hanging.abort),
         ]);
     }
     table
