@@ -70,6 +70,13 @@ PRODUCE = {
 FILL = ("-s", 1_000, "--batch-size", 65_536, "--connections", 4, "--pipeline", 5)
 CONSUME = "consume, records of 1 kB from the page cache"
 LEAST_PRODUCE, LEAST_CONSUME = 1.5, 1.0
+# The settings of each column's topics.
+COLUMNS = {
+    "Chronik": {},
+    "Kafka": {},
+    "Chronik, not syncing": {"flush.messages": str(2**63 - 1)},
+    "Kafka, syncing": {"flush.messages": "1"},
+}
 
 
 class Server:
@@ -103,27 +110,36 @@ def spread(figures: list[float], form: str) -> str:
     return f"{statistics.median(figures):{form}} ({min(figures):{form}} to {max(figures):{form}})"
 
 
+def produced(server: Server, row: str, config: dict[str, str], seconds: int) -> float:
+    """Records per second, on a topic of its own."""
+    topic = f"new-{time.monotonic_ns()}"
+    create_topic(server.broker.bootstrap, topic, PARTITIONS, config=config)
+    rate = server.run(topic, *PRODUCE[row], "-d", f"{seconds}s")["records_per_s"]
+    delete_topic(server.broker.bootstrap, topic)
+    return rate
+
+
 def throughput(root: Path, ca: Authority, arguments: argparse.Namespace) -> bool:
-    """The first round only warms Kafka's JVM."""
-    found = {row: ([], []) for row in [*PRODUCE, CONSUME]}
+    """The first round only warms Kafka's JVM. The goals are those of the defaults: Chronik syncs, and Kafka does not."""
+    found = {(row, column): [] for row in [*PRODUCE, CONSUME] for column in COLUMNS}
     with serving(ChronikBroker, root, ca) as ours, serving(KafkaBroker, root, ca) as theirs:
         for server in (ours, theirs):
             server.run("old", "--partitions", PARTITIONS, *FILL, "--message-count", arguments.records)
-        for number, row in itertools.product(range(arguments.rounds + 1), found):
-            for server, figures in zip((ours, theirs), found[row]):
-                if row == CONSUME:
-                    results = server.run("old", "--mode", "consume", "--connections", PARTITIONS)
-                else:
-                    topic = f"new-{number}-{list(found).index(row)}"
-                    results = server.run(
-                        topic, "--partitions", PARTITIONS, *PRODUCE[row], "-d", f"{arguments.seconds}s"
-                    )
-                    delete_topic(server.broker.bootstrap, topic)
-                progress(f"round {number}, {row}, {type(server.broker).__name__}: {results['records_per_s']:,.0f}")
-                figures += [results["records_per_s"]] if number else []
-    ratios = {row: statistics.median(ours) / statistics.median(theirs) for row, (ours, theirs) in found.items()}
-    rows = [[row, *(spread(one, ",.0f") for one in found[row]), f"{ratios[row]:.2f}"] for row in found]
-    print_table(["Over TLS, records/s", "Chronik", "Kafka", "Ratio"], rows)
+        for number, (row, column) in itertools.product(range(arguments.rounds + 1), found):
+            server, config = ours if column.startswith("Chronik") else theirs, COLUMNS[column]
+            if row != CONSUME:
+                rate = produced(server, row, config, arguments.seconds)
+            elif config:
+                continue
+            else:
+                rate = server.run("old", "--mode", "consume", "--connections", PARTITIONS)["records_per_s"]
+            progress(f"round {number}, {row}, {column}: {rate:,.0f}")
+            found[row, column] += [rate] if number else []
+    median = lambda row, column: statistics.median(found[row, column])
+    ratios = {row: median(row, "Chronik") / median(row, "Kafka") for row, _ in found}
+    cells = lambda row: (spread(found[row, it], ",.0f") if found[row, it] else "" for it in COLUMNS)
+    rows = [[row, *cells(row), f"{ratio:.2f}"] for row, ratio in ratios.items()]
+    print_table(["Over TLS, records/s", *COLUMNS, "Chronik / Kafka"], rows)
     return all(ratio >= (LEAST_CONSUME if row == CONSUME else LEAST_PRODUCE) for row, ratio in ratios.items())
 
 
