@@ -1,11 +1,13 @@
 """Logins by every mechanism, what a connection may do before and after, and the users of SCRAM."""
 
+import re
 import struct
 import subprocess
 import time
 import uuid
 from collections.abc import Iterator
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 from acls import AUTHORIZER
@@ -49,6 +51,7 @@ pytestmark = pytest.mark.chronik_only
 
 BOB, EVE = Login(PLAIN, "bob", "password-of-bob"), Login(PLAIN, "eve", "password-of-eve")
 SESSION_MS, DELAY_MS, MAX_BYTES = 400, 30, 20_000
+PUSH_TELEMETRY = 72
 # One of them is larger than a frame may be before the login.
 VALUES = [b"first", b"x" * (3 * MAX_BYTES), b"last"]
 
@@ -212,6 +215,41 @@ def test_a_large_frame_is_refused_by_its_length(server: Server):
         connection.sock.sendall(struct.pack(">i", MAX_BYTES + 1))
         assert connection.closed_by_peer()
     logged(server, f"frame of {MAX_BYTES + 1} bytes, the limit is {MAX_BYTES}")
+
+
+def test_counts_in_a_frame_cost_no_memory_before_a_login(new_broker):
+    """CVE-2026-111115 has a million tagged fields, and CVE-2026-111108 an array of as many topics."""
+    count, broker = 1_000_000, new_broker()
+    broker.properties = sasl_listener(broker, PLAIN) | plain_users({BOB.user: BOB.secret})
+    broker.properties["sasl.server.max.receive.size"] = str(5 * count)
+    broker.start()
+    status = Path(f"/proc/{broker.process.pid}/status")
+    peak_bytes = lambda: 1_024 * int(re.search(r"VmHWM:\s*(\d+)", status.read_text())[1])
+    tags = unsigned(count) + b"".join(unsigned(tag) + b"\0" for tag in range(count))
+    software = b"\2a\0021"
+    before = peak_bytes()
+    for api, version, body in [
+        (wire.API_VERSIONS, 3, tags + software + b"\0"),
+        (wire.API_VERSIONS, 3, b"\0" + software + tags),
+        (AUTHENTICATE, 2, b"\0\1" + tags),
+        (wire.METADATA, 1, wire.array([wire.string("t")] * count)),
+    ]:
+        with wire.Connection(broker.port, PATIENCE_S) as connection:
+            connection.send(api, version, 1, body)
+            # Its answer or its end.
+            connection.closed_by_peer()
+    # Each frame has 4 MB, and two event loops may keep a buffer. A structure for each element would take many times that.
+    assert peak_bytes() - before < 24 << 20
+
+
+def unsigned(number: int) -> bytes:
+    """As a varint."""
+    return bytes([number]) if number < 0x80 else bytes([number & 0x7F | 0x80]) + unsigned(number >> 7)
+
+
+def test_telemetry_is_not_unpacked(server: Server):
+    """CVE-2026-111073: PushTelemetry is not served."""
+    assert PUSH_TELEMETRY not in wire.api_versions(server.port, PATIENCE_S)
 
 
 def test_strangers_keep_no_memory_from_users(new_broker, topic: str):

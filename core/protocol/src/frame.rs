@@ -63,7 +63,7 @@ pub enum ForeignProtocol {
     Http,
     /// A Kafka client with the wrong security protocol, or a browser.
     #[error(
-        "it spoke TLS, and this port is not encrypted; Kafka clients need security.protocol=PLAINTEXT"
+        "it spoke TLS, and this port is not encrypted; Kafka clients need security.protocol=PLAINTEXT or SASL_PLAINTEXT"
     )]
     Tls,
 }

@@ -56,3 +56,28 @@ pub(crate) fn audit(listener: &str, host: &str, report: &LoginReport) {
     };
     crate::audit::write(&[event], 0);
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use chronik_security::sasl::Secret;
+
+    /// CVE-2021-38153. A comparison that ends at the first difference would be a thousand times quicker for one guess.
+    #[test]
+    fn the_time_of_a_comparison_does_not_tell_how_much_of_a_guess_is_right() {
+        const BYTES: usize = 1 << 20;
+        let secret = Secret::new(vec![0; BYTES]);
+        let quickest = |wrong_at: usize| {
+            let mut guess = vec![0; BYTES];
+            guess[wrong_at] = 1;
+            let once = |_| {
+                let began = Instant::now();
+                assert!(!secret.matches(&guess));
+                began.elapsed()
+            };
+            (0..10).map(once).min().unwrap()
+        };
+        assert!(quickest(0) * 20 > quickest(BYTES - 1));
+    }
+}

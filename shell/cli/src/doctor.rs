@@ -65,13 +65,13 @@ fn write(finding: &Finding, out: &mut dyn Write) -> io::Result<()> {
     };
     writeln!(
         out,
-        "{level:<9}{:<12}{}",
+        "{level:<9}{:<13}{}",
         finding.check,
         plain(&finding.message)
     )?;
     finding
         .advice
-        .map_or(Ok(()), |advice| writeln!(out, "{:>21}{advice}", "-> "))
+        .map_or(Ok(()), |advice| writeln!(out, "{:>22}{advice}", "-> "))
 }
 
 fn diagnose(bootstrap: &[BrokerAddress], login: &Login, timeout: Duration) -> Vec<Finding> {
@@ -107,6 +107,11 @@ fn of_seed((address, visit): &Visited, cluster_id: &str) -> Finding {
             CHECK,
             format!("{address}: {why}"),
             "Give --command-config the client properties that this port needs.",
+        ),
+        Err(error @ CliError::Refused { .. }) => Finding::problem(
+            CHECK,
+            format!("{address}: {}", why(error)),
+            "Log in as a principal with this right, by --command-config.",
         ),
         Err(error) => Finding::problem(
             CHECK,

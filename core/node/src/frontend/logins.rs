@@ -13,6 +13,10 @@ use crate::login::{
 };
 use crate::messages::{Client, ConnectionId, Login, Pieces};
 
+/// How long a connection stays open behind the answer to a failed login. kafka-python drops an answer that it reads together
+/// with the end of the connection, and then tells of a timeout.
+const LINGER_MS: i64 = 100;
+
 /// What a frontend knows of logins.
 #[derive(Debug)]
 pub(super) struct Logins {
@@ -168,9 +172,12 @@ impl Frontend {
             tell(self.connection(id).expect("it has a door"), report, out);
             if let Some(reply) = last_words {
                 self.push(id, Slot::Ready(Pieces::One(reply)));
+                self.close_at(id, Some(now.mono.plus_ms(LINGER_MS)));
+                self.send_ready(id, out);
+            } else {
+                self.send_ready(id, out);
+                out.push(FrontendOutput::Close(id, CloseReason::Login));
             }
-            self.send_ready(id, out);
-            out.push(FrontendOutput::Close(id, CloseReason::Login));
         }
     }
 

@@ -102,7 +102,10 @@ fn a_failure_is_answered_after_the_delay_and_nothing_else_is() {
     assert!(!log_in(&mut frontend, 1, "secret"));
     check(&mut frontend, 99, metadata(), &[]);
     check(&mut frontend, 99, FrontendInput::Tick, &[]);
-    check(&mut frontend, 100, FrontendInput::Tick, &["Send", "Close"]);
+    check(&mut frontend, 100, FrontendInput::Tick, &["Send"]);
+    assert!(!log_in(&mut frontend, 150, "secret"));
+    check(&mut frontend, 199, metadata(), &[]);
+    check(&mut frontend, 200, FrontendInput::Tick, &["Close"]);
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use bytes::{Bytes, BytesMut};
 use chronik_controller::{AlterAcls, ControllerRequest};
-use chronik_model::rights::ResourceType;
 use chronik_protocol::messages::*;
 use chronik_protocol::own::restore::RestoreRequest;
 use chronik_protocol::{ApiKey, RequestHeader};
@@ -95,7 +94,7 @@ pub(super) fn of(cluster: &Cluster, row: &Row) -> Option<Bytes> {
         ApiKey::UnregisterBroker => ask!(UnregisterBrokerRequest),
         ApiKey::ListConfigResources => ask!(ListConfigResourcesRequest),
         // They need a login first. The tests of logins ask for the tokens of others.
-        _ if row.rights.iter().any(|it| it.resource == ResourceType::User) => return None,
+        ApiKey::CreateDelegationToken | ApiKey::DescribeDelegationToken => return None,
         unsampled => panic!("no sample for {unsampled}"),
     };
     let FrontendInput::Frame(_, bytes) = input else {
