@@ -253,7 +253,7 @@ def ask_every_port(load: Load, nodes: list[EncryptedNode], context: ssl.SSLConte
     }
     for kind, step in steps.items():
         ports = itertools.cycle([one.ports[kind] for one in nodes])
-        load.repeat(f"new connections to {kind}", lambda step=step, ports=ports: step(next(ports)), 0.05)
+        load.repeat(f"new connections to {kind}", lambda step=step, ports=ports: step(next(ports)), 0.1)
 
 
 def renewals(root: Path, ca: Authority, arguments: argparse.Namespace) -> bool:
@@ -275,17 +275,21 @@ def renewals(root: Path, ca: Authority, arguments: argparse.Namespace) -> bool:
             assert producer.flush(PATIENCE_S) == 0
 
         stack.callback(load.end)
-        load.repeat("produce requests", produce, 0.002)
+        # To make a certificate takes longer than to renew it.
+        in_turns = itertools.cycle([[(one, one.issue()) for one in nodes] for _ in range(10)])
+        load.repeat("produce requests", produce, 0.02)
         ask_every_port(load, nodes, context)
         began = time.monotonic()
         for number in range(1, arguments.renewals + 1):
-            renewed = [(one, one.issue()) for one in nodes]
+            renewed = next(in_turns)
             for one, certificate in renewed:
                 one.install(certificate)
             for one, certificate in renewed:
                 for kind, port in one.ports.items():
                     is_new = lambda port=port, certificate=certificate: handshake(port, context) == der(certificate)
                     wait_until(f"renewal {number} of {kind}", PATIENCE_S, is_new)
+            if number % 50 == 0:
+                progress(f"{number} renewals in {time.monotonic() - began:.0f} s")
         load.end()
         seconds = time.monotonic() - began
         load.count("reading everything back", None if read(nodes[0].node.bootstrap, "load", ca) == sent else "differs")
