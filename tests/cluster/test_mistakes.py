@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 from clusters import Cluster
+from confluent_kafka import KafkaException
+from confluent_kafka.admin import NewTopic
 from members import IMPATIENT
 from nodes import HOST, PATIENCE_S, Node
 from writer import Writer
@@ -83,6 +85,14 @@ def garbage(chance: random.Random) -> list[bytes]:
     keys = (wire.PRODUCE, raw.FETCH, wire.METADATA, RAFT_MESSAGE, CONTROLLER_REQUEST)
     framed = [wire.request(key, 0, 1, chance.randbytes(size)) for key in keys for size in (0, 3, 40, 5_000)]
     return [b"GET / HTTP/1.1\r\n\r\n", chance.randbytes(100_000), *sizes, *framed]
+
+
+def test_a_new_partition_needs_a_broker_that_runs(cluster: Cluster):
+    cluster.start()
+    cluster.nodes[2].stop()
+    with pytest.raises(KafkaException, match="INVALID_REPLICA_ASSIGNMENT.*partition 1: all of its brokers are away"):
+        cluster.create(NewTopic("t", 2, replica_assignment=[[1], [3]]))
+    cluster.create(NewTopic("t", 1, replica_assignment=[[3, 1]]))
 
 
 def test_garbage_on_the_ports_for_peers_closes_that_connection_only(cluster: Cluster):

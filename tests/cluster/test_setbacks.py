@@ -1,5 +1,7 @@
 """A leader refuses a batch for a reason that passes at once, and the batches behind it find a gap."""
 
+from contextlib import ExitStack
+
 import pytest
 from clusters import Cluster
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
@@ -12,7 +14,7 @@ from clients.reading import admin
 
 pytestmark = pytest.mark.chronik_only
 
-NOT_ENOUGH_REPLICAS, OUT_OF_ORDER_SEQUENCE_NUMBER = 19, 45
+UNKNOWN_TOPIC_OR_PARTITION, NOT_ENOUGH_REPLICAS, OUT_OF_ORDER_SEQUENCE_NUMBER = 3, 19, 45
 # Where a batch has its producer's epoch.
 EPOCH = slice(51, 53)
 
@@ -35,30 +37,40 @@ def set_min_isr(cluster: Cluster):
     return change
 
 
-def test_a_gap_gets_the_error_that_caused_it_but_not_for_ever(cluster: Cluster, set_min_isr):
-    def produce(connection: wire.Connection, sequence: int) -> int:
-        connection.sock.sendall(raw.produce_request("t", 0, raw.record_batch(b"v", (7, 0, sequence))))
-        return raw.produce_error(connection.receive()[1])
+def produce(connection: wire.Connection, producer: int, sequence: int) -> int:
+    connection.sock.sendall(raw.produce_request("t", 0, raw.record_batch(b"v", (producer, 0, sequence))))
+    return raw.produce_error(connection.receive()[1])
 
-    port = cluster.leader("t").port
-    with wire.Connection(port, PATIENCE_S) as refused, wire.Connection(port, PATIENCE_S) as other:
+
+def test_a_gap_gets_the_error_that_caused_it_until_the_client_goes_back(cluster: Cluster, set_min_isr):
+    known, new, forgotten, probe = 7, 8, 9, 10
+    with wire.Connection(cluster.leader("t").port, PATIENCE_S) as connection:
+        send = lambda producer, *sequences: [produce(connection, producer, it) for it in sequences]
 
         def need(count: int, gap_error: int) -> None:
-            def is_in_force() -> bool:
-                with wire.Connection(port, PATIENCE_S) as new:
-                    return produce(new, 9) == gap_error
-
             set_min_isr(count)
-            wait_until(f"the leader to need {count} replicas", PATIENCE_S, is_in_force)
+            wait_until(f"the leader to need {count} replicas", PATIENCE_S, lambda: send(probe, 9) == [gap_error])
 
-        assert produce(refused, 0) == 0
+        assert send(known, 0) + send(probe, 0) == [0, 0]
         need(3, NOT_ENOUGH_REPLICAS)
-        assert produce(refused, 1) == NOT_ENOUGH_REPLICAS
+        assert send(known, 1) + send(new, 0) + send(forgotten, 50) == [NOT_ENOUGH_REPLICAS] * 3
         need(2, OUT_OF_ORDER_SEQUENCE_NUMBER)
 
-        assert produce(other, 2) == OUT_OF_ORDER_SEQUENCE_NUMBER
-        assert [produce(refused, 2) for _ in range(11)] == [NOT_ENOUGH_REPLICAS] * 10 + [OUT_OF_ORDER_SEQUENCE_NUMBER]
-        assert [produce(refused, sequence) for sequence in (1, 2)] == [0, 0]
+        assert send(known, 2, 3) + send(new, 1, 2) + send(forgotten, 51) == [NOT_ENOUGH_REPLICAS] * 5
+        # A client that has given its refused batch up.
+        assert send(known, 2) == [OUT_OF_ORDER_SEQUENCE_NUMBER]
+        assert send(known, 1, 2, 3) + send(new, 0, 1, 2) + send(forgotten, 50, 51) == [0] * 8
+
+
+def test_a_batch_does_not_overtake_one_that_came_before_its_topic(cluster: Cluster):
+    cluster.start()
+    with ExitStack() as stack:
+        to = {it.port: stack.enter_context(wire.Connection(it.port, PATIENCE_S)) for it in cluster.nodes}
+        assert {produce(it, 7, 0) for it in to.values()} == {UNKNOWN_TOPIC_OR_PARTITION}
+        cluster.create_topic("t", 1)
+        leader = to[cluster.leader("t").port]
+        wait_until("the leader to take batches", PATIENCE_S, lambda: produce(leader, 8, 0) == 0)
+        assert [produce(leader, 7, it) for it in (1, 0, 1)] == [UNKNOWN_TOPIC_OR_PARTITION, 0, 0]
 
 
 def test_librdkafka_keeps_its_epoch_while_the_leader_refuses_now_and_then(cluster: Cluster, set_min_isr):

@@ -111,7 +111,11 @@ pub(crate) fn check_assignment(
             "{count} replicas, but other partitions have {replication_factor}"
         ))
     } else {
-        check_replicas(image, replicas, &[])
+        let is_live = |node: &NodeId| image.broker(*node).is_some_and(|it| it.is_live());
+        check_replicas(image, replicas, &[]).and_then(|()| {
+            let has_leader = replicas.iter().any(is_live).then_some(());
+            has_leader.ok_or_else(|| "all of its brokers are away; name one that runs".into())
+        })
     };
     checked.map_err(|what| {
         let message = format!("partition {}: {what}", partition.0);

@@ -22,6 +22,7 @@ pub mod metadata_log;
 mod metadata_snapshot;
 mod peers;
 mod quorum;
+mod setbacks;
 mod shard;
 mod start;
 mod status;
@@ -60,6 +61,7 @@ pub use messages::{
 pub use metadata_snapshot::{MetadataTrim, SnapshotId, Snapshots};
 pub use peers::{LinkId, Peer, PeerTicket, Peers, PeersConfig, PeersInput, PeersOutput, Roster};
 pub use quorum::{Greeting, Quorum, QuorumInput, SnapshotWritten};
+pub use setbacks::Setback;
 pub use shard::{
     Ahead, GroupCursor, PartitionStatus, Shard, ShardConfig, ShardGauges, ShardInput, ShardOutputs,
     Traffic, TransactionGauges, TrimAnswer,

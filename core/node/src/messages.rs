@@ -15,6 +15,7 @@ use chronik_storage::request::FileRange;
 use crate::api::access::Permissions;
 use crate::errands::{Claim, SentMarker};
 use crate::peers::PeerTicket;
+use crate::setbacks::Setback;
 pub use fetch::{FetchPart, FetchParts, FetchedPart, SessionChange};
 
 /// One event loop's frontend.
@@ -219,6 +220,8 @@ pub enum ShardRequest {
     EndSession(FrontendId, ConnectionId),
     /// Traffic that only the frontend knows of.
     Count(Vec<Noted>),
+    /// Batches that the frontend has refused, and that their producers will repeat.
+    Setbacks(Vec<Setback>),
     /// Do one thing to one partition.
     Partition {
         /// Where the answer goes.
@@ -248,6 +251,14 @@ pub enum ShardRequest {
         /// What it is asked.
         request: Box<TxnRequest>,
     },
+}
+
+impl ShardRequest {
+    /// Whether it may stand inside a run of batches.
+    #[must_use]
+    pub const fn is_of_produce(&self) -> bool {
+        matches!(self, Self::Produce(_) | Self::Count(_) | Self::Setbacks(_))
+    }
 }
 
 /// What a frontend did with a partition without its shard.

@@ -49,6 +49,7 @@ use crate::messages::{Asker, PartitionAnswer, ShardId, ShardReply, ShardRequest}
 use crate::metadata_log::MetadataWrite;
 use crate::metadata_snapshot::{MetadataTrim, SnapshotId};
 use crate::quorum::QuorumInput;
+use crate::setbacks::Setbacks;
 use crate::view::ClusterView;
 use crate::wiring::Message;
 pub use coordinators::{Ahead, GroupCursor};
@@ -203,6 +204,7 @@ pub struct Shard {
     slots: FxHashMap<TopicPartition, LogSlot>,
     partitions: Vec<Option<Partition>>,
     watches: Watches,
+    setbacks: Setbacks,
     /// Fetches with `read_committed`. They wait for the last stable offset.
     stable_watches: Watches,
     /// Fetches of followers without a session. They wait for the leader's disk only.
@@ -293,6 +295,7 @@ impl Shard {
             slots: FxHashMap::default(),
             partitions: Vec::new(),
             watches: Watches::default(),
+            setbacks: Setbacks::default(),
             stable_watches: Watches::default(),
             follower_watches: Watches::default(),
             feeds: Feeds::default(),
@@ -448,7 +451,7 @@ impl Shard {
     }
 
     fn request(&mut self, now: Now, request: ShardRequest, out: &mut ShardOutputs) {
-        if !matches!(request, ShardRequest::Produce(_) | ShardRequest::Count(_)) {
+        if !request.is_of_produce() {
             self.store.end_run();
         }
         match request {
@@ -463,6 +466,7 @@ impl Shard {
             }
             ShardRequest::EndSession(frontend, connection) => self.feeds.end(frontend, connection),
             ShardRequest::Count(noted) => self.count(&noted),
+            ShardRequest::Setbacks(all) => all.into_iter().for_each(|it| self.setbacks.note(it)),
             ShardRequest::Partition {
                 asker,
                 partition,

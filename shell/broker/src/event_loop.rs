@@ -524,9 +524,7 @@ impl EventLoop {
                 }
             }
             FrontendOutput::Resume(id) => self.unread.push_back(id),
-            FrontendOutput::Shard(shard, request)
-                if matches!(request, ShardRequest::Produce(_) | ShardRequest::Count(_)) =>
-            {
+            FrontendOutput::Shard(shard, request) if request.is_of_produce() => {
                 if let Some(asks) = self.asks.get_mut(usize::from(shard.0)) {
                     asks.push(request);
                 }

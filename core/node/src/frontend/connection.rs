@@ -9,7 +9,6 @@ use chronik_model::{Mono, mutant};
 use super::departed::Departed;
 use super::fetch::{FetchSlot, FollowerSession};
 use super::logins::Gate;
-use super::produce::Setbacks;
 use super::quotas::Meter;
 use super::slots::Slot;
 use crate::messages::{Client, ConnectionId, Pieces};
@@ -36,8 +35,6 @@ pub(crate) struct Connection {
     pub(super) backlog: VecDeque<Bytes>,
     /// The timer for Produce requests: its deadline, and the number of the request that set it.
     pub(super) produce_timer: Option<(Mono, u64)>,
-    /// Set once a batch has been refused here.
-    pub(super) setbacks: Option<Box<Setbacks>>,
     /// The brokers that were last fenced while this connection was open.
     pub(super) departed: Option<Arc<Departed>>,
     /// Set once a follower has opened a fetch session here.
@@ -64,7 +61,6 @@ impl Connection {
             barrier: false,
             backlog: VecDeque::new(),
             produce_timer: None,
-            setbacks: None,
             departed: None,
             follower: None,
             meter: None,

@@ -43,7 +43,6 @@ use check::TopicChecks;
 pub(crate) use claim::JOINING_VERSION;
 pub(crate) use familiar::Familiar;
 pub(crate) use responses::Responses;
-pub(crate) use setbacks::Setbacks;
 pub(crate) use slot::ProduceSlot;
 use slot::{Arrival, Part, PartResult, Parts, TopicLabel};
 
@@ -145,11 +144,7 @@ impl Frontend {
         }
         let (id, is_decided) = (ticket.connection, slot.waiting == 0);
         let deadline = slot.deadline();
-        let has_refusals = slot.waiting as usize != slot.parts.as_slice().len();
         self.push(id, Slot::Produce(slot));
-        if has_refusals {
-            self.note_refusals(ticket, ..);
-        }
         if is_decided {
             self.finish_produce(now, ticket, out);
             self.send_responses(id, out);
@@ -211,6 +206,9 @@ impl Frontend {
                 number += 1;
             }
         }
+        if arrival.batches < number {
+            setbacks::tell_shards(produce, &parts, shard_count, out);
+        }
         (parts, arrival)
     }
 
@@ -252,10 +250,6 @@ impl Frontend {
                 Err(error) => PartResult::Failed(error),
             };
             slot.waiting -= 1;
-            if first.is_err() {
-                let part = run.ticket.part as usize;
-                self.note_refusals(ticket, part..=part);
-            }
             self.finish_produce(now, ticket, out);
         }
         self.send_responses(id, out);

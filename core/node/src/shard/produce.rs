@@ -11,6 +11,7 @@ use super::partition::ParkedProduce;
 use super::{Shard, ShardOutputs};
 use crate::error_code;
 use crate::messages::{Acks, Noted, NotedTraffic, ProducePart, ProduceRun, Produced, ShardReply};
+use crate::setbacks::{Setback, Stream, TopicKey};
 
 /// A batch that stands in the log, now or since an earlier try.
 struct Appended {
@@ -49,6 +50,13 @@ impl Shard {
         error: ErrorCode,
         out: &mut ShardOutputs,
     ) {
+        let is_gap = error == ErrorCode::OutOfOrderSequenceNumber;
+        let cause = is_gap.then(|| self.setback_before(part)).flatten();
+        let error = cause.unwrap_or(error);
+        let stream = stream_of(part, TopicKey::Id(part.partition.topic_id));
+        if let Some(setback) = stream.and_then(|it| Setback::new(it, &part.header, error)) {
+            self.setbacks.note(setback);
+        }
         if part.acks == Acks::None {
             // The frontend counts what it answers.
             let (partition, what) = (part.partition, NotedTraffic::Refused);
@@ -99,6 +107,13 @@ impl Shard {
                     append_time_ms,
                 });
             }
+            // A producer that the log does not know may begin with any sequence.
+            if !self.setbacks.is_empty()
+                && !log.producers.has_batches(sequenced.producer_id)
+                && let Some(error) = self.setback_before(part)
+            {
+                return Err(error);
+            }
         }
         // The time that is stored is the one that is told, also while the wall clock is adjusted.
         let log = self.held_log(slot);
@@ -124,6 +139,16 @@ impl Shard {
             last_offset: placement.last_offset,
             append_time_ms: append_time_ms.unwrap_or(-1),
         })
+    }
+
+    /// The error of the batch directly before this one, if this broker has refused that and the client will repeat it.
+    #[cold]
+    fn setback_before(&mut self, part: &ProducePart) -> Option<ErrorCode> {
+        let id = part.partition.topic_id;
+        let name = TopicKey::of_name(self.view.as_ref()?.image.topic(id)?.name.as_str());
+        let mut take = |topic| self.setbacks.take(stream_of(part, topic)?, &part.header);
+        let (by_id, by_name) = (take(TopicKey::Id(id)), take(name));
+        by_id.or(by_name)
     }
 
     /// Clients take `DUPLICATE_SEQUENCE_NUMBER` as an acknowledgement without an offset. Only a change of leader makes them
@@ -167,6 +192,10 @@ impl Shard {
         queue.park(Parked::Produced(parked));
         None
     }
+}
+
+fn stream_of(part: &ProducePart, topic: TopicKey) -> Option<Stream> {
+    Stream::of(topic, part.partition.partition, &part.header)
 }
 
 fn run_of(part: &ProducePart) -> ProduceRun {

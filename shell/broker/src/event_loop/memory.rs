@@ -127,6 +127,7 @@ impl EventLoop {
             other @ (ShardRequest::Produce(_)
             | ShardRequest::EndSession(..)
             | ShardRequest::Count(_)
+            | ShardRequest::Setbacks(_)
             | ShardRequest::Partition { .. }
             | ShardRequest::Group { .. }
             | ShardRequest::Transaction { .. }) => {

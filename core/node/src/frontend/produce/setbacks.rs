@@ -1,79 +1,50 @@
-//! Gaps in sequences that this broker has caused itself.
-//!
-//! A producer has several batches in flight. The broker may refuse one for a reason that passes before the next one arrives,
-//! which then has a gap before it. Kafka answers `OUT_OF_ORDER_SEQUENCE_NUMBER`. librdkafka then raises its epoch and sends
-//! the unanswered batches of all partitions again under new sequences, which doubles those that were stored. So the later
-//! batch gets the error of the earlier one, and the client repeats both as they are.
+//! Tells shards of the batches that the frontend has refused without them. [`crate::setbacks`] says why.
 
-use std::slice::SliceIndex;
+use chronik_model::TopicPartition;
+use chronik_model::batch::BatchHeader;
+use chronik_protocol::produce::{ProducePartition, ProduceRequest};
 
-use chronik_model::{ErrorCode, TopicPartition};
-use rustc_hash::FxHashMap;
+use super::slot::{Part, Parts, TopicLabel};
+use crate::frontend::FrontendOutput;
+use crate::messages::{ShardId, ShardRequest};
+use crate::setbacks::{SETBACKS_REMEMBERED, Setback, Stream, TopicKey};
 
-use super::slot::{Part, PartResult};
-use crate::frontend::{Connection, Frontend, Slot};
-use crate::messages::Ticket;
-
-/// How many requests may have left a client before it has read a refusal: five in flight, and room for those that it has queued.
-const REQUESTS_BEHIND: u64 = 10;
-
-/// The latest refusals on one connection that a client repeats.
-#[derive(Debug, Default)]
-pub(crate) struct Setbacks {
-    /// The number of the refused request, and its error.
-    latest: FxHashMap<TopicPartition, (u64, ErrorCode)>,
-    /// The highest of those numbers.
-    newest: u64,
-}
-
-impl Frontend {
-    /// Takes note of the refusals among these batches of a request, and corrects those that are due to an earlier one.
-    #[cold]
-    pub(super) fn note_refusals(
-        &mut self,
-        ticket: Ticket,
-        which: impl SliceIndex<[Part], Output = [Part]>,
-    ) {
-        let connection = Connection::find(&mut self.connections, ticket.connection);
-        let connection = connection.expect("a request in flight has a connection");
-        let mut setbacks = connection.setbacks.take().unwrap_or_default();
-        let Some(Slot::Produce(slot)) = connection.slot(ticket.request) else {
-            panic!("{ticket:?} is no Produce request in flight");
+/// The message reaches a shard before any later batch of the connection.
+#[cold]
+pub(super) fn tell_shards(
+    produce: &ProduceRequest<'_>,
+    parts: &Parts,
+    shard_count: u16,
+    out: &mut Vec<FrontendOutput>,
+) {
+    let batches = produce.topics.clone().flat_map(|topic| topic.partitions);
+    let refused = parts.as_slice().iter().zip(batches).filter_map(setback);
+    let refused: Vec<Setback> = refused.take(SETBACKS_REMEMBERED).collect();
+    for shard in (0..shard_count).map(ShardId) {
+        let is_concerned = |it: &&Setback| match it.stream.topic {
+            TopicKey::Id(topic_id) => {
+                let partition = TopicPartition {
+                    topic_id,
+                    partition: it.stream.index,
+                };
+                ShardId::of(partition, shard_count) == shard
+            }
+            TopicKey::Name(_) => true,
         };
-        let parts = slot.parts.as_mut_slice().get_mut(which);
-        for part in parts.expect("the request has these batches") {
-            if let (Some(partition), PartResult::Failed(error)) =
-                (part.partition(), &mut part.result)
-            {
-                *error = setbacks.refused(ticket.request, partition, *error);
-            }
+        let own: Vec<Setback> = refused.iter().filter(is_concerned).copied().collect();
+        if !own.is_empty() {
+            out.push(FrontendOutput::Shard(shard, ShardRequest::Setbacks(own)));
         }
-        connection.setbacks = Some(setbacks);
     }
 }
 
-impl Setbacks {
-    /// Takes note that a batch of the request with this number was refused, and returns the error to tell.
-    fn refused(&mut self, request: u64, partition: TopicPartition, error: ErrorCode) -> ErrorCode {
-        if error == ErrorCode::OutOfOrderSequenceNumber {
-            let is_cause = |earlier: u64| earlier < request && request - earlier <= REQUESTS_BEHIND;
-            let cause = self.latest.get(&partition).filter(|it| is_cause(it.0));
-            return cause.map_or(error, |it| it.1);
-        }
-        if matches!(
-            error,
-            ErrorCode::NotLeaderOrFollower
-                | ErrorCode::NotEnoughReplicas
-                | ErrorCode::KafkaStorageError
-                | ErrorCode::CoordinatorNotAvailable
-                | ErrorCode::ConcurrentTransactions
-        ) {
-            if request > self.newest + REQUESTS_BEHIND {
-                self.latest.clear();
-            }
-            self.newest = self.newest.max(request);
-            self.latest.insert(partition, (request, error));
-        }
-        error
-    }
+fn setback((part, batch): (&Part, ProducePartition)) -> Option<Setback> {
+    let error = part.result.error()?;
+    let header = BatchHeader::parse(&batch.records?).ok()?;
+    let topic = match &part.topic {
+        TopicLabel::Known(topic) => TopicKey::Id(topic.id),
+        TopicLabel::Id(id) => TopicKey::Id(*id),
+        TopicLabel::Name(name) => TopicKey::of_name(name),
+    };
+    Setback::new(Stream::of(topic, part.index, &header)?, &header, error)
 }

@@ -1,0 +1,115 @@
+//! Gaps in sequences that this broker has caused itself.
+//!
+//! A producer has several batches in flight. The broker may refuse one for a reason that passes before the next one arrives,
+//! which then has a gap before it. Kafka's two ways with that batch both do harm:
+//!
+//! - If the partition knows the producer, Kafka answers `OUT_OF_ORDER_SEQUENCE_NUMBER`. librdkafka then raises its epoch and
+//!   sends the unanswered batches of all partitions again under new sequences, which doubles those that were stored.
+//! - If it does not, Kafka stores the batch, as it may have forgotten the producer. librdkafka takes the answer for an
+//!   acknowledgement of the refused batch too, which is lost.
+//!
+//! Here the later batch gets the error of the earlier one, and the client repeats both as they are. Only the batch directly
+//! behind the last refused one is treated so. A client that has given the earlier batch up gets the true answer with its retry.
+
+use std::hash::BuildHasher;
+
+use chronik_model::batch::BatchHeader;
+use chronik_model::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
+use rustc_hash::{FxBuildHasher, FxHashMap};
+
+/// A shard remembers at least so many of the latest refusals, and at most twice as many.
+pub(crate) const SETBACKS_REMEMBERED: usize = 4_096;
+
+/// A topic as a request has named it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum TopicKey {
+    Id(TopicId),
+    /// The hash of a name that this broker did not know yet.
+    Name(u64),
+}
+
+impl TopicKey {
+    pub(crate) fn of_name(name: &str) -> Self {
+        Self::Name(FxBuildHasher.hash_one(name))
+    }
+}
+
+/// The batches of one producer for one partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct Stream {
+    pub(crate) topic: TopicKey,
+    pub(crate) index: PartitionIndex,
+    producer: ProducerId,
+    epoch: ProducerEpoch,
+}
+
+impl Stream {
+    /// `None` for a batch without a sequence.
+    pub(crate) fn of(topic: TopicKey, index: PartitionIndex, batch: &BatchHeader) -> Option<Self> {
+        (batch.has_producer_id() && batch.base_sequence() >= 0).then(|| Self {
+            topic,
+            index,
+            producer: batch.producer_id(),
+            epoch: batch.producer_epoch(),
+        })
+    }
+}
+
+/// A refusal of a batch that its producer will repeat.
+#[derive(Debug, Clone, Copy)]
+pub struct Setback {
+    pub(crate) stream: Stream,
+    /// The first sequence of the batch behind it.
+    next_sequence: i32,
+    error: ErrorCode,
+}
+
+impl Setback {
+    /// `None` if clients do not repeat a batch after this error.
+    pub(crate) fn new(stream: Stream, batch: &BatchHeader, error: ErrorCode) -> Option<Self> {
+        let passes = matches!(
+            error,
+            ErrorCode::UnknownTopicOrPartition
+                | ErrorCode::UnknownTopicId
+                | ErrorCode::NotLeaderOrFollower
+                | ErrorCode::NotEnoughReplicas
+                | ErrorCode::KafkaStorageError
+                | ErrorCode::CoordinatorNotAvailable
+                | ErrorCode::ConcurrentTransactions
+        );
+        passes.then(|| Self {
+            stream,
+            next_sequence: batch.last_sequence().checked_add(1).unwrap_or(0),
+            error,
+        })
+    }
+}
+
+/// The latest setback of each stream on one shard.
+#[derive(Debug, Default)]
+pub(crate) struct Setbacks {
+    newer: FxHashMap<Stream, (i32, ErrorCode)>,
+    older: FxHashMap<Stream, (i32, ErrorCode)>,
+}
+
+impl Setbacks {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.newer.is_empty() && self.older.is_empty()
+    }
+
+    pub(crate) fn note(&mut self, setback: Setback) {
+        if self.newer.len() >= SETBACKS_REMEMBERED {
+            self.older = std::mem::take(&mut self.newer);
+        }
+        self.older.remove(&setback.stream);
+        let behind = (setback.next_sequence, setback.error);
+        self.newer.insert(setback.stream, behind);
+    }
+
+    /// Forgets the setback of a stream. Returns its error if this batch is the one directly behind it.
+    pub(crate) fn take(&mut self, stream: Stream, batch: &BatchHeader) -> Option<ErrorCode> {
+        let latest = self.newer.remove(&stream);
+        let (next_sequence, error) = latest.or_else(|| self.older.remove(&stream))?;
+        (next_sequence == batch.base_sequence()).then_some(error)
+    }
+}
