@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 from clusters import Cluster
-from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from nodes import HOST, PATIENCE_S
 from routes import CALM, add_forwarding_listener, call
 
@@ -75,9 +75,8 @@ def test_producers_commit_abort_and_fence_each_other_through_one_node(cluster: C
     assert [(one["topic"], one["partitions"]) for one in described[1]["topics"]] == [("t", [0, 1, 2])]
 
     successor = producer_of(address, "b")
-    with pytest.raises(KafkaException) as refusal:
+    with pytest.raises(KafkaException, match="_FENCED"):
         producers["b"].commit_transaction(PATIENCE_S)
-    assert refusal.value.args[0].code() == KafkaError._FENCED
     write(successor, "last")
     successor.commit_transaction(PATIENCE_S)
     assert committed_until(address, "last") == [[*IDS, "last"]] * 3

@@ -4,6 +4,7 @@ use chronik_controller::{AllocateProducerIds, Cause, ProducerIdBlock};
 use chronik_model::ProducerId;
 
 use super::*;
+use crate::shard::ShardInput;
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);

@@ -27,7 +27,7 @@ fn cluster() -> Cluster {
     cluster
 }
 
-fn topic(topic: &str, partitions: &[i32]) -> AddPartitionsToTxnTopic {
+fn topic(topic: &'static str, partitions: &[i32]) -> AddPartitionsToTxnTopic {
     AddPartitionsToTxnTopic::default()
         .with_name(name(topic))
         .with_partitions(partitions.to_vec())
