@@ -1,26 +1,29 @@
-"""Rate and p99 of a producer on one node, alone and beside search and backup. Prints a table in Markdown.
+"""Rate and p99 of a producer on one node, alone and beside search, backup and the console. Prints a table in Markdown.
 
-    target/venv/bin/python tests/bench/beside.py [--rounds 3] [--seconds 5]
+    target/venv/bin/python tests/bench/beside.py [--rounds 3] [--seconds 5] [--only console]
 
 The neighbours take turns within each round. A figure is the median of the rounds, with their lowest and highest.
 """
 
 import argparse
+import itertools
 import shutil
 import statistics
 import subprocess
 import sys
 import tempfile
 import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 TESTS = Path(__file__).resolve().parents[1]
-sys.path[:0] = [str(TESTS / folder) for folder in (".", "backup", "bench_tool", "cluster", "search")]
+sys.path[:0] = [str(TESTS / folder) for folder in (".", "backup", "bench_tool", "cluster", "console", "search")]
 
 import backups  # noqa: E402
 from benching import measured  # noqa: E402
+from consoles import Api  # noqa: E402
 from searching import Port  # noqa: E402
 
 from clients.harness import ChronikBroker  # noqa: E402
@@ -37,6 +40,8 @@ ROWS = {
     "a backup with `--rate 20M`": (False, False, ["--rate", "20M"]),
     "a backup at full speed": (False, False, []),
     "index, scans and `--rate 20M`": (True, True, ["--rate", "20M"]),
+    "the console on its overview": (False, False, None),
+    "the console on a live tail of its topic": (False, False, None),
 }
 
 
@@ -68,6 +73,22 @@ def scanning(port: Port):
     return repeating(scan)
 
 
+def watching(broker: ChronikBroker, row: str):
+    """The requests of an open page, at its pace. A browser would run on another machine."""
+    api, seconds, after = Api(broker), itertools.count(), None
+
+    def watch() -> None:
+        nonlocal after
+        if next(seconds) % 3 == 0:
+            api.send("GET", "/v1/cluster/status")
+            assert api.send("GET", "/v1/topics/new" if "tail" in row else "/v1/cluster/activity").status == 200
+        if "tail" in row:
+            after = api.send("POST", "/v1/topics/new/tail", {"after": after}).body["after"]
+        time.sleep(1)
+
+    return repeating(watch)
+
+
 def backing_up(broker: ChronikBroker, place: Path, flags: list[str]):
     runs: list[subprocess.Popen] = []
 
@@ -87,6 +108,8 @@ def produce(port: Port, root: Path, row: str, load: list) -> tuple[float, float]
     with ExitStack() as neighbours:
         if scans:
             neighbours.enter_context(scanning(port))
+        if "console" in row:
+            neighbours.enter_context(watching(broker, row))
         if flags is not None:
             neighbours.enter_context(backing_up(broker, root / "backup", flags))
         results = measured(root, "-b", broker.bootstrap, "--topic", "new", *load)["results"]
@@ -102,8 +125,10 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=5)
+    parser.add_argument("--only", default="", help="only the rows with this text, and the first")
     arguments = parser.parse_args()
-    found = {(row, in_flight): [] for row in ROWS for in_flight in IN_FLIGHT}
+    rows = [row for row in ROWS if arguments.only in row or row == "nothing"]
+    found = {(row, in_flight): [] for row in rows for in_flight in IN_FLIGHT}
     with tempfile.TemporaryDirectory(prefix="chronik-beside-") as folder:
         root = Path(folder)
         port = Port(ChronikBroker(root))
@@ -118,7 +143,7 @@ def main() -> None:
             port.broker.kill9()
     print("| Beside |", " | ".join(f"{it} in flight: records/s | p99, ms" for it in IN_FLIGHT), "|")
     print("|---|" + "---:|---:|" * len(IN_FLIGHT))
-    for row in ROWS:
+    for row in rows:
         columns = (zip(*found[row, in_flight]) for in_flight in IN_FLIGHT)
         print(
             f"| {row} |", " | ".join(f"{spread(rates, ',.0f')} | {spread(p99, '.1f')}" for rates, p99 in columns), "|"

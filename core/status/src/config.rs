@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 /// In a DescribeConfigs request a [`Question`], and in its response an [`Answer`]. In an IncrementalAlterConfigs request the
 /// number of the change that it takes back, as a big-endian u64.
 pub const CONFIG_TAG: i32 = 10_007;
+/// In a DescribeConfigs request the node that a forwarding listener is to hand it to, as a big-endian i32.
+pub const NODE_TAG: i32 = 10_020;
 
 /// What is asked about the first resource of a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -65,7 +65,7 @@ pub(crate) struct ServerFlags {
     /// Port for Kafka clients, 0 for any free one [default: 9092].
     #[arg(long, value_name = "PORT")]
     pub(crate) kafka_port: Option<u16>,
-    /// Port for metrics and health over HTTP, 0 for any free one [default: 9990].
+    /// Port for metrics, health and the console over HTTP, 0 for any free one [default: 9990].
     #[arg(long, value_name = "PORT")]
     pub(crate) metrics_port: Option<u16>,
     /// Port for search over HTTP, with Elasticsearch's requests; 0 for any free one [default: none].

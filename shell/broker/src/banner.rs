@@ -28,6 +28,8 @@ pub(crate) struct Banner<'a> {
     pub(crate) listeners: &'a [Listener],
     /// Address that metrics and health are served on.
     pub(crate) http: Option<SocketAddr>,
+    /// Whether the console is there, too.
+    pub(crate) has_console: bool,
     /// Address that search is served on.
     pub(crate) search: Option<SocketAddr>,
     /// The ports that speak TLS.
@@ -122,8 +124,9 @@ impl fmt::Display for Banner<'_> {
             let host = Reachable(http);
             writeln!(
                 f,
-                "  http    {}://{host}   /metrics  /readyz",
-                self.scheme(Place::Metrics)
+                "  http    {}://{host}   {}/metrics  /readyz",
+                self.scheme(Place::Metrics),
+                if self.has_console { "console  " } else { "" }
             )?;
         }
         if let Some(search) = self.search {
@@ -312,6 +315,7 @@ mod tests {
             }),
             listeners,
             http: http.parse().ok(),
+            has_console: true,
             search: None,
             tls: &[],
             has_authorizer: false,
@@ -331,7 +335,7 @@ mod tests {
             env!("CARGO_PKG_VERSION"),
             "  node 1  cluster 4L6g3nShT-eMCtK--X86sw  data ./chronik-data (412 GB free, ext4)
   kafka   localhost:9092  (advertised localhost:9092; other machines: --advertise HOST)
-  http    http://localhost:9990   /metrics  /readyz
+  http    http://localhost:9990   console  /metrics  /readyz
   ready in 41 ms. Try:  chronik-server produce hello   |   kcat -b localhost:9092 -L"
         );
         assert_eq!(banner(&listeners, "[::]:9990").to_string(), expected);

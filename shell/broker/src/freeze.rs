@@ -144,6 +144,7 @@ pub(crate) fn detect(hub: &Hub) -> ! {
             hub.step_quorum(QuorumInput::Frozen(is_frozen));
         }
         changed.iter().for_each(tell);
+        hub.status.activity.look(hub);
         if hub.links().is_some() {
             probe_loops(hub);
         } else {

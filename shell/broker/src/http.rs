@@ -1,6 +1,6 @@
 //! The routes of metrics and health. A thread of its own writes the page of metrics.
 //!
-//! No handler reads a body, so none is ever buffered.
+//! No handler here reads a body or waits for the console, which gets all other paths.
 
 mod server;
 mod transport;
@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
+use crate::console::Console;
 use crate::metrics::{Form, Metrics, is_locked_up};
 pub(crate) use server::{Caller, Door, Threads, start};
 
@@ -41,18 +42,28 @@ pub(crate) fn serve(
     door: Door<'_>,
     metrics: Metrics,
     health: Arc<dyn Health>,
+    console: Option<Arc<Console>>,
 ) -> io::Result<SocketAddr> {
     let threads = Threads {
         name: "http",
         workers: ("scrape", 1),
     };
-    start(door, router(Shared { metrics, health }), threads)
+    start(
+        door,
+        router(Shared {
+            metrics,
+            health,
+            console,
+        }),
+        threads,
+    )
 }
 
 #[derive(Clone)]
 struct Shared {
     metrics: Metrics,
     health: Arc<dyn Health>,
+    console: Option<Arc<Console>>,
 }
 
 impl Shared {
@@ -77,13 +88,31 @@ fn router(shared: Shared) -> Router {
         .route("/readyz", get(readyz))
         .route("/healthz", get(healthz))
         .route("/v1/cluster/status", get(cluster_status))
+        .fallback(console)
         .with_state(shared)
 }
 
-async fn index() -> &'static str {
-    "/metrics  for Prometheus\n/livez    200 while the process works\n\
-     /readyz   200 while clients are served\n/healthz  state in detail\n\
-     /v1/cluster/status  nodes, quorum, work and elections\n"
+/// The console for a browser, and the routes for anybody else.
+async fn index(State(shared): State<Shared>, request: Request) -> Response {
+    let accepted = request.headers().get(header::ACCEPT);
+    let accepted = accepted.and_then(|it| it.to_str().ok()).unwrap_or_default();
+    let routes = "/metrics  for Prometheus\n/livez    200 while the process works\n\
+        /readyz   200 while clients are served\n/healthz  state in detail\n\
+        /v1/cluster/status  nodes, quorum, work and elections\n";
+    let answer = match shared.console {
+        Some(console) if accepted.contains("text/html") => console.answer(request).await,
+        Some(_) => format!("{routes}/docs     the JSON API; a browser gets the console here\n")
+            .into_response(),
+        None => routes.into_response(),
+    };
+    ([(header::VARY, "accept")], answer).into_response()
+}
+
+async fn console(State(shared): State<Shared>, request: Request) -> Response {
+    match shared.console {
+        Some(console) => console.answer(request).await,
+        None => StatusCode::NOT_FOUND.into_response(),
+    }
 }
 
 async fn metrics(State(shared): State<Shared>, headers: HeaderMap) -> Response {

@@ -71,6 +71,7 @@ fn server(health: Alone) -> SocketAddr {
         (&HostPort::new("127.0.0.1", 0), None),
         metrics,
         Arc::new(health),
+        None,
     )
     .unwrap()
 }

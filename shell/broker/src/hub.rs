@@ -40,7 +40,7 @@ pub(crate) enum LoopMessage {
     Frontend(FrontendInput),
     /// A connection that another loop accepted.
     Accepted(mio::net::TcpStream, Client, Pass),
-    /// A connection of the search port for one of its callers.
+    /// A connection of the search port or the console for one of its callers.
     Inside(mio::net::TcpStream, Client),
     /// The host of a tunnel has been looked up.
     Found(String, std::io::Result<Vec<std::net::IpAddr>>),

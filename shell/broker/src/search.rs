@@ -1,7 +1,6 @@
 //! The search port: who may ask, and how many at once. `chronik_search::elastic` says what the answers are.
 
 pub(crate) mod index;
-mod inside;
 mod queries;
 
 use std::io;
@@ -22,8 +21,8 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::task::spawn_blocking;
 
 use crate::http::{Caller, Door, Threads, start};
-use inside::Asker;
-pub(crate) use queries::Queries;
+use crate::inside::Asker;
+pub(crate) use queries::{Pace, QUERY_BYTES, Queries};
 
 /// Queries that run at once.
 const RUNNING: usize = 2;
@@ -108,14 +107,7 @@ async fn answer(port: Arc<Port>, caller: Caller, request: Request) -> Answer {
         return Answer::error(413, "illegal_argument_exception", &reason);
     };
     let request = decoded(&head.method, &head.uri, body);
-    let mut authorization = head.headers.get(header::AUTHORIZATION).cloned();
-    authorization
-        .iter_mut()
-        .for_each(|it| it.set_sensitive(true));
-    let asker = Asker {
-        caller,
-        authorization,
-    };
+    let asker = Asker::new(&caller, &head.headers);
     // When the client goes, this future is dropped, and the query sees that the channel is closed.
     let (sender, answered) = oneshot::channel();
     spawn_blocking(move || {

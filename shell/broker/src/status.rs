@@ -14,6 +14,7 @@ use chronik_status::{
 };
 use tokio::sync::oneshot;
 
+use crate::console::ActivityHandle;
 use crate::disk::filesystem::{free_bytes, total_bytes};
 use crate::freeze;
 use crate::hub::{Hub, lock};
@@ -41,6 +42,8 @@ pub(crate) struct StatusHandle {
     wake: Condvar,
     /// What the control thread saw in its last turn.
     pub(crate) raft: Mutex<Option<RaftReport>>,
+    /// The thread of the console's charts, whose notes come the same way.
+    pub(crate) activity: ActivityHandle,
 }
 
 #[derive(Debug, Default)]
@@ -59,6 +62,9 @@ impl StatusHandle {
 
     /// Takes a note of another node. To that node, one that can not be read is one that was lost.
     pub(crate) fn hear(&self, from: NodeId, note: &[u8]) {
+        if self.activity.hear(from, note) {
+            return;
+        }
         let note = Note::decode(note);
         let mut mail = lock(&self.mail);
         if mail.notes.len() < MAX_NOTES {

@@ -10,6 +10,7 @@ use chronik_protocol::messages::metadata_response::{
     MetadataResponsePartition, MetadataResponseTopic,
 };
 use chronik_protocol::messages::{self, BrokerId, MetadataRequest, MetadataResponse, StrBytes};
+use chronik_status::ClusterStatus;
 
 use crate::api::Api;
 use crate::args::{BrokerAddress, GlobalArgs};
@@ -186,6 +187,17 @@ impl Client {
     pub fn brokers(&mut self) -> Result<BTreeMap<NodeId, BrokerAddress>, CliError> {
         self.refresh_brokers()?;
         Ok(self.brokers.clone())
+    }
+
+    /// The status that any broker makes; `None` from one that has none.
+    ///
+    /// # Errors
+    /// Those of [`Self::call`], and [`CliError::Refused`] without Describe on the cluster.
+    pub fn status(&mut self) -> Result<Option<ClusterStatus>, CliError> {
+        let timeout = self.timeout;
+        let seed = self.seed()?;
+        let address = seed.address().clone();
+        crate::cluster::status::ask(seed, &address, timeout)
     }
 
     /// Every topic of the cluster.

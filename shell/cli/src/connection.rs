@@ -60,6 +60,10 @@ impl Connection {
         }
     }
 
+    pub(crate) const fn address(&self) -> &BrokerAddress {
+        &self.address
+    }
+
     /// The connection, if the broker still listens: it may have been stopped since the last request, or have closed what
     /// was idle for long. Another one will do then.
     ///

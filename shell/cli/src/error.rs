@@ -148,6 +148,17 @@ impl CliError {
         }
     }
 
+    /// The code of a refusal that [`Self::refused`] has made.
+    #[must_use]
+    pub fn code(&self) -> Option<ErrorCode> {
+        let Self::Refused { why, .. } = self else {
+            return None;
+        };
+        let name = why.trim_end_matches(')').rsplit('(').next()?;
+        let mut codes = (-1..=i16::from(u8::MAX)).filter_map(ErrorCode::from_code);
+        codes.find(|code| code.name() == name)
+    }
+
     /// Whether nothing was sent, so that the same request may be sent again without harm.
     #[must_use]
     pub const fn nothing_was_sent(&self) -> bool {
@@ -305,6 +316,14 @@ mod tests {
         check(7, Some(""), "cannot do it: REQUEST_TIMED_OUT");
         check(7, Some("a\nb"), "cannot do it: a\\nb (REQUEST_TIMED_OUT)");
         check(9999, None, "cannot do it: error code 9999");
+    }
+
+    #[test]
+    fn a_refusal_knows_its_code() {
+        let code = |code, message| CliError::refused("do it", code, message).code();
+        assert_eq!(code(7, None), Some(ErrorCode::RequestTimedOut));
+        assert_eq!(code(7, Some("(NONE)")), Some(ErrorCode::RequestTimedOut));
+        assert_eq!(code(9999, None), None);
     }
 
     #[test]

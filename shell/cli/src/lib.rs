@@ -1,7 +1,7 @@
 //! Client commands of `chronik-server`: topics, configuration, producing, consuming and searching, against any
 //! Kafka-compatible cluster. Blocking sockets with deadlines; no state outlives a command.
 //!
-//! The [`Client`] under the commands also serves `chronik-bench`, before and after its measurements, the search port, and `backup`.
+//! The [`Client`] under the commands also serves `chronik-bench`, before and after its measurements, the search port, the console, and `backup`.
 
 mod api;
 mod args;
@@ -11,6 +11,7 @@ mod config;
 mod connection;
 mod consume;
 mod doctor;
+mod embedded;
 mod error;
 mod group;
 mod login;
@@ -40,11 +41,15 @@ pub use cluster::ClusterCommand;
 pub use config::{ChangeArgs, RevertArgs};
 pub use connection::{Connection, Opened};
 pub use consume::{ConsumeArgs, Isolation, aborted_in, fetch_request};
+pub use embedded::run_for_json;
 pub use error::{CliError, is_transient, is_unknown_topic};
 pub use group::{call_coordinator, wire_group};
 pub use login::{Login, LoginArgs, SaslExchange, SaslStep, TLS_SCRATCH_BYTES, Tls};
-pub use offsets::{EARLIEST, LATEST, list_offset, list_offset_as, list_offsets_request};
+pub use offsets::{
+    EARLIEST, LATEST, list_offset, list_offset_as, list_offsets_request, offsets_at_once,
+};
 pub use output::{Table, plain};
+pub use record_format::record_json;
 pub use retry::Retry;
 pub use run::{commands, run};
 pub use search::{ClusterLogs, Route, SearchArgs};

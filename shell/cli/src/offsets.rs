@@ -1,10 +1,12 @@
 //! Offsets of partitions, from their leaders.
 
+use std::collections::BTreeMap;
+
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
 use chronik_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use chronik_protocol::messages::{BrokerId, ListOffsetsRequest};
 
-use crate::client::{Client, Target, wire_name};
+use crate::client::{Client, IfMissing, Partition, Target, wire_name};
 use crate::consume::Isolation;
 use crate::error::{CliError, is_transient};
 use crate::retry::Retry;
@@ -72,6 +74,53 @@ pub fn list_offset_as(
             return Err(CliError::refused(what, code, None));
         }
         client.forget_topic(topic);
+    }
+}
+
+/// [`list_offset`] for many partitions, with one request to each leader and no second attempt. A partition without an
+/// answer is left out.
+pub fn offsets_at_once(
+    client: &mut Client,
+    topic: &TopicName,
+    partitions: &[Partition],
+    timestamp: i64,
+) -> BTreeMap<PartitionIndex, Offset> {
+    let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for partition in partitions {
+        if let Some(leader) = partition.leader {
+            by_leader.entry(leader).or_default().push(partition.index);
+        }
+    }
+    let mut found = BTreeMap::new();
+    for (leader, indexes) in by_leader {
+        let request = list_offsets_request(topic, &indexes, timestamp);
+        let answer = client.call(Target::Broker(leader), &request);
+        let topics = answer.into_iter().flat_map(|it| it.topics);
+        let told = topics.flat_map(|it| it.partitions);
+        let told = told.filter(|it| it.error_code == ErrorCode::None.code());
+        found.extend(told.map(|it| (PartitionIndex(it.partition_index), Offset(it.offset))));
+    }
+    found
+}
+
+/// Offsets for a command that needs those of many partitions. The first question about a topic is asked for all of them.
+#[derive(Debug, Default)]
+pub(crate) struct KnownOffsets(BTreeMap<(TopicName, i64), BTreeMap<PartitionIndex, Offset>>);
+
+impl KnownOffsets {
+    /// `None` where [`list_offset`] has to find out what is wrong.
+    pub(crate) fn get(
+        &mut self,
+        client: &mut Client,
+        (name, index): (&TopicName, PartitionIndex),
+        timestamp: i64,
+    ) -> Option<Offset> {
+        let ask = || match client.topic(name, IfMissing::Fail) {
+            Ok(topic) => offsets_at_once(client, name, &topic.partitions, timestamp),
+            Err(_) => BTreeMap::new(),
+        };
+        let known = self.0.entry((name.clone(), timestamp)).or_insert_with(ask);
+        known.get(&index).copied()
     }
 }
 

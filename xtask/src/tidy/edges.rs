@@ -43,6 +43,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "node",
             "cli",
             "backup",
+            "console",
         ],
     ),
     (
@@ -50,6 +51,7 @@ const EDGES: &[(&str, &[&str])] = &[
         &["model", "protocol", "security", "status", "search"],
     ),
     ("backup", &["model", "protocol", "search", "cli"]),
+    ("console", &["model", "search", "cli"]),
     ("bench", &["cli", "protocol", "model"]),
     ("reference", &["model", "protocol"]),
     ("sim-disk", &["model", "storage"]),

@@ -15,16 +15,18 @@ use chronik_protocol::api_key::is_flexible;
 use chronik_protocol::frame::{seal_frame, start_frame};
 use chronik_protocol::messages::{
     ConsumerGroupDescribeResponse, DeleteGroupsResponse, DeleteRecordsResponse,
-    DescribeGroupsResponse, DescribeProducersResponse, DescribeTransactionsResponse,
-    ListGroupsResponse, ListOffsetsResponse, ListTransactionsResponse, OffsetFetchResponse,
+    DescribeConfigsRequest, DescribeConfigsResponse, DescribeGroupsResponse,
+    DescribeProducersResponse, DescribeTransactionsResponse, ListGroupsResponse,
+    ListOffsetsResponse, ListTransactionsResponse, OffsetFetchResponse,
     OffsetForLeaderEpochResponse, WriteTxnMarkersResponse,
 };
 use chronik_protocol::offsets::BY_ID_VERSION;
 use chronik_protocol::{ApiKey, Reader, TopicRef};
+use chronik_status::config::NODE_TAG;
 
 use super::add_partitions_to_txn::BROKERS_VERSION;
 use super::offset_fetch::MANY_GROUPS;
-use super::support::{ReplyTo, find_topic};
+use super::support::{ReplyTo, decode, find_topic};
 use super::{Context, HandlerError, Outcome, Request, Way};
 use crate::shard::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::view::ClusterView;
@@ -116,6 +118,7 @@ pub(crate) fn plan(
         | ApiKey::EndTxn => whole.for_coordinator(TRANSACTIONS_TOPIC, ANSWER_MS),
         ApiKey::DescribeTransactions => whole.for_owners::<DescribeTransactionsResponse>(),
         ApiKey::ListTransactions => whole.for_all_coordinators::<ListTransactionsResponse>(),
+        ApiKey::DescribeConfigs => whole.for_named_node(),
         _ => Ok(None),
     }
 }
@@ -164,6 +167,19 @@ impl Whole<'_> {
             merged.write(reply)
         };
         self.plan(nodes, ANSWER_MS, Box::new(merge))
+    }
+
+    /// DescribeConfigs of a dry run, which asks each leader. A node that does not answer has described nothing.
+    fn for_named_node(&self) -> Result<Option<Plan>, HandlerError> {
+        let body: DescribeConfigsRequest = decode(self.request)?;
+        let named = body.unknown_tagged_fields.get(&NODE_TAG);
+        let named = named.and_then(|id| Some(NodeId(i32::from_be_bytes(*id.first_chunk()?))));
+        let reply = ReplyTo::new(self.request);
+        let merge = move |answers: Frames| match answers.first() {
+            Some((_, answer)) => with_prefix(answer),
+            None => reply.encode(&DescribeConfigsResponse::default()),
+        };
+        self.plan(named.into_iter().collect(), ANSWER_MS, Box::new(merge))
     }
 
     /// A list that lacks the entries of one node would look like a whole one, so it is an error.

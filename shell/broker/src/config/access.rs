@@ -67,6 +67,11 @@ pub(super) fn warnings(config: &ServerConfig) -> Vec<String> {
 }
 
 impl ServerConfig {
+    /// The listeners that are not only for brokers, by index.
+    pub(crate) fn for_clients(&self) -> impl Iterator<Item = usize> {
+        (0..self.listeners.len()).filter(|it| self.broker_listener() != Some(*it))
+    }
+
     /// The mechanisms of a listener in their order; none without SASL.
     pub(crate) fn mechanisms(&self, listener: usize) -> Vec<Mechanism> {
         let rules = self.logins.listeners.get(&listener).into_iter();

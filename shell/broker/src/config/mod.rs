@@ -5,6 +5,7 @@ mod access;
 mod address;
 mod cluster;
 mod cluster_file;
+mod console;
 mod environment;
 mod failure;
 mod kraft;
@@ -29,6 +30,7 @@ use chronik_node::Roles;
 
 pub(crate) use address::{Advertise, HostPort};
 pub(crate) use cluster::ClusterConfig;
+pub(crate) use console::ConsoleConfig;
 pub(crate) use failure::ConfigFailure;
 pub(crate) use listeners::Listener;
 pub(crate) use logins::{Issuer, KeySource, LoginConfig};
@@ -79,6 +81,8 @@ pub(crate) struct ServerConfig {
     pub(crate) log_format: LogFormat,
     /// Which metrics are shown.
     pub(crate) metrics_view: MetricsView,
+    /// The keys of the console; `None` with `console.enable=false`.
+    pub(crate) console: Option<ConsoleConfig>,
     /// How long a graceful stop may take.
     pub(crate) shutdown_timeout: Duration,
     /// What is worth one line at level info.
@@ -387,6 +391,7 @@ fn resolve(
             kafka_names: flag(settings, "metrics.kafka.names.enable"),
             partitions: flag(settings, "metrics.partition.level"),
         },
+        console: ConsoleConfig::of(settings),
         shutdown_timeout: parsed(settings, "shutdown.timeout.ms")
             .map_or(DEFAULT_SHUTDOWN_TIMEOUT, |ms: u32| {
                 Duration::from_millis(ms.into())

@@ -268,6 +268,18 @@ const LOCAL_KEYS: &[LocalKey] = &[
         check: check_cluster_id,
     },
     LocalKey {
+        name: super::console::SHOWS_RECORDS,
+        check: check_boolean,
+    },
+    LocalKey {
+        name: super::console::ENABLE,
+        check: check_boolean,
+    },
+    LocalKey {
+        name: super::console::HOSTS,
+        check: super::console::check_hosts,
+    },
+    LocalKey {
         name: "formation.timeout.ms",
         check: |value| {
             if value == "-1" {

@@ -193,6 +193,11 @@ impl LoopCounters {
         self.turns.end(now);
     }
 
+    /// Bytes that producers and consumers have moved so far.
+    pub(crate) fn traffic_bytes(&self) -> u64 {
+        (self.produced_bytes.get()).wrapping_add(self.fetched_bytes.get())
+    }
+
     /// Latencies in the order of [`AcksLabel::ALL`].
     pub(super) const fn produce_latency(&self) -> &[Histogram; 3] {
         &self.produce_latency

@@ -40,6 +40,8 @@ pub(crate) struct GroupLag {
     pub(crate) records: u64,
     /// At least so long ago the first of them was made; 0 where none is left.
     pub(crate) ms: u64,
+    /// The same as a time, in ms since 1970.
+    pub(crate) since_ms: Option<i64>,
 }
 
 /// Where groups are counted. Asked by the HTTP thread, once per scrape; it may take locks that the

@@ -41,6 +41,7 @@ impl GroupStats for TwoGroups {
             partition,
             offset,
             lag: Some(GroupLag {
+                since_ms: None,
                 records: lag_records,
                 ms: lag_ms,
             }),

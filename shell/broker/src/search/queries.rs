@@ -7,17 +7,17 @@ use std::time::{Duration, Instant};
 use chronik_cli::{BrokerAddress, CliError, Client, ClusterLogs, Login, Route};
 use chronik_search::elastic::{self, Answer, Host, Request};
 
-use super::inside::{Asker, Inside};
 use crate::clock::Clock;
 use crate::config::ServerConfig;
 use crate::hub::Hub;
+use crate::inside::{Asker, Inside};
 use crate::memory::{Kind, Memory};
 use crate::metrics::JournalCounters;
 
 /// A node that takes longer for one request counts as silent.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// What a query holds with records of a usual size: a read, hits that wait, and a page.
-const QUERY_BYTES: usize = 8 << 20;
+pub(crate) const QUERY_BYTES: usize = 8 << 20;
 /// A query never rests during this time.
 const FREE_RUN: Duration = Duration::from_millis(100);
 /// While this node writes, a query rests so many times as long as it has worked.
@@ -38,8 +38,9 @@ pub(crate) struct Queries {
 }
 
 /// The time of one query.
-struct Pace<'a> {
-    queries: &'a Queries,
+pub(crate) struct Pace<'a> {
+    clock: Clock,
+    journal: &'a JournalCounters,
     is_wanted: &'a dyn Fn() -> bool,
     began: Instant,
     rested_at: Instant,
@@ -54,7 +55,11 @@ impl Queries {
         hub: &Arc<Hub>,
         journal: Arc<JournalCounters>,
     ) -> Self {
-        let inside = Inside::of(config, hub);
+        let port = config
+            .search
+            .as_ref()
+            .filter(|_| Inside::is_protected(config));
+        let inside = port.map(|port| Inside::new(config, hub, port));
         let (index, route) = match config.cluster.as_ref().filter(|_| inside.is_none()) {
             Some(cluster) => (cluster.broker_listener.unwrap_or(0), Route::Leader),
             None => (0, Route::Bootstrap),
@@ -92,13 +97,7 @@ impl Queries {
             Err(reason) => return Answer::error(401, "security_exception", &reason),
         };
         let mut logs = ClusterLogs::new(&mut client, self.route);
-        let mut pace = Pace {
-            queries: self,
-            is_wanted,
-            began: Instant::now(),
-            rested_at: Instant::now(),
-            committed_bytes: self.journal.committed_bytes(),
-        };
+        let mut pace = Pace::new(self.clock, &self.journal, is_wanted);
         elastic::answer(request, &mut logs, &mut pace)
     }
 
@@ -117,9 +116,26 @@ impl Queries {
     }
 }
 
+impl<'a> Pace<'a> {
+    pub(crate) fn new(
+        clock: Clock,
+        journal: &'a JournalCounters,
+        is_wanted: &'a dyn Fn() -> bool,
+    ) -> Self {
+        Self {
+            clock,
+            journal,
+            is_wanted,
+            began: Instant::now(),
+            rested_at: Instant::now(),
+            committed_bytes: journal.committed_bytes(),
+        }
+    }
+}
+
 impl Host for Pace<'_> {
     fn now_ms(&self) -> i64 {
-        self.queries.clock.now().wall_ms
+        self.clock.now().wall_ms
     }
 
     fn elapsed(&self) -> Duration {
@@ -127,7 +143,7 @@ impl Host for Pace<'_> {
     }
 
     fn pace(&mut self) -> bool {
-        let committed_bytes = self.queries.journal.committed_bytes();
+        let committed_bytes = self.journal.committed_bytes();
         let before = std::mem::replace(&mut self.committed_bytes, committed_bytes);
         if committed_bytes != before && self.elapsed() > FREE_RUN {
             thread::sleep((self.rested_at.elapsed() * REST_FACTOR).min(LONGEST_REST));

@@ -135,6 +135,7 @@ fn sample(
             GroupLag {
                 records,
                 ms: u64::try_from(ms).unwrap_or(0),
+                since_ms,
             }
         });
         Some(GroupOffset {

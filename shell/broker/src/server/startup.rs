@@ -21,6 +21,7 @@ use super::process::{Process, spawn};
 use super::{Failure, Running, cluster, disk_failure, groups, health, logins, overruled};
 use crate::clock::Clock;
 use crate::config::{Listener, Place, ServerConfig};
+use crate::console::{ActivityThread, Console};
 use crate::disk::filesystem::FilesystemKind;
 use crate::disk::journal_files::JournalFiles;
 use crate::disk::pool::{self, DEFAULT_WORKERS, DiskPool};
@@ -339,9 +340,14 @@ fn serve_metrics(
         store: health::store_sampler(hub, config, meta),
         clock: Arc::new(move || clock.mono()),
     };
+    let console = Console::new(config, hub, &sources.journal).map(Arc::new);
+    if console.is_some() {
+        let activity = ActivityThread::new(hub, chronik_model::NodeId(meta.node_id), &sources);
+        spawn("activity", move || activity.run())?;
+    }
     let metrics = Metrics::new(sources, config.metrics_view);
     let tls = hub.tls.at(Place::Metrics).cloned();
-    http::serve((&config.metrics, tls), metrics, Arc::<Hub>::clone(hub)).map_err(|error| {
+    http::serve((&config.metrics, tls), metrics, Arc::<Hub>::clone(hub), console).map_err(|error| {
         Failure::new(
             Failure::PORT_IN_USE,
             format!(

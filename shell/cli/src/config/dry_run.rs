@@ -3,7 +3,8 @@
 use std::io::{self, Write};
 
 use chronik_model::{NodeId, calendar};
-use chronik_status::config::{Answer, DataEffect, DryRun, KeyChange, Question};
+use chronik_protocol::messages::DescribeConfigsRequest;
+use chronik_status::config::{Answer, DataEffect, DryRun, KeyChange, NODE_TAG, Question};
 use serde_json::{Value, json};
 
 use super::{Alteration, answer_in, question_about, target, words};
@@ -75,11 +76,8 @@ impl Forecast {
             .into_iter()
             .filter(|(it, _)| *it != first)
         {
-            let reason = match client
-                .call(Target::Broker(NodeId(broker)), &request)
-                .map(|it| answer_in(&it))
-            {
-                Ok(Some(Answer::DryRun(theirs))) => {
+            let reason = match ask_leader(client, NodeId(broker), &request) {
+                Ok(Some(Answer::DryRun(theirs))) if theirs.broker == broker => {
                     // Brokers can have other defaults, so each knows best which of its partitions are concerned.
                     let own = theirs.leaders.get(&broker).copied().unwrap_or(0);
                     plan.partitions = plan
@@ -90,7 +88,7 @@ impl Forecast {
                     plan.effect.add(&theirs.effect);
                     continue;
                 }
-                Ok(_) => "it does not know the topic, or makes no dry runs".to_owned(),
+                Ok(_) => "it is away, does not know the topic, or makes no dry runs".to_owned(),
                 Err(error) => error.to_string(),
             };
             silent.push(Silent {
@@ -229,9 +227,28 @@ impl Forecast {
             "partitions": self.plan.partitions,
             "effect": effect,
             "complete": self.is_complete(),
+            "loses_records": self.may_lose_records(),
+            "lines": self.lines(),
             "not_answered": silent.collect::<Vec<_>>(),
         })
     }
+}
+
+/// A forwarding listener shows no other broker, and hands the request on.
+fn ask_leader(
+    client: &mut Client,
+    leader: NodeId,
+    request: &DescribeConfigsRequest,
+) -> Result<Option<Answer>, CliError> {
+    let target = match client.nodes()?.contains(&leader) {
+        true => Target::Broker(leader),
+        false => Target::Any,
+    };
+    let id = leader.0.to_be_bytes().to_vec();
+    let request = request
+        .clone()
+        .with_unknown_tagged_field(NODE_TAG, id.into());
+    client.call(target, &request).map(|it| answer_in(&it))
 }
 
 fn key_line(

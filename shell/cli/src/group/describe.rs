@@ -15,7 +15,7 @@ use super::{Committed, call_coordinator, committed, wire_group};
 use crate::args::OutputFormat;
 use crate::client::{Client, IfMissing};
 use crate::error::CliError;
-use crate::offsets::{LATEST, list_offset};
+use crate::offsets::{KnownOffsets, LATEST, list_offset};
 use crate::output::{Table, object, write_json};
 
 /// A group as either protocol tells it.
@@ -198,8 +198,9 @@ fn rows(client: &mut Client, group: &Group, offsets: &[Committed]) -> Result<Vec
         }
     }
     let mut rows = Vec::with_capacity(known.len());
+    let mut ends = KnownOffsets::default();
     for ((topic, partition), (committed, member)) in known {
-        let end = end_of(client, &topic, partition)?;
+        let end = end_of(client, &mut ends, &topic, partition)?;
         rows.push(Row {
             topic,
             partition,
@@ -212,10 +213,18 @@ fn rows(client: &mut Client, group: &Group, offsets: &[Committed]) -> Result<Vec
 }
 
 /// The end of a partition; none when its topic is gone.
-fn end_of(client: &mut Client, topic: &str, partition: i32) -> Result<Option<i64>, CliError> {
+fn end_of(
+    client: &mut Client,
+    ends: &mut KnownOffsets,
+    topic: &str,
+    partition: i32,
+) -> Result<Option<i64>, CliError> {
     let Ok(name) = TopicName::new(topic) else {
         return Ok(None);
     };
+    if let Some(end) = ends.get(client, (&name, PartitionIndex(partition)), LATEST) {
+        return Ok(Some(end.0));
+    }
     let exists = match client.topic(&name, IfMissing::Fail) {
         Ok(topic) => topic
             .partitions

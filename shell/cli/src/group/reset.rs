@@ -13,7 +13,7 @@ use super::{Committed, call_coordinator, committed, wire_group};
 use crate::args::{GroupResetArgs, OutputFormat, ResetTo, TopicSelection};
 use crate::client::{Client, IfMissing, no_such_partition, wire_name};
 use crate::error::CliError;
-use crate::offsets::{EARLIEST, LATEST, list_offset};
+use crate::offsets::{EARLIEST, KnownOffsets, LATEST, list_offset};
 use crate::output::Table;
 use crate::time::now_ms;
 
@@ -36,12 +36,13 @@ pub(super) fn run(
     // One time for all partitions.
     let now_ms = now_ms();
     let mut moves = Vec::with_capacity(selected.len());
+    let mut known = KnownOffsets::default();
     for (topic, partition) in selected {
-        let known = offsets
-            .iter()
-            .find(|known| known.topic == topic && known.partition == partition.0);
-        let from = known.map(|known| known.offset);
-        let to = target((args.to(), now_ms), client, &topic, partition, from)?;
+        let place =
+            offsets.binary_search_by(|it| (&it.topic, it.partition).cmp(&(&topic, partition.0)));
+        let from = place.ok().map(|place| offsets[place].offset);
+        let asked = (&topic, partition);
+        let to = target((args.to(), now_ms), client, &mut known, asked, from)?;
         moves.push(Move {
             topic,
             partition,
@@ -103,16 +104,19 @@ fn select(
 fn target(
     (to, now_ms): (ResetTo, i64),
     client: &mut Client,
-    topic: &TopicName,
-    partition: PartitionIndex,
+    known: &mut KnownOffsets,
+    (topic, partition): (&TopicName, PartitionIndex),
     from: Option<i64>,
 ) -> Result<Offset, CliError> {
-    let start = list_offset(client, topic, partition, EARLIEST)?;
-    let end = list_offset(client, topic, partition, LATEST)?;
+    let mut offset_at = |time_ms| {
+        let found = known.get(client, (topic, partition), time_ms);
+        found.map_or_else(|| list_offset(client, topic, partition, time_ms), Ok)
+    };
+    let (start, end) = (offset_at(EARLIEST)?, offset_at(LATEST)?);
     let within = |offset: i64| Offset(offset.clamp(start.0, end.0));
     let mut since = |time_ms: i64| {
         // Smaller numbers have other meanings.
-        let found = list_offset(client, topic, partition, time_ms.max(0))?;
+        let found = offset_at(time_ms.max(0))?;
         Ok(if found.0 < 0 { end } else { found })
     };
     match to {

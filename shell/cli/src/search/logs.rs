@@ -77,16 +77,18 @@ impl<'a> ClusterLogs<'a> {
     /// Every topic; their leaders are noted.
     pub(super) fn learn_topics(&mut self) -> Result<Vec<Topic>, CliError> {
         let topics = self.client.all_topics()?;
-        let learn = |topic: crate::client::Topic| {
-            self.learn_leaders(&topic);
-            Topic {
-                partitions: topic.partitions.len(),
-                name: topic.name,
-                id: topic.id,
-                is_internal: topic.internal,
-            }
-        };
-        Ok(topics.into_iter().map(learn).collect())
+        Ok(topics.into_iter().map(|it| self.learn_topic(it)).collect())
+    }
+
+    /// Notes the leaders of a topic, for a search that needs no other.
+    pub fn learn_topic(&mut self, topic: crate::client::Topic) -> Topic {
+        self.learn_leaders(&topic);
+        Topic {
+            partitions: topic.partitions.len(),
+            name: topic.name,
+            id: topic.id,
+            is_internal: topic.internal,
+        }
     }
 
     fn learn_leaders(&mut self, topic: &crate::client::Topic) {

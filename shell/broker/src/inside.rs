@@ -1,15 +1,15 @@
-//! The way of a query into a node that has ACLs, TLS or logins: a connection within the process, as the caller's own.
+//! The way of a request over HTTP into its node: a connection within the process, as the caller's own.
 //!
 //! The frontend treats it as any other client, so logins, rights, quotas and the audit log need nothing of their own here.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::TcpStream;
+use std::net::{IpAddr, TcpStream};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
-use axum::http::HeaderValue;
+use axum::http::{HeaderMap, HeaderValue, header};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chronik_cli::Login;
@@ -18,23 +18,39 @@ use chronik_node::Client;
 use chronik_security::authorizer::Authorizer;
 use chronik_security::sasl::{Accounts, Credentials, Mechanism};
 
-use crate::config::ServerConfig;
+use crate::config::{HostPort, ServerConfig};
 use crate::http::Caller;
 use crate::hub::{Hub, LoopMessage};
 
 /// Who asks.
 #[derive(Debug)]
-pub(super) struct Asker {
-    pub(super) caller: Caller,
+pub(crate) struct Asker {
+    address: IpAddr,
+    /// That of its certificate; anonymous without one.
+    pub(crate) principal: Principal,
     /// The header of that name.
-    pub(super) authorization: Option<HeaderValue>,
+    authorization: Option<HeaderValue>,
+}
+
+impl Asker {
+    pub(crate) fn new(caller: &Caller, headers: &HeaderMap) -> Self {
+        let mut authorization = headers.get(header::AUTHORIZATION).cloned();
+        authorization
+            .iter_mut()
+            .for_each(|it| it.set_sensitive(true));
+        Self {
+            address: caller.address,
+            principal: caller.principal(),
+            authorization,
+        }
+    }
 }
 
 /// See the module.
 #[derive(Debug)]
-pub(super) struct Inside {
+pub(crate) struct Inside {
     hub: Arc<Hub>,
-    /// Whose rules hold: the first listener for clients that has SASL, or else the first.
+    /// See [`Self::listener`].
     listener: usize,
     /// Its mechanisms; none without SASL.
     mechanisms: Vec<Mechanism>,
@@ -44,43 +60,50 @@ pub(super) struct Inside {
 }
 
 impl Inside {
-    /// `None` if nothing is protected.
-    pub(super) fn of(config: &ServerConfig, hub: &Arc<Hub>) -> Option<Self> {
+    /// Whether the node has ACLs, TLS or logins.
+    pub(crate) fn is_protected(config: &ServerConfig) -> bool {
+        let has_sasl = (0..config.listeners.len()).any(|it| !config.mechanisms(it).is_empty());
+        has_sasl || !config.tls.is_empty() || Authorizer::of(&config.static_broker).is_some()
+    }
+
+    /// Whose rules hold: the first listener for clients that has SASL, or else the first.
+    pub(crate) fn listener(config: &ServerConfig) -> Option<usize> {
+        let mut with_sasl = config
+            .for_clients()
+            .filter(|it| !config.mechanisms(*it).is_empty());
+        with_sasl.next().or_else(|| config.for_clients().next())
+    }
+
+    /// For the callers of this port.
+    pub(crate) fn new(config: &ServerConfig, hub: &Arc<Hub>, port: &HostPort) -> Self {
         let authorizer = Authorizer::of(&config.static_broker);
-        let all = 0..config.listeners.len();
-        let has_sasl = |index: &usize| !config.mechanisms(*index).is_empty();
-        if authorizer.is_none() && config.tls.is_empty() && !all.clone().any(|it| has_sasl(&it)) {
-            return None;
-        }
-        let for_clients = all.filter(|it| config.broker_listener() != Some(*it));
-        let listener = for_clients.clone().find(has_sasl);
-        let listener = listener.or_else(|| for_clients.clone().next()).unwrap_or(0);
+        let listener = Self::listener(config).unwrap_or(0);
         let no_strangers = if authorizer.is_some_and(|it| it.is_super_user(&Principal::ANONYMOUS)) {
             Some(
                 "User:ANONYMOUS is a super user here, so this port serves only callers with a certificate",
             )
-        } else if asks_callers_for_names(config, for_clients) {
+        } else if asks_callers_for_names(config, port) {
             Some(
                 "every listener that is as easy to reach asks for a name, so this port serves only callers with a certificate",
             )
         } else {
             None
         };
-        Some(Self {
+        Self {
             hub: Arc::clone(hub),
             listener,
             mechanisms: config.mechanisms(listener),
             no_strangers,
             is_cluster: config.cluster.is_some(),
-        })
+        }
     }
 
-    /// How a query of this asker gets in. The frontend checks the credentials.
+    /// How a request of this asker gets in. The frontend checks the credentials.
     ///
     /// # Errors
     /// What the asker must show.
-    pub(super) fn login(&self, asker: &Asker) -> Result<Login, String> {
-        let principal = asker.caller.principal();
+    pub(crate) fn login(&self, asker: &Asker) -> Result<Login, String> {
+        let principal = asker.principal.clone();
         let credentials = match (self.mechanisms.is_empty(), self.no_strangers) {
             (false, _) => Some(self.credentials(asker.authorization.as_ref())?),
             (true, Some(reason)) if principal == Principal::ANONYMOUS => return Err(reason.into()),
@@ -89,7 +112,7 @@ impl Inside {
         let client = Client {
             principal,
             is_confined: self.is_cluster,
-            ..Client::anonymous(self.listener, &asker.caller.address.to_string())
+            ..Client::anonymous(self.listener, &asker.address.to_string())
         };
         let hub = Arc::clone(&self.hub);
         Ok(Login::new(None, credentials).through(move || connect(&hub, client.clone())))
@@ -131,9 +154,10 @@ impl Inside {
 }
 
 /// An open listener on loopback is no reason to open a port that the network reaches.
-fn asks_callers_for_names(config: &ServerConfig, listeners: impl Iterator<Item = usize>) -> bool {
+fn asks_callers_for_names(config: &ServerConfig, port: &HostPort) -> bool {
+    let listeners = config.for_clients();
     let (closed, open): (Vec<_>, Vec<_>) = listeners.partition(|it| config.asks_for_name(*it));
-    let is_public = config.search.as_ref().is_some_and(|it| !it.is_loopback());
+    let is_public = !port.is_loopback();
     let is_local = |index: &usize| config.listeners[*index].bind.is_loopback();
     open.is_empty() || (is_public && !closed.is_empty() && open.iter().all(is_local))
 }

@@ -1,0 +1,41 @@
+//! The keys of the console.
+
+use super::settings::Settings;
+
+pub(super) const ENABLE: &str = "console.enable";
+pub(super) const HOSTS: &str = "console.hosts";
+pub(super) const SHOWS_RECORDS: &str = "console.anonymous.records.enable";
+
+/// See the module.
+#[derive(Debug, Clone)]
+pub(crate) struct ConsoleConfig {
+    /// Further names under which browsers reach this node.
+    pub(crate) hosts: Vec<String>,
+    /// Callers on other machines get records without a login.
+    pub(crate) shows_records: bool,
+}
+
+impl ConsoleConfig {
+    /// `None` if the console is turned off.
+    pub(super) fn of(settings: &Settings) -> Option<Self> {
+        let text = |key| settings.text(key).unwrap_or_default();
+        super::flag(settings, ENABLE).then(|| Self {
+            hosts: names(text(HOSTS)).map(str::to_owned).collect(),
+            shows_records: text(SHOWS_RECORDS).eq_ignore_ascii_case("true"),
+        })
+    }
+}
+
+pub(super) fn check_hosts(list: &str) -> Result<(), String> {
+    let is_part = |it: char| it.is_ascii_alphanumeric() || "-._".contains(it);
+    match names(list).find(|name| !name.chars().all(is_part)) {
+        Some(name) => Err(format!(
+            "{name:?} is no host name: write names without scheme and port, with commas between them"
+        )),
+        None => Ok(()),
+    }
+}
+
+fn names(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|it| !it.is_empty())
+}

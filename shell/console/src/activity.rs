@@ -1,0 +1,115 @@
+//! The last hour. Each node records its own share, and the node that is asked puts the shares together.
+//!
+//! Questions and answers count time from the moment of the question, so the clocks of the nodes need not agree.
+
+mod recorder;
+mod series;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+pub use recorder::{GroupSample, Recorder, Sample, TopicSample};
+
+/// The time between two samples, and between two values of a chart.
+pub const STEP_MS: i64 = 10_000;
+/// The values of a chart.
+const STEPS: i64 = 360;
+/// Nothing is kept of a group with a longer id.
+const MAX_NAME_BYTES: usize = 255;
+/// Notes share a connection with Raft.
+const MAX_NOTE_BYTES: usize = 128 << 10;
+/// Tells a note from those of the status, which are JSON from their first byte on.
+const NOTE_MARK: u8 = b'A';
+
+/// Of a node or a topic: records in, bytes in and bytes out, each per second; then bytes on disk.
+/// Of a group: lag in records and in seconds, members, and partitions that were not counted.
+pub type Reading = [f64; 4];
+
+/// What has a series.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Subject {
+    /// The node that answers.
+    Node,
+    /// The partitions of a topic that it leads.
+    Topic(String),
+    /// A group that it coordinates.
+    Group(String),
+}
+
+/// What a node is asked.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Question {
+    /// `None` in place of one that has no series anywhere.
+    subjects: Vec<Option<Subject>>,
+    /// Asks for the hour of the first subject. Its last step ends so many ms from now.
+    hour_ahead_ms: Option<i64>,
+}
+
+/// What one node says.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Answer {
+    /// For each subject.
+    pub(crate) now: Vec<Option<Reading>>,
+    /// Oldest first. `None` before the node's start.
+    pub(crate) hour: Vec<Option<Reading>>,
+}
+
+/// What all nodes say.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Answers {
+    /// By `node.id`.
+    pub by_node: BTreeMap<i32, Answer>,
+    /// The brokers that have not answered.
+    pub silent: Vec<i32>,
+}
+
+/// What two nodes tell each other, with the number of the round. A note may be lost.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum Note {
+    /// A question.
+    Ask(u64, Question),
+    /// Its answer.
+    Tell(u64, Answer),
+}
+
+impl Subject {
+    const fn is_kept(&self) -> bool {
+        match self {
+            Self::Node => true,
+            Self::Topic(name) | Self::Group(name) => name.len() <= MAX_NAME_BYTES,
+        }
+    }
+}
+
+impl Question {
+    pub(crate) fn new(subjects: Vec<Subject>, hour_ahead_ms: Option<i64>) -> Self {
+        let kept = |it: Subject| it.is_kept().then_some(it);
+        Self {
+            subjects: subjects.into_iter().map(kept).collect(),
+            hour_ahead_ms,
+        }
+    }
+}
+
+impl Note {
+    /// `None` if it is too large to be sent.
+    #[must_use]
+    pub fn encode(&self) -> Option<Vec<u8>> {
+        let mut bytes = vec![NOTE_MARK];
+        serde_json::to_writer(&mut bytes, self).ok()?;
+        (bytes.len() <= MAX_NOTE_BYTES).then_some(bytes)
+    }
+
+    /// Whether the bytes are meant as such a note. This reads one byte.
+    #[must_use]
+    pub fn is_meant(bytes: &[u8]) -> bool {
+        bytes.first() == Some(&NOTE_MARK) && bytes.len() <= MAX_NOTE_BYTES
+    }
+
+    /// `None` for bytes that are damaged or of a later version.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes.strip_prefix(&[NOTE_MARK])?).ok()
+    }
+}

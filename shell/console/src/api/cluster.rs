@@ -1,0 +1,140 @@
+//! The caller, and the cluster as a whole.
+
+use serde_json::{Value, json};
+
+use super::figures::{Figures, HOUR, SILENT, TRAFFIC_NOW};
+use crate::activity::{Reading, STEP_MS, Subject};
+use crate::call::{Call, merged};
+use crate::guard::Need;
+use crate::message::Problem;
+use crate::routes::Route;
+use crate::shape::Field;
+use crate::shape::Shape::{Any, Flag, Integer, List, Number, Object, Text};
+
+/// Growth over fewer steps says nothing about days.
+const FEWEST_STEPS: usize = 6;
+const DAY_MS: f64 = 86_400_000.0;
+
+pub(crate) const SESSION: Route = Route {
+    id: "session",
+    method: "GET",
+    path: "/v1/session",
+    about: "Checks the login, and says what the port keeps from this caller. ACLs apply on top.",
+    need: Need::Look,
+    query: &[],
+    body: &[],
+    answer: &[fields! {
+        may "no_records": Text, "Why the caller gets no records, if so.";
+        may "no_changes": Text, "Why the caller may change nothing, if so.";
+    }],
+    handler: Some(session),
+};
+
+pub(crate) const STATUS: Route = Route {
+    id: "status",
+    method: "GET",
+    path: "/v1/cluster/status",
+    about: "The one status. With a question it gives only the verdict: 200 for yes, 503 for no.",
+    need: Need::Look,
+    query: &[fields! {
+        may "safe_to_stop": Integer, "May this node be stopped?";
+        may "healed": Text, "Is this node healed, or with all the whole cluster?";
+    }],
+    body: &[],
+    answer: &[fields! {
+        may "cluster_id": Text, "Null until the node has metadata.";
+        may "answered_by": Integer, "The node that made the status.";
+        may "at_ms": Integer, "Its clock, in ms since 1970.";
+        may "current": Object(&[VERDICT]), "Whether the quorum works, and that node has its metadata.";
+        may "healed": Object(&[VERDICT]), "Whether every node is healed.";
+        may "nodes": List(&Any), "Each node with its state, replicas, leaderships and verdicts.";
+        may "quorum": Any, "The controller, its term, voters and learners.";
+        may "work": List(&Any), "What is under way.";
+        may "elections": List(&Any), "The last 100 with their causes, newest first.";
+        may "hanging_transactions": List(&Any), "Those that seem to hang, each with the command that aborts it.";
+        may "ok": Flag, "The answer to a question.";
+        may "blocked_by": List(&Any), "Why it is no.";
+    }],
+    handler: None,
+};
+const VERDICT: &[Field] = fields! {
+    has "ok": Flag, "Whether nothing blocks.";
+    has "blocked_by": List(&Any), "Each with a reason for programs and a message for people.";
+};
+
+pub(crate) const ACTIVITY: Route = Route {
+    id: "activity",
+    method: "GET",
+    path: "/v1/cluster/activity",
+    about: "Traffic and disks of all nodes. Internal topics have no traffic here. Needs Describe on the cluster.",
+    need: Need::Look,
+    query: &[],
+    body: &[],
+    answer: &[
+        TRAFFIC_NOW,
+        HOUR,
+        SILENT,
+        fields! {
+            has "nodes": List(&Object(&[TRAFFIC_NOW, DISK])), "Those that have answered.";
+        },
+    ],
+    handler: Some(activity),
+};
+const DISK: &[Field] = fields! {
+    has "node": Integer, "Its id.";
+    has "disk_bytes": Integer, "The size of its data directory's volume.";
+    has "disk_free_bytes": Integer, "What is left of that.";
+    may "days_left": Number, "Until it is full, if the logs grow as in the last hour. Null if they do not, and in the first minute.";
+};
+
+fn session(call: &mut Call<'_>) -> Result<Value, Problem> {
+    Ok(json!({
+        "no_records": Need::Read.refusal(call.most),
+        "no_changes": Need::Change.refusal(call.most),
+    }))
+}
+
+fn activity(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let status = call.client.status()?;
+    let status = status.ok_or_else(|| Problem::new(502, "the node has made no status"))?;
+    let figures = Figures::ask(call.host, vec![Subject::Node], true);
+    let nodes = status.nodes.iter().filter_map(|node| {
+        let vitals = node.report.as_ref()?.vitals;
+        let answer = figures.answers.by_node.get(&node.id)?;
+        let disk = json!({
+            "node": node.id,
+            "disk_bytes": vitals.disk_bytes,
+            "disk_free_bytes": vitals.disk_free_bytes,
+            "days_left": days_left(&answer.hour, vitals.disk_free_bytes),
+        });
+        Some(merged([disk, figures.named(*answer.now.first()?)]))
+    });
+    let nodes = json!({ "nodes": nodes.collect::<Vec<_>>() });
+    Ok(merged([figures.whole(), nodes]))
+}
+
+fn days_left(hour: &[Option<Reading>], free_bytes: u64) -> Option<f64> {
+    let stored: Vec<f64> = hour.iter().flatten().map(|[.., bytes]| *bytes).collect();
+    let steps = stored
+        .len()
+        .checked_sub(1)
+        .filter(|it| *it >= FEWEST_STEPS)?;
+    let grown = Some(stored.last()? - stored.first()?).filter(|it| *it > 0.0)?;
+    Some(free_bytes as f64 / grown * steps as f64 * STEP_MS as f64 / DAY_MS)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn days_follow_from_growth() {
+        let days = |steps: u32, bytes_per_step: f64| {
+            let reading = |step| Some([0.0, 0.0, 0.0, 1e6 + f64::from(step) * bytes_per_step]);
+            let hour: Vec<_> = [None].into_iter().chain((0..=steps).map(reading)).collect();
+            super::days_left(&hour, 864_000)
+        };
+        assert_eq!(days(10, 50.0), Some(2.0));
+        assert_eq!(days(3, 50.0), None);
+        assert_eq!(days(10, 0.0), None);
+        assert_eq!(days(10, -50.0), None);
+    }
+}

@@ -1,0 +1,119 @@
+//! Readings of the nodes as the API gives them.
+
+use chronik_cli::now_ms;
+use serde_json::{Map, Value, json};
+
+use crate::activity::{Answers, Question, Reading, STEP_MS, Subject};
+use crate::call::{Host, merged};
+use crate::shape::Field;
+use crate::shape::Shape::{Integer, List, Number, Object, OrNull, Table};
+
+/// The names of a [`Reading`] of a node or a topic.
+pub(super) const TRAFFIC: &[Field] = fields! {
+    has "records_in_per_s": Number, "Records written, over the last 10 s.";
+    has "bytes_in_per_s": Number, "Bytes of their batches.";
+    has "bytes_out_per_s": Number, "Bytes that consumers got.";
+    has "bytes": Number, "On disk: of a topic one replica, of a node all that it has.";
+};
+/// The names of a [`Reading`] of a group.
+pub(super) const LAG: &[Field] = fields! {
+    has "lag_records": Number, "Records behind the committed offsets.";
+    has "lag_seconds": Number, "The age of the oldest of them.";
+    has "members": Number, "Its members.";
+    has "partitions_not_counted": Number, "Partitions of which the coordinator has no replica.";
+};
+pub(super) const TRAFFIC_NOW: &[Field] = fields! {
+    may "now": Object(&[TRAFFIC]), "Null if no node has told.";
+};
+pub(super) const LAG_NOW: &[Field] = fields! {
+    may "now": Object(&[LAG]), "As the coordinator sees it. Null if that has not told.";
+};
+pub(super) const SILENT: &[Field] = fields! {
+    has "not_answered": List(&Integer), "Nodes whose figures are missing.";
+};
+pub(super) const HOUR: &[Field] = fields! {
+    has "hour": Object(&[SERIES]), "The last hour.";
+};
+const SERIES: &[Field] = fields! {
+    has "end_ms": Integer, "The end of the last step, in ms since 1970.";
+    has "step_ms": Integer, "The length of a step.";
+    has "series": Table(&List(&OrNull(&Number))), "For each name of now: 360 values, oldest first. Null before the start.";
+};
+
+/// What the nodes have said about some subjects.
+pub(super) struct Figures {
+    pub(super) answers: Answers,
+    names: &'static [Field],
+    end_ms: i64,
+}
+
+impl Figures {
+    /// About subjects of one kind. The hour is that of the first.
+    pub(super) fn ask(host: &dyn Host, subjects: Vec<Subject>, with_hour: bool) -> Self {
+        let names = match subjects.first() {
+            Some(Subject::Group(_)) => LAG,
+            Some(Subject::Node | Subject::Topic(_)) | None => TRAFFIC,
+        };
+        // Steps end at round times, so that a chart keeps its form from one answer to the next.
+        let now_ms = now_ms();
+        let ahead_ms = STEP_MS - now_ms.rem_euclid(STEP_MS);
+        let question = Question::new(subjects, with_hour.then_some(ahead_ms));
+        Self {
+            answers: host.activity(&question),
+            names,
+            end_ms: now_ms + ahead_ms,
+        }
+    }
+
+    /// The field `now` of one subject.
+    pub(super) fn now(&self, index: usize) -> Value {
+        let readings = self.answers.by_node.values();
+        self.named(self.joined(readings.filter_map(|it| *it.now.get(index)?)))
+    }
+
+    /// A reading as the field `now`.
+    pub(super) fn named(&self, reading: Option<Reading>) -> Value {
+        let names = self.names.iter().map(|it| it.name.to_owned());
+        let named = reading.map(|it| names.zip(it.map(rounded)).collect::<Map<_, _>>());
+        json!({ "now": named })
+    }
+
+    /// The fields of [`SILENT`].
+    pub(super) fn silent(&self) -> Value {
+        json!({ "not_answered": self.answers.silent })
+    }
+
+    /// `now`, and the fields of [`HOUR`] and [`SILENT`].
+    pub(super) fn whole(&self) -> Value {
+        let hours = || self.answers.by_node.values().map(|it| &it.hour);
+        let steps = 0..hours().map(Vec::len).max().unwrap_or(0);
+        let readings = steps.map(|step| self.joined(hours().filter_map(|it| *it.get(step)?)));
+        let readings: Vec<_> = readings.collect();
+        let series = self.names.iter().enumerate().map(|(index, field)| {
+            let values = readings
+                .iter()
+                .map(|it| it.and_then(|it| it.get(index).copied()));
+            let values = values.map(|it| it.map_or(Value::Null, rounded));
+            (field.name.to_owned(), values.collect::<Value>())
+        });
+        let series: Map<_, _> = series.collect();
+        let hour =
+            json!({ "hour": { "end_ms": self.end_ms, "step_ms": STEP_MS, "series": series } });
+        merged([self.now(0), hour, self.silent()])
+    }
+
+    /// Traffic adds up. A group has one coordinator, though two nodes may claim it for a moment.
+    fn joined(&self, readings: impl Iterator<Item = Reading>) -> Option<Reading> {
+        let is_group = self.names.first().map(|it| it.name) == LAG.first().map(|it| it.name);
+        readings.reduce(|mut all, one| {
+            for (all, one) in all.iter_mut().zip(one) {
+                *all = if is_group { all.max(one) } else { *all + one };
+            }
+            all
+        })
+    }
+}
+
+fn rounded(value: f64) -> Value {
+    json!((value * 100.0).round() / 100.0)
+}

@@ -1,0 +1,314 @@
+//! Records of one topic. A tail is a search, newest first, that leaves out what the last one has covered.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use chronik_cli::{ClusterLogs, now_ms, record_json};
+use chronik_model::{Offset, PartitionIndex, TopicName};
+use chronik_search::index::{Candidates, Question};
+use chronik_search::{
+    Coverage, Covered, Cursor, Extent, Logs, Operator, Order, Query, Read, Step, Syntax, Topic,
+    Walk,
+};
+use serde_json::{Value, json};
+
+use crate::call::{COMMAND, Call, Command, Host, Input, merged};
+use crate::guard::Need;
+use crate::message::Problem;
+use crate::routes::Route;
+use crate::shape::Field;
+use crate::shape::Shape::{Flag, Integer, List, Object, OrNull, Table, Text, Word};
+
+/// Records of a page unless the caller asks for another number, and the most that it gets.
+const PAGE_RECORDS: (usize, usize) = (50, 200);
+/// A key, a value, or the headers of a record are cut after this.
+const SHOWN_BYTES: usize = 16 << 10;
+/// A page ends when its JSON has this size.
+const PAGE_BYTES: usize = 2 << 20;
+/// No read begins after this time.
+const PAGE_TIME: Duration = Duration::from_secs(3);
+const NAMED_FAILURES: usize = 10;
+
+const RECORD: &[Field] = fields! {
+    has "topic": Text, "Its topic.";
+    has "partition": Integer, "Its partition.";
+    has "offset": Integer, "Its offset.";
+    has "timestamp": Text, "Its time.";
+    may "key": Text, "If it is UTF-8.";
+    may "key_hex": Text, "If it is not.";
+    may "key_bytes": Integer, "Its whole size, if it was cut after 16 KiB.";
+    has "headers": List(&Object(&[NAME, VALUE])), "Those in the first 16 KiB.";
+    may "headers_left_out": Integer, "How many others it has.";
+};
+const NAME: &[Field] = fields! {
+    may "name": Text, "If it is UTF-8.";
+    may "name_hex": Text, "If it is not.";
+    may "name_bytes": Integer, "Its whole size, if it was cut.";
+};
+const VALUE: &[Field] = fields! {
+    may "value": Text, "If it is UTF-8.";
+    may "value_hex": Text, "If it is not.";
+    may "value_bytes": Integer, "Its whole size, if it was cut after 16 KiB.";
+};
+const FOUND: &[Field] = fields! {
+    has "records": List(&Object(&[RECORD, VALUE])), "Committed records that match.";
+    has "complete": Flag, "Whether these and those of earlier pages are all.";
+    may "reason": Word(&["page is full", "time limit", "partitions failed"]), "Why they are not.";
+    has "partitions": Integer, "Of the topic.";
+    has "partitions_complete": Integer, "Those that were searched to their end.";
+    has "offsets": Integer, "Of all partitions whose leaders have answered.";
+    has "offsets_searched": Integer, "Those of them that are done.";
+    has "failures": List(&Text), "The first 10 partitions that could not be read, each with the reason.";
+};
+
+pub(crate) const WRITE: Route = Route {
+    id: "write_record",
+    method: "POST",
+    path: "/v1/topics/{topic}/records",
+    about: "Writes one record with acks=all.",
+    need: Need::Change,
+    query: &[],
+    body: fields! {
+        has "value": Text, "Its value.";
+        may "key": Text, "Its key.";
+        may "headers": Table(&Text), "Its headers.";
+        may "partition": Integer, "Without it the key's hash decides.";
+    },
+    answer: &[
+        COMMAND,
+        fields! {
+            has "topic": Text, "Its topic.";
+            has "partition": Integer, "Its partition.";
+            has "base_offset": Integer, "Its offset.";
+            has "count": Integer, "Always 1.";
+        },
+    ],
+    handler: Some(write),
+};
+
+pub(crate) const SEARCH: Route = Route {
+    id: "search_records",
+    method: "POST",
+    path: "/v1/topics/{topic}/search",
+    about: "Finds records, for 3 s at most, and says how complete the answer is.",
+    need: Need::Read,
+    query: &[],
+    body: fields! {
+        may "query": Text, "As for the search command, such as _key:k7, _offset:>=500 or @timestamp:>now-2h. Without it all records.";
+        may "oldest_first": Flag, "Begin with the oldest record.";
+        may "limit": Integer, "Records of a page: 50, and 200 at most.";
+        may "next": Text, "Goes on with a search. It holds query and order.";
+    },
+    answer: &[
+        FOUND,
+        COMMAND,
+        fields! {
+            may "next": Text, "For the next page.";
+        },
+    ],
+    handler: Some(search),
+};
+
+pub(crate) const TAIL: Route = Route {
+    id: "tail_records",
+    method: "POST",
+    path: "/v1/topics/{topic}/tail",
+    about: "The newest records since the last call, newest first. It does not wait for any. Those beyond the limit are skipped.",
+    need: Need::Read,
+    query: &[],
+    body: fields! {
+        may "query": Text, "As for a search.";
+        may "limit": Integer, "Records at most: 50, and up to 200.";
+        may "after": List(&OrNull(&Integer)), "From the last answer.";
+    },
+    answer: &[
+        FOUND,
+        fields! {
+            has "after": List(&OrNull(&Integer)), "The end of each partition, for the next call.";
+        },
+    ],
+    handler: Some(tail),
+};
+
+fn write(call: &mut Call<'_>) -> Result<Value, Problem> {
+    // The command would create a topic that is missing.
+    let topic = call.topic()?;
+    let input = &call.input;
+    let command = Command::new("produce")
+        .option("key", input.word("key"))
+        .option("partition", input.word("partition"))
+        .option("header", input.assignments("headers")?)
+        .on(&[topic.name.as_str(), input.text("value")]);
+    call.run(&command).map(|it| merged(<[_; 2]>::from(it)))
+}
+
+fn search(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let topic = call.topic()?;
+    let (input, is_oldest_first) = (&call.input, call.input.flag("oldest_first"));
+    let command = Command::new("search")
+        .flag("oldest-first", is_oldest_first)
+        .on(&[topic.name.as_str(), words(input)]);
+    let mut logs = ClusterLogs::new(&mut call.client, chronik_cli::Route::Bootstrap);
+    let topics = [logs.learn_topic(topic)];
+    let cursor = match input.word("next") {
+        Some(token) => Cursor::from_token(&token, &topics)?,
+        None if is_oldest_first => Cursor::new(query(input)?, Order::OldestFirst, &topics),
+        None => Cursor::new(query(input)?, Order::NewestFirst, &topics),
+    };
+    let (found, walk) = fill(cursor, input, &mut logs, call.host)?;
+    let next = (!walk.coverage().is_complete()).then(|| walk.cursor().token());
+    Ok(merged([
+        found,
+        json!({ "next": next, "command": command.line() }),
+    ]))
+}
+
+fn tail(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let topic = call.topic()?;
+    let mut logs = ClusterLogs::new(&mut call.client, chronik_cli::Route::Bootstrap);
+    let topics = [logs.learn_topic(topic)];
+    let cursor = Cursor::new(query(&call.input)?, Order::NewestFirst, &topics);
+    let after = call.input.list("after");
+    let mut logs = After { logs, after };
+    let (found, walk) = fill(cursor, &call.input, &mut logs, call.host)?;
+    let end = |it: &Covered| {
+        let end = it
+            .log
+            .as_ref()
+            .filter(|_| it.failure.is_none())
+            .map(|log| log.end);
+        end.or_else(|| logs.known_end(it.partition))
+            .map(|end| end.0)
+    };
+    let after: Vec<_> = walk.coverage().partitions.iter().map(end).collect();
+    Ok(merged([found, json!({ "after": after })]))
+}
+
+fn words(input: &Input) -> &str {
+    let words = input.text("query").trim();
+    if words.is_empty() { "*" } else { words }
+}
+
+fn query(input: &Input) -> Result<Query, Problem> {
+    let syntax = Syntax {
+        operator: Operator::And,
+        fields: &["*"],
+        now_ms: now_ms(),
+    };
+    Ok(syntax.parse(words(input))?)
+}
+
+/// Walks until the page is full, the time is up, or nothing more can be read. Returns the fields of [`FOUND`].
+fn fill(
+    cursor: Cursor,
+    input: &Input,
+    logs: &mut dyn Logs,
+    host: &mut dyn Host,
+) -> Result<(Value, Walk), Problem> {
+    let limit = input
+        .count("limit")
+        .unwrap_or(PAGE_RECORDS.0)
+        .clamp(1, PAGE_RECORDS.1);
+    let mut walk = Walk::open(cursor, logs)?;
+    let (began, mut records, mut bytes, mut is_late) = (Instant::now(), Vec::new(), 0, false);
+    while records.len() < limit && bytes < PAGE_BYTES {
+        match walk.step(logs) {
+            Step::Hit(hit) => {
+                let record =
+                    record_json(&hit.topic, hit.partition, &hit.record.view(), SHOWN_BYTES);
+                bytes += record.to_string().len();
+                records.push(record);
+            }
+            Step::Read if !host.pace() => return Err(Problem::new(408, "the caller has gone")),
+            Step::Read if walk.has_moved() && began.elapsed() >= PAGE_TIME => {
+                walk.stop_reading();
+                is_late = true;
+            }
+            Step::Read => {}
+            Step::Ended => break,
+        }
+    }
+    let found = merged([
+        json!({ "records": records }),
+        told(&walk.coverage(), is_late),
+    ]);
+    Ok((found, walk))
+}
+
+fn told(coverage: &Coverage, is_late: bool) -> Value {
+    let all = &coverage.partitions;
+    let offsets = |of: fn(&Covered) -> &Option<Range<Offset>>| {
+        let ranges = all.iter().filter_map(|it| of(it).as_ref());
+        ranges
+            .map(|it| it.end.since(it.start))
+            .fold(0, i64::saturating_add)
+    };
+    let failures = coverage.failures().take(NAMED_FAILURES);
+    let failures: Vec<_> = failures
+        .map(|(it, why)| format!("{}: {why}", it.name()))
+        .collect();
+    let reason = match failures.is_empty() {
+        _ if coverage.is_complete() => None,
+        false => Some("partitions failed"),
+        true if is_late => Some("time limit"),
+        true => Some("page is full"),
+    };
+    json!({
+        "complete": reason.is_none(),
+        "reason": reason,
+        "partitions": all.len(),
+        "partitions_complete": all.iter().filter(|it| it.is_complete()).count(),
+        "offsets": offsets(|it| &it.log),
+        "offsets_searched": offsets(|it| &it.searched),
+        "failures": failures,
+    })
+}
+
+/// Logs in which nothing before the given offsets is of interest.
+struct After<'a> {
+    logs: ClusterLogs<'a>,
+    /// By partition.
+    after: &'a [Value],
+}
+
+impl After<'_> {
+    fn known_end(&self, partition: PartitionIndex) -> Option<Offset> {
+        let end = self.after.get(usize::try_from(partition.0).ok()?)?;
+        end.as_i64().map(Offset)
+    }
+}
+
+impl Logs for After<'_> {
+    fn topics(&mut self) -> Result<Vec<Topic>, String> {
+        self.logs.topics()
+    }
+
+    fn extents(
+        &mut self,
+        topic: &TopicName,
+        partitions: &[PartitionIndex],
+        since_ms: Option<i64>,
+    ) -> Vec<Result<Extent, String>> {
+        let mut extents = self.logs.extents(topic, partitions, since_ms);
+        for (extent, partition) in extents.iter_mut().zip(partitions) {
+            if let (Ok(extent), Some(end)) = (extent, self.known_end(*partition)) {
+                extent.since = extent.since.max(end);
+            }
+        }
+        extents
+    }
+
+    fn read(
+        &mut self,
+        topic: &TopicName,
+        partition: PartitionIndex,
+        from: Offset,
+        max_bytes: usize,
+    ) -> Result<Read, String> {
+        self.logs.read(topic, partition, from, max_bytes)
+    }
+
+    fn candidates(&mut self, topic: &TopicName, question: &Question) -> Option<Candidates> {
+        self.logs.candidates(topic, question)
+    }
+}

@@ -1,0 +1,157 @@
+//! Settings of topics, and the history of all settings.
+
+use serde_json::{Value, json};
+
+use crate::call::{COMMAND, Call, Command, PAGE, PAGING, items, merged};
+use crate::guard::Need;
+use crate::message::Problem;
+use crate::routes::{DRY_RUN, Route};
+use crate::shape::Field;
+use crate::shape::Shape::{Any, Flag, Integer, List, Object, Table, Text};
+
+const SETTING: &[Field] = fields! {
+    has "key": Text, "Its name.";
+    may "value": Text, "What counts now.";
+    has "source": Text, "Where that is set.";
+    has "read_only": Flag, "Whether it can not be changed.";
+    may "counts": Text, "When a change counts.";
+};
+const OUTCOME: &[Field] = fields! {
+    may "items": List(&Object(&[CHANGED])), "After a change: each key.";
+    may "keys": List(&Any), "After a dry run: each key with old, new and counts.";
+    may "partitions": Integer, "Partitions that get another retention, cleanup policy or min.insync.replicas.";
+    may "effect": Any, "What would be deleted, compacted or refused in them.";
+    may "loses_records": Flag, "Whether records go that would stay, or nobody can tell.";
+    may "complete": Flag, "Whether every leader has answered.";
+    may "not_answered": List(&Any), "The leaders that have not.";
+    may "lines": List(&Text), "All of this for people.";
+};
+const CHANGED: &[Field] = fields! {
+    has "key": Text, "Its name.";
+    has "result": Text, "What was done.";
+};
+const ENTRY: &[Field] = fields! {
+    has "change": Integer, "The keys that one request changed share this number.";
+    has "time": Text, "When.";
+    has "user": Text, "Who asked.";
+    has "resource": Text, "The topic, broker or group.";
+    has "key": Text, "The key.";
+    may "old": Text, "The override before. Null for none.";
+    may "new": Text, "The override after.";
+};
+
+pub(crate) const GET: Route = Route {
+    id: "get_config",
+    method: "GET",
+    path: "/v1/topics/{topic}/config",
+    about: "The settings of a topic.",
+    need: Need::Look,
+    query: &[],
+    body: &[],
+    answer: &[
+        COMMAND,
+        fields! {
+            has "items": List(&Object(&[SETTING])), "By key.";
+        },
+    ],
+    handler: Some(get),
+};
+
+pub(crate) const CHANGE: Route = Route {
+    id: "change_config",
+    method: "PATCH",
+    path: "/v1/topics/{topic}/config",
+    about: "Sets keys of a topic, or returns keys to their default.",
+    need: Need::Change,
+    query: &[DRY_RUN],
+    body: fields! {
+        may "set": Table(&Text), "New values.";
+        may "delete": List(&Text), "Keys that return to their default, in place of set.";
+    },
+    answer: &[OUTCOME, COMMAND],
+    handler: Some(change),
+};
+
+pub(crate) const HISTORY: Route = Route {
+    id: "config_history",
+    method: "GET",
+    path: "/v1/config/history",
+    about: "Changes of the settings that the caller may describe, newest first.",
+    need: Need::Look,
+    query: &[PAGING],
+    body: &[],
+    answer: &[
+        PAGE,
+        COMMAND,
+        fields! {
+            has "items": List(&Object(&[ENTRY])), "One for each key of a change.";
+        },
+    ],
+    handler: Some(history),
+};
+
+pub(crate) const REVERT: Route = Route {
+    id: "revert_config",
+    method: "POST",
+    path: "/v1/config/history/{change}/revert",
+    about: "Takes a change back. Deleted records do not come back.",
+    need: Need::Change,
+    query: &[DRY_RUN],
+    body: fields! {
+        may "force": Flag, "Set the old values also where a key has changed since.";
+    },
+    answer: &[OUTCOME, COMMAND],
+    handler: Some(revert),
+};
+
+fn get(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let command = Command::new("config get").option("topic", call.input.word("topic"));
+    call.run(&command).map(answer)
+}
+
+fn change(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let input = &call.input;
+    let (set, delete) = (input.assignments("set")?, input.list("delete"));
+    let delete: Vec<_> = delete
+        .iter()
+        .filter_map(Value::as_str)
+        .map(str::to_owned)
+        .collect();
+    let (verb, words) = match (set.is_empty(), delete.is_empty()) {
+        (false, true) => ("config set", set),
+        (true, false) => ("config delete", delete),
+        _ => {
+            return Err(Problem::new(
+                400,
+                "give keys under set or under delete, not under both",
+            ));
+        }
+    };
+    let command = Command::new(verb)
+        .option("topic", input.word("topic"))
+        .flag("dry-run", input.flag("dry_run"))
+        .on(&words);
+    call.run(&command).map(answer)
+}
+
+fn history(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let (changes, command) = call.run(&Command::new("config history"))?;
+    let (items, page) = call.input.page(items(changes).into_iter().rev().collect());
+    Ok(merged([json!({ "items": items }), page, command]))
+}
+
+fn revert(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let command = Command::new("config revert")
+        .flag("force", call.input.flag("force"))
+        .flag("dry-run", call.input.flag("dry_run"))
+        .on(&[call.input.text("change")]);
+    call.run(&command).map(answer)
+}
+
+/// A dry run prints an object, and the other commands a list.
+fn answer((printed, command): (Value, Value)) -> Value {
+    match printed.is_array() {
+        true => merged([json!({ "items": printed }), command]),
+        false => merged([printed, command]),
+    }
+}

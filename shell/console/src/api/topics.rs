@@ -1,0 +1,233 @@
+//! Topics and their partitions. The caller's client says which topics it may see, and the node where they are.
+
+use chronik_cli::{EARLIEST, LATEST, Partition, Topic, offsets_at_once};
+use chronik_model::{ErrorCode, NodeId};
+use serde_json::{Value, json};
+
+use super::figures::{Figures, HOUR, SILENT, TRAFFIC_NOW};
+use crate::activity::Subject;
+use crate::call::{COMMAND, Call, Command, PAGE, PAGING, gone, items, merged};
+use crate::guard::Need;
+use crate::message::Problem;
+use crate::routes::Route;
+use crate::shape::Field;
+use crate::shape::Shape::{Flag, Integer, List, Object, Table, Text};
+
+const TOPIC: &[Field] = fields! {
+    has "topic": Text, "Its name.";
+    has "id": Text, "Tells it from an earlier topic of this name.";
+    has "internal": Flag, "Whether the cluster keeps it for itself.";
+    has "partitions": Integer, "How many it has.";
+    has "replicas": Integer, "Of each partition.";
+    has "under_replicated": Integer, "Partitions with a replica outside the ISR.";
+    has "leaderless": Integer, "Partitions without a leader.";
+};
+const OUTCOME: &[Field] = fields! {
+    has "topic": Text, "Its name.";
+    has "result": Text, "What was done.";
+};
+const PARTITION: &[Field] = fields! {
+    has "partition": Integer, "Its index.";
+    may "leader": Integer, "Null without one.";
+    has "leader_epoch": Integer, "Counts its leaders.";
+    has "replicas": List(&Integer), "The preferred leader first.";
+    has "isr": List(&Integer), "The replicas in sync.";
+    has "offline": List(&Integer), "The replicas on fenced nodes.";
+    may "start": Integer, "The first offset. Null if the leader has not told.";
+    may "end": Integer, "The high watermark, likewise.";
+};
+
+pub(crate) const LIST: Route = Route {
+    id: "list_topics",
+    method: "GET",
+    path: "/v1/topics",
+    about: "The topics that the caller may describe, by name.",
+    need: Need::Look,
+    query: &[
+        PAGING,
+        fields! {
+            may "q": Text, "Only names that contain this, in any case.";
+            may "internal": Flag, "Include internal topics.";
+        },
+    ],
+    body: &[],
+    answer: &[
+        PAGE,
+        SILENT,
+        fields! {
+            has "items": List(&Object(&[TOPIC, TRAFFIC_NOW])), "The topics.";
+        },
+    ],
+    handler: Some(list),
+};
+
+pub(crate) const CREATE: Route = Route {
+    id: "create_topic",
+    method: "POST",
+    path: "/v1/topics",
+    about: "Creates a topic.",
+    need: Need::Change,
+    query: &[],
+    body: fields! {
+        has "topic": Text, "Its name.";
+        may "partitions": Integer, "Without it num.partitions.";
+        may "replicas": Integer, "Without it default.replication.factor.";
+        may "config": Table(&Text), "Its settings.";
+    },
+    answer: &[OUTCOME, COMMAND],
+    handler: Some(create),
+};
+
+pub(crate) const DESCRIBE: Route = Route {
+    id: "describe_topic",
+    method: "GET",
+    path: "/v1/topics/{topic}",
+    about: "A topic with its traffic.",
+    need: Need::Look,
+    query: &[],
+    body: &[],
+    answer: &[TOPIC, TRAFFIC_NOW, HOUR, SILENT],
+    handler: Some(describe),
+};
+
+pub(crate) const DELETE: Route = Route {
+    id: "delete_topic",
+    method: "DELETE",
+    path: "/v1/topics/{topic}",
+    about: "Deletes a topic and its records.",
+    need: Need::Change,
+    query: &[fields! {
+        may "id": Text, "Refuse with 409 if the topic of this name has another id.";
+    }],
+    body: &[],
+    answer: &[OUTCOME, COMMAND],
+    handler: Some(delete),
+};
+
+pub(crate) const PARTITIONS: Route = Route {
+    id: "list_partitions",
+    method: "GET",
+    path: "/v1/topics/{topic}/partitions",
+    about: "The partitions of a topic, by index.",
+    need: Need::Look,
+    query: &[
+        PAGING,
+        fields! {
+            may "troubled": Flag, "Only those without a leader or a full ISR.";
+        },
+    ],
+    body: &[],
+    answer: &[
+        PAGE,
+        fields! {
+            has "items": List(&Object(&[PARTITION])), "The partitions.";
+        },
+    ],
+    handler: Some(partitions),
+};
+
+fn list(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let (part, internal) = (
+        call.input.text("q").to_lowercase(),
+        call.input.flag("internal"),
+    );
+    let mut all = call.client.all_topics()?;
+    all.retain(|it| (internal || !it.internal) && it.name.as_str().to_lowercase().contains(&part));
+    let (topics, page) = call.input.page(all);
+    let figures = Figures::ask(call.host, topics.iter().map(subject).collect(), false);
+    let item = |(index, topic)| merged([summary(call, topic), figures.now(index)]);
+    let items: Vec<_> = topics.iter().enumerate().map(item).collect();
+    Ok(merged([json!({ "items": items }), page, figures.silent()]))
+}
+
+fn create(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let input = &call.input;
+    let command = Command::new("topic create")
+        .option("partitions", input.word("partitions"))
+        .option("replicas", input.word("replicas"))
+        .option("config", input.assignments("config")?)
+        .on(&[input.text("topic")]);
+    let (outcomes, command) = call.run(&command)?;
+    Ok(merged(items(outcomes).into_iter().chain([command])))
+}
+
+fn describe(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let topic = call.topic()?;
+    let figures = Figures::ask(call.host, vec![subject(&topic)], true);
+    Ok(merged([summary(call, &topic), figures.whole()]))
+}
+
+fn delete(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let Topic { name, id, .. } = call.topic()?;
+    if call
+        .input
+        .word("id")
+        .is_some_and(|meant| meant != id.to_string())
+    {
+        let why = format!(
+            "somebody has deleted {name} and created it again: the new topic was not deleted"
+        );
+        return Err(Problem::new(409, why));
+    }
+    match call.run(&Command::new("topic delete").on(&[name.as_str()])) {
+        Ok((outcomes, command)) => Ok(merged(items(outcomes).into_iter().chain([command]))),
+        Err(problem) if problem.code == Some(ErrorCode::UnknownTopicOrPartition) => {
+            Err(gone(&name))
+        }
+        Err(problem) => Err(problem),
+    }
+}
+
+fn partitions(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let topic = call.topic()?;
+    let mut all = call.host.partitions(&topic.name);
+    if call.input.flag("troubled") {
+        all.retain(|it| it.leader.is_none() || is_under_replicated(it));
+    }
+    let (shown, page) = call.input.page(all);
+    let is_led = |index| {
+        shown
+            .iter()
+            .any(|it| it.index == index && it.leader.is_some())
+    };
+    let mut asked = topic.partitions;
+    asked.retain(|it| is_led(it.index));
+    let [starts, ends] =
+        [EARLIEST, LATEST].map(|time| offsets_at_once(&mut call.client, &topic.name, &asked, time));
+    let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
+    let item = |it: &Partition| {
+        json!({
+            "partition": it.index.0,
+            "leader": it.leader.map(|node| node.0),
+            "leader_epoch": it.leader_epoch.0,
+            "replicas": ids(&it.replicas),
+            "isr": ids(&it.isr),
+            "offline": ids(&it.offline),
+            "start": starts.get(&it.index).map(|offset| offset.0),
+            "end": ends.get(&it.index).map(|offset| offset.0),
+        })
+    };
+    let items: Vec<_> = shown.iter().map(item).collect();
+    Ok(merged([json!({ "items": items }), page]))
+}
+
+fn summary(call: &Call<'_>, topic: &Topic) -> Value {
+    let partitions = call.host.partitions(&topic.name);
+    json!({
+        "topic": topic.name.as_str(),
+        "id": topic.id.to_string(),
+        "internal": topic.internal,
+        "partitions": partitions.len(),
+        "replicas": partitions.first().map_or(0, |it| it.replicas.len()),
+        "under_replicated": partitions.iter().filter(|it| is_under_replicated(it)).count(),
+        "leaderless": partitions.iter().filter(|it| it.leader.is_none()).count(),
+    })
+}
+
+const fn is_under_replicated(partition: &Partition) -> bool {
+    partition.isr.len() < partition.replicas.len()
+}
+
+fn subject(topic: &Topic) -> Subject {
+    Subject::Topic(topic.name.to_string())
+}

@@ -1,0 +1,224 @@
+//! What a handler has: its checked input, a client in the caller's name, and the node.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use chronik_cli::{CliError, Client, IfMissing, Partition, Topic, parse_topic, run_for_json};
+use chronik_model::{ErrorCode, TopicName};
+use serde_json::{Map, Value, json};
+
+use crate::activity::{Answers, Question};
+use crate::guard::Need;
+use crate::message::Problem;
+use crate::shape::Field;
+use crate::shape::Shape::{Integer, Text};
+
+/// Items of a page unless the caller asks for another number, and the most that it gets.
+const PAGE_ITEMS: (usize, usize) = (50, 200);
+
+pub(crate) const PAGING: &[Field] = fields! {
+    may "start": Integer, "Items to leave out first.";
+    may "limit": Integer, "Items of a page: 50, and 200 at most.";
+};
+pub(crate) const PAGE: &[Field] = fields! {
+    has "total": Integer, "Items on all pages.";
+    may "next": Integer, "The start of the next page, if there is one.";
+};
+pub(crate) const COMMAND: &[Field] = fields! {
+    has "command": Text, "The command line that does the same.";
+};
+
+/// The node, as one request needs it.
+pub trait Host {
+    /// A client in the caller's name. It sees this node as the only broker, which hands its requests on.
+    ///
+    /// # Errors
+    /// Why the caller is not let in.
+    fn client(&self, timeout: Duration) -> Result<Client, String>;
+
+    /// Where the partitions of a topic really are. Nobody's rights are checked.
+    fn partitions(&self, topic: &TopicName) -> Vec<Partition>;
+
+    /// Asks all nodes, and waits a moment for them. Nobody's rights are checked.
+    fn activity(&self, question: &Question) -> Answers;
+
+    /// Is called after each read of records, and may wait to let producers work. `false` if the caller has gone.
+    fn pace(&mut self) -> bool;
+}
+
+/// See the module.
+pub(crate) struct Call<'a> {
+    /// From path, query and body together.
+    pub(crate) input: Input,
+    pub(crate) client: Client,
+    pub(crate) host: &'a mut dyn Host,
+    /// The most that the port gives this caller.
+    pub(crate) most: Need,
+}
+
+/// Values that have the shapes of their route.
+#[derive(Debug, Default)]
+pub(crate) struct Input(pub(crate) Map<String, Value>);
+
+/// A command line. No value can become an option.
+#[derive(Debug)]
+pub(crate) struct Command(Vec<String>);
+
+impl Input {
+    /// Empty if it was not given.
+    pub(crate) fn text(&self, name: &str) -> &str {
+        self.0.get(name).and_then(Value::as_str).unwrap_or_default()
+    }
+
+    pub(crate) fn flag(&self, name: &str) -> bool {
+        self.0.get(name) == Some(&Value::Bool(true))
+    }
+
+    pub(crate) fn count(&self, name: &str) -> Option<usize> {
+        let count = self.0.get(name)?.as_i64()?;
+        Some(usize::try_from(count).unwrap_or(0))
+    }
+
+    /// A text or a number as a word of a command.
+    pub(crate) fn word(&self, name: &str) -> Option<String> {
+        let value = self.0.get(name).filter(|it| !it.is_null())?;
+        Some(
+            value
+                .as_str()
+                .map_or_else(|| value.to_string(), str::to_owned),
+        )
+    }
+
+    pub(crate) fn list(&self, name: &str) -> &[Value] {
+        let list = self.0.get(name).and_then(Value::as_array);
+        list.map_or(&[], Vec::as_slice)
+    }
+
+    /// A map of texts as `KEY=VALUE`.
+    pub(crate) fn assignments(&self, name: &str) -> Result<Vec<String>, Problem> {
+        let table = self.0.get(name).and_then(Value::as_object);
+        let assignment = |(key, value): (&String, &Value)| match key.contains('=') {
+            true => Err(Problem::new(
+                400,
+                format!("a name in {name} has an equals sign"),
+            )),
+            false => Ok(format!("{key}={}", value.as_str().unwrap_or_default())),
+        };
+        table.into_iter().flatten().map(assignment).collect()
+    }
+
+    /// The wanted page, and the fields of [`PAGE`].
+    pub(crate) fn page<T>(&self, all: Vec<T>) -> (Vec<T>, Value) {
+        let start = self.count("start").unwrap_or(0);
+        let limit = self
+            .count("limit")
+            .unwrap_or(PAGE_ITEMS.0)
+            .clamp(1, PAGE_ITEMS.1);
+        let next = Some(start.saturating_add(limit)).filter(|next| *next < all.len());
+        let about = json!({ "total": all.len(), "next": next });
+        (all.into_iter().skip(start).take(limit).collect(), about)
+    }
+}
+
+impl Call<'_> {
+    /// The topic of the path, if the caller may describe it.
+    pub(crate) fn topic(&mut self) -> Result<Topic, Problem> {
+        let name = parse_topic(self.input.text("topic")).map_err(|why| Problem::new(400, why))?;
+        match self.client.topic(&name, IfMissing::Fail) {
+            Err(error @ CliError::Refused { .. }) if error.code().is_none() => Err(gone(&name)),
+            found => Ok(found?),
+        }
+    }
+
+    /// Runs a command, and returns what it prints with the fields of [`COMMAND`].
+    pub(crate) fn run(&mut self, command: &Command) -> Result<(Value, Value), Problem> {
+        let printed = run_for_json(&command.0, &mut self.client)?;
+        Ok((printed, json!({ "command": command.line() })))
+    }
+}
+
+impl Command {
+    pub(crate) fn new(words: &str) -> Self {
+        Self(words.split(' ').map(str::to_owned).collect())
+    }
+
+    /// An option, once for each value.
+    pub(crate) fn option(mut self, name: &str, values: impl IntoIterator<Item = String>) -> Self {
+        (self.0).extend(values.into_iter().map(|it| format!("--{name}={it}")));
+        self
+    }
+
+    pub(crate) fn flag(mut self, name: &str, is_set: bool) -> Self {
+        self.0.extend(is_set.then(|| format!("--{name}")));
+        self
+    }
+
+    /// The last words.
+    pub(crate) fn on(mut self, values: &[impl AsRef<str>]) -> Self {
+        let values = values.iter().map(AsRef::as_ref);
+        if values.clone().any(|it| it.starts_with('-')) {
+            self.0.push("--".to_owned());
+        }
+        self.0.extend(values.map(str::to_owned));
+        self
+    }
+
+    /// As a shell takes it.
+    pub(crate) fn line(&self) -> String {
+        let words: Vec<_> = self.0.iter().map(|it| quoted(it)).collect();
+        format!("chronik {}", words.join(" "))
+    }
+}
+
+fn quoted(word: &str) -> Cow<'_, str> {
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.,:=/".contains(it);
+    match !word.is_empty() && word.chars().all(is_plain) {
+        true => word.into(),
+        false => format!("'{}'", word.replace('\'', r"'\''")).into(),
+    }
+}
+
+pub(crate) fn gone(topic: &TopicName) -> Problem {
+    Problem {
+        code: Some(ErrorCode::UnknownTopicOrPartition),
+        ..Problem::new(
+            404,
+            format!("there is no topic {topic}: somebody may have deleted it"),
+        )
+    }
+}
+
+/// The items of a list.
+pub(crate) fn items(list: Value) -> Vec<Value> {
+    if let Value::Array(items) = list {
+        items
+    } else {
+        Vec::new()
+    }
+}
+
+/// The fields of all these objects. A later one wins.
+pub(crate) fn merged(objects: impl IntoIterator<Item = Value>) -> Value {
+    let mut all = Map::new();
+    for mut object in objects {
+        if let Some(fields) = object.as_object_mut() {
+            all.append(fields);
+        }
+    }
+    Value::Object(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Command;
+
+    #[test]
+    fn no_value_becomes_an_option_or_a_word_of_the_shell() {
+        let command = Command::new("produce").option("key", Some("-p 3".to_owned()));
+        let line = command.on(&["t", "--acks=0", "it's $HOME", ""]).line();
+        assert_eq!(
+            line,
+            r"chronik produce '--key=-p 3' -- t --acks=0 'it'\''s $HOME' ''"
+        );
+    }
+}

@@ -1,0 +1,25 @@
+//! The console: its files, its JSON API, and the last hour that its charts show. It has no socket and no thread.
+//!
+//! The API is a Kafka client of its own node, and runs the commands of `chronik-cli`. So it has their answers, and the
+//! node checks logins, rights and quotas as it does for any client. Dispatch, the checks of input, `/openapi.json` and
+//! `/docs` all follow from one table of routes.
+
+#![cfg_attr(not(test), warn(clippy::indexing_slicing))]
+
+#[macro_use]
+mod shape;
+
+pub mod activity;
+mod api;
+mod call;
+mod dispatch;
+mod docs;
+mod guard;
+mod message;
+mod openapi;
+mod routes;
+
+pub use call::Host;
+pub use dispatch::{Begun, Work, begin};
+pub use guard::{Need, Rules};
+pub use message::{Head, MAX_BODY_BYTES, Problem, Response};

@@ -1,0 +1,109 @@
+//! The one table of the API.
+
+use serde_json::Value;
+
+use crate::api::{cluster, groups, records, settings, topics};
+use crate::call::Call;
+use crate::guard::Need;
+use crate::message::Problem;
+use crate::shape::Field;
+use crate::shape::Shape::Flag;
+
+pub(crate) const ROUTES: &[Route] = &[
+    cluster::SESSION,
+    cluster::STATUS,
+    cluster::ACTIVITY,
+    topics::LIST,
+    topics::CREATE,
+    topics::DESCRIBE,
+    topics::DELETE,
+    topics::PARTITIONS,
+    settings::GET,
+    settings::CHANGE,
+    records::WRITE,
+    records::SEARCH,
+    records::TAIL,
+    groups::LIST,
+    groups::DESCRIBE,
+    groups::DELETE,
+    groups::RESET,
+    settings::HISTORY,
+    settings::REVERT,
+];
+
+pub(crate) const DRY_RUN: &[Field] = fields! {
+    may "dry_run": Flag, "Change nothing, and say what would happen.";
+};
+
+pub(crate) type Handler = fn(&mut Call<'_>) -> Result<Value, Problem>;
+
+/// One method of one path.
+#[derive(Debug)]
+pub(crate) struct Route {
+    /// For generated clients.
+    pub(crate) id: &'static str,
+    pub(crate) method: &'static str,
+    /// `{name}` stands for one part.
+    pub(crate) path: &'static str,
+    pub(crate) about: &'static str,
+    pub(crate) need: Need,
+    pub(crate) query: &'static [&'static [Field]],
+    pub(crate) body: &'static [Field],
+    pub(crate) answer: &'static [&'static [Field]],
+    /// `None` for a route that the port serves to everybody, as it serves the probes.
+    pub(crate) handler: Option<Handler>,
+}
+
+impl Route {
+    pub(crate) fn takes_body(&self) -> bool {
+        matches!(self.method, "POST" | "PATCH")
+    }
+
+    /// The names in its path.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
+        let parts = self.path.split('/');
+        parts.filter_map(|it| it.strip_prefix('{')?.strip_suffix('}'))
+    }
+
+    /// Who may use it.
+    pub(crate) const fn access(&self) -> &'static str {
+        match (self.handler, self.need) {
+            (None, _) => "Needs no login.",
+            (_, Need::Look) => "Needs a login where clients log in.",
+            (_, Need::Read) => "Gives records: needs a login, except on localhost.",
+            (_, Need::Change) => "A change: needs a login, except on localhost.",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn a_get_changes_nothing_and_no_input_hides_another() {
+        for route in ROUTES {
+            assert_eq!(
+                route.method == "GET",
+                route.need == Need::Look,
+                "{}",
+                route.id
+            );
+            let fields = [route.query.concat(), route.body.to_vec()].concat();
+            let names: Vec<_> = route
+                .names()
+                .chain(fields.iter().map(|it| it.name))
+                .collect();
+            assert_eq!(
+                names.iter().collect::<BTreeSet<_>>().len(),
+                names.len(),
+                "{}",
+                route.id
+            );
+        }
+        let ids: BTreeSet<_> = ROUTES.iter().map(|it| it.id).collect();
+        assert_eq!(ids.len(), ROUTES.len());
+    }
+}

@@ -1,0 +1,91 @@
+// Requests to the node that has served this page. There are no others.
+
+import { useLayoutEffect, useState } from "preact/hooks";
+
+/** The status of a request that got no answer. */
+export const NO_ANSWER = 0;
+export const REFRESH_MS = 3000;
+
+export class Problem extends Error {
+  constructor(
+    readonly status: number,
+    detail: string,
+    /** The schemes of WWW-Authenticate. */
+    readonly challenges = "",
+  ) {
+    super(detail);
+  }
+}
+
+/** The login lives in this page's memory only: no cookie, no storage. */
+export const login = { authorization: "", onRefused: (_problem: Problem) => {} };
+
+export async function call<T>(method: string, path: string, body?: object, signal?: AbortSignal): Promise<T> {
+  const headers: Record<string, string> = { "x-requested-with": "console" };
+  if (login.authorization) headers["authorization"] = login.authorization;
+  if (body) headers["content-type"] = "application/json";
+  let response: Response, answer;
+  try {
+    // The server gives a change 40 s.
+    signal ??= AbortSignal.timeout(60_000);
+    response = await fetch(`v1/${path}`, { method, headers, body: JSON.stringify(body), signal });
+    answer = await response.json();
+  } catch {
+    const doubt = method === "GET" || /\/(tail|search)$|dry_run/.test(path) ? "" : ". The change may have been made";
+    throw new Problem(NO_ANSWER, `the node does not answer${doubt}`);
+  }
+  if (response.ok) return answer;
+  const challenges = response.headers.get("www-authenticate") ?? "";
+  const problem = new Problem(response.status, answer.detail ?? response.statusText, challenges);
+  if (response.status === 401) login.onRefused(problem);
+  throw problem;
+}
+
+/** A path with each value escaped. */
+export function url(parts: TemplateStringsArray, ...values: (string | number | boolean)[]): string {
+  return String.raw(parts, ...values.map(encodeURIComponent));
+}
+
+/** Repeats a step with pauses until the result is called. A hidden page asks nothing. */
+export function repeat(step: (signal: AbortSignal) => Promise<void>, pauseMs: number): () => void {
+  const ended = new AbortController();
+  let timer = 0;
+  const turn = async () => {
+    if (!document.hidden) await step(ended.signal);
+    if (!ended.signal.aborted) timer = setTimeout(turn, document.hidden ? 500 : pauseMs);
+  };
+  void turn();
+  return () => {
+    ended.abort();
+    clearTimeout(timer);
+  };
+}
+
+export interface Polled<T> {
+  /** The last answer. It stays while requests fail, unless the thing is gone or forbidden. */
+  data?: T;
+  /** When that came. */
+  at?: number;
+  problem?: Problem;
+  reload: () => void;
+}
+
+export function usePoll<T>(path: string, patienceMs = 30_000): Polled<T> {
+  const [state, setState] = useState<Omit<Polled<T>, "reload">>({});
+  const [round, setRound] = useState(0);
+  // The first request does not wait for the page to be painted.
+  useLayoutEffect(
+    () =>
+      repeat(async (ended) => {
+        try {
+          const data = await call<T>("GET", path, undefined, AbortSignal.any([ended, AbortSignal.timeout(patienceMs)]));
+          if (!ended.aborted) setState({ data, at: Date.now() });
+        } catch (error) {
+          const problem = error as Problem;
+          if (!ended.aborted) setState((old) => ([403, 404].includes(problem.status) ? { problem } : { ...old, problem }));
+        }
+      }, REFRESH_MS),
+    [path, round],
+  );
+  return { ...state, reload: () => setRound((it) => it + 1) };
+}

@@ -1,0 +1,145 @@
+// Forms in modal dialogs. The browser keeps the focus inside, and Escape closes them.
+
+import type { ComponentChildren } from "preact";
+import { useContext, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { Problem } from "./api";
+import { sentence } from "./format";
+import { CommandLine, Note, Shell } from "./parts";
+import type { Done, Forecast } from "./types";
+
+/** The text of each field, by its name. */
+export type Values = (name: string) => string;
+
+interface Props<P> {
+  title: string;
+  /** The words on the button that makes the change. */
+  verb: string;
+  /** With this, the first click only shows what would happen. Any input discards that. */
+  preview?: { ask: (values: Values) => Promise<P>; show: (preview: P) => ComponentChildren };
+  /** Makes the change, and returns a sentence about it with the answer. */
+  submit: (values: Values) => Promise<[string, Done]>;
+  isDangerous?: boolean | ((preview: P) => boolean);
+  isDisabled?: boolean;
+  onClose: () => void;
+  children?: ComponentChildren;
+}
+
+export function Dialog<P extends Done>(props: Props<P>) {
+  const dialog = useRef<HTMLDialogElement>(null);
+  const edits = useRef(0);
+  const [id, { tell }] = [useId(), useContext(Shell)];
+  const [preview, setPreview] = useState<P>();
+  const [problem, setProblem] = useState("");
+  const [isBusy, setBusy] = useState(false);
+  useLayoutEffect(() => dialog.current?.showModal(), []);
+  const previews = props.preview && !preview;
+
+  async function submit(form: HTMLFormElement) {
+    const data = new FormData(form);
+    const values: Values = (name) => String(data.get(name) ?? "");
+    const editsBefore = edits.current;
+    setBusy(true);
+    setProblem("");
+    try {
+      if (previews) {
+        const answer = await props.preview!.ask(values);
+        if (edits.current === editsBefore) setPreview(answer);
+      } else {
+        const [text, done] = await props.submit(values);
+        tell(text, done.command);
+        dialog.current?.close();
+      }
+    } catch (error) {
+      const text = sentence((error as Error).message);
+      // Who has closed the dialog meanwhile still has to hear of it.
+      if (dialog.current?.open) setProblem(text);
+      else tell(text);
+    }
+    setBusy(false);
+  }
+
+  const { isDangerous } = props;
+  const warns = typeof isDangerous === "function" ? preview && isDangerous(preview) : isDangerous;
+  return (
+    <dialog ref={dialog} aria-labelledby={id} onClose={props.onClose}>
+      <form
+        onInput={() => {
+          edits.current++;
+          setPreview(undefined);
+        }}
+        onSubmit={(event) => {
+          event.preventDefault();
+          if (!isBusy && !props.isDisabled) void submit(event.currentTarget);
+        }}
+      >
+        <h2 id={id}>{props.title}</h2>
+        {props.children}
+        <div aria-live="polite" class="stack">
+          {preview && props.preview?.show(preview)}
+          {preview && <CommandLine text={preview.command} />}
+        </div>
+        {problem && <Note tone="bad">{problem}</Note>}
+        <div class="row end">
+          <button type="button" onClick={() => dialog.current?.close()}>
+            Cancel
+          </button>
+          <button class={warns ? "danger" : "primary"} aria-disabled={isBusy || props.isDisabled}>
+            {previews ? "Preview" : props.verb}
+          </button>
+        </div>
+      </form>
+    </dialog>
+  );
+}
+
+export const Field = (props: { name: string; hint?: string; children: ComponentChildren }) => (
+  <label class="field">
+    <span>
+      {props.name} {props.hint && <span class="dim">{props.hint}</span>}
+    </span>
+    {props.children}
+  </label>
+);
+
+/** Asks for the name of what is to be deleted. */
+export function DeleteDialog(props: { kind: string; name: string; warning: string; submit: () => Promise<Done>; onClose: () => void }) {
+  const [typed, setTyped] = useState("");
+  return (
+    <Dialog
+      title={`Delete ${props.kind} ${props.name}`}
+      verb="Delete"
+      isDangerous
+      isDisabled={typed !== props.name}
+      submit={async () => [`Deleted ${props.kind} ${props.name}.`, await props.submit()]}
+      onClose={props.onClose}
+    >
+      <p>{props.warning}</p>
+      <Field name="Type its name">
+        <input autocomplete="off" spellcheck={false} onInput={(it) => setTyped(it.currentTarget.value)} />
+      </Field>
+    </Dialog>
+  );
+}
+
+/** What the dry run of a setting has found. */
+export const showForecast = (forecast: Forecast) => (
+  <Note tone={forecast.loses_records ? "warn" : "plain"}>
+    {forecast.lines.map((line) => (
+      <p>{line}</p>
+    ))}
+    {forecast.loses_records && <strong>Deleted records do not come back.</strong>}
+  </Note>
+);
+
+export const optionalNumber = (text: string) => (text === "" ? undefined : Number(text));
+
+/** Lines of KEY=VALUE. */
+export function assignments(text: string): Record<string, string> {
+  const lines = text.split(/\r?\n/).filter((line) => line.trim());
+  const pair = (line: string) => {
+    const at = line.indexOf("=");
+    if (at < 1) throw new Problem(400, `the line "${line}" is not of the form name=value`);
+    return [line.slice(0, at).trim(), line.slice(at + 1)];
+  };
+  return Object.fromEntries(lines.map(pair));
+}

@@ -1,0 +1,55 @@
+// Numbers, sizes and times as people say them.
+
+type Figure = number | null | undefined;
+
+export const NONE = "\u2013";
+
+const whole = (value: number) => value.toFixed(0).replace(/\B(?=(\d{3})+$)/g, ",");
+const three = (value: number) => String(Number(value.toPrecision(3)));
+
+export const number = (value: Figure) => (value == null ? NONE : whole(value));
+
+export const rate = (value: Figure) => (value == null ? NONE : (value < 100 ? three : whole)(value));
+
+export const count = (value: number, noun: string) => `${number(value)} ${noun}${value === 1 ? "" : "s"}`;
+
+export function size(bytes: Figure): string {
+  if (bytes == null) return NONE;
+  const power = Math.min(Math.floor(Math.log10(Math.max(bytes, 1)) / 3), 5);
+  return `${(power ? three : whole)(bytes / 1000 ** power)} ${["B", "kB", "MB", "GB", "TB", "PB"][power]}`;
+}
+
+export const speed = (bytes: Figure) => (bytes == null ? NONE : `${size(bytes)}/s`);
+
+export function duration(seconds: Figure): string {
+  if (seconds == null) return NONE;
+  if (seconds < 120) return `${Math.round(seconds)} s`;
+  if (seconds < 7200) return `${Math.round(seconds / 60)} min`;
+  return seconds < 172_800 ? `${Math.round(seconds / 3600)} h` : count(Math.round(seconds / 86_400), "day");
+}
+
+const two = (value: number) => String(value).padStart(2, "0");
+
+/** In the browser's zone. */
+export function clock(ms: number): string {
+  const time = new Date(ms);
+  return [time.getHours(), time.getMinutes(), time.getSeconds()].map(two).join(":");
+}
+
+/** In the browser's zone. A time that the browser can not read stays as it is. */
+export function moment(at: number | string): string {
+  const time = new Date(at);
+  if (Number.isNaN(time.getTime())) return String(at);
+  return `${time.getFullYear()}-${two(time.getMonth() + 1)}-${two(time.getDate())} ${clock(time.getTime())}`;
+}
+
+export const sentence = (text: string) => text.charAt(0).toUpperCase() + text.slice(1) + (text.endsWith(".") ? "" : ".");
+
+/** What the value of a time or a size means, by the end of its key. */
+export function meaning(key: string, value: string | null): string {
+  const figure = Number(value);
+  if (!value || Number.isNaN(figure) || !/\.(ms|bytes)$/.test(key)) return "";
+  if (figure > 9e18 || (figure === -1 && key.includes("retention"))) return "no limit";
+  if (figure < 1000) return "";
+  return key.endsWith("ms") ? duration(figure / 1000) : size(figure);
+}

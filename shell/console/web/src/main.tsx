@@ -1,0 +1,149 @@
+// The shell: navigation, the login, and what is said of the connection.
+
+import { render } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import { call, login, NO_ANSWER, type Polled, type Problem, usePoll } from "./api";
+import { clock, sentence } from "./format";
+import { GroupPage } from "./pages/group";
+import { Groups } from "./pages/groups";
+import { History } from "./pages/history";
+import { Login } from "./pages/login";
+import { Nodes } from "./pages/nodes";
+import { health, Overview } from "./pages/overview";
+import { TopicPage } from "./pages/topic";
+import { Topics } from "./pages/topics";
+import { Badge, CommandLine, Note, Shell, Title } from "./parts";
+import type { Session, Status } from "./types";
+
+/** Path, name and icon. */
+const SECTIONS = [
+  ["", "Overview", "M2 10h4l2-6 4 12 2-6h4"],
+  ["topics", "Topics", "M3 5h14M3 10h14M3 15h8"],
+  ["groups", "Groups", "M7 9a2.5 2.5 0 1 0 0-5 2.5 2.5 0 0 0 0 5zm-5 7a5 4 0 0 1 10 0m2-7a2.5 2.5 0 0 0 0-5m1 8.5c2 .5 3 2 3 3.5"],
+  ["nodes", "Nodes", "M3 3h14v6H3zm0 8h14v6H3zm3-5h.1M6 14h.1"],
+  ["history", "History", "M10 17a7 7 0 1 0 0-14 7 7 0 0 0 0 14zm0-11v4l3 2"],
+] as const;
+const THEMES = ["system", "light", "dark"];
+/** A node that is paused never closes the connection. */
+const STATUS_PATIENCE_MS = 8000;
+
+function App() {
+  const path = usePath();
+  const status = usePoll<Status>("cluster/status", STATUS_PATIENCE_MS);
+  const [session, setSession] = useState<Session>({ no_records: null, no_changes: null });
+  const [refusal, setRefusal] = useState<Problem>();
+  const [user, setUser] = useState("");
+  const [told, setTold] = useState<[string, string?]>();
+  login.onRefused = setRefusal;
+  // Any other failure comes again on the page, which has the place for it.
+  useEffect(() => void call<Session>("GET", "session").then(setSession, () => {}), [user]);
+  const [tone, word] = status.problem ? (["bad", "No answer"] as const) : status.data ? health(status.data) : [];
+
+  function enter(name: string) {
+    setUser(name);
+    setRefusal(undefined);
+  }
+
+  return (
+    <Shell.Provider value={{ session, tell: (...words) => setTold(words) }}>
+      <header>
+        <button class="skip" onClick={() => document.querySelector("h1")?.focus()}>
+          Skip to the page
+        </button>
+        <div class="brand">
+          <img src="console/icon.svg" alt="" width="28" height="28" /> Chronik
+          <span role="status">{tone && <Badge tone={tone}>{word}</Badge>}</span>
+        </div>
+        <nav aria-label="Sections" onClick={() => setTold(undefined)}>
+          {SECTIONS.map(([section, name, icon]) => (
+            <a href={`#/${section}`} aria-current={section === path[0] ? "page" : undefined}>
+              <svg viewBox="0 0 20 20" aria-hidden="true">
+                <path d={icon} />
+              </svg>
+              {name}
+            </a>
+          ))}
+        </nav>
+        <div class="foot">
+          {status.data && <span class="dim">Seen from node {status.data.answered_by}</span>}
+          {user && <button onClick={() => location.reload()}>Log out {user}</button>}
+          <Theme />
+          <a href="docs">API</a>
+        </div>
+      </header>
+      <main>
+        {status.problem?.status === NO_ANSWER && <Gone status={status} />}
+        {refusal ? <Login refusal={refusal} onDone={enter} /> : <Content path={path} status={status} />}
+        <div role="status">
+          {told && (
+            <div class="toast">
+              <div class="stack">
+                {told[0]}
+                {told[1] && <CommandLine text={told[1]} />}
+              </div>
+              <button onClick={() => setTold(undefined)}>Dismiss</button>
+            </div>
+          )}
+        </div>
+      </main>
+    </Shell.Provider>
+  );
+}
+
+function Content({ path: [section, name, tab], status }: { path: string[]; status: Polled<Status> }) {
+  if (section === "") return <Overview status={status} />;
+  if (section === "topics") return name ? <TopicPage key={name} name={name} tab={tab ?? ""} /> : <Topics />;
+  if (section === "groups") return name ? <GroupPage key={name} name={name} /> : <Groups />;
+  if (section === "nodes") return <Nodes status={status} />;
+  if (section === "history") return <History />;
+  return <Title text="There is no such page" />;
+}
+
+function Gone({ status: { data, at } }: { status: Polled<Status> }) {
+  const others = data?.nodes.filter((it) => it.id !== data.answered_by).map((it) => `node ${it.id}`) ?? [];
+  return (
+    <Note tone="bad">
+      <strong>{sentence(`${data ? `node ${data.answered_by}` : "the node"} does not answer`)}</strong> It has served this page.
+      {at && ` What you see is from ${clock(at)}.`} The page goes on when the node is back.
+      {others.length > 0 && ` The console of ${others.join(" or ")} shows the same cluster.`}
+    </Note>
+  );
+}
+
+function Theme() {
+  const [theme, setTheme] = useState(localStorage.getItem("theme") ?? "system");
+  useEffect(() => void (document.documentElement.dataset["theme"] = theme), [theme]);
+  function next() {
+    const chosen = THEMES[(THEMES.indexOf(theme) + 1) % THEMES.length]!;
+    localStorage.setItem("theme", chosen);
+    setTheme(chosen);
+  }
+  return <button onClick={next}>Theme: {theme}</button>;
+}
+
+/** The parts of the address behind #/. */
+function usePath(): string[] {
+  const [hash, setHash] = useState(location.hash);
+  useEffect(() => {
+    addEventListener("hashchange", () => {
+      setHash(location.hash);
+      // A link that is gone with its page leaves the focus nowhere.
+      setTimeout(() => document.activeElement === document.body && document.querySelector("h1")?.focus(), 50);
+    });
+    setHash(location.hash);
+  }, []);
+  try {
+    return hash.slice(2).split("/").map(decodeURIComponent);
+  } catch {
+    return [hash];
+  }
+}
+
+addEventListener("keydown", (event) => {
+  const filter = document.querySelector<HTMLElement>("input[type=search]");
+  if (event.key !== "/" || !filter || (event.target as Element).closest("input, textarea, select, dialog")) return;
+  event.preventDefault();
+  filter.focus();
+});
+
+render(<App />, document.getElementById("app")!);

@@ -1,0 +1,164 @@
+import { useState } from "preact/hooks";
+import { call, url, usePoll } from "../api";
+import { Chart } from "../chart";
+import { DeleteDialog, Dialog, Field, optionalNumber, type Values } from "../dialog";
+import { count, duration, NONE, number } from "../format";
+import { Action, Card, Loaded, Missing, Note, Pager, Table, Title } from "../parts";
+import type { Done, GroupDetail, Moves } from "../types";
+import { GroupState } from "./groups";
+
+const TARGETS = {
+  earliest: "The oldest record",
+  latest: "The end",
+  timestamp: "A time",
+  offset: "An offset",
+  shift: "Back or forth by records",
+};
+
+export function GroupPage({ name }: { name: string }) {
+  const [start, setStart] = useState(0);
+  const [open, setOpen] = useState<"reset" | "delete">();
+  const group = usePoll<GroupDetail>(url`groups/${name}?start=${start}`);
+
+  function close() {
+    setOpen(undefined);
+    group.reload();
+  }
+
+  async function remove() {
+    const done = await call<Done>("DELETE", url`groups/${name}`);
+    location.hash = "#/groups";
+    return done;
+  }
+
+  return (
+    <>
+      <Title text={name} above={["Groups", "#/groups"]}>
+        {group.data && (
+          <>
+            <Action kind="primary" onClick={() => setOpen("reset")}>
+              Reset offsets
+            </Action>
+            <Action onClick={() => setOpen("delete")}>Delete group</Action>
+          </>
+        )}
+      </Title>
+      <Loaded polled={group}>{(data) => <Detail group={data} start={start} go={setStart} />}</Loaded>
+      {open === "reset" && <ResetDialog name={name} group={group.data} onClose={close} />}
+      {open === "delete" && <DeleteDialog kind="group" name={name} warning="Its committed offsets go with it." submit={remove} onClose={close} />}
+    </>
+  );
+}
+
+const Detail = ({ group, start, go }: { group: GroupDetail; start: number; go: (start: number) => void }) => (
+  <>
+    <p class="row dim">
+      <GroupState group={group} /> {count(group.lag, "record")} behind, {count(group.member_count, "member")}, {group.type} protocol
+      {group.assignor && `, assignor ${group.assignor}`}
+    </p>
+    <Missing nodes={group.not_answered} />
+    {!!group.now?.partitions_not_counted && (
+      <Note tone="plain">
+        The charts leave out {count(group.now.partitions_not_counted, "partition")} of which the coordinator has no replica.
+      </Note>
+    )}
+    <div class="charts">
+      <Chart name="Lag in records" of={group} series="lag_records" format={number} color={1} />
+      <Chart name="Lag in time" of={group} series="lag_seconds" format={duration} color={3} />
+    </div>
+    <Card title="Members">
+      <Table
+        name="Members"
+        rows={group.members}
+        empty="The group has no members."
+        columns={[
+          ["Client", (it) => it.client_id, "name"],
+          ["Member", (it) => it.member, "name dim"],
+          ["Host", (it) => it.host, "mono"],
+          ["Partitions", (it) => number(it.partitions), "number"],
+        ]}
+      />
+      {group.member_count > group.members.length && <p class="dim">and {number(group.member_count - group.members.length)} more</p>}
+    </Card>
+    <Card title="Offsets">
+      <Table
+        name="Offsets"
+        rows={group.partitions}
+        empty="The group has committed nothing."
+        columns={[
+          ["Topic", (it) => <a href={url`#/topics/${it.topic}`}>{it.topic}</a>, "name"],
+          ["Partition", (it) => it.partition, "number"],
+          ["Committed", (it) => number(it.committed), "number"],
+          ["End", (it) => number(it.end), "number"],
+          ["Lag", (it) => number(it.lag), "number"],
+          ["Read by", (it) => it.client_id ?? NONE, "name"],
+        ]}
+      />
+      <Pager start={start} total={group.total} go={go} />
+    </Card>
+  </>
+);
+
+function ResetDialog({ name, group, onClose }: { name: string; group?: GroupDetail; onClose: () => void }) {
+  const [to, setTo] = useState("earliest");
+  const send = (values: Values, query: string) => {
+    const value = to === "timestamp" ? Date.parse(values("value")) : optionalNumber(values("value"));
+    return call<Moves>("POST", url`groups/${name}/reset` + query, { to, value, topic: values("topic") || undefined });
+  };
+  return (
+    <Dialog
+      title={`Reset the offsets of ${name}`}
+      verb="Reset"
+      preview={{ ask: (values) => send(values, "?dry_run=true&limit=10"), show: showMoves }}
+      isDangerous={(it) => it.records_skipped > 0}
+      submit={async (values) => [`Reset the offsets of ${name}.`, await send(values, "?limit=1")]}
+      onClose={onClose}
+    >
+      {!!group?.member_count && <Note tone="warn">The group has members. Stop its consumers first, or the reset is refused.</Note>}
+      <div class="row even">
+        <Field name="Topic">
+          <select name="topic">
+            <option value="">All topics</option>
+            {group?.topics.map((it) => <option key={it}>{it}</option>)}
+          </select>
+        </Field>
+        <Field name="Move to">
+          <select onChange={(it) => setTo(it.currentTarget.value)}>
+            {Object.entries(TARGETS).map(([value, text]) => (
+              <option value={value}>{text}</option>
+            ))}
+          </select>
+        </Field>
+      </div>
+      {to === "timestamp" && (
+        <Field name="Time" hint="in your zone">
+          <input name="value" type="datetime-local" step="1" required />
+        </Field>
+      )}
+      {(to === "offset" || to === "shift") && (
+        <Field name={to === "offset" ? "Offset" : "Records"} hint={to === "shift" ? "negative for back" : ""}>
+          <input name="value" type="number" required />
+        </Field>
+      )}
+    </Dialog>
+  );
+}
+
+const showMoves = (moves: Moves) => (
+  <>
+    <Note tone={moves.records_skipped ? "warn" : "plain"}>
+      In {count(moves.total, "partition")} the group reads {count(moves.records_again, "record")} again, and skips {number(moves.records_skipped)}.
+    </Note>
+    <Table
+      name="Preview"
+      rows={moves.items}
+      columns={[
+        ["Topic", (it) => it.topic, "name"],
+        ["Partition", (it) => it.partition, "number"],
+        ["Committed", (it) => number(it.committed), "number"],
+        ["New", (it) => number(it.new), "number"],
+      ]}
+    />
+    {moves.total > moves.items.length && <p class="dim">and {number(moves.total - moves.items.length)} more</p>}
+  </>
+);

@@ -1,0 +1,119 @@
+import { type Polled, usePoll } from "../api";
+import { TrafficCharts } from "../chart";
+import { count, duration, moment, NONE, rate, sentence, size } from "../format";
+import { Answer, Card, CommandLine, Loaded, Missing, Table, Title, type Tone } from "../parts";
+import type { Activity, Status } from "../types";
+import { State } from "./nodes";
+
+const MOST_DAYS = 3650;
+
+/** The status in a word. */
+export function health(status: Status): [Tone, string] {
+  if (status.healed.ok) return ["good", "Healthy"];
+  const isDown = !status.current.ok || status.healed.blocked_by.some((it) => it.reason === "no-leader");
+  return isDown ? ["bad", "Impaired"] : ["warn", "Not healed"];
+}
+
+export function Overview({ status }: { status: Polled<Status> }) {
+  const activity = usePoll<Activity>("cluster/activity");
+  const figures = (id: number) => activity.data?.nodes.find((it) => it.node === id);
+  return (
+    <>
+      <Title text="Overview" />
+      <Loaded polled={status}>{(data) => <Health status={data} />}</Loaded>
+      <Loaded polled={activity}>
+        {(data) => (
+          <>
+            <Missing nodes={data.not_answered} />
+            <TrafficCharts of={data} />
+          </>
+        )}
+      </Loaded>
+      {status.data && (
+        <Card title="Nodes">
+          <Table
+            name="Nodes"
+            rows={status.data.nodes}
+            columns={[
+              ["Node", (it) => it.id],
+              ["State", (it) => <State node={it} />],
+              ["Safe to stop", (it) => <Answer verdict={it.safe_to_stop} />],
+              ["Records/s", (it) => rate(figures(it.id)?.now?.records_in_per_s), "number"],
+              ["Disk", (it) => <Disk of={figures(it.id)} />],
+              ["Full in", (it) => timeLeft(figures(it.id)?.days_left), "number"],
+            ]}
+          />
+        </Card>
+      )}
+      {!!status.data?.hanging_transactions.length && (
+        <Card title="Hanging transactions">
+          <Table
+            name="Hanging transactions"
+            rows={status.data.hanging_transactions}
+            columns={[
+              ["Partition", (it) => `${it.topic}-${it.partition}`, "name"],
+              ["Open since", (it) => moment(it.since_ms), "time"],
+              ["Abort with", (it) => <CommandLine text={it.abort} />],
+            ]}
+          />
+        </Card>
+      )}
+      {!!status.data?.work.length && (
+        <Card title="Under way">
+          <Table
+            name="Work"
+            rows={status.data.work}
+            columns={[
+              ["Work", (it) => it.kind],
+              ["Node", (it) => it.node],
+              ["Partitions", (it) => it.partitions.count, "number"],
+              ["Left", (it) => size(it.bytes_left), "number"],
+              ["Done in", (it) => duration(it.time_left_ms && it.time_left_ms / 1000), "number"],
+              ["Blocked by", (it) => it.blocked_by.map((one) => one.message).join("; ") || NONE],
+            ]}
+          />
+        </Card>
+      )}
+    </>
+  );
+}
+
+function Health({ status }: { status: Status }) {
+  const [tone, word] = health(status);
+  const ready = status.nodes.filter((it) => it.ready.ok).length;
+  const { leader } = status.quorum;
+  return (
+    <section class={`card health ${tone}`}>
+      <h2>{word}</h2>
+      <p>
+        {ready} of {count(status.nodes.length, "node")} ready. {status.healed.ok && "Every replica is in sync. "}
+        {leader === null ? "There is no controller." : `Node ${leader} is the controller.`}
+      </p>
+      {!status.healed.ok && (
+        <ul aria-label="What blocks">
+          {status.healed.blocked_by.map((it) => (
+            <li>{sentence(it.message)}</li>
+          ))}
+        </ul>
+      )}
+    </section>
+  );
+}
+
+function Disk({ of }: { of?: Activity["nodes"][number] }) {
+  if (!of?.disk_bytes) return <>{NONE}</>;
+  const used = 1 - of.disk_free_bytes / of.disk_bytes;
+  return (
+    <span class="disk">
+      <span class={used > 0.9 ? "bar bad" : "bar"} aria-hidden="true">
+        <span style={{ width: `${100 * used}%` }} />
+      </span>
+      {size(of.disk_free_bytes)} free of {size(of.disk_bytes)}
+    </span>
+  );
+}
+
+function timeLeft(days: number | null | undefined): string {
+  if (days == null) return NONE;
+  return days > MOST_DAYS ? "over 10 years" : duration(days * 86_400);
+}

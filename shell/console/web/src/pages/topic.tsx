@@ -1,0 +1,137 @@
+import { useState } from "preact/hooks";
+import { call, url, usePoll } from "../api";
+import { TrafficCharts } from "../chart";
+import { assignments, DeleteDialog, Dialog, Field, optionalNumber } from "../dialog";
+import { count, NONE, number, size } from "../format";
+import { Action, Badge, Check, Loaded, Missing, Pager, Table, Title } from "../parts";
+import type { Done, Figures, Page, Partition, Topic, Traffic } from "../types";
+import { Records } from "./records";
+import { Settings } from "./settings";
+import { Sync } from "./topics";
+
+const TABS = [
+  ["", "Records"],
+  ["partitions", "Partitions"],
+  ["settings", "Settings"],
+] as const;
+
+export function TopicPage({ name, tab }: { name: string; tab: string }) {
+  const topic = usePoll<Topic & Figures<Traffic>>(url`topics/${name}`);
+  const [isWriting, setWriting] = useState(false);
+  // The topic as it was when the dialog opened. Another one may get its name meanwhile.
+  const [doomed, setDoomed] = useState<Topic>();
+
+  async function remove(id: string) {
+    const done = await call<Done>("DELETE", url`topics/${name}?id=${id}`);
+    location.hash = "#/topics";
+    return done;
+  }
+
+  return (
+    <>
+      <Title text={name} above={["Topics", "#/topics"]}>
+        {topic.data && (
+          <>
+            <Action kind="primary" onClick={() => setWriting(true)}>
+              Write a record
+            </Action>
+            <Action onClick={() => setDoomed(topic.data)}>Delete topic</Action>
+          </>
+        )}
+      </Title>
+      <Loaded polled={topic}>
+        {(data) => (
+          <>
+            <p class="row dim">
+              <Sync topic={data} /> {count(data.partitions, "partition")} with {count(data.replicas, "replica")}
+            </p>
+            <Missing nodes={data.not_answered} />
+            <TrafficCharts of={data} />
+            <nav class="tabs" aria-label="Topic">
+              {TABS.map(([path, text]) => (
+                <a href={url`#/topics/${name}/${path}`} aria-current={path === tab ? "page" : undefined}>
+                  {text}
+                </a>
+              ))}
+            </nav>
+            {tab === "partitions" ? <Partitions name={name} /> : tab === "settings" ? <Settings name={name} /> : <Records key={data.id} name={name} />}
+          </>
+        )}
+      </Loaded>
+      {isWriting && <WriteDialog name={name} onClose={() => setWriting(false)} />}
+      {doomed && (
+        <DeleteDialog
+          kind="topic"
+          name={name}
+          warning={`Its ${count(doomed.partitions, "partition")} with ${size(doomed.now?.bytes)} of records go, and do not come back.`}
+          submit={() => remove(doomed.id)}
+          onClose={() => setDoomed(undefined)}
+        />
+      )}
+    </>
+  );
+}
+
+function Partitions({ name }: { name: string }) {
+  const [{ start, troubled }, setView] = useState({ start: 0, troubled: false });
+  const partitions = usePoll<Page<Partition>>(url`topics/${name}/partitions?start=${start}&troubled=${troubled}`);
+  const replica = (of: Partition, id: number) =>
+    of.isr.includes(id) ? <Badge tone="plain">{id}</Badge> : <Badge tone="warn">{id} not in sync</Badge>;
+  return (
+    <div class="card">
+      <Check name="Only those in trouble" onChange={(troubled) => setView({ start: 0, troubled })} />
+      <Loaded polled={partitions}>
+        {(data) => (
+          <>
+            <Table
+              name="Partitions"
+              rows={data.items}
+              empty="Every partition has its leader and all its replicas."
+              columns={[
+                ["Partition", (it) => it.partition],
+                ["Leader", (it) => it.leader ?? <Badge tone="bad">none</Badge>],
+                ["Replicas", (it) => <span class="row tight">{it.replicas.map((id) => replica(it, id))}</span>],
+                ["First offset", (it) => number(it.start), "number"],
+                ["Next offset", (it) => number(it.end), "number"],
+                ["Offsets", (it) => (it.start === null || it.end === null ? NONE : number(it.end - it.start)), "number"],
+              ]}
+            />
+            <Pager start={start} total={data.total} go={(start) => setView({ start, troubled })} />
+          </>
+        )}
+      </Loaded>
+    </div>
+  );
+}
+
+const WriteDialog = ({ name, onClose }: { name: string; onClose: () => void }) => (
+  <Dialog
+    title={`Write a record to ${name}`}
+    verb="Write"
+    onClose={onClose}
+    submit={async (values) => {
+      const done = await call<Done & { partition: number; base_offset: number }>("POST", url`topics/${name}/records`, {
+        key: values("key") || undefined,
+        value: values("value"),
+        headers: assignments(values("headers")),
+        partition: optionalNumber(values("partition")),
+      });
+      return [`Written to partition ${done.partition} at offset ${done.base_offset}.`, done];
+    }}
+  >
+    <div class="row even">
+      <Field name="Key">
+        <input name="key" autocomplete="off" spellcheck={false} placeholder="none" />
+      </Field>
+      <Field name="Partition">
+        <input name="partition" type="number" min="0" placeholder="by key" />
+      </Field>
+    </div>
+    <Field name="Value">
+      <textarea name="value" rows={6} spellcheck={false} />
+    </Field>
+    <Field name="Headers" hint="name=text, one a line">
+      <textarea name="headers" rows={2} spellcheck={false} />
+    </Field>
+  </Dialog>
+);

@@ -1,0 +1,189 @@
+// The answers of the API, as far as the pages read them. /docs describes them.
+
+export interface Session {
+  no_records: string | null;
+  no_changes: string | null;
+}
+
+export interface Page<T> {
+  items: T[];
+  total: number;
+}
+
+export interface Done {
+  command: string;
+}
+
+export interface Verdict {
+  ok: boolean;
+  blocked_by: { reason: string; message: string }[];
+}
+
+interface Partitions {
+  count: number;
+  first: string[];
+}
+
+export interface NodeStatus {
+  id: number;
+  address: string | null;
+  rack: string | null;
+  state: string;
+  cause: string | null;
+  cordoned: boolean;
+  replicas: number;
+  leaderships: number;
+  leaderships_away: number;
+  ready: Verdict;
+  healed: Verdict;
+  safe_to_stop: Verdict;
+  report: { version: string; uptime_ms: number } | null;
+}
+
+export interface Status {
+  cluster_id: string | null;
+  answered_by: number;
+  current: Verdict;
+  healed: Verdict;
+  nodes: NodeStatus[];
+  quorum: { leader: number | null; term: number; voters: { id: number }[]; missing: number[] };
+  work: {
+    kind: string;
+    node: number;
+    partitions: Partitions;
+    bytes_left: number | null;
+    time_left_ms: number | null;
+    blocked_by: Verdict["blocked_by"];
+  }[];
+  hanging_transactions: { topic: string; partition: number; since_ms: number; abort: string }[];
+  elections: {
+    at_ms: number;
+    term: number | null;
+    partitions: Partitions | null;
+    from: number | null;
+    to: number | null;
+    cause: string;
+  }[];
+}
+
+export interface Traffic {
+  records_in_per_s: number;
+  bytes_in_per_s: number;
+  bytes_out_per_s: number;
+  bytes: number;
+}
+
+export interface Lag {
+  lag_records: number;
+  lag_seconds: number;
+  members: number;
+  partitions_not_counted: number;
+}
+
+export interface Figures<T> {
+  now: T | null;
+  hour: { end_ms: number; step_ms: number; series: Record<keyof T, (number | null)[]> };
+  not_answered: number[];
+}
+
+export interface Activity extends Figures<Traffic> {
+  nodes: { node: number; now: Traffic | null; disk_bytes: number; disk_free_bytes: number; days_left: number | null }[];
+}
+
+export interface Topic {
+  topic: string;
+  id: string;
+  internal: boolean;
+  partitions: number;
+  replicas: number;
+  under_replicated: number;
+  leaderless: number;
+  now: Traffic | null;
+}
+
+export interface Partition {
+  partition: number;
+  leader: number | null;
+  replicas: number[];
+  isr: number[];
+  start: number | null;
+  end: number | null;
+}
+
+export interface Setting {
+  key: string;
+  value: string | null;
+  source: string;
+  read_only: boolean;
+  counts: string | null;
+}
+
+export interface Forecast extends Done {
+  lines: string[];
+  loses_records: boolean;
+}
+
+export interface Change {
+  change: number;
+  time: string;
+  user: string;
+  resource: string;
+  key: string;
+  old: string | null;
+  new: string | null;
+}
+
+/** Bytes under a name: as text or in hexadecimal, with their whole size if they were cut. */
+export type Named<N extends string> = { [K in N | `${N}_hex`]?: string | null } & { [K in `${N}_bytes`]?: number };
+
+export interface KafkaRecord extends Named<"key">, Named<"value"> {
+  topic: string;
+  partition: number;
+  offset: number;
+  timestamp: string;
+  headers: (Named<"name"> & Named<"value">)[];
+  headers_left_out?: number;
+}
+
+export interface Found {
+  records: KafkaRecord[];
+  complete: boolean;
+  reason: string | null;
+  partitions: number;
+  partitions_complete: number;
+  offsets: number;
+  offsets_searched: number;
+  failures: string[];
+  next?: string | null;
+  after?: (number | null)[];
+  command?: string;
+}
+
+export interface Group {
+  group: string;
+  type: string | null;
+  state: string | null;
+  now: Lag | null;
+}
+
+export interface GroupDetail extends Group, Figures<Lag> {
+  assignor: string;
+  lag: number;
+  member_count: number;
+  members: { member: string; client_id: string; host: string; partitions: number }[];
+  topics: string[];
+  total: number;
+  partitions: {
+    topic: string;
+    partition: number;
+    committed: number | null;
+    end: number | null;
+    lag: number | null;
+    client_id: string | null;
+  }[];
+}
+
+export interface Moves extends Done, Page<{ topic: string; partition: number; committed: number | null; new: number }> {
+  records_again: number;
+  records_skipped: number;
+}

@@ -1,0 +1,47 @@
+"""One browser for each file, and windows for each test."""
+
+import os
+from collections.abc import Callable, Iterator
+
+import pytest
+from browsing import AXE, Person, chromium
+from consoles import SMALL_JOURNAL
+from playwright.sync_api import Browser
+
+from clients.harness import ChronikBroker
+from clients.serving import scratch, serve
+from clients.tools import require_tool
+
+
+@pytest.fixture(scope="module")
+def server(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ChronikBroker]:
+    with scratch(request.session, tmp_path_factory, "console") as root:
+        made = ChronikBroker(root, SMALL_JOURNAL | {"group.initial.rebalance.delay.ms": "0"})
+        # In a container the default is all addresses.
+        made.properties["listeners"] = f"PLAINTEXT://{made.bootstrap}"
+        yield from serve(request.config, made)
+
+
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Browser]:
+    path = require_tool("chromium")
+    if not AXE.exists():
+        (pytest.fail if os.environ.get("CI") else pytest.skip)("axe-core is missing: tests/run --stage console")
+    with chromium(path) as browser:
+        yield browser
+
+
+@pytest.fixture
+def visit(browser: Browser) -> Iterator[Callable[..., Person]]:
+    """Opens a window on a page of a server. Keyword arguments are those of Playwright's contexts."""
+    people: list[Person] = []
+
+    def open_window(server: ChronikBroker, path: str = "", **options) -> Person:
+        people.append(Person(browser, server, **options))
+        people[-1].open(path)
+        return people[-1]
+
+    yield open_window
+    for person in people:
+        person.context.close()
+    assert not [mishap for person in people for mishap in person.mishaps]

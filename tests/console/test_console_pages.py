@@ -1,0 +1,424 @@
+"""Each page in a browser, on one node and on three."""
+
+import functools
+import gzip
+import json
+import os
+import statistics
+import threading
+import time
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from http.server import HTTPServer, SimpleHTTPRequestHandler
+from pathlib import Path
+
+import pytest
+from acls import AUTHORIZER, Acl, grant
+from browsing import Person
+from clusters import Cluster
+from confluent_kafka import Consumer
+from consoles import FROM_NETWORK, MARKUP, PATIENCE_S, SMALL_JOURNAL, Api, commit, escaped, write
+from logins import ADMIN as ADMIN_LOGIN
+from logins import PLAIN, Session, bootstrap, plain_users, round_trip, sasl_listener
+from nodes import make_nodes
+from playwright.sync_api import expect
+from shop import Shop
+
+from clients.deadline import wait_until
+from clients.harness import REPOSITORY, ChronikBroker
+from clients.reading import create_topic, delete_topic
+from clients.serving import RUNNING, scratch
+
+pytestmark = pytest.mark.chronik_only
+
+PHONE = {"viewport": {"width": 360, "height": 720}, "color_scheme": "dark"}
+DAY_MS = 86_400_000
+
+
+@pytest.fixture
+def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    with scratch(request.session, tmp_path_factory, "console-nodes") as root:
+        made = Cluster(make_nodes(root, SMALL_JOURNAL | {"offsets.topic.num.partitions": "3"}))
+        request.config.stash[RUNNING].extend(made.nodes)
+        try:
+            made.start()
+            yield made
+        finally:
+            made.kill9()
+            for node in made.nodes:
+                request.config.stash[RUNNING].remove(node)
+
+
+def find(person: Person, mode: str, **fields: str) -> None:
+    person.click(mode)
+    person.fill(**fields)
+    person.click("Find")
+
+
+def test_a_topic_from_its_creation_to_its_end(server: ChronikBroker, visit):
+    person = visit(server)
+    person.sees("1 of 1 node ready")
+    person.sees("free of", person.rows("Nodes"))
+    person.check_page()
+    person.follow("Topics")
+    person.click("Create topic")
+    person.fill(Name="orders", Partitions="3", Settings="retention.ms=-1")
+    person.check_page()
+    person.click("Create")
+    person.sees("chronik topic create --partitions=3 --config=retention.ms=-1 orders")
+    person.follow("orders")
+    person.sees("No records yet")
+
+    began_ms = (int(time.time()) - 3 * 86_400) * 1_000
+    value = lambda number: f'{{"id": 9007199254740993, "number": {number}, "paid": {json.dumps(number != 77)}}}'
+    place = lambda number: {"partition": number % 3, "timestamp": began_ms + number * 1_000}
+    write(server.bootstrap, "orders", [{"key": f"k{it}", "value": value(it), **place(it)} for it in range(120)])
+    person.sees("k119", person.records().first)
+    person.click("Write a record")
+    person.fill(Key="mine", Partition="1", Value="by hand", Headers="trace=abc")
+    person.click("Write")
+    person.sees("Written to partition 1 at offset 40")
+    person.records().filter(has_text="by hand").click()
+    person.sees("Header traceabc")
+    person.sees("Paused")
+    person.click("Bytes")
+    person.sees("62 79 20 68 61 6e 64")
+    person.check_page()
+
+    find(person, "Search", Query="paid:true")
+    person.sees("50 records. Not complete (page is full)")
+    person.click("Search on")
+    person.sees("100 records")
+    person.click("Search on")
+    person.sees("119 records. Complete: 3 of 3 partitions")
+    find(person, "Search", Query="(paid")
+    person.sees("bracket", person.page.get_by_role("alert"))
+    find(person, "By key", Key="k77")
+    person.sees("1 record. Complete")
+    person.records().click()
+    assert '{\n  "id": 9007199254740993,\n  "number": 77,' in person.page.locator("pre").inner_text()
+    find(person, "From offset", Partition="2", Offset="38")
+    expect(person.records()).to_contain_text(["k116", "k119"])
+    since = datetime.fromtimestamp(began_ms / 1_000 + 118, UTC).strftime("%Y-%m-%dT%H:%M:%S").removesuffix(":00")
+    find(person, "From time", Time=since)
+    expect(person.records()).to_contain_text(["k118", "k119", "mine"])
+
+    person.follow("Partitions")
+    person.sees("41", person.rows("Partitions").nth(1))
+    person.follow("Settings")
+    person.click("Change retention.ms")
+    person.fill(Value=str(DAY_MS))
+    person.click("Preview")
+    person.sees("no limit -> 1 day", person.dialog)
+    person.sees("Deleted records do not come back", person.dialog)
+    person.check_page()
+    # Another value needs another preview.
+    person.fill(Value=str(30 * DAY_MS))
+    person.click("Preview")
+    person.sees("deletes nothing now", person.dialog)
+    person.click("Apply")
+    person.sees("30 days", person.page.get_by_role("table", name="Settings"))
+    person.follow("History")
+    person.sees("topic ordersretention.ms-1 no limit", person.rows("Changes").first)
+    person.check_page()
+    person.rows("Changes").first.get_by_role("button").click()
+    person.click("Preview")
+    person.click("Revert")
+    person.sees(f"retention.ms{30 * DAY_MS} 30 days-1", person.rows("Changes").first)
+
+    person.open("topics/orders")
+    person.click("Delete topic")
+    person.fill(Type_its_name="order")
+    expect(person.dialog.get_by_role("button", name="Delete")).to_be_disabled()
+    person.fill(Type_its_name="orders")
+    person.click("Delete")
+    person.sees("Deleted topic orders")
+    assert Api(server).get("topics?q=orders")["total"] == 0
+
+
+def test_markup_is_text_on_every_page_of_a_dark_phone(server: ChronikBroker, visit, topic: str):
+    create_topic(server.bootstrap, topic)
+    write(
+        server.bootstrap,
+        topic,
+        [{"key": MARKUP, "value": json.dumps({MARKUP: MARKUP}), "headers": {MARKUP: MARKUP}}] * 5,
+    )
+    commit(server.bootstrap, MARKUP, topic, [2])
+    member = Consumer(
+        {"bootstrap.servers": server.bootstrap, "group.id": MARKUP, "client.id": MARKUP, "enable.auto.commit": False}
+    )
+    member.subscribe([topic])
+    assert member.poll(PATIENCE_S)
+
+    person = visit(server, "topics", **PHONE)
+    assert person.page.evaluate("getComputedStyle(document.documentElement).backgroundColor") == "rgb(16, 19, 23)"
+    # Kafka allows no such name, so the refusal and the address are where it shows.
+    person.click("Create topic")
+    person.fill(Name=MARKUP)
+    person.click("Create")
+    person.sees(MARKUP, person.dialog.get_by_role("alert"))
+    person.page.keyboard.press("Escape")
+    person.sees(topic)
+    person.check_page()
+    person.open(f"topics/{escaped(MARKUP)}")
+    person.sees(MARKUP, person.page.get_by_role("heading", level=1))
+
+    person.open(f"topics/{topic}")
+    person.records().first.click()
+    person.sees(f"Key{MARKUP}Header {MARKUP}{MARKUP}")
+    person.sees("<script>document.title=2</script>", person.page.locator("pre"))
+    person.check_page()
+    person.follow("Settings")
+    person.click("Change retention.ms")
+    person.fill(Value=MARKUP)
+    person.click("Preview")
+    person.sees("<img src=x", person.dialog.get_by_role("alert"))
+    person.click("Cancel")
+
+    person.follow("Groups")
+    person.sees("Stableclassic13", person.rows("Groups").filter(has_text=MARKUP))
+    person.check_page()
+    person.follow(MARKUP)
+    person.sees(MARKUP, person.rows("Members"))
+    person.sees("3 records behind, 1 member")
+    person.click("Reset offsets")
+    person.click("Preview")
+    person.sees("reads 2 records again, and skips 0", person.dialog)
+    person.click("Reset")
+    person.sees("it has members", person.dialog)
+    person.check_page()
+    member.close()
+    person.click("Reset")
+    person.sees(f"Reset the offsets of {MARKUP}")
+    person.sees("5 records behind, 0 members")
+    expect(person.page.get_by_role("slider").first).to_have_attribute("aria-valuetext", "5, now")
+    person.check_page()
+
+    person.follow("Nodes")
+    person.sees("controller", person.rows("Nodes"))
+    person.check_page()
+    person.follow("API")
+    person.sees("/v1/topics/{topic}/search")
+    person.check_page()
+
+
+def test_the_keyboard_is_enough(server: ChronikBroker, visit, topic: str):
+    person = visit(server)
+    keys, focused = person.page.keyboard, person.page.locator(":focus")
+    person.sees("Records in")
+    for key in ("Tab", "Enter", "Tab", "ArrowLeft"):
+        keys.press(key)
+    expect(focused).to_have_attribute("aria-label", "Records in over time")
+    expect(focused).not_to_have_attribute("aria-valuenow", focused.get_attribute("aria-valuemax"))
+    person.page.get_by_role("link", name="Topics").press("Enter")
+    person.sees("Topics", person.page.locator("h1:focus"))
+    for key in ("/", "Tab", "Tab", "Enter"):
+        keys.press(key)
+    expect(person.dialog).to_be_visible()
+    keys.type(f"{topic}\n")
+    person.sees(f"Created topic {topic}")
+    expect(focused).to_have_text("Create topic")
+
+
+def test_a_record_of_50_mb_shows_its_beginning(server: ChronikBroker, visit, topic: str):
+    create_topic(server.bootstrap, topic, config={"max.message.bytes": "60000000"})
+    records = [
+        {"value": b"\xff\x00"},
+        {"value": None},
+        {"value": "[" * 8_000 + "]" * 8_000},
+        {"value": "large " + "x" * 50_000_000},
+    ]
+    write(server.bootstrap, topic, records, {"message.max.bytes": 60_000_000})
+    person = visit(server, f"topics/{topic}")
+    expect(person.records()).to_contain_text(["large xxx", "[[[", "null", "0xff00"])
+    person.records().first.click()
+    person.sees("The value has 50 MB, and this is its beginning")
+    assert len(person.page.locator("pre").inner_text()) == 16 << 10
+    person.records().nth(1).click()
+    expect(person.page.locator("pre")).to_have_count(2)
+    delete_topic(server.bootstrap, topic)
+
+
+def test_two_people_delete_the_same_topic(server: ChronikBroker, visit, topic: str):
+    create_topic(server.bootstrap, topic)
+    first, second = people = [visit(server, f"topics/{topic}") for _ in range(2)]
+    for person in people:
+        person.click("Delete topic")
+        person.fill(Type_its_name=topic)
+    first.click("Delete")
+    first.sees(f"Deleted topic {topic}")
+    second.click("Delete")
+    second.sees("somebody may have deleted it", second.dialog)
+    create_topic(server.bootstrap, topic)
+    second.click("Delete")
+    second.sees("created it again: the new topic was not deleted", second.dialog)
+    assert Api(server).get(f"topics/{topic}")
+
+
+def test_a_foreign_page_gets_nothing(server: ChronikBroker, browser, topic: str, tmp_path: Path):
+    create_topic(server.bootstrap, topic)
+    own = f"http://127.0.0.1:{server.metrics_port}"
+    (tmp_path / "index.html").write_text(f'<iframe src="{own}/"></iframe>')
+    with HTTPServer(("127.0.0.1", 0), functools.partial(SimpleHTTPRequestHandler, directory=tmp_path)) as foreign:
+        threading.Thread(target=foreign.serve_forever, args=(0.05,), daemon=True).start()
+        page = browser.new_page()
+        page.goto(f"http://127.0.0.1:{foreign.server_port}/")
+        assert page.frames[1].locator("#app").count() == 0
+        attempt = "([url, options]) => fetch(url, options).then(it => it.text(), () => '')"
+        new = {"method": "POST", "body": json.dumps({"topic": f"{topic}-new"})}
+        for path, options in [
+            ("topics", {}),
+            ("topics", new | {"mode": "no-cors"}),
+            ("topics", new | {"headers": {"content-type": "application/json"}}),
+            (f"topics/{topic}", {"method": "DELETE"}),
+        ]:
+            assert page.evaluate(attempt, [f"{own}/v1/{path}", options]) == ""
+        page.close()
+        foreign.shutdown()
+    assert [it["topic"] for it in Api(server).get(f"topics?q={topic}")["items"]] == [topic]
+
+
+def test_a_person_logs_in_and_has_the_rights_of_that_user(new_broker, visit):
+    server = new_broker(properties=AUTHORIZER)
+    server.properties |= sasl_listener(server, ADMIN_LOGIN.mechanism, PLAIN) | plain_users({"bob": "password-of-bob"})
+    bootstrap(server)
+    server.start()
+    for name in ("open", "shut"):
+        round_trip(server.bootstrap, name, [b"needle"], ADMIN_LOGIN.librdkafka())
+    admin = Session(server)
+    grant(admin, Acl("bob", "Read", "Topic", "open"))
+    admin.close()
+
+    person = visit(server, "topics")
+    person.fill(User="bob", Password="wrong")
+    person.click("Log in")
+    expect(person.page.get_by_role("alert")).to_be_visible()
+    person.check_page()
+    person.fill(Password="password-of-bob")
+    person.click("Log in")
+    expect(person.rows("Topics")).to_contain_text(["open"])
+    expect(person.rows("Topics")).to_have_count(1)
+    person.follow("open")
+    person.sees("needle", person.records())
+    person.click("Delete topic")
+    person.fill(Type_its_name="open")
+    person.click("Delete")
+    person.sees("TOPIC_AUTHORIZATION_FAILED", person.dialog)
+    assert not person.context.cookies() and person.page.evaluate("localStorage.length + sessionStorage.length") == 0
+
+
+def test_a_stranger_is_told_what_needs_a_login(new_broker, visit, topic: str):
+    server = new_broker(properties=SMALL_JOURNAL)
+    server.properties["listeners"] = f"PLAINTEXT://:{server.port}"
+    server.properties["advertised.listeners"] = f"PLAINTEXT://{server.bootstrap}"
+    server.start()
+    create_topic(server.bootstrap, topic)
+    person = visit(server, f"topics/{topic}", extra_http_headers=FROM_NETWORK)
+    person.sees("Records need a login")
+    person.page.get_by_role("button", name="Delete topic").press("Enter")
+    person.sees("Changes need a login")
+
+
+def test_three_nodes_of_which_one_dies(cluster: Cluster, visit, tmp_path: Path):
+    """CHRONIK_PICTURE=300 lets the shop work for so many seconds, and writes the picture of the README."""
+    one, two, three = cluster.nodes
+    shop, seconds = Shop(cluster), int(os.environ.get("CHRONIK_PICTURE", "0"))
+    person = visit(one, "nodes")
+
+    def take_picture() -> None:
+        person.open("topics/orders")
+        person.sees('"status": "paid"', person.records().first)
+        person.page.screenshot(path=REPOSITORY / "docs/console.png" if seconds else tmp_path / "console.png")
+
+    shop.work(seconds, take_picture)
+    person.follow("Overview")
+    person.sees("3 of 3 nodes ready. Every replica is in sync")
+    expect(person.rows("Nodes").filter(has_text="free of")).to_have_count(3)
+    # Each node has counted a part, and each has the sum.
+    rates = lambda node: Api(node).get("topics/orders")["hour"]["series"]["records_in_per_s"]
+    has_all = lambda node: 10 * sum(filter(None, rates(node))) == pytest.approx(shop.orders, rel=0.01)
+    wait_until("the charts to have all records", PATIENCE_S, lambda: all(map(has_all, cluster.nodes)))
+    person.open("topics/orders/settings")
+    person.click("Change retention.bytes")
+    person.fill(Value="9000000000")
+    person.click("Preview")
+    person.sees("in 6 of 6 partitions", person.dialog)
+    person.click("Apply")
+    person.follow("Records")
+    expect(person.records()).not_to_have_count(0)
+
+    other = visit(three, "topics")
+    other.sees("in sync", other.rows("Topics").first)
+    three.kill9()
+    other.sees("Node 3 does not answer. It has served this page")
+    other.sees("orders")
+    other.check_page()
+    person.sees("6 under-replicated")
+    person.sees("The figures leave out node 3")
+    cluster.wait_in_sync("orders", [one, two])
+    write(two.bootstrap, "orders", [{"value": f"after {it}", "partition": it} for it in range(6)])
+    expect(person.records().filter(has_text="after ")).to_have_count(6)
+    person.follow("Partitions")
+    expect(person.rows("Partitions").filter(has_text="3 not in sync")).to_have_count(6)
+    person.check_page()
+    person.follow("Overview")
+    person.sees("Node 3 does not answer", person.page.get_by_role("list", name="What blocks"))
+    person.sees("without node 1", person.rows("Nodes").first)
+    person.check_page()
+    person.follow("Nodes")
+    person.sees("fenced", person.rows("Nodes").last)
+    person.sees("orders-", person.page.get_by_role("table", name="Elections"))
+    person.sees("the former leader's", person.page.get_by_role("table", name="Elections"))
+    person.follow("Groups")
+    person.follow("billing")
+    person.sees(f"{shop.orders + 6 - shop.committed:,} records behind")
+    person.follow("History")
+    person.sees("retention.bytes", person.rows("Changes").first)
+
+    cluster.start()
+    expect(other.page.get_by_role("alert")).to_have_count(0)
+    other.sees("Healthy", other.page.get_by_role("banner"))
+
+
+def test_a_topic_with_10_000_partitions(new_broker, visit):
+    server = new_broker(properties=SMALL_JOURNAL | {"offsets.topic.num.partitions": "1"})
+    server.start()
+    Api(server).ask("POST", "topics", {"topic": "wide", "partitions": 10_000})
+    write(server.bootstrap, "wide", [{"value": f"in {it}", "partition": it} for it in range(99, 10_000, 100)])
+    commit(server.bootstrap, "wide", "wide", [0] * 10_000)
+    person = visit(server, "topics/wide")
+    person.sees("10,000 partitions")
+    expect(person.records()).to_have_count(50)
+    find(person, "Search", Query='"in 9999"')
+    person.sees("1 record. Complete: 10,000 of 10,000 partitions")
+    person.follow("Partitions")
+    person.click("Last")
+    person.sees("9999", person.rows("Partitions").last)
+    expect(person.rows("Partitions")).to_have_count(50)
+    person.open("groups/wide")
+    person.sees("100 records behind")
+    person.sees("1 to 50 of 10,000")
+    person.context.close()
+    server.kill9()
+
+
+@pytest.mark.alone
+def test_the_console_is_small_and_quick(server: ChronikBroker, visit, record_property):
+    """The time from the navigation until status and charts are in the page. No file is cached."""
+    watch = """new MutationObserver(() => {
+        if (document.querySelector('.health') && document.querySelector('.plot')) window.shownMs ??= performance.now();
+    }).observe(document, {childList: true, subtree: true})"""
+    person, times = visit(server), []
+    person.page.add_init_script(watch)
+    for _ in range(7):
+        person.page.reload()
+        person.sees("Records in")
+        times.append(wait_until("the first page", PATIENCE_S, lambda: person.page.evaluate("window.shownMs")))
+    loaded = person.page.evaluate("performance.getEntriesByType('resource').map(it => new URL(it.name).pathname)")
+    files = ["/", *(path for path in set(loaded) if not path.startswith("/v1/"))]
+    size = sum(
+        len(gzip.compress(Api(server).send("GET", it, headers={"Accept": "text/html"}).body.encode())) for it in files
+    )
+    record_property("console", f"{size:,} bytes compressed, first page in {statistics.median(times):.0f} ms")
+    assert "/console/app.js" in files and size <= 150_000
+    assert min(times) < 200, times
