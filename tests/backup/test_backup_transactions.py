@@ -117,6 +117,34 @@ def test_only_committed_records_are_found_and_come_back(started, tmp_path):
     check_commands_and_backups(started(FEW), started, tmp_path / "backup")
 
 
+def test_a_compacted_topic_comes_back_and_is_compacted_again(started, tmp_path):
+    cleaning = FEW | {"log.cleaner.backoff.ms": "50"}
+    source, place = started(cleaning), tmp_path / "backup"
+    config = {"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
+    create_topic(source.bootstrap, "orders", 1, config | {"delete.retention.ms": "0"})
+    one, other = Writer(source, "one"), Writer(source, "other")
+    for word in ("twice", "twice"):
+        one.begin(word).commit()
+    one.begin("twice").abort()
+    # A committed record without its marker, and then an aborted one as the last below the open transaction.
+    one.begin("unmarked")
+    Writer(source, "third").begin("aborted").abort()
+    other.begin("open")
+    one.commit()
+    wait_until("compaction", PATIENCE_S, lambda: words(source) == ["twice", "unmarked", "open"])
+    backup("create", place, brokers=source.bootstrap)
+    assert backup("drill", place)["records"] == 2
+
+    target = started(cleaning)
+    backup("restore", place, brokers=target.bootstrap)
+    writer = Writer(target, "one")
+    writer.begin("unmarked").abort()
+    for word in ("twice", "last"):
+        writer.begin(word).commit()
+    wait_until("compaction", PATIENCE_S, lambda: words(target) == ["unmarked", "twice", "last"])
+    wait_for_committed(target, ["unmarked", "twice", "last"])
+
+
 @pytest.mark.kafka_tools
 def test_only_committed_records_come_from_kafka(started, tmp_path):
     require_tool("java")
