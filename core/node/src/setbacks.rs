@@ -14,11 +14,13 @@
 use std::hash::BuildHasher;
 
 use chronik_model::batch::BatchHeader;
-use chronik_model::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
+use chronik_model::{ErrorCode, Mono, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
 /// A shard remembers at least so many of the latest refusals, and at most twice as many.
 pub(crate) const SETBACKS_REMEMBERED: usize = 4_096;
+/// Otherwise a refusal is remembered for at least so long.
+const KEPT_MS: i64 = 60_000;
 
 /// A topic as a request has named it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -90,6 +92,7 @@ impl Setback {
 pub(crate) struct Setbacks {
     newer: FxHashMap<Stream, (i32, ErrorCode)>,
     older: FxHashMap<Stream, (i32, ErrorCode)>,
+    aged_at: Mono,
 }
 
 impl Setbacks {
@@ -106,10 +109,22 @@ impl Setbacks {
         self.newer.insert(setback.stream, behind);
     }
 
-    /// Forgets the setback of a stream. Returns its error if this batch is the one directly behind it.
+    /// If this batch is the one directly behind a setback, forgets that and returns its error.
     pub(crate) fn take(&mut self, stream: Stream, batch: &BatchHeader) -> Option<ErrorCode> {
-        let latest = self.newer.remove(&stream);
-        let (next_sequence, error) = latest.or_else(|| self.older.remove(&stream))?;
-        (next_sequence == batch.base_sequence()).then_some(error)
+        [&mut self.newer, &mut self.older]
+            .into_iter()
+            .find_map(|all| {
+                let (next_sequence, error) = *all.get(&stream)?;
+                let is_behind = next_sequence == batch.base_sequence();
+                is_behind.then(|| all.remove(&stream)).map(|_| error)
+            })
+    }
+
+    /// Forgets old setbacks, so that appends need not look for them any more.
+    pub(crate) fn age(&mut self, now: Mono) {
+        if now >= self.aged_at.plus_ms(KEPT_MS) {
+            self.aged_at = now;
+            self.older = std::mem::take(&mut self.newer);
+        }
     }
 }

@@ -86,10 +86,10 @@ impl Decider<'_> {
         request: &AddPartitions,
     ) -> Result<Decision, Hindrance> {
         let stored = stored.ok_or(NOT_ITS_ID)?;
+        check_owner(stored.owner(), request.producer)?;
         if stored.state.is_finishing() {
             return Err(Hindrance::Finishing);
         }
-        check_owner(stored.producer, request.producer)?;
         let code_of = |partition| {
             if request.joining != Joining::Verify || stored.partitions.contains(partition) {
                 ErrorCode::None

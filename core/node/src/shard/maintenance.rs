@@ -215,6 +215,7 @@ impl Shard {
             .is_some_and(|due| due <= now.mono)
         {
             self.maintenance.retention = None;
+            self.setbacks.age(now.mono);
             self.retain_all(now, out);
         }
     }
