@@ -10,14 +10,12 @@ from collections.abc import Iterable
 
 from clients import rolling_page, suites
 from clients.harness import REPOSITORY
-from clients.suites import CHECKS, FAIL, PASS, SKIP, Check, Outcome
+from clients.suites import CHECKS, FAIL, IN_DEPTH, PASS, SKIP, SUITES_IN_DEPTH, Outcome
 
 PAGE = REPOSITORY / "docs/compatibility.md"
 MARKS = {PASS: "yes", FAIL: "**no**", SKIP: "-"}
 # A table of more columns than this is hard to read.
 COLUMNS = 6
-# How suites begin a reason that is the broker's and not the client's.
-NOT_SERVED = ("not served yet", "the broker has no transactions")
 
 HEAD = """# Compatibility
 
@@ -37,10 +35,11 @@ def render(outcomes: Iterable[Outcome]) -> str:
     parts = [HEAD, "## Summary\n", _summary(found)]
     if clients:
         parts.append("## Checks by client\n")
-        parts += [_matrix(clients[first : first + COLUMNS]) for first in range(0, len(clients), COLUMNS)]
+        parts += [_matrix(clients[first : first + COLUMNS], CHECKS) for first in range(0, len(clients), COLUMNS)]
+    if in_depth := [one for one in clients if one.suite in SUITES_IN_DEPTH]:
+        parts += ["## Transactions in depth\n", _matrix(in_depth, IN_DEPTH)]
     parts += [_own_checks(one) for one in found if not one.of_a_client()]
     parts.append("## What failed or was not run, and why\n")
-    parts.append(_not_served(found))
     parts += [_reasons(one) for one in found]
     return "\n".join(part for part in parts if part)
 
@@ -66,12 +65,12 @@ def _summary(outcomes: list[Outcome]) -> str:
     return "\n".join(rows) + "\n"
 
 
-def _matrix(outcomes: list[Outcome]) -> str:
+def _matrix(outcomes: list[Outcome], checks: Iterable[str]) -> str:
     rows = [
         "| Check | " + " | ".join(f"{one.client} {one.version}" for one in outcomes) + " |",
         "| --- |" + " --- |" * len(outcomes),
     ]
-    for name in CHECKS:
+    for name in checks:
         results = (one.of(name) for one in outcomes)
         rows.append(f"| {name} | " + " | ".join(MARKS[one.result] if one else MARKS[FAIL] for one in results) + " |")
     return "\n".join(rows) + "\n"
@@ -83,23 +82,8 @@ def _own_checks(outcome: Outcome) -> str:
     return "\n".join(rows) + "\n"
 
 
-def _not_served(outcomes: list[Outcome]) -> str:
-    """What the broker does not serve yet: once, and not with the words of each client."""
-    asked: dict[str, list[str]] = {}
-    for outcome in outcomes:
-        for one in outcome.checks:
-            if _is_not_served(one):
-                asked.setdefault(one.check, []).append(f"`{outcome.suite}`")
-    lines = [f"- {check} (not run): not served yet, whoever asks: {', '.join(names)}" for check, names in asked.items()]
-    return "\n".join(lines) + "\n" if lines else ""
-
-
-def _is_not_served(check: Check) -> bool:
-    return check.result == SKIP and check.detail.startswith(NOT_SERVED)
-
-
 def _reasons(outcome: Outcome) -> str:
-    skipped = [one for one in outcome.checks if one.result == SKIP and not _is_not_served(one)]
+    skipped = [one for one in outcome.checks if one.result == SKIP]
     lines = [f"- {one.check} (not run): {_text(one.detail)}" for one in skipped]
     lines += [f"- {one.check} (failed): {_text(one.detail)}" for one in outcome.checks if one.result == FAIL]
     if outcome.problem:

@@ -80,6 +80,17 @@ CHECKS = (
     "idempotent-producer",
     "transactions",
 )
+# One suite of each implementation of transactions that is in wide use makes these, too.
+IN_DEPTH = ("transaction-fencing", "transaction-timeout", "transaction-offsets")
+SUITES_IN_DEPTH = (
+    "confluent_kafka_python",
+    "franz_go",
+    "java_2_8",
+    "java_3_9",
+    "java_4_3",
+    "librdkafka_old",
+    "sarama",
+)
 
 # Rebalances that take seconds by default take a moment here; a topic that nobody created does not exist.
 BROKER_PROPERTIES = {
@@ -188,6 +199,11 @@ def names() -> list[str]:
     return sorted(path.parent.name for path in SUITES_FOLDER.glob("*/run") if os.access(path, os.X_OK))
 
 
+def checks_of(suite: str) -> tuple[str, ...]:
+    """What the suite of a client must report."""
+    return CHECKS + IN_DEPTH if suite in SUITES_IN_DEPTH else CHECKS
+
+
 def build(suite: str, security: Security = PLAIN_TEXT) -> None:
     """Lets the suite fetch and build what it needs, while no other does: builds share caches, and take all cores."""
     RESULTS_FOLDER.mkdir(parents=True, exist_ok=True)
@@ -270,7 +286,7 @@ def run(
     elif not (outcome.client and outcome.version and outcome.checks):
         problems.append("it did not say which client it is, or checked nothing")
     if only or outcome.of_a_client():
-        missing = [check for check in only or CHECKS if outcome.of(check) is None]
+        missing = [check for check in only or checks_of(suite) if outcome.of(check) is None]
         outcome.checks += [Check(check, FAIL, 0.0, "not reported") for check in missing]
     outcome.problem = "; ".join(problems)
     if problems:

@@ -38,13 +38,11 @@ def test_the_page_shows_every_result_and_every_reason():
     assert r"- tools-list (failed): got \<a\> \| b\_c" in page
 
 
-def test_what_the_broker_does_not_serve_is_told_once():
-    asked = [Check("transactions", SKIP, 0.0, f"not served yet (error 53: {words})") for words in ("no", "denied")]
-    page = compatibility.render([outcome(name, check) for name, check in zip(("one", "two"), asked, strict=True)])
+def test_a_check_in_depth_that_is_missing_has_failed():
+    reported = [Check("transactions", PASS, 1.0, ""), Check("transaction-fencing", PASS, 1.0, "")]
+    page = compatibility.render([outcome("sarama", *reported), outcome("kcat", reported[0])])
 
-    assert page.count("not served yet") == 1
-    assert "- transactions (not run): not served yet, whoever asks: `one`, `two`" in page
-    assert "### one" not in page
+    assert "| transaction-fencing | yes |\n| transaction-timeout | **no** |\n" in page
 
 
 def test_each_kind_of_run_keeps_what_the_other_has_written():

@@ -14,7 +14,9 @@ HEADER = struct.Struct(">qiibIhiqqqhii")
 CHECKED = struct.Struct(">hiqqqhii")
 CHECKSUM_ENDS = HEADER.size - CHECKED.size
 LENGTH_ENDS = 12
-GZIP = 1
+GZIP, APPEND_TIME, TRANSACTIONAL, CONTROL = 0x01, 0x08, 0x10, 0x20
+# The record of a control batch, without its lengths: version and kind, then version and the coordinator's epoch.
+MARKER = struct.Struct(">5xhhxhix")
 
 
 @dataclass(frozen=True)
@@ -91,7 +93,15 @@ def describe(raw: bytes | None) -> list[dict] | None:
         names += ("producerId", "producerEpoch", "sequence", "count")
         one = dict(zip(names, HEADER.unpack_from(raw, at), strict=True))
         end = at + LENGTH_ENDS + one["length"]
-        found.append(one | {"records": raw[at + HEADER.size : end].hex()})
+        records = raw[at + HEADER.size : end]
+        if one["attributes"] & TRANSACTIONAL:
+            # It covers the producer id, which each broker chooses.
+            del one["checksum"]
+        if one["attributes"] & CONTROL and len(records) == MARKER.size:
+            one |= zip(("keyVersion", "kind", "valueVersion", "coordinatorEpoch"), MARKER.unpack(records), strict=True)
+        else:
+            one["records"] = records.hex()
+        found.append(one)
         at = end
     return found
 

@@ -30,9 +30,9 @@ OWN = {
 STEPS = {"memberEpoch", "groupEpoch", "assignmentEpoch"}
 # The quorum counts records of the metadata, which every broker writes in its own way.
 QUORUM = {"leaderEpoch", "highWatermark", "logEndOffset"}
-LEADER_EPOCHS = {"leaderEpoch", "committedLeaderEpoch", "epoch"}
-# Sets of ACLs, which have no names to be told apart by.
-UNORDERED = {"resources", "acls", "matchingAcls"}
+LEADER_EPOCHS = {"leaderEpoch", "committedLeaderEpoch", "epoch", "coordinatorEpoch"}
+# Sets of what has no name to be told apart by.
+UNORDERED = {"resources", "acls", "matchingAcls", "abortedTransactions", "activeProducers"}
 WORDS = {"errorMessage", "batchIndexErrorMessage"}
 # How Kafka says in words that nothing is wrong.
 NOTHING_WRONG = (None, "", "NONE")
@@ -47,7 +47,7 @@ NOW_WITHIN_MS = 3_600_000
 # By these, in this order, elements of an array are told apart.
 KEYS = (
     ("apiKey",),
-    ("name", "configName", "topicName", "topic", "groupId", "resourceName", "key"),
+    ("name", "configName", "topicName", "topic", "groupId", "resourceName", "key", "transactionalId"),
     ("topicId", "memberId", "nodeId", "brokerId"),
     ("partitionIndex", "partition", "partitionId", "index"),
 )

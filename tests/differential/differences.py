@@ -101,17 +101,6 @@ MEANT: tuple[Difference, ...] = (
         ),
     ),
     Difference(
-        "Transactions are refused.",
-        "They are not built yet. Idempotent producers are served.",
-        (
-            apis(24, 25, 26, 27, 28),
-            r"abortedTransactions$",
-            r"eatures\[transaction\.version\]",
-            r"^records: transactions: ",
-            r"\[__transaction_state\]",
-        ),
-    ),
-    Difference(
         "There are no logins by Kerberos, share groups, groups of the streams protocol, or metrics that clients send. "
         "The keys of [logins](logins.md) are read at the start only.",
         "They are not built yet. Kafka Streams works with the classic protocol.",
@@ -130,7 +119,7 @@ MEANT: tuple[Difference, ...] = (
         "a replica id on a listener for clients is served as that of a consumer.",
         "The controller chooses the voters.",
         (
-            apis(57, 80, 81),
+            apis(80, 81),
             r"eatures\[(kraft|eligible\.leader\.replicas)\.version\]",
             r"DescribeQuorum .*(replicaDirectoryId|lastFetchTimestamp|listeners)",
             r", as a follower that is none: ",

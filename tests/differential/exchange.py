@@ -10,6 +10,7 @@ from clients import wire
 from clients.deadline import wait_until
 from clients.harness import Broker
 from differential import messages
+from differential.batches import Batch
 from differential.messages import NO_ID, Uuid
 
 # Stands in names for the scenario and the age of its versions, so that each pass has topics and groups of its own.
@@ -31,6 +32,7 @@ CHANGES_METADATA = {
     "ElectLeaders",
     "CreateAcls",
     "DeleteAcls",
+    "UpdateFeatures",
 }
 GROUP, TRANSACTION = 0, 1
 SETTLING_TOPIC = "settling"
@@ -54,9 +56,17 @@ class LeaderEpoch:
 
 @dataclass(frozen=True)
 class Kept:
-    """Stands for a value that an earlier answer had."""
+    """Stands for a value that an earlier answer had, or for a number that is some more."""
 
     name: str
+    later: int = 0
+
+
+@dataclass(frozen=True)
+class Records:
+    """Stands for the bytes of batches, whose fields may be `Kept`."""
+
+    batches: tuple[Batch | bytes, ...]
 
 
 @dataclass(frozen=True)
@@ -74,8 +84,12 @@ class Request:
     later: bool = False
     # Asked until it is answered with this code, because something else has to happen first.
     until: int | None = None
+    # Asked until the answer has this value at the end of this way.
+    awaits: tuple[tuple[str | int, ...], Any] | None = None
     # The oldest version that can say this.
     since: int = 0
+    # Its version for each of the ages, where the version decides what the request means.
+    among: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -148,6 +162,8 @@ class Peer:
             nonlocal answer
             self._send(request, version)
             answer = self._receive(request, version)
+            if request.awaits and _follow(answer, request.awaits[0]) != request.awaits[1]:
+                return False
             codes = set(error_codes(answer))
             return not self.transient & codes and (request.until is None or request.until in codes)
 
@@ -230,14 +246,20 @@ class Peer:
             return self.topic_id(value.topic)
         if isinstance(value, LeaderEpoch):
             return self.first_epoch + value.later
-        return self.kept.get(value.name) if isinstance(value, Kept) else value
+        if isinstance(value, Records):
+            return b"".join(map(self._resolve, value.batches))
+        if isinstance(value, Batch):
+            return Batch(**self._resolve(vars(value))).encode()
+        if isinstance(value, Kept):
+            return self.kept[value.name] + value.later if value.later else self.kept.get(value.name)
+        return value
 
 
 def error_codes(answer: Any) -> Iterator[int]:
     """Every error code of an answer."""
     if isinstance(answer, dict):
         for name, value in answer.items():
-            if name == "errorCode":
+            if name in ("errorCode", "partitionErrorCode"):
                 yield value
             else:
                 yield from error_codes(value)

@@ -19,6 +19,8 @@ from differential.comparing import Line, differences, plain
 from differential.exchange import Peer, Request, TopicId
 from differential.questions import Answers, Question
 from differential.running import with_names
+from differential.scenarios.groups import find
+from differential.scenarios.transacting import FIRST, UNKNOWN_PRODUCER, Writer
 from differential.scenarios.writing import NEVER_USED, ask, create, delete, fetch, offsets_at, produce, topic
 from security.acls import AUTHORIZER, CLUSTER, EVERY_ACL, LITERAL, PREFIXED, REFUSALS, Acl, User, grant, plain_users
 
@@ -90,9 +92,9 @@ class Case:
             own = [replace(one, host="192.0.2.1") for one in own]
         if self.kind == "denied":
             own = [one.denied() for one in own] + named("All", self.resource, "prefixed")
-        # Offsets need rights on both.
-        other = {"Topic": "Group", "Group": "Topic"}.get(self.resource)
-        return own + (named("All", other, "prefixed") if other else [])
+        # Offsets, and writes in a transaction, need rights on several resources.
+        others = [] if self.resource == "Cluster" else sorted(NAMES.keys() - {"Cluster", self.resource})
+        return own + [acl for other in others for acl in named("All", other, "prefixed")]
 
 
 def cases() -> list[Case]:
@@ -193,7 +195,19 @@ def _of_groups() -> Iterator[Request]:
 
 def _of_transactions() -> Iterator[Request]:
     yield ask("InitProducerId", "idempotent", transactionalId=None)
-    yield ask("DescribeTransactions", "", transactionalIds=[TRANSACTION])
+    yield replace(find("of a transaction", TRANSACTION, kind=1), since=1)
+    # The id has a transaction of another producer, so that nobody changes it here.
+    first = Writer(FIRST, TRANSACTION, producer=UNKNOWN_PRODUCER, epoch=0)
+    yield first.try_init("transactional", timeout_ms=0)
+    for about, name in (("a topic", TOPIC), ("a missing topic", MISSING)):
+        request = first.add(about, name, 0)
+        yield replace(request, body=request.body | {"transactions": [first.question(name, 0, verify=True)]})
+        yield first.produce(f"{about}, in a transaction", name)
+        yield first.offsets(about, GROUP, name, 0)
+    yield first.add_group("", GROUP)
+    yield first.end("", commit=False)
+    yield first.marker("", MISSING, 0)
+    yield first.describe("")
     yield ask("ListTransactions", "")
 
 
@@ -215,6 +229,8 @@ def _of_cluster() -> Iterator[Request]:
     yield ask("DescribeUserScramCredentials", "", users=_named("nobody"))
     yield ask("AlterUserScramCredentials", "", deletions=_named("nobody", mechanism=1))
     yield ask("DescribeQuorum", "", topics=[{"topicName": "__cluster_metadata", "partitions": [{}]}])
+    level = {"feature": "transaction.version", "maxVersionLevel": 2}
+    yield ask("UpdateFeatures", "", featureUpdates=[level])
     yield ask("UnregisterBroker", "", brokerId=77)
     yield ask("ListConfigResources", "", resourceTypes=[4])
     yield from _configs("all brokers", 4, "", "log.retention.ms", "100000")
@@ -237,7 +253,7 @@ def requests(case: Case) -> list[Request]:
     everything = [*of_topics, *_of_groups(), *_of_transactions(), *_of_cluster()]
     some = {
         "Topic": [*of_topics, *_of_groups(), *_of_transactions()],
-        "Group": [_commit("a topic", TOPIC), _offsets("a topic", TOPIC), *_of_groups()],
+        "Group": [_commit("a topic", TOPIC), _offsets("a topic", TOPIC), *_of_groups(), *_of_transactions()],
         "Cluster": [*_of_topic("a topic", TOPIC), ask("ListGroups", ""), *_of_transactions(), *_of_cluster()],
         "TransactionalId": list(_of_transactions()),
     }
@@ -263,7 +279,10 @@ def ask_matrix(broker: Broker, versions: dict[str, range]) -> Answers:
 
 
 def _prepare(admin: Peer, case: Case) -> None:
-    """One group has an offset of the topic, and the other one a member that owns it."""
+    """One group has an offset of the topic, and the other one a member that owns it. A transaction has the topic."""
+    owner = Writer(FIRST, TRANSACTION)
+    for request in (owner.init(""), owner.add("", TOPIC, 0)):
+        admin.exchange(replace(request, body=with_names(request.body, case.mark)), request.among[0])
     admin.ask("OffsetCommit", **with_names(_commit("", TOPIC).body, case.mark))
     join = with_names(_join("", MEMBERS, "first").body, case.mark)
     has_topic = lambda: (admin.ask("ConsumerGroupHeartbeat", **join)["assignment"] or {}).get("topicPartitions")
@@ -286,13 +305,13 @@ def _ask_case(user: User, case: Case, number: int, versions: dict[str, range]) -
 def _decided(value: Any, mark: str) -> Any:
     """Codes, operations and names. Of the topics and groups of other cases it says only whether any is listed."""
     if isinstance(value, dict):
-        is_kept = lambda name: re.search(r"(?i)(errorCode|operations|^connection|name|^topic|groupId|topicId)$", name)
-        kept = {name: one for name, one in value.items() if is_kept(name) or _has_structs(one)}
+        kept = {name: one for name, one in value.items() if DECIDED.search(name) or _has_structs(one)}
         decided = {name: _decided(one, mark) for name, one in kept.items() if name not in DETAILS}
         return {name: one for name, one in decided.items() if not isinstance(one, list) or any(one)}
     if isinstance(value, list):
-        is_foreign = lambda one: {"topicId", "isInternal", "groupId"} & one.keys()
-        is_listed = lambda one: is_foreign(one) and not (one.get("name") or one.get("groupId") or mark).startswith(mark)
+        is_foreign = lambda one: {"topicId", "isInternal", "groupId", "transactionalId"} & one.keys()
+        name_of = lambda one: one.get("name") or one.get("groupId") or one.get("transactionalId") or mark
+        is_listed = lambda one: is_foreign(one) and not name_of(one).startswith(mark)
         own = [_decided(one, mark) for one in value if not is_listed(one)]
         return own + [{"name": "(of others)"}] * (len(own) < len(value))
     return value
@@ -302,6 +321,7 @@ def _has_structs(value: Any) -> bool:
     return isinstance(value, list) and any(isinstance(one, dict) for one in value)
 
 
+DECIDED = re.compile(r"(?i)(errorCode|operations|^connection|name|^topic|groupId|topicId|transactionalId)$")
 # Lists that other scenarios compare.
 DETAILS = {"records", "configs", "nodes", "currentVoters", "abortedTransactions", "activeProducers"}
 

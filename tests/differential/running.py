@@ -46,6 +46,8 @@ def ask_scenario(
         else:
             request = replace(step, body=with_names(step.body, mark))
             version = max(_version(versions[request.api], age), request.since)
+            if request.among:
+                version = request.among[AGES.index(age)]
             answer = peer.exchange(request, version)
             if request.later:
                 continue

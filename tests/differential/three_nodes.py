@@ -2,8 +2,9 @@
 
     PYTHONPATH=tests:tests/cluster:tests/bench target/venv/bin/python -m differential.three_nodes
 
-Node 1 leads all partitions and coordinates all groups. Each scenario is asked there and at node 2, a follower. The
-scenarios of records and groups are also asked at a forwarding listener of node 2, which must answer as the leader does.
+Node 1 leads all partitions and is every coordinator. Each scenario is asked there, and all but those of transactions
+at node 2, a follower. Records and groups are also asked at a forwarding listener of node 2, which must answer as the
+leader does.
 """
 
 import argparse
@@ -94,7 +95,8 @@ def started(cluster: Cluster) -> Iterator[Leader]:
         leader = Leader(cluster.nodes[0])
         compacted = [{"name": "cleanup.policy", "value": "compact"}]
         offsets = {"name": "__consumer_offsets", "numPartitions": 3, "replicationFactor": 1, "configs": compacted}
-        leader.exchange(Request("CreateTopics", "", {"topics": [offsets]}, until=0), 7)
+        for internal in (offsets, offsets | {"name": "__transaction_state", "numPartitions": 1}):
+            leader.exchange(Request("CreateTopics", "", {"topics": [internal]}, until=0), 7)
         leader.prepare()
         yield leader
     finally:
@@ -106,7 +108,7 @@ def ask_all(peer: Peer, place: str, versions: dict[str, range], subjects: tuple[
     for age in AGES:
         progress(f"  as {place}, {age} versions")
         for scenario, steps in SCENARIOS.items():
-            if scenario.startswith(subjects):
+            if scenario.startswith(subjects) and not (place == "follower" and scenario.startswith("transactions")):
                 for question, answer in ask_scenario(peer, f"{place} {scenario}", age, steps, versions):
                     answers[replace(question, scenario=scenario)] = plain(answer, peer, question.api)
     return answers

@@ -122,10 +122,6 @@ func (lib library) Read(
 	return read(ctx, topic, starts, count)
 }
 
-func (lib library) ReadCommitted(ctx context.Context, topic string, count int) ([]suite.Record, error) {
-	return read(ctx, topic, map[int32]int64{0: 0}, count, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
-}
-
 func read(
 	ctx context.Context, topic string, starts map[int32]int64, count int, more ...kgo.Opt,
 ) ([]suite.Record, error) {
@@ -176,25 +172,4 @@ func (lib library) ProduceOutdated(ctx context.Context, topic string) error {
 	ctx, cancel := context.WithTimeout(ctx, outdatedTime)
 	defer cancel()
 	return refused(client.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte("outdated")}).FirstErr())
-}
-
-func (lib library) Transaction(ctx context.Context, topic string, values []string, commit bool) error {
-	client, err := kgo.NewClient(base(
-		kgo.TransactionalID(suite.Orders.Prefix+"transactions"), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-	)...)
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-	if err := client.BeginTransaction(); err != nil {
-		return refused(err)
-	}
-	records := make([]*kgo.Record, len(values))
-	for at, value := range values {
-		records[at] = &kgo.Record{Topic: topic, Value: []byte(value)}
-	}
-	if err := client.ProduceSync(ctx, records...).FirstErr(); err != nil {
-		return refused(err)
-	}
-	return refused(client.EndTransaction(ctx, kgo.TransactionEndTry(commit)))
 }

@@ -36,7 +36,11 @@ type T struct {
 func Main(client Client) {
 	say(map[string]any{"client": client.Name(), "version": client.Version()})
 	wanted := os.Args[1:]
-	for number, check := range checks {
+	all := checks
+	if _, has := client.(Transactions); has {
+		all = slices.Concat(checks, inDepth)
+	}
+	for number, check := range all {
 		if len(wanted) > 0 && !slices.Contains(wanted, check.name) {
 			continue
 		}

@@ -8,11 +8,13 @@ import (
 	"time"
 )
 
-// The checks in order. Their names are those of clients/suites.py.
-var checks = []struct {
+type check struct {
 	name string
 	body func(*T)
-}{
+}
+
+// The checks in order. Their names are those of clients/suites.py.
+var checks = []check{
 	{"create-topic", checkCreateTopic},
 	{"produce-none", produce("none")},
 	{"produce-gzip", produce("gzip")},
@@ -291,19 +293,4 @@ func checkIdempotent(t *T) {
 	t.Must(err, "produce after the restart")
 	Equal(t, after, counted(int64(len(records)), 1), "the offset after the restart")
 	sameValues(t, t.Reads(topic, 0, len(records)), records, "every record once and in order")
-}
-
-func checkTransactions(t *T) {
-	topic := t.NewTopic(1, nil)
-	err := t.Transaction(t, topic, []string{"committed 1", "committed 2"}, true)
-	if isRefused(err, unsupportedVersion) || isRefused(err, invalidRequest) || isRefused(err, transactionalIDRefused) {
-		t.Must(Skip(fmt.Sprintf("not served yet (%v)", err)), "transactions")
-	}
-	t.Must(err, "a committed transaction")
-	t.Must(t.Transaction(t, topic, []string{"aborted"}, false), "an aborted transaction")
-	t.Must(t.Transaction(t, topic, []string{"committed 3"}, true), "another transaction")
-	records, err := t.ReadCommitted(t, topic, 3)
-	t.Must(err, "read committed records")
-	expected := []Outgoing{{Value: []byte("committed 1")}, {Value: []byte("committed 2")}, {Value: []byte("committed 3")}}
-	sameValues(t, records, expected, "what a reader of committed records sees")
 }

@@ -24,10 +24,6 @@ type Client interface {
 	Producer(options ProducerOptions) (Producer, error)
 	// Read returns the next count records from these offsets by partition, without a group.
 	Read(ctx context.Context, topic string, starts map[int32]int64, count int) ([]Record, error)
-	// ReadCommitted reads partition 0 from its start, without records of open or aborted transactions.
-	ReadCommitted(ctx context.Context, topic string, count int) ([]Record, error)
-	// Transaction writes the values to partition 0 in one transaction, committed or aborted.
-	Transaction(ctx context.Context, topic string, values []string, commit bool) error
 	// ProduceOutdated sends a record with a version of Produce that brokers of today do not serve.
 	ProduceOutdated(ctx context.Context, topic string) error
 
@@ -158,9 +154,9 @@ const (
 	topicAlreadyExists      = 36
 	invalidPartitions       = 37
 	invalidConfig           = 40
-	invalidRequest          = 42
-	transactionalIDRefused  = 53
+	invalidTxnState         = 48
 	nonEmptyGroup           = 68
 	groupIDNotFound         = 69
 	fencedInstanceID        = 82
+	producerFenced          = 90
 )

@@ -192,14 +192,6 @@ func (lib library) Read(
 	return records, nil
 }
 
-func (lib library) ReadCommitted(context.Context, string, int) ([]suite.Record, error) {
-	return nil, noTransactions
-}
-
-func (lib library) Transaction(context.Context, string, []string, bool) error { return noTransactions }
-
-const noTransactions = suite.Skip("the writer of kafka-go has no transactions")
-
 func converted(message kafka.Message) suite.Record {
 	record := suite.Record{
 		Partition: int32(message.Partition), Offset: message.Offset, Time: message.Time,

@@ -122,16 +122,6 @@ class KafkaJs extends Library {
     await call(this.admin.alterConfigs({ validateOnly: false, resources }));
   }
 
-  /** The library keeps the broker's answer about a coordinator for itself. */
-  async transaction(topic, values, commit) {
-    try {
-      await super.transaction(topic, values, commit);
-    } catch (error) {
-      if (error.name !== 'KafkaJSGroupCoordinatorNotFound') throw error;
-      throw new Refused(code.transactionalIdRefused, error.message);
-    }
-  }
-
   async createPartitions(topic, total) {
     const created = await call(this.admin.createPartitions({ topicPartitions: [{ topic, count: total }] }));
     if (created === false) throw new Refused(0, `createPartitions of ${topic}: false`);

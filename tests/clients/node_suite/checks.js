@@ -264,18 +264,12 @@ async function idempotentProducer(library, cleanup) {
 
 async function transactions(library) {
   const topic = await newTopic(library, 1);
-  try {
-    await library.transaction(topic, ['committed 1', 'committed 2'], true);
-  } catch (error) {
-    const refusals = [code.unsupportedVersion, code.transactionalIdRefused];
-    if (error instanceof Refused && refusals.includes(error.code)) throw new Skip(`not served yet (${error.message})`);
-    throw error;
-  }
-  await library.transaction(topic, ['aborted'], false);
+  await library.transaction(topic, ['committed 1', 'committed 2'], true);
+  await library.transaction(topic, ['aborted', 'aborted', 'aborted'], false);
   await library.transaction(topic, ['committed 3'], true);
-  const got = await library.readCommitted(topic, 3);
   const expected = ['committed 1', 'committed 2', 'committed 3'];
-  equal(values(got), expected, 'what a reader of committed records sees');
+  equal(values(await library.readCommitted(topic, 0, 3)), expected, 'what a reader of committed records sees');
+  equal(values(await library.readCommitted(topic, 4, 1)), expected.slice(2), 'from within the aborted transaction');
 }
 
 module.exports = { run };

@@ -15,7 +15,6 @@ const code = {
   topicAlreadyExists: 36,
   invalidPartitions: 37,
   invalidConfig: 40,
-  transactionalIdRefused: 53,
   nonEmptyGroup: 68,
   groupIdNotFound: 69,
   fencedInstanceId: 82,

@@ -99,8 +99,8 @@ class Library {
     return records.slice(0, count);
   }
 
-  async readCommitted(topic, count) {
-    return this.read(topic, { 0: 0 }, count, { uncommitted: false });
+  async readCommitted(topic, start, count) {
+    return this.read(topic, { 0: start }, count, { uncommitted: false });
   }
 
   async transaction(topic, values, commit) {

@@ -208,8 +208,8 @@ class AioKafka(Client):
         finally:
             producer.close()
 
-    def read_committed(self, topic: str, count: int) -> list[Record]:
-        return self._read(topic, {0: 0}, count, isolation_level="read_committed")
+    def read_committed(self, topic: str, start: int, count: int) -> list[Record]:
+        return self._read(topic, {0: start}, count, isolation_level="read_committed")
 
     def _read(self, topic: str, starts: dict[int, int], count: int, **config) -> list[Record]:
         found: list[Record] = []

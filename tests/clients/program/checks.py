@@ -4,8 +4,8 @@ import contextlib
 from collections.abc import Callable
 
 from clients.deadline import wait_until
-from clients.program import common, groups, security
-from clients.program.client import Client, Outgoing, Record, Refused
+from clients.program import common, groups, security, transactions
+from clients.program.client import Client, Outgoing, Record
 from clients.program.common import (
     FIRST_TIMESTAMP_MS,
     WAIT_S,
@@ -49,8 +49,10 @@ def checks(client: Client) -> list[tuple[str, Callable[[], None]]]:
         "error-fenced-member": groups.check_fenced_member,
         "delete-and-recreate": check_recreate,
         "idempotent-producer": check_idempotent,
-        "transactions": check_transactions,
+        "transactions": transactions.check_commit_and_abort,
     }
+    if client.transactions_in_depth:
+        others |= transactions.IN_DEPTH
     rest = [(name, lambda check=check: check(client)) for name, check in others.items()]
     return [("create-topic", lambda: check_create_topic(client)), *produce, *rest]
 
@@ -233,20 +235,3 @@ def check_idempotent(client: Client) -> None:
     assert_equal(first + second, list(range(2 * half)), "offsets over a kill of the broker")
     got = client.read(topic, {0: 0}, 2 * half)
     assert_equal(values(got) == [out.value for out in numbered(half)] * 2, True, "every record once and in order")
-
-
-def check_transactions(client: Client) -> None:
-    topic = new_topic(client)
-    try:
-        client.transaction(topic, [b"committed 1", b"committed 2"], commit=True)
-    except Refused as refused:
-        if refused.code in common.NO_TRANSACTIONS:
-            raise Skip(f"not served yet ({refused})") from None
-        raise
-    if client.aborts_transactions:
-        client.transaction(topic, [b"aborted"], commit=False)
-    client.transaction(topic, [b"committed 3"], commit=True)
-    got = client.read_committed(topic, 3)
-    assert_equal(
-        values(got), [b"committed 1", b"committed 2", b"committed 3"], "what a reader of committed records sees"
-    )

@@ -55,6 +55,16 @@ class Producer:
         raise NotImplementedError
 
 
+class Transactional(Producer):
+    """A producer that has taken the place of earlier ones with its transactional id."""
+
+    def begin(self) -> None:
+        raise NotImplementedError
+
+    def end(self, commit: bool) -> None:
+        raise NotImplementedError
+
+
 class Member:
     """A member of a group, used by one thread. It starts from the beginning where the group has no offsets."""
 
@@ -87,6 +97,8 @@ class Client:
     binary_headers = True
     # Whether a transaction can be aborted at will.
     aborts_transactions = True
+    # Whether the adapter has `transactional` and `copy`.
+    transactions_in_depth = False
     has_idempotence = True
 
     def create_topic(self, topic: str, partitions: int = 1, config: dict[str, str] | None = None) -> None:
@@ -161,6 +173,13 @@ class Client:
         """One transaction with these records in partition 0, committed or aborted."""
         raise Skip(f"{self.name} has no transactions")
 
-    def read_committed(self, topic: str, count: int) -> list[Record]:
-        """The first `count` records of partition 0 that are not part of an open or aborted transaction."""
+    def read_committed(self, topic: str, start: int, count: int) -> list[Record]:
+        """The next `count` records of partition 0 that are not part of an open or aborted transaction."""
         raise Skip(f"{self.name} does not read committed records only")
+
+    def transactional(self, name: str, timeout_ms: int = 60_000) -> Transactional:
+        raise NotImplementedError
+
+    def copy(self, group: str, source: str, target: str, count: int, commit: bool) -> None:
+        """Copies the group's next records. One transaction has the copies and the group's offset."""
+        raise NotImplementedError

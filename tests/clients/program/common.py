@@ -18,11 +18,6 @@ INVALID_REQUEST = 42
 NON_EMPTY_GROUP = 68
 GROUP_ID_NOT_FOUND = 69
 FENCED_INSTANCE_ID = 82
-TRANSACTIONAL_ID_AUTHORIZATION_FAILED = 53
-
-# How a broker says that it serves no transactions: the request is unknown, it has no coordinator for them, or no
-# transactional id is allowed.
-NO_TRANSACTIONS = (UNSUPPORTED_VERSION, INVALID_REQUEST, TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
 
 FIRST_TIMESTAMP_MS = 1_750_000_000_000
 STEP_MS = 1_000

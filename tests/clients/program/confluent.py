@@ -3,13 +3,15 @@
 import time
 import uuid
 from collections.abc import Callable, Sequence
+from contextlib import closing
 
 import confluent_kafka
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka import admin as kafka_admin
 
+from clients.deadline import Deadline
 from clients.program import checks, security
-from clients.program.client import Client, Group, Member, Outgoing, Producer, Record, Refused
+from clients.program.client import Client, Group, Member, Outgoing, Producer, Record, Refused, Transactional
 from clients.program.report import Settings, Skip
 
 DEADLINE_S = 30.0
@@ -51,7 +53,7 @@ def record(message: confluent_kafka.Message) -> Record:
 
 class ConfluentProducer(Producer):
     def __init__(self, **more):
-        self.library = confluent_kafka.Producer(config(linger_ms=5, message_timeout_ms=30_000, **more))
+        self.library = confluent_kafka.Producer(config(**{"linger_ms": 5, "message_timeout_ms": 30_000} | more))
 
     def send(self, topic: str, records: Sequence[Outgoing]) -> list[int]:
         delivered: list[tuple[KafkaError | None, int]] = []
@@ -75,6 +77,23 @@ class ConfluentProducer(Producer):
 
     def close(self) -> None:
         self.library.flush(1)
+
+
+class ConfluentTransactional(ConfluentProducer, Transactional):
+    def __init__(self, name: str, timeout_ms: int):
+        super().__init__(transactional_id=name, transaction_timeout_ms=timeout_ms, message_timeout_ms=timeout_ms)
+        # With a broker that it knows, the library asks for its coordinator at once and not after half a second.
+        self.library.list_topics(timeout=DEADLINE_S)
+        _call(lambda: self.library.init_transactions(DEADLINE_S))
+
+    def begin(self) -> None:
+        _call(self.library.begin_transaction)
+
+    def end(self, commit: bool) -> None:
+        _call(lambda: (self.library.commit_transaction if commit else self.library.abort_transaction)(DEADLINE_S))
+
+    def close(self) -> None:
+        """Nothing is under way, and a flush would raise the error that has fenced the producer."""
 
 
 class ConfluentMember(Member):
@@ -123,6 +142,7 @@ class Confluent(Client):
     name = "confluent-kafka"
     version = f"{confluent_kafka.__version__} (librdkafka {confluent_kafka.libversion()[0]})"
     consumer_protocol = LIBRARY >= CONSUMER_PROTOCOL_SINCE
+    transactions_in_depth = True
 
     def __init__(self):
         self._admin = kafka_admin.AdminClient(config())
@@ -238,16 +258,30 @@ class Confluent(Client):
             raise refused(outcome[0])
 
     def transaction(self, topic: str, values: Sequence[bytes], commit: bool) -> None:
-        producer = confluent_kafka.Producer(config(transactional_id=f"{Settings.prefix}transactions"))
-        _call(lambda: producer.init_transactions(DEADLINE_S / 2))
-        _call(producer.begin_transaction)
-        for value in values:
-            producer.produce(topic, value, partition=0)
-        producer.flush(DEADLINE_S)
-        _call(lambda: (producer.commit_transaction if commit else producer.abort_transaction)(DEADLINE_S))
+        producer = self.transactional(f"{Settings.prefix}transactions")
+        producer.begin()
+        producer.send(topic, [Outgoing(value) for value in values])
+        producer.end(commit)
 
-    def read_committed(self, topic: str, count: int) -> list[Record]:
-        return self._read(topic, {0: 0}, count, isolation_level="read_committed")
+    def transactional(self, name: str, timeout_ms: int = 60_000) -> ConfluentTransactional:
+        return ConfluentTransactional(name, timeout_ms)
+
+    def copy(self, group: str, source: str, target: str, count: int, commit: bool) -> None:
+        producer, deadline, found = self.transactional(group), Deadline(READ_DEADLINE_S), []
+        settings = config(group_id=group, auto_offset_reset="earliest", enable_auto_commit=False)
+        with closing(Consumer(settings)) as member:
+            member.subscribe([source])
+            while len(found) < count:
+                deadline.check(f"{count} records of {source}")
+                found += [one for one in member.consume(count - len(found), 0.2) if one.error() is None]
+            producer.begin()
+            producer.send(target, [Outgoing(one.value()) for one in found])
+            offsets, metadata = [TopicPartition(source, 0, found[-1].offset() + 1)], member.consumer_group_metadata()
+            _call(lambda: producer.library.send_offsets_to_transaction(offsets, metadata, DEADLINE_S))
+            producer.end(commit)
+
+    def read_committed(self, topic: str, start: int, count: int) -> list[Record]:
+        return self._read(topic, {0: start}, count, isolation_level="read_committed")
 
     def _read(self, topic: str, starts: dict[int, int], count: int, **more) -> list[Record]:
         reader = self._reader(**more)

@@ -208,8 +208,8 @@ class KafkaPython(Client):
             producer.send(topic, [Outgoing(value) for value in values])
             refusing(producer.library.commit_transaction if commit else producer.library.abort_transaction)
 
-    def read_committed(self, topic: str, count: int) -> list[Record]:
-        return self._read(topic, {0: 0}, count, isolation_level="read_committed")
+    def read_committed(self, topic: str, start: int, count: int) -> list[Record]:
+        return self._read(topic, {0: start}, count, isolation_level="read_committed")
 
     def _idempotence(self, wanted: bool) -> dict:
         return {"enable_idempotence": wanted}

@@ -53,8 +53,8 @@ class KafkaPythonOld(KafkaPython):
     def transaction(self, topic: str, values, commit: bool) -> None:
         Client.transaction(self, topic, values, commit)
 
-    def read_committed(self, topic: str, count: int) -> list[Record]:
-        return Client.read_committed(self, topic, count)
+    def read_committed(self, topic: str, start: int, count: int) -> list[Record]:
+        return Client.read_committed(self, topic, start, count)
 
     def _idempotence(self, wanted: bool) -> dict:
         return {}

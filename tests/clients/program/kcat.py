@@ -243,8 +243,8 @@ class Kcat(Client):
         # The end of the input commits.
         kcat("-P", "-t", topic, "-p", "0", *identity, stdin=lines)
 
-    def read_committed(self, topic: str, count: int) -> list[Record]:
-        return self._read(topic, {0: 0}, count, "-X", "isolation.level=read_committed")
+    def read_committed(self, topic: str, start: int, count: int) -> list[Record]:
+        return self._read(topic, {0: start}, count, "-X", "isolation.level=read_committed")
 
     def _read(self, topic: str, starts: dict[int, int], count: int, *more: str) -> list[Record]:
         found: list[Record] = []

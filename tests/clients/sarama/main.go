@@ -198,12 +198,6 @@ func (lib library) Read(
 	return read(ctx, topic, starts, count, settings())
 }
 
-func (lib library) ReadCommitted(ctx context.Context, topic string, count int) ([]suite.Record, error) {
-	config := settings()
-	config.Consumer.IsolationLevel = sarama.ReadCommitted
-	return read(ctx, topic, map[int32]int64{0: 0}, count, config)
-}
-
 func read(
 	ctx context.Context, topic string, starts map[int32]int64, count int, config *sarama.Config,
 ) ([]suite.Record, error) {
@@ -294,29 +288,4 @@ func (lib library) ProduceOutdated(ctx context.Context, topic string) error {
 	defer cancel()
 	message := &sarama.ProducerMessage{Topic: topic, Value: sarama.StringEncoder("outdated")}
 	return outdated.sendWithin(ctx, []*sarama.ProducerMessage{message})
-}
-
-func (lib library) Transaction(ctx context.Context, topic string, values []string, commit bool) error {
-	config := settings()
-	idempotent(config)
-	config.Producer.Transaction.ID = suite.Orders.Prefix + "transactions"
-	transactional, err := newProducer(config)
-	if err != nil {
-		return err
-	}
-	defer transactional.Close()
-	if err := transactional.BeginTxn(); err != nil {
-		return refused(err)
-	}
-	records := make([]suite.Outgoing, len(values))
-	for at, value := range values {
-		records[at].Value = []byte(value)
-	}
-	if _, err := transactional.Send(ctx, topic, records); err != nil {
-		return err
-	}
-	if commit {
-		return refused(transactional.CommitTxn())
-	}
-	return refused(transactional.AbortTxn())
 }

@@ -1,7 +1,17 @@
 """What is asked, by subject. Each scenario is a list of requests in the order in which they are sent."""
 
 from differential.exchange import Step
-from differential.scenarios import acls, cluster, consumer_groups, groups, logins, records, settings, topics
+from differential.scenarios import (
+    acls,
+    cluster,
+    consumer_groups,
+    groups,
+    logins,
+    records,
+    settings,
+    topics,
+    transactions,
+)
 
 SCENARIOS: dict[str, list[Step]] = {
     f"{subject}: {name}": steps
@@ -11,6 +21,7 @@ SCENARIOS: dict[str, list[Step]] = {
         "settings": settings,
         "groups": groups,
         "new groups": consumer_groups,
+        "transactions": transactions,
         "logins": logins,
         "cluster": cluster,
         "access": acls,

@@ -2,14 +2,13 @@
 
 from dataclasses import replace
 
-from differential.batches import FIRST_TIMESTAMP, Batch
+from differential.batches import APPEND_TIME, CONTROL, FIRST_TIMESTAMP, Batch
 from differential.exchange import Kept, LeaderEpoch, Request, TopicId
 from differential.scenarios import writing
 from differential.scenarios.writing import NEVER_USED, ask, create, fetch, offsets_at, produce
 
 LATEST, EARLIEST, MAX_TIMESTAMP, EARLIEST_LOCAL, LATEST_TIERED = -1, -2, -3, -4, -5
 PLAIN = Batch()
-CONTROL, TRANSACTIONAL, APPEND_TIME = 0x20, 0x10, 0x08
 
 
 def config(name: str, value: str) -> dict:
@@ -151,21 +150,6 @@ SCENARIOS = {
         ask("InitProducerId", "an id without an epoch", transactionalId=None, producerId=3),
         ask("InitProducerId", "an id and an epoch", transactionalId=None, producerId=3, producerEpoch=3),
         ask("InitProducerId", "an empty transactional id", transactionalId="", transactionTimeoutMs=60_000),
-    ],
-    "transactions": [
-        create("a topic", topic("~written")),
-        produce("with a transactional id", "~written", PLAIN, transactionalId="~nobody"),
-        produce("a transactional batch without an id", "~written", replace(PLAIN, attributes=TRANSACTIONAL)),
-        ask("InitProducerId", "transactional", transactionalId="~tx", transactionTimeoutMs=60_000),
-        ask("InitProducerId", "transactional, no timeout", transactionalId="~tx", transactionTimeoutMs=0),
-        ask("InitProducerId", "transactional, too long", transactionalId="~tx", transactionTimeoutMs=2_000_000_000),
-        ask("DescribeTransactions", "unknown", transactionalIds=["~nobody"]),
-        ask("DescribeTransactions", "an empty id", transactionalIds=[""]),
-        ask("DescribeTransactions", "none", transactionalIds=[]),
-        ask("ListTransactions", "of an unknown state", stateFilters=["Sleeping"]),
-        ask("ListTransactions", "of an unknown producer", producerIdFilters=[123]),
-        ask("ListTransactions", "by a pattern that is none", transactionalIdPattern="(", producerIdFilters=[123]),
-        ask("FindCoordinator", "of a transaction", key="~tx", keyType=1, coordinatorKeys=["~tx"]),
     ],
     "fetch": [
         create("a topic", topic("~read", 2)),

@@ -3,7 +3,7 @@
 from typing import Any
 
 from differential.batches import Batch
-from differential.exchange import Request, TopicId
+from differential.exchange import Records, Request, TopicId
 
 NEVER_USED = "never-used"
 NO_TOPIC_ID = "A" * 22
@@ -30,9 +30,7 @@ def delete(about: str, *names: str) -> Request:
 
 def produce(about: str, name: str, *batches: Batch | bytes | None, partition: int = 0, **more: Any) -> Request:
     """Batches for one partition."""
-    raw = [one.encode() if isinstance(one, Batch) else one for one in batches]
-    joined = None if None in raw else b"".join(one for one in raw if one)
-    partitions = [{"index": partition, "records": joined}]
+    partitions = [{"index": partition, "records": None if None in batches else Records(batches)}]
     body = {"acks": -1, "timeoutMs": 10_000} | more
     return ask(
         "Produce", about, topicData=[{"name": name, "topicId": TopicId(name), "partitionData": partitions}], **body

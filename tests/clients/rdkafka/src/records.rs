@@ -1,12 +1,12 @@
 //! Records in and out: codecs, round trips, positions, idempotence and transactions.
 
 use rdkafka::consumer::Consumer;
-use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::error::KafkaError;
 use rdkafka::producer::Producer;
 use rdkafka::{Offset, TopicPartitionList};
 
 use crate::client::{Outgoing, Record, Session, numbered, offsets};
-use crate::report::{Outcome, Problem, WAIT, assert_equal, failed};
+use crate::report::{Outcome, WAIT, assert_equal, failed};
 
 const FIRST_TIMESTAMP_MS: i64 = 1_750_000_000_000;
 const STEP_MS: i64 = 1_000;
@@ -131,27 +131,24 @@ pub fn idempotent(session: &Session) -> Outcome {
 pub fn transactions(session: &Session) -> Outcome {
     let topic = session.new_topic(1, &[])?;
     let producer = session.producer(&[("transactional.id", &session.name("transactions"))])?;
-    if let Err(error) = producer.init_transactions(WAIT / 2) {
-        return match error.rdkafka_error_code() {
-            Some(
-                RDKafkaErrorCode::UnsupportedVersion
-                | RDKafkaErrorCode::UnsupportedFeature
-                | RDKafkaErrorCode::TransactionalIdAuthorizationFailed,
-            ) => Err(Problem::Skipped(format!("not served yet ({error})"))),
-            _ => Err(error.into()),
-        };
-    }
-    for (value, commit) in [("committed 1", true), ("aborted", false), ("committed 2", true)] {
-        let one = Outgoing { value: Some(value.as_bytes().to_vec()), ..Outgoing::default() };
+    producer.init_transactions(WAIT)?;
+    for (value, count, commit) in [("committed 1", 1, true), ("aborted", 3, false), ("committed 2", 1, true)] {
+        let records: Vec<Outgoing> =
+            (0..count).map(|_| Outgoing { value: Some(value.as_bytes().to_vec()), ..Outgoing::default() }).collect();
         producer.begin_transaction()?;
-        session.send_with(&producer, &topic, &[one])?;
+        session.send_with(&producer, &topic, &records)?;
         let ended = if commit { producer.commit_transaction(WAIT) } else { producer.abort_transaction(WAIT) };
         ended?;
     }
-    let reader = session.reader(&[("isolation.level", "read_committed")])?;
-    let got = session.read_with(&reader, &topic, &[(0, 0)], 2)?;
-    let values: Vec<&[u8]> = got.iter().filter_map(|one| one.value.as_deref()).collect();
-    assert_equal(&values, &vec![&b"committed 1"[..], b"committed 2"], "what a reader of committed records sees")
+    let committed = [&b"committed 1"[..], &b"committed 2"[..]];
+    // Offset 3 is the second of the aborted records, and 5 is their marker.
+    for (start, expected) in [(0, &committed[..]), (3, &committed[1..]), (5, &committed[1..])] {
+        let reader = session.reader(&[("isolation.level", "read_committed")])?;
+        let got = session.read_with(&reader, &topic, &[(0, start)], expected.len())?;
+        let values: Vec<&[u8]> = got.iter().filter_map(|one| one.value.as_deref()).collect();
+        assert_equal(&values, &expected.to_vec(), &format!("committed records from offset {start}"))?;
+    }
+    Ok(())
 }
 
 fn offset_at(session: &Session, topic: &str, timestamp_ms: i64) -> Outcome<Offset> {

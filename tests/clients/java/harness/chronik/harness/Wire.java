@@ -18,9 +18,6 @@ import java.util.TreeMap;
 public final class Wire implements AutoCloseable {
     public static final short METADATA = 3;
     public static final short API_VERSIONS = 18;
-    public static final short INIT_PRODUCER_ID = 22;
-    public static final short ADD_PARTITIONS_TO_TXN = 24;
-    public static final short END_TXN = 26;
     public static final short CONSUMER_GROUP_HEARTBEAT = 68;
 
     // ApiVersions from here on: the header's tagged fields, a client's name and version, the body's tagged fields.

@@ -10,7 +10,6 @@ import org.apache.kafka.tools.BrokerApiVersionsCommand;
 import org.apache.kafka.tools.ClusterTool;
 import org.apache.kafka.tools.FeatureCommand;
 import org.apache.kafka.tools.MetadataQuorumCommand;
-import org.apache.kafka.tools.TransactionsCommand;
 
 /** Tools for the cluster as a whole. */
 final class ClusterTools {
@@ -27,7 +26,6 @@ final class ClusterTools {
         if (!Security.isOn()) {
             suite.add("tools-acls", this::aclsWithoutAuthorizer);
         }
-        suite.add("tools-transactions", this::transactions);
         suite.add("tools-features", this::features);
     }
 
@@ -65,12 +63,6 @@ final class ClusterTools {
     private void aclsWithoutAuthorizer() throws Exception {
         String refused = console.fail(AclCommand::main, "--list");
         Expect.contains(refused, "SecurityDisabledException");
-    }
-
-    private void transactions() throws Exception {
-        List<List<String>> rows = Console.rows(console.run(TransactionsCommand::main, "list"));
-        Expect.equal("header", "TransactionalId", rows.get(0).get(0));
-        Expect.equal("transactions", 1, rows.size());
     }
 
     private void features() throws Exception {

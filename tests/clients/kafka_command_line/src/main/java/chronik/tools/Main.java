@@ -18,6 +18,7 @@ public final class Main {
         new RecordTools(console).addTo(suite);
         new GroupTools(console).addTo(suite);
         new ClusterTools(console).addTo(suite);
+        new TransactionTools(console).addTo(suite);
         if (Security.isOn()) {
             new SecurityTools(console).addTo(suite);
         }

@@ -3,11 +3,9 @@ package chronik.streams;
 import chronik.harness.Control;
 import chronik.harness.Expect;
 import chronik.harness.Settings;
-import chronik.harness.Skipped;
 import chronik.harness.Suite;
 import chronik.harness.Topics;
 import chronik.harness.Wait;
-import chronik.harness.Wire;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
@@ -41,15 +39,8 @@ public final class Main {
         Suite suite = new Suite("kafka streams", AppInfoParser.getVersion(), settings, ids);
         Main main = new Main(settings);
         suite.add("streams-word-count", () -> main.wordCount("at_least_once"));
-        suite.add("streams-exactly-once", main::exactlyOnce);
+        suite.add("streams-exactly-once", () -> main.wordCount("exactly_once_v2"));
         suite.run();
-    }
-
-    private void exactlyOnce() throws Exception {
-        if (!Wire.served(settings.bootstrap()).containsKey(Wire.ADD_PARTITIONS_TO_TXN)) {
-            throw new Skipped("the broker has no transactions: it does not serve API " + Wire.ADD_PARTITIONS_TO_TXN);
-        }
-        wordCount("exactly_once_v2");
     }
 
     private void wordCount(String guarantee) throws Exception {

@@ -1,0 +1,113 @@
+"""Load for tests that kill nodes: a steady input, and a librdkafka client that copies it in transactions."""
+
+import itertools
+import threading
+import time
+from collections.abc import Callable
+from contextlib import closing
+
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from nodes import PATIENCE_S
+
+from clients.deadline import wait_until
+
+QUICK = {"reconnect.backoff.max.ms": 200, "log_level": 0}
+PAUSE_S = 0.02
+# Every third transaction is aborted on purpose.
+ABORTED_EVERY = 3
+
+
+class Working(threading.Thread):
+    """Repeats a step until it is closed. Its error is raised by `check` and by `close`."""
+
+    def __init__(self, step: Callable[[], None]):
+        super().__init__(daemon=True)
+        self._step, self._ended, self._error = step, threading.Event(), None
+        self.start()
+
+    def run(self) -> None:
+        try:
+            while not self._ended.is_set():
+                self._step()
+        except Exception as error:
+            self._error = error
+
+    def check(self) -> None:
+        if self._error:
+            raise self._error
+
+    def close(self) -> None:
+        self._ended.set()
+        self.join(PATIENCE_S)
+        self.check()
+
+
+class Input(Working):
+    """Writes `value(0)`, `value(1)` and so on to the partitions in turn, each once."""
+
+    def __init__(self, bootstrap: str, topic: str, partitions: int, value: Callable[[int], bytes]):
+        self.written: list[bytes] = []
+        self._topic, self._partitions, self._value = topic, partitions, value
+        self._producer = Producer(QUICK | {"bootstrap.servers": bootstrap, "enable.idempotence": True})
+        super().__init__(self._write)
+
+    def close(self) -> None:
+        super().close()
+        assert self._producer.flush(PATIENCE_S) == 0
+        self.check()
+
+    def _write(self) -> None:
+        number = len(self.written)
+        self.written.append(self._value(number))
+        self._producer.produce(self._topic, self.written[-1], None, number % self._partitions, self._delivered)
+        self._producer.poll(0)
+        time.sleep(PAUSE_S)
+
+    def _delivered(self, error: KafkaError | None, _message: object) -> None:
+        self._error = self._error or (error and KafkaException(error))
+
+
+class Copier(Working):
+    """Copies records to the same partition of another topic. Its name is its group and its transactional id."""
+
+    def __init__(self, bootstrap: str, name: str, source: str, target: str, partitions: int):
+        self.copied = 0
+        self._target, self._turns = target, itertools.count(1)
+        self._partitions = [TopicPartition(source, one) for one in range(partitions)]
+        settings = QUICK | {"bootstrap.servers": bootstrap}
+        self._producer = Producer(settings | {"transactional.id": name})
+        self._producer.init_transactions(PATIENCE_S)
+        reading = {"group.id": name, "auto.offset.reset": "earliest", "enable.auto.commit": False}
+        self._consumer = Consumer(settings | reading | {"fetch.wait.max.ms": 20})
+        self._consumer.assign(self._partitions)
+        super().__init__(self._copy)
+
+    def wait_for(self, count: int) -> None:
+        wait_until(f"{count} copies", PATIENCE_S, lambda: self.check() or self.copied >= count)
+
+    def close(self) -> None:
+        with closing(self._consumer):
+            super().close()
+
+    def _copy(self) -> None:
+        records = [one for one in self._consumer.consume(100, PAUSE_S) if one.error() is None]
+        if not records:
+            return
+        self._producer.begin_transaction()
+        for one in records:
+            self._producer.produce(self._target, one.value(), partition=one.partition())
+        ends = {one.partition(): TopicPartition(one.topic(), one.partition(), one.offset() + 1) for one in records}
+        try:
+            metadata = self._consumer.consumer_group_metadata()
+            self._producer.send_offsets_to_transaction(list(ends.values()), metadata, PATIENCE_S)
+            if next(self._turns) % ABORTED_EVERY:
+                self._producer.commit_transaction(PATIENCE_S)
+                self.copied += len(records)
+                return
+            self._producer.flush(PATIENCE_S)
+        except KafkaException as failure:
+            if not failure.args[0].txn_requires_abort():
+                raise
+        self._producer.abort_transaction(PATIENCE_S)
+        # It goes on from what the group has committed, so a wrong offset there loses or repeats records.
+        self._consumer.assign(self._partitions)

@@ -1,0 +1,234 @@
+"""Kafka Streams, Kafka Connect and a sink like Flink's on three nodes: tests/run --stage exactly-once.
+
+Each loses the node that coordinates its transactions, and is then killed itself. Every input must count once.
+"""
+
+import json
+import random
+import time
+import urllib.request
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from by_hand import SMALL, Answer, Brokers
+from clusters import Cluster
+from copying import PAUSE_S, Input, Working
+from jvm import Jvm
+from nodes import PATIENCE_S
+
+from clients.deadline import wait_until
+from clients.harness import free_port
+from clients.reading import assert_same
+from differential.scenarios.writing import ask
+
+pytestmark = pytest.mark.chronik_only
+
+HERE = Path(__file__).parent
+PARTITIONS = 3
+WORDS, VOCABULARY = 5, 40
+# So many more records show that a program works.
+PROGRESS = 200
+LOOK_EVERY_S = 0.2
+
+
+@pytest.fixture
+def brokers(cluster: Cluster) -> Iterator[Brokers]:
+    cluster.start(SMALL | {"group.initial.rebalance.delay.ms": "0"})
+    for topic in ("input", "output"):
+        cluster.create_topic(topic, PARTITIONS)
+    with closing(Brokers(cluster.nodes)) as made:
+        yield made
+
+
+class Watch:
+    """Follows the output of a program, which must stay alive."""
+
+    def __init__(self, brokers: Brokers, program: Jvm, check: Callable[[], None] = lambda: None):
+        self._brokers, self._program, self._check = brokers, program, check
+
+    def output(self) -> list[bytes]:
+        return [value for partition in range(PARTITIONS) for value in self._brokers.committed("output", partition)]
+
+    def wait_for(self, count: int) -> None:
+        def is_there() -> bool:
+            self._program.check()
+            self._check()
+            time.sleep(LOOK_EVERY_S)
+            return len(self.output()) >= count
+
+        try:
+            wait_until(f"{count} committed records", 2 * PATIENCE_S, is_there)
+        except TimeoutError as error:
+            error.add_note(f"there are {len(self.output())}, and the program said:\n{self._program.tail()}")
+            raise
+
+    def wait_for_more(self) -> None:
+        self.wait_for(len(self.output()) + PROGRESS)
+
+
+def producer_of(brokers: Brokers, prefix: str) -> Answer:
+    """What its coordinator says of the one transactional id that begins so."""
+    listed = [brokers.must(lambda one=one: one, ask("ListTransactions", "")) for one in brokers.running()]
+    names = {one["transactionalId"] for answer in listed for one in answer["transactionStates"]}
+    (name,) = (one for one in names if one.startswith(prefix))
+    request = ask("DescribeTransactions", "", transactionalIds=[name])
+    return brokers.must(lambda: brokers.coordinator(name), request)["transactionStates"][0]
+
+
+def set_level(brokers: Brokers, level: int) -> None:
+    update = {"feature": "transaction.version", "maxVersionLevel": level, "upgradeType": 1 if level == 2 else 2}
+    brokers.must(lambda: brokers.running()[0], ask("UpdateFeatures", "", featureUpdates=[update]))
+
+    def is_told(broker) -> bool:
+        told = brokers.once(broker, ask("ApiVersions", "", clientSoftwareName="test", clientSoftwareVersion="1"))
+        return level == {one["name"]: one["maxVersionLevel"] for one in told["finalizedFeatures"]}.get(
+            "transaction.version", 0
+        )
+
+    wait_until(f"level {level} at all nodes", PATIENCE_S, lambda: all(map(is_told, brokers.running())))
+
+
+@pytest.mark.parametrize("first_level", [2, 0], ids=["second-protocol", "raised-in-the-middle"])
+def test_streams_counts_each_word_once(brokers: Brokers, tmp_path: Path, record_property, first_level: int):
+    set_level(brokers, first_level)
+    chance = random.Random(1)
+    line = lambda _: b" ".join(b"word-%d" % chance.randrange(VOCABULARY) for _ in range(WORDS))
+    epoch = lambda: producer_of(brokers, "words-")["producerEpoch"]
+    arguments = (brokers.bootstrap, "input", "output", tmp_path / "state")
+    with closing(Jvm("kafka_streams", tmp_path, HERE / "CountWords.java", *arguments)) as program:
+        watch = Watch(brokers, program)
+        with closing(Input(brokers.bootstrap, "input", PARTITIONS, line)) as source:
+            caught_up = lambda: watch.wait_for(WORDS * len(source.written) + PROGRESS)
+            caught_up()
+            if first_level < 2:
+                assert epoch() < 5, "the first protocol keeps its epoch"
+                set_level(brokers, 2)
+                caught_up()
+            victim = brokers.coordinator(producer_of(brokers, "words-")["transactionalId"])
+            victim.kill9()
+            caught_up()
+            victim.start()
+            # A client learns the level when it connects, which it does to the node that is back.
+            before = epoch()
+            wait_until("an epoch for each transaction", PATIENCE_S, lambda: program.check() or epoch() > before + 20)
+            program.kill_and_start()
+            caught_up()
+        expected = Counter(word for one in source.written for word in one.split())
+        watch.wait_for(expected.total())
+        brokers.wait_decided("output", PARTITIONS)
+
+    counts = defaultdict(list)
+    for word, count in map(bytes.split, watch.output()):
+        counts[word].append(int(count))
+    assert counts.keys() == expected.keys()
+    for word, total in expected.items():
+        assert_same(counts[word], range(1, total + 1), f"the counts of {word}")
+    record_property(f"Streams from level {first_level}", f"{expected.total()} words, each counted once")
+
+
+class Connect(Jvm):
+    """A distributed worker with exactly-once sources."""
+
+    def __init__(self, bootstrap: str, folder: Path):
+        self._url = f"http://127.0.0.1:{free_port()}"
+        converter = "org.apache.kafka.connect.storage.StringConverter"
+        settings = {
+            "bootstrap.servers": bootstrap,
+            "group.id": "connect",
+            "listeners": self._url,
+            "exactly.once.source.support": "enabled",
+            "key.converter": converter,
+            "value.converter": converter,
+            "plugin.discovery": "service_load",
+            "offset.storage.partitions": PARTITIONS,
+            "status.storage.partitions": 1,
+            "session.timeout.ms": 6_000,
+            "heartbeat.interval.ms": 500,
+            "scheduled.rebalance.max.delay.ms": 0,
+        } | {f"{kind}.storage.topic": f"connect-{kind}" for kind in ("config", "offset", "status")}
+        path = folder / "worker.properties"
+        path.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+        super().__init__("kafka_connect", folder, "org.apache.kafka.connect.cli.ConnectDistributed", path)
+
+    def call(self, path: str, body: dict | None = None) -> dict | None:
+        """The answer to a GET, or to a PUT of the body. None while the worker does not serve it."""
+        self.check()
+        data, method = (json.dumps(body).encode(), "PUT") if body else (None, "GET")
+        request = urllib.request.Request(self._url + path, data, {"Content-Type": "application/json"}, method=method)
+        try:
+            with urllib.request.urlopen(request, timeout=PATIENCE_S) as answer:
+                return json.load(answer)
+        except OSError:
+            time.sleep(LOOK_EVERY_S)
+            return None
+
+    def assert_no_task_failed(self) -> None:
+        for task in (self.call("/connectors/lines/status") or {}).get("tasks", []):
+            assert task["state"] != "FAILED", task["trace"]
+
+
+def test_connect_writes_each_line_once(brokers: Brokers, tmp_path: Path, record_property):
+    file, lines = tmp_path / "lines.txt", []
+    connector = {
+        "connector.class": "org.apache.kafka.connect.file.FileStreamSourceConnector",
+        "exactly.once.support": "required",
+        "file": str(file),
+        "topic": "output",
+        # A transaction is open nearly all the time, so the kills meet one.
+        "transaction.boundary": "interval",
+        "transaction.boundary.interval.ms": 1_500,
+    }
+
+    def append() -> None:
+        lines.append(b"line %d" % len(lines))
+        with file.open("ab") as growing:
+            growing.write(lines[-1] + b"\n")
+        time.sleep(PAUSE_S)
+
+    with closing(Connect(brokers.bootstrap, tmp_path)) as worker, closing(Working(append)):
+        watch = Watch(brokers, worker, worker.assert_no_task_failed)
+        caught_up = lambda: watch.wait_for(len(lines) + PROGRESS)
+        wait_until("the connector", 2 * PATIENCE_S, lambda: worker.call("/connectors/lines/config", connector))
+        caught_up()
+        victim = brokers.coordinator(producer_of(brokers, "connect-lines-")["transactionalId"])
+        victim.kill9()
+        caught_up()
+        victim.start()
+        caught_up()
+        worker.kill_and_start()
+        caught_up()
+        # A transaction ends only when a later line comes. So the file goes on growing, and its beginning is compared.
+        settled = len(lines)
+        wait_until("all lines so far", PATIENCE_S, lambda: set(lines[:settled]) <= set(watch.output()))
+
+    output = Counter(watch.output())
+    assert [line for line, count in output.items() if count > 1] == []
+    assert output.keys() <= set(lines)
+    record_property("Connect", f"{settled} lines, each written once")
+
+
+@pytest.mark.parametrize("suite", ["java_3_9", "java_4_3"])
+def test_a_producer_that_is_resumed_commits_its_checkpoint(brokers: Brokers, tmp_path: Path, suite: str):
+    arguments = (brokers.bootstrap, "output", PARTITIONS)
+    with closing(Jvm(suite, tmp_path, HERE / "TwoPhaseSink.java", *arguments)) as sink:
+        output = lambda: sorted(map(int, Watch(brokers, sink).output()))
+        for first in range(0, 90, 30):
+            # The checkpoint has the first transaction. The second began after it, and is written again later.
+            checkpoint = f"sink-{first}", sink.ask("write", f"sink-{first}", first, first + 30)
+            beyond = f"beyond-{first}", sink.ask("write", f"beyond-{first}", first + 30, first + 40)
+            victim = brokers.coordinator(checkpoint[0])
+            victim.kill9()
+            sink.kill_and_start()
+            assert output() == list(range(first))
+
+            assert sink.ask("commit", *checkpoint) == "done", sink.tail()
+            assert sink.ask("abort", beyond[0]) == "done"
+            assert sink.ask("commit", *beyond) == "ProducerFencedException"
+            victim.start()
+            # A job that fails again recovers from the same checkpoint.
+            assert sink.ask("commit", *checkpoint) == "done", sink.tail()
+            brokers.wait_decided("output", PARTITIONS)
+            assert output() == list(range(first + 30))
