@@ -65,15 +65,16 @@ def messages(bootstrap: str, partitions: Iterable[TopicPartition], **config) -> 
     reader = consumer(bootstrap, **config)
     try:
         reader.assign(assigned)
-        open_partitions = len(assigned)
+        # A partition that grows reports its end again and again.
+        open_partitions = {(one.topic, one.partition) for one in assigned}
         while open_partitions:
-            deadline.check(f"the end of {open_partitions} of {len(assigned)} partitions")
+            deadline.check(f"the end of {len(open_partitions)} of {len(assigned)} partitions")
             for message in reader.consume(5_000, timeout=0.2):
                 error = message.error()
                 if error is None:
                     yield message
                 elif error.code() == KafkaError._PARTITION_EOF:
-                    open_partitions -= 1
+                    open_partitions.discard((message.topic(), message.partition()))
                 else:
                     raise confluent_kafka.KafkaException(error)
     finally:

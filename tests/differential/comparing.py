@@ -87,7 +87,8 @@ def plain(value: Any, peer: Peer, api: str, name: str = "") -> Any:
         return {key: plain(one, peer, api, key) for key, one in value.items()}
     if isinstance(value, list):
         elements = [plain(one, peer, api, name) for one in value]
-        return sorted(elements, key=str) if name in UNORDERED else elements
+        is_set = name in UNORDERED or (api, name) == ("DescribeTransactions", "partitions")
+        return sorted(elements, key=str) if is_set else elements
     if name in WORDS:
         return None if value in NOTHING_WRONG else IN_WORDS
     if name in OWN or name in STEPS or (api == "DescribeQuorum" and name in QUORUM):

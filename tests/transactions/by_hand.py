@@ -107,7 +107,7 @@ class Brokers:
 
     def committed(self, topic: str, partition: int = 0, start: int = OFFSET_BEGINNING) -> list[bytes]:
         """The values that a new reader of committed records gets from librdkafka."""
-        settings = {"isolation_level": "read_committed", "fetch_wait_max_ms": 10, "log_level": 0}
+        settings = {"isolation_level": "read_committed", "fetch_wait_max_ms": 10}
         bootstrap = self.leader(topic, partition).bootstrap
         return [one.value() for one in messages(bootstrap, [TopicPartition(topic, partition, start)], **settings)]
 

@@ -148,7 +148,9 @@ class Connect(Jvm):
             "session.timeout.ms": 6_000,
             "heartbeat.interval.ms": 500,
             "scheduled.rebalance.max.delay.ms": 0,
-        } | {f"{kind}.storage.topic": f"connect-{kind}" for kind in ("config", "offset", "status")}
+        }
+        for kind in ("config", "offset", "status"):
+            settings |= {f"{kind}.storage.topic": f"connect-{kind}", f"{kind}.storage.replication.factor": -1}
         path = folder / "worker.properties"
         path.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
         super().__init__("kafka_connect", folder, "org.apache.kafka.connect.cli.ConnectDistributed", path)

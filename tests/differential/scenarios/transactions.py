@@ -6,7 +6,7 @@ from differential.batches import FIRST_TIMESTAMP, TRANSACTIONAL, Batch
 from differential.exchange import Kept, LeaderEpoch, Request, Step
 from differential.scenarios import consumer_groups, groups
 from differential.scenarios.groups import committed
-from differential.scenarios.records import LATEST, MAX_TIMESTAMP, delete_records, producers, topic
+from differential.scenarios.records import LATEST, MAX_TIMESTAMP, config, delete_records, producers, topic
 from differential.scenarios.transacting import (
     EARLY,
     FIRST,
@@ -21,7 +21,8 @@ from differential.scenarios.transacting import (
 from differential.scenarios.writing import NEVER_USED, ask, create, delete, fetch, offsets_at, produce
 
 TOPIC, GROUP = "~t", "~group"
-CREATE = create("a topic", topic(TOPIC, 2))
+# The records are old and the markers new, which would close a segment, and a Fetch ends with its segment.
+CREATE = create("a topic", topic(TOPIC, 2, [config("segment.ms", str(2**62))]))
 UPGRADE, DOWNGRADE = 1, 2
 OTHER = {"producer": Kept("other producer"), "epoch": Kept("other epoch")}
 
