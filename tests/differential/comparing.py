@@ -91,6 +91,8 @@ def plain(value: Any, peer: Peer, api: str, name: str = "") -> Any:
         return sorted(elements, key=str) if is_set else elements
     if name in WORDS:
         return None if value in NOTHING_WRONG else IN_WORDS
+    if name == "producerId" and value == 0:
+        return "(own)"
     if name in OWN or name in STEPS or (api == "DescribeQuorum" and name in QUORUM):
         return value if value in (None, -1, 0) else "(own)"
     if isinstance(value, bytes):

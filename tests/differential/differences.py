@@ -101,6 +101,15 @@ MEANT: tuple[Difference, ...] = (
         ),
     ),
     Difference(
+        "A late copy of a transaction's marker is refused. An InitProducerId with a stale epoch leaves the open "
+        "transaction alone. A request that meets the end of a transaction waits up to 100 ms before it gets "
+        "CONCURRENT_TRANSACTIONS. WriteTxnMarkers has one result for each marker, and refuses negative producer ids. "
+        "Version 0 of UpdateFeatures can lower a level.",
+        "Neither a late marker nor a fenced producer ends a [transaction](transactions.md) that is not its own, and a "
+        "client that waits need not ask again.",
+        (r"UpdateFeatures v0, down: errorCode$",),
+    ),
+    Difference(
         "There are no logins by Kerberos, share groups, groups of the streams protocol, or metrics that clients send. "
         "The keys of [logins](logins.md) are read at the start only.",
         "They are not built yet. Kafka Streams works with the classic protocol.",

@@ -57,6 +57,9 @@ class Brokers:
         return wait_until(f"the coordinator of {key}", PATIENCE_S, found)
 
     def leader(self, topic: str, partition: int) -> Broker:
+        if len(self.brokers) == 1:
+            return self.brokers[0]
+
         def found() -> Broker | None:
             told = self.once(self.running()[0], ask("Metadata", "", topics=[{"name": topic}]))
             leaders = {one["partitionIndex"]: one["leaderId"] for one in told["topics"][0]["partitions"]}

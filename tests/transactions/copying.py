@@ -12,7 +12,7 @@ from nodes import PATIENCE_S
 from clients.deadline import wait_until
 
 QUICK = {"reconnect.backoff.max.ms": 200, "log_level": 0}
-PAUSE_S = 0.02
+PAUSE_S = 0.04
 # Every third transaction is aborted on purpose.
 ABORTED_EVERY = 3
 
@@ -72,7 +72,8 @@ class Copier(Working):
 
     def __init__(self, bootstrap: str, name: str, source: str, target: str, partitions: int):
         self.copied = 0
-        self._target, self._turns = target, itertools.count(1)
+        self._reported: list[KafkaError] = []
+        self._copies, self._turns = target, itertools.count(1)
         self._partitions = [TopicPartition(source, one) for one in range(partitions)]
         settings = QUICK | {"bootstrap.servers": bootstrap}
         self._producer = Producer(settings | {"transactional.id": name})
@@ -83,19 +84,26 @@ class Copier(Working):
         super().__init__(self._copy)
 
     def wait_for(self, count: int) -> None:
-        wait_until(f"{count} copies", PATIENCE_S, lambda: self.check() or self.copied >= count)
+        try:
+            wait_until(f"{count} copies", PATIENCE_S, lambda: self.check() or self.copied >= count)
+        except TimeoutError as error:
+            error.add_note(f"there are {self.copied}, and it reads at {self._consumer.position(self._partitions)}")
+            error.add_note(f"the consumer has reported {self._reported}")
+            raise
 
     def close(self) -> None:
         with closing(self._consumer):
             super().close()
 
     def _copy(self) -> None:
-        records = [one for one in self._consumer.consume(100, PAUSE_S) if one.error() is None]
+        polled = self._consumer.consume(100, PAUSE_S)
+        self._reported += [one.error() for one in polled if one.error()]
+        records = [one for one in polled if one.error() is None]
         if not records:
             return
         self._producer.begin_transaction()
         for one in records:
-            self._producer.produce(self._target, one.value(), partition=one.partition())
+            self._producer.produce(self._copies, one.value(), partition=one.partition())
         ends = {one.partition(): TopicPartition(one.topic(), one.partition(), one.offset() + 1) for one in records}
         try:
             metadata = self._consumer.consumer_group_metadata()

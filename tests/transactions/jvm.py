@@ -48,4 +48,6 @@ class Jvm:
     def _start(self) -> None:
         with self._log.open("ab") as log:
             pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": log}
-            self._process = subprocess.Popen(self._command, **pipes, text=True, preexec_fn=die_with_parent)
+            self._process = subprocess.Popen(
+                self._command, **pipes, text=True, start_new_session=True, preexec_fn=die_with_parent
+            )

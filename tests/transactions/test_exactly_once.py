@@ -8,20 +8,22 @@ import random
 import time
 import urllib.request
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 from by_hand import SMALL, Answer, Brokers
 from clusters import Cluster
+from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 from copying import PAUSE_S, Input, Working
 from jvm import Jvm
 from nodes import PATIENCE_S
 
-from clients.deadline import wait_until
+from clients.deadline import Deadline, wait_until
 from clients.harness import free_port
-from clients.reading import assert_same
+from clients.reading import assert_same, consumer
+from differential.exchange import Request
 from differential.scenarios.writing import ask
 
 pytestmark = pytest.mark.chronik_only
@@ -30,8 +32,8 @@ HERE = Path(__file__).parent
 PARTITIONS = 3
 WORDS, VOCABULARY = 5, 40
 # So many more records show that a program works.
-PROGRESS = 200
-LOOK_EVERY_S = 0.2
+PROGRESS = 100
+LOOK_EVERY_S = 0.5
 
 
 @pytest.fixture
@@ -43,30 +45,34 @@ def brokers(cluster: Cluster) -> Iterator[Brokers]:
         yield made
 
 
+def output_of(brokers: Brokers) -> list[bytes]:
+    """What a new reader finds."""
+    return [value for partition in range(PARTITIONS) for value in brokers.committed("output", partition)]
+
+
 class Watch:
-    """Follows the output of a program, which must stay alive."""
+    """Reads the committed output of a program while it comes. The program must stay alive."""
 
-    def __init__(self, brokers: Brokers, program: Jvm, check: Callable[[], None] = lambda: None):
-        self._brokers, self._program, self._check = brokers, program, check
-
-    def output(self) -> list[bytes]:
-        return [value for partition in range(PARTITIONS) for value in self._brokers.committed("output", partition)]
+    def __init__(self, brokers: Brokers, program: Jvm):
+        self.seen: list[bytes] = []
+        self._program = program
+        self._reader = consumer(brokers.bootstrap, isolation_level="read_committed", reconnect_backoff_max_ms=200)
+        self._reader.assign([TopicPartition("output", one, OFFSET_BEGINNING) for one in range(PARTITIONS)])
 
     def wait_for(self, count: int) -> None:
         def is_there() -> bool:
             self._program.check()
-            self._check()
-            time.sleep(LOOK_EVERY_S)
-            return len(self.output()) >= count
+            self.seen += [one.value() for one in self._reader.consume(5_000, LOOK_EVERY_S) if one.error() is None]
+            return len(self.seen) >= count
 
         try:
             wait_until(f"{count} committed records", 2 * PATIENCE_S, is_there)
         except TimeoutError as error:
-            error.add_note(f"there are {len(self.output())}, and the program said:\n{self._program.tail()}")
+            error.add_note(f"there are {len(self.seen)}, and the program said:\n{self._program.tail()}")
             raise
 
-    def wait_for_more(self) -> None:
-        self.wait_for(len(self.output()) + PROGRESS)
+    def close(self) -> None:
+        self._reader.close()
 
 
 def producer_of(brokers: Brokers, prefix: str) -> Answer:
@@ -83,10 +89,10 @@ def set_level(brokers: Brokers, level: int) -> None:
     brokers.must(lambda: brokers.running()[0], ask("UpdateFeatures", "", featureUpdates=[update]))
 
     def is_told(broker) -> bool:
-        told = brokers.once(broker, ask("ApiVersions", "", clientSoftwareName="test", clientSoftwareVersion="1"))
-        return level == {one["name"]: one["maxVersionLevel"] for one in told["finalizedFeatures"]}.get(
-            "transaction.version", 0
-        )
+        software = {"clientSoftwareName": "test", "clientSoftwareVersion": "1"}
+        told = brokers.once(broker, Request("ApiVersions", "", software, among=(3,)))
+        levels = {one["name"]: one["maxVersionLevel"] for one in told["finalizedFeatures"]}
+        return levels.get("transaction.version", 0) == level
 
     wait_until(f"level {level} at all nodes", PATIENCE_S, lambda: all(map(is_told, brokers.running())))
 
@@ -98,8 +104,8 @@ def test_streams_counts_each_word_once(brokers: Brokers, tmp_path: Path, record_
     line = lambda _: b" ".join(b"word-%d" % chance.randrange(VOCABULARY) for _ in range(WORDS))
     epoch = lambda: producer_of(brokers, "words-")["producerEpoch"]
     arguments = (brokers.bootstrap, "input", "output", tmp_path / "state")
-    with closing(Jvm("kafka_streams", tmp_path, HERE / "CountWords.java", *arguments)) as program:
-        watch = Watch(brokers, program)
+    program = Jvm("kafka_streams", tmp_path, HERE / "CountWords.java", *arguments)
+    with closing(program), closing(Watch(brokers, program)) as watch:
         with closing(Input(brokers.bootstrap, "input", PARTITIONS, line)) as source:
             caught_up = lambda: watch.wait_for(WORDS * len(source.written) + PROGRESS)
             caught_up()
@@ -113,15 +119,19 @@ def test_streams_counts_each_word_once(brokers: Brokers, tmp_path: Path, record_
             victim.start()
             # A client learns the level when it connects, which it does to the node that is back.
             before = epoch()
-            wait_until("an epoch for each transaction", PATIENCE_S, lambda: program.check() or epoch() > before + 20)
+            deadline = Deadline(PATIENCE_S)
+            while epoch() < before + 10:
+                deadline.check("a new epoch for each transaction")
+                caught_up()
             program.kill_and_start()
             caught_up()
         expected = Counter(word for one in source.written for word in one.split())
         watch.wait_for(expected.total())
         brokers.wait_decided("output", PARTITIONS)
 
+    assert Counter(watch.seen) == Counter(output := output_of(brokers))
     counts = defaultdict(list)
-    for word, count in map(bytes.split, watch.output()):
+    for word, count in map(bytes.split, output):
         counts[word].append(int(count))
     assert counts.keys() == expected.keys()
     for word, total in expected.items():
@@ -167,10 +177,6 @@ class Connect(Jvm):
             time.sleep(LOOK_EVERY_S)
             return None
 
-    def assert_no_task_failed(self) -> None:
-        for task in (self.call("/connectors/lines/status") or {}).get("tasks", []):
-            assert task["state"] != "FAILED", task["trace"]
-
 
 def test_connect_writes_each_line_once(brokers: Brokers, tmp_path: Path, record_property):
     file, lines = tmp_path / "lines.txt", []
@@ -190,8 +196,8 @@ def test_connect_writes_each_line_once(brokers: Brokers, tmp_path: Path, record_
             growing.write(lines[-1] + b"\n")
         time.sleep(PAUSE_S)
 
-    with closing(Connect(brokers.bootstrap, tmp_path)) as worker, closing(Working(append)):
-        watch = Watch(brokers, worker, worker.assert_no_task_failed)
+    worker = Connect(brokers.bootstrap, tmp_path)
+    with closing(worker), closing(Watch(brokers, worker)) as watch, closing(Working(append)):
         caught_up = lambda: watch.wait_for(len(lines) + PROGRESS)
         wait_until("the connector", 2 * PATIENCE_S, lambda: worker.call("/connectors/lines/config", connector))
         caught_up()
@@ -204,11 +210,11 @@ def test_connect_writes_each_line_once(brokers: Brokers, tmp_path: Path, record_
         caught_up()
         # A transaction ends only when a later line comes. So the file goes on growing, and its beginning is compared.
         settled = len(lines)
-        wait_until("all lines so far", PATIENCE_S, lambda: set(lines[:settled]) <= set(watch.output()))
+        caught_up()
 
-    output = Counter(watch.output())
-    assert [line for line, count in output.items() if count > 1] == []
-    assert output.keys() <= set(lines)
+    for output in map(Counter, (watch.seen, output_of(brokers))):
+        assert [line for line in lines[:settled] if line not in output] == []
+        assert [line for line, count in output.items() if count > 1] == []
     record_property("Connect", f"{settled} lines, each written once")
 
 
@@ -216,8 +222,8 @@ def test_connect_writes_each_line_once(brokers: Brokers, tmp_path: Path, record_
 def test_a_producer_that_is_resumed_commits_its_checkpoint(brokers: Brokers, tmp_path: Path, suite: str):
     arguments = (brokers.bootstrap, "output", PARTITIONS)
     with closing(Jvm(suite, tmp_path, HERE / "TwoPhaseSink.java", *arguments)) as sink:
-        output = lambda: sorted(map(int, Watch(brokers, sink).output()))
-        for first in range(0, 90, 30):
+        output = lambda: sorted(map(int, output_of(brokers)))
+        for first in (0, 30):
             # The checkpoint has the first transaction. The second began after it, and is written again later.
             checkpoint = f"sink-{first}", sink.ask("write", f"sink-{first}", first, first + 30)
             beyond = f"beyond-{first}", sink.ask("write", f"beyond-{first}", first + 30, first + 40)

@@ -38,7 +38,7 @@ def commit_and_abort(dialect: Dialect) -> list[Step]:
         first.init("a new id"),
         first.describe("a new id"),
         *first.write("the first batch", TOPIC),
-        first.produce("the first batch again", TOPIC),
+        first.produce("the first again", TOPIC),
         first.produce("the second batch", TOPIC, 2),
         first.produce("a sequence too far", TOPIC, 9),
         *first.write("another partition", TOPIC, partition=1),
