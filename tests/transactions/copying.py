@@ -12,7 +12,7 @@ from nodes import PATIENCE_S
 from clients.deadline import wait_until
 
 QUICK = {"reconnect.backoff.max.ms": 200, "log_level": 0}
-PAUSE_S = 0.04
+PAUSE_S, ANSWER_S = 0.04, 5.0
 # Every third transaction is aborted on purpose.
 ABORTED_EVERY = 3
 
@@ -72,15 +72,14 @@ class Copier(Working):
 
     def __init__(self, bootstrap: str, name: str, source: str, target: str, partitions: int):
         self.copied = 0
-        self._reported: list[KafkaError] = []
         self._copies, self._turns = target, itertools.count(1)
         self._partitions = [TopicPartition(source, one) for one in range(partitions)]
         settings = QUICK | {"bootstrap.servers": bootstrap}
         self._producer = Producer(settings | {"transactional.id": name})
         self._producer.init_transactions(PATIENCE_S)
-        reading = {"group.id": name, "auto.offset.reset": "earliest", "enable.auto.commit": False}
+        reading = {"group.id": name, "enable.auto.commit": False}
         self._consumer = Consumer(settings | reading | {"fetch.wait.max.ms": 20})
-        self._consumer.assign(self._partitions)
+        self._rewind()
         super().__init__(self._copy)
 
     def wait_for(self, count: int) -> None:
@@ -88,7 +87,6 @@ class Copier(Working):
             wait_until(f"{count} copies", PATIENCE_S, lambda: self.check() or self.copied >= count)
         except TimeoutError as error:
             error.add_note(f"there are {self.copied}, and it reads at {self._consumer.position(self._partitions)}")
-            error.add_note(f"the consumer has reported {self._reported}")
             raise
 
     def close(self) -> None:
@@ -96,9 +94,7 @@ class Copier(Working):
             super().close()
 
     def _copy(self) -> None:
-        polled = self._consumer.consume(100, PAUSE_S)
-        self._reported += [one.error() for one in polled if one.error()]
-        records = [one for one in polled if one.error() is None]
+        records = [one for one in self._consumer.consume(100, PAUSE_S) if one.error() is None]
         if not records:
             return
         self._producer.begin_transaction()
@@ -117,5 +113,18 @@ class Copier(Working):
             if not failure.args[0].txn_requires_abort():
                 raise
         self._producer.abort_transaction(PATIENCE_S)
-        # It goes on from what the group has committed, so a wrong offset there loses or repeats records.
-        self._consumer.assign(self._partitions)
+        self._rewind()
+
+    def _rewind(self) -> None:
+        """Goes on from what the group has committed, so a wrong offset there loses or repeats records."""
+
+        def committed() -> list[TopicPartition] | None:
+            # The library leaves it to the application to ask again when the coordinator has moved.
+            try:
+                found = self._consumer.committed(self._partitions, ANSWER_S)
+            except KafkaException:
+                return None
+            return None if any(one.error for one in found) else found
+
+        found = wait_until("the committed offsets", PATIENCE_S, committed)
+        self._consumer.assign([TopicPartition(one.topic, one.partition, max(one.offset, 0)) for one in found])

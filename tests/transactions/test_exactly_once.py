@@ -129,7 +129,8 @@ def test_streams_counts_each_word_once(brokers: Brokers, tmp_path: Path, record_
         watch.wait_for(expected.total())
         brokers.wait_decided("output", PARTITIONS)
 
-    assert Counter(watch.seen) == Counter(output := output_of(brokers))
+    output = output_of(brokers)
+    assert Counter(watch.seen) == Counter(output)
     counts = defaultdict(list)
     for word, count in map(bytes.split, output):
         counts[word].append(int(count))
