@@ -253,7 +253,7 @@ def ask_every_port(load: Load, nodes: list[EncryptedNode], context: ssl.SSLConte
     }
     for kind, step in steps.items():
         ports = itertools.cycle([one.ports[kind] for one in nodes])
-        load.repeat(f"new connections to {kind}", lambda step=step, ports=ports: step(next(ports)), 0.1)
+        load.repeat(f"new connections to {kind}", lambda step=step, ports=ports: step(next(ports)), 0.25)
 
 
 def renewals(root: Path, ca: Authority, arguments: argparse.Namespace) -> bool:
