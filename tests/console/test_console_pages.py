@@ -404,21 +404,27 @@ def test_a_topic_with_10_000_partitions(new_broker, visit):
 
 @pytest.mark.alone
 def test_the_console_is_small_and_quick(server: ChronikBroker, visit, record_property):
-    """The time from the navigation until status and charts are in the page. No file is cached."""
-    watch = """new MutationObserver(() => {
-        if (document.querySelector('.health') && document.querySelector('.plot')) window.shownMs ??= performance.now();
-    }).observe(document, {childList: true, subtree: true})"""
-    person, times = visit(server), []
+    """The first page is there with status and charts. The bound is on the console's share of that time: all answers
+    one after another, and script, style and layout. What Chromium takes for any navigation is only recorded."""
+    watch = """window.shown = new Promise(resolve => new MutationObserver(() => {
+        if (document.querySelector('.health') && document.querySelector('.plot')) resolve(performance.now());
+    }).observe(document, {childList: true, subtree: true}))"""
+    person, api, whole, own = visit(server), Api(server), [], []
     person.page.add_init_script(watch)
-    for _ in range(7):
+    tools = person.context.new_cdp_session(person.page)
+    tools.send("Performance.enable", {"timeDomain": "threadTicks"})
+    for _ in range(5):
         person.page.reload()
         person.sees("Records in")
-        times.append(wait_until("the first page", PATIENCE_S, lambda: person.page.evaluate("window.shownMs")))
-    loaded = person.page.evaluate("performance.getEntriesByType('resource').map(it => new URL(it.name).pathname)")
-    files = ["/", *(path for path in set(loaded) if not path.startswith("/v1/"))]
-    size = sum(
-        len(gzip.compress(Api(server).send("GET", it, headers={"Accept": "text/html"}).body.encode())) for it in files
-    )
-    record_property("console", f"{size:,} bytes compressed, first page in {statistics.median(times):.0f} ms")
-    assert "/console/app.js" in files and size <= 150_000
-    assert min(times) < 200, times
+        whole.append(person.page.evaluate("window.shown"))
+        spent = {it["name"]: it["value"] for it in tools.send("Performance.getMetrics")["metrics"]}
+        loaded = person.page.evaluate("performance.getEntriesByType('resource').map(it => new URL(it.name).pathname)")
+        began = time.monotonic()
+        bodies = {path: api.send("GET", path, headers={"Accept": "text/html"}).body for path in {"/", *loaded}}
+        answered_s = time.monotonic() - began
+        own.append(1_000 * (answered_s + sum(spent[f"{it}Duration"] for it in ("Script", "RecalcStyle", "Layout"))))
+    size = sum(len(gzip.compress(body.encode())) for path, body in bodies.items() if not path.startswith("/v1/"))
+    times = f"first page in {statistics.median(whole):.0f} ms, {statistics.median(own):.0f} ms of them its own"
+    record_property("console", f"{size:,} bytes compressed, {times}")
+    assert "/console/app.js" in bodies and size <= 150_000
+    assert min(own) < 200, own
