@@ -63,7 +63,8 @@ impl Life {
                 self.world.shell.store.configure(self.world.slot, config);
             }
             73..76 => self.world.shell.flush_timed(),
-            76 => self.world.shell.checkpoint_now()?,
+            // A server writes no checkpoint while the files lack a journaled cut.
+            76 if self.world.log().cuts.is_empty() => self.world.shell.checkpoint_now()?,
             _ if self.fate == Fate::Compacted => {
                 let map_bytes = if self.below(2) == 0 { 100 } else { 1 << 20 };
                 for _ in 0..self.below(8) {
@@ -111,6 +112,7 @@ impl Life {
                 return;
             };
             self.world.truncate(to);
+            self.world.has_exact_producers &= to >= committed;
             self.high_watermark = committed.min(to);
             let rereads = u64::from(!self.world.log().knows_transactions());
             self.world.shell.counts.add("rereads", rereads);
@@ -208,8 +210,14 @@ impl Life {
         });
         assert_eq!(producers.collect::<BTreeMap<_, _>>(), replay.producers);
         if self.fate == Fate::Compacted {
-            // A replica that copies the log now finds the same.
-            assert_eq!(Replay::of(&self.world.stored()).open, replay.open);
+            let mut follower = self.world.copy();
+            assert!(
+                follower
+                    .log()
+                    .open_transactions()
+                    .eq(self.world.log().open_transactions())
+            );
+            assert_eq!(follower.consume(0), self.world.consume(0));
         } else {
             let stable = log.last_stable_offset(Offset(self.high_watermark));
             let expected = replay.last_stable_offset(self.high_watermark);

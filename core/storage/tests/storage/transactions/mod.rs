@@ -35,6 +35,8 @@ struct World {
     rng: Rng,
     leader_epoch: LeaderEpoch,
     wall_ms: i64,
+    /// False after a truncation below the high watermark, which may forget a producer.
+    has_exact_producers: bool,
     /// All that was appended and not taken back, also what was deleted or compacted.
     history: Vec<Batch>,
 }
@@ -56,6 +58,7 @@ impl World {
             rng: Rng::new(seed),
             leader_epoch: LeaderEpoch(1),
             wall_ms: 2_000,
+            has_exact_producers: true,
             history: Vec::new(),
         }
     }
@@ -89,7 +92,7 @@ impl World {
         }
         let batch = builder.finish().unwrap();
         let header = BatchHeader::parse(&batch).unwrap();
-        if let Some(sequenced) = sequenced(&header) {
+        if let Some(sequenced) = sequenced(&header).filter(|_| self.has_exact_producers) {
             let check = self.log().producers.check(&sequenced);
             assert_eq!(check, Ok(SequenceCheck::New));
         }
@@ -243,6 +246,20 @@ impl World {
     fn stored(&mut self) -> Vec<Batch> {
         let replies = self.fetch_all(self.log().log_start.0, self.log().log_end.0, false);
         replies.into_iter().flat_map(|it| it.batches).collect()
+    }
+
+    /// A follower that copies the whole log now.
+    fn copy(&mut self) -> Self {
+        let mut follower = Self::new(1, true, 1);
+        for batch in self.stored() {
+            let header = BatchHeader::parse(&batch.bytes).unwrap();
+            let store = &mut follower.shell.store;
+            store.append_copy(follower.slot, &header, &batch.bytes);
+            store.end_run();
+            store.set_high_watermark(follower.slot, header.next_offset());
+        }
+        follower.shell.drain().unwrap();
+        follower
     }
 
     /// Offsets and keys that a `read_committed` consumer gets.

@@ -16,6 +16,8 @@ pub(super) struct Batch {
     pub(super) marker: Option<EndTxnMarker>,
     /// Offsets and keys of data.
     pub(super) records: Vec<(i64, String)>,
+    /// As it was read.
+    pub(super) bytes: Vec<u8>,
 }
 
 impl Batch {
@@ -43,6 +45,7 @@ pub(super) fn batches_in(bytes: &[u8]) -> Vec<Batch> {
             last_sequence: header.last_sequence(),
             marker: EndTxnMarker::of_batch(&batch),
             records: data.collect(),
+            bytes: batch.bytes().to_vec(),
         });
     }
     found

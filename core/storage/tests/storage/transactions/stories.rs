@@ -113,6 +113,23 @@ fn a_read_that_a_compaction_overtakes_gets_no_aborted_record() {
 }
 
 #[test]
+fn a_read_that_a_truncation_overtakes_gets_no_undecided_record() {
+    for operations in 0..2 {
+        let mut world = with_lists(false);
+        let marker = markers(&mut world)[0];
+        let asked = world.ask(&request(0, world.last_stable_offset(), 1 << 20), true);
+        assert!(asked.is_none());
+        world.shell.work(operations).unwrap();
+        world.truncate(marker);
+        assert_eq!(world.answer().batches, []);
+        assert_eq!(world.last_stable_offset(), 0);
+        world.end(1, Commit, 1);
+        world.roll();
+        assert_eq!(keys(&mut world, 0), ["aborted", "aborted too"]);
+    }
+}
+
+#[test]
 fn a_marker_goes_only_after_its_batches_and_its_own_time() {
     let mut world = World::new(1, true, 1);
     world.write(1, "stays");
