@@ -8,6 +8,7 @@ use chronik_model::compression::{Codec, CompressionError, DecompressLimits, Deco
 use chronik_model::{Offset, mutant};
 
 use super::OffsetMap;
+use super::transactions::Batches;
 
 /// What is unpacked of a batch, which has to be in memory as a whole here. Larger ones stay as they are, and so do the tombstones
 /// behind them, whose keys they may hold.
@@ -145,16 +146,22 @@ impl Rules {
         Ok(Remainder::Part(part))
     }
 
-    /// Decides what is left of a marker whose transaction has no batch any more. Like a tombstone it stays for
+    /// Decides what is left of a marker. Once its transaction has no batch any more, it stays like a tombstone for
     /// `delete.retention.ms`: a reader may have got the batches before they went.
-    pub(super) fn filter_lone_marker(
+    pub(super) fn filter_marker(
         &self,
         batch: &BatchView<'_>,
+        batches: Batches,
         keep_offsets: bool,
         scratch: &mut Decompressor,
     ) -> Result<Remainder, FilterError> {
         let header = batch.header();
-        if let Some(horizon) = header.delete_horizon_ms() {
+        if batches == Batches::Kept {
+            return Ok(Remainder::Whole);
+        }
+        // A follower may have copied the marker with the leader's horizon. Its time begins when the batches go here.
+        let horizon = header.delete_horizon_ms();
+        if let Some(horizon) = horizon.filter(|_| batches == Batches::GoneBefore) {
             let stays = horizon > self.now_ms || keep_offsets || self.is_last_of_producer(header);
             return Ok(if stays {
                 Remainder::Whole

@@ -137,15 +137,13 @@ impl Step {
                 let keep_offsets = *keep_end && at_end;
                 let left = if is_aborted {
                     rules.without_records(header, keep_offsets)
-                } else if EndTxnMarker::of_batch(view).is_some() && !self.transactions.end(header) {
-                    rules.filter_lone_marker(view, keep_offsets, scratch)
+                } else if EndTxnMarker::of_batch(view).is_some() {
+                    rules.filter_marker(view, self.transactions.end(header), keep_offsets, scratch)
                 } else {
                     rules.filter(&self.map, view, keep_offsets, scratch)
                 };
                 let left = left.map_err(|error| error.to_string())?;
-                if left != Remainder::Nothing {
-                    self.transactions.keep(header);
-                }
+                self.transactions.note(header, left != Remainder::Nothing);
                 match left {
                     Remainder::Whole => kept.push(bytes()),
                     Remainder::Unread => {

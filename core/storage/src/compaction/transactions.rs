@@ -1,7 +1,7 @@
 //! What a compaction knows of transactions (rule X8). It goes no further than the last stable offset, so each transaction
 //! that it meets has ended.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_model::batch::BatchHeader;
@@ -14,9 +14,19 @@ use crate::log::transactions::AbortedTransaction;
 pub struct SeenTransactions {
     /// Of the segment that is read, by producer and marker.
     aborted: Arc<Vec<AbortedTransaction>>,
-    /// Producers with a batch that stays, and whose marker has not come yet. A compaction begins with the first segment, and
+    /// By producer, of the transactions whose markers have not come yet. A compaction begins with the first segment, and
     /// keeps this from one group to the next.
-    with_batches: BTreeSet<ProducerId>,
+    batches: BTreeMap<ProducerId, Batches>,
+}
+
+/// What a compaction has done with the batches of one transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Batches {
+    /// It has met none.
+    GoneBefore,
+    Dropped,
+    /// At least one stays, with or without records.
+    Kept,
 }
 
 impl SeenTransactions {
@@ -38,15 +48,24 @@ impl SeenTransactions {
         next.is_some_and(|it| it.producer_id == producer_id && it.first_offset <= offset)
     }
 
-    /// A batch of data stays, with or without records.
-    pub(super) fn keep(&mut self, header: &BatchHeader) {
+    /// Notes what became of a batch.
+    pub(super) fn note(&mut self, header: &BatchHeader, is_kept: bool) {
         if header.is_transactional() && !header.is_control() {
-            self.with_batches.insert(header.producer_id());
+            let found = if is_kept {
+                Batches::Kept
+            } else {
+                Batches::Dropped
+            };
+            let known = self.batches.entry(header.producer_id()).or_insert(found);
+            *known = found.max(*known);
         }
     }
 
-    /// A marker ends the transaction of its producer. Returns whether a batch of that transaction stays.
-    pub(super) fn end(&mut self, marker: &BatchHeader) -> bool {
-        self.with_batches.remove(&marker.producer_id()) && !mutant!(MarkerCompactedEarly)
+    /// A marker ends the transaction of its producer.
+    pub(super) fn end(&mut self, marker: &BatchHeader) -> Batches {
+        let known = self.batches.remove(&marker.producer_id());
+        known
+            .filter(|_| !mutant!(MarkerCompactedEarly))
+            .unwrap_or(Batches::GoneBefore)
     }
 }

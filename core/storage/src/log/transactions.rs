@@ -26,6 +26,9 @@ use self::reread::Reread;
 use super::PartitionLog;
 use super::producers::{Entry, MarkerError, ProducerSummary, SequenceError, Unsequenced};
 
+/// A segment is closed when it has so many abort markers. Its aborted transactions can then leave memory and checkpoints.
+pub const MAX_ABORTS_PER_SEGMENT: usize = 16_384;
+
 /// How a transactional batch relates to what its producer has open in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InTransaction {
@@ -141,6 +144,10 @@ impl PartitionLog {
         match &mut self.transactions.reread {
             Some(reread) => reread.backlog.push(event),
             None => self.transactions.ledger.apply(&event),
+        }
+        let active = self.active().base_offset;
+        if self.transactions.ledger.aborted_since(active) >= MAX_ABORTS_PER_SEGMENT {
+            self.roll();
         }
         self.settle_transactions();
     }

@@ -158,6 +158,11 @@ impl Ledger {
         overlapping(&self.aborted, from..end, self.longest)
     }
 
+    /// Number of aborted transactions in memory with markers from `offset` on.
+    pub(super) fn aborted_since(&self, offset: Offset) -> usize {
+        self.aborted.len() - self.aborted.partition_point(|it| it.marker_offset < offset)
+    }
+
     pub(super) const fn has_aborted(&self) -> bool {
         !self.aborted.is_empty()
     }

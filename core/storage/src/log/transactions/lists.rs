@@ -1,5 +1,5 @@
-//! Where the aborted transactions of a segment are: in its list if it has one, else in the ledger. A compacted segment has
-//! no aborted records.
+//! Where the aborted transactions of a segment are: in its list if it has one, else in the ledger. That holds for a compacted
+//! segment too: an unclean election may take the marker of its committed records away, and an abort may follow.
 
 use std::ops::Range;
 
@@ -45,7 +45,7 @@ impl PartitionLog {
                     part.start..end,
                     ledger.longest,
                 ));
-            } else if !segment.id().is_compacted() {
+            } else {
                 found.extend(ledger.aborted_in(part.start, end));
             }
             part.start = end;
@@ -65,7 +65,7 @@ impl PartitionLog {
             if segment.synced_bytes < segment.bytes || ledger.open_at(end).next().is_some() {
                 return None;
             }
-            if segment.aborted_count == 0 && !id.is_compacted() {
+            if segment.aborted_count == 0 {
                 let list: AbortedList = ledger.aborted_in(base, end).collect();
                 if !list.as_slice().is_empty() {
                     return Some((id, list));

@@ -1,9 +1,10 @@
 //! The rules of transactions in a log, one story each.
 
+use chronik_model::batch::BatchHeader;
 use chronik_model::batch::ControlKind::{Abort, Commit};
 use chronik_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use chronik_sim_disk::Crash;
-use chronik_storage::log::transactions::InTransaction;
+use chronik_storage::log::transactions::{InTransaction, MAX_ABORTS_PER_SEGMENT};
 
 use super::{World, request};
 
@@ -151,6 +152,67 @@ fn a_marker_goes_only_after_its_batches_and_its_own_time() {
     world.compact();
     assert_eq!(markers(&mut world), [needed, last]);
     assert_eq!(keys(&mut world, 0), ["stays", "replaced"]);
+}
+
+#[test]
+fn a_copied_marker_outlives_the_batches_of_the_follower_whatever_its_horizon() {
+    let mut leader = World::new(1, true, 1);
+    leader.write(1, "aborted");
+    leader.roll();
+    let mut follower = leader.copy();
+    let marker = leader.end(1, Abort, 1);
+    leader.write(1, "committed");
+    let last = leader.end(1, Commit, 1);
+    leader.roll();
+    leader.compact();
+    let store = &mut follower.shell.store;
+    for batch in leader.stored().iter().filter(|it| it.base >= marker) {
+        let header = BatchHeader::parse(&batch.bytes).unwrap();
+        assert_eq!(header.delete_horizon_ms().is_some(), batch.base == marker);
+        store.append_copy(follower.slot, &header, &batch.bytes);
+        store.end_run();
+    }
+    store.clear_high_watermark(follower.slot);
+    follower.wall_ms = leader.wall_ms + 1_000;
+    follower.roll();
+    follower.compact();
+    assert!(follower.stored().iter().all(|it| it.base != 0));
+    assert_eq!(markers(&mut follower), [marker, last]);
+}
+
+#[test]
+fn compacted_records_are_hidden_if_an_abort_takes_the_place_of_their_commit() {
+    let mut world = World::new(1, true, 1);
+    world.write(1, "a");
+    world.roll();
+    let marker = world.end(1, Commit, 1);
+    world.shell.drain().unwrap();
+    world.compact();
+    assert!(world.log().segments[0].id().is_compacted());
+    world.truncate(marker);
+    world.shell.drain().unwrap();
+    world.end(1, Abort, 1);
+    world.roll();
+    assert!(keys(&mut world, 0).is_empty());
+}
+
+#[test]
+fn a_segment_is_closed_before_its_aborted_transactions_are_too_many() {
+    let mut world = World::new(1, false, 1000);
+    world.config.segment_bytes = 1 << 30;
+    world
+        .shell
+        .store
+        .configure(world.slot, world.config.clone());
+    for count in 1..=MAX_ABORTS_PER_SEGMENT {
+        world.put(Some(world.next_of(1)), &["a"], 0);
+        world.end(1, Abort, 1);
+        if count.is_multiple_of(1_024) {
+            world.shell.drain().unwrap();
+        }
+    }
+    assert_eq!(world.log().segments.len(), 2);
+    assert_eq!(world.list_files().len(), 1);
 }
 
 #[test]
