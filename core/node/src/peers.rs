@@ -201,6 +201,17 @@ impl Peers {
             .min()
     }
 
+    /// Whether the end of a connection is worth a line in the log. One for calls is closed whenever it has been idle for
+    /// `connections.max.idle.ms`.
+    #[must_use]
+    pub fn misses(&self, id: LinkId) -> bool {
+        let mut calls = self
+            .links
+            .iter()
+            .filter(|(key, _)| matches!(key.1, Lane::Calls(..)));
+        !calls.any(|(_, link)| link.id == id && link.waiting.is_empty())
+    }
+
     /// Takes one input; what is to be done goes to `out`.
     pub fn step(&mut self, now: Now, input: PeersInput, out: &mut Vec<PeersOutput>) {
         match input {

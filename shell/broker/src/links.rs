@@ -527,7 +527,7 @@ impl Links {
         let attempt = self.attempts.get(&id).map(|attempt| &attempt.address);
         let connection = self.connections.get(&id);
         let opened = connection.and_then(|connection| connection.address.as_ref());
-        let Some(address) = attempt.or(opened) else {
+        let Some(address) = attempt.or(opened).filter(|_| self.machine.misses(id)) else {
             // Other nodes come and go, and say themselves why.
             tracing::debug!(%reason, "the connection of another node is closed");
             return;
