@@ -11,6 +11,7 @@ mod forwarding;
 mod groups;
 mod listeners;
 mod logins;
+mod markers;
 mod offsets;
 mod partitions;
 mod refusals;

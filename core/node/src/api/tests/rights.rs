@@ -31,6 +31,7 @@ OffsetForLeaderEpoch: ClusterAction Cluster, Describe Topic
 AddPartitionsToTxn: Write TransactionalId, Write Topic
 AddOffsetsToTxn: Write TransactionalId, Read Group
 EndTxn: Write TransactionalId
+WriteTxnMarkers: Alter Cluster, ClusterAction Cluster
 TxnOffsetCommit: Write TransactionalId, Read Group, Read Topic
 DescribeAcls: Describe Cluster
 CreateAcls: Alter Cluster

@@ -40,7 +40,10 @@ impl<'a> TopicChecks<'a> {
             view,
             topic,
             config,
-            rules: rules(config, now, terms.version),
+            rules: ProduceRules {
+                transactional_allowed: terms.claim.is_some(),
+                ..rules(config, now, terms.version)
+            },
             claim: terms.claim.as_ref(),
         }
     }
@@ -63,19 +66,10 @@ impl<'a> TopicChecks<'a> {
             return Err(PartResult::Failed(ErrorCode::NotLeaderOrFollower));
         }
         let records = partition.records.unwrap_or_default();
-        let (batch, header) = check_batch(records, &self.rules, self.config, scratch)
-            .map_err(|error| PartResult::Refused(Box::new(error)))?;
-        let claim = match (header.is_transactional(), self.claim) {
-            (false, _) => None,
-            (true, Some(claim)) => Some(Arc::clone(claim)),
-            (true, None) => {
-                return Err(PartResult::Failed(
-                    ErrorCode::TransactionalIdAuthorizationFailed,
-                ));
-            }
-        };
+        let (batch, header) =
+            check_batch(records, &self.rules, self.config, scratch).map_err(refusal)?;
         Ok(ProducePart {
-            claim,
+            claim: self.claim.filter(|_| header.is_transactional()).cloned(),
             ticket,
             acks,
             partition: TopicPartition {
@@ -87,6 +81,15 @@ impl<'a> TopicChecks<'a> {
             append_time: self.config.message_timestamp_type == TimestampType::LogAppendTime,
         })
     }
+}
+
+/// A transactional batch in a request without a transactional id lacks a right, as Kafka sees it.
+#[cold]
+fn refusal(error: BatchError) -> PartResult {
+    if error == BatchError::TransactionalNotAllowed {
+        return PartResult::Failed(ErrorCode::TransactionalIdAuthorizationFailed);
+    }
+    PartResult::Refused(Box::new(error))
 }
 
 fn rules(config: &TopicConfig, now: Now, version: i16) -> ProduceRules {
@@ -102,7 +105,7 @@ fn rules(config: &TopicConfig, now: Now, version: i16) -> ProduceRules {
     ProduceRules {
         max_message_bytes: config.max_message_bytes,
         zstd_allowed: version >= ZSTD_VERSION,
-        transactional_allowed: true,
+        transactional_allowed: false,
         keys_required: config.cleanup_compact,
         timestamps,
         decompress: DecompressLimits::of_topic(config.max_message_bytes),

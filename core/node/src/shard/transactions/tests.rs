@@ -12,7 +12,7 @@ use chronik_model::batch::{
     BatchBuilder, BatchHeader, BatchSpec, ControlKind, Marker, ProducerState,
 };
 use chronik_model::{
-    ErrorCode, Now, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicPartition,
+    ErrorCode, Now, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicPartition,
 };
 use chronik_protocol::markers::Dispatch;
 use chronik_storage::checkpoint::Vote;
@@ -31,7 +31,7 @@ use crate::shard::{Shard, ShardConfig, ShardInput, ShardOutputs, TRANSACTIONS_TO
 use crate::wiring::Message;
 
 const PRODUCER: ProducerId = ProducerId(7);
-/// Partitions of the topic "t": two that only this node has, and one that it follows.
+/// Indexes of partitions: two that only this node has, and one of another topic that it follows.
 const OWN: i32 = 0;
 const ALSO_OWN: i32 = 1;
 const FOLLOWED: i32 = 2;
@@ -39,7 +39,6 @@ const FOLLOWED: i32 = 2;
 struct Bench {
     cluster: Cluster,
     shard: Shard,
-    topic_id: TopicId,
     now: Now,
     requests: u64,
     frames: u64,
@@ -52,8 +51,13 @@ struct Bench {
 impl Bench {
     fn new() -> Self {
         let mut cluster = Cluster::with_failover();
-        let topic_id =
-            cluster.create_on("t", &[&[1], &[1], &[2, 1]], &[("min.insync.replicas", "1")]);
+        cluster.create(topic_of(OWN), &[1, 1], &[]);
+        let followed: [&[i32]; 3] = [&[2, 1]; 3];
+        cluster.create_on(
+            topic_of(FOLLOWED),
+            &followed,
+            &[("min.insync.replicas", "1")],
+        );
         cluster.create(TRANSACTIONS_TOPIC, &[2], &[]);
         let config = ShardConfig {
             id: ShardId(0),
@@ -65,7 +69,6 @@ impl Bench {
         let mut bench = Self {
             cluster,
             shard: Shard::new(config, Vec::new(), Vote::default()),
-            topic_id,
             now: Now::default(),
             requests: 0,
             frames: 0,
@@ -85,6 +88,13 @@ impl Bench {
         };
         let view = Arc::clone(&self.cluster.view);
         self.step(ShardInput::View(view, Arc::new(everything)));
+    }
+
+    fn delete_topics(&mut self) {
+        for index in [OWN, FOLLOWED] {
+            self.cluster.delete(self.partition(index).topic_id);
+        }
+        self.show_view();
     }
 
     fn step(&mut self, input: ShardInput) {
@@ -120,8 +130,9 @@ impl Bench {
     }
 
     fn partition(&self, index: i32) -> TopicPartition {
+        let topic = self.cluster.view.image.topic_by_name(topic_of(index));
         TopicPartition {
-            topic_id: self.topic_id,
+            topic_id: topic.unwrap().id,
             partition: PartitionIndex(index),
         }
     }
@@ -251,6 +262,10 @@ impl Bench {
         };
         offset
     }
+}
+
+const fn topic_of(index: i32) -> &'static str {
+    if index == FOLLOWED { "far" } else { "own" }
 }
 
 fn marker(protocol: i8, epoch: i16, kind: ControlKind) -> Marker {

@@ -32,8 +32,6 @@ const MAX_HELD_BYTES: usize = 16 << 20;
 const WRITE_BYTES: usize = 1 << 10;
 /// A batch up to this size is copied before it waits. It may be a slice of all that its event loop has read at once.
 const COPIED_BYTES: usize = 128 << 10;
-/// Most producers of a shard whose first sequence is remembered.
-const MAX_NEWCOMERS: usize = 10_000;
 
 /// A producer at a partition.
 type Place = (TopicPartition, ProducerId);
@@ -49,9 +47,6 @@ pub(super) struct Waits {
     held_bytes: usize,
     /// No queue times out before this.
     pub(super) expire_at: Option<Mono>,
-    /// The lowest sequence that has waited, of producers without a batch in the partition. The log would take any as their
-    /// first, also that behind a batch which was refused and is sent again.
-    newcomers: BTreeMap<Place, (ProducerEpoch, i32)>,
 }
 
 /// The question of a queue. Its answer counts if the queue has not asked again.
@@ -88,7 +83,6 @@ impl Waits {
     /// A marker was appended. Returns whether a question is due.
     pub(super) fn see_marker(&mut self, partition: TopicPartition, marker: &Marker) -> bool {
         let place = (partition, marker.producer_id);
-        self.newcomers.remove(&place);
         let Some(epoch) = self.queues.get(&place).map(|wait| wait.first().epoch) else {
             return false;
         };
@@ -166,16 +160,6 @@ impl Waits {
             "bytes are counted of writes that have left"
         );
         wait.writes
-    }
-
-    fn note_newcomer(&mut self, place: Place, epoch: ProducerEpoch, sequence: i32) {
-        if self.newcomers.len() >= MAX_NEWCOMERS {
-            self.newcomers.pop_first();
-        }
-        let known = self.newcomers.entry(place).or_insert((epoch, sequence));
-        if epoch > known.0 || (epoch == known.0 && sequence < known.1) {
-            *known = (epoch, sequence);
-        }
     }
 }
 
@@ -296,21 +280,13 @@ impl Shard {
         match self.has_to_wait(place, &write) {
             Ok(false) => self.carry_out(now, place, write, out),
             Err(error) => self.refuse_write(write, error, out),
+            Ok(true) if self.txn.is_stopping => self.refuse_write(write, STOPPING, out),
+            Ok(true) if self.txn.waits.held_bytes >= MAX_HELD_BYTES => {
+                self.refuse_write(write, ErrorCode::CoordinatorNotAvailable, out);
+            }
             Ok(true) => {
-                if let Content::Batch(part) = &write.content
-                    && self.is_newcomer(place)
-                {
-                    let sequence = part.header.base_sequence();
-                    self.txn.waits.note_newcomer(place, write.epoch, sequence);
-                }
-                if self.txn.is_stopping {
-                    self.refuse_write(write, STOPPING, out);
-                } else if self.txn.waits.held_bytes >= MAX_HELD_BYTES {
-                    self.refuse_write(write, ErrorCode::CoordinatorNotAvailable, out);
-                } else {
-                    self.txn.waits.hold(now.mono, place, write);
-                    self.txn.is_busy = true;
-                }
+                self.txn.waits.hold(now.mono, place, write);
+                self.txn.is_busy = true;
             }
         }
     }
@@ -336,24 +312,15 @@ impl Shard {
     }
 
     fn carry_out(&mut self, now: Now, place: Place, write: Write, out: &mut ShardOutputs) {
-        let Write {
-            claim,
-            epoch,
-            content,
-        } = write;
-        self.note_beginning(now, place, epoch);
-        match content {
-            Content::Batch(part) if self.is_newcomer(place) => {
-                let lowest = self.txn.waits.newcomers.get(&place);
-                let lowest = lowest.filter(|it| it.0 == epoch).map(|it| it.1);
-                let expected = if claim.joins { Some(0) } else { lowest };
-                if expected.is_some_and(|it| it < part.header.base_sequence()) {
-                    return self.refuse_batch(&part, ErrorCode::OutOfOrderSequenceNumber, out);
-                }
-                self.produce(now, &part, out);
-                if !self.is_newcomer(place) {
-                    self.txn.waits.newcomers.remove(&place);
-                }
+        self.note_beginning(now, place, write.epoch);
+        match write.content {
+            // Under protocol 2 every transaction begins with sequence 0. The log would take any from a new producer.
+            Content::Batch(part)
+                if write.claim.joins
+                    && part.header.base_sequence() > 0
+                    && self.is_newcomer(place) =>
+            {
+                self.refuse_batch(&part, ErrorCode::OutOfOrderSequenceNumber, out);
             }
             Content::Batch(part) => self.produce(now, &part, out),
             Content::Offsets(asker, permissions, request) => {

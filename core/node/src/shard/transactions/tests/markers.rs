@@ -11,7 +11,7 @@ const OK: ErrorCode = ErrorCode::None;
 impl Bench {
     fn deliver(&mut self, partitions: &[i32]) {
         let named = |index: &i32| TxnPartition {
-            topic: "t".into(),
+            topic: topic_of(*index).into(),
             index: PartitionIndex(*index),
         };
         let markers = Markers {
@@ -113,7 +113,7 @@ fn a_marker_is_repeated_with_growing_pauses_and_the_operator_is_told_once() {
     let lines = bench
         .warnings
         .iter()
-        .filter(|it| it.contains("t-2 takes no marker"));
+        .filter(|it| it.contains("far-2 takes no marker"));
     assert_eq!(lines.count(), 1);
     bench.pass(1_000);
     bench.answer(OK);
@@ -133,8 +133,7 @@ fn a_newer_epoch_or_a_deleted_topic_ends_a_delivery() {
     }
     let mut bench = Bench::new();
     bench.deliver(&[OWN, FOLLOWED]);
-    bench.cluster.delete(bench.topic_id);
-    bench.show_view();
+    bench.delete_topics();
     assert!(bench.is_delivered());
 }
 

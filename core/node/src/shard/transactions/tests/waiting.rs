@@ -93,10 +93,17 @@ fn a_batch_does_not_overtake_the_refused_first_one_of_a_new_producer() {
         bench.answer(ConcurrentTransactions);
         bench.produce(protocol, 0, first + 1);
         bench.answer(OK);
-        let refused = [ConcurrentTransactions, OutOfOrderSequenceNumber];
-        assert_eq!(bench.results(), refused);
+        assert_eq!(bench.results(), [ConcurrentTransactions; 2]);
         bench.begin(protocol, 0, first);
     }
+}
+
+#[test]
+fn a_new_producer_of_protocol_2_begins_with_sequence_0() {
+    let mut bench = Bench::new();
+    bench.produce(2, 0, 5);
+    bench.answer(OK);
+    assert_eq!(bench.results(), [OutOfOrderSequenceNumber]);
 }
 
 #[test]
@@ -133,8 +140,7 @@ fn a_wait_ends_when_the_coordinator_is_silent_lost_or_fenced_or_the_node_stops()
 fn a_wait_ends_with_its_topic() {
     let mut bench = Bench::new();
     bench.produce(1, 0, 0);
-    bench.cluster.delete(bench.topic_id);
-    bench.show_view();
+    bench.delete_topics();
     bench.answer(OK);
     assert_eq!(bench.results(), [ErrorCode::UnknownTopicOrPartition]);
 }
