@@ -123,25 +123,41 @@ impl Writer {
     /// For each partition: last stable offset, high watermark, batches, and the first offsets of aborted transactions.
     fn read(&mut self) -> Vec<(i64, i64, usize, Vec<i64>)> {
         self.sim.settle();
-        let part = FetchPartition::default().with_partition_max_bytes(1 << 20);
-        let topic = FetchTopic::default()
-            .with_topic(name("t"))
-            .with_partitions(PARTITIONS.map(|it| part.clone().with_partition(it)).into());
-        let request = wire::FetchRequest::default()
-            .with_isolation_level(1)
-            .with_topics(vec![topic]);
-        let mut found: wire::FetchResponse =
-            self.sim.call(self.connection, ApiKey::Fetch, 12, &request);
-        let parts = found.responses.remove(0).partitions.into_iter().map(|it| {
-            let aborted = it.aborted_transactions.unwrap().into_iter();
-            (
-                it.last_stable_offset,
-                it.high_watermark,
-                batches(&it.records.unwrap_or_default()).count(),
-                aborted.map(|it| it.first_offset).collect(),
-            )
-        });
-        parts.collect()
+        PARTITIONS.map(|index| self.read_one(index)).into()
+    }
+
+    /// Every batch has one offset. A read ends with what is in the segment, so it may take several.
+    fn read_one(&mut self, index: i32) -> (i64, i64, usize, Vec<i64>) {
+        let (mut count, mut aborted) = (0, Vec::new());
+        loop {
+            let part = FetchPartition::default()
+                .with_partition(index)
+                .with_fetch_offset(i64::try_from(count).unwrap())
+                .with_partition_max_bytes(1 << 20);
+            let topic = FetchTopic::default()
+                .with_topic(name("t"))
+                .with_partitions(vec![part]);
+            let request = wire::FetchRequest::default()
+                .with_isolation_level(1)
+                .with_topics(vec![topic]);
+            let mut found: wire::FetchResponse =
+                self.sim.call(self.connection, ApiKey::Fetch, 12, &request);
+            let found = found.responses.remove(0).partitions.remove(0);
+            let named = found.aborted_transactions.unwrap().into_iter();
+            aborted.extend(named.map(|it| it.first_offset));
+            aborted.dedup();
+            match batches(&found.records.unwrap_or_default()).count() {
+                0 => {
+                    return (
+                        found.last_stable_offset,
+                        found.high_watermark,
+                        count,
+                        aborted,
+                    );
+                }
+                more => count += more,
+            }
+        }
     }
 }
 
