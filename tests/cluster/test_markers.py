@@ -35,7 +35,8 @@ def commit(producer: Producer) -> None:
         try:
             return producer.commit_transaction(PATIENCE_S)
         except KafkaException as error:
-            assert error.args[0].retriable(), error
+            if not error.args[0].retriable():
+                raise
             deadline.check("the commit")
 
 
