@@ -1,6 +1,7 @@
 """The JSON API without a browser: its description, bad input, who gets in, and what it costs when nobody looks."""
 
 import base64
+import select
 import shlex
 import socket
 import subprocess
@@ -28,7 +29,7 @@ from logins import (
 )
 
 from clients.deadline import wait_until
-from clients.harness import ChronikBroker, server_binary
+from clients.harness import ChronikBroker, free_port, server_binary
 from clients.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
@@ -127,8 +128,69 @@ def test_bad_input_gets_a_problem_that_says_what_is_wrong(server: ChronikBroker,
         assert api.ask("POST", f"{own}/tail", {"after": after, "limit": -1})["complete"]
     assert api.get(f"topics?start={2**63 - 1}&limit={2**63 - 1}")["items"] == []
     assert api.send("POST", "/v1/topics", b" " * ((1 << 20) + 1)).status == 413
-    assert api.send("GET", f"/v1/groups/{'g' * 40_000}").status in (400, 404, 502)
     assert api.get("topics?q=x&internal")["total"] == 0
+
+
+def test_oversized_input_is_refused_by_name(server: ChronikBroker, topic: str):
+    create_topic(server.bootstrap, topic)
+    api, config, most = Api(server), f"topics/{topic}/config?dry_run", 16 << 10
+    for method, path, body, words in [
+        ("PATCH", config, {"set": {"retention.ms": "1" * 70_000}}, "retention.ms has 70000 bytes"),
+        ("PATCH", config, {"set": {"k" * 70_000: "1"}}, "set has 70000 bytes in a name"),
+        ("PATCH", config, {"set": {str(it): "" for it in range(1_001)}}, "set has 1001 items"),
+        ("PATCH", config, {"delete": ["k"] * 200_000}, "delete has 200000 items"),
+        ("GET", f"groups/{'g' * 40_000}", None, "group has 40000 bytes"),
+        ("POST", f"topics/{topic}/tail", {"after": [0] * 100_001}, "after has 100001 items"),
+        ("PATCH", config, {"set": {"retention.ms": "1" * most}}, "INVALID_CONFIG"),
+        ("DELETE", f"topics/{topic}", {"dry_run": True}, "takes no body"),
+    ]:
+        assert words in str(api.ask(method, path, body, 400)), words
+    api.ask("GET", f"groups/{'g' * most}", status=404)
+    api.ask("POST", f"topics/{topic}/records", dict.fromkeys(("key", "value"), "v" * 70_000))
+
+
+def test_a_tail_says_whether_it_has_skipped(server: ChronikBroker, topic: str):
+    create_topic(server.bootstrap, topic)
+    write(server.bootstrap, topic, [{"value": "v"}] * 5)
+    tail = lambda after: Api(server).ask("POST", f"topics/{topic}/tail", {"after": [after], "limit": 3})
+    assert [tail(after)["skipped"] for after in (0, 2, 3, 5)] == [True, False, False, False]
+
+
+def test_a_bare_proxy_is_not_local(server: ChronikBroker):
+    api = Api(server)
+    assert api.get("session")["no_changes"] is None
+    for headers in (
+        {"X-Forwarded-Proto": "https"},
+        {"X-Forwarded-Host": "a.example"},
+        {"Origin": "https://a.example", "Sec-Fetch-Site": "same-origin"},
+    ):
+        assert "loopback only" in api.ask("GET", "session", status=403, headers=headers)["detail"]
+    with socket.create_connection(("127.0.0.1", api.port), PATIENCE_S) as proxy, proxy.makefile("rb") as answer:
+        proxy.sendall(b"GET /v1/session HTTP/1.0\r\nHost: 127.0.0.1:9990\r\n\r\n")
+        assert answer.readline().split()[1] == b"403"
+
+
+def test_the_trust_in_localhost_can_be_ended(new_broker):
+    server = new_broker(properties=SMALL_JOURNAL | {"console.localhost.trust.enable": "false"})
+    make_public(server)
+    server.start()
+    create_topic(server.bootstrap, "t")
+    assert statuses(Api(server)) == [200, 403, 403]
+
+
+def test_localhost_gets_what_an_open_listener_on_loopback_gives(new_broker):
+    server, search_port = new_broker(), free_port()
+    ca = Authority(server.root / "certificates")
+    server.properties |= ca.broker_properties(ca.server()) | {"ssl.client.auth": "required"}
+    add_listeners(server, {"MUTUAL": {}})
+    server.properties["search.listener"] = f"0.0.0.0:{search_port}"
+    server.properties["metrics.listener"] = f"0.0.0.0:{server.metrics_port}"
+    server.start()
+    create_topic(server.bootstrap, "t")
+    api = Api(server)
+    assert (statuses(api), statuses(api, FROM_NETWORK)) == ([200] * 3, [403] * 3)
+    api.port = search_port
+    assert api.send("GET", "/t/_search").status == 401
 
 
 def test_other_origins_and_names_are_refused(server: ChronikBroker):
@@ -151,24 +213,20 @@ def test_other_origins_and_names_are_refused(server: ChronikBroker):
     assert "default-src 'none'" in policy and "frame-ancestors 'none'" in policy and "unsafe" not in policy
 
 
-def test_probes_do_not_wait_for_the_console(server: ChronikBroker):
+def test_nobody_waits_for_bodies_that_stall(server: ChronikBroker, topic: str):
+    create_topic(server.bootstrap, topic)
     api = Api(server)
-    begun = (
-        b"POST /v1/topics HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 9\r\n\r\n{"
-    )
-    with ExitStack() as stalled:
-
-        def is_full() -> bool:
-            for _ in range(10):
-                stalled.enter_context(socket.create_connection(("127.0.0.1", api.port))).sendall(begun)
-            return api.send("GET", "/v1/session").status == 429
-
-        wait_until("all places to be taken", PATIENCE_S, is_full)
-        # More than the port has connections. They are refused and closed.
-        for _ in range(7):
-            is_full()
-        assert [api.send("GET", path).status for path in ("/readyz", "/metrics", "/v1/session")] == [200, 200, 429]
-    wait_until("a free place", PATIENCE_S, lambda: api.send("GET", "/v1/session").status == 200)
+    rest = b" HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 1\r\n\r\n"
+    with ExitStack() as stack:
+        stalled = []
+        # More than the port has connections. All but 16 are refused and closed.
+        for line in [b"GET /v1/topics"] * 24 + [b"POST /v1/topics"] * 70:
+            stalled.append(stack.enter_context(socket.create_connection(("127.0.0.1", api.port), PATIENCE_S)))
+            stalled[-1].sendall(line + rest)
+        wait_until("refusals", PATIENCE_S, lambda: len(select.select(stalled, [], [], 0)[0]) >= len(stalled) - 16)
+        assert [api.send("GET", path).status for path in ("/readyz", "/metrics", "/v1/session")] == [200] * 3
+        api.ask("POST", f"topics/{topic}/search", {})
+        assert [it.recv(12)[-3:] for it in stalled[:25]] == [b"400"] * 24 + [b"429"]
 
 
 @pytest.mark.parametrize(
@@ -209,6 +267,8 @@ def test_callers_have_the_rights_of_their_login(new_broker):
             for headers in ({}, header(Login(PLAIN, "bob", "wrong")), {"Authorization": "Basic !"}):
                 answer = api.send(method.upper(), route.replace("{", "").replace("}", ""), None, headers)
                 assert answer.status == 401 and "Basic" in answer.headers["WWW-Authenticate"], route
+    wrong = api.ask("GET", "session", status=401, headers=header(Login(PLAIN, "bob", "wrong")))["detail"]
+    assert "password of bob" in wrong and "--command-config" not in wrong
     assert statuses(api, header(ADMIN)) == [200] * 3
     assert statuses(bob) == [200, 200, 403]
     assert [it["topic"] for it in bob.get("topics")["items"]] == ["t"]
@@ -227,6 +287,11 @@ def test_callers_have_the_rights_of_their_login(new_broker):
     api.ask("PATCH", "topics/t/config", {"set": {"retention.ms": "-1"}}, headers=header(ADMIN))
     assert api.ask("GET", "config/history", headers=header(ADMIN))["items"][0]["user"] == f"User:{ADMIN.user}"
     assert bob.get("config/history")["total"] == 0
+    with closing(Session(server)) as admin:
+        grant(admin, Acl("bob", "Describe", "Topic", "shut", host="127.0.0.1"))
+    bob.get("topics/shut")
+    bob.ask("GET", "topics/shut", status=403, headers=FROM_NETWORK)
+    logged(server, '"refused"', "User:bob", '"0.0.0.0"')
     assert not any(login.secret in server.stderr() for login in (ADMIN, BOB))
 
 

@@ -380,6 +380,17 @@ def test_three_nodes_of_which_one_dies(cluster: Cluster, visit, tmp_path: Path):
     other.sees("Healthy", other.page.get_by_role("banner"))
 
 
+def test_a_failed_partition_hides_no_gap_of_the_tail(cluster: Cluster):
+    one, _, three = cluster.nodes
+    api = Api(one)
+    api.ask("POST", "topics", {"topic": "t", "partitions": 3, "replicas": 1})
+    write(one.bootstrap, "t", [{"value": "v", "partition": it % 3} for it in range(15)])
+    three.kill9()
+    for limit, skipped in ((2, True), (50, False)):
+        found = api.ask("POST", "topics/t/tail", {"after": [0] * 3, "limit": limit})
+        assert (len(found["failures"]), found["skipped"], sorted(found["after"])) == (1, skipped, [0, 5, 5])
+
+
 def test_a_topic_with_10_000_partitions(new_broker, visit):
     server = new_broker(properties=SMALL_JOURNAL | {"offsets.topic.num.partitions": "1"})
     server.start()

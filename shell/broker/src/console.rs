@@ -3,6 +3,7 @@
 //! Each request gets a thread of its own. So none waits where a probe or a scrape does, and a closed console has no thread.
 
 mod activity;
+mod bodies;
 mod rules;
 
 use std::borrow::Cow;
@@ -10,18 +11,18 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use axum::body::{Body, to_bytes};
+use axum::body::{Body, Bytes};
 use axum::extract::{ConnectInfo, Request};
+use axum::http::Version;
 use axum::http::request::Parts;
 use axum::response::Response;
 use chronik_cli::{BrokerAddress, Client, Partition};
 use chronik_console::activity::{Answers, Question};
-use chronik_console::{Begun, Head, Host, MAX_BODY_BYTES, Problem, Rules, Work};
+use chronik_console::{Begun, Head, Host, Problem, Rules, Work};
 use chronik_model::{PartitionIndex, Principal, TopicName};
 use chronik_node::PartitionImage;
 use chronik_search::elastic::Host as _;
 use tokio::sync::{Semaphore, oneshot};
-use tokio::time::timeout;
 
 use crate::config::ServerConfig;
 use crate::http::Caller;
@@ -31,6 +32,7 @@ use crate::memory::Kind;
 use crate::metrics::JournalCounters;
 use crate::search::{Pace, QUERY_BYTES};
 pub(crate) use activity::{ActivityHandle, ActivityThread};
+use bodies::Bodies;
 
 /// Requests that run or wait. Further ones are refused, so most connections of the port stay free for probes.
 const PLACES: usize = 24;
@@ -39,7 +41,6 @@ const READING_PLACES: usize = 8;
 const READING: usize = 2;
 /// Other requests that run at once.
 const RUNNING: usize = 4;
-const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// See the module.
 #[derive(Debug)]
@@ -50,6 +51,7 @@ pub(crate) struct Console {
     /// A certificate of this port names the same principal at a listener for clients.
     trusts_certificates: bool,
     inside: Inside,
+    bodies: Bodies,
     places: Semaphore,
     reading_places: Semaphore,
     reading: Arc<Semaphore>,
@@ -76,6 +78,7 @@ impl Console {
             journal: Arc::clone(journal),
             trusts_certificates: rules::trusts_certificates(config),
             inside: Inside::new(config, hub, &config.metrics),
+            bodies: Bodies::default(),
             places: Semaphore::new(PLACES),
             reading_places: Semaphore::new(READING_PLACES),
             reading: Arc::new(Semaphore::new(READING)),
@@ -116,10 +119,12 @@ impl Console {
             method: head.method.as_str(),
             path: head.uri.path(),
             query: head.uri.query().unwrap_or_default(),
+            is_http_1_0: head.version == Version::HTTP_10,
             headers: headers.collect(),
             address: caller.address,
             has_certificate: asker.principal != Principal::ANONYMOUS,
         };
+        asker.set_local(self.rules.is_local(&head));
         (chronik_console::begin(&head, &self.rules), asker)
     }
 
@@ -135,7 +140,11 @@ impl Console {
                 "too many requests of the console run or wait: try again",
             )
         };
-        // The place is taken first, so that few bodies are in memory.
+        // The body comes first, so that a caller who holds it back holds no place.
+        let body = match work.takes_body() {
+            true => self.bodies.read(body).await?,
+            false => Bytes::new(),
+        };
         let _place = self.places.try_acquire().map_err(busy)?;
         let (_reading_place, turns, bytes) = match work.reads_records() {
             true => (
@@ -144,14 +153,6 @@ impl Console {
                 QUERY_BYTES,
             ),
             false => (None, &self.running, 0),
-        };
-        let body = match timeout(BODY_TIMEOUT, to_bytes(body, MAX_BODY_BYTES)).await {
-            Ok(Ok(body)) => body,
-            Ok(Err(_)) => {
-                let why = format!("the body has more than {MAX_BODY_BYTES} bytes, or was cut off");
-                return Err(Problem::new(413, why));
-            }
-            Err(_) => return Err(Problem::new(408, "the body took too long")),
         };
         let turn = Arc::clone(turns).acquire_owned().await;
         // When the caller goes, this future is dropped, and the thread sees that the channel is closed.

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, TcpStream};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
@@ -26,6 +26,8 @@ use crate::hub::{Hub, LoopMessage};
 #[derive(Debug)]
 pub(crate) struct Asker {
     address: IpAddr,
+    /// It is known to be on this machine, so it could use a listener on loopback.
+    is_local: bool,
     /// That of its certificate; anonymous without one.
     pub(crate) principal: Principal,
     /// The header of that name.
@@ -40,8 +42,17 @@ impl Asker {
             .for_each(|it| it.set_sensitive(true));
         Self {
             address: caller.address,
+            is_local: false,
             principal: caller.principal(),
             authorization,
+        }
+    }
+
+    /// For a port that can tell. Who calls from loopback and is not local has come through a proxy, from an unknown address.
+    pub(crate) fn set_local(&mut self, is_local: bool) {
+        self.is_local = is_local;
+        if !is_local && self.address.is_loopback() {
+            self.address = Ipv4Addr::UNSPECIFIED.into();
         }
     }
 }
@@ -56,6 +67,8 @@ pub(crate) struct Inside {
     mechanisms: Vec<Mechanism>,
     /// Why a caller without a name is turned away, if it is.
     no_strangers: Option<&'static str>,
+    /// The same for one that is local.
+    no_local_strangers: Option<&'static str>,
     is_cluster: bool,
 }
 
@@ -78,22 +91,26 @@ impl Inside {
     pub(crate) fn new(config: &ServerConfig, hub: &Arc<Hub>, port: &HostPort) -> Self {
         let authorizer = Authorizer::of(&config.static_broker);
         let listener = Self::listener(config).unwrap_or(0);
-        let no_strangers = if authorizer.is_some_and(|it| it.is_super_user(&Principal::ANONYMOUS)) {
-            Some(
-                "User:ANONYMOUS is a super user here, so this port serves only callers with a certificate",
-            )
-        } else if asks_callers_for_names(config, port) {
-            Some(
-                "every listener that is as easy to reach asks for a name, so this port serves only callers with a certificate",
-            )
-        } else {
-            None
+        let is_super_user = authorizer.is_some_and(|it| it.is_super_user(&Principal::ANONYMOUS));
+        let no_strangers = |is_public| {
+            if is_super_user {
+                Some(
+                    "User:ANONYMOUS is a super user here, so this port serves only callers with a certificate",
+                )
+            } else if asks_callers_for_names(config, is_public) {
+                Some(
+                    "every listener that is as easy to reach asks for a name, so this port serves only callers with a certificate",
+                )
+            } else {
+                None
+            }
         };
         Self {
             hub: Arc::clone(hub),
             listener,
             mechanisms: config.mechanisms(listener),
-            no_strangers,
+            no_strangers: no_strangers(!port.is_loopback()),
+            no_local_strangers: no_strangers(false),
             is_cluster: config.cluster.is_some(),
         }
     }
@@ -104,7 +121,11 @@ impl Inside {
     /// What the asker must show.
     pub(crate) fn login(&self, asker: &Asker) -> Result<Login, String> {
         let principal = asker.principal.clone();
-        let credentials = match (self.mechanisms.is_empty(), self.no_strangers) {
+        let no_strangers = match asker.is_local {
+            true => self.no_local_strangers,
+            false => self.no_strangers,
+        };
+        let credentials = match (self.mechanisms.is_empty(), no_strangers) {
             (false, _) => Some(self.credentials(asker.authorization.as_ref())?),
             (true, Some(reason)) if principal == Principal::ANONYMOUS => return Err(reason.into()),
             (true, _) => None,
@@ -153,11 +174,10 @@ impl Inside {
     }
 }
 
-/// An open listener on loopback is no reason to open a port that the network reaches.
-fn asks_callers_for_names(config: &ServerConfig, port: &HostPort) -> bool {
+/// An open listener on loopback is no reason to serve a caller that may come from the network.
+fn asks_callers_for_names(config: &ServerConfig, is_public: bool) -> bool {
     let listeners = config.for_clients();
     let (closed, open): (Vec<_>, Vec<_>) = listeners.partition(|it| config.asks_for_name(*it));
-    let is_public = !port.is_loopback();
     let is_local = |index: &usize| config.listeners[*index].bind.is_loopback();
     open.is_empty() || (is_public && !closed.is_empty() && open.iter().all(is_local))
 }

@@ -9,7 +9,7 @@ use crate::call::{Call, Host, Input};
 use crate::guard::{Need, Rules};
 use crate::message::{Head, Problem, Response};
 use crate::routes::{Handler, ROUTES, Route};
-use crate::shape::check_fields;
+use crate::shape::{Shape, check_fields};
 use crate::{docs, openapi};
 
 /// How long the cluster has for one request. To create thousands of partitions takes longest.
@@ -72,6 +72,16 @@ impl Work {
         if route.takes_body() && !is_json {
             return Err(Problem::new(415, "send Content-Type: application/json"));
         }
+        // To ignore it would be wrong: a `dry_run` in it would make the change.
+        let has_body = head.header("transfer-encoding").is_some()
+            || head.header("content-length").is_some_and(|it| it != "0");
+        if has_body && !route.takes_body() {
+            return Err(Problem::new(400, "this route takes no body"));
+        }
+        (input
+            .iter()
+            .try_for_each(|(name, it)| Shape::Text.check(name, it)))
+        .map_err(|why| Problem::new(400, why))?;
         input.append(&mut parameters(route, head.query)?);
         Ok(Self {
             route,
@@ -80,6 +90,12 @@ impl Work {
             most,
             challenges: rules.challenges(head),
         })
+    }
+
+    /// Whether the second step needs the body.
+    #[must_use]
+    pub fn takes_body(&self) -> bool {
+        self.route.takes_body()
     }
 
     /// Whether it may take seconds, and holds records in memory.

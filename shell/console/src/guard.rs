@@ -9,8 +9,8 @@ use crate::message::{Head, Problem};
 
 /// The console's pages send this header. A challenge that a browser knows would make it open a dialog of its own.
 const OWN_PAGE: &str = "x-requested-with";
-/// A proxy on this machine calls from loopback for others.
-const PROXY_HEADERS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
+/// A proxy on this machine calls from loopback for others. The names of its headers begin like these.
+const PROXY_HEADERS: [&str; 4] = ["forwarded", "x-forwarded-", "x-real-ip", "via"];
 
 /// What a route gives, in rising order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +28,8 @@ pub enum Need {
 pub struct Rules {
     /// Names of this node beside `localhost`.
     pub host_names: Vec<String>,
+    /// No caller counts as local, because a proxy may call that nothing gives away.
+    pub distrusts_localhost: bool,
     /// The port speaks TLS.
     pub is_encrypted: bool,
     /// Every caller logs in, with a password or with a token.
@@ -45,13 +47,23 @@ pub struct Rules {
 }
 
 impl Rules {
+    /// Whether the caller is on this machine, and shows no sign of calling for another.
+    #[must_use]
+    pub fn is_local(&self, head: &Head<'_>) -> bool {
+        let calls_loopback = host(head).is_some_and(is_loopback);
+        !self.distrusts_localhost
+            && head.address.is_loopback()
+            && calls_loopback
+            && !is_proxied(head)
+    }
+
     /// The most that this caller gets. Its credentials have yet to be checked by the node.
     pub(crate) fn admit(&self, head: &Head<'_>) -> Result<Need, Problem> {
         let forbidden = |why: &str| Err(Problem::new(403, why));
         if is_from_foreign_page(head) {
             return forbidden("pages of other origins may not use this API");
         }
-        let is_local = is_local(head);
+        let is_local = self.is_local(head);
         if let Some(why) = self
             .closed
             .or_else(|| self.closed_to_network.filter(|_| !is_local))
@@ -122,9 +134,16 @@ fn is_from_foreign_page(head: &Head<'_>) -> bool {
     }
 }
 
-fn is_local(head: &Head<'_>) -> bool {
-    let is_proxied = PROXY_HEADERS.iter().any(|it| head.header(it).is_some());
-    head.address.is_loopback() && host(head).is_some_and(is_loopback) && !is_proxied
+/// A bare `proxy_pass` of nginx adds no header. It speaks HTTP/1.0, and hands the origin of a browser on.
+fn is_proxied(head: &Head<'_>) -> bool {
+    let is_of_proxy = |name: &str| PROXY_HEADERS.iter().any(|it| name.starts_with(it));
+    let is_here = |origin: &str| {
+        let authority = origin.split_once("://").map(|(_, it)| it);
+        authority.and_then(host_of).is_some_and(is_loopback)
+    };
+    head.is_http_1_0
+        || head.headers.iter().any(|(name, _)| is_of_proxy(name))
+        || head.header("origin").is_some_and(|it| !is_here(it))
 }
 
 fn is_loopback(host: &str) -> bool {
@@ -132,9 +151,12 @@ fn is_loopback(host: &str) -> bool {
         || host.parse::<IpAddr>().is_ok_and(|it| it.is_loopback())
 }
 
-/// Without port and brackets.
 fn host<'a>(head: &Head<'a>) -> Option<&'a str> {
-    let authority = head.header("host")?;
+    head.header("host").and_then(host_of)
+}
+
+/// Without port and brackets.
+fn host_of(authority: &str) -> Option<&str> {
     match authority.strip_prefix('[') {
         Some(rest) => rest.split(']').next(),
         None => authority.split(':').next(),
@@ -155,6 +177,7 @@ mod tests {
             method: "GET",
             path: "/v1/topics",
             query: "",
+            is_http_1_0: false,
             headers: headers
                 .split(' ')
                 .filter_map(|it| it.split_once('='))

@@ -36,6 +36,8 @@ pub struct Head<'a> {
     pub path: &'a str,
     /// What follows the question mark, as it was sent.
     pub query: &'a str,
+    /// The request line names that version.
+    pub is_http_1_0: bool,
     /// Names are in small letters. A value that is no ASCII is empty.
     pub headers: Vec<(&'a str, &'a str)>,
     /// The other end of the connection.
@@ -131,7 +133,7 @@ impl From<CliError> for Problem {
         let code = error.code();
         let (status, detail) = match error {
             CliError::Usage(text) => (400, text),
-            CliError::Login { why, .. } => (401, why),
+            CliError::Login { why, .. } => (401, why.replace(" in --command-config", "")),
             CliError::Refused { what, why, .. } => {
                 (code.map_or(409, status_of), format!("cannot {what}: {why}"))
             }

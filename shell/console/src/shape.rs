@@ -2,6 +2,13 @@
 
 use serde_json::{Map, Value, json};
 
+/// Of a text or a name in the input. Kafka's strings end at 32 KiB, and a refusal may quote one.
+const TEXT_BYTES: usize = 16 << 10;
+/// Of a list of texts or a map in the input.
+const MOST_TEXTS: usize = 1_000;
+/// Of any other list in the input. Those have an item for each partition.
+const MOST_ITEMS: usize = 100_000;
+
 /// A list of [`Field`]s. One with `may` can be missing or null.
 macro_rules! fields {
     (@ has) => { true };
@@ -20,6 +27,8 @@ macro_rules! fields {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Shape {
     Text,
+    /// A text that only the size of the body limits.
+    LongText,
     /// One of these texts.
     Word(&'static [&'static str]),
     Integer,
@@ -48,19 +57,35 @@ impl Shape {
     /// # Errors
     /// What is wrong with the value, which is called `name`.
     pub(crate) fn check(self, name: &str, value: &Value) -> Result<(), String> {
+        let at_most = |most: usize, count: usize, unit: &str| match count <= most {
+            true => Ok(()),
+            false => Err(format!(
+                "{name:.60} has {count} {unit}: give {most} at most"
+            )),
+        };
         match (self, value) {
+            (Self::Text, Value::String(text)) => at_most(TEXT_BYTES, text.len(), "bytes"),
             (Self::Any, _)
             | (Self::OrNull(_), Value::Null)
-            | (Self::Text, Value::String(_))
+            | (Self::LongText, Value::String(_))
             | (Self::Number, Value::Number(_))
             | (Self::Flag, Value::Bool(_)) => Ok(()),
             (Self::Integer, _) if value.is_i64() => Ok(()),
             (Self::Word(words), Value::String(word)) if words.contains(&word.as_str()) => Ok(()),
             (Self::OrNull(inner), _) => inner.check(name, value),
             (Self::List(item), Value::Array(items)) => {
+                let most = if matches!(item, Self::Text) {
+                    MOST_TEXTS
+                } else {
+                    MOST_ITEMS
+                };
+                at_most(most, items.len(), "items")?;
                 items.iter().try_for_each(|it| item.check(name, it))
             }
             (Self::Table(item), Value::Object(items)) => {
+                at_most(MOST_TEXTS, items.len(), "items")?;
+                let longest = items.keys().map(String::len).max().unwrap_or(0);
+                at_most(TEXT_BYTES, longest, "bytes in a name")?;
                 items.iter().try_for_each(|(name, it)| item.check(name, it))
             }
             (Self::Object(lists), Value::Object(given)) => check_fields(&lists.concat(), given),
@@ -70,7 +95,7 @@ impl Shape {
 
     /// The value of a parameter in a URL. What does not fit stays text, and fails the check.
     pub(crate) fn parse(self, text: String) -> Value {
-        let is_text = matches!(self, Self::Text | Self::Word(_));
+        let is_text = matches!(self, Self::Text | Self::LongText | Self::Word(_));
         let parsed = (!is_text).then(|| serde_json::from_str(&text).ok());
         parsed.flatten().unwrap_or(Value::String(text))
     }
@@ -78,7 +103,7 @@ impl Shape {
     /// For people.
     pub(crate) fn name(self) -> String {
         match self {
-            Self::Text => "text".to_owned(),
+            Self::Text | Self::LongText => "text".to_owned(),
             Self::Word(words) => words.join(" | "),
             Self::Integer => "integer".to_owned(),
             Self::Number => "number".to_owned(),
@@ -96,16 +121,20 @@ impl Shape {
         match self {
             Self::Object(lists) => lists.concat(),
             Self::OrNull(inner) | Self::List(inner) | Self::Table(inner) => inner.fields(),
-            Self::Text | Self::Word(_) | Self::Integer | Self::Number | Self::Flag | Self::Any => {
-                Vec::new()
-            }
+            Self::Text
+            | Self::LongText
+            | Self::Word(_)
+            | Self::Integer
+            | Self::Number
+            | Self::Flag
+            | Self::Any => Vec::new(),
         }
     }
 
     /// As JSON Schema.
     pub(crate) fn schema(self) -> Value {
         match self {
-            Self::Text => json!({ "type": "string" }),
+            Self::Text | Self::LongText => json!({ "type": "string" }),
             Self::Word(words) => json!({ "type": "string", "enum": words }),
             Self::Integer => json!({ "type": "integer" }),
             Self::Number => json!({ "type": "number" }),

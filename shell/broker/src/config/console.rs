@@ -4,6 +4,7 @@ use super::settings::Settings;
 
 pub(super) const ENABLE: &str = "console.enable";
 pub(super) const HOSTS: &str = "console.hosts";
+pub(super) const TRUSTS_LOCALHOST: &str = "console.localhost.trust.enable";
 pub(super) const SHOWS_RECORDS: &str = "console.anonymous.records.enable";
 
 /// See the module.
@@ -13,6 +14,8 @@ pub(crate) struct ConsoleConfig {
     pub(crate) hosts: Vec<String>,
     /// Callers on other machines get records without a login.
     pub(crate) shows_records: bool,
+    /// Callers on this machine get more than those on others.
+    pub(crate) trusts_localhost: bool,
 }
 
 impl ConsoleConfig {
@@ -22,6 +25,7 @@ impl ConsoleConfig {
         super::flag(settings, ENABLE).then(|| Self {
             hosts: names(text(HOSTS)).map(str::to_owned).collect(),
             shows_records: text(SHOWS_RECORDS).eq_ignore_ascii_case("true"),
+            trusts_localhost: super::flag(settings, TRUSTS_LOCALHOST),
         })
     }
 }

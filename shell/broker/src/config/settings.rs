@@ -272,6 +272,10 @@ const LOCAL_KEYS: &[LocalKey] = &[
         check: check_boolean,
     },
     LocalKey {
+        name: super::console::TRUSTS_LOCALHOST,
+        check: check_boolean,
+    },
+    LocalKey {
         name: super::console::ENABLE,
         check: check_boolean,
     },

@@ -51,6 +51,7 @@ pub(super) fn of(config: &ServerConfig, console: &ConsoleConfig) -> Rules {
         .chain(&console.hosts);
     Rules {
         host_names: host_names.filter(|it| !it.is_empty()).cloned().collect(),
+        distrusts_localhost: !console.trusts_localhost,
         is_encrypted: has_tls(Place::Metrics),
         takes_passwords: mechanisms.iter().any(|it| *it != Mechanism::OAuthBearer),
         takes_tokens: mechanisms.contains(&Mechanism::OAuthBearer),

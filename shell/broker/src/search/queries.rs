@@ -110,7 +110,7 @@ impl Queries {
         let mut client = client.with_login(login.unwrap_or_default());
         // Any other failure comes again in the query, which has the words for it.
         if has_credentials && let Err(CliError::Login { why, .. }) = client.nodes() {
-            return Err(why);
+            return Err(why.replace(" in --command-config", ""));
         }
         Ok(client)
     }

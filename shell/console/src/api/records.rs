@@ -17,7 +17,7 @@ use crate::guard::Need;
 use crate::message::Problem;
 use crate::routes::Route;
 use crate::shape::Field;
-use crate::shape::Shape::{Flag, Integer, List, Object, OrNull, Table, Text, Word};
+use crate::shape::Shape::{Flag, Integer, List, LongText, Object, OrNull, Table, Text, Word};
 
 /// Records of a page unless the caller asks for another number, and the most that it gets.
 const PAGE_RECORDS: (usize, usize) = (50, 200);
@@ -69,9 +69,9 @@ pub(crate) const WRITE: Route = Route {
     need: Need::Change,
     query: &[],
     body: fields! {
-        has "value": Text, "Its value.";
-        may "key": Text, "Its key.";
-        may "headers": Table(&Text), "Its headers.";
+        has "value": LongText, "Its value.";
+        may "key": LongText, "Its key.";
+        may "headers": Table(&LongText), "Its headers.";
         may "partition": Integer, "Without it the key's hash decides.";
     },
     answer: &[
@@ -97,7 +97,7 @@ pub(crate) const SEARCH: Route = Route {
         may "query": Text, "As for the search command, such as _key:k7, _offset:>=500 or @timestamp:>now-2h. Without it all records.";
         may "oldest_first": Flag, "Begin with the oldest record.";
         may "limit": Integer, "Records of a page: 50, and 200 at most.";
-        may "next": Text, "Goes on with a search. It holds query and order.";
+        may "next": LongText, "Goes on with a search. It holds query and order.";
     },
     answer: &[
         FOUND,
@@ -125,6 +125,7 @@ pub(crate) const TAIL: Route = Route {
         FOUND,
         fields! {
             has "after": List(&OrNull(&Integer)), "The end of each partition, for the next call.";
+            has "skipped": Flag, "Whether records before these ends were left out. A failed partition keeps its place and skips none.";
         },
     ],
     handler: Some(tail),
@@ -180,8 +181,14 @@ fn tail(call: &mut Call<'_>) -> Result<Value, Problem> {
         end.or_else(|| logs.known_end(it.partition))
             .map(|end| end.0)
     };
-    let after: Vec<_> = walk.coverage().partitions.iter().map(end).collect();
-    Ok(merged([found, json!({ "after": after })]))
+    let partitions = walk.coverage().partitions;
+    let after: Vec<_> = partitions.iter().map(end).collect();
+    let has_skipped = |it: &Covered| it.failure.is_none() && !it.is_complete();
+    let skipped = partitions.iter().any(has_skipped);
+    Ok(merged([
+        found,
+        json!({ "after": after, "skipped": skipped }),
+    ]))
 }
 
 fn words(input: &Input) -> &str {

@@ -156,6 +156,7 @@ export interface Found {
   failures: string[];
   next?: string | null;
   after?: (number | null)[];
+  skipped?: boolean;
   command?: string;
 }
 

@@ -45,7 +45,7 @@ function Tail({ name }: { name: string }) {
     try {
       const found = await call<Found>("POST", url`topics/${name}/tail`, { after: after.current }, AbortSignal.any([ended, AbortSignal.timeout(60_000)]));
       if (ended.aborted) return;
-      const hasGap = !!after.current && !found.complete && found.failures.length === 0;
+      const hasGap = !!after.current && !!found.skipped;
       after.current = found.after;
       setSkips((before) => hasGap || (before && found.records.length === 0));
       setTrouble(found.failures);
