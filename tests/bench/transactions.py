@@ -19,14 +19,16 @@ from pathlib import Path
 TESTS = Path(__file__).resolve().parents[1]
 sys.path[:0] = [str(TESTS / folder) for folder in (".", "bench_tool", "cluster")]
 
-from benching import measured  # noqa: E402
+from benching import OK, bench, measured  # noqa: E402
 from systems import print_table, progress, running  # noqa: E402
 
+from clients.deadline import wait_until  # noqa: E402
 from clients.harness import ChronikBroker, KafkaBroker  # noqa: E402
 
 SYSTEMS = ("Chronik", "Kafka")
 DRIVERS = {1: "librdkafka", 2: "native"}
 PARTITIONS = 6
+READY_S = 300
 LEAST_RATE, MOST_P99 = 2.0, 0.5
 
 
@@ -47,10 +49,19 @@ def serving(system: str, nodes: int, root: Path) -> Iterator[str]:
             broker.kill9()
 
 
+def wait_for_coordinators(bootstrap: str, nodes: int) -> None:
+    """On a busy machine, a new Kafka needs more than a minute for the partitions of `__transaction_state`."""
+    load = ["--mode", "transaction", "--driver", "native", "--connections", 16, "--message-count", 16]
+    load += ["--topic", "transactions", "--partitions", PARTITIONS, "--replication-factor", nodes]
+    wait_until("the first transactions", READY_S, lambda: bench("-b", bootstrap, *load).code == OK)
+
+
 def measure(nodes: int, root: Path, arguments: argparse.Namespace) -> dict[tuple, tuple[list, list]]:
     """Rate and p99 of each round, by row and system. The first round only warms Kafka's JVM."""
     found = {(nodes, *row): ([], []) for row in itertools.product(DRIVERS, arguments.producers)}
     with serving(SYSTEMS[0], nodes, root) as ours, serving(SYSTEMS[1], nodes, root) as theirs:
+        for bootstrap in (ours, theirs):
+            wait_for_coordinators(bootstrap, nodes)
         for number, row in itertools.product(range(arguments.rounds + 1), found):
             _, protocol, producers = row
             load = ["--mode", "transaction", "--transaction-records", arguments.records, "--connections", producers]
