@@ -36,8 +36,8 @@ UNORDERED = {"resources", "acls", "matchingAcls", "abortedTransactions", "active
 WORDS = {"errorMessage", "batchIndexErrorMessage"}
 # How Kafka says in words that nothing is wrong.
 NOTHING_WRONG = (None, "", "NONE")
-# Where a log begins and ends: no client reads it beside an error.
-POSITIONS = {"highWatermark", "lastStableOffset", "logStartOffset"}
+# Where a log begins and ends, and what is aborted in it: no client reads that beside an error.
+POSITIONS = {"highWatermark", "lastStableOffset", "logStartOffset", "abortedTransactions"}
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 ABSENT = "(absent)"
 # Where Kafka gives no reason Chronik may.
