@@ -120,7 +120,7 @@ def produced(server: Server, row: str, config: dict[str, str], seconds: int) -> 
 
 
 def throughput(root: Path, ca: Authority, arguments: argparse.Namespace) -> bool:
-    """The first round only warms Kafka's JVM. The goals are those of the defaults: Chronik syncs, and Kafka does not."""
+    """The first round only warms Kafka's JVM. The goals are for the defaults: Chronik syncs, and Kafka does not."""
     found = {(row, column): [] for row in [*PRODUCE, CONSUME] for column in COLUMNS}
     with serving(ChronikBroker, root, ca) as ours, serving(KafkaBroker, root, ca) as theirs:
         for server in (ours, theirs):

@@ -90,7 +90,7 @@ def garbage(chance: random.Random) -> list[bytes]:
 def test_a_new_partition_needs_a_broker_that_runs(cluster: Cluster):
     cluster.start()
     cluster.nodes[2].stop()
-    with pytest.raises(KafkaException, match="INVALID_REPLICA_ASSIGNMENT.*partition 1: all of its brokers are away"):
+    with pytest.raises(KafkaException, match=r"INVALID_REPLICA_ASSIGNMENT.*partition 1: all of its brokers are away"):
         cluster.create(NewTopic("t", 2, replica_assignment=[[1], [3]]))
     cluster.create(NewTopic("t", 1, replica_assignment=[[3, 1]]))
 

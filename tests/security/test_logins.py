@@ -238,7 +238,7 @@ def test_counts_in_a_frame_cost_no_memory_before_a_login(new_broker):
             connection.send(api, version, 1, body)
             # Its answer or its end.
             connection.closed_by_peer()
-    # Each frame has 4 MB, and two event loops may keep a buffer. A structure for each element would take many times that.
+    # A frame has 4 MB, and each event loop may keep one. A structure for each element would take many times that.
     assert peak_bytes() - before < 24 << 20
 
 
