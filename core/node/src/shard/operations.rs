@@ -105,6 +105,8 @@ impl Shard {
         if log.failed.is_some() {
             return Err(ErrorCode::KafkaStorageError);
         }
+        // While the log is reread, its last stable offset is lower than consumers have seen it.
+        let is_caught_up = is_caught_up && (!is_committed || log.knows_transactions());
         let end = readable_end(log, high_watermark, is_committed);
         let place = |offset: Offset, leader_epoch| {
             Ok(Some(PartitionAnswer::Offset {
