@@ -185,6 +185,7 @@ fn a_taken_port_is_an_error() {
         (&HostPort::new("127.0.0.1", port), None),
         metrics,
         Arc::new(health),
+        None,
     );
     assert_eq!(
         served.map_err(|error| error.kind()),

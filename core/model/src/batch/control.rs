@@ -47,7 +47,7 @@ pub struct Marker {
 impl Marker {
     /// The control batch, with base offset 0. `timestamp_ms` is the time since the Unix epoch.
     #[must_use]
-    pub fn to_batch(&self, timestamp_ms: i64) -> Vec<u8> {
+    pub fn to_batch(self, timestamp_ms: i64) -> Vec<u8> {
         let marker = EndTxnMarker {
             kind: self.kind,
             coordinator_epoch: self.coordinator_epoch,

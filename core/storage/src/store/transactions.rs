@@ -40,6 +40,7 @@ pub(super) struct View {
 
 /// What a disk operation for transactions was for.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a job is kept in a box")]
 pub(super) enum Job {
     Reread {
         view: View,

@@ -265,9 +265,11 @@ impl Shard {
             let mut writes = self.txn.waits.take(asked.place);
             let is_meant = |it: &mut Write| it.epoch == producer.epoch && it.claim == claim;
             while let Some(write) = writes.pop_front_if(is_meant) {
-                match error_code::of_question(result) {
-                    ErrorCode::None => self.carry_out(now, asked.place, write, out),
-                    error => self.refuse_write(write, error, out),
+                let error = error_code::of_question(result);
+                if error == ErrorCode::None {
+                    self.carry_out(now, asked.place, write, out);
+                } else {
+                    self.refuse_write(write, error, out);
                 }
             }
             for write in writes {

@@ -276,7 +276,6 @@ fn check_lives(fate: Fate, wanted: &[&str]) {
         let lived = std::panic::catch_unwind(|| live(seed, fate));
         counts.merge(&lived.unwrap_or_else(|_| panic!("seed {seed}")));
     }
-    println!("{:?}", counts.0);
     for what in ["lists", "repairs", "commits in bulk"].iter().chain(wanted) {
         let count = counts.0.get(what);
         assert!(count.is_some_and(|it| *it > 0), "never seen: {what}");
