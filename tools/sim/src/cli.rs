@@ -18,7 +18,7 @@ use std::thread;
 
 use chronik_sim::launch::Launch;
 use chronik_sim::plan::FaultKind;
-use chronik_sim::run::Options;
+use chronik_sim::run::{Options, Share};
 use chronik_sim::scenario::{MOST_BROKERS, parse_kinds};
 use clap::{Args, Parser, Subcommand};
 
@@ -66,6 +66,9 @@ struct DrawArgs {
     /// Brokers there are; with 3..5 the seed draws three, four or five
     #[arg(long, default_value = "1", value_parser = parse_brokers)]
     brokers: RangeInclusive<u16>,
+    /// Which seeds have transactional clients
+    #[arg(long, value_enum, default_value = "sometimes")]
+    transactions: Share,
     /// A deliberate bug to switch on
     #[cfg(mutants)]
     #[arg(long)]
@@ -147,6 +150,7 @@ impl DrawArgs {
         Options {
             kinds: self.faults.kinds.clone(),
             operations: self.operations.unwrap_or(defaults.operations),
+            transactions: self.transactions,
             ..defaults
         }
     }
@@ -176,6 +180,11 @@ impl DrawArgs {
             (fewest, most) if fewest == most => words.push_str(&format!(" --brokers {most}")),
             (fewest, most) => words.push_str(&format!(" --brokers {fewest}..{most}")),
         }
+        words.push_str(match self.transactions {
+            Share::Never => " --transactions never",
+            Share::Sometimes => "",
+            Share::Always => " --transactions always",
+        });
         #[cfg(mutants)]
         if let Some(mutant) = self.mutant {
             words.push_str(&format!(" --mutant {mutant}"));
@@ -264,6 +273,7 @@ mod tests {
             "chronik-sim run --seed 7 --faults none --operations 50",
             "chronik-sim run --seed 7 --brokers 3",
             "chronik-sim run --seed 7 --brokers 3..5",
+            "chronik-sim run --seed 7 --transactions always",
         ] {
             let parsed = Cli::try_parse_from(line.split_whitespace()).unwrap();
             let Command::Run(args) = parsed.command else {

@@ -1,10 +1,14 @@
 //! What clients did and saw. The checkers believe nothing else.
 
+mod transactions;
+
 use std::fmt;
 
 use chronik_model::{Mono, TopicId, TopicPartition};
 
 use crate::actor::{ActorId, BrokerId};
+
+pub use transactions::{Bookmark, CommittedRead, Deed, Part, TxnFact, TxnId, TxnTopic, Written};
 
 /// A partition of one life of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -239,6 +243,8 @@ pub enum Fact {
         /// Offset and value of every record.
         records: Vec<(i64, Value)>,
     },
+    /// Something that a transactional client did or saw.
+    Transactional(TxnFact),
     /// A reply that breaks the protocol: of the wrong correlation id, undecodable, or an error that no
     /// broker may give here.
     Protocol(String),

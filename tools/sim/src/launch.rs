@@ -9,7 +9,7 @@ use chronik_model::Mono;
 use crate::actor::{Actor, ActorInput, ActorOutputs};
 use crate::checker::Judge;
 use crate::random::Seed;
-use crate::run::{Cast, Options, Report, Script, play};
+use crate::run::{Cast, Options, Report, Script, Share, play};
 use crate::scenario::{Faults, Scenario};
 use crate::shrink::Candidate;
 use crate::story::Chronicle;
@@ -40,6 +40,11 @@ impl Launch {
     pub fn of_scenario(scenario: &Scenario) -> Self {
         let mut options = Options {
             operations: scenario.operations,
+            transactions: if scenario.has_transactions {
+                Share::Always
+            } else {
+                Share::Never
+            },
             ..Options::of_brokers(scenario.brokers..=scenario.brokers)
         };
         if let Faults::Drawn(kinds) = &scenario.faults {
@@ -91,6 +96,7 @@ impl Launch {
             seed: self.script.seed.0,
             operations: setup.operations,
             brokers: setup.brokers,
+            has_transactions: setup.transactions.is_some(),
             duration_ns: Some(setup.duration_ns),
             idle: self.idle.clone(),
             faults: Faults::Listed(self.script.plan.clone()),

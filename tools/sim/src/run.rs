@@ -17,8 +17,8 @@ use crate::host::Host;
 use crate::plan::{Fault, FaultKind};
 use crate::world::{Trace, Tracer, Watch, World};
 
-pub use script::{Options, Script};
-pub use setup::{Pace, Setup};
+pub use script::{Options, Script, Share};
+pub use setup::{Pace, Setup, TransactionSetup};
 
 /// Brokers without faults serve within this time.
 const START_NS: u64 = 30_000_000_000;
@@ -125,9 +125,11 @@ fn perform(
         within(world, "after the faults", |world| {
             all_serve(world) && all_done(world) && replicas::converge(world)
         })?;
+        world.audit_transactions();
         within(world, "the last look", |world| {
             look(world, &script.setup, scanners)
         })?;
+        world.audit_transactions();
         compare_replicas(world)
     };
     match phases(world) {

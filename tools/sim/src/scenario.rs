@@ -7,11 +7,12 @@
 //! duration    12.5s
 //! idle        1 4 5
 //! brokers     3
+//! transactions
 //! fault       12.000345678s broker 0 power for 4ms chance 0x1f2e3d
 //! ```
 //!
 //! Only `seed` and `operations` have to be there. `idle` are the clients that do nothing. There is one
-//! broker where `brokers` does not say otherwise. A file without
+//! broker where `brokers` does not say otherwise, and no transactional client without `transactions`. A file without
 //! `fault` lines and without `faults none` has the faults that its seed draws;
 //! `faults crash,torn` has those of some kinds drawn.
 
@@ -35,6 +36,8 @@ pub struct Scenario {
     pub operations: u64,
     /// Brokers there are.
     pub brokers: u16,
+    /// Whether there are transactional clients.
+    pub has_transactions: bool,
     /// How long clients work, in ns; as long as the seed says for `None`.
     pub duration_ns: Option<u64>,
     /// Clients that do nothing, by number.
@@ -87,6 +90,9 @@ impl fmt::Display for Scenario {
         writeln!(f, "operations  {}", self.operations)?;
         if self.brokers > 1 {
             writeln!(f, "brokers     {}", self.brokers)?;
+        }
+        if self.has_transactions {
+            writeln!(f, "transactions")?;
         }
         if let Some(duration) = self.duration_ns {
             writeln!(f, "duration    {duration}ns")?;
@@ -141,6 +147,7 @@ struct Draft {
     seed: Option<u64>,
     operations: Option<u64>,
     brokers: Option<u16>,
+    transactions: Option<()>,
     duration_ns: Option<u64>,
     idle: BTreeSet<u16>,
     kinds: Option<Vec<FaultKind>>,
@@ -168,6 +175,7 @@ impl Draft {
                     brokers.ok_or_else(|| format!("there can be 1 to {MOST_BROKERS} brokers"))?;
                 once(&mut self.brokers, key, brokers)
             }
+            "transactions" if value.is_empty() => once(&mut self.transactions, key, ()),
             "duration" => once(&mut self.duration_ns, key, parse_time(value)?),
             "idle" => {
                 let numbers = value.split_whitespace().map(str::parse::<u16>);
@@ -182,7 +190,7 @@ impl Draft {
                 Ok(())
             }
             other => Err(format!(
-                "{other:?} is none of seed, operations, brokers, duration, idle, faults and fault"
+                "{other:?} is none of seed, operations, brokers, transactions, duration, idle, faults and fault"
             )),
         }
     }
@@ -210,6 +218,7 @@ impl Draft {
             seed: self.seed.ok_or("there is no `seed`")?,
             operations: self.operations.ok_or("there is no `operations`")?,
             brokers: self.brokers.unwrap_or(1),
+            has_transactions: self.transactions.is_some(),
             duration_ns: self.duration_ns,
             idle: self.idle,
             faults,
@@ -307,6 +316,7 @@ mod tests {
 # In two lines.
 seed        42
 operations  300
+transactions
 duration    12500000000ns
 idle        1 4
 fault       12000345678ns broker 0 power for 4000000ns chance 0x1f

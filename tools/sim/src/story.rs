@@ -1,6 +1,7 @@
 //! A history in words.
 
 mod telling;
+mod transactions;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;

@@ -16,6 +16,7 @@ use crate::client::odd::{Odd, Oddity};
 use crate::client::producer::{Kind, Producer};
 use crate::client::scanner::Scanner;
 use crate::client::topics::{Role, Topics};
+use crate::client::transactions::Role as TxnRole;
 use crate::clock::WALL_START_MS;
 use crate::random::{Purpose, Seed};
 use crate::run::Setup;
@@ -35,12 +36,19 @@ impl Workload {
     pub fn draw(seed: Seed, setup: &Setup) -> Self {
         let mut dice = Dice::new(seed.stream(Purpose::Actor, u16::MAX));
         let topics = Topics::draw(&mut dice, setup.segment_bytes);
-        let topics = if setup.brokers > 1 {
+        let has_transactions = setup.transactions.is_some();
+        let topics = if setup.brokers > 1 || has_transactions {
             topics.narrowed()
         } else {
             topics
         };
-        let roles = Parts::draw(&mut dice).roles(&mut dice);
+        let mut parts = Parts::draw(&mut dice);
+        let mut operations = setup.operations * SURPLUS_PERCENT / 100;
+        if has_transactions {
+            parts = parts.thinned();
+            operations /= 4;
+        }
+        let roles = parts.roles(&mut dice);
         let total: u64 = roles.iter().map(Part::weight).sum();
         let mut casting = Casting {
             seed,
@@ -51,13 +59,20 @@ impl Workload {
         };
         let mut actors: Vec<Box<dyn Actor>> = Vec::with_capacity(roles.len());
         for part in roles {
-            let budget = setup.operations * SURPLUS_PERCENT / 100 * part.weight() / total.max(1);
+            let budget = operations * part.weight() / total.max(1);
             actors.push(casting.play(part, budget));
+        }
+        if has_transactions {
+            actors.extend(casting.transactional());
         }
         let mut scanners: Vec<Box<dyn Actor>> = Vec::new();
         for broker in (0..setup.brokers).map(BrokerId) {
             let (terms, dice) = casting.terms(u64::MAX);
             scanners.push(Box::new(Scanner::new(Terms { broker, ..terms }, dice)));
+        }
+        if has_transactions {
+            let (terms, dice) = casting.terms(u64::MAX);
+            scanners.push(TxnRole::Auditor.play(&terms, setup.segment_bytes, dice));
         }
         Self { actors, scanners }
     }
@@ -114,6 +129,18 @@ impl Parts {
             consumers,
             groups: u16::try_from(groups).unwrap_or(0),
             odd: dice.between(0, 2),
+        }
+    }
+
+    /// Fewer of each, which leaves room for transactional clients.
+    fn thinned(self) -> Self {
+        Self {
+            idempotent: 1,
+            plain: 0,
+            fire_and_forget: 0,
+            consumers: self.consumers.min(1),
+            groups: u16::from(self.groups > 1),
+            odd: 0,
         }
     }
 
@@ -203,6 +230,19 @@ impl Casting<'_> {
                 Box::new(Odd::new(oddity, terms.broker, times, dice))
             }
         }
+    }
+
+    /// The transactional clients. In a cluster they get more operations, since a transaction takes many.
+    fn transactional(&mut self) -> Vec<Box<dyn Actor>> {
+        let roles = TxnRole::draw(&mut Dice::new(self.seed.stream(Purpose::Setup, 5)));
+        let total: u64 = roles.iter().map(|role| role.weight()).sum();
+        let percent = if self.setup.brokers > 1 { 200 } else { 100 };
+        let operations = self.setup.operations * percent / 100;
+        let actors = roles.into_iter().map(|role| {
+            let (terms, dice) = self.terms(operations * role.weight() / total);
+            role.play(&terms, self.setup.segment_bytes, dice)
+        });
+        actors.collect()
     }
 
     /// The topics of a group, by convention: groups commit by name, so those that last.

@@ -148,6 +148,9 @@ impl Watch for Judge {
         for (name, count) in self.cluster.iter().flat_map(|it| &it.elections.counts) {
             counters.add(name, *count);
         }
+        for (name, count) in self.checker.transactions.counts(self.cluster.is_some()) {
+            counters.add(name, count);
+        }
         self.gaps.measured_ms.clone()
     }
 

@@ -7,6 +7,8 @@
 //! | `scan` | the whole of a partition, when all is over |
 //! | `groups` | who owns which partition |
 //! | `commits` | which committed offsets may be read |
+//! | `transactions` | how transactions end, and what is visible of them |
+//! | `replay` | a replica's open transactions, against those of its batches |
 //! | `replica` | a replica's own numbers, after each step |
 //! | `cluster` | what holds between brokers, after each step |
 //! | `partition` | what the replicas of one partition have of its committed records |
@@ -28,6 +30,7 @@ mod leaders;
 mod log;
 mod partition;
 mod records;
+mod replay;
 mod replica;
 mod rule;
 mod scan;
@@ -35,8 +38,10 @@ mod sends;
 mod stairs;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 pub use judge::Judge;
+pub(crate) use replay::Replay;
 pub use replica::{ReplicaChecker, ReplicaState};
 pub use rule::{Rule, Violation};
 
@@ -48,6 +53,7 @@ use groups::{Given, Owners};
 use records::{Fetched, Records, Topic};
 use scan::Scan;
 use sends::Attempt;
+use transactions::Transactions;
 
 use crate::actor::{ActorId, BrokerId};
 use crate::history::{Entry, Event, Fact, Happening, Place};
@@ -63,6 +69,7 @@ pub struct Checker {
     records: Records,
     owners: Owners,
     commits: Commits,
+    transactions: Transactions,
     /// The partitions of a cluster that hold groups.
     of_groups: BTreeSet<Place>,
     /// Partitions whose next leader lacks committed records. Until it leads, a deposed leader may still show them.
@@ -100,7 +107,8 @@ impl Checker {
     /// # Errors
     /// What was promised has not been seen.
     pub fn finish(&self) -> Result<(), Violation> {
-        self.records.finish()
+        self.records.finish()?;
+        self.transactions.finish()
     }
 
     /// The world's word that a partition is on disk up to `end`, so that no power cut takes that.
@@ -279,6 +287,10 @@ impl Checker {
                 high_watermark: *high_watermark,
                 records,
             })?,
+            Fact::Transactional(fact) => {
+                let binding = |asked| binding_of_groups(&self.records, &self.of_groups, asked);
+                self.transactions.take(at, fact, binding)?;
+            }
             Fact::Protocol(what) => {
                 return Err(Violation::new(Rule::Protocol, at, what.clone()));
             }
@@ -293,8 +305,7 @@ impl Checker {
         group: u16,
         offsets: &[(Place, i64)],
     ) -> Result<(), Violation> {
-        let binding = |place: &Place| self.records.leaders.binding(*place, asked);
-        let asked = self.of_groups.iter().map(binding).fold(asked, Mono::min);
+        let asked = binding_of_groups(&self.records, &self.of_groups, asked);
         for (place, offset) in offsets {
             if !self.records.is_going(*place) {
                 self.commits.read(at, asked, (group, *place), *offset)?;
@@ -302,4 +313,10 @@ impl Checker {
         }
         Ok(())
     }
+}
+
+/// The time that binds the answer of a group coordinator, which may have been deposed.
+fn binding_of_groups(records: &Records, of_groups: &BTreeSet<Place>, asked: Mono) -> Mono {
+    let binding = |place: &Place| records.leaders.binding(*place, asked);
+    of_groups.iter().map(binding).fold(asked, Mono::min)
 }

@@ -47,6 +47,18 @@ pub enum Rule {
     CommitLost,
     /// A committed offset was committed.
     CommitInvented,
+    /// A transaction is visible everywhere or nowhere.
+    PartialTransaction,
+    /// Nothing of an undecided or aborted transaction is read.
+    DirtyRead,
+    /// A transaction has one end.
+    DecisionChanged,
+    /// Each input of a transformer is applied once.
+    ExactlyOnce,
+    /// Every transaction ends.
+    Hanging,
+    /// A replica's transactions are those of its log.
+    TransactionState,
     /// Replies are well formed and belong to their requests.
     Protocol,
     /// The replica's own numbers fit together.
@@ -73,7 +85,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule.
-    pub const ALL: [Self; 31] = [
+    pub const ALL: [Self; 37] = [
         Self::Lost,
         Self::Withdrawn,
         Self::Unseen,
@@ -94,6 +106,12 @@ impl Rule {
         Self::EpochWentBack,
         Self::CommitLost,
         Self::CommitInvented,
+        Self::PartialTransaction,
+        Self::DirtyRead,
+        Self::DecisionChanged,
+        Self::ExactlyOnce,
+        Self::Hanging,
+        Self::TransactionState,
         Self::Protocol,
         Self::Replica,
         Self::Controllers,
@@ -215,6 +233,34 @@ impl Rule {
             Self::CommitInvented => (
                 "commit from nowhere",
                 "OffsetFetch returns what a member committed, and never what was refused.",
+            ),
+            Self::PartialTransaction => (
+                "partial transaction",
+                "A committed transaction is visible in all of its partitions and groups, and any other \
+                 in none.",
+            ),
+            Self::DirtyRead => (
+                "dirty read",
+                "With read_committed nobody sees a record or an offset of a transaction that is open or \
+                 aborted. The last stable offset passes a transaction only when its marker is committed.",
+            ),
+            Self::DecisionChanged => (
+                "decision changed",
+                "The coordinator acknowledges only the end that a transaction has for everybody.",
+            ),
+            Self::ExactlyOnce => (
+                "not exactly once",
+                "The inputs of a group's committed transactions follow each other without a gap or an \
+                 overlap.",
+            ),
+            Self::Hanging => (
+                "hanging transaction",
+                "Soon after the faults no transaction is open, the last stable offset is the high \
+                 watermark, and no offset is pending.",
+            ),
+            Self::TransactionState => (
+                "transaction state",
+                "The open transactions of a replica are those that a plain replay of its log finds.",
             ),
             Self::Protocol => (
                 "protocol",

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use chronik_model::mutant::{self, Mutant};
 use chronik_sim::launch::Launch;
-use chronik_sim::run::Options;
+use chronik_sim::run::{Options, Share};
 use clap::Args;
 
 use super::{Outcome, parse_range};
@@ -22,8 +22,26 @@ pub(super) struct HuntArgs {
     list: bool,
 }
 
-/// This mutant and all behind it in the list need a cluster.
+/// The mutants from this one on need a cluster.
 const FIRST_OF_CLUSTERS: Mutant = Mutant::PositionBeforeSync;
+/// Wherever these stand in the list, they need transactional clients, and some of them a cluster.
+const OF_TRANSACTIONS: [Mutant; 15] = [
+    Mutant::OldEpochDeduplicated,
+    Mutant::OpenTransactionsNotInCheckpoint,
+    Mutant::TruncationKeepsProducers,
+    Mutant::StableBeforeMarkerCommitted,
+    Mutant::AbortedOfAnotherView,
+    Mutant::MarkerCompactedEarly,
+    Mutant::LateEndTxnAccepted,
+    Mutant::PreparedNotResumed,
+    Mutant::PreparedCommitAborted,
+    Mutant::MarkersBeforeCommit,
+    Mutant::EpochOverflows,
+    Mutant::MarkerAnsweredBeforeOffsets,
+    Mutant::ProduceNotVerified,
+    Mutant::VerificationOutlivesMarker,
+    Mutant::LateMarkerAccepted,
+];
 
 /// The last line says what became of it; `xtask mutants` reads that.
 pub(super) fn run(args: &HuntArgs) -> Outcome {
@@ -38,11 +56,19 @@ pub(super) fn run(args: &HuntArgs) -> Outcome {
         "none" => None,
         name => Some(name.parse::<Mutant>()?),
     };
-    let (single, cluster) = (Options::default(), Options::of_brokers(3..=5));
+    let transactions = match chosen {
+        None => Share::Sometimes,
+        Some(mutant) if OF_TRANSACTIONS.contains(&mutant) => Share::Always,
+        Some(_) => Share::Never,
+    };
+    let [single, cluster] = [1..=1, 3..=5].map(|brokers| Options {
+        transactions,
+        ..Options::of_brokers(brokers)
+    });
     let worlds = match chosen {
-        None => vec![single, cluster],
+        _ if transactions != Share::Never => vec![single, cluster],
         Some(mutant) if mutant < FIRST_OF_CLUSTERS => vec![single],
-        Some(_) => vec![cluster],
+        Some(_) | None => vec![cluster],
     };
     let seeds = args.seeds.clone().unwrap_or(0..1);
     let count = seeds.end - seeds.start;

@@ -14,5 +14,6 @@ pub mod offsets;
 pub mod producer;
 pub mod scanner;
 pub mod topics;
+pub mod transactions;
 pub mod values;
 pub mod versions;

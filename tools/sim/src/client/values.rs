@@ -120,7 +120,7 @@ pub fn read_records(
     Ok(found)
 }
 
-fn write_value(value: Value, length: u64, bytes: &mut Vec<u8>) {
+pub(super) fn write_value(value: Value, length: u64, bytes: &mut Vec<u8>) {
     bytes.clear();
     bytes.extend_from_slice(&value.actor.0.to_be_bytes());
     bytes.extend_from_slice(&value.number.to_be_bytes());

@@ -18,7 +18,7 @@ impl Versions {
         let mut drawn = Vec::new();
         for range in served_versions() {
             let newest = newest(&range);
-            let version = if is_new || dice.chance(30) {
+            let version = if is_new || is_of_transactions(range.api_key) || dice.chance(30) {
                 newest
             } else {
                 let (low, high) = (i32::from(range.min_version), i32::from(newest));
@@ -60,6 +60,19 @@ impl Versions {
             told.contains(&wanted)
         })
     }
+}
+
+/// Transactional clients draw a version for each request. Other clients draw none for their APIs.
+const fn is_of_transactions(key: ApiKey) -> bool {
+    matches!(
+        key,
+        ApiKey::AddPartitionsToTxn
+            | ApiKey::AddOffsetsToTxn
+            | ApiKey::EndTxn
+            | ApiKey::WriteTxnMarkers
+            | ApiKey::TxnOffsetCommit
+            | ApiKey::UpdateFeatures
+    )
 }
 
 /// The newest version that clients here speak. They are made of the generated structs, which name the topics of offsets by

@@ -100,6 +100,7 @@ impl Host {
         let delays = self.delays();
         let (node, wanted) = Node::new(started, &self.setup, delays);
         self.state = State::Up(Box::new(node));
+        self.audit_transactions(stage);
         let moment = self.moment(stage);
         if let State::Up(node) = &mut self.state {
             node.deliver(stage, &moment, From::Quorum, wanted);

@@ -2,6 +2,7 @@
 //! does now. The machines of `chronik_node` run unchanged. The host carries their messages,
 //! and stands in for threads, sockets and files.
 
+mod audit;
 mod doors;
 mod event;
 mod faults;

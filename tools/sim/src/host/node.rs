@@ -91,7 +91,12 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn new(started: Started, setup: &Setup, delays: Delays) -> (Self, Vec<Message>) {
+    pub(super) fn new(mut started: Started, setup: &Setup, delays: Delays) -> (Self, Vec<Message>) {
+        if let Some(transactions) = setup.transactions {
+            for shard in &mut started.shards {
+                shard.start_epochs_at(transactions.first_epoch);
+            }
+        }
         let (shards, frontends) = (setup.shards, setup.frontends);
         let limits = FrameLimits {
             max_frame_bytes: setup.max_frame_bytes,

@@ -2,8 +2,9 @@
 
 use chronik_model::Mono;
 use chronik_model::rng::Rng;
+use chronik_protocol::ApiKey;
 
-use super::{Caller, Network, Piece, Times, Way, Wire, WireId, index};
+use super::{Caller, Network, Piece, Port, Times, Way, Wire, WireId, index};
 use crate::actor::BrokerId;
 
 impl Network {
@@ -61,6 +62,32 @@ impl Network {
                 *cut = until.max(*cut);
             }
         }
+    }
+
+    /// Lets one connection between brokers stand still now and then, so that markers and the answers to a partition's
+    /// questions overtake each other. Returns whether the caller loses the connection while its marker is on its way.
+    pub(super) fn delay_call(&mut self, now: Mono, id: WireId, frame: &[u8]) -> bool {
+        const MS: u64 = 1_000_000;
+        let wire = self.wires.get_mut(index(id));
+        let Some(wire) = wire.filter(|wire| wire.port == Port::Clients) else {
+            return false;
+        };
+        let is = |key: ApiKey| frame.get(4..6) == Some(&key.code().to_be_bytes()[..]);
+        let way = if is(ApiKey::WriteTxnMarkers) {
+            Way::Up
+        } else if is(ApiKey::AddPartitionsToTxn) {
+            Way::Down
+        } else {
+            return false;
+        };
+        let (most_ms, is_lost) = match self.rng.below(100) {
+            0..=7 => (80, false),
+            8..=11 if way == Way::Up => (600, true),
+            _ => return false,
+        };
+        let until = Mono(now.0 + self.rng.below(most_ms * MS));
+        wire.pipe(way).wait_for(until);
+        is_lost
     }
 
     /// Bytes move again.

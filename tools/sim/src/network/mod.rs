@@ -181,7 +181,12 @@ impl Network {
     /// A caller writes.
     pub(crate) fn send_up(&mut self, times: &mut Times<'_>, caller: Caller, bytes: Bytes) {
         if let Some(id) = self.by_caller.get(&caller).copied() {
+            let is_lost = caller.broker().is_some() && self.delay_call(times.now, id, &bytes);
             self.put_bytes(times, id, Way::Up, bytes);
+            if is_lost {
+                self.put(times, id, Way::Up, Piece::End);
+                self.put(times, id, Way::Down, Piece::End);
+            }
         }
     }
 

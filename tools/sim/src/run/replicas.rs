@@ -7,7 +7,7 @@ use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::{Mono, NodeId};
 
 use crate::actor::BrokerId;
-use crate::checker::{Rule, Violation};
+use crate::checker::{Replay, Rule, Violation};
 use crate::history::Place;
 use crate::host::{Host, Span};
 use crate::world::World;
@@ -105,10 +105,12 @@ fn outline(log: &[u8]) -> Vec<(i64, i32, i32)> {
         .collect()
 }
 
-/// Offset and value of the newest record of each key. A replica may have dropped a tombstone, so none counts.
+/// Offset and value of the newest committed record of each key. A replica may have dropped a tombstone, so none counts.
 fn newest(log: &[u8]) -> BTreeMap<Vec<u8>, (i64, Vec<u8>)> {
     let (mut newest, mut scratch) = (BTreeMap::new(), Decompressor::new());
-    for batch in batches(log).map_while(Result::ok) {
+    let replay = Replay::of(batches(log).map_while(Result::ok));
+    let stored = batches(log).map_while(Result::ok);
+    for batch in stored.filter(|batch| replay.counts(batch)) {
         let read = records(&batch, &mut scratch, DecompressLimits::default());
         for record in read.into_iter().flatten().map_while(Result::ok) {
             let key = record.key.unwrap_or_default().to_vec();

@@ -20,6 +20,29 @@ pub struct Options {
     pub most_faults: u64,
     /// Brokers there are. The seed draws a number of this range.
     pub brokers: RangeInclusive<u16>,
+    /// Which seeds have transactional clients.
+    pub transactions: Share,
+}
+
+/// Which seeds have something.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Share {
+    /// No seed.
+    Never,
+    /// One seed in three. The others run as with `never`.
+    Sometimes,
+    /// Every seed.
+    Always,
+}
+
+impl Share {
+    fn has(self, seed: Seed) -> bool {
+        match self {
+            Self::Never => false,
+            Self::Sometimes => seed.stream(Purpose::Setup, 3).below(3) == 0,
+            Self::Always => true,
+        }
+    }
 }
 
 impl Options {
@@ -45,6 +68,7 @@ impl Default for Options {
             operations: 2_000,
             most_faults: 24,
             brokers: 1..=1,
+            transactions: Share::Sometimes,
         }
     }
 }
@@ -68,6 +92,9 @@ impl Script {
         let brokers = draw_brokers(seed, &options.brokers);
         if brokers > 1 {
             setup.join(seed, brokers);
+        }
+        if options.transactions.has(seed) {
+            setup.transact(seed);
         }
         let mut rng = seed.stream(Purpose::Faults, 0);
         let kinds = options.kinds.iter().copied();

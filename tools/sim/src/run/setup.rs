@@ -46,6 +46,15 @@ pub struct Setup {
     pub recovers_alone: bool,
     /// Whether the power of all brokers fails before the last reading.
     pub ends_dark: bool,
+    /// `None` in a run without transactional clients.
+    pub transactions: Option<TransactionSetup>,
+}
+
+/// What a run with transactional clients draws beside the rest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TransactionSetup {
+    /// The epoch that a new transactional id gets.
+    pub first_epoch: i16,
 }
 
 /// How long things take, in ns.
@@ -91,6 +100,7 @@ impl Setup {
             operations,
             recovers_alone: false,
             ends_dark: true,
+            transactions: None,
             duration_ns: pick(&mut rng, &[30, 40, 50]) * 1_000_000_000,
             bulk_bytes: pick(&mut rng, &[1, 2 << 10, 16 << 10, 1 << 20]),
             journaled_batch_bytes: pick(&mut rng, &[200, 2 << 10, 32 << 10]),
@@ -131,10 +141,46 @@ impl Setup {
         self.settings.extend(settings);
     }
 
+    /// Adds transactional clients.
+    pub(super) fn transact(&mut self, seed: Seed) {
+        let mut rng = seed.stream(Purpose::Setup, 4);
+        let first_epoch = pick(&mut rng, &[0, 32_750, 32_760, 32_763, 32_765, 32_766]);
+        self.transactions = Some(TransactionSetup { first_epoch });
+        if self.brokers > 1 {
+            // Topics are made one after the other. A follower's Fetch for each would wait behind the long poll before it.
+            self.max_pipelined = self.max_pipelined.max(2);
+        }
+        let replicas = u32::from(self.brokers.min(MOST_REPLICAS));
+        let settings = [
+            ("transaction.state.log.replication.factor", replicas),
+            ("transaction.state.log.min.isr", replicas.min(2)),
+            (
+                "transaction.state.log.num.partitions",
+                pick(&mut rng, &[1, 2, 3]),
+            ),
+            (
+                "transaction.state.log.segment.bytes",
+                pick(&mut rng, &[2_048, 2_048, 104_857_600]),
+            ),
+            (
+                "transactional.id.expiration.ms",
+                pick(&mut rng, &[1_000, WEEK_MS, WEEK_MS, WEEK_MS]),
+            ),
+            (
+                "transaction.remove.expired.transaction.cleanup.interval.ms",
+                1_000,
+            ),
+        ];
+        let settings = settings.map(|(name, value)| (name.to_owned(), value.to_string()));
+        self.settings.extend(settings);
+    }
+
     /// Whether the promises hold under this fault. A replica that leads without a second one trusts its own disk.
     pub(super) const fn survives(&self, kind: FaultKind) -> bool {
         if self.brokers == 1 {
-            return !kind.needs_cluster();
+            // A transaction is not atomic if the only disk loses a part of it.
+            let loses_records = matches!(kind, FaultKind::Wipe | FaultKind::Rot);
+            return !(kind.needs_cluster() || (loses_records && self.transactions.is_some()));
         }
         !(self.recovers_alone && matches!(kind, FaultKind::Rollback | FaultKind::Rot))
     }
@@ -190,6 +236,7 @@ fn settings(rng: &mut Rng) -> Vec<(String, String)> {
 }
 
 const MOST_REPLICAS: u16 = 3;
+const WEEK_MS: u32 = 604_800_000;
 
 /// One of several values, the same one being likelier where it is named twice.
 fn pick<T: Copy>(rng: &mut Rng, values: &[T]) -> T {
@@ -207,6 +254,7 @@ mod tests {
         for seed in 0..50 {
             let mut cluster = Setup::draw(Seed(seed), 1);
             cluster.join(Seed(seed), 3);
+            cluster.transact(Seed(seed));
             let settings = Setup::draw(Seed(seed), 1).settings;
             for (name, value) in settings.into_iter().chain(cluster.settings) {
                 let key = broker_key(&name).unwrap_or_else(|| panic!("{name}"));

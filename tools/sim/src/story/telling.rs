@@ -96,6 +96,7 @@ pub(super) fn fact(names: &Names, fact: &Fact) -> String {
         | Fact::Committing { .. }
         | Fact::CommitEnded { .. }
         | Fact::CommitsRead { .. } => group(names, fact),
+        Fact::Transactional(fact) => super::transactions::fact(fact),
     }
 }
 
@@ -273,7 +274,7 @@ fn offsets(names: &Names, offsets: &[(Place, i64)]) -> String {
     each.collect::<Vec<_>>().join(", ")
 }
 
-fn records(records: &[(i64, Value)]) -> String {
+pub(super) fn records(records: &[(i64, Value)]) -> String {
     match (records.first(), records.last()) {
         (Some((first, value)), Some((last, _))) if first == last => {
             format!("{first}={}", self::value(*value))
@@ -286,7 +287,7 @@ fn records(records: &[(i64, Value)]) -> String {
     }
 }
 
-fn values<'a>(values: impl ExactSizeIterator<Item = &'a Value>) -> String {
+pub(super) fn values<'a>(values: impl ExactSizeIterator<Item = &'a Value>) -> String {
     let count = values.len();
     let mut named: Vec<_> = values.take(NAMED).map(|it| value(*it)).collect();
     if count > NAMED {

@@ -32,6 +32,13 @@ impl World {
             && partitions.all(|it| it.leader.is_some() && it.isr.len() == it.replicas.len())
     }
 
+    /// Compares the transactions of every replica with a replay of its log.
+    pub(crate) fn audit_transactions(&mut self) {
+        for host in &self.hosts {
+            host.audit_transactions(&mut self.stage);
+        }
+    }
+
     pub(super) fn begin_fault(&mut self, fault: Fault, number: u32) {
         let index = usize::from(fault.broker.0);
         if index >= self.hosts.len() {
@@ -41,6 +48,7 @@ impl World {
             let at = Mono(self.stage.now.0 + delay_ns);
             return self.stage.schedule.push(at, Event::Fault(number));
         }
+        self.audit_transactions();
         self.stage.note(Note::Fault(fault));
         self.stage.happened(Happening::Fault(fault));
         if self.hosts[index].afflict(&mut self.stage, fault, number) {

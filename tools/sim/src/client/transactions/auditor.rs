@@ -1,0 +1,109 @@
+//! When the faults are over, every transaction ends. Then the auditor reads all partitions and offsets.
+
+use std::collections::BTreeMap;
+
+use chronik_protocol::ApiKey;
+use chronik_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, StrBytes};
+
+use super::GROUPS;
+use super::client::{Call, Client, Failure, Target};
+use super::fetch::{EARLIEST, LATEST, Wish, fetch, list, read_offset};
+use crate::actor::BrokerId;
+use crate::history::{Bookmark, Part, TxnFact, TxnTopic};
+
+pub(super) async fn run(client: &mut Client) {
+    settle(client).await;
+    for part in Part::all() {
+        while scan(client, part).await.is_err() {
+            client.sleep(20, 100).await;
+        }
+    }
+    // The scans have shown which transactions are committed, and the offsets have to agree.
+    settle(client).await;
+}
+
+/// Waits until no transaction is open, every partition is stable to its end, and no offset is pending.
+pub(super) async fn settle(client: &mut Client) {
+    let deadline = client.now().plus_ms(SETTLE_MS);
+    // A broker without faults answers, however slow its disk is.
+    client.timeout = client.timeout.max(PATIENCE_NS);
+    while let Err(what) = look(client).await {
+        if client.now() > deadline {
+            return client.tell(TxnFact::Hangs(what));
+        }
+        client.sleep(100, 300).await;
+    }
+}
+
+/// Says what is not settled.
+async fn look(client: &mut Client) -> Result<(), String> {
+    let states = ["Ongoing", "PrepareCommit", "PrepareAbort"].map(StrBytes::from_static_str);
+    for broker in 0..client.brokers {
+        let call = Call {
+            target: Target::Broker(BrokerId(broker)),
+            api: (ApiKey::ListTransactions, 0),
+            request: &ListTransactionsRequest::default().with_state_filters(states.to_vec()),
+            refusals: &[],
+        };
+        let code = |it: &ListTransactionsResponse| it.error_code;
+        let open = client.ask(&call, code).await;
+        let open = open.map(|it| it.transaction_states);
+        if !open.as_ref().is_ok_and(Vec::is_empty) {
+            return Err(format!("broker {broker} lists {open:?}"));
+        }
+    }
+    for part in Part::all() {
+        let stable = list(client, part, LATEST, true).await;
+        let end = list(client, part, LATEST, false).await;
+        if stable.is_err() || stable != end {
+            return Err(format!("{part} is stable up to {stable:?} of {end:?}"));
+        }
+    }
+    for group in GROUPS {
+        for index in 0..TxnTopic::Input.partitions() {
+            let bookmark = Bookmark { group, index };
+            let offset = read_offset(client, bookmark, true).await;
+            offset.map_err(|failure| format!("{bookmark}: {failure:?}"))?;
+        }
+    }
+    Ok(())
+}
+
+async fn scan(client: &mut Client, part: Part) -> Result<(), Failure> {
+    let mut wish = Wish {
+        target: Target::Leader(part),
+        part,
+        position: list(client, part, EARLIEST, true).await?,
+        max_bytes: 1 << 20,
+        wait_ms: 100,
+    };
+    let (mut visible, mut spans, mut open) = (Vec::new(), Vec::new(), BTreeMap::new());
+    let end = list(client, part, LATEST, false).await?;
+    while wish.position < end {
+        let fetched = fetch(client, &wish).await?;
+        wish.position = fetched.read.next;
+        visible.extend(fetched.read.visible.iter().map(|(offset, _)| *offset));
+        for (offset, producer, is_marker) in fetched.batches {
+            if is_marker {
+                spans.extend(open.remove(&producer).map(|first| (first, offset)));
+            } else {
+                open.entry(producer).or_insert(offset);
+            }
+        }
+    }
+    if client.brokers == 1 {
+        // On the only replica a marker counts once it is synced, which may be just before the high watermark passes it.
+        spans.clear();
+    }
+    client.tell(TxnFact::Scanned {
+        part,
+        end,
+        visible,
+        spans,
+    });
+    Ok(())
+}
+
+/// Brokers start, clients end, and the longest timeout passes within this time.
+const SETTLE_MS: i64 = 45_000;
+const PATIENCE_NS: u64 = 2_000_000_000;

@@ -1,0 +1,142 @@
+//! Transactional clients. Each follows a script, which is an `async` function that the world's inputs drive.
+//!
+//! | File | What it has |
+//! | --- | --- |
+//! | `script` | the actor that runs a script, and its connections |
+//! | `client` | requests: where they go, and when they are repeated |
+//! | `producer` | a transactional producer of either protocol |
+//! | `fetch` | reading records and offsets as `read_committed` consumers do |
+//! | `member` | membership in a group of either protocol |
+//! | `writer`, `transformer`, `reader`, `operator`, `auditor` | the scripts |
+
+mod auditor;
+mod client;
+mod fetch;
+mod member;
+mod operator;
+mod producer;
+mod reader;
+mod script;
+mod transformer;
+mod writer;
+
+use self::client::Client;
+use self::producer::{Producer, Protocol};
+use self::script::Scripted;
+use super::desk::Terms;
+use super::dice::Dice;
+use crate::actor::Actor;
+use crate::history::Bookmark;
+
+/// What a transactional client does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    /// Makes the topics, fences producers, deletes records, and waits until no transaction is open.
+    Operator,
+    /// Writes transactions.
+    Writer {
+        /// Counts the writers of a run.
+        number: u16,
+        /// The number in its transactional id. Two writers with the same fence each other.
+        name: u16,
+        /// Whether nobody else uses that id.
+        is_alone: bool,
+        /// Whether it speaks protocol 2.
+        is_new: bool,
+    },
+    /// Consumes, transforms and produces.
+    Transformer {
+        /// Whether its group has the consumer protocol, and not the classic one.
+        in_new_group: bool,
+    },
+    /// Reads with `read_committed` from anywhere.
+    Reader,
+    /// Reads everything when all is over.
+    Auditor,
+}
+
+impl Role {
+    /// Draws the clients of a run, without the auditor.
+    #[must_use]
+    pub fn draw(dice: &mut Dice) -> Vec<Self> {
+        let mut roles = vec![Self::Operator, Self::Reader];
+        let mut number = 0;
+        for name in 0..dice.pick(&[1, 2, 2]) {
+            let (instances, is_new) = (dice.pick(&[1, 1, 2]), dice.chance(60));
+            for _ in 0..instances {
+                roles.push(Self::Writer {
+                    number,
+                    name,
+                    is_alone: instances == 1 && name != FENCED_NAME,
+                    is_new,
+                });
+                number += 1;
+            }
+        }
+        let in_new_group = dice.chance(50);
+        let transformers = 0..dice.pick(&[0, 1, 2, 2]);
+        roles.extend(transformers.map(|_| Self::Transformer { in_new_group }));
+        roles
+    }
+
+    /// Its share of the operations.
+    #[must_use]
+    pub const fn weight(self) -> u64 {
+        match self {
+            Self::Operator | Self::Auditor => 1,
+            Self::Reader => 6,
+            Self::Writer { .. } | Self::Transformer { .. } => 10,
+        }
+    }
+
+    /// The actor that plays it. Topics have segments of about `segment_bytes`.
+    #[must_use]
+    pub fn play(self, terms: &Terms, segment_bytes: u64, dice: Dice) -> Box<dyn Actor> {
+        let actor = terms.id.0;
+        let script = async move |mut client: Client| match self {
+            Self::Operator => operator::run(&mut client, segment_bytes).await,
+            Self::Writer {
+                number,
+                name,
+                is_alone,
+                is_new,
+            } => {
+                let protocol = if is_new { Protocol::Two } else { Protocol::One };
+                let producer = Producer::new(writer_name(name), protocol, is_alone, &mut client);
+                writer::run(&mut client, producer, tally_of(number)).await;
+            }
+            Self::Transformer { in_new_group } => {
+                let protocol = client.dice.pick(&[Protocol::One, Protocol::Two]);
+                let name = format!("transformer-{actor}");
+                let producer = Producer::new(name, protocol, true, &mut client);
+                transformer::run(&mut client, producer, in_new_group).await;
+            }
+            Self::Reader => reader::run(&mut client).await,
+            Self::Auditor => auditor::run(&mut client).await,
+        };
+        Box::new(Scripted::new(self, terms, dice, script))
+    }
+}
+
+fn writer_name(name: u16) -> String {
+    format!("writer-{name}")
+}
+
+/// The offset that a writer commits: the number of its transaction. Two writers share a group.
+fn tally_of(writer: u16) -> Bookmark {
+    Bookmark {
+        group: TRANSFORMERS_GROUP + 1 + writer / 2,
+        index: i32::from(writer % 2),
+    }
+}
+
+/// The operator fences the writers with this name now and then.
+const FENCED_NAME: u16 = 1;
+/// Other clients' groups have smaller numbers.
+const TRANSFORMERS_GROUP: u16 = 2_000;
+/// The group of the transformers, and those of up to four writers.
+const GROUPS: [u16; 3] = [
+    TRANSFORMERS_GROUP,
+    TRANSFORMERS_GROUP + 1,
+    TRANSFORMERS_GROUP + 2,
+];
