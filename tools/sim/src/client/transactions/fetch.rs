@@ -1,6 +1,6 @@
 //! Reading records and offsets, as consumers with `read_committed` do it.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use chronik_model::ErrorCode;
 use chronik_model::batch::{ControlKind, EndTxnMarker, batches};
@@ -125,7 +125,7 @@ fn sort_out(wish: &Wish, data: &PartitionData) -> Result<Fetched, String> {
         high_watermark: data.high_watermark,
     };
     let (mut aborted, mut outline) = (BTreeSet::new(), Vec::new());
-    let mut scratch = Decompressor::new();
+    let (mut scratch, mut open) = (Decompressor::new(), BTreeMap::new());
     for batch in batches(data.records.as_deref().unwrap_or_default()) {
         let batch = batch.map_err(|error| format!("a fetched batch: {error}"))?;
         let header = batch.header();
@@ -141,12 +141,18 @@ fn sort_out(wish: &Wish, data: &PartitionData) -> Result<Fetched, String> {
             outline.push((header.base_offset().0, producer, header.is_control()));
         }
         if header.is_control() {
+            open.remove(&producer);
             if EndTxnMarker::of_batch(&batch).is_some_and(|it| it.kind == ControlKind::Abort) {
                 aborted.remove(&producer);
             }
             continue;
         }
         let records = read_records(batch.bytes(), wish.position, &mut scratch)?.records;
+        if let Some(txn) = records.first().map(|(_, value)| TxnId::of(*value))
+            && let Some(before) = open.insert(producer, txn).filter(|it| *it != txn)
+        {
+            return Err(format!("{txn} follows {before} without a marker"));
+        }
         if header.is_transactional() && aborted.contains(&producer) {
             read.skipped.extend(records);
         } else {

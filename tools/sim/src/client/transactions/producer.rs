@@ -350,6 +350,10 @@ impl Producer {
 
     /// Sends some of the requests of earlier transactions.
     pub(super) async fn send_strays(&mut self, client: &mut Client) {
+        if self.id == NO_PRODUCER {
+            // The coordinator may still have the epoch of these requests.
+            return;
+        }
         for (stray, barred) in std::mem::take(&mut self.strays) {
             if barred == self.id || client.dice.chance(50) {
                 self.strays.push((stray, barred));
