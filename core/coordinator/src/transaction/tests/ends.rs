@@ -167,13 +167,13 @@ fn the_next_transaction_begins_when_the_markers_are_written() {
     let next = bench.end(2, owner, COMMIT).unwrap();
     let joins = [2, 3, 4].map(|index| bench.send(add(ID, next, &[index], Joining::ByPartition)));
     let late = bench.send(add(ID, owner, &[5], Joining::ByPartition));
+    assert_eq!(first_code(&bench.replies.remove(&late).unwrap()), FENCED);
     bench.pass(99);
     assert!(bench.replies.is_empty());
     let records = bench.log.len();
     bench.write_markers();
     let codes = joins.map(|waiter| first_code(&bench.replies[&waiter]));
     assert_eq!(codes, [ErrorCode::None; 3]);
-    assert_eq!(first_code(&bench.replies[&late]), FENCED);
     assert_eq!(bench.log.len(), records + 2, "Complete, and one Ongoing");
     bench.end(2, next, ABORT).unwrap();
     assert_eq!(bench.markers[0].partitions, partitions(&[2, 3, 4]));

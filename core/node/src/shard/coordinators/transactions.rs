@@ -1,9 +1,6 @@
 //! Transaction coordinators: those of the partitions of `__transaction_state`. Beside what every coordinator has, they need
 //! producer ids, and their markers wait for the high watermark as their replies do.
 
-#[cfg(test)]
-mod tests;
-
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -254,3 +251,6 @@ fn config(view: &ClusterView) -> TransactionConfig {
         max_batch_bytes: TransactionCoordinator::max_batch_bytes(view),
     }
 }
+
+#[cfg(test)]
+mod tests;
