@@ -87,7 +87,6 @@ pub(super) struct Node {
     pub(super) halted: bool,
     pub(super) frontend_count: u16,
     max_pipelined: usize,
-    has_peers: bool,
 }
 
 impl Node {
@@ -127,7 +126,6 @@ impl Node {
             halted: false,
             frontend_count: frontends,
             max_pipelined: setup.max_pipelined,
-            has_peers: setup.brokers > 1,
         };
         (node, started.messages)
     }
@@ -323,10 +321,8 @@ impl Node {
     /// Ticks a machine whose deadline has passed, if it still has one.
     pub(super) fn tick(&mut self, stage: &mut Stage, moment: &Moment, machine: Machine) {
         let place = self.place_of(machine);
-        // After a pause it comes late. In a broker that is alone it is lost then: its seeds keep their histories.
-        let is_due =
-            |armed: Armed| armed.at == stage.now || (self.has_peers && armed.at < stage.now);
-        if !self.armed[place].is_some_and(is_due) {
+        // After a pause it comes late.
+        if self.armed[place].is_none_or(|armed| armed.at > stage.now) {
             return;
         }
         self.armed[place] = None;

@@ -404,7 +404,9 @@ async fn produce(
     (part, api): (Part, Api),
     batches: &[(ProduceRequest, Vec<Written>)],
 ) -> Result<usize, Failure> {
-    let refusals = [&NOT_WRITTEN[..], &OUT_OF_ORDER].concat();
+    // A broker whose clock has leapt back refuses records as those of the future.
+    let too_new = [ErrorCode::InvalidTimestamp];
+    let refusals = [&NOT_WRITTEN[..], &OUT_OF_ORDER, &too_new].concat();
     let call = |request| Call {
         target: Target::Leader(part),
         api,
