@@ -414,19 +414,21 @@ def test_a_topic_with_10_000_partitions(new_broker, visit):
 
 
 @pytest.mark.alone
-def test_the_console_is_small_and_quick(server: ChronikBroker, visit, record_property):
-    """The first page is there with status and charts. The bound is on the console's share of that time: all answers
-    one after another, and script, style and layout. What Chromium takes for any navigation is only recorded."""
+def test_the_console_is_small_and_quick(server: ChronikBroker, browser, record_property):
+    """The first page is there with status and charts, in a new window with empty caches. The bound is on the console's
+    share of that time: all answers one after another, and script, style and layout. The whole is only recorded."""
     watch = """window.shown = new Promise(resolve => new MutationObserver(() => {
         if (document.querySelector('.health') && document.querySelector('.plot')) resolve(performance.now());
     }).observe(document, {childList: true, subtree: true}))"""
-    person, api, whole, own = visit(server), Api(server), [], []
-    person.page.add_init_script(watch)
-    tools = person.context.new_cdp_session(person.page)
-    tools.send("Performance.enable", {"timeDomain": "threadTicks"})
-    for _ in range(5):
-        person.page.reload()
-        person.sees("Records in")
+    api, whole, own = Api(server), [], []
+    for _ in range(7):
+        person = Person(browser, server)
+        person.page.add_init_script(watch)
+        tools = person.context.new_cdp_session(person.page)
+        tools.send("Performance.enable", {"timeDomain": "threadTicks"})
+        # Chromium starts the processes of a new window.
+        time.sleep(1)
+        person.open()
         whole.append(person.page.evaluate("window.shown"))
         spent = {it["name"]: it["value"] for it in tools.send("Performance.getMetrics")["metrics"]}
         loaded = person.page.evaluate("performance.getEntriesByType('resource').map(it => new URL(it.name).pathname)")
@@ -434,8 +436,10 @@ def test_the_console_is_small_and_quick(server: ChronikBroker, visit, record_pro
         bodies = {path: api.send("GET", path, headers={"Accept": "text/html"}).body for path in {"/", *loaded}}
         answered_s = time.monotonic() - began
         own.append(1_000 * (answered_s + sum(spent[f"{it}Duration"] for it in ("Script", "RecalcStyle", "Layout"))))
+        person.context.close()
+        assert not person.mishaps
     size = sum(len(gzip.compress(body.encode())) for path, body in bodies.items() if not path.startswith("/v1/"))
     times = f"first page in {statistics.median(whole):.0f} ms, {statistics.median(own):.0f} ms of them its own"
     record_property("console", f"{size:,} bytes compressed, {times}")
-    assert "/console/app.js" in bodies and size <= 150_000
+    assert "<script>" in bodies["/"] and size <= 150_000
     assert min(own) < 200, own

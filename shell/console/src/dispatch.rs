@@ -19,9 +19,8 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(40);
 const HTML: &str = "text/html; charset=utf-8";
 /// What `npm run build` has made of `web/src`.
 #[rustfmt::skip]
-const FILES: [(&str, &str, &[u8]); 4] = [
+const FILES: [(&str, &str, &[u8]); 3] = [
     ("/", HTML, include_bytes!("../web/dist/index.html")),
-    ("/console/app.js", "text/javascript; charset=utf-8", include_bytes!("../web/dist/app.js")),
     ("/console/app.css", "text/css; charset=utf-8", include_bytes!("../web/dist/app.css")),
     ("/console/icon.svg", "image/svg+xml", include_bytes!("../web/dist/icon.svg")),
 ];

@@ -11,13 +11,19 @@ use serde_json::{Value, json};
 /// Largest body of a request. It holds the token of a search in about 15,000 partitions.
 pub const MAX_BODY_BYTES: usize = 1 << 20;
 
-/// Every answer has these. No page runs a script that is not its own, asks another host, or is shown in a frame.
+/// No page runs a script but the console's one, asks another host, or is shown in a frame.
+const POLICY: &str = concat!(
+    "default-src 'none'; script-src ",
+    include_str!("../web/dist/script.hash"),
+    "; style-src 'self' ",
+    include_str!("../web/dist/style.hash"),
+    "; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+     require-trusted-types-for 'script'",
+);
+
+/// Every answer has these.
 const SAFEGUARDS: [(&str, &str); 7] = [
-    (
-        "content-security-policy",
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
-         base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'",
-    ),
+    ("content-security-policy", POLICY),
     ("x-frame-options", "DENY"),
     ("x-content-type-options", "nosniff"),
     ("referrer-policy", "same-origin"),
