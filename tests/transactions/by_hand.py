@@ -22,6 +22,9 @@ CONCURRENT_TRANSACTIONS, UNSTABLE_OFFSET_COMMIT, TRANSACTIONAL_ID_NOT_FOUND = 51
 MOVING = {3, 5, 6, 7, 14, 15, 16, 19, 20, 78, 100}
 # Few partitions are quick to make and to load.
 SMALL = {"offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "3"}
+TINY = {"segment.bytes": "4096"}
+# A marker may go as soon as nothing needs it.
+COMPACTED = TINY | {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01", "delete.retention.ms": "1"}
 
 
 class Brokers:
@@ -140,7 +143,7 @@ class ByHand:
     def add(self, topic: str, partition: int = 0) -> None:
         self._must(self.writer.add("", topic, partition))
 
-    def write(self, topic: str, *values: bytes, partition: int = 0, keys: tuple[bytes, ...] = ()) -> int:
+    def write(self, topic: str, *values: bytes | None, partition: int = 0, keys: tuple[bytes, ...] = ()) -> int:
         """One batch; returns its first offset."""
         if self.protocol == 1:
             self.add(topic, partition)

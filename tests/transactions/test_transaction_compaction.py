@@ -9,7 +9,7 @@ from contextlib import closing
 from typing import NamedTuple
 
 import pytest
-from by_hand import SMALL, Brokers, ByHand
+from by_hand import COMPACTED, SMALL, TINY, Brokers, ByHand
 from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 from nodes import PATIENCE_S
 
@@ -23,9 +23,6 @@ SEED = int(os.environ.get("CHRONIK_SEED", "1"))
 ROUNDS = int(os.environ.get("CHRONIK_ROUNDS", "4"))
 STEPS, KEYS, PADDING = 80, 12, 500
 PROPERTIES = SMALL | {"log.cleaner.backoff.ms": "10", "chronik.journal.bytes": str(32 << 20)}
-TINY = {"segment.bytes": "4096"}
-# A marker may go as soon as nothing needs it.
-COMPACTED = TINY | {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01", "delete.retention.ms": "1"}
 
 
 class Written(NamedTuple):

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::{Mono, Now};
 use chronik_storage::LogSlot;
-use chronik_storage::compaction::CompactionSettings;
+use chronik_storage::compaction::{Committed, CompactionSettings};
 use chronik_storage::log::{PartitionLog, Retention};
 
 use super::wall_clock::WallClock;
@@ -126,33 +126,35 @@ impl Shard {
     pub(super) fn compact(&mut self, now: Now, out: &mut ShardOutputs) {
         let due = self.maintenance.compaction;
         if due.is_some_and(|due| due <= now.mono) || self.store.compaction_is_ready() {
-            // Settings of a view from before the registration may be outdated.
-            let is_current = self.view.as_ref().is_some_and(|view| view.is_current);
-            let compacted = self
-                .logs
-                .values()
-                .map(|open| (open.slot, self.held_log(open.slot)));
-            let compacted = compacted.filter(|(_, log)| is_current && log.config.compact.is_some());
-            let ends = compacted.map(|(slot, log)| {
-                (
-                    slot,
-                    self.high_watermark(slot)
-                        .unwrap_or_else(|| log.high_watermark()),
-                )
-            });
-            let ends: BTreeMap<_, _> = ends.collect();
-            let visible_end = |slot| ends.get(&slot).copied();
+            let slots = self.logs.values().map(|open| open.slot);
+            let compacted: BTreeMap<_, _> = slots
+                .filter_map(|slot| Some((slot, self.committed_to_compact(slot)?)))
+                .collect();
+            let committed = |slot| compacted.get(&slot).copied();
             // Tombstones go by the clock that expiry goes by.
             let (wall_ms, leap) = self.maintenance.clock.read(now);
             out.warnings.extend(leap);
             let now = Now { wall_ms, ..now };
             let settings = self.compaction_settings();
             self.maintenance.compaction =
-                settings.and_then(|settings| self.store.compact(now, &settings, &visible_end));
+                settings.and_then(|settings| self.store.compact(now, &settings, &committed));
         }
         out.warnings.extend(self.store.take_compaction_warnings());
         let reports = self.store.take_compaction_reports();
         out.notes.extend(reports.iter().map(ToString::to_string));
+    }
+
+    /// `None` for a log that is not to be compacted now.
+    fn committed_to_compact(&self, slot: LogSlot) -> Option<Committed> {
+        // Settings and ISRs of a view from before the registration may be outdated.
+        let view = self.view.as_ref().filter(|view| view.is_current)?;
+        let log = self.held_log(slot);
+        log.config.compact?;
+        let state = view.image.partition(log.partition);
+        Some(Committed {
+            end: (self.high_watermark(slot)).unwrap_or_else(|| log.high_watermark()),
+            is_on_all_replicas: state.is_some_and(|it| it.isr.len() == it.replicas.len()),
+        })
     }
 
     /// What a shard may use for compaction; `None` while it is switched off.

@@ -24,6 +24,8 @@ pub struct Rules {
     pub now_ms: i64,
     /// `delete.retention.ms`.
     pub delete_retention_ms: i64,
+    /// Whether tombstones and markers go when that time is over.
+    pub expires: bool,
     /// Last offsets of batches that stay, at least without records: each is the last batch or the last
     /// marker of a producer. In order.
     pub last_of_producers: Vec<Offset>,
@@ -162,7 +164,7 @@ impl Rules {
         // A follower may have copied the marker with the leader's horizon. Its time begins when the batches go here.
         let horizon = header.delete_horizon_ms();
         if let Some(horizon) = horizon.filter(|_| batches == Batches::GoneBefore) {
-            let stays = horizon > self.now_ms || keep_offsets || self.is_last_of_producer(header);
+            let stays = !self.is_over(horizon) || keep_offsets || self.is_last_of_producer(header);
             return Ok(if stays {
                 Remainder::Whole
             } else {
@@ -182,6 +184,10 @@ impl Rules {
         )?))
     }
 
+    const fn is_over(&self, horizon_ms: i64) -> bool {
+        self.expires && horizon_ms <= self.now_ms
+    }
+
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         let last = header.last_offset();
         header.has_producer_id() && self.last_of_producers.binary_search(&last).is_ok()
@@ -196,8 +202,7 @@ impl Rules {
         let Some(key) = record.key else { return false };
         let newest = map.get(key).is_none_or(|newest| record.offset >= newest);
         let horizon = header.delete_horizon_ms();
-        let expired =
-            horizon.is_some_and(|horizon| horizon <= self.now_ms) && !map.has_passed_unread();
+        let expired = horizon.is_some_and(|it| self.is_over(it)) && !map.has_passed_unread();
         newest && (record.value.is_some() || !expired) && !mutant!(CompactionDropsNewest)
     }
 
@@ -263,6 +268,7 @@ mod tests {
         Rules {
             now_ms: NOW_MS,
             delete_retention_ms: 100,
+            expires: true,
             last_of_producers: vec![Offset(19)],
         }
     }
@@ -435,6 +441,12 @@ mod tests {
         let view = verify(&first).unwrap();
         let gone = later.filter(&map, &view, false, &mut Decompressor::new());
         assert_eq!(left(&first, &gone.unwrap()), Some(vec![10]));
+        let one_is_away = Rules {
+            expires: false,
+            ..later
+        };
+        let kept = one_is_away.filter(&map, &view, false, &mut Decompressor::new());
+        assert_eq!(kept, Ok(Remainder::Whole));
     }
 
     #[test]

@@ -51,6 +51,23 @@ impl Default for CompactionSettings {
     }
 }
 
+/// What replication has made safe of a log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Committed {
+    /// The high watermark. Compaction touches nothing behind it.
+    pub end: Offset,
+    /// Every replica is in sync, so none can miss a tombstone or a marker below `end` (rule J23).
+    pub is_on_all_replicas: bool,
+}
+
+impl Committed {
+    /// All of a log that has no other replica.
+    pub const ALL: Self = Self {
+        end: Offset(i64::MAX),
+        is_on_all_replicas: true,
+    };
+}
+
 /// What the compactions of a store have done since it was opened.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CompactionStats {

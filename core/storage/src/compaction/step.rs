@@ -205,6 +205,7 @@ mod tests {
         let rules = Rules {
             now_ms: 5000,
             delete_retention_ms: 100,
+            expires: true,
             last_of_producers: Vec::new(),
         };
         step.work = Work::Copy {

@@ -18,7 +18,8 @@ use super::aborted::Waiter;
 use super::removals::Doomed;
 use super::{LogStore, Pending, Token};
 use crate::compaction::{
-    CompactionReport, CompactionSettings, CompactionStats, Dirt, Kept, Source, Step, Work,
+    Committed, CompactionReport, CompactionSettings, CompactionStats, Dirt, Kept, Source, Step,
+    Work,
 };
 use crate::disk::{DiskError, DiskErrorKind};
 use crate::journal::{Operation, Replacement};
@@ -44,14 +45,14 @@ pub(super) struct Compactor {
 
 impl LogStore {
     /// Starts a compaction where one is due, or takes the next step of the one that is underway.
-    /// Consumers see each log up to `visible_end`; nothing behind is touched. Returns when to call
+    /// A log for which `committed` has no answer is left alone. Returns when to call
     /// again; `None` where a finished disk operation or an append will tell, see
     /// [`LogStore::compaction_is_ready`] and [`PartitionLog::may_compact`].
     pub fn compact(
         &mut self,
         now: Now,
         settings: &CompactionSettings,
-        visible_end: &dyn Fn(LogSlot) -> Option<Offset>,
+        committed: &dyn Fn(LogSlot) -> Option<Committed>,
     ) -> Option<Mono> {
         // A stop that is underway does not wait for a compaction.
         if self.offline.is_some() || self.flushing {
@@ -62,8 +63,8 @@ impl LogStore {
             self.starve_compaction();
         }
         if self.compactor.run.is_none() {
-            match self.dirtiest(now, settings, visible_end) {
-                Ok((slot, dirt)) => self.start_compaction(now, settings, slot, dirt),
+            match self.dirtiest(now, settings, committed) {
+                Ok((slot, due)) => self.start_compaction(now, settings, slot, due),
                 Err(later) => return later,
             }
         }
@@ -111,27 +112,27 @@ impl LogStore {
         &mut self,
         now: Now,
         settings: &CompactionSettings,
-        visible_end: &dyn Fn(LogSlot) -> Option<Offset>,
-    ) -> Result<(LogSlot, Dirt), Option<Mono>> {
+        committed: &dyn Fn(LogSlot) -> Option<Committed>,
+    ) -> Result<(LogSlot, (Dirt, Committed)), Option<Mono>> {
         let candidates: Vec<LogSlot> = self
             .slots()
             .filter(|slot| self.log(*slot).is_some_and(PartitionLog::may_compact))
             .collect();
         let full = self.space.is_short();
-        let mut dirtiest: Option<(LogSlot, Dirt)> = None;
+        let mut dirtiest: Option<(LogSlot, (Dirt, Committed))> = None;
         let mut wait_ms: Option<i64> = None;
         for slot in candidates {
             let starves_for_ms = self
                 .log_mut(slot)
                 .and_then(|log| log.compaction.starves_for_ms(now.mono, settings.backoff_ms));
-            let Some((log, end)) = self.log(slot).zip(visible_end(slot)) else {
+            let Some((log, committed)) = self.log(slot).zip(committed(slot)) else {
                 continue;
             };
-            let wait = match log.dirt(now.wall_ms, end) {
+            let wait = match log.dirt(now.wall_ms, committed.end) {
                 Some(dirt) if dirt.due && !full && starves_for_ms.is_none() => {
                     let most = dirtiest.as_ref();
-                    if most.is_none_or(|(_, most)| dirt.ratio() > most.ratio()) {
-                        dirtiest = Some((slot, dirt));
+                    if most.is_none_or(|(_, (most, _))| dirt.ratio() > most.ratio()) {
+                        dirtiest = Some((slot, (dirt, committed)));
                     }
                     continue;
                 }
@@ -173,7 +174,7 @@ impl LogStore {
         now: Now,
         settings: &CompactionSettings,
         slot: LogSlot,
-        dirt: Dirt,
+        due: (Dirt, Committed),
     ) {
         assert!(
             self.compactor.run.is_none(),
@@ -181,7 +182,7 @@ impl LogStore {
         );
         let number = self.compactor.runs;
         let log = self.log(slot);
-        let run = log.and_then(|log| Run::new(number, (slot, log), dirt, now, settings));
+        let run = log.and_then(|log| Run::new(number, (slot, log), due, now, settings));
         self.compactor.runs += 1;
         self.compactor.run = run;
     }

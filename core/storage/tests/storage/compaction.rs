@@ -8,7 +8,7 @@ use chronik_model::rng::Rng;
 use chronik_model::{Mono, Now, Offset, ProducerEpoch, ProducerId};
 use chronik_sim_disk::{Crash, Failure};
 use chronik_storage::checkpoint::CHECKPOINT_PATHS;
-use chronik_storage::compaction::CompactionSettings;
+use chronik_storage::compaction::{Committed, CompactionSettings};
 use chronik_storage::disk::{Disk, DiskErrorKind};
 use chronik_storage::journal::frame::CHUNK_BYTES;
 use chronik_storage::log::CompactionConfig;
@@ -464,7 +464,7 @@ fn a_damaged_batch_stops_the_compaction_of_its_log_and_nothing_is_dropped() {
         story
             .shell
             .store
-            .compact(now, &settings, &|_| Some(Offset(i64::MAX)));
+            .compact(now, &settings, &|_| Some(Committed::ALL));
         story.drain();
     }
     let warnings = story.shell.store.take_compaction_warnings();
@@ -512,7 +512,7 @@ fn a_compaction_that_fills_the_disk_is_tried_less_and_less_often() {
             mono: Mono(seconds * 1_000_000_000),
             wall_ms: story.wall_ms,
         };
-        let visible = |_| Some(Offset(i64::MAX));
+        let visible = |_| Some(Committed::ALL);
         story.shell.store.compact(now, &settings, &visible);
         if story.shell.store.compaction_is_ready() || !story.shell.store.take_requests().is_empty()
         {
@@ -565,7 +565,7 @@ fn bytes_per_second_are_kept_to() {
         let later = story
             .shell
             .store
-            .compact(now, &settings, &|_| Some(Offset(i64::MAX)));
+            .compact(now, &settings, &|_| Some(Committed::ALL));
         now.mono = now.mono.max(later.unwrap_or(now.mono));
         story.drain();
     }

@@ -6,7 +6,7 @@ use chronik_model::rng::Rng;
 use chronik_model::{BrokerEpoch, Mono, Now, Offset};
 use chronik_sim_disk::{DiskQueue, SimDisk};
 use chronik_storage::checkpoint::{Checkpoint, Vote};
-use chronik_storage::compaction::CompactionSettings;
+use chronik_storage::compaction::{Committed, CompactionSettings};
 use chronik_storage::disk::{DiskError, DiskErrorKind, replace_file};
 use chronik_storage::journal::format::FRAME_HEADER_BYTES;
 use chronik_storage::journal::frame::{CommittedFrame, WritingFrame};
@@ -293,7 +293,7 @@ impl Shell {
             ..CompactionSettings::default()
         };
         self.store
-            .compact(now, &settings, &|_slot| Some(Offset(i64::MAX)));
+            .compact(now, &settings, &|_slot| Some(Committed::ALL));
         for report in self.store.take_compaction_reports() {
             self.counts.add("compactions", 1);
             let multi = u64::from(report.clean_end < report.first_dirty + 20);

@@ -9,7 +9,8 @@ use chronik_model::{LogId, Mono, Now, Offset};
 
 use crate::compaction::filter::Rules;
 use crate::compaction::{
-    CompactionReport, CompactionSettings, Dirt, OffsetMap, SeenTransactions, Source, group,
+    Committed, CompactionReport, CompactionSettings, Dirt, OffsetMap, SeenTransactions, Source,
+    group,
 };
 use crate::log::{LogSlot, PartitionLog, Segment, SegmentId};
 use crate::select::Boundary;
@@ -73,7 +74,7 @@ impl Run {
     pub(super) fn new(
         number: u64,
         (slot, log): (LogSlot, &PartitionLog),
-        dirt: Dirt,
+        (dirt, committed): (Dirt, Committed),
         now: Now,
         settings: &CompactionSettings,
     ) -> Option<Self> {
@@ -87,6 +88,7 @@ impl Run {
         let rules = Rules {
             now_ms: now.wall_ms,
             delete_retention_ms: config.delete_retention_ms,
+            expires: committed.is_on_all_replicas,
             last_of_producers: log.producers.last_offsets(end),
         };
         let mut sources: VecDeque<Source> = dirt.sources.iter().copied().collect();

@@ -97,7 +97,7 @@ fn configs(
         TxnTopic::Compacted => {
             configs.push(("cleanup.policy", "compact".to_owned()));
             configs.push(("min.cleanable.dirty.ratio", "0.01".to_owned()));
-            // As in Kafka, a follower that is away for longer than this may miss a marker.
+            // A replica that is refilled by two leaders in turn may miss a marker that expires so soon (rule J23).
             if !is_cluster {
                 configs.push(("delete.retention.ms", dice.pick(&[0, 500]).to_string()));
             }
