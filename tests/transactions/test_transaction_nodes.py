@@ -1,14 +1,19 @@
 """Transactions on three nodes, of which the coordinator and the leaders of partitions die."""
 
+import os
+import signal
 from collections.abc import Iterator
 from contextlib import closing
 
 import pytest
-from by_hand import CONCURRENT_TRANSACTIONS, SMALL, Brokers, ByHand
+from by_hand import COMPACTED, CONCURRENT_TRANSACTIONS, SMALL, Brokers, ByHand
 from clusters import Cluster
 from confluent_kafka.admin import NewTopic
 from copying import Copier, Input
+from nodes import PATIENCE_S
+from routes import CALM
 
+from clients.deadline import wait_until
 from differential.exchange import GROUP, error_codes
 from differential.scenarios.transacting import FIRST, SECOND
 from differential.scenarios.writing import ask
@@ -18,6 +23,8 @@ pytestmark = pytest.mark.chronik_only
 STATES = "__transaction_state"
 PARTITIONS = 3
 REFUSED_FENCES = 50
+# It takes a segment of its own.
+FILLER = b"." * 3_000
 
 
 @pytest.fixture
@@ -65,6 +72,64 @@ def test_a_new_coordinator_ends_what_was_prepared_and_keeps_what_was_open(cluste
     assert brokers.committed("shared") == [*committed, b"open"]
     coordinator.start()
     cluster.stop_and_compare("shared")
+
+
+def test_a_follower_that_was_away_misses_no_marker_and_no_tombstone(cluster: Cluster, brokers: Brokers):
+    """It is away for longer than `delete.retention.ms`, while the others compact. Then it leads."""
+    change = {"resourceType": 4, "resourceName": "", "configs": [{"name": "log.cleaner.backoff.ms", "value": "10"}]}
+    brokers.must(lambda: cluster.nodes[0], ask("IncrementalAlterConfigs", "", resources=[change]))
+    coordinator = brokers.coordinator("any")
+    away, other = cluster.others(coordinator)
+    replicas = [[it.node_id for it in (away, other, coordinator)]]
+    cluster.create(NewTopic("compacted", 1, replica_assignment=replicas, config=COMPACTED))
+    writer = ByHand(brokers, SECOND, "writer")
+
+    def commit(key: bytes, value: bytes | None) -> None:
+        writer.write("compacted", value, keys=(key,))
+        writer.finish(commit=True)
+
+    commit(b"key", b"deleted")
+    writer.write("compacted", b"aborted", keys=(b"other key",))
+    away.stop()
+    cluster.wait_in_sync("compacted", [other, coordinator])
+    writer.finish(commit=False)
+    commit(b"key", None)
+    # One compaction sets the horizons, and the next one would remove what has them.
+    for number in range(3):
+        replaced = b"%d" % number * 3_000
+        for value in (replaced, FILLER, FILLER, FILLER):
+            commit(b"filler", value)
+        wait_until("a compaction", PATIENCE_S, lambda it=replaced: it not in brokers.committed("compacted"))
+
+    away.start()
+    cluster.wait_healed("compacted")
+    assert brokers.leader("compacted", 0) is away
+    assert set(brokers.committed("compacted")) - {FILLER} == {None}
+
+
+def test_a_marker_that_waits_for_a_follower_holds_up_no_other_transaction(cluster: Cluster):
+    """Both markers go from the same coordinator to the same leader, and so over one connection."""
+    alone = {f"transaction.state.log.{key}": "1" for key in ("num.partitions", "replication.factor", "min.isr")}
+    cluster.start(CALM | alone | {"replica.lag.time.max.ms": "60000"})
+    with closing(Brokers(cluster.nodes)) as brokers:
+        coordinator = brokers.coordinator("any")
+        leader, follower = cluster.others(coordinator)
+        producers = []
+        for topic, replicas in (("stalled", [leader, follower]), ("healthy", [leader])):
+            cluster.create(NewTopic(topic, 1, replica_assignment=[[it.node_id for it in replicas]]))
+            producers.append(ByHand(brokers, SECOND, topic))
+            producers[-1].write(topic, b"record")
+        stalled, healthy = producers
+        brokers.brokers = [coordinator, leader]
+        os.kill(follower.pid, signal.SIGSTOP)
+        try:
+            stalled.end(commit=True)
+            healthy.finish(commit=True)
+            assert stalled.describe()["transactionState"] == "PrepareCommit"
+        finally:
+            os.kill(follower.pid, signal.SIGCONT)
+        stalled.wait_for("CompleteCommit")
+        assert brokers.committed("stalled") == [b"record"]
 
 
 def test_a_fence_that_is_not_stored_uses_no_epochs(cluster: Cluster, brokers: Brokers):

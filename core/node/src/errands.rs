@@ -29,8 +29,8 @@ pub struct SentMarker {
     pub dispatch: Option<Dispatch>,
 }
 
-/// What a shard wants of another node. Each kind has a connection of its own: a question may wait for markers, and answers
-/// keep the order of their requests.
+/// What a shard wants of another node. Each kind has a connection of its own: a question may wait for markers, so
+/// questions must not take all the room that markers need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CallKind {
     /// WriteTxnMarkers.

@@ -1,9 +1,10 @@
 //! The connections of one event loop: requests in, replies out in request order.
 //!
 //! Requests pipeline: the next one is parsed before the last one's records are durable. Each request
-//! takes a slot of its connection; replies leave from the front of the slots only. A request that
-//! waits for the controller is a barrier: later ones of its connection wait in the backlog. A fetch
-//! begins when it is at the front, so that records are read when they can be sent.
+//! takes a slot of its connection; replies leave from the front of the slots only, except those to
+//! the calls of other nodes for transactions. A request that waits for the controller is a barrier:
+//! later ones of its connection wait in the backlog. A fetch begins when it is at the front, so that
+//! records are read when they can be sent.
 
 mod access;
 mod connection;

@@ -15,6 +15,8 @@ use crate::messages::{Client, ConnectionId, Pieces};
 
 /// A connection of which so much is answered, and can not be told yet, hands in no more requests.
 const MAX_READY_BYTES: usize = 64 << 10;
+/// Slots whose replies have overtaken others take no room, up to this many.
+const MAX_OVERTAKEN: usize = 1 << 16;
 
 /// See the module.
 #[derive(Debug)]
@@ -44,6 +46,8 @@ pub(crate) struct Connection {
     slots: VecDeque<Slot>,
     /// Bytes of replies that wait for those before them.
     ready_bytes: usize,
+    /// Slots that are [`Slot::Sent`].
+    overtaken: usize,
     /// Number of the request in the first slot.
     first: u64,
     paused: bool,
@@ -66,6 +70,7 @@ impl Connection {
             meter: None,
             slots: VecDeque::new(),
             ready_bytes: 0,
+            overtaken: 0,
             first: 0,
             paused: false,
         }
@@ -117,8 +122,20 @@ impl Connection {
         *slot = Slot::Ready(pieces);
     }
 
+    /// Notes that the reply to a request leaves now, whatever waits before it.
+    pub(super) fn overtake(&mut self, request: u64) {
+        let slot = self.slot(request);
+        *slot.expect("a slot stays until its reply is sent") = Slot::Sent;
+        self.overtaken += 1;
+    }
+
     /// The next reply in request order, once it is there.
     pub(super) fn take_ready(&mut self) -> Option<Pieces> {
+        while self.overtaken > 0 && matches!(self.slots.front(), Some(Slot::Sent)) {
+            self.slots.pop_front();
+            self.overtaken -= 1;
+            self.first += 1;
+        }
         if mutant!(RepliesOutOfOrder) {
             let ready = self.slots.iter().position(Slot::is_ready);
             self.slots.swap(0, ready?);
@@ -147,6 +164,7 @@ impl Connection {
             Slot::Fetch(_)
             | Slot::Ready(_)
             | Slot::Busy
+            | Slot::Sent
             | Slot::Forwarded
             | Slot::Produce(_)
             | Slot::Partitions(_)
@@ -173,7 +191,7 @@ impl Connection {
     fn has_room(&self, limit: usize) -> bool {
         // A backlog of forwarded fetches would be answered whether or not the client reads.
         !(self.forwards && self.barrier)
-            && self.slots.len() + self.backlog.len() < limit
+            && self.slots.len() + self.backlog.len() < limit + self.overtaken.min(MAX_OVERTAKEN)
             && self.ready_bytes < MAX_READY_BYTES
             && !self.meter.as_ref().is_some_and(|meter| meter.is_paused())
     }
@@ -185,6 +203,7 @@ impl Connection {
             Slot::Produce(produce) => Some((request, produce.deadline())),
             Slot::Ready(_)
             | Slot::Busy
+            | Slot::Sent
             | Slot::Forwarded
             | Slot::Fetch(_)
             | Slot::Partitions(_)
@@ -200,6 +219,7 @@ impl Connection {
             Slot::Fetch(fetch) => Some((request, fetch.deadline()?, &**fetch)),
             Slot::Ready(_)
             | Slot::Busy
+            | Slot::Sent
             | Slot::Forwarded
             | Slot::Produce(_)
             | Slot::Partitions(_)

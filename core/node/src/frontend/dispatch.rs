@@ -10,7 +10,7 @@ use super::access::INTRODUCTION;
 use super::{CloseReason, Frontend, FrontendOutput, Observation, Slot};
 use crate::api::calls::is_call;
 use crate::api::{Context, HandlerError, Outcome, Request, Way, serve};
-use crate::messages::{Asker, ConnectionId, Pieces};
+use crate::messages::{Asker, ConnectionId, Pieces, Ticket};
 use crate::quorum::QuorumInput;
 
 impl Frontend {
@@ -95,7 +95,7 @@ impl Frontend {
             Way::Produce => self.produce(now, (id, frame), &request, out)?,
             Way::Fetch => self.fetch(now, id, &request),
             Way::Handler(handler) => {
-                self.note_call(id, &header);
+                let call = self.note_call(id, &header);
                 let (view, client) = (Arc::clone(&self.view), self.client(id));
                 let departed = self.departed(now, id);
                 let context = Context {
@@ -107,21 +107,26 @@ impl Frontend {
                     trail: self.audit.trail(Some(row.key)),
                     now,
                 };
-                serve((row, handler), &context, &request)
-                    .map(|outcome| self.start(now, id, outcome, out))
+                serve((row, handler), &context, &request).map(|outcome| {
+                    self.start(now, id, outcome, out);
+                    if let Some(Slot::Partitions(slot)) = call.and_then(|it| self.slot(it)) {
+                        slot.overtakes = true;
+                    }
+                })
             }
         };
         handled.map_err(failed)
     }
 
-    /// Nodes may call on the listener of clients. They need no farewell.
-    fn note_call(&mut self, id: ConnectionId, header: &RequestHeader<'_>) {
-        if is_call(header)
-            && self.is_from_broker(id)
-            && let Some(connection) = self.connection(id)
-        {
-            connection.is_of_node = true;
+    /// Nodes may call on the listener of clients. They need no farewell. Returns the ticket that a call will have.
+    fn note_call(&mut self, id: ConnectionId, header: &RequestHeader<'_>) -> Option<Ticket> {
+        if !is_call(header) || !self.is_from_broker(id) {
+            return None;
         }
+        let connection = self.connection(id)?;
+        connection.is_of_node = true;
+        let request = connection.next();
+        Some(self.ticket(id, request))
     }
 
     /// Answers a request whose API or version is not served.

@@ -20,6 +20,8 @@ pub(crate) enum Slot {
     Ready(Pieces),
     /// Its reply is being made in this very step.
     Busy,
+    /// Its reply has overtaken those before it.
+    Sent,
     /// Batches on their way to disk.
     Produce(ProduceSlot),
     /// Records, or their arrival.
@@ -39,6 +41,7 @@ impl fmt::Debug for Slot {
         f.write_str(match self {
             Self::Ready(_) => "Ready",
             Self::Busy => "Busy",
+            Self::Sent => "Sent",
             Self::Forwarded => "Forwarded",
             Self::Produce(_) => "Produce",
             Self::Fetch(_) => "Fetch",
@@ -54,6 +57,9 @@ pub(crate) struct PartitionsSlot {
     answers: Vec<Option<PartitionAnswer>>,
     missing: usize,
     finish: AfterPartitions,
+    /// The reply waits for no other. Nodes find their calls by correlation id, and one transaction that waits must not
+    /// hold up the others.
+    pub(super) overtakes: bool,
 }
 
 /// What the shard of a partition is asked, and answers once.
@@ -132,6 +138,7 @@ impl Frontend {
             answers: vec![None; count],
             missing: count,
             finish,
+            overtakes: false,
         };
         let ticket = self.push(id, Slot::Partitions(Box::new(slot)));
         ticket.expect("the request came on this connection in this step")
@@ -195,7 +202,14 @@ impl Frontend {
         };
         let answers = gathered.answers.into_iter().flatten().collect();
         let frame = (gathered.finish)(&context, answers).map(Pieces::One);
-        self.fill(ticket, frame, out);
+        match (frame, self.connection(ticket.connection)) {
+            (Ok(pieces), Some(connection)) if gathered.overtakes => {
+                connection.overtake(ticket.request);
+                out.push(FrontendOutput::Send(ticket.connection, pieces));
+                self.look_at(ticket.connection);
+            }
+            (frame, _) => self.fill(ticket, frame, out),
+        }
     }
 }
 

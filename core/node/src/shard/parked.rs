@@ -43,7 +43,7 @@ impl ParkedReplies {
         }
     }
 
-    /// Refuses the answers of coordinators that have timed out. Returns the next deadline.
+    /// Refuses the answers of coordinators and to markers that have timed out. Returns the next deadline.
     pub(super) fn expire(&mut self, now: Mono, out: &mut ShardOutputs) -> Option<Mono> {
         let deadline = |parked: &Parked| match parked {
             Parked::Answer(answer) => answer.deadline,

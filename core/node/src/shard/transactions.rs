@@ -24,6 +24,7 @@ use crate::peers::PeersInput;
 use crate::wiring::Message;
 use delivery::{Deliveries, Parcel};
 pub(super) use marker::Dispatches;
+use marker::Replicating;
 use verify::{Asked, Waits};
 
 /// See the module.
@@ -31,6 +32,7 @@ use verify::{Asked, Waits};
 pub(super) struct TxnTraffic {
     waits: Waits,
     deliveries: Deliveries,
+    replicating: Replicating,
     /// Errands and calls without an answer, by their numbers.
     flights: FxHashMap<i32, Flight>,
     /// How many there were so far.
@@ -52,7 +54,8 @@ impl TxnTraffic {
     /// When a tick is wanted.
     pub(super) fn deadline(&self) -> Option<Mono> {
         let (waits, retries) = (self.waits.expire_at, self.deliveries.retry_at);
-        waits.into_iter().chain(retries).min()
+        let markers = self.replicating.expire_at;
+        waits.into_iter().chain(retries).chain(markers).min()
     }
 
     /// Whether [`Shard::run_own_errands`] may have anything to do.
@@ -155,6 +158,7 @@ impl Shard {
     /// Ends the waits that have timed out, and repeats the markers that are due.
     pub(super) fn tick_transactions(&mut self, now: Now, out: &mut ShardOutputs) {
         self.expire_waits(now.mono, out);
+        self.expire_markers(now.mono, out);
         self.txn.is_busy |= self.txn.deliveries.wake(now.mono);
     }
 

@@ -1,8 +1,8 @@
 //! A marker at the leader: check, append, answer when it is below the high watermark.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_model::{ErrorCode, Now, Offset, ProducerId, TopicPartition, mutant};
+use chronik_model::{ErrorCode, Mono, Now, Offset, ProducerId, TopicPartition, mutant};
 use chronik_storage::LogSlot;
 
 use crate::errands::SentMarker;
@@ -13,6 +13,17 @@ use crate::shard::{Shard, ShardOutputs};
 
 /// [`Dispatches`] of fewer producers are not looked through for those that the log has forgotten.
 const FEW_PRODUCERS: usize = 64;
+/// How long a coordinator's marker waits for followers. Then the other markers of its call are answered, before the caller
+/// gives up the connection, and this one is sent again.
+const FOLLOWERS_MS: i64 = 5_000;
+
+/// The logs at which markers may be waiting for followers.
+#[derive(Debug, Default)]
+pub(super) struct Replicating {
+    slots: BTreeSet<LogSlot>,
+    /// No wait times out before this.
+    pub(super) expire_at: Option<Mono>,
+}
 
 /// For each producer of protocol 1, the newest try of a coordinator whose marker this leader has appended.
 ///
@@ -44,13 +55,33 @@ impl Shard {
         self.note_dispatch(slot, sent);
         self.txn.is_busy |= self.txn.waits.see_marker(partition, marker);
         let until = offset.next();
+        let is_limited = sent.dispatch.is_some() && self.led(slot).replica.has_followers();
+        let deadline = is_limited.then(|| now.mono.plus_ms(FOLLOWERS_MS));
+        if let Some(deadline) = deadline {
+            self.txn.replicating.slots.insert(slot);
+            self.txn.replicating.expire_at.get_or_insert(deadline);
+        }
         self.led_mut(slot).parked.park(Parked::Answer(ParkedAnswer {
             asker,
             answer: PartitionAnswer::LogEnd(until),
             until,
-            // The ISR shrinks or the leader changes, and either ends the wait.
-            deadline: None,
+            deadline,
         }));
+    }
+
+    pub(super) fn expire_markers(&mut self, now: Mono, out: &mut ShardOutputs) {
+        if self.txn.replicating.expire_at.is_none_or(|at| at > now) {
+            return;
+        }
+        for slot in std::mem::take(&mut self.txn.replicating).slots {
+            // A leader that has resigned has refused all that waited.
+            let led = self.partition_mut(slot);
+            if let Some(next) = led.and_then(|led| led.parked.expire(now, out)) {
+                let Replicating { slots, expire_at } = &mut self.txn.replicating;
+                slots.insert(slot);
+                *expire_at = expire_at.iter().copied().chain([next]).min();
+            }
+        }
     }
 
     fn append_marker(

@@ -5,6 +5,7 @@ use chronik_model::LeaderEpoch;
 use chronik_model::batch::ControlKind::{Abort, Commit};
 
 use super::*;
+use crate::errands::Errand;
 
 const OK: ErrorCode = ErrorCode::None;
 
@@ -58,6 +59,17 @@ fn a_repeated_marker_is_accepted_until_the_next_transaction_begins() {
     assert_eq!(bench.results(), [ErrorCode::InvalidProducerEpoch]);
 }
 
+/// The marker of the last epoch has the epoch of its transaction.
+#[test]
+fn a_marker_of_the_last_epoch_is_not_taken_for_a_late_one() {
+    let mut bench = Bench::new();
+    bench.begin(2, i16::MAX, 0);
+    for _ in 0..2 {
+        bench.mark(marker(2, i16::MAX, Abort), None);
+        assert_eq!(bench.results(), [OK]);
+    }
+}
+
 #[test]
 fn a_delayed_copy_of_a_marker_does_not_end_the_next_transaction_of_protocol_1() {
     let mut bench = Bench::new();
@@ -78,6 +90,32 @@ fn a_delayed_copy_of_a_marker_does_not_end_the_next_transaction_of_protocol_1() 
         assert_eq!(bench.results(), [ErrorCode::NotLeaderOrFollower]);
     }
     assert_eq!(bench.offset(-1, true), Offset(2));
+}
+
+#[test]
+fn a_marker_that_no_follower_fetches_is_refused_after_five_seconds() {
+    let mut bench = Bench::new();
+    let settings = [("min.insync.replicas", "1")];
+    bench.cluster.create_on("led", &[&[1, 2]], &settings);
+    bench.show_view();
+    let partition = TopicPartition {
+        topic_id: bench.cluster.view.image.topic_by_name("led").unwrap().id,
+        partition: PartitionIndex(0),
+    };
+    let leader_epoch = bench.shard.leader_epoch(bench.shard.slots[&partition]);
+    let sent = SentMarker {
+        marker: marker(2, 1, Commit),
+        dispatch: Some(Dispatch {
+            leader_epoch: leader_epoch.unwrap(),
+            number: 1,
+        }),
+    };
+    let errand = Errand::Marker(Asker::Request(bench.ticket()), partition, sent);
+    bench.step(ShardInput::Errands(vec![errand]));
+    bench.pass(4_999);
+    assert_eq!(bench.results(), []);
+    bench.pass(1);
+    assert_eq!(bench.results(), [ErrorCode::RequestTimedOut]);
 }
 
 #[test]
