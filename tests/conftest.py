@@ -15,6 +15,7 @@ BrokerFactory = Callable[..., Broker]
 
 def pytest_configure(config: pytest.Config) -> None:
     config.stash[RUNNING] = []
+    harness.KafkaBroker.jvm_flags = harness.QUICK_JVM
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

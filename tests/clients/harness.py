@@ -6,6 +6,7 @@ CHRONIK_BOOTSTRAP  host:port of a broker somebody else runs; it is never stopped
 KAFKA_LIB          folder of Kafka's jars (default target/kafka-tools/lib)
 """
 
+import base64
 import ctypes
 import itertools
 import os
@@ -208,13 +209,17 @@ class ChronikBroker(Broker):
         return super()._probe()
 
 
+# A JVM that lives for a minute spends most of its CPU in the optimizing compiler.
+QUICK_JVM = ("-Xmx1g", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
+
+
 class KafkaBroker(Broker):
     """A real Apache Kafka, one node in KRaft mode, started from its jars."""
 
     ready_deadline_s = 240.0
     # The JVM ends a graceful shutdown with 128 + SIGTERM.
     graceful_exit_codes = frozenset({0, 143})
-    # Heap and collector flags of Kafka's own start script.
+    # Heap and collector flags of Kafka's own start script, for measurements. Tests take QUICK_JVM.
     jvm_flags = (
         "-Xms1g",
         "-Xmx1g",
@@ -255,9 +260,10 @@ class KafkaBroker(Broker):
         }
 
     def _format(self, config: Path) -> None:
-        tool = [*self._java(), "-cp", f"{KAFKA_LIB}/*", "kafka.tools.StorageTool"]
-        cluster_id = subprocess.run([*tool, "random-uuid"], check=True, capture_output=True, text=True, timeout=60)
-        arguments = ["format", "--standalone", "-t", cluster_id.stdout.split()[-1], "-c", str(config)]
+        tool = [*self._java(), *QUICK_JVM, "-cp", f"{KAFKA_LIB}/*", "kafka.tools.StorageTool"]
+        # An id that began with a dash would be taken for a flag.
+        cluster_id = base64.urlsafe_b64encode(b"\0" + os.urandom(15)).decode().rstrip("=")
+        arguments = ["format", "--standalone", "-t", cluster_id, "-c", str(config)]
         arguments += [argument for feature in self.features for argument in ("--feature", feature)]
         subprocess.run([*tool, *arguments], check=True, capture_output=True, timeout=60)
 

@@ -148,8 +148,6 @@ def test_kcat_creates_a_topic_by_sending(kcat: str, bootstrap: str, topic: str):
     assert sorted(run("-X", "auto.offset.reset=earliest", "-c", str(len(RECORDS)), "-G", topic, topic)) == RECORDS
 
 
-# The first run compiles the suite, which takes every core.
-@pytest.mark.alone
 @pytest.mark.parametrize("suite", ["confluent_kafka_python", "java_4_3", "franz_go", "kafkajs"])
 def test_a_library_writes_to_all_nodes_and_reads_in_a_group(suite: str, known: Cluster | Node, tmp_path: Path):
     suites.build_or_skip(suite)

@@ -90,7 +90,8 @@ def test_every_route_answers_as_described_and_names_its_command(server: ChronikB
         "the lag", PATIENCE_S, lambda: (api.get("groups?q=B/C")["items"][0]["now"] or {}).get("lag_records") == 2
     )
     assert api.get("topics/-t/partitions?start=1")["items"][0]["end"] == 2
-    assert api.get("topics/-t")["now"]["bytes"] == api.get("topics?q=-T")["items"][0]["now"]["bytes"] > 0
+    agree = lambda: api.get("topics/-t")["now"]["bytes"] == api.get("topics?q=-T")["items"][0]["now"]["bytes"] > 0
+    wait_until("one size on both pages", PATIENCE_S, agree)
     assert api.get("cluster/activity")["nodes"] and api.get("cluster/status") and api.get("session")
     api.ask("DELETE", path)
     api.ask("DELETE", "topics/-t")

@@ -386,8 +386,10 @@ def test_a_failed_partition_hides_no_gap_of_the_tail(cluster: Cluster):
     api.ask("POST", "topics", {"topic": "t", "partitions": 3, "replicas": 1})
     write(one.bootstrap, "t", [{"value": "v", "partition": it % 3} for it in range(15)])
     three.kill9()
+    tail = lambda limit: api.ask("POST", "topics/t/tail", {"after": [0] * 3, "limit": limit})
+    wait_until("one failure", PATIENCE_S, lambda: len(tail(50)["failures"]) == 1)
     for limit, skipped in ((2, True), (50, False)):
-        found = api.ask("POST", "topics/t/tail", {"after": [0] * 3, "limit": limit})
+        found = tail(limit)
         assert (len(found["failures"]), found["skipped"], sorted(found["after"])) == (1, skipped, [0, 5, 5])
 
 

@@ -22,18 +22,19 @@ TIMEOUT_MS = 3_000
 
 
 @pytest.fixture
-def brokers(request: pytest.FixtureRequest, new_broker, topic: str) -> Iterator[Brokers]:
+def brokers(new_broker, topic: str) -> Iterator[Brokers]:
     """One broker, with a topic of two partitions."""
-    broker = new_broker(properties=PROPERTIES | getattr(request, "param", {}))
+    broker = new_broker(properties=PROPERTIES)
     broker.start()
     create_topic(broker.bootstrap, topic, 2)
     with closing(Brokers([broker])) as made:
         yield made
 
 
-def kill(brokers: Brokers) -> None:
+def kill(brokers: Brokers, changes: dict[str, str] | None = None) -> None:
     (broker,) = brokers.brokers
     broker.kill9()
+    broker.properties |= changes or {}
     broker.start()
 
 
@@ -90,7 +91,6 @@ def test_a_decision_that_was_answered_is_carried_out_after_a_kill(brokers: Broke
     assert [brokers.committed(topic, partition) for partition in range(2)] == [expected] * 2
 
 
-@pytest.mark.parametrize("brokers", [{"transactional.id.expiration.ms": "500"}], indirect=True, ids=["short-lived"])
 def test_producers_that_die_leave_nothing_behind(brokers: Brokers, topic: str):
     """Two have written records and offsets, and two have only named a partition."""
     assert brokers.offset("group", topic) == -1
@@ -101,7 +101,7 @@ def test_producers_that_die_leave_nothing_behind(brokers: Brokers, topic: str):
         dead[-1].send_offset("group", topic, 7)
         dead.append(ByHand(brokers, dialect, f"names-{dialect.protocol}", TIMEOUT_MS))
         dead[-1].add(topic, 1)
-    kill(brokers)
+    kill(brokers, {"transactional.id.expiration.ms": "500"})
 
     is_forgotten = lambda: all(one.describe()["errorCode"] == TRANSACTIONAL_ID_NOT_FOUND for one in dead)
     wait_until("the transactional ids to expire", PATIENCE_S, is_forgotten)

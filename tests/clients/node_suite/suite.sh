@@ -41,6 +41,8 @@ install() {
     local name=$1 target=$2
     cp "$CLIENTS/$name/package.json" "$CLIENTS/$name/package-lock.json" "$target"
     # Builds that start as many compilers as there are files wait for each other.
-    MAKEFLAGS=-l$(nproc) npm ci --prefix "$target" --cache "$target/cache" --foreground-scripts
+    # No check needs a fast librdkafka, and to optimize it takes longer than all of them.
+    CFLAGS="-O0 -g0" CXXFLAGS="-O0 -g0" MAKEFLAGS=-l$(nproc) \
+        npm ci --prefix "$target" --cache "$target/cache" --foreground-scripts
     cp "$CLIENTS/$name/package-lock.json" "$target/installed"
 }
