@@ -21,7 +21,8 @@ impl Replay {
         for batch in batches.filter(|batch| batch.header().is_transactional()) {
             let header = batch.header();
             let (producer, offset) = (header.producer_id().0, header.base_offset().0);
-            if !header.is_control() && header.record_count() > 0 {
+            // A follower may copy a batch that compaction has emptied. As in Kafka, its transaction is open up to the marker.
+            if !header.is_control() {
                 replay.open.entry(producer).or_insert(offset);
             } else if let Some(marker) = EndTxnMarker::of_batch(&batch)
                 && let Some(first) = replay.open.remove(&producer)

@@ -7,7 +7,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use chronik_sim::run::Report;
+use chronik_sim::run::{Report, Share};
 
 use super::tally::{Tally, as_f64};
 use super::{RunArgs, check};
@@ -31,11 +31,15 @@ pub(super) fn run(args: &RunArgs, seeds: Range<u64>) -> bool {
     let tally = run_all(args, seeds, begun);
     let wall = begun.elapsed();
     let is_complete = tally.seeds == count && args.draw.faults.words == "all";
-    let missing = if is_complete && count >= ENOUGH_SEEDS {
+    let mut missing = if is_complete && count >= ENOUGH_SEEDS {
         tally.not_exercised()
     } else {
         Vec::new()
     };
+    if *args.draw.brokers.end() == 1 && matches!(args.draw.transactions, Share::Always) {
+        // The only disk of transactions loses nothing.
+        missing.retain(|name| !["fault-rot", "fault-wipe"].contains(name));
+    }
     if args.json {
         println!("{}", tally.json(wall));
         return tally.failures.is_empty() && missing.is_empty();
