@@ -417,10 +417,11 @@ def test_a_topic_with_10_000_partitions(new_broker, visit):
 
 @pytest.mark.alone
 def test_the_console_is_small_and_quick(server: ChronikBroker, browser, record_property):
-    """The first page is there with status and charts, in a new window with empty caches. The bound is on the console's
+    """The first page is drawn with status and charts, in a new window with empty caches. The bound is on the console's
     share of that time: all answers one after another, and script, style and layout. The whole is only recorded."""
     watch = """window.shown = new Promise(resolve => new MutationObserver(() => {
-        if (document.querySelector('.health') && document.querySelector('.plot')) resolve(performance.now());
+        if (!document.querySelector('.health') || !document.querySelector('.plot')) return;
+        requestAnimationFrame(() => setTimeout(() => resolve(performance.now())));
     }).observe(document, {childList: true, subtree: true}))"""
     api, whole, own = Api(server), [], []
     for _ in range(7):
@@ -430,7 +431,9 @@ def test_the_console_is_small_and_quick(server: ChronikBroker, browser, record_p
         tools.send("Performance.enable", {"timeDomain": "threadTicks"})
         # Chromium starts the processes of a new window.
         time.sleep(1)
-        person.open()
+        person.page.goto(person.origin, wait_until="commit")
+        # Playwright must not compete with the page for the cores.
+        time.sleep(0.5)
         whole.append(person.page.evaluate("window.shown"))
         spent = {it["name"]: it["value"] for it in tools.send("Performance.getMetrics")["metrics"]}
         loaded = person.page.evaluate("performance.getEntriesByType('resource').map(it => new URL(it.name).pathname)")

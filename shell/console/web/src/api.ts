@@ -46,12 +46,17 @@ export function url(parts: TemplateStringsArray, ...values: (string | number | b
   return String.raw(parts, ...values.map(encodeURIComponent));
 }
 
+/** The steps of `repeat` that are under way, and who is told when the last one ends. */
+export const steps = { open: 0, onNone: () => {} };
+
 /** Repeats a step with pauses until the result is called. A hidden page asks nothing. */
 export function repeat(step: (signal: AbortSignal) => Promise<void>, pauseMs: number): () => void {
   const ended = new AbortController();
   let timer = 0;
   const turn = async () => {
+    steps.open++;
     if (!document.hidden) await step(ended.signal);
+    if (--steps.open === 0) steps.onNone();
     if (!ended.signal.aborted) timer = setTimeout(turn, document.hidden ? 500 : pauseMs);
   };
   void turn();

@@ -2,7 +2,7 @@
 
 import { render } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { call, login, NO_ANSWER, type Polled, type Problem, usePoll } from "./api";
+import { call, login, NO_ANSWER, type Polled, type Problem, steps, usePoll } from "./api";
 import { clock, sentence } from "./format";
 import { GroupPage } from "./pages/group";
 import { Groups } from "./pages/groups";
@@ -26,6 +26,8 @@ const SECTIONS = [
 const THEMES = ["system", "light", "dark"];
 /** A node that is paused never closes the connection. */
 const STATUS_PATIENCE_MS = 8000;
+/** How long the first page waits for its data before it shows itself without them. */
+const FIRST_PAINT_MS = 300;
 
 function App() {
   const path = usePath();
@@ -146,4 +148,9 @@ addEventListener("keydown", (event) => {
   filter.focus();
 });
 
-render(<App />, document.getElementById("app")!);
+// To lay out the page without its data first would delay the page with them.
+const app = document.getElementById("app")!;
+app.style.display = "none";
+steps.onNone = () => app.style.removeProperty("display");
+setTimeout(steps.onNone, FIRST_PAINT_MS);
+render(<App />, app);
