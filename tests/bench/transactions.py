@@ -1,6 +1,6 @@
 """Transactions of 100 records, on Chronik and on Apache Kafka with its defaults, in turns. Prints a table in Markdown.
 
-    target/venv/bin/python tests/bench/transactions.py [--nodes 1 3] [--producers 1 16] [--rounds 3] [--seconds 5]
+    target/venv/bin/python tests/bench/transactions.py [--nodes 1 3] [--producers 1 16] [--rounds 3] [--seconds 4]
 
 Chronik syncs before it acknowledges, and Kafka does not. librdkafka speaks protocol 1, the native driver protocol 2.
 The exit status is 1 if a row has less than twice Kafka's rate, or more than half of its p99.
@@ -57,21 +57,27 @@ def wait_for_coordinators(bootstrap: str, nodes: int) -> None:
 
 
 def measure(nodes: int, root: Path, arguments: argparse.Namespace) -> dict[tuple, tuple[list, list]]:
-    """Rate and p99 of each round, by row and system. The first round only warms Kafka's JVM."""
+    """Rate and p99 of each round, by row and system."""
     found = {(nodes, *row): ([], []) for row in itertools.product(DRIVERS, arguments.producers)}
     with serving(SYSTEMS[0], nodes, root) as ours, serving(SYSTEMS[1], nodes, root) as theirs:
         for bootstrap in (ours, theirs):
             wait_for_coordinators(bootstrap, nodes)
-        for number, row in itertools.product(range(arguments.rounds + 1), found):
+
+        def run(system: str, row: tuple[int, int, int], seconds: int) -> tuple[float, float]:
             _, protocol, producers = row
             load = ["--mode", "transaction", "--transaction-records", arguments.records, "--connections", producers]
-            load += ["--driver", DRIVERS[protocol], "-d", f"{arguments.seconds}s", "--timeout", "60s"]
+            load += ["--driver", DRIVERS[protocol], "-d", f"{seconds}s", "--timeout", "60s"]
             load += ["--topic", "transactions", "--partitions", PARTITIONS, "--replication-factor", nodes]
-            for system, bootstrap, figures in zip(SYSTEMS, (ours, theirs), found[row]):
-                results = measured(root, "-b", bootstrap, *load)["results"]
-                rate, p99 = results["transactions_per_s"], results["latency"]["p99_ms"]
-                progress(f"round {number}, {row}, {system}: {rate:,.0f} transactions/s, p99 {p99:.2f} ms")
-                figures += [(rate, p99)] if number else []
+            results = measured(root, "-b", ours if system == SYSTEMS[0] else theirs, *load)["results"]
+            rate, p99 = results["transactions_per_s"], results["latency"]["p99_ms"]
+            progress(f"{row}, {system}, {seconds} s: {rate:,.0f} transactions/s, p99 {p99:.2f} ms")
+            return rate, p99
+
+        for protocol in DRIVERS:
+            run(SYSTEMS[1], (nodes, protocol, max(arguments.producers)), arguments.warm_up // len(DRIVERS))
+        for _, row in itertools.product(range(arguments.rounds), found):
+            for system, figures in zip(SYSTEMS, found[row]):
+                figures.append(run(system, row, arguments.seconds))
     return found
 
 
@@ -88,7 +94,8 @@ def main() -> int:
     parser.add_argument("--producers", type=int, nargs="+", default=[1, 16])
     parser.add_argument("--records", type=int, default=100, help="of 256 B, in each transaction")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seconds", type=int, default=5)
+    parser.add_argument("--seconds", type=int, default=4)
+    parser.add_argument("--warm-up", type=int, default=120, help="seconds of load for Kafka's JVM, before the rounds")
     arguments = parser.parse_args()
     cores, load = len(os.sched_getaffinity(0)), os.getloadavg()[0]
     found = {}
