@@ -6,6 +6,7 @@ from nodes import PATIENCE_S
 
 from clients import kafka_tools
 from clients.deadline import Deadline
+from clients.reading import learn_topics
 
 # Partition and offset.
 Place = tuple[int, int]
@@ -30,6 +31,7 @@ def by_kafka_python(bootstrap: str, topic: str, count: int) -> list[Place]:
     consumer = kafka.KafkaConsumer(
         topic, bootstrap_servers=bootstrap.split(","), isolation_level="read_committed", **config
     )
+    learn_topics(consumer)
     places, deadline = [], Deadline(PATIENCE_S)
     while len(places) < count:
         deadline.check(f"{count} records, of which {len(places)} came")

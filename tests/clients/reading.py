@@ -110,3 +110,12 @@ def _led(client: AdminClient, topic: str, partitions: int) -> bool:
 def shorten(item: object, limit: int = 300) -> str:
     text = repr(item)
     return text if len(text) <= limit else f"{text[:limit]}... ({len(text)} characters)"
+
+
+def learn_topics(consumer) -> None:
+    """For a consumer of kafka-python 3.0 with a group, before its first poll.
+
+    It joins a second time if metadata comes after its first join. If a poll times out during that second join, it never
+    takes its assignment.
+    """
+    consumer.topics()

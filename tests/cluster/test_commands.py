@@ -17,6 +17,7 @@ from nodes import HOST, PATIENCE_S, Node, make_nodes
 
 from clients import kafka_tools, suites
 from clients.deadline import Deadline
+from clients.reading import learn_topics
 from clients.serving import RUNNING, scratch
 from clients.tools import require_tool
 
@@ -128,6 +129,7 @@ def test_kafka_python_creates_a_topic_by_sending(cluster: Cluster, bootstrap: st
     producer.close()
 
     consumer = KafkaConsumer(topic, bootstrap_servers=servers, auto_offset_reset="earliest", group_id="g")
+    learn_topics(consumer)
     found, deadline = [], Deadline(PATIENCE_S)
     while len(found) < len(RECORDS):
         deadline.check(f"{len(RECORDS)} records, of which {len(found)} came")

@@ -81,6 +81,9 @@ def main() -> None:
     notes = Notes(Path(notes_path))
     port = int(bootstrap.rpartition(":")[2])
     consumer.subscribe([topic], listener=Listener(port, group, topic, notes))
+    # See clients.reading.learn_topics.
+    with contextlib.suppress(KafkaError):
+        consumer.topics()
     while True:
         try:
             step(consumer, notes)

@@ -104,7 +104,7 @@ def test_a_follower_that_was_away_misses_no_marker_and_no_tombstone(cluster: Clu
     away.start()
     cluster.wait_healed("compacted")
     assert brokers.leader("compacted", 0) is away
-    assert set(brokers.committed("compacted")) - {FILLER} == {None}
+    assert set(brokers.committed("compacted")) - {None} == {FILLER}
 
 
 def test_a_marker_that_waits_for_a_follower_holds_up_no_other_transaction(cluster: Cluster):
