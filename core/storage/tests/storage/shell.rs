@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use chronik_model::rng::Rng;
-use chronik_model::{BrokerEpoch, Mono, Now, Offset};
+use chronik_model::{BrokerEpoch, Mono, Now};
 use chronik_sim_disk::{DiskQueue, SimDisk};
 use chronik_storage::checkpoint::{Checkpoint, Vote};
 use chronik_storage::compaction::{Committed, CompactionSettings};

@@ -28,7 +28,8 @@ const ID_BLOCK: i32 = 1000;
 /// With fewer ids than this it asks for the next block, so that no request has to wait for the controller.
 const FEW_IDS: i64 = 100;
 /// How long a reply waits for followers. Clients then ask again, well before their own 30 s have passed.
-const REPLY_TIMEOUT_MS: i64 = 10_000;
+/// Another node that has asked gives up its connection after 10 s, and with it the other questions.
+const REPLY_TIMEOUT_MS: i64 = 8_000;
 
 /// The transaction coordinators of one shard, and what they share.
 #[derive(Debug, Default)]

@@ -25,6 +25,13 @@ pub(super) struct Replicating {
     pub(super) expire_at: Option<Mono>,
 }
 
+impl Replicating {
+    fn note(&mut self, slot: LogSlot, deadline: Mono) {
+        self.slots.insert(slot);
+        self.expire_at = self.expire_at.into_iter().chain([deadline]).min();
+    }
+}
+
 /// For each producer of protocol 1, the newest try of a coordinator whose marker this leader has appended.
 ///
 /// A coordinator repeats a marker if it has no answer. The first copy may still arrive, even after the producer has begun
@@ -58,8 +65,7 @@ impl Shard {
         let is_limited = sent.dispatch.is_some() && self.led(slot).replica.has_followers();
         let deadline = is_limited.then(|| now.mono.plus_ms(FOLLOWERS_MS));
         if let Some(deadline) = deadline {
-            self.txn.replicating.slots.insert(slot);
-            self.txn.replicating.expire_at.get_or_insert(deadline);
+            self.txn.replicating.note(slot, deadline);
         }
         self.led_mut(slot).parked.park(Parked::Answer(ParkedAnswer {
             asker,
@@ -77,9 +83,7 @@ impl Shard {
             // A leader that has resigned has refused all that waited.
             let led = self.partition_mut(slot);
             if let Some(next) = led.and_then(|led| led.parked.expire(now, out)) {
-                let Replicating { slots, expire_at } = &mut self.txn.replicating;
-                slots.insert(slot);
-                *expire_at = expire_at.iter().copied().chain([next]).min();
+                self.txn.replicating.note(slot, next);
             }
         }
     }
