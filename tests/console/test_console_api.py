@@ -12,6 +12,8 @@ from pathlib import Path
 import pytest
 from acls import AUTHORIZER, Acl, grant
 from certificates import Authority
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import AdminClient
 from consoles import FROM_NETWORK, PATIENCE_S, SMALL_JOURNAL, Api, commit, escaped, write
 from encrypted import add_listeners, logged
 from logins import (
@@ -212,6 +214,20 @@ def test_other_origins_and_names_are_refused(server: ChronikBroker):
     assert api.send("GET", "/").body.startswith("/metrics  for Prometheus")
     policy = api.send("GET", "/", headers={"Accept": "text/html"}).headers["Content-Security-Policy"]
     assert "default-src 'none'" in policy and "frame-ancestors 'none'" in policy and "unsafe" not in policy
+
+
+def test_the_preview_of_a_reset_counts_stored_records_only(server: ChronikBroker, topic: str):
+    """The commits are below the log start, beyond the end, and missing."""
+    api = Api(server)
+    api.ask("POST", "topics", {"topic": topic, "partitions": 3})
+    write(server.bootstrap, topic, [{"value": "v", "partition": it % 3} for it in range(30)])
+    commit(server.bootstrap, topic, topic, [1, 50])
+    admin = AdminClient({"bootstrap.servers": server.bootstrap})
+    (deleted,) = admin.delete_records([TopicPartition(topic, 0, 6)]).values()
+    deleted.result(PATIENCE_S)
+    for to, expected in (("earliest", [10, 0, 1]), ("latest", [0, 4, 1])):
+        found = api.ask("POST", f"groups/{topic}/reset?dry_run=true", {"to": to, "topic": topic})
+        assert [found[it] for it in ("records_again", "records_skipped", "partitions_without_commit")] == expected
 
 
 def test_nobody_waits_for_bodies_that_stall(server: ChronikBroker, topic: str):

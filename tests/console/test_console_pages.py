@@ -16,7 +16,7 @@ import pytest
 from acls import AUTHORIZER, Acl, grant
 from browsing import Person
 from clusters import Cluster
-from confluent_kafka import Consumer
+from confluent_kafka import Consumer, Producer
 from consoles import FROM_NETWORK, MARKUP, PATIENCE_S, SMALL_JOURNAL, Api, commit, escaped, write
 from logins import ADMIN as ADMIN_LOGIN
 from logins import PLAIN, Session, bootstrap, plain_users, round_trip, sasl_listener
@@ -391,6 +391,24 @@ def test_a_failed_partition_hides_no_gap_of_the_tail(cluster: Cluster):
     for limit, skipped in ((2, True), (50, False)):
         found = tail(limit)
         assert (len(found["failures"]), found["skipped"], sorted(found["after"])) == (1, skipped, [0, 5, 5])
+
+
+def test_an_open_transaction_is_named_where_it_hides_records(server: ChronikBroker, topic: str, visit):
+    Api(server).ask("POST", "topics", {"topic": topic, "partitions": 1})
+    producer = Producer({"bootstrap.servers": server.bootstrap, "transactional.id": topic})
+    producer.init_transactions(PATIENCE_S)
+    producer.begin_transaction()
+    producer.produce(topic, "undecided")
+    assert producer.flush(PATIENCE_S) == 0
+    write(server.bootstrap, topic, [{"value": "behind it"}])
+    person = visit(server, f"topics/{topic}")
+    person.sees("An open transaction hides 2 offsets")
+    find(person, "Search", Query="behind")
+    person.sees("0 records. Complete: 1 of 1 partition. An open transaction hides 2 offsets")
+    producer.commit_transaction(PATIENCE_S)
+    person.click("Live")
+    expect(person.records()).to_have_count(2)
+    expect(person.page.locator("main")).not_to_contain_text("open transaction")
 
 
 def test_a_topic_with_10_000_partitions(new_broker, visit):

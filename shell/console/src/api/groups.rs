@@ -1,5 +1,7 @@
 //! Consumer groups and their lag.
 
+use chronik_cli::{Client, EARLIEST, IfMissing, LATEST, Topic, offsets_at_once, parse_topic};
+use chronik_model::PartitionIndex;
 use serde_json::{Value, json};
 
 use super::figures::{Figures, HOUR, LAG_NOW, SILENT};
@@ -131,6 +133,7 @@ pub(crate) const RESET: Route = Route {
         fields! {
             has "records_again": Integer, "Records that the group reads once more.";
             has "records_skipped": Integer, "Records that it will not read.";
+            has "partitions_without_commit": Integer, "They are in neither sum: where the group would have begun depends on its consumers.";
             has "items": List(&Object(&[PLACE, MOVE])), "Each partition.";
         },
     ],
@@ -206,19 +209,40 @@ fn reset(call: &mut Call<'_>) -> Result<Value, Problem> {
         .on(&[input.text("group")]);
     let (moves, command) = call.run(&command)?;
     let moves = items(moves);
-    let distance = |it: &Value| {
-        it.get("new")?
-            .as_i64()?
-            .checked_sub(it.get("committed")?.as_i64()?)
-    };
+    let mut distances = Vec::new();
+    for of_topic in moves.chunk_by(|a, b| text(a, "topic") == text(b, "topic")) {
+        distances.extend(distances_in_topic(&mut call.client, of_topic));
+    }
     let sum = |sign: i64| {
-        let distances = moves.iter().filter_map(distance);
-        let distances = distances.map(|it| it.saturating_mul(sign).max(0));
+        let distances = distances.iter().map(|it| it.saturating_mul(sign).max(0));
         distances.fold(0, i64::saturating_add)
     };
-    let sums = json!({ "records_again": sum(-1), "records_skipped": sum(1) });
+    let sums = json!({
+        "records_again": sum(-1),
+        "records_skipped": sum(1),
+        "partitions_without_commit": moves.len() - distances.len(),
+    });
     let (items, page) = call.input.page(moves);
     Ok(merged([json!({ "items": items }), sums, page, command]))
+}
+
+/// How many stored records each partition with a commit moves forward. Deleted and unwritten offsets do not count.
+fn distances_in_topic(client: &mut Client, moves: &[Value]) -> Vec<i64> {
+    let name = moves.first().map(|it| parse_topic(text(it, "topic")));
+    let topic = name.and_then(|name| client.topic(&name.ok()?, IfMissing::Fail).ok());
+    let [starts, ends] = [EARLIEST, LATEST].map(|time| {
+        let ask = |it: &Topic| offsets_at_once(client, &it.name, &it.partitions, time);
+        topic.as_ref().map(ask).unwrap_or_default()
+    });
+    let distance = |it: &Value| {
+        let number = |name: &str| it.get(name)?.as_i64();
+        let index = PartitionIndex(number("partition")?.try_into().ok()?);
+        let start = starts.get(&index).map_or(0, |offset| offset.0);
+        let end = ends.get(&index).map_or(i64::MAX, |offset| offset.0);
+        let stored = |name: &str| Some(number(name)?.min(end).max(start));
+        Some(stored("new")?.saturating_sub(stored("committed")?))
+    };
+    moves.iter().filter_map(distance).collect()
 }
 
 fn text<'a>(object: &'a Value, name: &str) -> &'a str {

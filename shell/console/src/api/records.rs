@@ -1,9 +1,10 @@
 //! Records of one topic. A tail is a search, newest first, that leaves out what the last one has covered.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use chronik_cli::{ClusterLogs, now_ms, record_json};
+use chronik_cli::{ClusterLogs, now_ms, offsets_held_back, record_json};
 use chronik_model::{Offset, PartitionIndex, TopicName};
 use chronik_search::index::{Candidates, Question};
 use chronik_search::{
@@ -58,6 +59,7 @@ const FOUND: &[Field] = fields! {
     has "partitions_complete": Integer, "Those that were searched to their end.";
     has "offsets": Integer, "Of all partitions whose leaders have answered.";
     has "offsets_searched": Integer, "Those of them that are done.";
+    has "offsets_held_back": Integer, "Offsets from the first record of an open transaction on. They are not searched until it ends.";
     has "failures": List(&Text), "The first 10 partitions that could not be read, each with the reason.";
 };
 
@@ -150,7 +152,7 @@ fn search(call: &mut Call<'_>) -> Result<Value, Problem> {
         .flag("oldest-first", is_oldest_first)
         .on(&[topic.name.as_str(), words(input)]);
     let mut logs = ClusterLogs::new(&mut call.client, chronik_cli::Route::Bootstrap);
-    let topics = [logs.learn_topic(topic)];
+    let topics = [logs.learn_topic(topic.clone())];
     let cursor = match input.word("next") {
         Some(token) => Cursor::from_token(&token, &topics)?,
         None if is_oldest_first => Cursor::new(query(input)?, Order::OldestFirst, &topics),
@@ -160,6 +162,7 @@ fn search(call: &mut Call<'_>) -> Result<Value, Problem> {
     let next = (!walk.coverage().is_complete()).then(|| walk.cursor().token());
     Ok(merged([
         found,
+        held_back(call, topic, &walk),
         json!({ "next": next, "command": command.line() }),
     ]))
 }
@@ -167,7 +170,7 @@ fn search(call: &mut Call<'_>) -> Result<Value, Problem> {
 fn tail(call: &mut Call<'_>) -> Result<Value, Problem> {
     let topic = call.topic()?;
     let mut logs = ClusterLogs::new(&mut call.client, chronik_cli::Route::Bootstrap);
-    let topics = [logs.learn_topic(topic)];
+    let topics = [logs.learn_topic(topic.clone())];
     let cursor = Cursor::new(query(&call.input)?, Order::NewestFirst, &topics);
     let after = call.input.list("after");
     let mut logs = After { logs, after };
@@ -187,8 +190,18 @@ fn tail(call: &mut Call<'_>) -> Result<Value, Problem> {
     let skipped = partitions.iter().any(has_skipped);
     Ok(merged([
         found,
+        held_back(call, topic, &walk),
         json!({ "after": after, "skipped": skipped }),
     ]))
+}
+
+/// Leaders that have failed the walk are not waited for again.
+fn held_back(call: &mut Call<'_>, mut topic: chronik_cli::Topic, walk: &Walk) -> Value {
+    let coverage = walk.coverage();
+    let failed: BTreeSet<_> = coverage.failures().map(|(it, _)| it.partition).collect();
+    topic.partitions.retain(|it| !failed.contains(&it.index));
+    let offsets = offsets_held_back(&mut call.client, &topic.name, &topic.partitions);
+    json!({ "offsets_held_back": offsets })
 }
 
 fn words(input: &Input) -> &str {
@@ -205,7 +218,7 @@ fn query(input: &Input) -> Result<Query, Problem> {
     Ok(syntax.parse(words(input))?)
 }
 
-/// Walks until the page is full, the time is up, or nothing more can be read. Returns the fields of [`FOUND`].
+/// Walks until the page is full, the time is up, or nothing more can be read. Returns most fields of [`FOUND`].
 fn fill(
     cursor: Cursor,
     input: &Input,

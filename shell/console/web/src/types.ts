@@ -153,6 +153,7 @@ export interface Found {
   partitions_complete: number;
   offsets: number;
   offsets_searched: number;
+  offsets_held_back: number;
   failures: string[];
   next?: string | null;
   after?: (number | null)[];
@@ -187,4 +188,5 @@ export interface GroupDetail extends Group, Figures<Lag> {
 export interface Moves extends Done, Page<{ topic: string; partition: number; committed: number | null; new: number }> {
   records_again: number;
   records_skipped: number;
+  partitions_without_commit: number;
 }

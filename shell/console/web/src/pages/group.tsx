@@ -146,8 +146,9 @@ function ResetDialog({ name, group, onClose }: { name: string; group?: GroupDeta
 
 const showMoves = (moves: Moves) => (
   <>
-    <Note tone={moves.records_skipped ? "warn" : "plain"}>
+    <Note tone={moves.records_skipped || moves.partitions_without_commit ? "warn" : "plain"}>
       In {count(moves.total, "partition")} the group reads {count(moves.records_again, "record")} again, and skips {number(moves.records_skipped)}.
+      {moves.partitions_without_commit > 0 && ` That leaves out ${count(moves.partitions_without_commit, "partition")} without a commit, where it will read nothing before the new offset.`}
     </Note>
     <Table
       name="Preview"

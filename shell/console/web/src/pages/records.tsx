@@ -40,6 +40,7 @@ function Tail({ name }: { name: string }) {
   const [records, setRecords] = useState<KafkaRecord[]>();
   const [trouble, setTrouble] = useState<string[]>([]);
   const [skips, setSkips] = useState(false);
+  const [heldBack, setHeldBack] = useState(0);
 
   async function step(ended: AbortSignal) {
     try {
@@ -49,6 +50,7 @@ function Tail({ name }: { name: string }) {
       after.current = found.after;
       setSkips((before) => hasGap || (before && found.records.length === 0));
       setTrouble(found.failures);
+      setHeldBack(found.offsets_held_back);
       // The list never hides a gap between its records.
       setRecords((old) => [...found.records, ...(hasGap ? [] : (old ?? []))].slice(0, TAIL_RECORDS));
     } catch (error) {
@@ -64,10 +66,11 @@ function Tail({ name }: { name: string }) {
         <span class="dim" role="status">
           {isPaused ? "Paused." : "Newest first. Opening a record pauses."}
           {skips && " More records came than are shown: these are the newest."}
+          {waiting(heldBack)}
         </span>
       </div>
       <Failures lines={trouble} />
-      {records?.length === 0 && <p class="empty">No records yet. They appear here as they are written.</p>}
+      {records?.length === 0 && heldBack === 0 && <p class="empty">No records yet. They appear here as they are written.</p>}
       <RecordList records={records ?? []} onOpen={() => setPaused(true)} />
     </>
   );
@@ -111,8 +114,9 @@ function Search({ name, mode }: { name: string; mode: Mode }) {
       {problem && <Note tone="bad">{problem}</Note>}
       {found && (
         <>
-          <Note tone={found.complete ? "good" : found.reason === "page is full" ? "plain" : "warn"}>
+          <Note tone={found.complete && found.offsets_held_back === 0 ? "good" : found.reason === "page is full" ? "plain" : "warn"}>
             <strong>{count(found.all, "record")}.</strong> {coverage(found)}
+            {waiting(found.offsets_held_back)}
             {found.all > found.records.length && ` The list has the last ${FOUND_RECORDS}.`}
           </Note>
           <Failures lines={found.failures} />
@@ -169,6 +173,8 @@ function coverage(found: Found): string {
   const partitions = `${number(found.partitions_complete)} of ${count(found.partitions, "partition")}`;
   return `Not complete (${found.reason}): ${percent} % of ${count(found.offsets, "offset")} are searched, and ${partitions} to the end.`;
 }
+
+const waiting = (offsets: number) => offsets > 0 && ` An open transaction hides ${count(offsets, "offset")} until it ends.`;
 
 const Failures = ({ lines }: { lines: string[] }) =>
   lines.length === 0 ? null : (
