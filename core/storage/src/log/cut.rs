@@ -5,6 +5,7 @@
 //!      |-- held back: write-back, syncs, trims ------|
 //!  appends go on in a new segment at 60 all the while
 //! ```
+//! Only what a trim needs is written and synced earlier, while the journal does not have the cut yet.
 
 use std::collections::VecDeque;
 

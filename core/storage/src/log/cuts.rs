@@ -60,6 +60,12 @@ impl Cuts {
         self.iter().any(|cut| cut.state != CutState::Journaling)
     }
 
+    /// What lies below this offset survives them all.
+    pub(crate) fn lowest_end(&self) -> Offset {
+        let ends = self.iter().map(|cut| cut.end);
+        ends.min().unwrap_or(Offset(i64::MAX))
+    }
+
     /// Lowest end of a cut since the last journaled recovery point. A log that does not journal acknowledges nothing
     /// behind it, because a start would cut that off again.
     pub(crate) const fn uncovered(&self) -> Option<Offset> {

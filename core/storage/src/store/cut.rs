@@ -255,7 +255,8 @@ impl LogStore {
         self.space.release(before);
         if !done {
             self.carry_out_cut(slot);
-            return;
+            // The next cut may wait for room in the journal.
+            return self.continue_trim(slot);
         }
         self.reconsider_mode(slot);
         self.write_back(slot, unjournaled);

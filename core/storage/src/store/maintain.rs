@@ -110,13 +110,10 @@ impl LogStore {
             return;
         };
         let log = self.held(slot);
-        if !is_behind(log, sequence) {
-            return;
-        }
-        if log.written_end() < log.committed_end().max(log.tail_end()) {
-            self.write_back(slot, false);
-        } else {
-            self.sync_segments(slot);
+        // A stop waits for cuts: without the journal, records behind one must not count as written yet.
+        let holds_up_trim = || self.trim.is_some_and(|trim| is_behind(log, trim));
+        if is_behind(log, sequence) && (log.cuts.is_empty() || holds_up_trim()) {
+            self.write_or_sync_for_trim(slot);
         }
     }
 

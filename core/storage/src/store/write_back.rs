@@ -47,16 +47,37 @@ impl LogStore {
     /// Writes what of the log is in memory only, as far as one segment and one write go. Another
     /// write follows when this one is done.
     pub(super) fn write_back(&mut self, slot: LogSlot, urgent: bool) {
-        if self.offline.is_some() {
-            return;
-        }
         // At the end of a turn, the log may have been deleted since it was appended to.
-        let Some(log) = self.log(slot) else { return };
-        let (log_id, generation) = (log.log_id, log.generation);
-        if self.outbox.is_writing(log_id) || !log.cuts.is_empty() {
+        if self.log(slot).is_some_and(|log| log.cuts.is_empty()) {
+            self.write_below_cuts(slot, urgent);
+        }
+    }
+
+    /// Takes the next step of making durable what a trim waits for: a write, or else a sync.
+    ///
+    /// It does not wait for cuts that are not journaled, because a full journal takes them only after the trim. What they
+    /// leave of the log goes to the files as if they had come later.
+    pub(super) fn write_or_sync_for_trim(&mut self, slot: LogSlot) {
+        let log = self.held(slot);
+        if log.cuts.has_journaled() {
             return;
         }
-        let mut unwritten = log.tail.unwritten(log.written_end()).peekable();
+        let end = log.committed_end().max(log.tail_end());
+        if log.written_end() < end.min(log.cuts.lowest_end()) {
+            self.write_below_cuts(slot, false);
+        } else if !self.outbox.is_syncing(log.log_id) {
+            self.sync_oldest_segment(slot);
+        }
+    }
+
+    fn write_below_cuts(&mut self, slot: LogSlot, urgent: bool) {
+        let log = self.held(slot);
+        let (log_id, generation) = (log.log_id, log.generation);
+        if self.offline.is_some() || self.outbox.is_writing(log_id) {
+            return;
+        }
+        let (unwritten, cut) = (log.tail.unwritten(log.written_end()), log.cuts.lowest_end());
+        let mut unwritten = unwritten.take_while(|it| it.last_offset < cut).peekable();
         // Everything is written, or still waits for the journal.
         let Some(front) = unwritten.peek() else {
             return;
@@ -140,11 +161,13 @@ impl LogStore {
 
     /// Makes the log durable in its segments as far as it is written, one segment at a time.
     pub(super) fn sync_segments(&mut self, slot: LogSlot) {
-        let log = self.held(slot);
-        if !self.may_sync(log) {
-            return;
+        if self.may_sync(self.held(slot)) {
+            self.sync_oldest_segment(slot);
         }
-        let mut segments = log.segments.iter();
+    }
+
+    fn sync_oldest_segment(&mut self, slot: LogSlot) {
+        let mut segments = self.held(slot).segments.iter();
         let unsynced = segments.find(|segment| segment.synced_bytes < segment.written_bytes);
         if let Some(base) = unsynced.map(|segment| segment.base_offset) {
             self.sync_segment(slot, base);
@@ -167,14 +190,15 @@ impl LogStore {
         }
     }
 
-    /// A sync waits for the log's cuts, and for the sync under way. One more sync then covers all writes that overtook it.
+    /// But for a trim, a sync waits for the log's cuts. It waits for the sync under way: one more
+    /// sync then covers all writes that overtook it.
     fn may_sync(&self, log: &PartitionLog) -> bool {
         log.cuts.is_empty() && !self.outbox.is_syncing(log.log_id)
     }
 
     fn sync_segment(&mut self, slot: LogSlot, base: Offset) {
         let log = self.held(slot);
-        assert!(log.cuts.is_empty(), "a sync waits for the cuts");
+        assert!(!log.cuts.has_journaled(), "a sync waits for cuts of files");
         let mut segments = log.segments.iter();
         let segment = segments
             .find(|segment| segment.base_offset == base)

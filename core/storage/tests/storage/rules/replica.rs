@@ -166,6 +166,36 @@ fn j18_a_read_under_way_gives_no_truncated_records() {
     assert_eq!(story.answer(asked), (0, 2));
 }
 
+/// The journal takes the truncation after a trim only, and the trim needs the log's records in its files.
+#[test]
+fn a_log_is_truncated_while_the_journal_is_full_wherever_a_crash_comes() {
+    for (is_written, end) in [(false, 4), (false, 12), (true, 4), (true, 12)] {
+        for crash_after in 1.. {
+            let mut story = Story::new();
+            let (id, filler) = (story.log(DURABLE), story.log(DURABLE));
+            for _ in 0..8 {
+                story.copy(id, 0, 3, 1_500);
+                story.commit();
+            }
+            while story.of(filler).committed_end() == story.of(filler).log_end {
+                story.copy(filler, 0, 3, 100);
+                story.commit();
+                story.shell.work(u64::from(is_written) * 100).unwrap();
+            }
+            story.model.truncate(&mut story.shell, id, end, false);
+            story.copy(id, 0, 4, 100);
+            let disk = &mut story.shell.disk;
+            disk.faults().crash_at = Some(disk.operations() + crash_after);
+            let done = story.shell.drain();
+            story.crash(Crash::Power);
+            if done.is_ok() {
+                assert_eq!(story.of(id).log_end.0, end + 2);
+                break;
+            }
+        }
+    }
+}
+
 #[test]
 fn j19_producers_and_epochs_survive_a_truncation_to_the_high_watermark() {
     for (has_checkpoint, restarts) in [(true, 0), (true, 2), (false, 2)] {
