@@ -110,10 +110,11 @@ def test_groups_of_both_protocols_outlive_their_coordinator(cluster: Cluster, en
             cluster.wait_healed(OFFSETS)
             check(offset + 1)
 
-        for member in members[2:]:
-            member.consumer.unsubscribe()
-        shares = dict(zip(members, [PARTITIONS, PARTITIONS, 0, 0]))
-        poll_until("a rebalance by the last coordinator", members, lambda one: len(one.owned()) == shares[one])
+        # Members come, and do not go: librdkafka does not say that it leaves while it looks for its coordinator.
+        for group in [*PROTOCOLS] * 2:
+            members.append(Member(cluster, group))
+            stack.enter_context(closing(members[-1].consumer))
+        poll_until("a rebalance by the last coordinator", members, lambda one: len(one.owned()) == 1)
 
 
 def test_a_coordinator_without_followers_commits_nothing_and_goes_on_when_they_are_back(cluster: Cluster):
