@@ -197,7 +197,7 @@ fn nothing_is_appended_for_an_errand_once_the_node_stops() {
         marker: marker(2, 1, Commit),
         dispatch: None,
     };
-    let errand = crate::Errand::Marker(Asker::Errand(ShardId(1), 1), bench.partition(OWN), sent);
+    let errand = Errand::Marker(Asker::Errand(ShardId(1), 1), bench.partition(OWN), sent);
     bench.step(ShardInput::Errands(vec![errand]));
     assert_eq!((bench.log_end(OWN), bench.calls.len()), (0, 0));
 }
