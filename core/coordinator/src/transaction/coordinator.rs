@@ -31,8 +31,6 @@ pub struct TransactionConfig {
     pub id_expiration_ms: i64,
     /// How long a request waits for the markers of the last transaction, or for a producer id.
     pub wait_ms: i64,
-    /// How long the record that completes a transaction waits for the producer's next request, to share its commit.
-    pub linger_ms: i64,
     /// Level of `transaction.version`. It decides how the coordinator aborts by itself.
     pub transaction_version: i8,
     /// Largest batch that the partition takes. It bounds the partitions of a transaction.
@@ -96,7 +94,6 @@ impl Default for TransactionConfig {
         Self {
             id_expiration_ms: 604_800_000,
             wait_ms: 100,
-            linger_ms: 0,
             transaction_version: 2,
             max_batch_bytes: 1_048_588,
         }
@@ -144,15 +141,13 @@ impl TransactionCoordinator {
         std::mem::take(&mut self.markers)
     }
 
-    /// A partition has its marker, or needs none. Returns whether it was the last: then a tick or the next request
-    /// completes the transaction. Partitions are counted and not calls, so a repeated call changes nothing.
+    /// A partition has its marker, or needs none. Returns whether it was the last: then the next tick completes the
+    /// transaction. Partitions are counted and not calls, so a repeated call changes nothing.
     pub fn marker_written(&mut self, now: Mono, id: &Arc<str>, partition: &TxnPartition) -> bool {
         let unmarked = self.unmarked.get_mut(id);
         let was_last = unmarked.is_some_and(|left| left.remove(partition) && left.is_empty());
         if was_last {
-            let is_awaited = self.waiting.contains_key(id);
-            let linger_ms = if is_awaited { 0 } else { self.config.linger_ms };
-            self.timers.set(id, Some(now.plus_ms(linger_ms)));
+            self.timers.set(id, Some(now));
         }
         was_last
     }
@@ -302,7 +297,7 @@ impl TransactionCoordinator {
         self.timers.set(id, due);
     }
 
-    /// The timer of an id is due, or is not to be waited for.
+    /// The timer of an id is due.
     fn move_on(&mut self, now: Now, id: &Arc<str>, out: &mut Outcome<TxnResponse>) {
         let clock_ms = now.wall_ms.min(self.expiry_ms);
         let expired_ms = clock_ms.saturating_sub(self.config.id_expiration_ms);
@@ -417,10 +412,6 @@ impl Coordinator for TransactionCoordinator {
         if id.is_empty() {
             let refusal = TxnResponse::Refused(ErrorCode::InvalidRequest);
             return out.replies.push((waiter, refusal));
-        }
-        let has_all_markers = self.unmarked.get(&id).is_some_and(BTreeSet::is_empty);
-        if has_all_markers && Self::appends(&request) == Appends::Records {
-            self.move_on(now, &id, out);
         }
         let asked = Waiting {
             waiter,

@@ -244,25 +244,3 @@ fn a_transaction_is_bounded_by_the_largest_batch_and_can_still_end() {
     bench.end(2, owner, COMMIT).unwrap();
     assert_eq!(bench.markers[0].partitions, partitions(&[0, 1]));
 }
-
-#[test]
-fn the_record_that_completes_a_transaction_waits_for_the_next_request() {
-    let config = TransactionConfig {
-        linger_ms: 5,
-        ..TransactionConfig::default()
-    };
-    for goes_on in [true, false] {
-        let mut bench = Bench::with(config, 0);
-        let owner = bench.open();
-        bench.end(1, owner, COMMIT).unwrap();
-        let prepared = bench.log.len();
-        bench.write_markers();
-        bench.pass(4);
-        assert_eq!(bench.log.len(), prepared);
-        if goes_on {
-            assert_eq!(bench.add(owner, &[0]), ErrorCode::None);
-        }
-        bench.pass(1);
-        assert_eq!(bench.log.len(), prepared + 1 + usize::from(goes_on));
-    }
-}

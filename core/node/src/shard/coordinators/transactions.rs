@@ -243,15 +243,11 @@ impl Shard {
     }
 }
 
-/// A busy producer's next request comes sooner.
-const COMPLETE_LINGER_MS: i64 = 5;
-
 fn config(view: &ClusterView) -> TransactionConfig {
     let settings = &view.broker.transactions;
     TransactionConfig {
         id_expiration_ms: settings.id_expiration_ms,
         wait_ms: settings.question_wait_ms,
-        linger_ms: COMPLETE_LINGER_MS,
         transaction_version: view.transaction_version().level().try_into().unwrap_or(0),
         max_batch_bytes: TransactionCoordinator::max_batch_bytes(view),
     }
