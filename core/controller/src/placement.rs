@@ -149,7 +149,8 @@ pub(crate) fn check_replicas(
     Ok(())
 }
 
-/// The records of new partitions, from index `first` on, led by their first live replica.
+/// The records of new partitions, from index `first` on, led by their first live replica. Fenced replicas miss nothing of
+/// an empty log, so they begin in the ELR if the ISR is too small for `wanted_isr`, the topic's `min.insync.replicas` (rule E1).
 ///
 /// Clients may know an earlier topic of that name, and ignore leaders of a lower epoch (librdkafka does, whatever the
 /// topic's id). The term covers topics that were deleted before snapshots kept their epoch.
@@ -159,16 +160,15 @@ pub(crate) fn partition_records(
     first: i32,
     assignments: Vec<Vec<NodeId>>,
     is_short: bool,
+    wanted_isr: usize,
 ) -> Vec<MetadataRecord> {
     let term = LeaderEpoch(i32::try_from(image.term()).unwrap_or(i32::MAX));
     let record = |(partition, replicas)| {
         let mut state = PartitionImage::new(replicas, term.max(image.retired_epoch));
         state.is_short = is_short;
-        state.isr.retain(|node| image.live_epoch(*node).is_some());
+        let min_isr = state.min_isr(wanted_isr);
+        state.set_isr(min_isr, |node| image.live_epoch(node).is_some());
         state.leader = state.isr.first().copied();
-        if state.leader.is_none() {
-            state.elr.clone_from(&state.replicas);
-        }
         MetadataRecord::PartitionCreated(PartitionRecord {
             topic_id,
             partition,

@@ -161,6 +161,7 @@ fn add_partitions(
         current,
         assignments,
         is_short,
+        context.image.wanted_isr(topic),
     ))
 }
 

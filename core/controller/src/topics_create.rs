@@ -94,6 +94,7 @@ impl Batch<'_> {
             0,
             assignments,
             is_short,
+            self.wanted_isr(topic),
         ));
         self.records
             .extend(config_records(ConfigTarget::Topic(topic_id), configs));
@@ -182,6 +183,12 @@ impl Batch<'_> {
 
     /// Cordons do not take a topic below its `min.insync.replicas`. Only a smaller cluster does.
     fn least_replicas(&self, topic: &NewTopic) -> usize {
+        let brokers = self.context.image.brokers().count();
+        self.wanted_isr(topic).min(brokers).max(1)
+    }
+
+    /// The `min.insync.replicas` that the topic will have.
+    fn wanted_isr(&self, topic: &NewTopic) -> usize {
         let image = self.context.image;
         let own = topic
             .configs
@@ -189,8 +196,7 @@ impl Batch<'_> {
             .rfind(|(key, _)| key == MIN_INSYNC_REPLICAS);
         let own = own.and_then(|(_, value)| value.as_ref());
         let set = own.or_else(|| image.broker_configs(None)?.get(MIN_INSYNC_REPLICAS));
-        let min_isr: usize = set.and_then(|it| it.trim().parse().ok()).unwrap_or(1);
-        min_isr.min(image.brokers().count()).max(1)
+        set.and_then(|it| it.trim().parse().ok()).unwrap_or(1)
     }
 
     fn check_limits(&self, partitions: i32) -> Result<(), RequestError> {

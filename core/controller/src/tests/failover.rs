@@ -374,6 +374,19 @@ fn a_topic_that_is_made_again_starts_at_its_last_epoch_with_the_live_replicas() 
 }
 
 #[test]
+fn a_partition_that_begins_below_min_isr_survives_the_disk_of_its_only_live_replica() {
+    let mut bench = Bench::without_topic(&ALL);
+    bench.die(&[1, 3]);
+    bench.create();
+    assert_eq!(bench.state(), "[2] created, isr [2], elr [1, 3]");
+    bench.die(&[2]);
+    bench.starts(2, Past::Wiped).unwrap();
+    bench.starts(3, Past::Stopped).unwrap();
+    bench.has_log(3, -1, 0);
+    assert_eq!(bench.state(), "[3] eligible, isr [3], elr [1]");
+}
+
+#[test]
 fn a_new_topic_is_answered_when_every_live_broker_has_it() {
     let mut bench = Bench::new();
     let before = bench.node.replies.len();
