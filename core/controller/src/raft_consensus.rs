@@ -1,6 +1,7 @@
 //! [`Consensus`] by the `raft` crate.
 
 mod amnesia;
+mod roll_call;
 mod seats;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -21,6 +22,7 @@ use crate::peer_message::PeerMessage;
 use crate::raft_storage::{RaftStorage, empty_snapshot};
 use crate::record::DirectoryId;
 use amnesia::Amnesia;
+use roll_call::RollCall;
 use seats::{Seats, address_snapshot};
 
 /// A node of a Raft group. A standalone server leads from the start and never needs the time. A node of a cluster uses
@@ -36,6 +38,7 @@ pub struct RaftConsensus {
     /// Ticks since a snapshot left, by its receiver.
     snapshot_ticks: BTreeMap<u64, usize>,
     amnesia: Amnesia,
+    roll_call: RollCall,
     /// Who this node is in lists of members; `None` where the voters are fixed.
     own: Option<(NodeId, DirectoryId)>,
     seats: Seats,
@@ -118,6 +121,7 @@ impl RaftConsensus {
             seats,
             silent_ticks: BTreeMap::new(),
             term_written: (node.raft.term, 0),
+            roll_call: RollCall::new(&node),
             node,
             rng: Rng::new(seed),
             election_ticks: ELECTION_TICKS,
@@ -300,7 +304,10 @@ impl Consensus for RaftConsensus {
         if is_snapshot && self.own.is_some() {
             address_snapshot(&mut inner, own);
         }
-        self.amnesia.step(&mut self.node, inner);
+        if let Some(inner) = self.roll_call.admit(inner) {
+            self.amnesia.step(&mut self.node, inner);
+        }
+        self.roll_call.settle(&mut self.node);
     }
 
     fn forget_leader(&mut self) {
@@ -355,6 +362,8 @@ impl Consensus for RaftConsensus {
                 self.node.raft.leader_id = INVALID_ID;
             }
         }
+        self.roll_call.tick();
+        self.roll_call.settle(&mut self.node);
         self.expire_snapshots();
     }
 

@@ -188,6 +188,12 @@ impl Quorum {
         self.controller.deciding_term()
     }
 
+    /// The index of the last entry in this node's metadata log, committed or not.
+    #[must_use]
+    pub fn last_entry(&self) -> u64 {
+        self.controller.last_entry()
+    }
+
     /// Raft's leader, if this node knows one.
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {

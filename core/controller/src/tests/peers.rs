@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use chronik_model::NodeId;
 
-use crate::{Consensus, Entry, RaftConsensus, Recovered};
+use crate::{Consensus, Entry, HardState, RaftConsensus, Recovered};
 
 /// Voters on a perfect network with disks that are instant.
 struct Group {
@@ -28,6 +28,35 @@ impl Group {
             unreachable: None,
             stalled: None,
         }
+    }
+
+    /// Three voters after a power cut. The last has an entry of term 1 that the others lack.
+    fn after_power_cut(seed: u64) -> Self {
+        let mut group = Self::new(3, seed);
+        for (voter, last) in [1, 1, 2].into_iter().enumerate() {
+            group.restart(voter, last, seed);
+        }
+        group
+    }
+
+    /// The voter starts with the entries of term 1 up to `last`.
+    fn restart(&mut self, voter: usize, last: u64, seed: u64) {
+        let entry = |index| Entry {
+            term: 1,
+            index,
+            data: Bytes::new(),
+        };
+        let recovered = Recovered {
+            hard_state: Some(HardState {
+                term: 1,
+                ..HardState::default()
+            }),
+            entries: (1..=last).map(entry).collect(),
+            ..Recovered::default()
+        };
+        let ids: Vec<NodeId> = (0..3).map(NodeId).collect();
+        let seed = seed + u64::try_from(voter).unwrap();
+        self.voters[voter] = RaftConsensus::new(ids[voter], &ids, recovered, seed).unwrap();
     }
 
     fn run(&mut self) {
@@ -176,4 +205,49 @@ fn a_majority_that_forgets_the_leader_elects_without_a_tick() {
     group.run();
     assert_eq!(group.voters[others[0]].leading_term(), Some(2));
     assert!(!group.voters[others[1]].campaign());
+}
+
+#[test]
+fn after_a_power_cut_the_voter_with_the_best_log_leads() {
+    for seed in 0..40 {
+        let leader = Group::after_power_cut(seed * 10).tick_until_led();
+        assert_eq!(leader, 2, "{seed}");
+    }
+}
+
+#[test]
+fn a_leader_whose_disk_came_back_older_does_not_elect_a_voter_that_lagged() {
+    for seed in 0..40 {
+        let mut group = Group::new(3, seed * 10);
+        let leader = group.tick_until_led();
+        let (lagging, complete) = ((leader + 1) % 3, (leader + 2) % 3);
+        if group.voters[leader].term() > 1 {
+            continue;
+        }
+        group.unreachable = Some(lagging);
+        group.voters[leader].propose(Bytes::new()).unwrap();
+        group.run();
+        assert_eq!(group.committed[leader].len(), 2);
+        group.restart(leader, 1, seed);
+        group.unreachable = None;
+        assert_eq!(group.tick_until_led(), complete, "{seed}");
+    }
+}
+
+#[test]
+fn after_a_power_cut_two_voters_elect_without_the_third() {
+    let mut group = Group::after_power_cut(5);
+    group.unreachable = Some(2);
+    assert_ne!(group.tick_until_led(), 2);
+}
+
+#[test]
+fn voters_do_not_wait_for_ever_for_a_better_log_that_never_campaigns() {
+    let mut group = Group::after_power_cut(5);
+    let elected = (1..200).find(|_| {
+        group.voters[..2].iter_mut().for_each(Consensus::tick);
+        group.run();
+        group.voters.iter().any(|it| it.leading_term().is_some())
+    });
+    assert!(matches!(elected, Some(60..100)), "{elected:?}");
 }

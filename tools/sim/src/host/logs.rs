@@ -57,6 +57,15 @@ impl Host {
             .filter(|_| is_well && node.is_view_taken())
     }
 
+    /// Whether it serves, and its metadata log has no entry behind that metadata.
+    #[must_use]
+    pub fn has_applied_all(&self) -> bool {
+        let (State::Up(node), Some(view)) = (&self.state, self.view()) else {
+            return false;
+        };
+        u64::try_from(view.image.offset().0) == Ok(node.quorum.last_entry())
+    }
+
     /// The directory of a partition's open log. A crash may have left others, of logs that were never durable.
     #[must_use]
     pub fn directory(&self, place: Place) -> Option<String> {

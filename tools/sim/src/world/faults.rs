@@ -71,7 +71,10 @@ impl World {
             return Some(fault.lasts_ns);
         }
         let is_sound = |host: &Host| host.id() == fault.broker || host.rotten().is_empty();
-        let may_begin = self.is_whole() && self.hosts.iter().all(is_sound);
+        // An entry that two voters have is lost with one's disk, if the other is away during the next election (rule Q5).
+        let is_spread =
+            fault.kind != FaultKind::Rollback || self.hosts.iter().all(Host::has_applied_all);
+        let may_begin = self.is_whole() && is_spread && self.hosts.iter().all(is_sound);
         (!may_begin).then_some(RETRY_NS)
     }
 
