@@ -228,3 +228,6 @@ impl Connection {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -325,3 +325,106 @@ fn j15_a_start_raises_the_version_of_an_earlier_directory() {
         Some(text(4).as_bytes())
     );
 }
+
+/// A log with the offsets 0..16.
+fn with_eight_batches(mode: u64) -> (Story, u64) {
+    let mut story = Story::new();
+    let id = story.log(mode);
+    for _ in 0..8 {
+        story.copy(id, 0, 3, 1_500);
+        story.commit();
+    }
+    (story, id)
+}
+
+/// Copies to another log until a frame finds no room in the journal.
+fn fill_journal(story: &mut Story, is_written: bool) {
+    let filler = story.log(DURABLE);
+    while story.of(filler).committed_end() == story.of(filler).log_end {
+        story.copy(filler, 0, 3, 100);
+        story.commit();
+        story.shell.work(u64::from(is_written) * 100).unwrap();
+    }
+}
+
+/// Crashes at each disk operation of what `begin` leaves to do. When all of it is done, its log ends at `end`.
+fn crash_anywhere_in_trim(end: i64, begin: impl Fn(bool) -> (Story, u64)) {
+    for is_written in [false, true] {
+        for crash in [Crash::Power, Crash::Kill] {
+            for crash_after in 1.. {
+                let (mut story, id) = begin(is_written);
+                let shell = &mut story.shell;
+                shell.disk.faults().crash_at = Some(shell.disk.operations() + crash_after);
+                let done = shell.drain().and_then(|()| {
+                    shell.flush_timed();
+                    shell.drain()
+                });
+                let is_trimmed = shell.counts.0.contains_key("trims");
+                story.crash(crash);
+                if done.is_ok() {
+                    assert!(is_trimmed);
+                    assert_eq!(story.of(id).log_end.0, end, "{crash:?} {is_written}");
+                    break;
+                }
+            }
+        }
+    }
+}
+
+/// The journal has the first truncation or not; the second one waits for the trim.
+#[test]
+fn a_log_is_truncated_twice_while_the_journal_is_full_wherever_a_crash_comes() {
+    for (first, second) in [(12, 4), (4, 4), (4, 6), (12, 14)] {
+        for is_first_journaled in [false, true] {
+            crash_anywhere_in_trim(second + 2, |is_written| {
+                let (mut story, id) = with_eight_batches(DURABLE);
+                if !is_first_journaled {
+                    fill_journal(&mut story, is_written);
+                }
+                story.model.truncate(&mut story.shell, id, first, false);
+                story.copy(id, 0, 4, 100);
+                story.copy(id, 0, 4, 100);
+                if is_first_journaled {
+                    story.commit();
+                    fill_journal(&mut story, is_written);
+                }
+                story.model.truncate(&mut story.shell, id, second, false);
+                story.copy(id, 0, 5, 100);
+                (story, id)
+            });
+        }
+    }
+}
+
+#[test]
+fn a_log_is_reset_while_the_journal_is_full_wherever_a_crash_comes() {
+    for mode in [DURABLE, LAZY] {
+        for restart in [0, 4, 100] {
+            crash_anywhere_in_trim(restart + 2, |is_written| {
+                let (mut story, id) = with_eight_batches(mode);
+                fill_journal(&mut story, is_written);
+                story.model.truncate(&mut story.shell, id, restart, true);
+                story.copy(id, 0, 4, 100);
+                (story, id)
+            });
+        }
+    }
+}
+
+/// Such a log holds up a trim only while its mode changes.
+#[test]
+fn a_log_that_does_not_journal_is_truncated_while_the_journal_is_full_wherever_a_crash_comes() {
+    for (before, after) in [(LAZY, LAZY), (DURABLE, LAZY), (LAZY, DURABLE)] {
+        for end in [4, 12] {
+            crash_anywhere_in_trim(end + 2, |is_written| {
+                let (mut story, id) = with_eight_batches(before);
+                fill_journal(&mut story, is_written);
+                story.model.logs.get_mut(&id).unwrap().flush_messages = after;
+                story.model.configure(&mut story.shell);
+                story.model.truncate(&mut story.shell, id, end, false);
+                story.copy(id, 0, 4, 100);
+                (story, id)
+            });
+        }
+    }
+}

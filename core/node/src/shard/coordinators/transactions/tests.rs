@@ -208,3 +208,25 @@ fn a_stop_leaves_markers_to_the_next_coordinator() {
         assert_eq!(bench.jobs(), 0);
     }
 }
+
+#[test]
+fn a_reply_gives_up_on_followers_after_eight_seconds_and_the_decision_stays() {
+    let mut bench = Bench::new(&[1, 2]);
+    let start = bench.now.mono;
+    bench.now.mono = start.plus_ms(500);
+    assert_eq!(bench.commit(), []);
+    bench.make_durable();
+    let timed_out = PartitionAnswer::Failed(ErrorCode::RequestTimedOut);
+    // First InitProducerId and AddPartitionsToTxn, then EndTxn.
+    for (at_ms, count) in [(8_000, 2), (8_500, 1)] {
+        let due = start.plus_ms(at_ms);
+        assert_eq!(bench.shard.txn_coordinators.hosted.deadline(), Some(due));
+        bench.now.mono = start.plus_ms(at_ms - 1);
+        assert_eq!(bench.step(ShardInput::Tick), []);
+        bench.now.mono = due;
+        assert_eq!(bench.step(ShardInput::Tick), vec![timed_out.clone(); count]);
+    }
+    assert_eq!(bench.shard.txn_coordinators.hosted.deadline(), None);
+    assert_eq!((bench.log_end(), bench.jobs()), (Offset(3), 0));
+    assert_eq!(bench.shard.txn_coordinators.uncommitted.len(), 1);
+}
