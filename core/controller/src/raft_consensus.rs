@@ -121,13 +121,13 @@ impl RaftConsensus {
             seats,
             silent_ticks: BTreeMap::new(),
             term_written: (node.raft.term, 0),
-            roll_call: RollCall::new(&node),
             node,
             rng: Rng::new(seed),
             election_ticks: ELECTION_TICKS,
             orphaned_term: None,
             snapshot_ticks: BTreeMap::new(),
             amnesia: Amnesia::default(),
+            roll_call: RollCall::default(),
             unwritten: None,
             written: 0,
             durable: 0,
@@ -292,7 +292,8 @@ impl Consensus for RaftConsensus {
         let is_void = if inner.msg_type == MessageType::MsgAppendResponse {
             !inner.reject && inner.term == self.term() && inner.index > self.last_index()
         } else {
-            inner.msg_type == MessageType::MsgTimeoutNow && !self.may_campaign()
+            inner.msg_type == MessageType::MsgTimeoutNow
+                && !(self.may_campaign() && self.roll_call.is_proven())
         };
         // The library takes a message without a term for one of its own.
         if !is_of_peer || is_void || inner.term == 0 || self.outranks(&inner) {
@@ -307,7 +308,7 @@ impl Consensus for RaftConsensus {
         if let Some(inner) = self.roll_call.admit(inner) {
             self.amnesia.step(&mut self.node, inner);
         }
-        self.roll_call.settle(&mut self.node);
+        self.roll_call.settle(&mut self.node, &self.amnesia);
     }
 
     fn forget_leader(&mut self) {
@@ -363,7 +364,7 @@ impl Consensus for RaftConsensus {
             }
         }
         self.roll_call.tick();
-        self.roll_call.settle(&mut self.node);
+        self.roll_call.settle(&mut self.node, &self.amnesia);
         self.expire_snapshots();
     }
 

@@ -23,6 +23,11 @@ impl Amnesia {
         last_index >= self.confirmed
     }
 
+    /// Whether a leader has said what this voter had confirmed, or an append has shown that nothing is missing.
+    pub(super) const fn is_vouched_for(&self) -> bool {
+        self.confirmed > 0 || self.is_compared
+    }
+
     /// Hands a peer's message to the library.
     pub(super) fn step(&mut self, node: &mut RawNode<RaftStorage>, mut message: Message) {
         let kind = message.msg_type;

@@ -1,29 +1,29 @@
 //! After a start, an election waits for the voter with the best log (rule Q5).
 //!
 //! A disk may come back without entries that it had confirmed. That voter and one that lagged are a majority which lacks a
-//! committed entry. Only a third voter can show the loss, by refusing its pre-vote. So the pre-vote of a voter that has
-//! known no leader since its start counts only after the others have answered. The same holds for all pre-votes that such a
-//! voter gets, as its own is among them.
+//! committed entry. Only a third voter can show the loss, by refusing its pre-vote. So a voter is *unproven* from its start
+//! until a leader has vouched for its log. Its pre-vote counts only after the others have answered. The same holds for all
+//! pre-votes that it gets, as its own is among them.
 
 use std::collections::BTreeMap;
 
 use raft::eraftpb::{Message, MessageType};
 use raft::{INVALID_ID, RawNode, StateRole};
 
+use super::amnesia::Amnesia;
 use crate::raft_storage::RaftStorage;
 
 /// Ticks for which a candidate waits for voters that do not answer.
 const ANSWER_TICKS: usize = 2;
 /// Ticks for which it leaves the election to a voter with a better log. That one may be unable to win.
 const YIELD_TICKS: usize = 50;
-/// The `reject_hint` of a pre-vote whose voter has known no leader since its start. The library leaves that field 0.
+/// The `reject_hint` of an unproven voter's pre-vote. The library leaves that field 0.
 const UNPROVEN: u64 = 1;
 
 /// See the module.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct RollCall {
-    /// This voter began with entries, and has known no leader since.
-    is_unproven: bool,
+    is_proven: bool,
     /// Pre-votes that do not count yet, by voter.
     held: BTreeMap<u64, Message>,
     /// Ticks since the first of them came.
@@ -33,20 +33,16 @@ pub(super) struct RollCall {
 }
 
 impl RollCall {
-    pub(super) fn new(node: &RawNode<RaftStorage>) -> Self {
-        Self {
-            is_unproven: node.raft.raft_log.last_index() > 0,
-            held: BTreeMap::new(),
-            held_ticks: 0,
-            yield_ticks: None,
-        }
+    /// An unproven voter takes no hand-over, which has no pre-votes.
+    pub(super) const fn is_proven(&self) -> bool {
+        self.is_proven
     }
 
     /// Returns a peer's message unless it has to wait. [`RollCall::settle`] has to follow.
     pub(super) fn admit(&mut self, message: Message) -> Option<Message> {
         let is_grant =
             message.msg_type == MessageType::MsgRequestPreVoteResponse && !message.reject;
-        if is_grant && (self.is_unproven || message.reject_hint == UNPROVEN) {
+        if is_grant && (!self.is_proven || message.reject_hint == UNPROVEN) {
             self.held.insert(message.from, message);
             return None;
         }
@@ -60,12 +56,13 @@ impl RollCall {
     }
 
     /// Marks this voter's pre-votes, and counts or drops the held ones when it is time.
-    pub(super) fn settle(&mut self, node: &mut RawNode<RaftStorage>) {
+    pub(super) fn settle(&mut self, node: &mut RawNode<RaftStorage>, amnesia: &Amnesia) {
+        self.is_proven |= amnesia.is_vouched_for() || node.raft.state == StateRole::Leader;
         if node.raft.leader_id != INVALID_ID {
-            (self.is_unproven, self.yield_ticks) = (false, None);
+            self.yield_ticks = None;
         }
         for answer in &mut node.raft.msgs {
-            if self.is_unproven && answer.msg_type == MessageType::MsgRequestPreVoteResponse {
+            if !self.is_proven && answer.msg_type == MessageType::MsgRequestPreVoteResponse {
                 answer.reject_hint = UNPROVEN;
             }
         }
@@ -75,7 +72,8 @@ impl RollCall {
         let (voters, votes) = (node.raft.prs().conf().voters(), node.raft.prs().votes());
         let is_refused = votes.values().any(|is_granted| !is_granted);
         let has_answered = |voter| votes.contains_key(&voter) || self.held.contains_key(&voter);
-        let is_complete = voters.ids().iter().all(has_answered);
+        let is_founding = node.raft.raft_log.last_index() == 0;
+        let is_complete = is_founding || voters.ids().iter().all(has_answered);
         if node.raft.state != StateRole::PreCandidate
             || (is_refused && *self.yield_ticks.get_or_insert(0) < YIELD_TICKS)
         {

@@ -39,6 +39,15 @@ impl Group {
         group
     }
 
+    /// The second entry of term 1 is committed, and does not reach `lagging`.
+    fn commit_without(&mut self, leader: usize, lagging: usize) {
+        self.unreachable = Some(lagging);
+        let proposal = self.voters[leader].propose(Bytes::new()).unwrap();
+        self.run();
+        assert_eq!((proposal.term, self.committed[leader].len()), (1, 2));
+        self.unreachable = None;
+    }
+
     /// The voter starts with the entries of term 1 up to `last`.
     fn restart(&mut self, voter: usize, last: u64, seed: u64) {
         let entry = |index| Entry {
@@ -217,21 +226,26 @@ fn after_a_power_cut_the_voter_with_the_best_log_leads() {
 
 #[test]
 fn a_leader_whose_disk_came_back_older_does_not_elect_a_voter_that_lagged() {
-    for seed in 0..40 {
+    for seed in 0..80 {
         let mut group = Group::new(3, seed * 10);
         let leader = group.tick_until_led();
         let (lagging, complete) = ((leader + 1) % 3, (leader + 2) % 3);
-        if group.voters[leader].term() > 1 {
-            continue;
-        }
-        group.unreachable = Some(lagging);
-        group.voters[leader].propose(Bytes::new()).unwrap();
-        group.run();
-        assert_eq!(group.committed[leader].len(), 2);
-        group.restart(leader, 1, seed);
-        group.unreachable = None;
+        group.commit_without(leader, lagging);
+        group.restart(leader, seed % 2, seed);
         assert_eq!(group.tick_until_led(), complete, "{seed}");
     }
+}
+
+#[test]
+fn a_voter_whose_disk_came_back_older_takes_no_hand_over() {
+    let mut group = Group::new(3, 5);
+    let leader = group.tick_until_led();
+    let (lagging, older) = ((leader + 1) % 3, (leader + 2) % 3);
+    group.commit_without(leader, lagging);
+    group.restart(older, 1, 5);
+    group.voters[leader].hand_over(&[NodeId(i32::try_from(older).unwrap())]);
+    group.run();
+    assert!(group.voters.iter().all(|voter| voter.term() == 1));
 }
 
 #[test]
