@@ -38,18 +38,19 @@ impl Damage {
 }
 
 impl Shard {
-    /// A read has failed. Returns whether another replica takes over because of it.
+    /// A read has failed. Returns whether another replica takes over because of it. Without another one in sync, damage is
+    /// remembered until there is one: a coordinator does not read again.
     pub(super) fn read_failed(&mut self, partition: TopicPartition, error: &DiskError) -> bool {
         let state = self
             .view
             .as_ref()
             .and_then(|view| view.image.partition(partition));
-        let heals =
-            error.kind == DiskErrorKind::Corrupt && state.is_some_and(|state| state.isr.len() > 1);
-        if heals {
-            self.damage.note(partition, &error.to_string());
-        }
-        heals
+        let is_corrupt = error.kind == DiskErrorKind::Corrupt;
+        let Some(state) = state.filter(|state| is_corrupt && state.replicas.len() > 1) else {
+            return false;
+        };
+        self.damage.note(partition, &error.to_string());
+        state.isr.len() > 1
     }
 
     /// Acts on the damage that this step has found.

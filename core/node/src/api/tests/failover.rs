@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use chronik_controller::{
     BrokerWish, Cause, ControllerInput, ControllerReply, FailoverSettings, Heartbeat,
+    PartitionNews, PartitionReport,
 };
-use chronik_model::{ErrorCode, NodeId};
+use chronik_model::{ErrorCode, NodeId, TopicPartition};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use chronik_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -40,13 +41,29 @@ impl Cluster {
         self.wish(2, BrokerWish::Fence(Cause::Shutdown));
     }
 
+    /// Broker 2 is back, and broker 1 takes it into the ISR.
+    pub(crate) fn resync_broker_2(&mut self, partition: TopicPartition) {
+        self.wish(2, BrokerWish::Unfence);
+        let image = &self.view.image;
+        let report = PartitionReport {
+            partition,
+            partition_epoch: image.partition(partition).unwrap().partition_epoch,
+            news: PartitionNews::Isr(vec![(NodeId(2), image.live_epoch(NodeId(2)).unwrap())]),
+        };
+        self.heartbeat(1, BrokerWish::Stay, vec![report]);
+    }
+
     pub(super) fn wish(&mut self, id: i32, wish: BrokerWish) {
+        self.heartbeat(id, wish, Vec::new());
+    }
+
+    fn heartbeat(&mut self, id: i32, wish: BrokerWish, reports: Vec<PartitionReport>) {
         self.tell(ControllerInput::Heartbeat(Heartbeat {
             node_id: NodeId(id),
             broker_epoch: self.view.image.broker(NodeId(id)).unwrap().epoch,
             applied: self.view.image.offset(),
             wish,
-            reports: Vec::new(),
+            reports,
         }));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronik_controller::MetadataDelta;
+use chronik_controller::{MetadataDelta, PartitionNews};
 use chronik_coordinator::{
     CommitOffsets, CommittedPartition, Coordinator, GroupCoordinator, GroupRequest, GroupResponse,
     ListGroups, OffsetsFence,
@@ -25,6 +25,7 @@ use crate::messages::{
     Asker, ConnectionId, FrontendId, PartitionAnswer, ShardId, ShardReply, ShardRequest, Ticket,
 };
 use crate::shard::{Shard, ShardConfig, ShardInput, ShardOutputs};
+use crate::{Message, QuorumInput};
 
 /// A shard with the one partition of `__consumer_offsets`.
 struct Bench {
@@ -286,4 +287,27 @@ fn a_load_is_tried_again_unless_the_log_is_damaged() {
         bench.now.mono = Mono(0).plus_ms(5_000);
         assert_eq!(bench.step(ShardInput::Tick).disk.len(), reads, "{kind:?}");
     }
+}
+
+#[test]
+fn damage_that_a_lone_leader_finds_is_reported_once_another_replica_is_in_sync() {
+    let mut bench = Bench::new(&[1, 2]);
+    let reports_damage = |bench: &mut Bench| {
+        let everything = MetadataDelta {
+            reset: true,
+            ..MetadataDelta::default()
+        };
+        let view = ShardInput::View(Arc::clone(&bench.cluster.view), Arc::new(everything));
+        bench.step(view).messages.iter().any(|message| {
+            matches!(message, Message::Quorum(QuorumInput::Reports(reports))
+                if reports.iter().any(|it| it.news == PartitionNews::Damaged))
+        })
+    };
+    bench.cluster.stop_broker_2();
+    bench.show_view();
+    let error = DiskError::new("0.log", DiskErrorKind::Corrupt, "a wrong checksum");
+    assert!(!bench.shard.read_failed(bench.partition, &error));
+    assert!(!reports_damage(&mut bench));
+    bench.cluster.resync_broker_2(bench.partition);
+    assert!(reports_damage(&mut bench));
 }
