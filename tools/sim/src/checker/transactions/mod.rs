@@ -237,8 +237,10 @@ impl Transactions {
             let what = format!("{part} ends at {end}, but {record:?} was acknowledged at {offset}");
             return Err((Rule::Lost, what));
         }
-        // The last stable offset of a log that loses its start is never below that start.
-        for (first, marker) in spans.iter().filter(|_| part.topic != TxnTopic::Cut) {
+        // The last stable offset of a log that loses its start is never below that start. Compaction takes committed markers
+        // only, but after a crash the high watermark may be lower than it was.
+        let is_whole = !matches!(part.topic, TxnTopic::Cut | TxnTopic::Compacted);
+        for (first, marker) in spans.iter().filter(|_| is_whole) {
             let mut behind = log.shown.range(first + 1..);
             if let Some((stable, high_watermark)) = behind.find(|(_, end)| *end <= marker) {
                 let what = format!(
