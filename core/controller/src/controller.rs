@@ -5,8 +5,11 @@
 //! ```
 
 mod cluster;
+mod leadership;
 mod live_settings;
 mod membership;
+mod requests;
+mod snapshots;
 mod witness;
 
 use std::borrow::Cow;
@@ -15,7 +18,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_model::rng::Rng;
-use chronik_model::{Mono, NodeId, Now, Offset, mutant};
+use chronik_model::{Mono, NodeId, Now, Offset};
 
 use crate::cause::Cause;
 use crate::codec::DecodeError;
@@ -28,16 +31,13 @@ use crate::failover::Failover;
 use crate::heartbeat::Heartbeat;
 use crate::image::MetadataImage;
 use crate::members::Member;
-use crate::members::unregister::unregister;
-use crate::moves::growth::Factors;
-use crate::moves::requests::{elect_leaders, reassign};
 use crate::raft_consensus::RaftConsensus;
 use crate::record::{MetadataRecord, decode_batch, encode_batch, members_of_entry};
 use crate::replay::ReplayError;
 use crate::request::{ConfigValidator, ControllerReply, ControllerRequest, ControllerSettings};
-use crate::snapshot::{decode_with_delta, encode_snapshot};
+use crate::snapshot::decode_with_delta;
 use crate::succession::Succession;
-use crate::{brokers, configs, producer_ids, topics, topics_create};
+use requests::Waiting;
 use witness::Witness;
 
 /// The cluster's metadata and the right to change it, while this node leads.
@@ -82,15 +82,6 @@ struct Active {
     failover: Option<Failover>,
     /// Nodes that introduced themselves while a change of the members was under way.
     applicants: BTreeMap<NodeId, Member>,
-}
-
-#[derive(Debug)]
-struct Waiting {
-    offset: Offset,
-    /// Until this time the reply also waits for all live brokers: the next request of the client may go to any of them.
-    spread_until: Mono,
-    ticket: u64,
-    reply: ControllerReply,
 }
 
 #[derive(Debug, Default)]
@@ -238,14 +229,6 @@ impl Controller {
         campaign.into_iter().chain(self.snapshot_deadline()).min()
     }
 
-    /// There is one only while something has changed since the last snapshot.
-    fn snapshot_deadline(&self) -> Option<Mono> {
-        let interval_ms = self.config.snapshots.interval_ms?;
-        let since = self.snapshots.since?;
-        let waits = !self.halted && self.snapshots.writing.is_none();
-        waits.then(|| since.plus_ms(interval_ms))
-    }
-
     /// Whether [`ControllerInput::Tick`] is needed: not on a standalone server.
     #[must_use]
     pub fn needs_ticks(&self) -> bool {
@@ -291,136 +274,6 @@ impl Controller {
     #[must_use]
     pub const fn is_active(&self) -> bool {
         self.active.is_some()
-    }
-
-    fn request(
-        &mut self,
-        ticket: u64,
-        request: ControllerRequest,
-        out: &mut Vec<ControllerOutput>,
-    ) {
-        if request == ControllerRequest::DescribeQuorum {
-            // It waits for nothing: a quorum that can not commit is described too.
-            let (reply, offset) = (
-                ControllerReply::DescribeQuorum(self.log_ends()),
-                Offset::ZERO,
-            );
-            out.push(ControllerOutput::Reply {
-                ticket,
-                reply,
-                offset,
-            });
-        } else if self.active.is_some() {
-            self.decide(ticket, &request, out);
-        } else if self.consensus.leading_term().is_none() {
-            self.reply_not_controller(ticket, out);
-        } else if self.early.len() < MAX_WAITING {
-            self.early.push_back((ticket, request));
-        } else {
-            let offset = self.image.offset();
-            out.push(ControllerOutput::Reply {
-                ticket,
-                reply: ControllerReply::Overloaded,
-                offset,
-            });
-        }
-    }
-
-    /// Computes and proposes the records of a request. Its reply waits for everything it was
-    /// decided on, also when it changes nothing.
-    fn decide(
-        &mut self,
-        ticket: u64,
-        request: &ControllerRequest,
-        out: &mut Vec<ControllerOutput>,
-    ) {
-        let (applied, now) = (self.image.offset(), self.clocks());
-        let refused = |reply| ControllerOutput::Reply {
-            ticket,
-            reply,
-            offset: applied,
-        };
-        if let ControllerRequest::RegisterBroker(request) = request
-            && let Err(error) = self.make_room_for(request, out)
-        {
-            return out.push(refused(ControllerReply::RegisterBroker(Err(error))));
-        }
-        let Some(active) = &mut self.active else {
-            return self.reply_not_controller(ticket, out);
-        };
-        if active.waiting.len() >= MAX_WAITING {
-            return out.push(refused(ControllerReply::Overloaded));
-        }
-        let context = Context {
-            image: &active.pending,
-            settings: &self.config.settings,
-            validator: &*self.config.validator,
-            node_id: self.config.node_id,
-            now,
-            failover: active.failover.as_ref(),
-        };
-        let next_offset = offset_of(self.consensus.last_index()).next();
-        let Outcome { records, reply } = handle(&context, &mut active.rng, request, next_offset);
-        if !self.propose_decided(records, out) {
-            return out.push(refused(ControllerReply::TooLarge));
-        }
-        if let (ControllerRequest::AlterConfigs(_), Some((failover, _))) =
-            (request, self.failover())
-        {
-            failover.configs_changed();
-            self.supervise(out);
-        }
-        let Some(active) = &mut self.active else {
-            return self.reply_not_controller(ticket, out);
-        };
-        let offset = active.pending.offset();
-        let mut hasty = mutant!(MetadataAnsweredEarly);
-        if matches!(request, ControllerRequest::AllocateProducerIds(_)) {
-            hasty |= mutant!(ProducerIdsAnsweredEarly);
-        }
-        if hasty || offset <= applied {
-            out.push(ControllerOutput::Reply {
-                ticket,
-                reply,
-                offset: applied,
-            });
-        } else {
-            let is_own = matches!(
-                request,
-                ControllerRequest::RegisterBroker(_) | ControllerRequest::AllocateProducerIds(_)
-            );
-            active.waiting.push_back(Waiting {
-                offset,
-                spread_until: self.now.plus_ms(if is_own { 0 } else { SPREAD_MS }),
-                ticket,
-                reply,
-            });
-        }
-    }
-
-    /// Proposes the records of a request as one entry; whether they fit into one. The history never makes a request too
-    /// large: where it does not fit, it follows in entries of its own.
-    fn propose_decided(
-        &mut self,
-        mut records: Vec<MetadataRecord>,
-        out: &mut Vec<ControllerOutput>,
-    ) -> bool {
-        let most = self.config.settings.max_entry_bytes;
-        let (mut data, mut history) = (encode_batch(&records), Vec::new());
-        if data.len() > most {
-            let is_history =
-                |record: &MetadataRecord| matches!(record, MetadataRecord::ConfigChanged(_));
-            (history, records) = records.into_iter().partition(is_history);
-            data = encode_batch(&records);
-        }
-        if data.len() > most {
-            return false;
-        }
-        if !records.is_empty() {
-            self.propose(data, &records, out);
-        }
-        self.propose_all(&history, out);
-        true
     }
 
     /// Appends one entry and makes its effects visible to later requests.
@@ -513,37 +366,6 @@ impl Controller {
         });
     }
 
-    fn release_replies(&mut self, out: &mut Vec<ControllerOutput>) {
-        let Some(active) = &mut self.active else {
-            return;
-        };
-        let applied = self.image.offset();
-        let is_due = |waiting: &mut Waiting| {
-            let is_spread = |failover: &Failover| {
-                waiting.spread_until <= self.now
-                    || failover.is_known_to_all(&self.image, waiting.offset)
-            };
-            waiting.offset <= applied && active.failover.as_ref().is_none_or(is_spread)
-        };
-        while let Some(Waiting {
-            offset,
-            ticket,
-            reply,
-            ..
-        }) = active.waiting.pop_front_if(is_due)
-        {
-            out.push(ControllerOutput::Reply {
-                ticket,
-                reply,
-                offset,
-            });
-        }
-        if active.pending.offset() <= applied {
-            // Nothing is in flight: share the structure of the committed image again.
-            active.pending = (*self.image).clone();
-        }
-    }
-
     /// Replaces everything by a peer's snapshot.
     fn install(&mut self, snapshot: &ConsensusSnapshot, out: &mut Vec<ControllerOutput>) {
         match load(snapshot, &mut MetadataDelta::default()) {
@@ -560,172 +382,11 @@ impl Controller {
         }
     }
 
-    /// Begins and ends this node's time as the active controller; whether anything changed.
-    fn follow_leadership(&mut self, out: &mut Vec<ControllerOutput>) -> bool {
-        let leading = self.consensus.leading_term();
-        let was_active = self.active.as_ref().map(|active| active.term);
-        if was_active.is_some() && was_active != leading {
-            self.resign(out);
-        }
-        if leading.is_none() {
-            self.early_heartbeats.clear();
-            for (ticket, _) in std::mem::take(&mut self.early) {
-                self.reply_not_controller(ticket, out);
-            }
-        }
-        // An applied entry of its own term: all that any predecessor committed is applied too.
-        // After a hand-over that failed, its own entries may still be on their way.
-        let is_ready = !self.halted && index_of(self.image.offset()) == self.consensus.last_index();
-        match leading {
-            Some(term) if self.active.is_none() && is_ready && self.image.term() == term => {
-                self.activate(term, out);
-                self.active.is_some()
-            }
-            Some(_) | None => false,
-        }
-    }
-
-    fn activate(&mut self, term: u64, out: &mut Vec<ControllerOutput>) {
-        let failover = self.config.settings.failover;
-        self.active = Some(Active {
-            term,
-            // Each activation draws other ids, also when every life of the node gets the same seed.
-            rng: Rng::new(self.config.seed ^ Rng::new(self.consensus.last_index()).next_u64()),
-            pending: (*self.image).clone(),
-            waiting: VecDeque::new(),
-            failover: failover.map(|settings| {
-                Failover::new(self.now, settings, Factors::new(&self.config.settings))
-            }),
-            applicants: BTreeMap::new(),
-        });
-        let mut records = Vec::from_iter(self.first_members());
-        if self.image.cluster_id().is_none() {
-            records.extend(self.founding_records());
-        }
-        if !records.is_empty() {
-            self.propose(encode_batch(&records), &records, out);
-        }
-        if failover.is_some() {
-            let own = (self.config.node_id, term);
-            if let Some(record) = self.witness.elected(&self.image, own, &self.gone) {
-                let records = [record];
-                self.propose(encode_batch(&records), &records, out);
-            }
-        }
-        // The predecessor may have fenced a broker, and died before it had changed all partitions.
-        self.supervise(out);
-        for heartbeat in std::mem::take(&mut self.early_heartbeats).into_values() {
-            self.heartbeat(&heartbeat, out);
-        }
-        self.supervise(out);
-        for (ticket, request) in std::mem::take(&mut self.early) {
-            self.decide(ticket, &request, out);
-        }
-    }
-
-    fn resign(&mut self, out: &mut Vec<ControllerOutput>) {
-        let Some(active) = self.active.take() else {
-            return;
-        };
-        for waiting in active.waiting {
-            self.reply_not_controller(waiting.ticket, out);
-        }
-    }
-
-    fn reply_not_controller(&self, ticket: u64, out: &mut Vec<ControllerOutput>) {
-        let leader = self
-            .consensus
-            .leader()
-            .filter(|leader| *leader != self.config.node_id);
-        let reply = ControllerReply::NotController { leader };
-        out.push(ControllerOutput::Reply {
-            ticket,
-            reply,
-            offset: self.image.offset(),
-        });
-    }
-
-    fn snapshot_if_due(&mut self, now: Mono, out: &mut Vec<ControllerOutput>) {
-        if self.halted || self.snapshots.entries == 0 {
-            return;
-        }
-        self.snapshots.since.get_or_insert(now);
-        let policy = self.config.snapshots;
-        let large =
-            self.snapshots.entries >= policy.entries || self.snapshots.bytes >= policy.bytes;
-        let due = large || self.snapshot_deadline().is_some_and(|due| due <= now);
-        if !due || self.snapshots.writing.is_some() {
-            return;
-        }
-        let snapshot = ConsensusSnapshot {
-            index: index_of(self.image.offset()),
-            term: self.image.term(),
-            bytes: encode_snapshot(&self.image),
-        };
-        self.snapshots = SnapshotProgress {
-            writing: Some(snapshot.clone()),
-            ..SnapshotProgress::default()
-        };
-        out.push(ControllerOutput::Snapshot(snapshot));
-    }
-
-    fn snapshot_failed(&mut self, index: u64) {
-        let failed = |snapshot: &mut ConsensusSnapshot| snapshot.index == index;
-        drop(self.snapshots.writing.take_if(failed));
-    }
-
-    fn snapshot_persisted(&mut self, index: u64, out: &mut Vec<ControllerOutput>) {
-        let written = self
-            .snapshots
-            .writing
-            .take_if(|snapshot| snapshot.index == index);
-        if let Some(snapshot) = written {
-            self.consensus.compact(snapshot);
-            out.push(ControllerOutput::TruncateBefore {
-                index: index.saturating_add(1),
-            });
-        }
-    }
-
     fn halt(&mut self, index: u64, reason: &str, out: &mut Vec<ControllerOutput>) {
         let reason = format!("metadata log entry {index}: {reason}");
         self.halted = true;
         self.resign(out);
         out.push(ControllerOutput::Halt { reason });
-    }
-}
-
-fn handle(
-    context: &Context<'_>,
-    rng: &mut Rng,
-    request: &ControllerRequest,
-    next_offset: Offset,
-) -> Outcome {
-    match request {
-        ControllerRequest::RegisterBroker(request) => {
-            brokers::register(context, request, next_offset)
-        }
-        ControllerRequest::UnregisterBroker(node_id) => unregister(context.image, *node_id),
-        ControllerRequest::Acls(request) => crate::acls::alter(context.image, request),
-        ControllerRequest::DescribeQuorum => unreachable!("consensus answers it"),
-        ControllerRequest::CreateTopics(request) => {
-            topics_create::create_topics(context, rng, request)
-        }
-        ControllerRequest::BeginRestore(request, restore) => {
-            crate::restore::begin(context, rng, request, *restore)
-        }
-        ControllerRequest::FinishRestore(topics) => crate::restore::finish(context, topics),
-        ControllerRequest::AlterQuotas(changes) => crate::quotas::alter(context, changes),
-        ControllerRequest::SetTransactionVersion(version) => crate::features::set(*version),
-        ControllerRequest::Reassign(request) => reassign(context, request),
-        ControllerRequest::Login(request) => crate::logins::requests::decide(context, request),
-        ControllerRequest::ElectLeaders(request) => elect_leaders(context, request),
-        ControllerRequest::DeleteTopics(request) => topics::delete_topics(context, request),
-        ControllerRequest::CreatePartitions(request) => {
-            topics::create_partitions(context, rng, request)
-        }
-        ControllerRequest::AlterConfigs(request) => configs::alter_configs(context, request),
-        ControllerRequest::AllocateProducerIds(request) => producer_ids::allocate(context, request),
     }
 }
 
@@ -762,8 +423,3 @@ fn offset_of(index: u64) -> Offset {
 fn index_of(offset: Offset) -> u64 {
     u64::try_from(offset.0).unwrap_or(0)
 }
-
-/// Requests that may wait at once, before and after they are proposed.
-const MAX_WAITING: usize = 10_000;
-/// How long the reply to a client waits for brokers that have not applied the change.
-const SPREAD_MS: i64 = 500;

@@ -1,0 +1,237 @@
+//! A request from its arrival to its reply: queued, decided by its handler, and answered once committed.
+
+use chronik_model::rng::Rng;
+use chronik_model::{Mono, Offset, mutant};
+
+use super::{Context, Controller, Outcome, offset_of};
+use crate::controller_io::ControllerOutput;
+use crate::failover::Failover;
+use crate::members::unregister::unregister;
+use crate::moves::requests::{elect_leaders, reassign};
+use crate::record::{MetadataRecord, encode_batch};
+use crate::request::{ControllerReply, ControllerRequest};
+use crate::{brokers, configs, producer_ids, topics, topics_create};
+
+/// Requests that may wait at once, before and after they are proposed.
+const MAX_WAITING: usize = 10_000;
+/// How long the reply to a client waits for brokers that have not applied the change.
+const SPREAD_MS: i64 = 500;
+
+#[derive(Debug)]
+pub(super) struct Waiting {
+    pub(super) offset: Offset,
+    /// Until this time the reply also waits for all live brokers: the next request of the client may go to any of them.
+    pub(super) spread_until: Mono,
+    pub(super) ticket: u64,
+    pub(super) reply: ControllerReply,
+}
+
+impl Controller {
+    pub(super) fn request(
+        &mut self,
+        ticket: u64,
+        request: ControllerRequest,
+        out: &mut Vec<ControllerOutput>,
+    ) {
+        if request == ControllerRequest::DescribeQuorum {
+            // It waits for nothing: a quorum that can not commit is described too.
+            let (reply, offset) = (
+                ControllerReply::DescribeQuorum(self.log_ends()),
+                Offset::ZERO,
+            );
+            out.push(ControllerOutput::Reply {
+                ticket,
+                reply,
+                offset,
+            });
+        } else if self.active.is_some() {
+            self.decide(ticket, &request, out);
+        } else if self.consensus.leading_term().is_none() {
+            self.reply_not_controller(ticket, out);
+        } else if self.early.len() < MAX_WAITING {
+            self.early.push_back((ticket, request));
+        } else {
+            let offset = self.image.offset();
+            out.push(ControllerOutput::Reply {
+                ticket,
+                reply: ControllerReply::Overloaded,
+                offset,
+            });
+        }
+    }
+
+    /// Computes and proposes the records of a request. Its reply waits for everything it was
+    /// decided on, also when it changes nothing.
+    pub(super) fn decide(
+        &mut self,
+        ticket: u64,
+        request: &ControllerRequest,
+        out: &mut Vec<ControllerOutput>,
+    ) {
+        let (applied, now) = (self.image.offset(), self.clocks());
+        let refused = |reply| ControllerOutput::Reply {
+            ticket,
+            reply,
+            offset: applied,
+        };
+        if let ControllerRequest::RegisterBroker(request) = request
+            && let Err(error) = self.make_room_for(request, out)
+        {
+            return out.push(refused(ControllerReply::RegisterBroker(Err(error))));
+        }
+        let Some(active) = &mut self.active else {
+            return self.reply_not_controller(ticket, out);
+        };
+        if active.waiting.len() >= MAX_WAITING {
+            return out.push(refused(ControllerReply::Overloaded));
+        }
+        let context = Context {
+            image: &active.pending,
+            settings: &self.config.settings,
+            validator: &*self.config.validator,
+            node_id: self.config.node_id,
+            now,
+            failover: active.failover.as_ref(),
+        };
+        let next_offset = offset_of(self.consensus.last_index()).next();
+        let Outcome { records, reply } = handle(&context, &mut active.rng, request, next_offset);
+        if !self.propose_decided(records, out) {
+            return out.push(refused(ControllerReply::TooLarge));
+        }
+        if let (ControllerRequest::AlterConfigs(_), Some((failover, _))) =
+            (request, self.failover())
+        {
+            failover.configs_changed();
+            self.supervise(out);
+        }
+        let Some(active) = &mut self.active else {
+            return self.reply_not_controller(ticket, out);
+        };
+        let offset = active.pending.offset();
+        let mut hasty = mutant!(MetadataAnsweredEarly);
+        if matches!(request, ControllerRequest::AllocateProducerIds(_)) {
+            hasty |= mutant!(ProducerIdsAnsweredEarly);
+        }
+        if hasty || offset <= applied {
+            out.push(ControllerOutput::Reply {
+                ticket,
+                reply,
+                offset: applied,
+            });
+        } else {
+            let is_own = matches!(
+                request,
+                ControllerRequest::RegisterBroker(_) | ControllerRequest::AllocateProducerIds(_)
+            );
+            active.waiting.push_back(Waiting {
+                offset,
+                spread_until: self.now.plus_ms(if is_own { 0 } else { SPREAD_MS }),
+                ticket,
+                reply,
+            });
+        }
+    }
+
+    /// Proposes the records of a request as one entry; whether they fit into one. The history never makes a request too
+    /// large: where it does not fit, it follows in entries of its own.
+    fn propose_decided(
+        &mut self,
+        mut records: Vec<MetadataRecord>,
+        out: &mut Vec<ControllerOutput>,
+    ) -> bool {
+        let most = self.config.settings.max_entry_bytes;
+        let (mut data, mut history) = (encode_batch(&records), Vec::new());
+        if data.len() > most {
+            let is_history =
+                |record: &MetadataRecord| matches!(record, MetadataRecord::ConfigChanged(_));
+            (history, records) = records.into_iter().partition(is_history);
+            data = encode_batch(&records);
+        }
+        if data.len() > most {
+            return false;
+        }
+        if !records.is_empty() {
+            self.propose(data, &records, out);
+        }
+        self.propose_all(&history, out);
+        true
+    }
+
+    pub(super) fn release_replies(&mut self, out: &mut Vec<ControllerOutput>) {
+        let Some(active) = &mut self.active else {
+            return;
+        };
+        let applied = self.image.offset();
+        let is_due = |waiting: &mut Waiting| {
+            let is_spread = |failover: &Failover| {
+                waiting.spread_until <= self.now
+                    || failover.is_known_to_all(&self.image, waiting.offset)
+            };
+            waiting.offset <= applied && active.failover.as_ref().is_none_or(is_spread)
+        };
+        while let Some(Waiting {
+            offset,
+            ticket,
+            reply,
+            ..
+        }) = active.waiting.pop_front_if(is_due)
+        {
+            out.push(ControllerOutput::Reply {
+                ticket,
+                reply,
+                offset,
+            });
+        }
+        if active.pending.offset() <= applied {
+            // Nothing is in flight: share the structure of the committed image again.
+            active.pending = (*self.image).clone();
+        }
+    }
+
+    pub(super) fn reply_not_controller(&self, ticket: u64, out: &mut Vec<ControllerOutput>) {
+        let leader = self
+            .consensus
+            .leader()
+            .filter(|leader| *leader != self.config.node_id);
+        let reply = ControllerReply::NotController { leader };
+        out.push(ControllerOutput::Reply {
+            ticket,
+            reply,
+            offset: self.image.offset(),
+        });
+    }
+}
+
+fn handle(
+    context: &Context<'_>,
+    rng: &mut Rng,
+    request: &ControllerRequest,
+    next_offset: Offset,
+) -> Outcome {
+    match request {
+        ControllerRequest::RegisterBroker(request) => {
+            brokers::register(context, request, next_offset)
+        }
+        ControllerRequest::UnregisterBroker(node_id) => unregister(context.image, *node_id),
+        ControllerRequest::Acls(request) => crate::acls::alter(context.image, request),
+        ControllerRequest::DescribeQuorum => unreachable!("consensus answers it"),
+        ControllerRequest::CreateTopics(request) => {
+            topics_create::create_topics(context, rng, request)
+        }
+        ControllerRequest::BeginRestore(request, restore) => {
+            crate::restore::begin(context, rng, request, *restore)
+        }
+        ControllerRequest::FinishRestore(topics) => crate::restore::finish(context, topics),
+        ControllerRequest::AlterQuotas(changes) => crate::quotas::alter(context, changes),
+        ControllerRequest::SetTransactionVersion(version) => crate::features::set(*version),
+        ControllerRequest::Reassign(request) => reassign(context, request),
+        ControllerRequest::Login(request) => crate::logins::requests::decide(context, request),
+        ControllerRequest::ElectLeaders(request) => elect_leaders(context, request),
+        ControllerRequest::DeleteTopics(request) => topics::delete_topics(context, request),
+        ControllerRequest::CreatePartitions(request) => {
+            topics::create_partitions(context, rng, request)
+        }
+        ControllerRequest::AlterConfigs(request) => configs::alter_configs(context, request),
+        ControllerRequest::AllocateProducerIds(request) => producer_ids::allocate(context, request),
+    }
+}
