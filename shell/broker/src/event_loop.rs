@@ -6,11 +6,13 @@
 mod accept;
 mod connection;
 mod encrypted;
+mod end_of_turn;
 mod handshakes;
 mod logins;
 mod memory;
 pub(crate) mod output;
 mod quotas;
+mod reading;
 pub(crate) mod receive;
 mod requests;
 mod shards;
@@ -26,8 +28,7 @@ use bytes::BytesMut;
 use chronik_model::{ErrorCode, Mono, Now};
 use chronik_node::{
     CloseReason, ConnectionId, FetchParts, Frontend, FrontendInput, FrontendOutput, Message,
-    Notice, Observation, PartitionAnswer, ShardId, ShardInput, ShardReply, ShardRequest,
-    VolumeBytes,
+    Notice, PartitionAnswer, ShardId, ShardReply, ShardRequest, VolumeBytes,
 };
 use chronik_status::Want;
 use mio::event::Event;
@@ -38,10 +39,10 @@ use crate::disk::filesystem::{free_bytes, total_bytes};
 use crate::freeze::Role;
 use crate::hub::{Hub, LoopHandle, LoopMessage};
 use crate::logging::{self, RepeatLimit};
-use crate::metrics::{AcksLabel, LoopCounters};
+use crate::metrics::LoopCounters;
 use crate::search;
 use crate::status::Asker;
-use connection::{Connection, Flushed};
+use connection::Connection;
 use handshakes::{FIRST_HANDSHAKE, Handshakes};
 use tunnels::{FIRST_TUNNEL, Tunnels};
 
@@ -52,11 +53,6 @@ const FIRST_LISTENER: usize = usize::MAX / 2;
 const READ_BYTES: usize = 64 << 10;
 /// What was read of several connections is handed over together.
 const SCRATCH_BYTES: usize = 2 * READ_BYTES;
-/// Reads of one connection in one turn, so that others get theirs.
-const READS_PER_TURN: usize = 8;
-/// Requests of a turn that its loop may commit itself. Behind more of them others are likely to follow at once, which
-/// are better read while the journal's own thread writes.
-const FEW_REQUESTS: usize = 16;
 /// The same trouble of connections is logged once in this time.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -319,122 +315,6 @@ impl EventLoop {
         self.close_if_abandoned(now, id, event);
     }
 
-    fn read_the_unread(&mut self, now: Now) {
-        for _ in 0..self.unread.len() {
-            if self.hub.memory.is_short() && !self.has_room_for_requests() {
-                return;
-            }
-            let Some(id) = self.unread.pop_front() else {
-                return;
-            };
-            self.read(now, id);
-        }
-    }
-
-    /// Reads and handles requests, up to this turn's share of the connection.
-    fn read(&mut self, now: Now, id: ConnectionId) {
-        for _ in 0..READS_PER_TURN {
-            if self.draining {
-                return;
-            }
-            if !self.may_go_on(id) || self.pauses_for_tunnels(id) || !self.admit(now, id) {
-                return;
-            }
-            match self.timed(id, |it| it.receive(now, id)) {
-                Received::Some => {}
-                Received::Nothing => return,
-                Received::End => return self.close(now, id),
-                Received::Failed(reason) => {
-                    self.counters.error();
-                    self.log_close(self.client(id), reason);
-                    return self.close(now, id);
-                }
-            }
-        }
-        self.unread.push_back(id);
-    }
-
-    /// Whether the connection may ask for more. If not, it is read again when it may.
-    fn may_go_on(&mut self, id: ConnectionId) -> bool {
-        if !self.frontend.accepts(id) {
-            // A Resume follows.
-            return false;
-        }
-        let Some(connection) = self.connection(id) else {
-            return false;
-        };
-        let is_full = connection.output_bytes() > connection::MAX_OUTPUT_BYTES;
-        connection.starved_by_output |= is_full;
-        !is_full && !connection.closing
-    }
-
-    fn receive(&mut self, now: Now, id: ConnectionId) -> Received {
-        let mut scratch = std::mem::take(&mut self.scratch);
-        if scratch.capacity() < READ_BYTES {
-            // Batches are slices of these bytes: once they are appended, the memory is free again.
-            self.hand_over(now);
-            scratch.reserve(SCRATCH_BYTES);
-        }
-        let connection = self.connection(id);
-        let has_own_memory = connection.is_some_and(|it| it.bytes_of_partial_request() > 0);
-        let received = self.receive_into(now, id, &mut scratch);
-        scratch.clear();
-        self.scratch = scratch;
-        if has_own_memory {
-            // It goes back as soon as it can: such requests may be large.
-            self.hand_over(now);
-        }
-        received
-    }
-
-    fn receive_into(&mut self, now: Now, id: ConnectionId, scratch: &mut BytesMut) -> Received {
-        let is_wanted = self.hub.memory.is_queued_for();
-        let Some(connection) = self.connection(id) else {
-            return Received::Nothing;
-        };
-        let chunk = match connection.read(scratch, is_wanted) {
-            Ok(chunk) if chunk.bytes == 0 => return Received::End,
-            Ok(chunk) => chunk,
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Received::Nothing,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => return Received::Some,
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                return Received::Failed(error.to_string());
-            }
-            Err(_reset) => return Received::End,
-        };
-        if chunk.is_new {
-            connection.last_active = now.mono;
-            self.counters.received(chunk.bytes as u64);
-        }
-        self.catch_up(now);
-        loop {
-            let open = self.connection(id).filter(|connection| !connection.closing);
-            let Some(connection) = open else {
-                return Received::Nothing;
-            };
-            match connection.next_frame(scratch) {
-                Ok(Some(frame)) => {
-                    let lease = connection.lease.take();
-                    self.count(&frame);
-                    requests::trace(id, &frame);
-                    let frame = self.unshare(id, frame, lease);
-                    self.step(now, FrontendInput::Frame(id, frame));
-                    // One read can bring thousands of requests, with replies of megabytes.
-                    if !scratch.is_empty() && !self.may_go_on(id) {
-                        let memory = Arc::clone(&self.hub.memory);
-                        if let Some(connection) = self.connection(id) {
-                            connection.set_aside(scratch, &memory);
-                        }
-                        return Received::Nothing;
-                    }
-                }
-                Ok(None) if chunk.last => return Received::Nothing,
-                Ok(None) => return Received::Some,
-                Err(error) => return Received::Failed(error.to_string()),
-            }
-        }
-    }
-
     /// Gives the frontend the newest metadata. Whatever another loop has told a client is known here before a request of
     /// that client is handled.
     fn catch_up(&mut self, now: Now) {
@@ -445,15 +325,6 @@ impl EventLoop {
             self.view = newest;
             self.follow_settings(now, &view);
             self.step(now, FrontendInput::View(view));
-        }
-    }
-
-    fn count(&self, frame: &[u8]) {
-        if let Some((key, rest)) = frame.split_first_chunk::<2>()
-            && let Some((version, _)) = rest.split_first_chunk::<2>()
-        {
-            self.counters
-                .request(i16::from_be_bytes(*key), i16::from_be_bytes(*version));
         }
     }
 
@@ -577,129 +448,9 @@ impl EventLoop {
         self.look_for_stalled(now);
     }
 
-    /// Ends the turn: urgent writes, then replies, each connection with as few writes as it takes.
-    /// Returns whether the turn goes on, with the answers to what was committed here.
-    fn end_turn(&mut self, now: Now) -> bool {
-        self.hand_over(now);
-        self.serve_tunnels(now);
-        let mut wants_commit = false;
-        for index in 0..self.touched.len() {
-            if self.touched.get_mut(index).is_some_and(std::mem::take) {
-                self.end_turn_of(now, index);
-                wants_commit |= self.hub.wants_commit(index);
-            }
-        }
-        for observation in self.frontend.take_observations() {
-            observe(&self.counters, observation);
-        }
-        // Few requests gain nothing from a thread that would have to be woken, and to wake this one.
-        let are_few = std::mem::take(&mut self.asked) <= FEW_REQUESTS && self.unread.is_empty();
-        if wants_commit && !are_few {
-            self.hub.journal.mark();
-        }
-        self.flush_dirty(now);
-        if !wants_commit || !are_few {
-            return false;
-        }
-        let is_committed = !self.hub.commit_has_followers() && self.hub.journal.commit_here();
-        if !is_committed {
-            self.hub.journal.mark();
-        }
-        is_committed
-    }
-
-    fn end_turn_of(&mut self, now: Now, shard: usize) {
-        if !self.hub.wants_end_turn(shard) {
-            return;
-        }
-        let (mut replies, mut inputs) = (std::mem::take(&mut self.replies), VecDeque::new());
-        self.hub
-            .step_shard_locally(now, shard, ShardInput::EndTurn, &mut replies);
-        self.sort_out(replies, &mut inputs);
-        for input in inputs {
-            self.step(now, input);
-        }
-    }
-
-    fn flush_dirty(&mut self, now: Now) {
-        let mut dirty = std::mem::take(&mut self.dirty);
-        for index in dirty.drain(..) {
-            self.timed_flush(now, index);
-        }
-        // What closing a connection made dirty.
-        dirty.append(&mut self.dirty);
-        self.dirty = dirty;
-    }
-
-    fn flush(&mut self, now: Now, index: u32) {
-        let place = self
-            .connections
-            .get_mut(index as usize)
-            .and_then(Option::as_mut);
-        let Some(connection) = place else { return };
-        let id = connection.id;
-        let before = connection.output_bytes();
-        let flushed = connection.flush();
-        connection.account_small(&self.hub.memory);
-        let sent = before - connection.output_bytes();
-        let hungry = std::mem::take(&mut connection.starved_by_output);
-        let closing = connection.closing;
-        if sent > 0 {
-            connection.last_active = now.mono;
-        }
-        if Some(connection.listener) == self.config.broker_listener {
-            self.counters.replicated(sent as u64);
-        }
-        self.counters.sent(sent as u64);
-        match flushed {
-            Flushed::All if closing => self.close(now, id),
-            Flushed::All if hungry => self.unread.push_back(id),
-            Flushed::All => {}
-            Flushed::Blocked => {
-                if let Some(connection) = self.connection(id) {
-                    connection.starved_by_output = hungry;
-                }
-            }
-            Flushed::Failed => self.close(now, id),
-        }
-    }
-
     fn connection(&mut self, id: ConnectionId) -> Option<&mut Connection> {
         let place = self.connections.get_mut(id.index as usize)?;
         place.as_mut().filter(|connection| connection.id == id)
-    }
-}
-
-enum Received {
-    /// There may be more.
-    Some,
-    /// Readiness will tell of more.
-    Nothing,
-    End,
-    Failed(String),
-}
-
-fn observe(counters: &LoopCounters, observation: Observation) {
-    match observation {
-        Observation::Produced {
-            acks,
-            records,
-            bytes,
-            took,
-        } => {
-            counters.produced(records, bytes);
-            counters.produce_done(acks_label(acks), took);
-        }
-        Observation::ProduceFailed { bytes } => counters.produce_failed(bytes),
-        Observation::Fetched { bytes, failed } => {
-            counters.fetched(bytes);
-            if failed {
-                counters.fetch_failed();
-            }
-        }
-        Observation::ProduceForwarded { took } => counters.produce_forwarded(took),
-        Observation::ForwardingFailed => counters.forwarding_failed(),
-        Observation::Malformed => counters.error(),
     }
 }
 
@@ -711,13 +462,5 @@ fn volume(data_dir: &Path) -> PartitionAnswer {
             tracing::warn!(%error, "the filesystem does not tell its size");
             PartitionAnswer::Failed(ErrorCode::KafkaStorageError)
         }
-    }
-}
-
-const fn acks_label(acks: i16) -> AcksLabel {
-    match acks {
-        0 => AcksLabel::None,
-        1 => AcksLabel::Leader,
-        _ => AcksLabel::All,
     }
 }

@@ -1,0 +1,135 @@
+//! What a loop does once the requests of a turn are in: the commit, the counters, and the writes to connections.
+
+use std::collections::VecDeque;
+
+use chronik_model::Now;
+use chronik_node::{Observation, ShardInput};
+
+use super::EventLoop;
+use super::connection::Flushed;
+use crate::metrics::{AcksLabel, LoopCounters};
+
+/// Requests of a turn that its loop may commit itself. Behind more of them others are likely to follow at once, which
+/// are better read while the journal's own thread writes.
+const FEW_REQUESTS: usize = 16;
+
+impl EventLoop {
+    /// Ends the turn: urgent writes, then replies, each connection with as few writes as it takes.
+    /// Returns whether the turn goes on, with the answers to what was committed here.
+    pub(super) fn end_turn(&mut self, now: Now) -> bool {
+        self.hand_over(now);
+        self.serve_tunnels(now);
+        let mut wants_commit = false;
+        for index in 0..self.touched.len() {
+            if self.touched.get_mut(index).is_some_and(std::mem::take) {
+                self.end_turn_of(now, index);
+                wants_commit |= self.hub.wants_commit(index);
+            }
+        }
+        for observation in self.frontend.take_observations() {
+            observe(&self.counters, observation);
+        }
+        // Few requests gain nothing from a thread that would have to be woken, and to wake this one.
+        let are_few = std::mem::take(&mut self.asked) <= FEW_REQUESTS && self.unread.is_empty();
+        if wants_commit && !are_few {
+            self.hub.journal.mark();
+        }
+        self.flush_dirty(now);
+        if !wants_commit || !are_few {
+            return false;
+        }
+        let is_committed = !self.hub.commit_has_followers() && self.hub.journal.commit_here();
+        if !is_committed {
+            self.hub.journal.mark();
+        }
+        is_committed
+    }
+
+    fn end_turn_of(&mut self, now: Now, shard: usize) {
+        if !self.hub.wants_end_turn(shard) {
+            return;
+        }
+        let (mut replies, mut inputs) = (std::mem::take(&mut self.replies), VecDeque::new());
+        self.hub
+            .step_shard_locally(now, shard, ShardInput::EndTurn, &mut replies);
+        self.sort_out(replies, &mut inputs);
+        for input in inputs {
+            self.step(now, input);
+        }
+    }
+
+    pub(super) fn flush_dirty(&mut self, now: Now) {
+        let mut dirty = std::mem::take(&mut self.dirty);
+        for index in dirty.drain(..) {
+            self.timed_flush(now, index);
+        }
+        // What closing a connection made dirty.
+        dirty.append(&mut self.dirty);
+        self.dirty = dirty;
+    }
+
+    pub(super) fn flush(&mut self, now: Now, index: u32) {
+        let place = self
+            .connections
+            .get_mut(index as usize)
+            .and_then(Option::as_mut);
+        let Some(connection) = place else { return };
+        let id = connection.id;
+        let before = connection.output_bytes();
+        let flushed = connection.flush();
+        connection.account_small(&self.hub.memory);
+        let sent = before - connection.output_bytes();
+        let hungry = std::mem::take(&mut connection.starved_by_output);
+        let closing = connection.closing;
+        if sent > 0 {
+            connection.last_active = now.mono;
+        }
+        if Some(connection.listener) == self.config.broker_listener {
+            self.counters.replicated(sent as u64);
+        }
+        self.counters.sent(sent as u64);
+        match flushed {
+            Flushed::All if closing => self.close(now, id),
+            Flushed::All if hungry => self.unread.push_back(id),
+            Flushed::All => {}
+            Flushed::Blocked => {
+                if let Some(connection) = self.connection(id) {
+                    connection.starved_by_output = hungry;
+                }
+            }
+            Flushed::Failed => self.close(now, id),
+        }
+    }
+}
+
+fn observe(counters: &LoopCounters, observation: Observation) {
+    match observation {
+        Observation::Produced {
+            acks,
+            records,
+            bytes,
+            took,
+        } => {
+            counters.produced(records, bytes);
+            counters.produce_done(acks_label(acks), took);
+        }
+        Observation::ProduceFailed { bytes } => counters.produce_failed(bytes),
+        Observation::Fetched { bytes, failed } => {
+            counters.fetched(bytes);
+            if failed {
+                counters.fetch_failed();
+            }
+        }
+        Observation::ProduceForwarded { took } => counters.produce_forwarded(took),
+        Observation::ForwardingFailed => counters.forwarding_failed(),
+        Observation::Malformed => counters.error(),
+    }
+}
+
+const fn acks_label(acks: i16) -> AcksLabel {
+    match acks {
+        0 => AcksLabel::None,
+        1 => AcksLabel::Leader,
+        _ => AcksLabel::All,
+    }
+}

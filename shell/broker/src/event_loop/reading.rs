@@ -1,0 +1,149 @@
+//! Reads requests from connections, each up to its share of a turn, and gives them to the frontend.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use chronik_model::Now;
+use chronik_node::{ConnectionId, FrontendInput};
+
+use super::{EventLoop, READ_BYTES, SCRATCH_BYTES, connection, requests};
+
+/// Reads of one connection in one turn, so that others get theirs.
+const READS_PER_TURN: usize = 8;
+
+impl EventLoop {
+    pub(super) fn read_the_unread(&mut self, now: Now) {
+        for _ in 0..self.unread.len() {
+            if self.hub.memory.is_short() && !self.has_room_for_requests() {
+                return;
+            }
+            let Some(id) = self.unread.pop_front() else {
+                return;
+            };
+            self.read(now, id);
+        }
+    }
+
+    /// Reads and handles requests, up to this turn's share of the connection.
+    pub(super) fn read(&mut self, now: Now, id: ConnectionId) {
+        for _ in 0..READS_PER_TURN {
+            if self.draining {
+                return;
+            }
+            if !self.may_go_on(id) || self.pauses_for_tunnels(id) || !self.admit(now, id) {
+                return;
+            }
+            match self.timed(id, |it| it.receive(now, id)) {
+                Received::Some => {}
+                Received::Nothing => return,
+                Received::End => return self.close(now, id),
+                Received::Failed(reason) => {
+                    self.counters.error();
+                    self.log_close(self.client(id), reason);
+                    return self.close(now, id);
+                }
+            }
+        }
+        self.unread.push_back(id);
+    }
+
+    /// Whether the connection may ask for more. If not, it is read again when it may.
+    fn may_go_on(&mut self, id: ConnectionId) -> bool {
+        if !self.frontend.accepts(id) {
+            // A Resume follows.
+            return false;
+        }
+        let Some(connection) = self.connection(id) else {
+            return false;
+        };
+        let is_full = connection.output_bytes() > connection::MAX_OUTPUT_BYTES;
+        connection.starved_by_output |= is_full;
+        !is_full && !connection.closing
+    }
+
+    fn receive(&mut self, now: Now, id: ConnectionId) -> Received {
+        let mut scratch = std::mem::take(&mut self.scratch);
+        if scratch.capacity() < READ_BYTES {
+            // Batches are slices of these bytes: once they are appended, the memory is free again.
+            self.hand_over(now);
+            scratch.reserve(SCRATCH_BYTES);
+        }
+        let connection = self.connection(id);
+        let has_own_memory = connection.is_some_and(|it| it.bytes_of_partial_request() > 0);
+        let received = self.receive_into(now, id, &mut scratch);
+        scratch.clear();
+        self.scratch = scratch;
+        if has_own_memory {
+            // It goes back as soon as it can: such requests may be large.
+            self.hand_over(now);
+        }
+        received
+    }
+
+    fn receive_into(&mut self, now: Now, id: ConnectionId, scratch: &mut BytesMut) -> Received {
+        let is_wanted = self.hub.memory.is_queued_for();
+        let Some(connection) = self.connection(id) else {
+            return Received::Nothing;
+        };
+        let chunk = match connection.read(scratch, is_wanted) {
+            Ok(chunk) if chunk.bytes == 0 => return Received::End,
+            Ok(chunk) => chunk,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Received::Nothing,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => return Received::Some,
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                return Received::Failed(error.to_string());
+            }
+            Err(_reset) => return Received::End,
+        };
+        if chunk.is_new {
+            connection.last_active = now.mono;
+            self.counters.received(chunk.bytes as u64);
+        }
+        self.catch_up(now);
+        loop {
+            let open = self.connection(id).filter(|connection| !connection.closing);
+            let Some(connection) = open else {
+                return Received::Nothing;
+            };
+            match connection.next_frame(scratch) {
+                Ok(Some(frame)) => {
+                    let lease = connection.lease.take();
+                    self.count(&frame);
+                    requests::trace(id, &frame);
+                    let frame = self.unshare(id, frame, lease);
+                    self.step(now, FrontendInput::Frame(id, frame));
+                    // One read can bring thousands of requests, with replies of megabytes.
+                    if !scratch.is_empty() && !self.may_go_on(id) {
+                        let memory = Arc::clone(&self.hub.memory);
+                        if let Some(connection) = self.connection(id) {
+                            connection.set_aside(scratch, &memory);
+                        }
+                        return Received::Nothing;
+                    }
+                }
+                Ok(None) if chunk.last => return Received::Nothing,
+                Ok(None) => return Received::Some,
+                Err(error) => return Received::Failed(error.to_string()),
+            }
+        }
+    }
+
+    fn count(&self, frame: &[u8]) {
+        if let Some((key, rest)) = frame.split_first_chunk::<2>()
+            && let Some((version, _)) = rest.split_first_chunk::<2>()
+        {
+            self.counters
+                .request(i16::from_be_bytes(*key), i16::from_be_bytes(*version));
+        }
+    }
+}
+
+enum Received {
+    /// There may be more.
+    Some,
+    /// Readiness will tell of more.
+    Nothing,
+    End,
+    Failed(String),
+}
