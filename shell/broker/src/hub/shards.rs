@@ -1,0 +1,214 @@
+//! Steps a shard under its lock, and starts the disk operations that it asks for.
+
+use chronik_model::Now;
+use chronik_node::{Message, Shard, ShardInput, ShardOutputs, ShardReply};
+use chronik_storage::journal::SealedFrame;
+use chronik_storage::journal::frame::CommittedFrame;
+use chronik_storage::request::{DiskDone, DiskOp, DiskRequest};
+
+use super::Hub;
+use crate::memory::ShardBytes;
+
+/// A disk operation that needs no queue.
+#[derive(Debug)]
+enum Immediate {
+    /// A write that an acknowledgement waits for.
+    Urgent(DiskRequest),
+    /// A read of what the page cache has.
+    Done(DiskDone),
+}
+
+impl Hub {
+    /// A whole turn of a shard that no frontend has begun. Returns whether the caller has to see to a commit.
+    pub(crate) fn take_turn(&self, index: usize, input: ShardInput) -> bool {
+        self.step_shard(index, input);
+        if self.wants_end_turn(index) {
+            self.step_shard(index, ShardInput::EndTurn);
+        }
+        self.wants_commit(index)
+    }
+
+    /// Steps a shard and hands every reply to the loop it belongs to.
+    pub(crate) fn step_shard(&self, index: usize, input: ShardInput) {
+        let mut replies = Vec::new();
+        self.step_shard_locally(self.clock.now(), index, input, &mut replies);
+        self.deliver(&mut replies);
+    }
+
+    /// Steps a shard and adds the replies to those given: the caller may take its own without a
+    /// detour.
+    pub(crate) fn step_shard_locally(
+        &self,
+        now: Now,
+        index: usize,
+        input: ShardInput,
+        replies: &mut Vec<ShardReply>,
+    ) {
+        let immediate = self.step_once(now, index, input, replies);
+        self.execute(index, immediate, replies);
+    }
+
+    /// Does what needs no queue, and whatever follows from it.
+    fn execute(&self, index: usize, mut immediate: Vec<Immediate>, replies: &mut Vec<ShardReply>) {
+        while !immediate.is_empty() {
+            let mut follow = Vec::new();
+            for operation in immediate {
+                if let Some(done) = self.execute_now(index, operation) {
+                    // The disk took its time.
+                    let (now, input) = (self.clock.now(), ShardInput::Disk(done));
+                    follow.extend(self.step_once(now, index, input, replies));
+                }
+            }
+            immediate = follow;
+        }
+    }
+
+    fn execute_now(&self, index: usize, operation: Immediate) -> Option<DiskDone> {
+        match operation {
+            Immediate::Done(done) => Some(done),
+            Immediate::Urgent(request) => self.pool.get()?.execute_inline(index, request),
+        }
+    }
+
+    /// Tells a shard that a frame of its is durable, adds the replies to those given, and returns what the shard has
+    /// for the journal next: its lock, which others want as well, is taken once for both.
+    pub(crate) fn committed(
+        &self,
+        now: Now,
+        index: usize,
+        frame: CommittedFrame,
+        replies: &mut Vec<ShardReply>,
+    ) -> Vec<SealedFrame> {
+        let mut next = Vec::new();
+        let input = ShardInput::Committed(frame);
+        let seal = |shard: &mut Shard| next = shard.seal();
+        let immediate = self.step_and(now, index, input, replies, seal);
+        self.execute(index, immediate, replies);
+        next
+    }
+
+    fn step_once(
+        &self,
+        now: Now,
+        index: usize,
+        input: ShardInput,
+        replies: &mut Vec<ShardReply>,
+    ) -> Vec<Immediate> {
+        self.step_and(now, index, input, replies, |_shard| ())
+    }
+
+    /// Steps a shard under its lock, then does something else there, and passes on what the shard wants. Disk
+    /// operations are queued before the lock is released, so that those of one log stay in order; what needs no queue is
+    /// returned.
+    fn step_and(
+        &self,
+        now: Now,
+        index: usize,
+        input: ShardInput,
+        replies: &mut Vec<ShardReply>,
+        then: impl FnOnce(&mut Shard),
+    ) -> Vec<Immediate> {
+        let Some(mut shard) = self.shard(index) else {
+            return Vec::new();
+        };
+        // Whoever asks or ends a turn looks at `wants_commit` when the turn ends.
+        let is_of_a_turn = matches!(
+            input,
+            ShardInput::Requests(_) | ShardInput::Fetched { .. } | ShardInput::EndTurn
+        );
+        let mut outputs = ShardOutputs {
+            replies: std::mem::take(replies),
+            ..ShardOutputs::default()
+        };
+        shard.set_tail_bytes(self.memory.tail_bytes());
+        shard.step(now, input, &mut outputs);
+        let immediate = self.submit(index, std::mem::take(&mut outputs.disk));
+        self.memory.note_shard(index, shard_bytes(&shard));
+        then(&mut shard);
+        // Before anybody else steps the shard: older wishes must not take the place of newer ones.
+        let wants_commit = self.note_wishes(index, &shard);
+        if !outputs.messages.is_empty() && self.links().is_some() {
+            // Nor must older reports. The control thread only gets them queued, so no lock nests here.
+            let is_for_quorum = |message: &mut Message| matches!(message, Message::Quorum(_));
+            self.carry(outputs.messages.extract_if(.., is_for_quorum));
+        }
+        drop(shard);
+        self.search.note_step();
+        *replies = std::mem::take(&mut outputs.replies);
+        if outputs.are_more_than_replies() {
+            self.pass_on(outputs);
+        }
+        self.memory.settle();
+        if wants_commit && !is_of_a_turn {
+            self.journal.mark();
+        }
+        immediate
+    }
+
+    /// Queues operations, but for those that need no queue.
+    fn submit(&self, index: usize, requests: Vec<DiskRequest>) -> Vec<Immediate> {
+        let mut immediate = Vec::new();
+        let Some(pool) = self.pool.get().filter(|_| !requests.is_empty()) else {
+            return immediate;
+        };
+        let mut queued = Vec::with_capacity(requests.len());
+        let written_bytes = written_bytes(&requests);
+        self.journal.segments_grow(written_bytes);
+        self.search.note_writes(written_bytes);
+        for request in requests {
+            if matches!(request.op, DiskOp::Write { urgent: true, .. }) {
+                immediate.push(Immediate::Urgent(request));
+            } else if let Some(done) = pool.pin(&request) {
+                immediate.push(Immediate::Done(done));
+            } else {
+                queued.push(request);
+            }
+        }
+        if !queued.is_empty() {
+            self.cold_reads.begin(&self.memory, index, &queued);
+            pool.submit(index, queued);
+        }
+        immediate
+    }
+
+    /// Takes what a shard has for the journal.
+    pub(crate) fn seal(&self, index: usize) -> Vec<SealedFrame> {
+        if !self.wants_commit(index) {
+            return Vec::new();
+        }
+        let Some(mut shard) = self.shard(index) else {
+            return Vec::new();
+        };
+        let sealed = shard.seal();
+        self.note_wishes(index, &shard);
+        sealed
+    }
+
+    /// A disk operation of a shard is done.
+    pub(crate) fn disk_done(&self, shard: usize, mut done: DiskDone) {
+        self.cold_reads.end(shard, &mut done);
+        self.step_shard(shard, ShardInput::Disk(done));
+    }
+}
+
+fn shard_bytes(shard: &Shard) -> ShardBytes {
+    let store = shard.store();
+    ShardBytes {
+        open: store.open_bytes() as u64,
+        resident: store.resident_bytes() as u64,
+        unwritten: store.unwritten_bytes(),
+        is_stuck: store.offline().is_some() || store.is_out_of_space(),
+    }
+}
+
+/// What of the requests goes to segments.
+fn written_bytes(requests: &[DiskRequest]) -> u64 {
+    let written = requests.iter().filter_map(|request| {
+        if let DiskOp::Write { buffers, .. } = &request.op {
+            Some(buffers)
+        } else {
+            None
+        }
+    });
+    written.flatten().map(|buffer| buffer.len() as u64).sum()
+}
