@@ -112,7 +112,7 @@ impl PartitionImage {
         let is_enough = journaled >= 2
             || eligible.len() == self.elr.len()
             || (journaled == 1 && (candidates.is_overdue || mutant!(CrashedReplicaLeadsAlone)));
-        if is_enough && let Some(best) = best(&eligible) {
+        if is_enough && let Some(best) = best(&without_overtaken(&eligible)) {
             // Logs that do not journal may all have lost the same records.
             return Some((
                 best,
@@ -132,6 +132,14 @@ impl PartitionImage {
         };
         rest.map(|node| (node, Cause::Unclean))
     }
+}
+
+/// Leaves out the logs that end before another one starts. They lack committed offsets, however new their last records are.
+/// The other may be empty, and then has no epoch to win with.
+fn without_overtaken(logs: &[(NodeId, LogEnd)]) -> Vec<(NodeId, LogEnd)> {
+    let start = logs.iter().map(|(_, log)| log.start).max();
+    let reaching = logs.iter().filter(|(_, log)| Some(log.end) >= start);
+    reaching.copied().collect()
 }
 
 /// The log whose last record has the highest epoch, then the highest end, then the highest start, then the first. A longer

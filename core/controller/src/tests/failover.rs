@@ -280,6 +280,24 @@ fn of_logs_with_the_same_end_the_one_that_has_deleted_most_leads() {
 }
 
 #[test]
+fn an_empty_log_wins_over_one_that_ends_before_its_start() {
+    for (end, expected) in [(36, NodeId(3)), (38, NodeId(2))] {
+        let mut bench = Bench::after_power_cut();
+        bench.starts(2, Past::Crashed).unwrap();
+        bench.starts(3, Past::Crashed).unwrap();
+        bench.has_log(2, 1, end);
+        let empty = LogEnd {
+            last_epoch: LeaderEpoch::NONE,
+            end: Offset(37),
+            start: Offset(37),
+            is_journaled: true,
+        };
+        bench.reports(3, PartitionNews::Log(empty));
+        assert_eq!(bench.partition().leader, Some(expected));
+    }
+}
+
+#[test]
 fn one_crashed_replica_leads_after_the_timeout_if_it_journals() {
     for (is_journaled, expected) in [
         (true, "[2] best-log, isr [2], elr [1, 3]"),
