@@ -26,7 +26,7 @@ pub struct Rules {
     pub delete_retention_ms: i64,
     /// Whether tombstones and markers go when that time is over.
     pub expires: bool,
-    /// Last offsets of batches that stay, at least without records: each is the last batch or the last
+    /// Last offsets of batches that stay, at least without records: each is one of the last batches or the last
     /// marker of a producer. In order.
     pub last_of_producers: Vec<Offset>,
 }

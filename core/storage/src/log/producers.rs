@@ -156,16 +156,26 @@ impl ProducerTable {
         });
     }
 
-    /// Last offsets of each producer's last batch and last marker below `end`, in order. Compaction keeps these; a batch at
-    /// least without records.
+    /// Last offsets of the entries below `end` that compaction keeps, a batch at least without records. In order.
+    ///
+    /// These are each producer's last batch and last marker, and the batches before that it may still repeat: a replica that
+    /// copies the compacted log has to know them (rule J19). No batch of a transaction is repeated once compaction reaches it.
     #[must_use]
     pub fn last_offsets(&self, end: Offset) -> Vec<Offset> {
-        let last = |producer: &Producer| {
-            let mut batches = producer.batches.iter().map(|it| it.last_offset);
+        let mut offsets = Vec::new();
+        for producer in self.producers.values() {
+            let batches = producer.batches.iter().rev();
+            let mut batches = batches.filter(|it| it.last_offset < end);
+            offsets.extend(batches.next().map(|it| it.last_offset));
+            let before = batches.take(BATCHES_REMEMBERED - 1);
+            offsets.extend(
+                before
+                    .filter(|it| !it.is_transactional)
+                    .map(|it| it.last_offset),
+            );
             let mut others = producer.unsequenced.iter().map(|it| it.last_offset);
-            [batches.rfind(|it| *it < end), others.rfind(|it| *it < end)]
-        };
-        let mut offsets: Vec<Offset> = self.producers.values().flat_map(last).flatten().collect();
+            offsets.extend(others.rfind(|it| *it < end));
+        }
         offsets.sort_unstable();
         offsets
     }

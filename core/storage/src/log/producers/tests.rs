@@ -94,13 +94,13 @@ fn the_first_format_is_still_read() {
 }
 
 #[test]
-fn the_last_batch_of_each_producer_below_an_end_is_told() {
+fn the_last_batches_of_each_producer_below_an_end_are_told() {
     let check = |end, expected: &[i64]| {
         let expected: Vec<Offset> = expected.iter().map(|offset| Offset(*offset)).collect();
         assert_eq!(table().last_offsets(Offset(end)), expected);
     };
-    check(100, &[59]);
-    check(59, &[49]);
+    check(100, &[19, 29, 39, 49, 59]);
+    check(39, &[19, 29]);
     check(5, &[]);
 }
 

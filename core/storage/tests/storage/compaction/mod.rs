@@ -127,33 +127,36 @@ fn an_idempotent_producer_goes_on_behind_a_compaction_and_a_crash() {
         builder.append(1000, Some(b"k"), Some(b"v"), &[]).unwrap();
         builder.finish().unwrap()
     };
-    for sequence in 0..4 {
+    for sequence in 0..6 {
         story.append(&batch(sequence));
     }
     story.put("k", Some("newer"), 1000);
     story.roll();
     story.put("x", Some("y"), 1000);
     assert_eq!(story.compact(LARGE), 1);
-    assert_eq!(story.offsets(), [4, 5]);
-    // The last batch of the producer is there without its record, so that a rebuild knows it too.
+    assert_eq!(story.offsets(), [6, 7]);
+    // The last five batches of the producer are there without records, so that a rebuild or a copy knows them too.
     let header = story.headers_of_first_segment()[0];
     let counts = (header.base_offset().0, header.record_count());
-    assert_eq!((counts, header.last_sequence()), ((3, 0), 3));
+    assert_eq!((counts, header.last_sequence()), ((1, 0), 1));
     assert_eq!(header.max_timestamp(), 1000);
     for lost in [false, true] {
         if lost {
             story.lose_checkpoints();
         }
         story.restart(Crash::Power);
-        let bytes = batch(3);
-        let again = sequenced(&BatchHeader::parse(&bytes).unwrap()).unwrap();
-        let known = story.log().producers.check(&again);
-        assert!(
-            matches!(known, Ok(SequenceCheck::Duplicate(known)) if known.base_offset == Offset(3)),
-            "{lost}: {known:?}"
-        );
+        for sequence in 1..6 {
+            let bytes = batch(sequence);
+            let again = sequenced(&BatchHeader::parse(&bytes).unwrap()).unwrap();
+            let known = story.log().producers.check(&again);
+            let offset = Offset(sequence.into());
+            assert!(
+                matches!(known, Ok(SequenceCheck::Duplicate(known)) if known.base_offset == offset),
+                "{lost} {sequence}: {known:?}"
+            );
+        }
     }
-    assert_eq!(story.append(&batch(4)), 6);
+    assert_eq!(story.append(&batch(6)), 8);
 }
 
 #[test]
