@@ -162,20 +162,18 @@ impl ProducerTable {
     /// copies the compacted log has to know them (rule J19). No batch of a transaction is repeated once compaction reaches it.
     #[must_use]
     pub fn last_offsets(&self, end: Offset) -> Vec<Offset> {
-        let mut offsets = Vec::new();
-        for producer in self.producers.values() {
+        let kept = |producer: &Producer| {
             let batches = producer.batches.iter().rev();
             let mut batches = batches.filter(|it| it.last_offset < end);
-            offsets.extend(batches.next().map(|it| it.last_offset));
+            let last = batches.next();
             let before = batches.take(BATCHES_REMEMBERED - 1);
-            offsets.extend(
-                before
-                    .filter(|it| !it.is_transactional)
-                    .map(|it| it.last_offset),
-            );
+            let batches = before.filter(|it| !it.is_transactional).chain(last);
             let mut others = producer.unsequenced.iter().map(|it| it.last_offset);
-            offsets.extend(others.rfind(|it| *it < end));
-        }
+            let other = others.rfind(|it| *it < end);
+            let offsets = batches.map(|it| it.last_offset).chain(other);
+            offsets.collect::<Vec<_>>()
+        };
+        let mut offsets: Vec<Offset> = self.producers.values().flat_map(kept).collect();
         offsets.sort_unstable();
         offsets
     }
