@@ -112,7 +112,7 @@ impl PartitionImage {
         let is_enough = journaled >= 2
             || eligible.len() == self.elr.len()
             || (journaled == 1 && (candidates.is_overdue || mutant!(CrashedReplicaLeadsAlone)));
-        if is_enough && let Some(best) = best(&without_overtaken(&eligible)) {
+        if is_enough && let Some(best) = best(&eligible) {
             // Logs that do not journal may all have lost the same records.
             return Some((
                 best,
@@ -134,19 +134,19 @@ impl PartitionImage {
     }
 }
 
-/// Leaves out the logs that end before another one starts. They lack committed offsets, however new their last records are.
-/// The other may be empty, and then has no epoch to win with.
-fn without_overtaken(logs: &[(NodeId, LogEnd)]) -> Vec<(NodeId, LogEnd)> {
-    let start = logs.iter().map(|(_, log)| log.start).max();
-    let reaching = logs.iter().filter(|(_, log)| Some(log.end) >= start);
-    reaching.copied().collect()
-}
-
 /// The log whose last record has the highest epoch, then the highest end, then the highest start, then the first. A longer
 /// log of an older epoch ends in records that were never committed. A log with a lower start may have lost a DeleteRecords.
+///
+/// An empty log has no epoch to win with. It beats the logs that end before its start, as they lack committed offsets. The start
+/// of a log with records proves nothing: an unclean election may have set the offsets back since.
 fn best(logs: &[(NodeId, LogEnd)]) -> Option<NodeId> {
+    let empty = logs
+        .iter()
+        .filter(|(_, log)| log.last_epoch == LeaderEpoch::NONE);
+    let committed = empty.map(|(_, log)| log.start).max();
     let best = logs
         .iter()
+        .filter(|(_, log)| Some(log.end) >= committed)
         .rev()
         .max_by_key(|(_, log)| (log.last_epoch, log.end, log.start));
     best.map(|(node, _)| *node)

@@ -298,6 +298,22 @@ fn an_empty_log_wins_over_one_that_ends_before_its_start() {
 }
 
 #[test]
+fn a_newer_epoch_wins_over_records_from_before_an_unclean_election() {
+    let mut bench = Bench::after_power_cut();
+    bench.starts(2, Past::Crashed).unwrap();
+    bench.starts(3, Past::Crashed).unwrap();
+    bench.has_log(2, 2, 40);
+    let older_disk = LogEnd {
+        last_epoch: LeaderEpoch(1),
+        end: Offset(60),
+        start: Offset(50),
+        is_journaled: true,
+    };
+    bench.reports(3, PartitionNews::Log(older_disk));
+    assert_eq!(bench.partition().leader, Some(NodeId(2)));
+}
+
+#[test]
 fn one_crashed_replica_leads_after_the_timeout_if_it_journals() {
     for (is_journaled, expected) in [
         (true, "[2] best-log, isr [2], elr [1, 3]"),
