@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_controller::PartitionImage;
-use chronik_model::{Now, TopicPartition};
+use chronik_model::{Now, Offset, TopicPartition};
 use chronik_storage::LogSlot;
 use chronik_storage::disk::{DiskError, DiskErrorKind};
 
@@ -18,29 +18,48 @@ use super::{Shard, ShardOutputs};
 #[derive(Debug, Default)]
 pub(super) struct Damage {
     /// What is wrong with each.
-    reasons: BTreeMap<TopicPartition, String>,
+    findings: BTreeMap<TopicPartition, Finding>,
     /// Those that were found in this step.
     found: Vec<TopicPartition>,
 }
 
+#[derive(Debug)]
+struct Finding {
+    /// The highest offset that could not be read. The finding ends when the log starts behind it.
+    offset: Offset,
+    reason: String,
+}
+
 impl Damage {
-    pub(super) fn note(&mut self, partition: TopicPartition, reason: &str) {
-        self.reasons.entry(partition).or_insert_with(|| {
+    /// The store has failed the whole log.
+    pub(super) fn note_failure(&mut self, partition: TopicPartition, reason: &str) {
+        self.note(partition, Offset(i64::MAX), reason);
+    }
+
+    fn note(&mut self, partition: TopicPartition, offset: Offset, reason: &str) {
+        let known = self.findings.get(&partition);
+        if known.is_none_or(|known| known.offset < offset) {
+            let reason = reason.to_owned();
+            self.findings.insert(partition, Finding { offset, reason });
             self.found.push(partition);
-            reason.to_owned()
-        });
+        }
     }
 
     pub(super) fn forget(&mut self, partition: TopicPartition) {
-        self.reasons.remove(&partition);
+        self.findings.remove(&partition);
         self.found.retain(|found| *found != partition);
     }
 }
 
 impl Shard {
-    /// A read has failed. Returns whether another replica takes over because of it. Without another one in sync, damage is
-    /// remembered until there is one: a coordinator does not read again.
-    pub(super) fn read_failed(&mut self, partition: TopicPartition, error: &DiskError) -> bool {
+    /// A read of the batch at `offset` has failed. Returns whether another replica takes over because of it.
+    /// Without another one in sync, damage is remembered until there is one: a coordinator does not read again.
+    pub(super) fn read_failed(
+        &mut self,
+        partition: TopicPartition,
+        offset: Offset,
+        error: &DiskError,
+    ) -> bool {
         let state = self
             .view
             .as_ref()
@@ -49,7 +68,7 @@ impl Shard {
         let Some(state) = state.filter(|state| is_corrupt && state.replicas.len() > 1) else {
             return false;
         };
-        self.damage.note(partition, &error.to_string());
+        self.damage.note(partition, offset, &error.to_string());
         state.isr.len() > 1
     }
 
@@ -65,8 +84,9 @@ impl Shard {
     /// replica is in sync.
     pub(super) fn damage_of(&self, slot: LogSlot, state: &PartitionImage) -> Option<&String> {
         let (log, own) = (self.held_log(slot), self.view.as_ref()?.node_id);
-        let bad_batch = self.damage.reasons.get(&log.partition);
-        let bad_batch = bad_batch.filter(|_| state.isr.iter().any(|node| *node != own));
-        log.failed.as_ref().or(bad_batch)
+        let has_successor = state.isr.iter().any(|node| *node != own);
+        let bad_batch = self.damage.findings.get(&log.partition);
+        let bad_batch = bad_batch.filter(|it| has_successor && it.offset >= log.log_start);
+        log.failed.as_ref().or(bad_batch.map(|it| &it.reason))
     }
 }

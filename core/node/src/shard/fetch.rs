@@ -378,7 +378,7 @@ impl Shard {
             Err(error) => {
                 out.warnings.push(format!("fetch: {error}"));
                 // With this code clients look for the next leader.
-                part.error = if self.read_failed(read.partition, &error) {
+                part.error = if self.read_failed(read.partition, read.from, &error) {
                     ErrorCode::NotLeaderOrFollower
                 } else {
                     error_code::of_disk(&error)

@@ -203,7 +203,7 @@ impl Shard {
             .as_ref()
             .filter(|_| self.logs.contains_key(&log.partition))
         {
-            self.damage.note(log.partition, reason);
+            self.damage.note_failure(log.partition, reason);
         }
         self.following.note_progress(&self.store, log.partition);
         self.note_written(now, slot);

@@ -24,6 +24,8 @@ const RELOAD_MS: i64 = 5_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Reading {
     ticket: u64,
+    /// The offset that was asked for.
+    from: Offset,
     /// It looks no further.
     bound: Offset,
 }
@@ -69,7 +71,7 @@ impl Shard {
         out: &mut ShardOutputs,
     ) {
         let reading = C::home(self).get_mut(slot).reading.take();
-        let bound = reading.expect("the load waits for this read").bound;
+        let Reading { from, bound, .. } = reading.expect("the load waits for this read");
         match result {
             Ok(selected) => {
                 // Nothing at all before the bound: whatever was there is compacted away.
@@ -83,7 +85,7 @@ impl Shard {
                 self.load_on::<C>(now, slot, out);
             }
             Err(error) => {
-                self.read_failed(self.held_log(slot).partition, &error);
+                self.read_failed(self.held_log(slot).partition, from, &error);
                 self.fail_load::<C>(slot, &error.to_string(), out);
                 if error.kind == DiskErrorKind::Failed && self.store.offline().is_none() {
                     C::home(self).get_mut(slot).resume_at = Some(now.mono.plus_ms(RELOAD_MS));
@@ -126,7 +128,11 @@ impl Shard {
                 ReadOutcome::OnDisk => {
                     let reading = &mut C::home(self).get_mut(slot).reading;
                     assert!(reading.is_none(), "two reads would replay records twice");
-                    *reading = Some(Reading { ticket, bound });
+                    *reading = Some(Reading {
+                        ticket,
+                        from: next,
+                        bound,
+                    });
                     return;
                 }
                 ReadOutcome::Batches {

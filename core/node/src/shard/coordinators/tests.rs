@@ -63,15 +63,32 @@ impl Bench {
         bench
     }
 
-    fn show_view(&mut self) -> Option<PartitionAnswer> {
+    fn whole_view(&self) -> ShardInput {
         let everything = MetadataDelta {
             reset: true,
             ..MetadataDelta::default()
         };
-        self.answer_to(ShardInput::View(
-            Arc::clone(&self.cluster.view),
-            Arc::new(everything),
-        ))
+        ShardInput::View(Arc::clone(&self.cluster.view), Arc::new(everything))
+    }
+
+    fn show_view(&mut self) -> Option<PartitionAnswer> {
+        self.answer_to(self.whole_view())
+    }
+
+    /// Returns whether another replica takes over.
+    fn fails_to_read(&mut self, offset: i64) -> bool {
+        let error = DiskError::new("0.log", DiskErrorKind::Corrupt, "a wrong checksum");
+        self.shard
+            .read_failed(self.partition, Offset(offset), &error)
+    }
+
+    /// Shows the view, and returns whether the shard tells the controller of damage.
+    fn reports_damage(&mut self) -> bool {
+        let view = self.whole_view();
+        self.step(view).messages.iter().any(|message| {
+            matches!(message, Message::Quorum(QuorumInput::Reports(reports))
+                if reports.iter().any(|it| it.news == PartitionNews::Damaged))
+        })
     }
 
     fn step(&mut self, input: ShardInput) -> ShardOutputs {
@@ -292,22 +309,25 @@ fn a_load_is_tried_again_unless_the_log_is_damaged() {
 #[test]
 fn damage_that_a_lone_leader_finds_is_reported_once_another_replica_is_in_sync() {
     let mut bench = Bench::new(&[1, 2]);
-    let reports_damage = |bench: &mut Bench| {
-        let everything = MetadataDelta {
-            reset: true,
-            ..MetadataDelta::default()
-        };
-        let view = ShardInput::View(Arc::clone(&bench.cluster.view), Arc::new(everything));
-        bench.step(view).messages.iter().any(|message| {
-            matches!(message, Message::Quorum(QuorumInput::Reports(reports))
-                if reports.iter().any(|it| it.news == PartitionNews::Damaged))
-        })
-    };
     bench.cluster.stop_broker_2();
     bench.show_view();
-    let error = DiskError::new("0.log", DiskErrorKind::Corrupt, "a wrong checksum");
-    assert!(!bench.shard.read_failed(bench.partition, &error));
-    assert!(!reports_damage(&mut bench));
+    assert!(!bench.fails_to_read(0));
+    assert!(!bench.reports_damage());
     bench.cluster.resync_broker_2(bench.partition);
-    assert!(reports_damage(&mut bench));
+    assert!(bench.reports_damage());
+}
+
+#[test]
+fn damage_ends_with_the_deletion_of_the_bad_batch() {
+    for (bad_offsets, is_damaged) in [(&[4][..], false), (&[5], true), (&[4, 5], true)] {
+        let mut bench = Bench::new(&[1, 2]);
+        bench.cluster.stop_broker_2();
+        bench.show_view();
+        for offset in bad_offsets {
+            assert!(!bench.fails_to_read(*offset));
+        }
+        bench.shard.store.reset(LogSlot(0), Offset(5), None);
+        bench.cluster.resync_broker_2(bench.partition);
+        assert_eq!(bench.reports_damage(), is_damaged, "{bad_offsets:?}");
+    }
 }
