@@ -157,6 +157,8 @@ pub enum Fact {
         /// has it but not where.
         end: End<i64>,
     },
+    /// The oldest unacknowledged batch of an idempotent producer was refused for its sequence.
+    OutOfOrder(OpId),
     /// Records came back from a fetch.
     Read {
         /// Who reads.
@@ -310,6 +312,8 @@ pub enum Happening {
     Resigns(Place, i32),
     /// The new leader of a partition with `flush.messages` above 1 lacks committed records, as power cuts allow.
     Shortened(Place),
+    /// A follower has begun anew at its leader's log start. It knows nothing of the batches before (rule T6).
+    BeganAnew(Place, BrokerId),
     /// The faults are over.
     Healed,
 }

@@ -137,8 +137,8 @@ impl PartitionImage {
 /// The log whose last record has the highest epoch, then the highest end, then the highest start, then the first. A longer
 /// log of an older epoch ends in records that were never committed. A log with a lower start may have lost a DeleteRecords.
 ///
-/// An empty log has no epoch to win with. It beats the logs that end before its start, as they lack committed offsets. The start
-/// of a log with records proves nothing: an unclean election may have set the offsets back since.
+/// A log that has just begun anew has no epoch to win with. It beats the logs that end before its start, as they lack committed
+/// offsets. The start of any other log proves nothing: an unclean election may have set the offsets back since.
 fn best(logs: &[(NodeId, LogEnd)]) -> Option<NodeId> {
     let empty = logs
         .iter()

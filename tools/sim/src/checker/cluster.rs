@@ -159,6 +159,9 @@ impl ClusterChecker {
             partition.lost(broker, Loss::Disk);
             return Ok(());
         };
+        if before.is_some_and(|it| it.log_end < now.log_start) {
+            self.happenings.push(Happening::BeganAnew(place, broker));
+        }
         self.elections.count(
             "truncations",
             before.is_some_and(|it| it.log_end > now.log_end),

@@ -3,7 +3,7 @@
 //! A leader that is cut off does not know that it has been deposed. As in Kafka it goes on answering reads, with what
 //! was true when its successor began. The checkers hold such an answer to that time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::Mono;
 
@@ -24,6 +24,8 @@ struct Term {
 pub(super) struct Leaders {
     /// By partition and leader epoch.
     terms: BTreeMap<Place, BTreeMap<i32, Term>>,
+    /// Replicas that have not copied their partition from its first offset.
+    latecomers: BTreeSet<(Place, BrokerId)>,
     /// The broker whose answer is being judged.
     pub(super) source: Option<BrokerId>,
 }
@@ -57,6 +59,17 @@ impl Leaders {
         if let Some(term) = self.terms.get_mut(&place).and_then(|it| it.get_mut(&epoch)) {
             term.until = at;
         }
+    }
+
+    /// A replica begins anew at its leader's log start.
+    pub(super) fn began_anew(&mut self, place: Place, broker: BrokerId) {
+        self.latecomers.insert((place, broker));
+    }
+
+    /// Whether some batches were deleted before the source could copy them.
+    pub(super) fn has_missed_batches(&self, place: Place) -> bool {
+        self.source
+            .is_some_and(|source| self.latecomers.contains(&(place, source)))
     }
 
     /// The time that binds the source's answer: when it was asked, or when it was deposed if that is earlier.

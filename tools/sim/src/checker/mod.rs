@@ -147,6 +147,7 @@ impl Checker {
                 }
             }
             Happening::Resigns(place, epoch) => self.records.leaders.resigns(at, *place, *epoch),
+            Happening::BeganAnew(place, broker) => self.records.leaders.began_anew(*place, *broker),
             Happening::Shortened(place) => {
                 self.shortened.insert(*place);
                 self.records.power_cut();
@@ -230,6 +231,7 @@ impl Checker {
                 sequence: *sequence,
             })?,
             Fact::SendEnded { op, end } => self.records.send_ended(actor, *op, *end)?,
+            Fact::OutOfOrder(op) => self.records.out_of_order(actor, *op)?,
             Fact::Read {
                 reader,
                 place,

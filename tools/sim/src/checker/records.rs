@@ -176,6 +176,21 @@ impl Records {
         }
     }
 
+    /// A batch was refused for its sequence, although all before it are acknowledged. That is right only for a repeated
+    /// batch that its leader may never have had.
+    pub(super) fn out_of_order(&self, actor: ActorId, op: OpId) -> Result<(), Violation> {
+        let batch = self.sends.of(actor, op);
+        if batch.is_in_doubt() && self.leaders.has_missed_batches(batch.place) {
+            return Ok(());
+        }
+        let place = self.place_name(batch.place);
+        let what = format!(
+            "{place} refuses the next batch for its sequence; {}",
+            batch.story()
+        );
+        Err(self.broken(Rule::Protocol, what))
+    }
+
     fn acknowledged(&mut self, id: BatchId, base: i64) -> Result<(), Violation> {
         let batch = self.sends.get(id);
         let place = batch.place;

@@ -63,6 +63,11 @@ impl Batch {
         self.ended < self.attempts
     }
 
+    /// Whether an attempt may have stored it without an acknowledgement.
+    pub(super) const fn is_in_doubt(&self) -> bool {
+        self.unknown > 0
+    }
+
     /// Whether it may turn up where the name of its topic means another topic since `time`.
     pub(super) fn may_stray(&self, time: Mono) -> bool {
         self.is_open() || self.unknown > 0 || self.ended_at >= time
@@ -212,6 +217,11 @@ impl Sends {
     /// The batch that a value belongs to, and its index there.
     pub(super) fn find(&self, value: Value) -> Option<(BatchId, u32)> {
         self.by_value.get(&value).copied()
+    }
+
+    /// The batch of an operation that has begun.
+    pub(super) fn of(&self, actor: ActorId, op: OpId) -> &Batch {
+        self.get(self.by_op[&(actor, op)])
     }
 
     /// A batch.

@@ -38,6 +38,11 @@ pub(super) fn happening(names: &Names, happening: &Happening) -> String {
             "{} has lost records that were not synced",
             names.place(*place)
         ),
+        Happening::BeganAnew(place, broker) => format!(
+            "broker {} begins anew at the start of {}",
+            broker.0,
+            names.place(*place)
+        ),
         Happening::Healed => "all is healed; what is left has to come to its end".to_owned(),
     }
 }
@@ -88,6 +93,7 @@ pub(super) fn fact(names: &Names, fact: &Fact) -> String {
         Fact::ProducerId { .. }
         | Fact::Sent { .. }
         | Fact::SendEnded { .. }
+        | Fact::OutOfOrder(_)
         | Fact::Read { .. }
         | Fact::EndRead { .. }
         | Fact::Scanned { .. } => record(names, fact),
@@ -166,6 +172,7 @@ fn record(names: &Names, fact: &Fact) -> String {
             End::Refused(code) => format!("#{} is refused with error {code}", op.0),
             End::Unknown => format!("#{} ends, nobody knows how", op.0),
         },
+        Fact::OutOfOrder(op) => format!("#{} was the next in sequence", op.0),
         Fact::Read {
             reader,
             place,

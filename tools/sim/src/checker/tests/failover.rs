@@ -46,6 +46,17 @@ fn a_record_with_acks_1_may_vanish_with_its_leader_until_it_is_shown() {
 }
 
 #[test]
+fn only_a_leader_that_began_anew_may_refuse_a_repeated_batch() {
+    let sent = "p1 sends #1 a-0 seq=7/0/5: x";
+    let (lost, refused) = ("p1 unknown #1", "p1 refused #1; p1 unordered #1");
+    let broken = Some(Rule::Protocol);
+    check(&["anew a-0", sent, lost, sent, refused], None);
+    check(&["anew a-0", sent, refused], broken);
+    check(&["anew a-0 broker=1", sent, lost, sent, refused], broken);
+    check(&["anew z-0", sent, lost, sent, refused], broken);
+}
+
+#[test]
 fn the_loss_of_one_broker_excuses_nothing() {
     let acked = "p1 sends #1 z-0: x; p1 acked #1 0";
     check(

@@ -70,6 +70,9 @@ impl Line<'_> {
             },
             "resigns" => Happening::Resigns(place(self.words[1]), self.number("epoch", 0)),
             "shortened" => Happening::Shortened(place(self.words[1])),
+            "anew" => {
+                Happening::BeganAnew(place(self.words[1]), BrokerId(self.number("broker", 0)))
+            }
             "topic" => return Event::Fact(self.topic()),
             _ => return Event::Fact(self.fact()),
         };
@@ -106,6 +109,7 @@ impl Line<'_> {
             "acked" => self.ended(End::Done(self.words[3].parse().unwrap())),
             "refused" => self.ended(End::Refused(45)),
             "unknown" => self.ended(End::Unknown),
+            "unordered" => Fact::OutOfOrder(op(self.words[2])),
             "reads" => self.read(),
             "end" => Fact::EndRead {
                 place: place(self.words[2]),

@@ -541,12 +541,7 @@ impl Producer {
                 // first batch is taken where the first itself found no space.
                 let first = sequence.is_some_and(|(_, _, number)| number == 0);
                 if !first && plan.is_some_and(|plan| plan.safety == Safety::Durable) {
-                    let what = format!(
-                        "Produce answers with error {code} where all before {sequence:?} of \
-                         {:?} is acknowledged",
-                        spot.place
-                    );
-                    out.facts.push(Fact::Protocol(what));
+                    out.facts.push(Fact::OutOfOrder(op));
                 }
                 return true;
             }
