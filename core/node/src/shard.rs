@@ -233,7 +233,10 @@ pub struct Shard {
     snapshot: Option<SnapshotId>,
     /// What waits for another voter's snapshot to be durable, in order: the first of them brought it.
     installing: VecDeque<MetadataWrite>,
+    /// Raft's hard state, as a checkpoint may have it: term and vote are the newest, the commit index is the durable one.
     vote: Vote,
+    /// The newest commit index. The entries that it covers may still be on their way to the journal.
+    commit: u64,
     flushing: bool,
     trimming: bool,
     maintenance: maintenance::Deadlines,
@@ -244,6 +247,7 @@ pub struct Shard {
 enum Control {
     Persist {
         sequence: u64,
+        commit: u64,
     },
     DeleteRecords {
         asker: Asker,
@@ -319,6 +323,7 @@ impl Shard {
             snapshot: None,
             installing: VecDeque::new(),
             vote,
+            commit: vote.commit,
             flushing: false,
             trimming: false,
             maintenance: maintenance::Deadlines::default(),
@@ -550,7 +555,7 @@ impl Shard {
             clean: flushed,
             part: CheckpointPart {
                 logs: self.checkpoints(),
-                vote: self.metadata.is_some().then_some(self.vote),
+                vote: (self.config.id == ShardId::METADATA).then_some(self.vote),
                 next_log_id: self.store.next_log_id(),
             },
         };

@@ -21,7 +21,8 @@ impl Shard {
                 continue;
             };
             match self.controls.remove(&token) {
-                Some(Control::Persist { sequence }) => {
+                Some(Control::Persist { sequence, commit }) => {
+                    self.vote.commit = commit;
                     persisted = persisted.max(Some(sequence));
                 }
                 Some(Control::DeleteRecords {

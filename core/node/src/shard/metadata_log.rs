@@ -73,9 +73,18 @@ impl Shard {
     }
 
     /// Appends entries to the metadata log. The hard state goes last into the same or a later frame,
-    /// so that its being durable says that the entries are.
+    /// so that its being durable says that the entries are. A new term also goes first: no entry is durable without its term.
     fn append_metadata(&mut self, write: &MetadataWrite) {
         let slot = self.metadata_log();
+        if let Some(state) = write.hard_state.as_ref().map(vote_of) {
+            assert!(state.term >= self.vote.term, "terms only rise");
+            let is_new_term = state.term > self.vote.term;
+            (self.vote.term, self.vote.vote) = (state.term, state.vote);
+            if is_new_term && !write.entries.is_empty() {
+                self.journal_vote(None);
+            }
+            self.commit = state.commit;
+        }
         if let Some(first) = write.entries.first() {
             self.make_room(
                 slot,
@@ -98,16 +107,17 @@ impl Shard {
             let placement = self.store.append(slot, &append);
             assert!(placement.is_some(), "the metadata log is open");
         }
-        if let Some(state) = write.hard_state {
-            assert!(state.term >= self.vote.term, "terms only rise");
-            self.vote = vote_of(&state);
-        }
         let token = self.control(Control::Persist {
             sequence: write.sequence,
+            commit: self.commit,
         });
-        let (term, vote, commit) = (self.vote.term, self.vote.vote, self.vote.commit);
+        self.journal_vote(Some(token));
+    }
+
+    fn journal_vote(&mut self, token: Option<u64>) {
+        let (term, vote, commit) = (self.vote.term, self.vote.vote, self.commit);
         self.store
-            .journal_directory_control(&Operation::Vote { term, vote, commit }, Some(token));
+            .journal_directory_control(&Operation::Vote { term, vote, commit }, token);
     }
 
     /// Entries of a new leader take the place of those that no majority had. Where entries are missing before them, a
@@ -187,3 +197,6 @@ pub(super) fn config() -> LogConfig {
         ..TopicConfig::default()
     })
 }
+
+#[cfg(test)]
+mod tests;
