@@ -135,6 +135,11 @@ pub(crate) fn load(disk: &mut dyn Disk, log_start: Offset) -> Result<Found, Disk
         }
         ids.extend(SnapshotId::parse(&entry.name).map(|id| (id, entry.bytes)));
     }
+    if !ids.is_empty() {
+        // A kill may have come right after the rename of a snapshot, and the log will build on it (rule J4).
+        disk.sync_directory(METADATA_DIRECTORY)?;
+        disk.sync_directory("")?;
+    }
     ids.sort_unstable();
     for (id, bytes) in ids.iter().rev() {
         match read(disk, *id, *bytes) {
@@ -189,6 +194,9 @@ fn lost(found: &Found, log_start: Offset) -> DiskError {
 
 #[cfg(test)]
 mod tests {
+    use chronik_model::rng::Rng;
+    use chronik_sim_disk::{Crash, SimDisk};
+
     use super::*;
 
     const fn id(index: u64) -> SnapshotId {
@@ -205,6 +213,21 @@ mod tests {
         check("123-3.checkpoint", None);
         check("00000000000000000123.log", None);
         check("-.checkpoint", None);
+    }
+
+    #[test]
+    fn a_start_makes_the_name_of_a_snapshot_durable() {
+        let (mut disk, path) = (SimDisk::default(), id(5).path());
+        disk.write(&path, 0, b"killed before its directory was synced")
+            .unwrap();
+        disk.sync(&path).unwrap();
+        let survives = |disk: &SimDisk| {
+            let after = |seed| disk.after(Crash::Power, &mut Rng::new(seed));
+            (0..32).all(|seed| after(seed).content(&path).is_some())
+        };
+        assert!(!survives(&disk));
+        load(&mut disk, Offset::ZERO).unwrap();
+        assert!(survives(&disk));
     }
 
     #[test]
