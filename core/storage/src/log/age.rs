@@ -28,6 +28,16 @@ impl PartitionLog {
         }
     }
 
+    /// The batches at and behind `end` are gone. If the largest timestamp of a segment went with them, the largest that is
+    /// left has to be searched for.
+    pub(crate) fn forget_newest_from(&mut self, end: Offset) {
+        for segment in &mut self.segments {
+            if segment.max_timestamp_offset >= end && segment.max_timestamp_ms != i64::MIN {
+                segment.max_timestamp_offset = GONE;
+            }
+        }
+    }
+
     /// A time in ms that the record at `offset`, or the next one there is, is not younger than.
     /// Nothing is read from disk for it. In memory it is the largest timestamp of the record's batch.
     /// In a segment it is the largest timestamp before the next index entry, and where the index is
@@ -65,6 +75,8 @@ fn segment_bound(segment: &Segment, offset: Offset) -> i64 {
 }
 
 const NO_TIME: i64 = -1;
+/// Lies before every log start, like a batch that was deleted.
+const GONE: Offset = Offset(-1);
 
 #[cfg(test)]
 mod tests {
@@ -126,6 +138,20 @@ mod tests {
         check(log(20, 10), true, 14, Some(13_400));
         // In flight: the newest.
         check(log(20, 20), true, 38, Some(19_400));
+    }
+
+    #[test]
+    fn a_truncation_takes_back_the_largest_timestamp() {
+        // A segment has 14 records.
+        for (end, least_ms, is_sought) in [(28, 13_400, false), (26, 6_400, true)] {
+            let mut log = log(20, 0);
+            log.truncate_to(Offset(end));
+            let expected = Newest {
+                least_ms,
+                is_sought,
+            };
+            assert_eq!(log.newest(), expected, "{end}");
+        }
     }
 
     #[test]

@@ -108,6 +108,7 @@ impl PartitionLog {
             // What is below the tail is all written; where it ends is found out later.
             segment.truncate(position.unwrap_or(segment.written_bytes));
         }
+        self.forget_newest_from(end);
         self.segments.push_back(Segment::new(end));
         self.lower_high_watermark(end);
         self.epochs.truncate_end(end);

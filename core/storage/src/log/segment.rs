@@ -68,7 +68,7 @@ pub struct Segment {
     pub read_end: Boundary,
     /// Largest timestamp of its batches, in ms; `i64::MIN` when empty.
     pub max_timestamp_ms: i64,
-    /// First offset of the batch that has it.
+    /// First offset of the batch that has it; -1 if that batch was cut off.
     pub max_timestamp_offset: Offset,
     /// When retention first saw it as it is, in ms: its age where no batch has a timestamp. Not stored: a start
     /// begins anew.

@@ -314,10 +314,11 @@ impl Recovering {
     ) -> Result<bool, DiskError> {
         let start = self.start;
         let log = &mut self.log;
-        // These three may be ahead of the recovery point.
+        // These may be ahead of the recovery point.
         log.epochs.truncate_end(end);
         log.producers.truncate_end(end);
         log.lower_high_watermark(end);
+        log.forget_newest_from(end);
         if end > log.log_end {
             return Ok(false);
         }
@@ -534,6 +535,7 @@ impl Recovering {
             self.log.producers.truncate_end(Offset(i64::MIN));
         }
         self.log.lower_high_watermark(self.log.log_end);
+        self.log.forget_newest_from(self.log.log_end);
         let open = self.plan.open_at(self.log.log_start);
         self.log.resume_transactions(self.lowest_cut, open);
         reread(disk, &mut self.log, self.has_high_watermark)?;
