@@ -7,8 +7,8 @@ use chronik_model::{ErrorCode, LeaderEpoch, Offset};
 use chronik_protocol::fetch::replica::ReplicaRecords;
 use chronik_storage::LogSlot;
 
+use super::epoch_end;
 use super::fetcher::Followed;
-use super::{epoch_end, last_epoch};
 use crate::shard::{Control, Shard, ShardOutputs};
 
 /// No log comes near the end of this range, and no sum within it overflows.
@@ -97,8 +97,11 @@ impl Shard {
             let header = batch.header();
             let log = self.held_log(slot);
             let base = header.base_offset();
+            // A later epoch may begin at the end, if a crash has taken its batches.
+            let least = log.epochs.of_offset(Offset(log.log_end.0 - 1));
             // The checksum covers neither the epoch nor the offset.
-            if !(last_epoch(log)..=leader_epoch).contains(&header.leader_epoch()) {
+            if !(least.unwrap_or(LeaderEpoch::NONE)..=leader_epoch).contains(&header.leader_epoch())
+            {
                 return Err(format!(
                     "the batch at offset {base} has an impossible leader epoch"
                 ));
@@ -148,5 +151,61 @@ impl Shard {
             self.held_log(slot).directory
         ));
         self.store.reset(slot, log_start, None);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_model::batch::{BatchBuilder, BatchSpec};
+    use chronik_model::config::TopicConfig;
+    use chronik_model::{LogId, PartitionIndex, TopicId, TopicPartition};
+    use chronik_storage::checkpoint::Vote;
+    use chronik_storage::log::PartitionLog;
+    use chronik_storage::store::StoreLimits;
+
+    use super::*;
+    use crate::messages::ShardId;
+    use crate::shard::ShardConfig;
+    use crate::shard::metadata::log_config;
+
+    /// Whether a follower in epoch 6 takes batches of these epochs. A crash has taken all that it had, which began in epoch 5.
+    fn copies(epochs: &[i32]) -> bool {
+        let config = ShardConfig {
+            id: ShardId(0),
+            count: 1,
+            limits: StoreLimits::default(),
+            next_log_id: 2,
+            seed: 7,
+        };
+        let mut shard = Shard::new(config, Vec::new(), Vote::default());
+        let partition = TopicPartition {
+            topic_id: TopicId([1; 16]),
+            partition: PartitionIndex(0),
+        };
+        let mut log = PartitionLog::new(
+            LogId(1),
+            partition,
+            "t".into(),
+            log_config(&TopicConfig::default()),
+        );
+        log.epochs.assign(LeaderEpoch(5), Offset::ZERO);
+        let mut followed = Followed::new(shard.store.adopt(log), LeaderEpoch(6));
+        (0..).zip(epochs).all(|(offset, epoch)| {
+            let mut builder = BatchBuilder::new(BatchSpec {
+                base_offset: Offset(offset),
+                leader_epoch: LeaderEpoch(*epoch),
+                ..BatchSpec::default()
+            });
+            builder.append(0, None, None, &[]).unwrap();
+            let batch = builder.finish().unwrap();
+            shard.append_copies(&mut followed, &batch).is_ok()
+        })
+    }
+
+    #[test]
+    fn only_epochs_that_have_batches_bound_the_next_one() {
+        assert!(copies(&[4, 4, 5, 6]));
+        assert!(!copies(&[4, 3]));
+        assert!(!copies(&[7]));
     }
 }
