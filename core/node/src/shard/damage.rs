@@ -87,6 +87,7 @@ impl Shard {
         let has_successor = state.isr.iter().any(|node| *node != own);
         let bad_batch = self.damage.findings.get(&log.partition);
         let bad_batch = bad_batch.filter(|it| has_successor && it.offset >= log.log_start);
-        log.failed.as_ref().or(bad_batch.map(|it| &it.reason))
+        let reason = bad_batch.map(|it| &it.reason);
+        log.failed.as_ref().or(reason)
     }
 }
