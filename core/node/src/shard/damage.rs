@@ -8,9 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_controller::PartitionImage;
+use chronik_model::batch::batches;
 use chronik_model::{Now, Offset, TopicPartition};
 use chronik_storage::LogSlot;
 use chronik_storage::disk::{DiskError, DiskErrorKind};
+use chronik_storage::log::epochs::EpochHistory;
 
 use super::{Shard, ShardOutputs};
 
@@ -72,6 +74,27 @@ impl Shard {
         state.isr.len() > 1
     }
 
+    /// Batches were read from disk. Their checksums do not cover the leader epoch, and no follower copies a batch with a wrong
+    /// one. Returns whether another replica takes over because of such a batch. Until then its records are served.
+    pub(super) fn makes_way_for_wrong_epoch(
+        &mut self,
+        partition: TopicPartition,
+        bytes: &[u8],
+        out: &mut ShardOutputs,
+    ) -> bool {
+        let (slot, _) = self.readable(partition).expect("the read still holds");
+        let log = self.held_log(slot);
+        let Some(offset) = wrong_epoch(&log.epochs, bytes) else {
+            return false;
+        };
+        let detail = format!("the batch that ends at offset {offset} has a wrong leader epoch");
+        let error = DiskError::new(&log.directory, DiskErrorKind::Corrupt, detail);
+        let makes_way = self.read_failed(partition, offset, &error);
+        out.warnings
+            .extend(makes_way.then(|| format!("fetch: {error}")));
+        makes_way
+    }
+
     /// Acts on the damage that this step has found.
     pub(super) fn report_damage(&mut self, now: Now, out: &mut ShardOutputs) {
         while let Some(partition) = self.damage.found.pop() {
@@ -89,5 +112,45 @@ impl Shard {
         let bad_batch = bad_batch.filter(|it| has_successor && it.offset >= log.log_start);
         let reason = bad_batch.map(|it| &it.reason);
         log.failed.as_ref().or(reason)
+    }
+}
+
+/// The last offset of the first batch whose leader epoch is not the one that wrote that offset.
+fn wrong_epoch(epochs: &EpochHistory, bytes: &[u8]) -> Option<Offset> {
+    batches(bytes).flatten().find_map(|batch| {
+        let (offset, epoch) = (batch.header().last_offset(), batch.header().leader_epoch());
+        (epochs.of_offset(offset)? != epoch).then_some(offset)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_model::LeaderEpoch;
+    use chronik_model::batch::{BatchBuilder, BatchSpec};
+
+    use super::*;
+
+    #[test]
+    fn a_batch_has_the_epoch_of_its_offset() {
+        let history = [(LeaderEpoch(1), Offset(1)), (LeaderEpoch(3), Offset(2))];
+        let history = EpochHistory::from_pairs(history);
+        let check = |epochs: [i32; 3], expected: Option<i64>| {
+            let batch = |(offset, epoch)| {
+                let mut builder = BatchBuilder::new(BatchSpec {
+                    base_offset: Offset(offset),
+                    leader_epoch: LeaderEpoch(epoch),
+                    ..BatchSpec::default()
+                });
+                builder.append(0, None, None, &[]).unwrap();
+                builder.finish().unwrap()
+            };
+            let bytes: Vec<u8> = (0..).zip(epochs).flat_map(batch).collect();
+            assert_eq!(wrong_epoch(&history, &bytes), expected.map(Offset));
+        };
+        // Nothing is known of the deleted offset 0.
+        check([9, 1, 3], None);
+        check([0, 3, 3], Some(1));
+        check([0, 1, 2], Some(2));
+        check([0, 1, 0x80_0003], Some(2));
     }
 }

@@ -365,6 +365,11 @@ impl Shard {
         }
         let (fetch_id, mut part) = (read.fetch, read.part);
         match result {
+            Ok(selected)
+                if self.makes_way_for_wrong_epoch(read.partition, &selected.bytes, out) =>
+            {
+                part.error = ErrorCode::NotLeaderOrFollower;
+            }
             Ok(selected) => {
                 (part.bytes, part.aborted) = (selected.bytes.len(), told(aborted));
                 self.throttles.settle(read.grant, part.bytes);
