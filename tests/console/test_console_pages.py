@@ -4,6 +4,7 @@ import functools
 import gzip
 import json
 import os
+import re
 import statistics
 import threading
 import time
@@ -367,7 +368,8 @@ def test_three_nodes_of_which_one_dies(cluster: Cluster, visit, tmp_path: Path):
     person.check_page()
     person.follow("Nodes")
     person.sees("fenced", person.rows("Nodes").last)
-    person.sees("orders-", person.page.get_by_role("table", name="Elections"))
+    # A row names one of its partitions. The random ids of the topics decide which.
+    expect(person.page.get_by_role("table", name="Elections")).to_contain_text(re.compile(r"[a-z]-\d"))
     person.sees("the former leader's", person.page.get_by_role("table", name="Elections"))
     person.follow("Groups")
     person.follow("billing")
