@@ -12,16 +12,17 @@ from differential.exchange import Peer, Request
 CALM = {"broker.session.timeout.ms": "60000"}
 
 
-def add_forwarding_listener(node: Node) -> int:
+def add_forwarding_listener(node: Node, protocol: str = "PLAINTEXT") -> int:
     """Gives a node that has not started a second listener, which forwards. Returns its port."""
     port = free_port()
+    protocols = node.properties.get("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT")
     listeners = f"PLAINTEXT://{node.bootstrap},OUTSIDE://{HOST}:{port}"
     del node.addresses["kafka"]
     node.peers[node.node_id].pop("kafka")
     node.properties |= {
         "listeners": listeners,
         "advertised.listeners": listeners,
-        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,OUTSIDE:PLAINTEXT",
+        "listener.security.protocol.map": f"{protocols},OUTSIDE:{protocol}",
         "chronik.forwarding.listeners": "OUTSIDE",
     }
     return port

@@ -11,6 +11,8 @@ from certificates import Authority
 from confluent_kafka.admin import AdminClient, NewTopic
 from encrypted import PATIENCE_S, SMALL_JOURNAL, connect, der, handshake, logged, read, round_trip, stalled
 from encrypted_nodes import EncryptedNode, make_encrypted_nodes, start
+from nodes import HOST
+from routes import add_forwarding_listener
 
 from clients import wire
 from clients.deadline import wait_until
@@ -43,11 +45,11 @@ def create(bootstrap: str, ca: Authority, topic: str, replicas: list[int]) -> Ad
 
 def test_a_cluster_file_with_stores_encrypts_every_port(nodes: list[EncryptedNode], topic: str):
     first, ca = nodes[0], nodes[0].ca
-    # Whoever comes in at the second node is served through tunnels.
-    nodes[1].node.properties["chronik.forwarding.listeners"] = "PLAINTEXT"
+    # Whoever comes in at this address is served through tunnels.
+    forwarding = f"{HOST}:{add_forwarding_listener(nodes[1].node, 'SSL')}"
     start(nodes)
     create(first.node.bootstrap, ca, topic, [1, 3, 2])
-    round_trip(nodes[1].node.bootstrap, topic, VALUES, ca)
+    round_trip(forwarding, topic, VALUES, ca)
     for kind, listener in (("wal", "BROKER"), ("raft", "raft listener")):
         with pytest.raises((ssl.SSLError, ConnectionError)), connect(first.ports[kind], ca.context()) as connection:
             connection.receive()
