@@ -312,8 +312,8 @@ pub enum Happening {
     Resigns(Place, i32),
     /// The new leader of a partition with `flush.messages` above 1 lacks committed records, as power cuts allow.
     Shortened(Place),
-    /// A follower has begun anew at its leader's log start. It knows nothing of the batches before (rule T6).
-    BeganAnew(Place, BrokerId),
+    /// A follower has begun anew at this offset, its leader's log start. It knows nothing of the batches before (rule T6).
+    BeganAnew(Place, BrokerId, i64),
     /// The faults are over.
     Healed,
 }

@@ -160,7 +160,8 @@ impl ClusterChecker {
             return Ok(());
         };
         if before.is_some_and(|it| it.log_end < now.log_start) {
-            self.happenings.push(Happening::BeganAnew(place, broker));
+            self.happenings
+                .push(Happening::BeganAnew(place, broker, now.log_start));
         }
         self.elections.count(
             "truncations",

@@ -3,7 +3,7 @@
 //! A leader that is cut off does not know that it has been deposed. As in Kafka it goes on answering reads, with what
 //! was true when its successor began. The checkers hold such an answer to that time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use chronik_model::Mono;
 
@@ -17,6 +17,8 @@ struct Term {
     broker: BrokerId,
     from: Mono,
     until: Mono,
+    /// The broker may never have had the batches before this offset.
+    copied_from: i64,
 }
 
 /// See the module.
@@ -24,8 +26,8 @@ struct Term {
 pub(super) struct Leaders {
     /// By partition and leader epoch.
     terms: BTreeMap<Place, BTreeMap<i32, Term>>,
-    /// Replicas that have not copied their partition from its first offset.
-    latecomers: BTreeSet<(Place, BrokerId)>,
+    /// Replicas that have not copied their partition from its first offset, and the offset at which they began last.
+    latecomers: BTreeMap<(Place, BrokerId), i64>,
     /// The broker whose answer is being judged.
     pub(super) source: Option<BrokerId>,
 }
@@ -43,6 +45,7 @@ impl Leaders {
             broker,
             from: at,
             until: Mono::MAX,
+            copied_from: self.latecomers.get(&(place, broker)).copied().unwrap_or(0),
         };
         let Some(other) = self.terms.entry(place).or_default().insert(epoch, term) else {
             return Ok(());
@@ -62,14 +65,20 @@ impl Leaders {
     }
 
     /// A replica begins anew at its leader's log start.
-    pub(super) fn began_anew(&mut self, place: Place, broker: BrokerId) {
-        self.latecomers.insert((place, broker));
+    pub(super) fn began_anew(&mut self, place: Place, broker: BrokerId, start: i64) {
+        self.latecomers.insert((place, broker), start);
+    }
+
+    /// Every leader so far has had the batches from this offset on.
+    pub(super) fn known_from(&self, place: Place) -> i64 {
+        let terms = self.terms.get(&place).into_iter().flatten();
+        terms.map(|(_, term)| term.copied_from).max().unwrap_or(0)
     }
 
     /// Whether some batches were deleted before the source could copy them.
     pub(super) fn has_missed_batches(&self, place: Place) -> bool {
         self.source
-            .is_some_and(|source| self.latecomers.contains(&(place, source)))
+            .is_some_and(|source| self.latecomers.contains_key(&(place, source)))
     }
 
     /// The time that binds the source's answer: when it was asked, or when it was deposed if that is earlier.

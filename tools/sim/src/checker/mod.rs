@@ -147,7 +147,9 @@ impl Checker {
                 }
             }
             Happening::Resigns(place, epoch) => self.records.leaders.resigns(at, *place, *epoch),
-            Happening::BeganAnew(place, broker) => self.records.leaders.began_anew(*place, *broker),
+            Happening::BeganAnew(place, broker, start) => {
+                self.records.leaders.began_anew(*place, *broker, *start);
+            }
             Happening::Shortened(place) => {
                 self.shortened.insert(*place);
                 self.records.power_cut();

@@ -8,7 +8,7 @@ use rustc_hash::FxHashMap;
 use super::leaders::Leaders;
 use super::log::{Era, Log, Seen};
 use super::rule::{Rule, Violation};
-use super::sends::{Attempt, BatchId, Sends, name};
+use super::sends::{Attempt, Batch, BatchId, Sends, name};
 use crate::actor::ActorId;
 use crate::history::{End, OpId, Place, Reader, Safety, Value};
 
@@ -249,7 +249,7 @@ impl Records {
         let Some(copy) = batch.copies.first() else {
             return Ok(());
         };
-        if batch.copies.len() <= batch.copies_allowed() || self.is_going(batch.place) {
+        if !self.has_surplus(batch) || self.is_going(batch.place) {
             return Ok(());
         }
         let what = format!(
@@ -541,11 +541,10 @@ impl Records {
         self.forget_what_may_be_gone(place, id, era);
         self.sends.get_mut(id).copies.push(base);
         let batch = self.sends.get(id);
-        let allowed = batch.copies_allowed();
-        if batch.copies.len() <= allowed {
+        if !self.has_surplus(batch) {
             return Ok(());
         }
-        let rule = if allowed == 0 {
+        let rule = if batch.copies_allowed() == 0 {
             Rule::Refused
         } else {
             Rule::Duplicate
@@ -558,6 +557,20 @@ impl Records {
             batch.story()
         );
         Err(self.broken(rule, what))
+    }
+
+    /// Whether a batch was seen more often than it may be there. A leader that has begun anew behind a copy can not
+    /// recognize the repeated batch, so that copy does not count.
+    fn has_surplus(&self, batch: &Batch) -> bool {
+        let allowed = batch.copies_allowed();
+        if batch.copies.len() <= allowed {
+            return false;
+        }
+        let known_from = self.leaders.known_from(batch.place);
+        let length = i64::try_from(batch.values.len()).unwrap_or(0);
+        let is_missed = |base: i64| batch.is_in_doubt() && base + length <= known_from;
+        let counted = batch.copies.iter().filter(|base| !is_missed(**base));
+        counted.count() > allowed
     }
 
     /// A retry by name may reach the topic's next life, if it was under way when the last one ended.

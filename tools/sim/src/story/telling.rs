@@ -38,8 +38,8 @@ pub(super) fn happening(names: &Names, happening: &Happening) -> String {
             "{} has lost records that were not synced",
             names.place(*place)
         ),
-        Happening::BeganAnew(place, broker) => format!(
-            "broker {} begins anew at the start of {}",
+        Happening::BeganAnew(place, broker, start) => format!(
+            "broker {} begins anew at offset {start} of {}",
             broker.0,
             names.place(*place)
         ),

@@ -57,6 +57,22 @@ fn only_a_leader_that_began_anew_may_refuse_a_repeated_batch() {
 }
 
 #[test]
+fn only_a_leader_that_began_anew_behind_a_batch_may_store_it_again() {
+    let sent = "p1 sends #1 a-0 seq=7/0/0: x y";
+    let stored = format!("{sent}; p1 unknown #1; c1 reads a-0 0: 0=x 1=y");
+    let again = format!("{sent}; p1 acked #1 2");
+    let (behind, broken) = ("anew a-0 broker=1 start=2", Some(Rule::Duplicate));
+    check(&[&stored, behind, ELECTION, &again], None);
+    check(&[&stored, ELECTION, &again], broken);
+    check(&[&stored, behind, &again], broken);
+    check(&[&stored, ELECTION, behind, &again], broken);
+    let within = "anew a-0 broker=1 start=1";
+    check(&[&stored, within, ELECTION, &again], broken);
+    let third = "c2 reads a-0 4 via=1: 4=x";
+    check(&[&stored, behind, ELECTION, &again, third], broken);
+}
+
+#[test]
 fn the_loss_of_one_broker_excuses_nothing() {
     let acked = "p1 sends #1 z-0: x; p1 acked #1 0";
     check(

@@ -70,9 +70,11 @@ impl Line<'_> {
             },
             "resigns" => Happening::Resigns(place(self.words[1]), self.number("epoch", 0)),
             "shortened" => Happening::Shortened(place(self.words[1])),
-            "anew" => {
-                Happening::BeganAnew(place(self.words[1]), BrokerId(self.number("broker", 0)))
-            }
+            "anew" => Happening::BeganAnew(
+                place(self.words[1]),
+                BrokerId(self.number("broker", 0)),
+                self.number("start", 1),
+            ),
             "topic" => return Event::Fact(self.topic()),
             _ => return Event::Fact(self.fact()),
         };
