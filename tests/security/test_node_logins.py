@@ -22,8 +22,7 @@ from logins import (
     refusal,
     round_trip,
 )
-from nodes import HOST, Node, make_nodes
-from routes import add_forwarding_listener
+from nodes import Node, make_nodes
 
 from clients import wire
 from clients.deadline import wait_until
@@ -76,15 +75,16 @@ def create(address: str, config: dict, topic: str, replicas: list[int]) -> None:
 
 def test_nodes_log_in_to_each_other_and_let_nobody_else_in(nodes: list[Node], topic: str):
     first, second, third = nodes
-    # Whoever comes in at this address is served through tunnels.
-    forwarding = f"{HOST}:{add_forwarding_listener(second, 'SASL_PLAINTEXT')}"
+    # Whoever comes in at the second node is served through tunnels. librdkafka begins only there: a client that knew
+    # other nodes would drop them when this one names itself as the only broker.
+    second.properties["chronik.forwarding.listeners"] = "PLAINTEXT"
     for node in nodes:
         bootstrap(node)
         node.spawn()
     for node in nodes:
         node.wait_for_line("Kafka Server started")
-    create(first.bootstrap, ADMIN.librdkafka(), topic, [1, 3, 2])
-    round_trip(forwarding, topic, VALUES, ADMIN.librdkafka())
+    create(second.bootstrap, ADMIN.librdkafka(), topic, [1, 3, 2])
+    round_trip(second.bootstrap, topic, VALUES, ADMIN.librdkafka())
     repeated = 'chronik_logins_total{listener="BROKER",kind="repeated",result="success"}'
     wait_until("followers to log in again", PATIENCE_S, lambda: scrape(first)[repeated] >= 2)
     user = Login(SHA_256, "ann", "password-of-ann")
