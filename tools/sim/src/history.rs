@@ -305,6 +305,8 @@ pub enum Happening {
         broker: BrokerId,
         /// The leader epoch.
         epoch: i32,
+        /// The end of its log.
+        end: i64,
         /// Whether the partition holds groups, so that its leader is their coordinator.
         coordinates: bool,
     },

@@ -146,6 +146,7 @@ impl ClusterChecker {
                 place,
                 broker,
                 epoch,
+                end: now.map_or(0, |it| it.log_end),
                 coordinates,
             };
             self.happenings

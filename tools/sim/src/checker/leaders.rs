@@ -17,6 +17,8 @@ struct Term {
     broker: BrokerId,
     from: Mono,
     until: Mono,
+    /// The offset of the first batch that it may have written.
+    writes_from: i64,
     /// The broker may never have had the batches before this offset.
     copied_from: i64,
 }
@@ -33,18 +35,20 @@ pub(super) struct Leaders {
 }
 
 impl Leaders {
-    /// A broker begins to lead. No epoch is led twice, not even by two processes of one broker.
+    /// A broker begins to lead, with a log up to `end`. No epoch is led twice, not even by two processes of one broker.
     pub(super) fn leads(
         &mut self,
         at: Mono,
         place: Place,
         broker: BrokerId,
         epoch: i32,
+        end: i64,
     ) -> Result<(), Violation> {
         let term = Term {
             broker,
             from: at,
             until: Mono::MAX,
+            writes_from: end,
             copied_from: self.latecomers.get(&(place, broker)).copied().unwrap_or(0),
         };
         let Some(other) = self.terms.entry(place).or_default().insert(epoch, term) else {
@@ -69,10 +73,11 @@ impl Leaders {
         self.latecomers.insert((place, broker), start);
     }
 
-    /// Every leader so far has had the batches from this offset on.
-    pub(super) fn known_from(&self, place: Place) -> i64 {
+    /// The leader that wrote at `offset` has had the batches from the returned offset on.
+    pub(super) fn known_to_writer(&self, place: Place, offset: i64) -> i64 {
         let terms = self.terms.get(&place).into_iter().flatten();
-        terms.map(|(_, term)| term.copied_from).max().unwrap_or(0)
+        let writer = terms.rev().find(|(_, term)| term.writes_from <= offset);
+        writer.map_or(0, |(_, term)| term.copied_from)
     }
 
     /// Whether some batches were deleted before the source could copy them.

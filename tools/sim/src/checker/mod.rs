@@ -137,10 +137,12 @@ impl Checker {
                 place,
                 broker,
                 epoch,
+                end,
                 coordinates,
             } => {
                 self.of_groups.extend(coordinates.then_some(*place));
-                self.records.leaders.leads(at, *place, *broker, *epoch)?;
+                let leaders = &mut self.records.leaders;
+                leaders.leads(at, *place, *broker, *epoch, *end)?;
                 self.records.elected(*place);
                 if self.shortened.remove(place) {
                     self.records.power_cut();

@@ -560,17 +560,23 @@ impl Records {
     }
 
     /// Whether a batch was seen more often than it may be there. A leader that has begun anew behind a copy can not
-    /// recognize the repeated batch, so that copy does not count.
+    /// recognize the repeated batch by its sequence, so the copy that this leader writes does not count.
     fn has_surplus(&self, batch: &Batch) -> bool {
         let allowed = batch.copies_allowed();
         if batch.copies.len() <= allowed {
             return false;
         }
-        let known_from = self.leaders.known_from(batch.place);
+        if !batch.is_idempotent() || !batch.is_in_doubt() {
+            return true;
+        }
         let length = i64::try_from(batch.values.len()).unwrap_or(0);
-        let is_missed = |base: i64| batch.is_in_doubt() && base + length <= known_from;
-        let counted = batch.copies.iter().filter(|base| !is_missed(**base));
-        counted.count() > allowed
+        let mut copies = batch.copies.clone();
+        copies.sort_unstable();
+        let pairs = copies.iter().zip(copies.iter().skip(1));
+        let excused = pairs.filter(|(earlier, later)| {
+            **earlier + length <= self.leaders.known_to_writer(batch.place, **later)
+        });
+        copies.len() - excused.count() > allowed
     }
 
     /// A retry by name may reach the topic's next life, if it was under way when the last one ended.

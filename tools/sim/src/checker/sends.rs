@@ -58,6 +58,11 @@ impl Batch {
         self.acks == -1
     }
 
+    /// Whether it was sent with a producer id and a sequence.
+    pub(super) const fn is_idempotent(&self) -> bool {
+        !self.sequences.is_empty()
+    }
+
     /// Whether any attempt has not ended.
     pub(super) const fn is_open(&self) -> bool {
         self.ended < self.attempts

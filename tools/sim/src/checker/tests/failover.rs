@@ -62,14 +62,20 @@ fn only_a_leader_that_began_anew_behind_a_batch_may_store_it_again() {
     let stored = format!("{sent}; p1 unknown #1; c1 reads a-0 0: 0=x 1=y");
     let again = format!("{sent}; p1 acked #1 2");
     let (behind, broken) = ("anew a-0 broker=1 start=2", Some(Rule::Duplicate));
-    check(&[&stored, behind, ELECTION, &again], None);
-    check(&[&stored, ELECTION, &again], broken);
+    let elected = "leads a-0 broker=1 epoch=1 end=2";
+    check(&[&stored, behind, elected, &again], None);
+    check(&[&stored, elected, &again], broken);
     check(&[&stored, behind, &again], broken);
-    check(&[&stored, ELECTION, behind, &again], broken);
+    check(&[&stored, elected, behind, &again], broken);
     let within = "anew a-0 broker=1 start=1";
-    check(&[&stored, within, ELECTION, &again], broken);
+    check(&[&stored, within, elected, &again], broken);
     let third = "c2 reads a-0 4 via=1: 4=x";
-    check(&[&stored, behind, ELECTION, &again, third], broken);
+    check(&[&stored, behind, elected, &again, third], broken);
+    // The second copy is of broker 0, which has had the first.
+    let returned = "leads a-0 epoch=2 end=2";
+    check(&[&stored, behind, elected, returned, &again], broken);
+    let elected_later = "leads a-0 broker=1 epoch=1 end=4";
+    check(&[&stored, behind, elected_later, &again], broken);
 }
 
 #[test]

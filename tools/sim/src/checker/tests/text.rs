@@ -66,6 +66,7 @@ impl Line<'_> {
                 place: place(self.words[1]),
                 broker: BrokerId(self.number("broker", 0)),
                 epoch: self.number("epoch", 0),
+                end: self.number("end", 0),
                 coordinates: self.has("groups"),
             },
             "resigns" => Happening::Resigns(place(self.words[1]), self.number("epoch", 0)),
