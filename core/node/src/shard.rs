@@ -371,6 +371,7 @@ impl Shard {
                 self.flushing = true;
                 self.stop_transactions();
                 self.stop_errands(out);
+                self.maintenance.stop_cleanup();
                 self.store.flush_all();
             }
             ShardInput::DiskFull(full) => self.store.set_disk_full(full),
@@ -539,7 +540,8 @@ impl Shard {
         if self.store.offline().is_some() {
             return;
         }
-        let flushed = self.flushing && self.store.is_clean();
+        // Once another voter's snapshot is durable, the segments of the metadata log go. The last checkpoint must not name them.
+        let flushed = self.flushing && self.installing.is_empty() && self.store.is_clean();
         let trimmed =
             self.trimming && matches!(self.store.trim_progress(), Some(TrimProgress::Ready(_)));
         if !flushed && !trimmed {

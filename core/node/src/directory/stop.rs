@@ -8,7 +8,8 @@
 //! ```
 //!
 //! The controller ends before the second flush: a snapshot of the metadata that became durable later would trim the
-//! metadata log behind the last checkpoint, and the directory would not start again.
+//! metadata log behind the last checkpoint, and the directory would not start again. For the same reason a flush waits
+//! for another voter's snapshot that is being written, and ends retention and compaction.
 //!
 //! Where the directory is offline or time is up, the flushes are left out, and the next start replays the journal.
 

@@ -19,6 +19,8 @@ use crate::view::ClusterView;
 pub(super) struct Deadlines {
     retention: Option<Mono>,
     compaction: Option<Mono>,
+    /// The node stops: neither of the two is armed again.
+    is_stopping: bool,
     pub(super) clock: WallClock,
     /// When logs that do not journal are synced: those that have something to sync.
     flush: BTreeMap<LogSlot, Mono>,
@@ -30,6 +32,12 @@ impl Deadlines {
         let flush = self.flush_order.first().map(|(due, _)| *due);
         let cleanup = self.retention.into_iter().chain(self.compaction);
         cleanup.chain(flush).min()
+    }
+
+    /// Ends retention and compaction for a stop. They would remove segments that the last checkpoint names.
+    pub(super) const fn stop_cleanup(&mut self) {
+        self.is_stopping = true;
+        (self.retention, self.compaction) = (None, None);
     }
 
     /// Syncs a log at `due`, if nothing asks for it sooner.
@@ -62,6 +70,9 @@ impl Deadlines {
 impl Shard {
     /// Arms the checks of retention and compaction if a log of this shard can lose something to them.
     pub(super) fn schedule_retention(&mut self, now: Now, slot: LogSlot) {
+        if self.maintenance.is_stopping {
+            return;
+        }
         self.schedule_compaction(now, slot);
         self.maintenance.clock.start(now);
         let Some(log) = self.store.log(slot) else {

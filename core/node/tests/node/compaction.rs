@@ -60,21 +60,42 @@ fn read(sim: &mut Sim, connection: usize, topic: Topic) -> Vec<(i64, String, Str
     }
 }
 
+/// Looks for dirty logs every second.
+fn watchful(seed: u64) -> Sim {
+    let options = Options {
+        broker: &[("log.cleaner.backoff.ms", "1000")],
+        ..Options::default()
+    };
+    Sim::with(seed, options)
+}
+
+const SOON_DIRTY: [(&str, &str); 3] = [
+    ("cleanup.policy", "compact"),
+    ("segment.bytes", "1024"),
+    ("min.cleanable.dirty.ratio", "0.01"),
+];
+
+#[test]
+fn a_stop_ends_compaction() {
+    let mut sim = watchful(0);
+    let connection = sim.connect(0);
+    let topic = sim.create(connection, "t", 1, &SOON_DIRTY);
+    sim.flush_shards();
+    for number in 0..40 {
+        let part = (0, update(&mut sim, number));
+        let call = sim.produce(connection, topic, -1, &[part]).unwrap();
+        sim.wait::<ProduceResponse>(call);
+    }
+    sim.run_for(30_000);
+    assert_eq!(read(&mut sim, connection, topic).len(), 40);
+}
+
 #[test]
 fn a_compacted_topic_keeps_the_newest_value_of_each_key_and_then_rests() {
     for seed in seeds(6) {
-        let options = Options {
-            broker: &[("log.cleaner.backoff.ms", "1000")],
-            ..Options::default()
-        };
-        let mut sim = Sim::with(seed, options);
+        let mut sim = watchful(seed);
         let mut connection = sim.connect(0);
-        let configs = [
-            ("cleanup.policy", "compact"),
-            ("segment.bytes", "1024"),
-            ("min.cleanable.dirty.ratio", "0.01"),
-        ];
-        let topic = sim.create(connection, "t", 1, &configs);
+        let topic = sim.create(connection, "t", 1, &SOON_DIRTY);
         let mut newest = BTreeMap::new();
         for number in 0..40 {
             let part = (0, update(&mut sim, number));

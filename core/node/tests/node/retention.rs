@@ -55,6 +55,18 @@ fn records_without_a_time_go_when_they_have_been_there_for_long_enough() {
 }
 
 #[test]
+fn a_stop_ends_retention() {
+    let mut sim = watchful(0);
+    let connection = sim.connect(0);
+    let topic = sim.create(connection, "t", 1, &A_MINUTE);
+    produce(&mut sim, connection, topic);
+    sim.flush_shards();
+    produce(&mut sim, connection, topic);
+    sim.run_for(130_000);
+    assert_eq!(sim.list_offset(connection, topic, 0, EARLIEST), (0, 0));
+}
+
+#[test]
 fn records_go_when_they_are_old_and_not_before() {
     for seed in seeds(10) {
         let mut sim = watchful(seed);

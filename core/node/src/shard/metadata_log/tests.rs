@@ -13,6 +13,7 @@ use chronik_storage::store::StoreLimits;
 use crate::directory::DirectoryInput;
 use crate::messages::ShardId;
 use crate::metadata_log::MetadataWrite;
+use crate::metadata_snapshot::{SnapshotId, SnapshotInstall};
 use crate::shard::{Shard, ShardConfig, ShardInput, ShardOutputs};
 use crate::wiring::Message;
 
@@ -88,6 +89,29 @@ fn a_checkpoint_keeps_the_vote_of_a_node_without_entries() {
         commit: 0,
     };
     assert_eq!(checkpointed(&mut without_entries(vote)), (2, 0));
+}
+
+#[test]
+fn a_flush_waits_for_the_snapshot_of_another_voter() {
+    let is_answered = |shard: &mut Shard| {
+        let messages = step(shard, ShardInput::Flush).messages;
+        let is_answer = |it: &Message| matches!(it, Message::Directory(DirectoryInput::Answer(_)));
+        messages.iter().any(is_answer)
+    };
+    let mut shard = without_entries(Vote::default());
+    assert!(is_answered(&mut shard));
+    let write = MetadataWrite {
+        sequence: 1,
+        hard_state: None,
+        install: Some(SnapshotInstall {
+            id: SnapshotId { index: 21, term: 2 },
+            bytes: Bytes::new(),
+            remove: Vec::new(),
+        }),
+        entries: Vec::new(),
+    };
+    step(&mut shard, ShardInput::Persist(write));
+    assert!(!is_answered(&mut shard));
 }
 
 #[test]

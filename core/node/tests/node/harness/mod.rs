@@ -425,6 +425,13 @@ impl Sim {
         }
     }
 
+    /// Shards write everything back as in a stop, while clients are still served.
+    pub(crate) fn flush_shards(&mut self) {
+        for shard in 0..self.node.shard_count() {
+            self.step_shard(shard, ShardInput::Flush);
+        }
+    }
+
     fn step_shard(&mut self, shard: u16, input: ShardInput) {
         let out = self.take_step(shard, input);
         self.carry_out(shard, out);
