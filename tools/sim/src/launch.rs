@@ -125,6 +125,7 @@ impl Launch {
         let Workload {
             mut actors,
             scanners,
+            spare_scanners,
         } = self.workload();
         for (number, actor) in (0_u16..).zip(&mut actors) {
             if self.idle.contains(&number) {
@@ -135,6 +136,7 @@ impl Launch {
         let cast = Cast {
             actors,
             scanners,
+            spare_scanners,
             watch: Box::new(judge),
         };
         play(&self.script, cast, tracer)

@@ -34,6 +34,8 @@ pub struct Cast {
     pub actors: Vec<Box<dyn Actor>>,
     /// Clients that read everything when all is over.
     pub scanners: Vec<Box<dyn Actor>>,
+    /// Clients that read everything again, if a partition has moved past the scanners.
+    pub spare_scanners: Vec<Box<dyn Actor>>,
     /// Who judges.
     pub watch: Box<dyn Watch>,
 }
@@ -66,6 +68,7 @@ pub fn play(script: &Script, cast: Cast, tracer: Option<Tracer>) -> Report {
     let Cast {
         actors,
         scanners,
+        spare_scanners,
         watch,
     } = cast;
     let started = panics::caught(|| {
@@ -77,7 +80,7 @@ pub fn play(script: &Script, cast: Cast, tracer: Option<Tracer>) -> Report {
         Err(words) => return stillborn(script, words),
     };
     let played = panics::caught(|| {
-        perform(&mut world, script, actors, scanners);
+        perform(&mut world, script, actors, [scanners, spare_scanners]);
     });
     if let Err(words) = played {
         let violation = Violation::new(Rule::Panicked, world.now(), words);
@@ -115,7 +118,7 @@ fn perform(
     world: &mut World,
     script: &Script,
     actors: Vec<Box<dyn Actor>>,
-    scanners: Vec<Box<dyn Actor>>,
+    scanners: [Vec<Box<dyn Actor>>; 2],
 ) {
     let phases = |world: &mut World| {
         within(world, "the first start", all_serve)?;
@@ -183,7 +186,7 @@ fn all_done(world: &mut World) -> bool {
 }
 
 /// One more crash takes what was only believed to be there.
-fn look(world: &mut World, setup: &Setup, scanners: Vec<Box<dyn Actor>>) -> bool {
+fn look(world: &mut World, setup: &Setup, [first, spare]: [Vec<Box<dyn Actor>>; 2]) -> bool {
     if setup.ends_dark {
         hit_all(world, FaultKind::Power);
     } else if setup.brokers > 1 {
@@ -192,6 +195,19 @@ fn look(world: &mut World, setup: &Setup, scanners: Vec<Box<dyn Actor>>) -> bool
     if !all_serve(world) || !replicas::converge(world) {
         return false;
     }
+    let before = world.leader_epochs();
+    if !scan(world, first) {
+        return false;
+    }
+    // Each scanner takes what its broker leads when it connects. A preferred leader that returns meanwhile may take a partition
+    // from a broker whose scanner is late to one whose scanner was early.
+    if setup.brokers > 1 && world.leader_epochs() != before && world.has_unseen() {
+        return replicas::converge(world) && scan(world, spare);
+    }
+    true
+}
+
+fn scan(world: &mut World, scanners: Vec<Box<dyn Actor>>) -> bool {
     for scanner in scanners {
         world.enter(scanner);
     }

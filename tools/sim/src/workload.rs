@@ -28,6 +28,8 @@ pub struct Workload {
     pub actors: Vec<Box<dyn Actor>>,
     /// They begin when all others have ended, as the next actors.
     pub scanners: Vec<Box<dyn Actor>>,
+    /// They begin after the scanners, if a partition has moved past those.
+    pub spare_scanners: Vec<Box<dyn Actor>>,
 }
 
 impl Workload {
@@ -65,16 +67,16 @@ impl Workload {
         if has_transactions {
             actors.extend(casting.transactional());
         }
-        let mut scanners: Vec<Box<dyn Actor>> = Vec::new();
-        for broker in (0..setup.brokers).map(BrokerId) {
-            let (terms, dice) = casting.terms(u64::MAX);
-            scanners.push(Box::new(Scanner::new(Terms { broker, ..terms }, dice)));
-        }
+        let mut scanners = casting.scanners();
         if has_transactions {
             let (terms, dice) = casting.terms(u64::MAX);
             scanners.push(TxnRole::Auditor.play(&terms, setup.segment_bytes, dice));
         }
-        Self { actors, scanners }
+        Self {
+            actors,
+            scanners,
+            spare_scanners: casting.scanners(),
+        }
     }
 }
 
@@ -200,6 +202,16 @@ impl Casting<'_> {
             until: Mono(self.setup.duration_ns),
         };
         (terms, Dice::new(self.seed.stream(Purpose::Actor, id)))
+    }
+
+    /// One scanner for each broker.
+    fn scanners(&mut self) -> Vec<Box<dyn Actor>> {
+        let mut scanners: Vec<Box<dyn Actor>> = Vec::new();
+        for broker in (0..self.setup.brokers).map(BrokerId) {
+            let (terms, dice) = self.terms(u64::MAX);
+            scanners.push(Box::new(Scanner::new(Terms { broker, ..terms }, dice)));
+        }
+        scanners
     }
 
     fn play(&mut self, part: Part, budget: u64) -> Box<dyn Actor> {

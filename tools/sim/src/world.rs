@@ -11,11 +11,11 @@ use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use chronik_model::Mono;
+use chronik_model::{LeaderEpoch, Mono};
 use chronik_node::{ClusterView, Shard};
 
 use crate::actor::{Actor, ActorId, ActorInput, ActorOutputs, BrokerId, Link, LinkOp};
-use crate::checker::Violation;
+use crate::checker::{Rule, Violation};
 use crate::history::{Entry, Happening};
 use crate::host::Host;
 use crate::network::{Caller, Network, NetworkEvent, Piece, Port, WireId};
@@ -250,6 +250,21 @@ impl World {
     pub fn finish(&mut self) {
         let verdict = self.stage.watch.finish();
         self.stage.judge(verdict);
+    }
+
+    /// Whether the history lacks the scan of a partition, if it ends now.
+    pub fn has_unseen(&mut self) -> bool {
+        let verdict = self.stage.watch.finish();
+        verdict.is_err_and(|violation| violation.rule == Rule::Unseen)
+    }
+
+    /// The leader epochs of all partitions, as the first broker knows them.
+    #[must_use]
+    pub fn leader_epochs(&self) -> Vec<LeaderEpoch> {
+        let view = self.hosts.first().and_then(Host::view);
+        let topics = view.into_iter().flat_map(|view| view.image.topics());
+        let partitions = topics.flat_map(|topic| &topic.partitions);
+        partitions.map(|it| it.leader_epoch).collect()
     }
 
     /// Tells every actor something.

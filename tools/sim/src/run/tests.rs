@@ -157,6 +157,7 @@ fn cast() -> Cast {
     Cast {
         actors: (0..2).map(|_| Box::<Creator>::default() as _).collect(),
         scanners: Vec::new(),
+        spare_scanners: Vec::new(),
         watch: Box::new(Unwatched),
     }
 }
