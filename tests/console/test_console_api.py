@@ -6,7 +6,7 @@ import shlex
 import socket
 import subprocess
 import time
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 import pytest
@@ -348,7 +348,11 @@ def test_a_closed_console_records_the_hour_and_then_sleeps(new_broker, topic: st
     write(server.bootstrap, topic, [{"value": "v"}] * 500)
 
     def switches() -> dict[str, str]:
-        tasks = {(task / "comm").read_text().strip(): task for task in Path(f"/proc/{server.pid}/task").iterdir()}
+        tasks = {}
+        for task in Path(f"/proc/{server.pid}/task").iterdir():
+            # An idle worker may end between the listing and the reading.
+            with suppress(FileNotFoundError, ProcessLookupError):
+                tasks[(task / "comm").read_text().strip()] = task
         assert "console" not in tasks
         return {
             name: (tasks[name] / "status").read_text().split("ctxt_switches", 1)[1] for name in ("activity", "http")
