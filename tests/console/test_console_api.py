@@ -6,8 +6,7 @@ import shlex
 import socket
 import subprocess
 import time
-from contextlib import ExitStack, closing, suppress
-from pathlib import Path
+from contextlib import ExitStack, closing
 
 import pytest
 from acls import AUTHORIZER, Acl, grant
@@ -32,6 +31,7 @@ from logins import (
 
 from clients.deadline import wait_until
 from clients.harness import ChronikBroker, free_port, server_binary
+from clients.proc import of_threads
 from clients.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
@@ -348,11 +348,7 @@ def test_a_closed_console_records_the_hour_and_then_sleeps(new_broker, topic: st
     write(server.bootstrap, topic, [{"value": "v"}] * 500)
 
     def switches() -> dict[str, str]:
-        tasks = {}
-        for task in Path(f"/proc/{server.pid}/task").iterdir():
-            # An idle worker may end between the listing and the reading.
-            with suppress(FileNotFoundError, ProcessLookupError):
-                tasks[(task / "comm").read_text().strip()] = task
+        tasks = {name: task for task, name in of_threads(server.pid, "comm").items()}
         assert "console" not in tasks
         return {
             name: (tasks[name] / "status").read_text().split("ctxt_switches", 1)[1] for name in ("activity", "http")

@@ -18,6 +18,7 @@ import pytest
 
 from clients.deadline import Deadline
 from clients.harness import Broker, ChronikBroker
+from clients.proc import of_threads
 
 STILL_DEADLINE_S = 20.0
 # Of /sys/dev/block/*/stat: writes that were completed, and requests of any kind that are under way.
@@ -143,7 +144,7 @@ def stand_still(broker: Broker) -> None:
     """SIGSTOP, and every thread has stopped: none is inside a write any more."""
     broker.process.send_signal(signal.SIGSTOP)
     deadline = Deadline(STILL_DEADLINE_S)
-    while not all(_stopped(task) for task in Path(f"/proc/{broker.pid}/task").iterdir()):
+    while not all(_stopped(stat) for stat in of_threads(broker.pid, "stat").values()):
         deadline.check("all threads to stop")
         time.sleep(0)
 
@@ -157,8 +158,8 @@ def cut_power(disk: LoopDisk, broker: Broker) -> None:
     disk.restore(copy)
 
 
-def _stopped(task: Path) -> bool:
-    return (task / "stat").read_text().rpartition(")")[2].split()[0] == "T"
+def _stopped(stat: str) -> bool:
+    return stat.rpartition(")")[2].split()[0] == "T"
 
 
 def _leave(_fd: int, _size: int) -> None:

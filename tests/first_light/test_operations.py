@@ -13,6 +13,7 @@ import pytest
 from clients import wire
 from clients.deadline import Deadline, wait_until
 from clients.harness import Broker, ChronikBroker, server_binary
+from clients.proc import of_threads
 from clients.producing import RecordingProducer
 from clients.reading import create_topic, read_partitions
 
@@ -259,7 +260,7 @@ def write_bytes(pid: int) -> int:
 
 def cpu_time_ns(pid: int) -> int:
     """CPU time of all threads; unlike utime and stime not rounded to clock ticks."""
-    return sum(int(path.read_text().split()[0]) for path in Path(f"/proc/{pid}/task").glob("*/schedstat"))
+    return sum(int(times.split()[0]) for times in of_threads(pid, "schedstat").values())
 
 
 # Endpoints.

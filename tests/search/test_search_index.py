@@ -16,6 +16,7 @@ from clients import wire
 from clients.deadline import wait_until
 from clients.harness import ChronikBroker
 from clients.metrics import scrape
+from clients.proc import of_threads
 from clients.reading import admin, create_topic, delete_topic
 
 pytestmark = pytest.mark.chronik_only
@@ -174,8 +175,7 @@ def test_a_request_that_is_no_question_is_told_to_scan(server: ChronikBroker):
 
 def test_the_threads_of_the_index_sleep_while_no_topic_has_one(server: ChronikBroker):
     def switches() -> list[str]:
-        tasks = Path(f"/proc/{server.pid}/task").iterdir()
-        own = [task for task in tasks if (task / "comm").read_text().strip() in ("indexer", "lookups")]
+        own = [task for task, name in of_threads(server.pid, "comm").items() if name in ("indexer", "lookups")]
         assert len(own) == 2
         return [line for task in own for line in (task / "status").read_text().splitlines() if "ctxt_switches" in line]
 
