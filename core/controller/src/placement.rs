@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::rng::Rng;
-use chronik_model::{ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicId};
+use chronik_model::{ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicId, mutant};
 
 use crate::image::{BrokerImage, MetadataImage, PartitionImage};
 use crate::record::{MetadataRecord, PartitionRecord};
@@ -20,7 +20,8 @@ pub(crate) fn place(
     replication_factor: i16,
 ) -> Result<Vec<Vec<NodeId>>, RequestError> {
     let replicas = usize::try_from(replication_factor).unwrap_or(0);
-    let needs_fenced = open_brokers(image).filter(|it| it.is_live()).count() < replicas;
+    let needs_fenced = open_brokers(image).filter(|it| it.is_live()).count() < replicas
+        && !mutant!(FencedBrokersNotPlaced);
     let brokers = alternate_racks(open_brokers(image).filter(|it| it.is_live() || needs_fenced));
     if replicas > brokers.len() {
         let cordoned = match image.brokers().count() - brokers.len() {

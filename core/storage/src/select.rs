@@ -256,6 +256,9 @@ fn find_first(
         if header.last_offset() >= selection.from {
             return Ok(Some((position, header)));
         }
+        if mutant!(DamageSpreads) && batch::verify(&read(position, header.size_bytes())?).is_err() {
+            return Err(differing(position));
+        }
     }
     Ok(None)
 }

@@ -3,6 +3,7 @@
 mod transactions;
 
 use std::fmt;
+use std::ops::Range;
 
 use chronik_model::{Mono, TopicId, TopicPartition};
 
@@ -67,6 +68,17 @@ pub enum Safety {
     Lazy,
 }
 
+/// What takes records from a topic without being asked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Cleanup {
+    /// Nothing.
+    Never,
+    /// Retention, which moves the log start.
+    Retention,
+    /// Compaction, which leaves the newest record of each key.
+    Compaction,
+}
+
 /// How a consumer reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reader {
@@ -97,9 +109,8 @@ pub enum Fact {
         partitions: i32,
         /// How it keeps records.
         safety: Safety,
-        /// Whether every record stays until somebody asks for its removal. Not so with
-        /// `cleanup.policy=compact` or short retention, where absence is no loss.
-        keeps_all: bool,
+        /// What takes records from it.
+        cleanup: Cleanup,
     },
     /// A topic has more partitions.
     Grown {
@@ -143,6 +154,8 @@ pub enum Fact {
         place: Place,
         /// Its records, in order.
         values: Vec<Value>,
+        /// The key of each; empty for a batch without keys.
+        keys: Vec<u8>,
         /// `acks`.
         acks: i16,
         /// Producer id, epoch and base sequence of an idempotent producer.
@@ -242,7 +255,7 @@ pub enum Fact {
         log_start: i64,
         /// The end.
         high_watermark: i64,
-        /// Offset and value of every record.
+        /// Offset and value of every record that could be read.
         records: Vec<(i64, Value)>,
     },
     /// Something that a transactional client did or saw.
@@ -287,9 +300,8 @@ pub enum Happening {
         /// Counted from 1.
         life: u32,
     },
-    /// Bytes of this partition were damaged on its only disk: reads of them may fail from now on, but
-    /// may not lie.
-    Damaged(Place),
+    /// A byte of this partition was damaged on one disk. Reads of these offsets may fail from now on, but may not lie.
+    Damaged(Place, Range<i64>),
     /// A start finds its checkpoints damaged, and knows of the logs what their segments and the journal
     /// tell: records that were deleted may be there again.
     Rebuilt,
@@ -316,6 +328,9 @@ pub enum Happening {
     Shortened(Place),
     /// A follower has begun anew at this offset, its leader's log start. It knows nothing of the batches before (rule T6).
     BeganAnew(Place, BrokerId, i64),
+    /// A broker of a cluster has died while the high watermark of a compacted partition was this. It may come back with an
+    /// older one.
+    Forgets(Place, BrokerId, i64),
     /// The faults are over.
     Healed,
 }

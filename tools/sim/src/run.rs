@@ -12,7 +12,7 @@ use std::rc::Rc;
 use chronik_model::Mono;
 
 use crate::actor::{Actor, ActorInput, BrokerId};
-use crate::checker::{Rule, Violation};
+use crate::checker::{Excuses, Rule, Violation};
 use crate::host::Host;
 use crate::plan::{Fault, FaultKind};
 use crate::world::{Trace, Tracer, Watch, World};
@@ -53,6 +53,8 @@ pub struct Report {
     pub simulated_ns: u64,
     /// What was exercised.
     pub counters: BTreeMap<&'static str, u64>,
+    /// How often each excuse was used.
+    pub excuses: Excuses,
     /// For each kill of a leader in a healthy cluster, the time until `acks=all` was answered again, in ms.
     pub gaps_ms: Vec<u64>,
     /// The promise that was broken, if one was.
@@ -95,6 +97,7 @@ pub fn play(script: &Script, cast: Cast, tracer: Option<Tracer>) -> Report {
         simulated_ns: world.now().0,
         gaps_ms: world.report(),
         counters: world.counters().clone().into_map(),
+        excuses: world.excuses().clone(),
         violation: world.violation().cloned(),
         last: world.trace().last().collect(),
     }
@@ -109,6 +112,7 @@ fn stillborn(script: &Script, words: String) -> Report {
         simulated_ns: 0,
         gaps_ms: Vec::new(),
         counters: BTreeMap::new(),
+        excuses: Excuses::default(),
         violation: Some(Violation::new(Rule::Panicked, Mono(0), words)),
         last: Vec::new(),
     }

@@ -35,7 +35,7 @@ impl Chronicle {
     /// The history goes on.
     pub fn take(&mut self, entry: &Entry) {
         match &entry.what {
-            Event::World(Happening::Resigns(..)) => {}
+            Event::World(Happening::Resigns(..) | Happening::Forgets(..)) => {}
             Event::World(happening) => self.happenings.push((entry.at, happening.clone())),
             Event::Fact(Fact::Created { name, topic, .. }) => self.names.learn(*topic, name),
             Event::Fact(_) => {}

@@ -15,7 +15,7 @@ use chronik_model::{LeaderEpoch, Mono};
 use chronik_node::{ClusterView, Shard};
 
 use crate::actor::{Actor, ActorId, ActorInput, ActorOutputs, BrokerId, Link, LinkOp};
-use crate::checker::{Rule, Violation};
+use crate::checker::{Excuses, Rule, Violation};
 use crate::history::{Entry, Happening};
 use crate::host::Host;
 use crate::network::{Caller, Network, NetworkEvent, Piece, Port, WireId};
@@ -100,7 +100,7 @@ pub trait Watch: fmt::Debug {
     fn answers(&mut self, _at: Mono, _broker: BrokerId, _actor: ActorId) {}
 
     /// Adds what it has counted. Returns the gaps in acknowledgements after kills, in ms.
-    fn report(&self, _counters: &mut Counters) -> Vec<u64> {
+    fn report(&self, _counters: &mut Counters, _excuses: &Excuses) -> Vec<u64> {
         Vec::new()
     }
 
@@ -220,7 +220,14 @@ impl World {
 
     /// See [`Watch::report`].
     pub fn report(&mut self) -> Vec<u64> {
-        self.stage.watch.report(&mut self.stage.counters)
+        let stage = &mut self.stage;
+        stage.watch.report(&mut stage.counters, &stage.excuses)
+    }
+
+    /// The excuses that were used. Those of the watch are among them after [`World::report`].
+    #[must_use]
+    pub const fn excuses(&self) -> &Excuses {
+        &self.stage.excuses
     }
 
     /// What happened.

@@ -95,6 +95,7 @@ impl GroupCoordinator {
         // Before v3 a request names no member, and later ones need not. Only the producer's epoch fences those.
         let is_anonymous = generation < 0 && fence.member_id.is_empty() && instance_id.is_none();
         match self.groups.get(request.group_id.as_str()) {
+            _ if chronik_model::mutant!(ZombieCommitsOffsets) => Ok(()),
             None if generation < 0 => Ok(()),
             None => Err(ErrorCode::IllegalGeneration),
             Some(group) if is_anonymous || (generation < 0 && group.is_empty()) => Ok(()),

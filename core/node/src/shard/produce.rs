@@ -2,6 +2,7 @@
 
 use chronik_model::{ErrorCode, Now, Offset, mutant};
 use chronik_storage::LogSlot;
+use chronik_storage::log::Mode;
 use chronik_storage::log::partition_log::sequenced;
 use chronik_storage::log::producers::{SequenceCheck, SequenceError, Sequenced};
 use chronik_storage::store::Append;
@@ -169,6 +170,8 @@ impl Shard {
     fn park(&mut self, slot: LogSlot, acks: Acks, parked: ParkedProduce) -> Option<Produced> {
         let log = self.held_log(slot);
         let (log_start, stable_end) = (log.log_start, log.stable_end());
+        let is_alone = mutant!(LazyAckedByLeaderAlone) && log.config.mode() == Mode::Unjournaled;
+        let acks = if is_alone { Acks::Leader } else { acks };
         let partition = self.led_mut(slot);
         let mut hasty = mutant!(AckBeforeSync);
         if mutant!(DuplicateAnsweredEarly) {

@@ -140,6 +140,9 @@ impl Rules {
             return Ok(Remainder::Whole);
         }
         let mut spec = spec_of(&header)?;
+        if mutant!(CompactionDropsCompressed) && spec.codec != Codec::None {
+            return self.without_records(&header, keep_offsets);
+        }
         if starts_horizon {
             let horizon = self.now_ms.saturating_add(self.delete_retention_ms);
             spec.delete_horizon_ms = Some(horizon);

@@ -15,7 +15,7 @@ mod lists;
 mod reread;
 
 use chronik_model::batch::{BatchHeader, BatchView, EndTxnMarker, Marker};
-use chronik_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use chronik_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, mutant};
 
 pub use self::aborted::{ABORTED_FORMAT_VERSION, AbortedList, AbortedTransaction};
 pub use self::checkpoint::TransactionsCheckpoint;
@@ -75,6 +75,14 @@ impl PartitionLog {
     pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
         let transactions = &self.transactions;
         let mut end = transactions.ledger.stable_end(high_watermark);
+        if (mutant!(StableEarlyIfCompacted) && self.config.compact.is_some())
+            || (mutant!(StableEarlyAfterDeletion) && self.log_start > Offset::ZERO)
+        {
+            end = transactions
+                .ledger
+                .stable_end(Offset(i64::MAX))
+                .min(high_watermark);
+        }
         if let Some(reread) = &transactions.reread {
             end = end.min(reread.at);
         }

@@ -67,6 +67,12 @@ impl LogStore {
         if request.from >= request.bound {
             return nothing;
         }
+        if mutant!(RetentionHidesSegment)
+            && log.config.retention_ms.is_some()
+            && let Some(from) = log.next_base(log.log_start).filter(|it| *it > request.from)
+        {
+            return self.read(slot, &ReadRequest { from, ..*request }, ticket);
+        }
         if request.from < log.tail_start() {
             self.read_segment(slot, request, ticket);
             return ReadOutcome::OnDisk;

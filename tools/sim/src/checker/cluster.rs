@@ -10,6 +10,7 @@ use chronik_storage::log::{Mode, PartitionLog};
 use rustc_hash::FxHashMap;
 
 use super::elections::Elections;
+use super::excuse::Excuses;
 use super::partition::{Batch, Members, Partition, Replica};
 use super::rule::{Rule, Violation};
 use crate::actor::BrokerId;
@@ -28,6 +29,7 @@ pub(super) struct ClusterChecker {
     /// For the history, which takes them after each call.
     pub(super) happenings: Vec<Happening>,
     pub(super) elections: Elections,
+    pub(super) excuses: Excuses,
     /// Those of the newest metadata.
     partitions: BTreeMap<Place, Partition>,
     /// Brokers whose process is registered. Of others, the controller may not know that they have died.
@@ -85,8 +87,12 @@ impl ClusterChecker {
     /// A broker has lost its process, and maybe more.
     pub(super) fn lost(&mut self, broker: BrokerId, loss: Loss) {
         let logs = self.registered.remove(&broker).unwrap_or_default();
-        self.happenings
-            .extend(logs.into_values().filter_map(resignation));
+        for (place, replica) in logs.into_values() {
+            self.happenings.extend(resignation((place, replica)));
+            let compacted = self.partitions.get(&place).filter(|_| replica.is_compacted);
+            let forgets = |it: &Partition| Happening::Forgets(place, broker, it.committed_end());
+            self.happenings.extend(compacted.map(forgets));
+        }
         for partition in self.partitions.values_mut() {
             partition.lost(broker, loss);
         }
@@ -175,7 +181,7 @@ impl ClusterChecker {
         }
         let epochs = log.epochs.pairs().map(|(epoch, start)| (epoch.0, start.0));
         partition.look(broker, now, epochs.collect())?;
-        self.tell_if_shortened(place);
+        self.take_excuses(place);
         Ok(())
     }
 
@@ -206,14 +212,18 @@ impl ClusterChecker {
             partition
                 .check_members()
                 .map_err(|what| broken(at, place, &what))?;
-            self.tell_if_shortened(place);
+            self.take_excuses(place);
         }
         Ok(())
     }
 
-    fn tell_if_shortened(&mut self, place: Place) {
-        let partition = self.partitions.get_mut(&place);
-        if partition.is_some_and(|it| std::mem::take(&mut it.is_shortened)) {
+    /// Counts what a partition has excused, and tells the history if that was a loss of records.
+    fn take_excuses(&mut self, place: Place) {
+        let Some(partition) = self.partitions.get_mut(&place) else {
+            return;
+        };
+        self.excuses.add(&std::mem::take(&mut partition.excuses));
+        if std::mem::take(&mut partition.is_shortened) {
             self.elections.count("unsynced-records-lost", true);
             self.happenings.push(Happening::Shortened(place));
         }
@@ -248,6 +258,7 @@ fn replica(log: &PartitionLog, leads: Option<(i32, i64)>) -> Replica {
         generation: log.generation,
         leads,
         is_lazy: log.config.mode() == Mode::Unjournaled,
+        is_compacted: log.config.compact.is_some(),
     }
 }
 

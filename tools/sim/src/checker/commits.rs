@@ -52,8 +52,6 @@ pub(super) struct Commits {
     /// How often everything was lost with the disk.
     wipes: u32,
     wiped_at: Mono,
-    /// The partitions that hold committed offsets were damaged: absence is no loss.
-    pub(super) damaged: bool,
 }
 
 impl Commits {
@@ -111,7 +109,6 @@ impl Commits {
         if asked <= self.wiped_at && self.wipes > 0 {
             return Ok(());
         }
-        let damaged = self.damaged;
         let register = self.registers.entry(key).or_default();
         // What began before this and was over by then has been replaced.
         let replaced = register
@@ -120,14 +117,13 @@ impl Commits {
             .max_by_key(|it| it.began)
             .copied();
         let current = |commit: &Commit| {
-            damaged
-                || replaced.is_none_or(|replaced| match commit.write {
-                    Write::Done(end) => end >= replaced.began,
-                    Write::Possible => true,
-                    Write::Refused => false,
-                })
+            replaced.is_none_or(|replaced| match commit.write {
+                Write::Done(end) => end >= replaced.began,
+                Write::Possible => true,
+                Write::Refused => false,
+            })
         };
-        if offset < 0 && (replaced.is_none() || damaged) {
+        if offset < 0 && replaced.is_none() {
             return Ok(());
         }
         let possible =

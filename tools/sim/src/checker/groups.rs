@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use chronik_model::Mono;
 use rustc_hash::FxHashMap;
 
+use super::excuse::{Excuse, Excuses};
 use super::rule::{Rule, Violation};
 use crate::actor::ActorId;
 use crate::history::Place;
@@ -39,6 +40,7 @@ pub(super) struct Owners {
     epochs: FxHashMap<Member, i32>,
     /// Until when an actor may rely on the word of a deposed coordinator, and so keep what another member is given.
     pub(super) misled: FxHashMap<ActorId, Mono>,
+    pub(super) excuses: Excuses,
 }
 
 impl Owners {
@@ -109,7 +111,8 @@ impl Owners {
                 .get(actor)
                 .is_some_and(|until| *until >= given.at)
         };
-        if is_misled(&before.actor) || is_misled(&given.actor) {
+        let is_misled = is_misled(&before.actor) || is_misled(&given.actor);
+        if self.excuses.grant(Excuse::MisledMember, is_misled) {
             return Ok(());
         }
         let what = format!(

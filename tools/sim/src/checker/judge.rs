@@ -11,7 +11,7 @@ use chronik_storage::log::Mode;
 
 use super::cluster::ClusterChecker;
 use super::gaps::Gaps;
-use super::{Checker, ReplicaChecker, ReplicaState, Rule, Violation};
+use super::{Checker, Excuses, ReplicaChecker, ReplicaState, Rule, Violation};
 use crate::actor::{ActorId, BrokerId};
 use crate::history::{Entry, Event, Happening};
 use crate::story::Chronicle;
@@ -144,7 +144,11 @@ impl Watch for Judge {
         }
     }
 
-    fn report(&self, counters: &mut Counters) -> Vec<u64> {
+    fn report(&self, counters: &mut Counters, excuses: &Excuses) -> Vec<u64> {
+        excuses.add(&self.checker.excuses());
+        if let Some(cluster) = &self.cluster {
+            excuses.add(&cluster.excuses);
+        }
         for (name, count) in self.cluster.iter().flat_map(|it| &it.elections.counts) {
             counters.add(name, *count);
         }

@@ -30,6 +30,8 @@ pub(super) struct Leaders {
     terms: BTreeMap<Place, BTreeMap<i32, Term>>,
     /// Replicas that have not copied their partition from its first offset, and the offset at which they began last.
     latecomers: BTreeMap<(Place, BrokerId), i64>,
+    /// The high watermark of a compacted partition when a broker died last.
+    forgotten: BTreeMap<(Place, BrokerId), i64>,
     /// The broker whose answer is being judged.
     pub(super) source: Option<BrokerId>,
 }
@@ -71,6 +73,18 @@ impl Leaders {
     /// A replica begins anew at its leader's log start.
     pub(super) fn began_anew(&mut self, place: Place, broker: BrokerId, start: i64) {
         self.latecomers.insert((place, broker), start);
+    }
+
+    /// A broker dies while the high watermark of a compacted partition is `end`.
+    pub(super) fn forgets(&mut self, place: Place, broker: BrokerId, end: i64) {
+        let known = self.forgotten.entry((place, broker)).or_default();
+        *known = end.max(*known);
+    }
+
+    /// The high watermark up to which the source may have compacted before it died; 0 if it never did.
+    pub(super) fn forgotten(&self, place: Place) -> i64 {
+        let end = self.source.and_then(|it| self.forgotten.get(&(place, it)));
+        end.copied().unwrap_or(0)
     }
 
     /// The leader that wrote at `offset` has had the batches from the returned offset on.

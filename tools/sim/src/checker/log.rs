@@ -11,14 +11,15 @@
 //! that stands where another stood shows that the other was cut off, with all behind it.
 
 use std::collections::BTreeMap;
-use std::ops::RangeBounds;
+use std::ops::{Range, RangeBounds};
 
 use chronik_model::Mono;
 
+use super::excuse::Excuse;
 use super::stairs::Stairs;
 use crate::history::Value;
 
-/// How many power cuts there were before something.
+/// How many cuts of a partition there were before something.
 pub(super) type Era = usize;
 
 /// A record at its offset.
@@ -34,12 +35,23 @@ pub(super) struct Known {
 pub(super) enum Seen {
     /// It was known to stand there.
     Before,
-    /// It is new; these are gone, which it shows.
-    New(Vec<(i64, Value)>),
+    /// It is new.
+    New,
+    /// It is new, and shows that a cut has taken these.
+    Replaces(Vec<(i64, Value)>, Excuse),
     /// The look is older than what is known: it tells nothing.
     Stale,
     /// Another stands there.
     Other(Value),
+}
+
+/// A moment at which a partition may have lost a suffix.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Cut {
+    pub(super) at: Mono,
+    /// The end of what it certainly left.
+    pub(super) firm: i64,
+    pub(super) excuse: Excuse,
 }
 
 /// One partition.
@@ -48,8 +60,7 @@ pub(super) struct Log {
     known: BTreeMap<i64, Known>,
     /// Whether a power cut may take what was acknowledged.
     pub(super) lazy: bool,
-    /// For each power cut, the end of what it certainly left.
-    firm: Vec<i64>,
+    cuts: Vec<Cut>,
     /// What its end is at least.
     pub(super) ends: Stairs,
     /// What its start is at least.
@@ -58,8 +69,8 @@ pub(super) struct Log {
     pub(super) deletable: i64,
     /// Up to where a deletion was acknowledged.
     pub(super) deleted: i64,
-    /// Whether its only copy was damaged: absence is no loss.
-    pub(super) damaged: bool,
+    /// Offsets that damage to its only copy may have made unreadable.
+    pub(super) damaged: Vec<Range<i64>>,
     /// Whether it was read from its start to its end when all was over.
     pub(super) scanned: bool,
 }
@@ -70,69 +81,87 @@ impl Log {
         Self {
             known: BTreeMap::new(),
             lazy,
-            firm: Vec::new(),
+            cuts: Vec::new(),
             ends: Stairs::default(),
             starts: Stairs::default(),
             deletable: 0,
             deleted: 0,
-            damaged: false,
+            damaged: Vec::new(),
             scanned: false,
         }
     }
 
     /// A record was seen, or acknowledged, at an offset by somebody who asked in `era`.
     pub(super) fn see(&mut self, offset: i64, value: Value, era: Era) -> Seen {
-        let lazy = self.lazy;
         let Some(known) = self.known.get_mut(&offset) else {
             self.known.insert(offset, Known { value, era });
-            return Seen::New(Vec::new());
+            return Seen::New;
         };
         if known.value == value {
-            if lazy && known.era < era {
+            if known.era < era {
                 let before = std::mem::replace(&mut known.era, era);
                 self.survived(offset, before, era);
             }
             return Seen::Before;
         }
-        if lazy && known.era > era {
+        if known.era > era {
             return Seen::Stale;
         }
         let old = *known;
-        if !self.is_at_risk(offset, old, era) {
+        let Some(excuse) = self.risk(offset, old, era) else {
             return Seen::Other(old.value);
-        }
-        let gone = self.cut(offset, era);
+        };
+        let gone = self.forget(offset, era);
         self.known.insert(offset, Known { value, era });
-        Seen::New(gone)
+        Seen::Replaces(gone, excuse)
     }
 
-    /// Whether what was known at an offset may be gone by `era`.
-    pub(super) fn is_at_risk(&self, offset: i64, known: Known, era: Era) -> bool {
-        let mut cuts = known.era..era;
-        self.lazy && cuts.any(|cut| self.firm.get(cut).is_none_or(|firm| offset >= *firm))
+    /// How many cuts there were before `time`.
+    pub(super) fn era(&self, time: Mono) -> Era {
+        self.cuts.partition_point(|cut| cut.at < time)
+    }
+
+    /// Whether there was no cut since `time`.
+    pub(super) fn is_uncut_since(&self, time: Mono) -> bool {
+        self.era(time) == self.cuts.len()
+    }
+
+    /// Why what was known at an offset may be gone by `era`, if it may.
+    pub(super) fn risk(&self, offset: i64, known: Known, era: Era) -> Option<Excuse> {
+        let mut cuts = self.cuts.iter().take(era).skip(known.era);
+        cuts.find(|cut| offset >= cut.firm).map(|cut| cut.excuse)
     }
 
     /// Whether any copy of a batch at that offset may be gone by `era`.
     pub(super) fn may_be_gone(&self, offset: i64, era: Era) -> bool {
         let known = self.known.get(&offset);
-        known.is_none_or(|known| self.is_at_risk(offset, *known, era))
+        known.is_none_or(|known| self.risk(offset, *known, era).is_some())
     }
 
     /// A record that was there in era `before` is there in `era`: the cuts between left all in front
     /// of it.
     pub(super) fn survived(&mut self, offset: i64, before: Era, era: Era) {
-        for firm in self.firm.iter_mut().take(era).skip(before) {
-            *firm = offset.saturating_add(1).max(*firm);
+        for cut in self.cuts.iter_mut().take(era).skip(before) {
+            cut.firm = offset.saturating_add(1).max(cut.firm);
         }
     }
 
-    /// The power went, for the first time or again. Below `synced` everything was safe.
-    pub(super) fn power_cut(&mut self, now: Mono, synced: i64, cut: usize) {
+    /// A partition that is flushed now and then may have lost a suffix. Others never do.
+    pub(super) fn cut(&mut self, cut: Cut) {
         if self.lazy {
-            self.firm.resize(cut, 0);
-            self.firm.push(synced);
-            self.ends.restart(now, synced);
+            self.ends.restart(cut.at, cut.firm);
+            self.cuts.push(cut);
         }
+    }
+
+    /// The first offset that damage may have cost.
+    pub(super) fn first_damaged(&self) -> Option<i64> {
+        self.damaged.iter().map(|offsets| offsets.start).min()
+    }
+
+    /// Whether damage may have cost this offset.
+    pub(super) fn is_damaged(&self, offset: i64) -> bool {
+        self.damaged.iter().any(|it| it.contains(&offset))
     }
 
     /// What is known in a range, by offset.
@@ -151,7 +180,7 @@ impl Log {
     }
 
     /// Forgets what stood at `offset` and behind before `era`.
-    fn cut(&mut self, offset: i64, era: Era) -> Vec<(i64, Value)> {
+    fn forget(&mut self, offset: i64, era: Era) -> Vec<(i64, Value)> {
         let old = self.known.range(offset..).filter(|(_, it)| it.era < era);
         let gone: Vec<_> = old.map(|(offset, it)| (*offset, it.value)).collect();
         for (offset, _) in &gone {

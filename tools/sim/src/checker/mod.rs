@@ -4,6 +4,7 @@
 //! | File | What is judged |
 //! | --- | --- |
 //! | `records` | each send, fetch, end and deletion, as it becomes known |
+//! | `copies` | whether a record may stand where it is seen |
 //! | `scan` | the whole of a partition, when all is over |
 //! | `groups` | who owns which partition |
 //! | `commits` | which committed offsets may be read |
@@ -16,13 +17,14 @@
 //! | `elections` | changes of leaders and ISRs, which are also counted |
 //!
 //! Two things decide what is binding. *When it was asked*: an answer has to know of everything that
-//! was known before its question was sent. *What may be gone*: a power cut may take any suffix of a
-//! partition that is flushed now and then, a removed topic everything, a damaged partition what was
-//! damaged; nothing may ever take anything else.
+//! was known before its question was sent. *What may be gone*: `excuse` lists every reason, and nothing else may ever take
+//! anything.
 
 mod cluster;
 mod commits;
+mod copies;
 mod elections;
+mod excuse;
 mod gaps;
 mod groups;
 mod judge;
@@ -40,6 +42,7 @@ mod stairs;
 mod tests;
 mod transactions;
 
+pub use excuse::{Excuse, Excuses};
 pub use judge::Judge;
 pub(crate) use replay::Replay;
 pub use replica::{ReplicaChecker, ReplicaState};
@@ -53,10 +56,10 @@ use groups::{Given, Owners};
 use records::{Fetched, Records, Topic};
 use scan::Scan;
 use sends::Attempt;
-use transactions::Transactions;
+use transactions::{Answerer, Transactions};
 
 use crate::actor::{ActorId, BrokerId};
-use crate::history::{Entry, Event, Fact, Happening, Place};
+use crate::history::{Entry, Event, Fact, Happening, Place, TxnFact};
 
 /// The longest session of a member.
 const SESSION_MS: i64 = 6_000;
@@ -111,6 +114,15 @@ impl Checker {
         self.transactions.finish()
     }
 
+    /// How often each excuse was used.
+    #[must_use]
+    pub fn excuses(&self) -> Excuses {
+        let all = self.records.excuses.clone();
+        all.add(&self.owners.excuses);
+        all.add(&self.transactions.excuses);
+        all
+    }
+
     /// The world's word that a partition is on disk up to `end`, so that no power cut takes that.
     pub fn synced(&mut self, place: Place, end: i64) {
         self.records.synced(place, end);
@@ -145,7 +157,7 @@ impl Checker {
                 leaders.leads(at, *place, *broker, *epoch, *end)?;
                 self.records.elected(*place);
                 if self.shortened.remove(place) {
-                    self.records.power_cut();
+                    self.records.shortened(*place);
                 }
             }
             Happening::Resigns(place, epoch) => self.records.leaders.resigns(at, *place, *epoch),
@@ -154,13 +166,16 @@ impl Checker {
             }
             Happening::Shortened(place) => {
                 self.shortened.insert(*place);
-                self.records.power_cut();
+                self.records.shortened(*place);
+            }
+            Happening::Forgets(place, broker, end) => {
+                self.records.leaders.forgets(*place, *broker, *end);
             }
             // What one broker of a cluster loses is no excuse: the others have it.
             Happening::Died { .. }
             | Happening::Forgotten
             | Happening::Wiped
-            | Happening::Damaged(_)
+            | Happening::Damaged(..)
                 if self.records.has_followers => {}
             Happening::Died { power } => {
                 self.records.died();
@@ -170,7 +185,9 @@ impl Checker {
             }
             Happening::Forgotten => self.records.power_cut(),
             Happening::Rebuilt => self.records.rebuilt(),
-            Happening::Damaged(place) => self.damaged(*place),
+            Happening::Damaged(place, offsets) => {
+                self.records.log(*place).damaged.push(offsets.clone());
+            }
             Happening::Wiped => {
                 self.records.wiped();
                 self.owners.wiped();
@@ -180,15 +197,6 @@ impl Checker {
             Happening::Fault(_) | Happening::Healed => {}
         }
         Ok(())
-    }
-
-    /// A topic that no client made is one of the broker's own, which hold the groups.
-    fn damaged(&mut self, place: Place) {
-        if self.records.topics.contains_key(&place.topic) {
-            self.records.damaged(place);
-        } else {
-            self.commits.damaged = true;
-        }
     }
 
     #[expect(
@@ -204,9 +212,9 @@ impl Checker {
                 topic,
                 partitions,
                 safety,
-                keeps_all,
+                cleanup,
             } => {
-                let told = Topic::new(name, *partitions, *safety, *keeps_all);
+                let told = Topic::new(name, *partitions, *safety, *cleanup);
                 self.records.created(*topic, told);
             }
             Fact::Grown { topic, partitions } => self.records.grown(*topic, *partitions),
@@ -224,6 +232,7 @@ impl Checker {
                 op,
                 place,
                 values,
+                keys,
                 acks,
                 sequence,
             } => self.records.sent(&Attempt {
@@ -231,6 +240,7 @@ impl Checker {
                 op: *op,
                 place: *place,
                 values,
+                keys,
                 acks: *acks,
                 sequence: *sequence,
             })?,
@@ -248,7 +258,7 @@ impl Checker {
                 actor,
                 reader: *reader,
                 place: *place,
-                asked: self.records.leaders.binding(*place, *asked),
+                asked: self.records.binding(*place, *asked),
                 position: *position,
                 records,
                 high_watermark: *high_watermark,
@@ -294,8 +304,8 @@ impl Checker {
                 records,
             })?,
             Fact::Transactional(fact) => {
-                let binding = |asked| binding_of_groups(&self.records, &self.of_groups, asked);
-                self.transactions.take(at, fact, binding)?;
+                let answerer = self.answerer(fact);
+                self.transactions.take((at, actor), fact, answerer)?;
             }
             Fact::Protocol(what) => {
                 return Err(Violation::new(Rule::Protocol, at, what.clone()));
@@ -311,7 +321,7 @@ impl Checker {
         group: u16,
         offsets: &[(Place, i64)],
     ) -> Result<(), Violation> {
-        let asked = binding_of_groups(&self.records, &self.of_groups, asked);
+        let asked = self.binding_of_groups(asked);
         for (place, offset) in offsets {
             if !self.records.is_going(*place) {
                 self.commits.read(at, asked, (group, *place), *offset)?;
@@ -319,10 +329,22 @@ impl Checker {
         }
         Ok(())
     }
-}
 
-/// The time that binds the answer of a group coordinator, which may have been deposed.
-fn binding_of_groups(records: &Records, of_groups: &BTreeSet<Place>, asked: Mono) -> Mono {
-    let binding = |place: &Place| records.leaders.binding(*place, asked);
-    of_groups.iter().map(binding).fold(asked, Mono::min)
+    /// What may excuse the broker that a transactional client has this fact from.
+    fn answerer(&self, fact: &TxnFact) -> Answerer {
+        let mut answerer = Answerer::default();
+        if let TxnFact::OffsetRead { asked, .. } = fact {
+            answerer.deposed_at = Some(self.binding_of_groups(*asked)).filter(|it| it < asked);
+        }
+        if let TxnFact::Read(read) = fact {
+            answerer.forgotten = self.records.leaders.forgotten(read.place);
+        }
+        answerer
+    }
+
+    /// The time that binds the answer of a group coordinator, which may have been deposed.
+    fn binding_of_groups(&self, asked: Mono) -> Mono {
+        let binding = |place: &Place| self.records.binding(*place, asked);
+        self.of_groups.iter().map(binding).fold(asked, Mono::min)
+    }
 }

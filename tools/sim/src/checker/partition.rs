@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use rustc_hash::FxHashMap;
 
+use super::excuse::{Excuse, Excuses};
 use crate::actor::BrokerId;
 use crate::world::Loss;
 
@@ -34,6 +35,7 @@ pub(super) struct Replica {
     pub(super) leads: Option<(i32, i64)>,
     /// Whether `flush.messages` is above 1.
     pub(super) is_lazy: bool,
+    pub(super) is_compacted: bool,
 }
 
 /// What the newest metadata says of the partition.
@@ -78,6 +80,7 @@ pub(super) struct Partition {
     shortened_in: i32,
     /// Committed records were lost as Kafka allows it, and the history has not been told yet.
     pub(super) is_shortened: bool,
+    pub(super) excuses: Excuses,
 }
 
 impl Partition {
@@ -91,6 +94,11 @@ impl Partition {
             return Ok(());
         }
         Err(format!("one replica has {known:?} and another {batch:?}"))
+    }
+
+    /// The end of what a high watermark has passed.
+    pub(super) const fn committed_end(&self) -> i64 {
+        self.committed.end
     }
 
     /// A broker has lost its process or its log.
@@ -147,13 +155,15 @@ impl Partition {
         } else {
             Loss::Disk
         };
-        let is_trusted = |broker: &&BrokerId| {
-            self.losses
-                .get(broker)
-                .is_none_or(|loss| *loss < harm || *loss == Loss::Directory)
-        };
-        let mut trusted = self.members.elr.iter().filter(is_trusted);
-        trusted.try_for_each(|broker| self.check(*broker, "is in the ELR"))
+        for broker in &self.members.elr {
+            let loss = self.losses.get(broker);
+            let is_harmed = loss.is_some_and(|loss| *loss >= harm && *loss != Loss::Directory);
+            let verdict = self.check(*broker, "is in the ELR");
+            if verdict.is_err() && !self.excuses.grant(Excuse::CrashedInElr, is_harmed) {
+                return verdict;
+            }
+        }
+        Ok(())
     }
 
     /// With `flush.messages` above 1, as in Kafka, records may be gone once two replicas have died, one with its power.
@@ -164,6 +174,7 @@ impl Partition {
         if verdict.is_ok() || epoch <= self.committed.by_epoch || !is_excused() {
             return verdict;
         }
+        self.excuses.grant(Excuse::UnsyncedOnTwoReplicas, true);
         // The leader's own log counts again once its high watermark has passed it.
         self.committed = Committed {
             by_epoch: epoch,

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use chronik_model::{Mono, TopicId};
 use rustc_hash::FxHashMap;
 
+use super::excuse::{Excuse, Excuses};
 use super::leaders::Leaders;
-use super::log::{Era, Log, Seen};
+use super::log::{Cut, Log};
 use super::rule::{Rule, Violation};
-use super::sends::{Attempt, Batch, BatchId, Sends, name};
+use super::sends::{Attempt, BatchId, Sends, name};
 use crate::actor::ActorId;
-use crate::history::{End, OpId, Place, Reader, Safety, Value};
+use crate::history::{Cleanup, End, OpId, Place, Reader, Safety, Value};
 
 /// A life of a topic.
 #[derive(Debug)]
@@ -18,18 +19,18 @@ pub(super) struct Topic {
     pub(super) name: String,
     pub(super) partitions: i32,
     pub(super) safety: Safety,
-    pub(super) keeps_all: bool,
+    pub(super) cleanup: Cleanup,
     /// Since when its records may be gone as a whole.
     pub(super) going: Option<Mono>,
 }
 
 impl Topic {
-    pub(super) fn new(name: &str, partitions: i32, safety: Safety, keeps_all: bool) -> Self {
+    pub(super) fn new(name: &str, partitions: i32, safety: Safety, cleanup: Cleanup) -> Self {
         Self {
             name: name.to_owned(),
             partitions,
             safety,
-            keeps_all,
+            cleanup,
             going: None,
         }
     }
@@ -59,7 +60,7 @@ pub(super) struct Records {
     positions: FxHashMap<(ActorId, Place), (u32, i64)>,
     /// Acknowledged without an offset.
     pub(super) unplaced: Vec<BatchId>,
-    power_cuts: Vec<Mono>,
+    pub(super) excuses: Excuses,
     /// When a process died last.
     died_at: Mono,
     /// Whether leaders learn from followers how far consumers may read.
@@ -84,7 +85,6 @@ impl Records {
             return;
         };
         known.partitions = known.partitions.max(told.partitions);
-        known.keeps_all &= told.keeps_all;
         known.safety = known.safety.max(told.safety);
     }
 
@@ -126,34 +126,45 @@ impl Records {
         *known = end.max(*known);
     }
 
-    /// The power went.
+    /// The power of the only broker went.
     pub(super) fn power_cut(&mut self) {
-        let cut = self.power_cuts.len();
-        self.power_cuts.push(self.now);
         for (place, log) in &mut self.logs {
-            let synced = self.synced.get(place).filter(|_| !log.damaged);
-            log.power_cut(self.now, synced.copied().unwrap_or(0), cut);
+            let synced = self.synced.get(place).copied().unwrap_or(0);
+            log.cut(Cut {
+                at: self.now,
+                firm: synced.min(log.first_damaged().unwrap_or(i64::MAX)),
+                excuse: Excuse::Unsynced,
+            });
         }
+    }
+
+    /// The new leader of this partition lacks committed records, as power cuts allow.
+    pub(super) fn shortened(&mut self, place: Place) {
+        let cut = Cut {
+            at: self.now,
+            firm: 0,
+            excuse: Excuse::UnsyncedOnTwoReplicas,
+        };
+        self.log(place).cut(cut);
     }
 
     /// A process came up. What is damaged in a partition without a journal looks like its torn end: a
     /// start cuts off all that lies behind it, as Kafka's does.
     pub(super) fn started(&mut self) {
-        if !self.logs.values().any(|log| log.damaged && log.lazy) {
-            return;
+        for log in self.logs.values_mut() {
+            if let Some(first) = log.first_damaged() {
+                log.cut(Cut {
+                    at: self.now,
+                    firm: first.min(log.ends.last()),
+                    excuse: Excuse::CutAtDamage,
+                });
+            }
         }
-        let cut = self.power_cuts.len();
-        self.power_cuts.push(self.now);
-        for log in self.logs.values_mut().filter(|log| log.damaged) {
-            log.power_cut(self.now, 0, cut);
-        }
-    }
-
-    pub(super) fn damaged(&mut self, place: Place) {
-        self.log(place).damaged = true;
     }
 
     pub(super) fn sent(&mut self, attempt: &Attempt<'_>) -> Result<(), Violation> {
+        // From now on its cuts count.
+        self.log(attempt.place);
         let begun = self.sends.begin(self.now, attempt);
         begun.map_err(|what| self.broken(Rule::Protocol, what))
     }
@@ -180,7 +191,8 @@ impl Records {
     /// batch that its leader may never have had.
     pub(super) fn out_of_order(&self, actor: ActorId, op: OpId) -> Result<(), Violation> {
         let batch = self.sends.of(actor, op);
-        if batch.is_in_doubt() && self.leaders.has_missed_batches(batch.place) {
+        let is_unknown = batch.is_in_doubt() && self.leaders.has_missed_batches(batch.place);
+        if self.excuses.grant(Excuse::RefusedAnew, is_unknown) {
             return Ok(());
         }
         let place = self.place_name(batch.place);
@@ -208,7 +220,9 @@ impl Records {
 
     /// A partition has a new leader. It may lack records with `acks=1`, and a log start that was not acknowledged.
     pub(super) fn elected(&mut self, place: Place) {
-        self.uncommitted.remove(&place);
+        let uncommitted = self.uncommitted.remove(&place).unwrap_or_default();
+        self.excuses
+            .grant(Excuse::LeaderAlone, !uncommitted.is_empty());
         self.died_at = self.now;
         if let Some(log) = self.logs.get_mut(&place) {
             log.starts.restart(self.now, log.deleted);
@@ -231,15 +245,15 @@ impl Records {
             self.unplaced.push(id);
             return Ok(());
         }
-        let era = self.era(batch.sent);
-        let values = batch.values.clone();
+        let (sent, values) = (batch.sent, batch.values.clone());
         let end = base + i64::try_from(values.len()).unwrap_or(0);
         for (offset, value) in (base..).zip(values) {
-            self.see(place, offset, value, era)?;
+            self.see(place, offset, value, sent)?;
         }
-        if era == self.power_cuts.len() || !self.log(place).lazy {
-            let now = self.now;
-            self.log(place).ends.raise(now, end);
+        let now = self.now;
+        let log = self.log(place);
+        if log.is_uncut_since(sent) {
+            log.ends.raise(now, end);
         }
         Ok(())
     }
@@ -277,7 +291,7 @@ impl Records {
         if self.is_going(place) {
             return Ok(());
         }
-        self.check_start(place, self.leaders.binding(place, asked), start)?;
+        self.check_start(place, self.binding(place, asked), start)?;
         let log = self.log(place);
         log.deleted = log.deleted.max(start);
         Ok(())
@@ -295,6 +309,7 @@ impl Records {
     /// The checkpoints were lost, and with them what says of deletions that the journal has forgotten.
     pub(super) fn rebuilt(&mut self) {
         for log in self.logs.values_mut() {
+            self.excuses.grant(Excuse::LostCheckpoints, log.deleted > 0);
             log.deleted = 0;
             log.starts.restart(self.now, 0);
         }
@@ -309,7 +324,7 @@ impl Records {
         if self.is_going(place) {
             return Ok(());
         }
-        self.check_end(place, self.leaders.binding(place, asked), end)
+        self.check_end(place, self.binding(place, asked), end)
     }
 
     /// A fetch was answered.
@@ -321,9 +336,8 @@ impl Records {
         self.check_shown_end(fetched)?;
         self.check_start(fetched.place, fetched.asked, fetched.log_start)?;
         self.check_offsets(fetched)?;
-        let era = self.era(fetched.asked);
         for (offset, value) in fetched.records {
-            self.see(fetched.place, *offset, *value, era)?;
+            self.see(fetched.place, *offset, *value, fetched.asked)?;
         }
         self.check_position(fetched)
     }
@@ -332,7 +346,8 @@ impl Records {
     /// readers, who wait then, but not to those who ask for the end.
     fn check_shown_end(&mut self, fetched: &Fetched<'_>) -> Result<(), Violation> {
         let (place, asked, end) = (fetched.place, fetched.asked, fetched.high_watermark);
-        if self.has_followers && end < self.log(place).ends.before(asked) {
+        let is_behind = self.has_followers && end < self.log(place).ends.before(asked);
+        if self.excuses.grant(Excuse::NewLeader, is_behind) {
             return Ok(());
         }
         self.check_end(place, asked, end)
@@ -345,8 +360,7 @@ impl Records {
         asked: Mono,
         end: i64,
     ) -> Result<(), Violation> {
-        let (now, era) = (self.now, self.era(asked));
-        let current = era == self.power_cuts.len();
+        let now = self.now;
         let log = self.log(place);
         let known = log.ends.before(asked);
         if end < known {
@@ -356,7 +370,7 @@ impl Records {
             );
             return Err(self.broken(Rule::EndWentBack, what));
         }
-        if current || !log.lazy {
+        if log.is_uncut_since(asked) {
             log.ends.raise(now, end);
         }
         if self.leaders.has_led_since(place, asked) {
@@ -386,6 +400,9 @@ impl Records {
             return Err(self.broken(Rule::StartWentBack, what));
         }
         self.check_asked(place, start)?;
+        let went_back = self.log(place).starts.was_above(start);
+        self.excuses
+            .grant(Excuse::UnacknowledgedDeletion, went_back);
         // An answer of a process that died since may tell of a start that did not reach the disk.
         if asked > self.died_at {
             self.log(place).starts.raise(now, start);
@@ -393,12 +410,11 @@ impl Records {
         Ok(())
     }
 
-    /// Of a topic that keeps all, nothing is missing that nobody asked to delete.
+    /// Only retention moves the log start further than somebody has asked.
     pub(super) fn check_asked(&mut self, place: Place, start: i64) -> Result<(), Violation> {
-        let keeps_all = self.keeps_all(place);
-        let log = self.log(place);
-        if keeps_all && start > log.deletable {
-            let asked = log.deletable;
+        let asked = self.log(place).deletable;
+        let has_retention = self.cleanup(place) == Cleanup::Retention;
+        if start > asked && !self.excuses.grant(Excuse::Expired, has_retention) {
             let what = format!(
                 "the log start of {} is {start}, and deletion was asked up to {asked} only",
                 self.place_name(place)
@@ -423,10 +439,9 @@ impl Records {
         }
     }
 
-    /// Offsets rise from the position on, without gaps where everything is kept, and stay below the
-    /// high watermark.
-    fn check_offsets(&mut self, fetched: &Fetched<'_>) -> Result<(), Violation> {
-        let whole = self.keeps_all(fetched.place) && !self.log(fetched.place).damaged;
+    /// Offsets rise from the position on and stay below the high watermark. Only compaction leaves gaps.
+    fn check_offsets(&self, fetched: &Fetched<'_>) -> Result<(), Violation> {
+        let whole = self.cleanup(fetched.place) != Cleanup::Compaction;
         let place = || self.place_name(fetched.place);
         let mut next = fetched.position;
         for (offset, _) in fetched.records {
@@ -472,7 +487,7 @@ impl Records {
         let position = fetched.position;
         let rule = if position < due {
             Rule::NonMonotonic
-        } else if position > due && self.keeps_all(place) && !self.log(place).damaged {
+        } else if position > due && self.cleanup(place) != Cleanup::Compaction {
             Rule::Skipped
         } else {
             return Ok(());
@@ -482,146 +497,6 @@ impl Records {
             self.place_name(place)
         );
         Err(self.broken(rule, what))
-    }
-
-    /// A record stands at an offset, as somebody was told who asked in `era`.
-    pub(super) fn see(
-        &mut self,
-        place: Place,
-        offset: i64,
-        value: Value,
-        era: Era,
-    ) -> Result<(), Violation> {
-        match self.log(place).see(offset, value, era) {
-            Seen::Before | Seen::Stale => Ok(()),
-            Seen::Other(other) => {
-                let what = format!(
-                    "offset {offset} of {} holds {} and {}",
-                    self.place_name(place),
-                    name(other),
-                    name(value)
-                );
-                Err(self.broken(Rule::Inconsistent, what))
-            }
-            Seen::New(gone) => {
-                for (offset, value) in gone {
-                    self.forget_copy(offset, value);
-                }
-                self.new_record(place, offset, value, era)
-            }
-        }
-    }
-
-    /// A record is seen for the first time: may it be there?
-    fn new_record(
-        &mut self,
-        place: Place,
-        offset: i64,
-        value: Value,
-        era: Era,
-    ) -> Result<(), Violation> {
-        let Some((id, index)) = self.sends.find(value) else {
-            let place = self.place_name(place);
-            let what = format!("nobody sent {} at offset {offset} of {place}", name(value));
-            return Err(self.broken(Rule::Unsent, what));
-        };
-        let batch = self.sends.get(id);
-        if batch.place != place {
-            return self.check_stray(place, offset, value, id);
-        }
-        let base = offset - i64::from(index);
-        if batch.copies.contains(&base) {
-            return Ok(());
-        }
-        // In a cluster the batch may have waited on its way, and reached a later leader.
-        if !self.has_followers {
-            let sent = self.era(batch.sent);
-            self.log(place).survived(offset, sent, era);
-        }
-        self.forget_what_may_be_gone(place, id, era);
-        self.sends.get_mut(id).copies.push(base);
-        let batch = self.sends.get(id);
-        if !self.has_surplus(batch) {
-            return Ok(());
-        }
-        let rule = if batch.copies_allowed() == 0 {
-            Rule::Refused
-        } else {
-            Rule::Duplicate
-        };
-        let what = format!(
-            "{} stands at offset {offset} of {}, its batch begins at {:?}; {}",
-            name(value),
-            self.place_name(place),
-            batch.copies,
-            batch.story()
-        );
-        Err(self.broken(rule, what))
-    }
-
-    /// Whether a batch was seen more often than it may be there. A leader that has begun anew behind a copy can not
-    /// recognize the repeated batch by its sequence, so the copy that this leader writes does not count.
-    fn has_surplus(&self, batch: &Batch) -> bool {
-        let allowed = batch.copies_allowed();
-        if batch.copies.len() <= allowed {
-            return false;
-        }
-        if !batch.is_idempotent() || !batch.is_in_doubt() {
-            return true;
-        }
-        let length = i64::try_from(batch.values.len()).unwrap_or(0);
-        let mut copies = batch.copies.clone();
-        copies.sort_unstable();
-        let pairs = copies.iter().zip(copies.iter().skip(1));
-        let excused = pairs.filter(|(earlier, later)| {
-            **earlier + length <= self.leaders.known_to_writer(batch.place, **later)
-        });
-        copies.len() - excused.count() > allowed
-    }
-
-    /// A retry by name may reach the topic's next life, if it was under way when the last one ended.
-    fn check_stray(
-        &self,
-        place: Place,
-        offset: i64,
-        value: Value,
-        id: BatchId,
-    ) -> Result<(), Violation> {
-        let batch = self.sends.get(id);
-        let (here, there) = (
-            self.topics.get(&place.topic),
-            self.topics.get(&batch.place.topic),
-        );
-        let same_name = here.is_some() && here.map(|it| &it.name) == there.map(|it| &it.name);
-        let ended = there.and_then(|topic| topic.going);
-        let partition = place.partition == batch.place.partition;
-        if same_name && partition && ended.is_some_and(|time| batch.may_stray(time)) {
-            return Ok(());
-        }
-        let what = format!(
-            "{} stands at offset {offset} of {} and was sent to {}; {}",
-            name(value),
-            self.place_name(place),
-            self.place_name(batch.place),
-            batch.story()
-        );
-        Err(self.broken(Rule::Unsent, what))
-    }
-
-    /// Copies that a power cut may have taken do not count when others are found.
-    fn forget_what_may_be_gone(&mut self, place: Place, id: BatchId, era: Era) {
-        let log = self.logs.get(&place);
-        if let Some(log) = log.filter(|log| log.lazy && era > 0) {
-            let copies = &mut self.sends.get_mut(id).copies;
-            copies.retain(|base| !log.may_be_gone(*base, era));
-        }
-    }
-
-    fn forget_copy(&mut self, offset: i64, value: Value) {
-        if let Some((id, index)) = self.sends.find(value) {
-            let base = offset - i64::from(index);
-            self.sends.get_mut(id).copies.retain(|copy| *copy != base);
-        }
     }
 
     /// What is known of a partition.
@@ -636,17 +511,20 @@ impl Records {
     /// Whether a topic's records may be gone, so that nothing is expected of them.
     pub(super) fn is_going(&self, place: Place) -> bool {
         let topic = self.topics.get(&place.topic);
-        topic.is_some_and(|topic| topic.going.is_some())
+        let is_going = topic.is_some_and(|topic| topic.going.is_some());
+        self.excuses.grant(Excuse::RemovedTopic, is_going)
     }
 
-    pub(super) fn keeps_all(&self, place: Place) -> bool {
+    pub(super) fn cleanup(&self, place: Place) -> Cleanup {
         let topic = self.topics.get(&place.topic);
-        topic.is_some_and(|topic| topic.keeps_all)
+        topic.map_or(Cleanup::Never, |topic| topic.cleanup)
     }
 
-    /// How many power cuts there were before `time`.
-    pub(super) fn era(&self, time: Mono) -> Era {
-        self.power_cuts.partition_point(|cut| *cut < time)
+    /// The time that binds the answer of a partition's leader to a question that was sent at `asked`.
+    pub(super) fn binding(&self, place: Place, asked: Mono) -> Mono {
+        let binding = self.leaders.binding(place, asked);
+        self.excuses.grant(Excuse::DeposedLeader, binding < asked);
+        binding
     }
 
     /// A partition in reports.

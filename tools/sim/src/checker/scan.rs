@@ -3,10 +3,12 @@
 use chronik_model::Mono;
 use rustc_hash::FxHashMap;
 
+use super::excuse::Excuse;
+use super::log::Log;
 use super::records::Records;
 use super::rule::{Rule, Violation};
 use super::sends::{BatchId, name};
-use crate::history::{Place, Value};
+use crate::history::{Cleanup, Place, Value};
 
 /// A partition from its start to its end.
 #[derive(Debug, Clone, Copy)]
@@ -27,21 +29,21 @@ impl Records {
         self.check_end(scan.place, self.now, scan.high_watermark)?;
         // Its start was shown when the scan began, and may have moved since.
         self.check_asked(scan.place, scan.log_start)?;
-        let era = self.era(Mono::MAX);
         for (offset, value) in scan.records {
-            self.see(scan.place, *offset, *value, era)?;
+            self.see(scan.place, *offset, *value, Mono::MAX)?;
         }
-        self.check_nothing_lost(scan)?;
-        self.check_unplaced(scan)?;
-        self.check_whole(scan)?;
-        self.check_copies(scan)
+        let log = &self.logs[&scan.place];
+        self.check_nothing_lost(scan, log)?;
+        self.check_unplaced(scan, log)?;
+        self.check_whole(scan, log)?;
+        self.check_copies(scan, log)
     }
 
     /// When all is over: every partition that something was acknowledged in was scanned.
     pub(super) fn finish(&self) -> Result<(), Violation> {
         for (place, log) in &self.logs {
-            let expected = !log.is_empty() && !log.damaged && !self.is_going(*place);
-            if expected && !log.scanned && self.topics.contains_key(&place.topic) {
+            let is_missed = !log.is_empty() && !log.scanned;
+            if is_missed && self.topics.contains_key(&place.topic) && !self.is_going(*place) {
                 let what = format!("nobody could read {} to its end", self.place_name(*place));
                 return Err(self.broken(Rule::Unseen, what));
             }
@@ -49,9 +51,9 @@ impl Records {
         let unseen = self.sends.iter().find(|batch| {
             let log = self.logs.get(&batch.place);
             batch.promised
-                && !self.is_going(batch.place)
+                && log.is_none_or(|log| !log.scanned)
                 && self.topics.contains_key(&batch.place.topic)
-                && log.is_none_or(|log| !log.scanned && !log.damaged)
+                && !self.is_going(batch.place)
         });
         match unseen {
             Some(batch) => {
@@ -63,25 +65,42 @@ impl Records {
         }
     }
 
-    /// Everything that was ever known to be there is there, but for what may be gone.
-    fn check_nothing_lost(&self, scan: &Scan<'_>) -> Result<(), Violation> {
-        let Some(log) = self.logs.get(&scan.place) else {
-            return Ok(());
-        };
-        if log.damaged || !self.keeps_all(scan.place) {
-            return Ok(());
-        }
-        let era = self.era(Mono::MAX);
+    /// Every record that was ever known from the log start on is there, but for what may be gone.
+    fn check_nothing_lost(&self, scan: &Scan<'_>, log: &Log) -> Result<(), Violation> {
+        let era = log.era(Mono::MAX);
+        let newest = self.newest_of_keys(scan.place, log);
         let mut found = scan.records.iter().peekable();
         for (offset, known) in log.range(scan.log_start..) {
             while found.next_if(|(it, _)| *it < offset).is_some() {}
-            let there = found.next_if(|(it, _)| *it == offset).is_some();
-            if there || log.is_at_risk(offset, known, era) {
+            if found.next_if(|(it, _)| *it == offset).is_some() {
                 continue;
             }
-            return Err(self.lost(scan, offset, known.value));
+            let newest = self
+                .sends
+                .key_of(known.value)
+                .and_then(|it| newest.get(&it));
+            let excuse = if newest.is_some_and(|newest| *newest > offset) {
+                Some(Excuse::Superseded)
+            } else if log.is_damaged(offset) || (newest.is_some() && hides_later(log, offset)) {
+                Some(Excuse::DamagedBatch)
+            } else {
+                log.risk(offset, known, era)
+            };
+            if !excuse.is_some_and(|excuse| self.excuses.grant(excuse, true)) {
+                return Err(self.lost(scan, offset, known.value));
+            }
         }
         Ok(())
+    }
+
+    /// The highest known offset of each key, if the partition is compacted.
+    fn newest_of_keys(&self, place: Place, log: &Log) -> FxHashMap<u8, i64> {
+        if self.cleanup(place) != Cleanup::Compaction {
+            return FxHashMap::default();
+        }
+        let known = log.range(..);
+        let keyed = known.filter_map(|(offset, it)| Some((self.sends.key_of(it.value)?, offset)));
+        keyed.collect()
     }
 
     fn lost(&self, scan: &Scan<'_>, offset: i64, value: Value) -> Violation {
@@ -103,18 +122,15 @@ impl Records {
     }
 
     /// What was acknowledged without an offset is somewhere.
-    fn check_unplaced(&self, scan: &Scan<'_>) -> Result<(), Violation> {
-        let Some(log) = self.logs.get(&scan.place) else {
-            return Ok(());
-        };
-        if log.damaged || !self.keeps_all(scan.place) || scan.log_start > 0 {
+    fn check_unplaced(&self, scan: &Scan<'_>, log: &Log) -> Result<(), Violation> {
+        // Without its offset nobody knows whether it was deleted, compacted or damaged.
+        let is_compacted = self.cleanup(scan.place) == Cleanup::Compaction;
+        if scan.log_start > 0 || is_compacted || !log.damaged.is_empty() {
             return Ok(());
         }
-        let now = self.era(Mono::MAX);
         let lost = self.unplaced.iter().find(|id| {
             let batch = self.sends.get(**id);
-            let certain = !log.lazy || self.era(batch.sent) == now;
-            batch.place == scan.place && batch.copies.is_empty() && certain
+            batch.place == scan.place && batch.copies.is_empty() && log.is_uncut_since(batch.sent)
         });
         match lost {
             Some(id) => {
@@ -134,40 +150,36 @@ impl Records {
         }
     }
 
-    /// Offsets follow each other from the start to the end, where everything is kept.
-    fn check_whole(&self, scan: &Scan<'_>) -> Result<(), Violation> {
-        let damaged = self.logs.get(&scan.place).is_some_and(|log| log.damaged);
-        let whole = self.keeps_all(scan.place) && !damaged;
+    /// Offsets rise from the start to the end. Only compaction and damage leave any out.
+    fn check_whole(&self, scan: &Scan<'_>, log: &Log) -> Result<(), Violation> {
+        let place = || self.place_name(scan.place);
+        let is_compacted = self.cleanup(scan.place) == Cleanup::Compaction;
+        let offsets = scan.records.iter().map(|(offset, _)| *offset);
         let mut next = scan.log_start;
-        for (offset, _) in scan.records {
-            if *offset < next || *offset >= scan.high_watermark {
-                let place = self.place_name(scan.place);
-                let what = format!("offset {offset} of {place} came where {next} was due");
+        for offset in offsets.chain([scan.high_watermark]) {
+            if offset < next {
+                let what = format!("offset {offset} of {} came where {next} was due", place());
                 return Err(self.broken(Rule::NonMonotonic, what));
             }
-            if whole && *offset > next {
-                break;
+            let empty = (next..offset).find(|it| !is_compacted && !log.is_damaged(*it));
+            if let Some(empty) = empty {
+                let (start, end) = (scan.log_start, scan.high_watermark);
+                let what = format!(
+                    "offset {empty} of {}, which is {start} to {end}, holds nothing",
+                    place()
+                );
+                return Err(self.broken(Rule::Skipped, what));
             }
             next = offset + 1;
-        }
-        if whole && next < scan.high_watermark {
-            let what = format!(
-                "offset {next} of {}, which is {} to {}, holds nothing",
-                self.place_name(scan.place),
-                scan.log_start,
-                scan.high_watermark
-            );
-            return Err(self.broken(Rule::Skipped, what));
         }
         Ok(())
     }
 
     /// Batches are whole, in order, and there as often as they may.
-    fn check_copies(&self, scan: &Scan<'_>) -> Result<(), Violation> {
+    fn check_copies(&self, scan: &Scan<'_>, log: &Log) -> Result<(), Violation> {
         let mut copies: FxHashMap<BatchId, usize> = FxHashMap::default();
         let mut orders: FxHashMap<i64, (i16, u32)> = FxHashMap::default();
-        let damaged = self.logs.get(&scan.place).is_some_and(|log| log.damaged);
-        let whole = self.keeps_all(scan.place) && !damaged;
+        let is_compacted = self.cleanup(scan.place) == Cleanup::Compaction;
         let mut current: Option<(BatchId, i64)> = None;
         for (at, (offset, value)) in scan.records.iter().enumerate() {
             let Some((id, index)) = self.sends.find(*value) else {
@@ -181,7 +193,7 @@ impl Records {
             let count = copies.entry(id).or_default();
             *count += 1;
             self.check_copy(scan, id, *count)?;
-            if whole {
+            if !is_compacted && !log.is_damaged(*offset) {
                 self.check_batch(scan, at, base, id)?;
             }
             self.check_order(scan, id, *offset, &mut orders)?;
@@ -265,4 +277,9 @@ impl Records {
         );
         Err(self.broken(Rule::OutOfOrder, what))
     }
+}
+
+/// Whether damage lies behind this offset. It may hide the record for which compaction has taken this one.
+fn hides_later(log: &Log, offset: i64) -> bool {
+    log.damaged.iter().any(|offsets| offsets.end > offset)
 }

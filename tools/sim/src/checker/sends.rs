@@ -17,6 +17,8 @@ pub(super) struct Batch {
     pub(super) place: Place,
     /// Its records.
     pub(super) values: Vec<Value>,
+    /// Their keys, if they have any.
+    keys: Vec<u8>,
     /// Whether its acknowledgement is a promise.
     acks: i16,
     /// Attempts so far.
@@ -115,6 +117,7 @@ pub(super) struct Attempt<'a> {
     pub(super) op: OpId,
     pub(super) place: Place,
     pub(super) values: &'a [Value],
+    pub(super) keys: &'a [u8],
     pub(super) acks: i16,
     pub(super) sequence: Option<(i64, i16, i32)>,
 }
@@ -182,6 +185,7 @@ impl Sends {
         self.batches.push(Batch {
             place: attempt.place,
             values: attempt.values.to_vec(),
+            keys: attempt.keys.to_vec(),
             acks: attempt.acks,
             attempts: 1,
             ended: 0,
@@ -222,6 +226,12 @@ impl Sends {
     /// The batch that a value belongs to, and its index there.
     pub(super) fn find(&self, value: Value) -> Option<(BatchId, u32)> {
         self.by_value.get(&value).copied()
+    }
+
+    /// The key that a value was sent with.
+    pub(super) fn key_of(&self, value: Value) -> Option<u8> {
+        let (id, index) = self.find(value)?;
+        self.get(id).keys.get(index as usize).copied()
     }
 
     /// The batch of an operation that has begun.

@@ -7,6 +7,8 @@ use chronik_model::Mono;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Stairs {
     steps: Vec<(Mono, i64)>,
+    /// The most that it ever was, before any restart too.
+    highest: i64,
 }
 
 impl Stairs {
@@ -14,6 +16,7 @@ impl Stairs {
     pub(super) fn raise(&mut self, at: Mono, value: i64) {
         if value > self.last() {
             self.steps.push((at, value));
+            self.highest = self.highest.max(value);
         }
     }
 
@@ -28,6 +31,11 @@ impl Stairs {
         let known = self.steps.partition_point(|(at, _)| *at < asked);
         let step = known.checked_sub(1).and_then(|last| self.steps.get(last));
         step.map_or(0, |(_, value)| *value)
+    }
+
+    /// Whether `value` would be a step back, but for a restart.
+    pub(super) fn was_above(&self, value: i64) -> bool {
+        self.last() <= value && value < self.highest
     }
 
     /// What is known now.

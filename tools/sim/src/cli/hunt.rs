@@ -25,11 +25,14 @@ pub(super) struct HuntArgs {
 /// The mutants from this one on need a cluster.
 const FIRST_OF_CLUSTERS: Mutant = Mutant::PositionBeforeSync;
 /// Wherever these stand in the list, they need transactional clients, and some of them a cluster.
-const OF_TRANSACTIONS: [Mutant; 15] = [
+const OF_TRANSACTIONS: &[Mutant] = &[
     Mutant::OldEpochDeduplicated,
     Mutant::OpenTransactionsNotInCheckpoint,
     Mutant::TruncationKeepsProducers,
     Mutant::StableBeforeMarkerCommitted,
+    Mutant::StableEarlyIfCompacted,
+    Mutant::StableEarlyAfterDeletion,
+    Mutant::ZombieCommitsOffsets,
     Mutant::AbortedOfAnotherView,
     Mutant::MarkerCompactedEarly,
     Mutant::LateEndTxnAccepted,

@@ -31,7 +31,8 @@ pub(super) fn run(args: &RunArgs, seeds: Range<u64>) -> bool {
     let tally = run_all(args, seeds, begun);
     let wall = begun.elapsed();
     let is_complete = tally.seeds == count && args.draw.faults.words == "all";
-    let mut missing = if is_complete && count >= ENOUGH_SEEDS {
+    let is_coverage_checked = is_complete && count >= ENOUGH_SEEDS;
+    let mut missing = if is_coverage_checked {
         tally.not_exercised()
     } else {
         Vec::new()
@@ -41,11 +42,13 @@ pub(super) fn run(args: &RunArgs, seeds: Range<u64>) -> bool {
         missing.retain(|name| !["fault-rot", "fault-wipe"].contains(name));
     }
     if args.json {
-        println!("{}", tally.json(wall));
+        println!("{}", tally.json(wall, is_coverage_checked));
         return tally.failures.is_empty() && missing.is_empty();
     }
     tally.print(wall);
-    if !missing.is_empty() {
+    if !is_coverage_checked {
+        println!("coverage not checked: that takes {ENOUGH_SEEDS} seeds or more with all faults");
+    } else if !missing.is_empty() {
         println!("not exercised: {}", missing.join(", "));
     }
     match tally.failures.iter().map(|it| it.seed).min() {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_sim::checker::Excuses;
 use chronik_sim::run::Report;
 use serde_json::{Value, json};
 
@@ -23,6 +24,7 @@ pub(super) struct Tally {
     pub(super) counters: BTreeMap<&'static str, u64>,
     /// Fewest operations of a seed, and the seed.
     pub(super) fewest: Option<(u64, u64)>,
+    excuses: Excuses,
     gaps_ms: Vec<u64>,
     steps: u64,
     simulated: Duration,
@@ -35,6 +37,7 @@ impl Tally {
     pub(super) fn take(&mut self, report: &Report, took: Duration) {
         self.seeds += 1;
         self.gaps_ms.extend(&report.gaps_ms);
+        self.excuses.add(&report.excuses);
         self.steps += report.steps;
         self.simulated += Duration::from_nanos(report.simulated_ns);
         self.busy += took;
@@ -83,6 +86,10 @@ impl Tally {
         for (name, count) in &self.counters {
             println!("  {name:width$}  {count:>14}");
         }
+        println!("Excused:");
+        for (name, count) in self.excuses.counts() {
+            println!("  {name:width$}  {count:>14}");
+        }
         if let Some([p50, p99, most]) = self.gaps() {
             let kills = self.gaps_ms.len();
             println!(
@@ -108,7 +115,7 @@ impl Tally {
     }
 
     /// For programs.
-    pub(super) fn json(&self, wall: Duration) -> Value {
+    pub(super) fn json(&self, wall: Duration, is_coverage_checked: bool) -> Value {
         let failures = self
             .failures
             .iter()
@@ -117,8 +124,10 @@ impl Tally {
             "seeds": self.seeds,
             "twice": self.twice,
             "violations": failures.collect::<Vec<_>>(),
+            "coverage_checked": is_coverage_checked,
             "not_exercised": self.not_exercised(),
             "counters": self.counters,
+            "excuses": BTreeMap::from_iter(self.excuses.counts()),
             "fewest_operations": self.fewest.map(|(operations, _)| operations),
             "fewest_operations_seed": self.fewest.map(|(_, seed)| seed),
             "steps": self.steps,
@@ -145,6 +154,7 @@ pub(super) fn json_of_one(report: &Report) -> Value {
         "gaps_ms": report.gaps_ms,
         "simulated_ns": report.simulated_ns,
         "counters": report.counters,
+        "excuses": BTreeMap::from_iter(report.excuses.counts()),
         "violation": violation,
     })
 }

@@ -236,7 +236,7 @@ impl Catalog {
                 topic: id,
                 partitions,
                 safety: convention.safety,
-                keeps_all: convention.keeps_all,
+                cleanup: convention.cleanup,
             });
         }
     }

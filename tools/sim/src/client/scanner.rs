@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_model::Mono;
+use chronik_model::{ErrorCode, Mono};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::{FetchResponse, ListOffsetsResponse};
 
@@ -39,8 +39,8 @@ pub struct Scanner {
     /// The partitions that its broker led when it began.
     assigned: Vec<Spot>,
     begun: bool,
-    /// How often it began again from the log starts.
-    restarts: u32,
+    /// How often it began again from the log starts, or passed over damage.
+    seeks: u32,
     finished: bool,
     /// Sends nothing before.
     pause_until: Mono,
@@ -64,7 +64,7 @@ impl Scanner {
             scanned: BTreeSet::new(),
             begun: false,
             assigned: Vec::new(),
-            restarts: 0,
+            seeks: 0,
             finished: false,
             pause_until: Mono(0),
             trouble: None,
@@ -138,9 +138,7 @@ impl Scanner {
             self.unread.insert(*spot, contents);
             self.fetcher.lanes.push(Lane {
                 spot: *spot,
-                reader: Reader::Assigned {
-                    seek: self.restarts,
-                },
+                reader: Reader::Assigned { seek: self.seeks },
                 position: Some(*log_start),
                 high_watermark: -1,
             });
@@ -190,6 +188,9 @@ impl Scanner {
         }
         for (spot, trouble) in troubles {
             self.trouble = Some((spot, trouble));
+            if trouble == Trouble::Later(ErrorCode::CorruptMessage.code()) && self.pass_over(spot) {
+                continue;
+            }
             self.pause_until = self.desk.dice.later(now, 20, 50);
             if trouble == Trouble::OutOfRange {
                 // Retention has moved the start.
@@ -198,6 +199,18 @@ impl Scanner {
             self.count_failure(spot);
         }
         self.finish_read(out);
+    }
+
+    /// Goes on behind an offset that the only disk has damaged. In a cluster another replica takes over.
+    fn pass_over(&mut self, spot: Spot) -> bool {
+        let lane = self.fetcher.lane_mut(spot);
+        let Some(lane) = lane.filter(|_| !self.desk.is_cluster()) else {
+            return false;
+        };
+        self.seeks += 1;
+        lane.reader = Reader::Assigned { seek: self.seeks };
+        lane.position = lane.position.map(|position| position + 1);
+        true
     }
 
     /// What stays unreadable is never told as scanned, which is for others to judge.
@@ -223,7 +236,7 @@ impl Scanner {
     }
 
     fn start_again(&mut self) {
-        self.restarts += 1;
+        self.seeks += 1;
         self.begun = false;
         self.fetcher.lanes.clear();
         self.unread.clear();
@@ -291,5 +304,5 @@ impl Actor for Scanner {
 }
 
 const EARLIEST: i64 = -2;
-/// A partition whose bytes are damaged stays unreadable.
+/// After so many errors the only broker's partition counts as unreadable.
 const MOST_FAILURES: u32 = 40;

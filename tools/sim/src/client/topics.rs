@@ -4,7 +4,7 @@
 use std::rc::Rc;
 
 use super::dice::Dice;
-use crate::history::Safety;
+use crate::history::{Cleanup, Safety};
 
 /// What a topic is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,10 +28,8 @@ pub struct TopicPlan {
     pub safety: Safety,
     /// Whether `flush.messages` is switched on it.
     pub switches: bool,
-    /// Whether compaction takes records away, so that each must have a key.
-    pub compacted: bool,
-    /// Whether records may go by themselves.
-    pub keeps_all: bool,
+    /// What takes records from it. With compaction each must have a key.
+    pub cleanup: Cleanup,
     /// Whether DeleteRecords is used on it.
     pub cut: bool,
     /// Whether it gets more partitions.
@@ -134,8 +132,7 @@ fn plain(
         partitions,
         safety: Safety::Durable,
         switches: false,
-        compacted: false,
-        keeps_all: true,
+        cleanup: Cleanup::Never,
         cut: false,
         grows: false,
         configs,
@@ -165,26 +162,25 @@ fn lasting_topic(number: u64, purpose: u64, segment_bytes: u64, dice: &mut Dice)
             plan.switches = true;
         }
         6 => {
-            plan.compacted = true;
-            plan.keeps_all = false;
+            plan.cleanup = Cleanup::Compaction;
             plan.configs.push(("cleanup.policy", "compact".to_owned()));
             let ratio = ("min.cleanable.dirty.ratio", "0.01".to_owned());
             plan.configs.push(ratio);
         }
         7 => {
-            plan.keeps_all = false;
+            plan.cleanup = Cleanup::Retention;
             let bytes = dice.between(2 << 10, 32 << 10).to_string();
             plan.configs.push(("retention.bytes", bytes));
         }
         8 => {
-            plan.keeps_all = false;
+            plan.cleanup = Cleanup::Retention;
             plan.configs.retain(|(key, _)| *key != "retention.ms");
             let ms = dice.between(500, 10_000).to_string();
             plan.configs.push(("retention.ms", ms));
         }
         _ => plan.cut = true,
     }
-    if !plan.keeps_all {
+    if plan.cleanup != Cleanup::Never {
         let delay = dice.between(0, 2_000).to_string();
         plan.configs.push(("file.delete.delay.ms", delay));
     }

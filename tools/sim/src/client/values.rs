@@ -42,7 +42,7 @@ impl BatchStyle {
         }
     }
 
-    /// Writes a batch of these values.
+    /// Writes a batch of these values. Returns it with their keys, if they have any.
     ///
     /// # Panics
     /// Never: batches this small can be built.
@@ -53,7 +53,7 @@ impl BatchStyle {
         (wall_ms, producer): (i64, Option<ProducerState>),
         needs_keys: bool,
         dice: &mut Dice,
-    ) -> Bytes {
+    ) -> (Bytes, Vec<u8>) {
         let spec = BatchSpec {
             producer,
             codec: self.codec,
@@ -67,16 +67,18 @@ impl BatchStyle {
         let headers = dice.chance(self.headers_percent).then_some(header);
         let mut builder = BatchBuilder::new(spec);
         let mut bytes = Vec::with_capacity(usize::try_from(self.value_bytes).unwrap_or(0));
+        let mut keys = Vec::new();
         for (value, ms) in values.iter().zip(0..) {
             let length = dice.between(SMALLEST, self.value_bytes);
             write_value(*value, length, &mut bytes);
             let key = [b'k', u8::try_from(dice.between(0, 15)).unwrap_or(0)];
+            keys.extend(has_keys.then_some(key[1]));
             let key = has_keys.then_some(key.as_slice());
             builder
                 .append(wall_ms + ms, key, Some(&bytes), headers.as_slice())
                 .expect("a small record");
         }
-        builder.finish().expect("a small batch").into()
+        (builder.finish().expect("a small batch").into(), keys)
     }
 }
 
@@ -168,7 +170,7 @@ mod tests {
                     number,
                 })
                 .collect();
-            let batch = style.write(&values, (1_000, None), false, &mut dice);
+            let (batch, _) = style.write(&values, (1_000, None), false, &mut dice);
             let found = read_records(&batch, 2, &mut Decompressor::new()).unwrap();
             let expected: Vec<_> = (0..).zip(values).skip(2).collect();
             assert_eq!((found.records, found.next_offset), (expected, Some(5)));

@@ -4,7 +4,7 @@ use std::fmt;
 
 use chronik_model::Mono;
 
-use super::Value;
+use super::{Place, Value};
 use crate::actor::ActorId;
 
 /// One transaction. No other of a run has the same.
@@ -143,6 +143,8 @@ pub struct Written {
 pub struct CommittedRead {
     /// From where.
     pub part: Part,
+    /// The same partition, by the id of its topic.
+    pub place: Place,
     /// The offset asked for.
     pub position: i64,
     /// The offset behind the last batch.
@@ -151,6 +153,10 @@ pub struct CommittedRead {
     pub visible: Vec<(i64, Value)>,
     /// The records that it skips, because the list of aborted transactions says so.
     pub skipped: Vec<(i64, Value)>,
+    /// The offset of each marker that follows a record of its transaction.
+    pub markers: Vec<(i64, TxnId)>,
+    /// The log start that came along; -1 in old versions.
+    pub log_start: i64,
     /// The last stable offset that came along.
     pub stable: i64,
     /// The high watermark that came along.
@@ -221,8 +227,6 @@ pub enum TxnFact {
         end: i64,
         /// Offsets of the visible records.
         visible: Vec<i64>,
-        /// First offset and marker offset of each transaction.
-        spans: Vec<(i64, i64)>,
     },
     /// Long after the faults, something still waits for the end of a transaction.
     Hangs(String),

@@ -8,7 +8,6 @@ use chronik_storage::log::PartitionLog;
 
 use super::{Host, State};
 use crate::checker::{Replay, Rule, Violation};
-use crate::history::Place;
 use crate::world::Stage;
 
 impl Host {
@@ -37,7 +36,6 @@ impl Host {
             && log.cuts.is_empty()
             // Batches on their way to the journal can not be read.
             && log.tail_end() == log.log_end
-            && !self.rotten.contains(&Place::from(log.partition))
     }
 
     fn audit(&self, log: &PartitionLog) -> Result<(), String> {

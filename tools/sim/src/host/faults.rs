@@ -1,8 +1,7 @@
 //! What goes wrong with one broker.
 
-use chronik_model::ids::base_url_decode_16;
+use chronik_model::Mono;
 use chronik_model::rng::Rng;
-use chronik_model::{Mono, TopicId};
 use chronik_node::ShardInput;
 use chronik_sim_disk::{Action, Crash, Failure, Fault as DiskFault, Faults, SimDisk};
 use chronik_storage::checkpoint::CHECKPOINT_PATHS;
@@ -11,7 +10,7 @@ use chronik_storage::disk::DiskErrorKind;
 use super::node::From;
 use super::process::Ending;
 use super::{Ambush, Damaged, Host, State, Wanted};
-use crate::history::{Happening, Place};
+use crate::history::Happening;
 use crate::plan::{Fault, FaultKind};
 use crate::world::{Event, Loss, Stage};
 
@@ -100,12 +99,6 @@ impl Host {
         *backup.faults() = Faults::default();
         self.backup = Some(backup);
         true
-    }
-
-    /// Partitions of which a byte has turned over on this disk. The broker may never notice.
-    #[must_use]
-    pub fn rotten(&self) -> &[Place] {
-        &self.rotten
     }
 
     /// What a fault did for a while is over.
@@ -284,23 +277,6 @@ impl Host {
         }
     }
 
-    fn rot(&mut self, stage: &mut Stage, rng: &mut Rng) -> bool {
-        if self.damaged == Some(Damaged::Checkpoints) {
-            return false;
-        }
-        let sealed = sealed_segments(&self.disk);
-        let rotten = self
-            .disk
-            .rot(rng, |path, _| sealed.iter().any(|it| it == path));
-        let place = rotten.and_then(|(path, _)| place_of(&path));
-        if let Some(place) = place {
-            self.damaged = Some(Damaged::Segments);
-            self.rotten.push(place);
-            stage.happened(Happening::Damaged(place));
-        }
-        place.is_some()
-    }
-
     /// Asks for a stop in good order.
     fn stop(&mut self, stage: &mut Stage) -> bool {
         let moment = self.moment(stage);
@@ -324,26 +300,4 @@ fn failure(rng: &mut Rng) -> Failure {
 
 fn draw(rng: &mut Rng, bound: u64) -> usize {
     usize::try_from(rng.below(bound)).unwrap_or(0)
-}
-
-/// Segments of topics that have a later one beside them.
-fn sealed_segments(disk: &SimDisk) -> Vec<String> {
-    let mut paths = disk.paths();
-    paths.retain(|path| path.starts_with("topics/") && path.ends_with(".log"));
-    let directory = |path: &str| path.rsplit_once('/').map(|(it, _)| it.to_owned());
-    let pairs = paths.windows(2);
-    let sealed = pairs.filter(|pair| directory(&pair[0]) == directory(&pair[1]));
-    sealed.map(|pair| pair[0].clone()).collect()
-}
-
-/// Whose segment a path names: `topics/<name>-<partition>.<log id>.<topic id>/<segment>`.
-fn place_of(path: &str) -> Option<Place> {
-    let directory = path.strip_prefix("topics/")?.split_once('/')?.0;
-    let (rest, topic) = directory.rsplit_once('.')?;
-    let (name, _log_id) = rest.rsplit_once('.')?;
-    let (_topic, partition) = name.rsplit_once('-')?;
-    Some(Place {
-        topic: TopicId(base_url_decode_16(topic)?),
-        partition: partition.parse().ok()?,
-    })
 }

@@ -10,7 +10,7 @@ use super::node::{From, Moment, Node};
 use super::process::{self, Ending};
 use super::start;
 use super::{Ambush, Damaged, Host, HostEvent, Machine, State, Wanted};
-use crate::checker::{Rule, Violation};
+use crate::checker::{Excuse, Rule, Violation};
 use crate::history::Happening;
 use crate::world::{Event, Loss, Note, Stage};
 
@@ -79,7 +79,10 @@ impl Host {
         if has_lost_vote {
             self.replace_disk(stage);
         }
-        if excused || has_lost_vote {
+        let excuses = &stage.excuses;
+        if excuses.grant(Excuse::FailingDisk, excused)
+            || excuses.grant(Excuse::LostVote, has_lost_vote)
+        {
             stage.note(Note::Says(self.id, reason.into()));
             self.start_after(stage, RESTART_NS);
             return;

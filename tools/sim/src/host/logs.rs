@@ -78,15 +78,15 @@ impl Host {
         Some(format!("{}/", log.directory))
     }
 
-    /// The batches in a log's directory, from an offset on.
+    /// The batches that were written to a log's directory, from an offset on.
     #[must_use]
     pub fn stored(&self, directory: &str, from: i64) -> Vec<u8> {
         let mut paths = self.disk.paths();
         paths.retain(|path| path.ends_with(".log") && path.starts_with(directory));
         let mut stored = Vec::new();
         for path in paths {
-            let content = self.disk.content(&path).unwrap_or_default();
-            for batch in batches(content).map_while(Result::ok) {
+            let content = self.written(&self.disk, &path);
+            for batch in batches(&content).map_while(Result::ok) {
                 if batch.header().last_offset().0 >= from {
                     stored.extend_from_slice(batch.bytes());
                 }

@@ -15,11 +15,13 @@ mod mail;
 mod node;
 mod pool;
 mod process;
+mod rot;
 mod start;
 mod steps;
 
 pub use event::{HostEvent, Machine};
 pub use logs::Span;
+pub use rot::Rot;
 
 use std::rc::Rc;
 
@@ -30,7 +32,6 @@ use chronik_sim_disk::SimDisk;
 
 use crate::actor::BrokerId;
 use crate::clock::Clocks;
-use crate::history::Place;
 use crate::network::{Piece, Port, Socket, Times, WireId};
 use crate::plan::Fault;
 use crate::random::{Purpose, Seed};
@@ -70,8 +71,8 @@ pub struct Host {
     hangs_until: Mono,
     /// An older copy of the disk, for a rollback.
     backup: Option<SimDisk>,
-    /// Partitions of which a byte has turned over on this disk.
-    rotten: Vec<Place>,
+    /// The bits that have turned over on this disk.
+    rotten: Vec<Rot>,
     /// Everything on the disk takes this many times as long.
     disk_factor: u64,
     /// Times of the disk, and what of its work is lost.

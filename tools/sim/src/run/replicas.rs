@@ -45,7 +45,6 @@ pub(super) fn spans(world: &World) -> Spans {
 pub(super) fn compare(world: &World, spans: &Spans) -> Result<(), Violation> {
     for (place, (span, brokers)) in spans {
         let hosts = world.hosts().iter();
-        let hosts = hosts.filter(|host| !host.rotten().contains(place));
         let stored: Vec<_> = hosts
             .filter_map(|host| Some(host.stored(brokers.get(&host.id())?, span.log_start)))
             .collect();

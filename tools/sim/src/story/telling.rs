@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Clock, NAMED, Names};
-use crate::history::{End, Fact, Happening, Place, Reader, Safety, Value};
+use crate::history::{Cleanup, End, Fact, Happening, Place, Reader, Safety, Value};
 use crate::plan::{Fault, FaultKind};
 
 pub(super) fn happening(names: &Names, happening: &Happening) -> String {
@@ -14,7 +14,17 @@ pub(super) fn happening(names: &Names, happening: &Happening) -> String {
             "the power fails: what was not synced may be gone".to_owned()
         }
         Happening::Serves { life } => format!("the broker serves, in its life {life}"),
-        Happening::Damaged(place) => format!("bytes of {} are damaged", names.place(*place)),
+        Happening::Damaged(place, offsets) => {
+            format!(
+                "the offsets {offsets:?} of {} are damaged",
+                names.place(*place)
+            )
+        }
+        Happening::Forgets(place, broker, end) => format!(
+            "broker {} may forget that the high watermark of {} was {end}",
+            broker.0,
+            names.place(*place)
+        ),
         Happening::Rebuilt => {
             "the checkpoints are damaged: deleted records may be there again".to_owned()
         }
@@ -113,14 +123,18 @@ fn admin(names: &Names, fact: &Fact) -> String {
             topic,
             partitions,
             safety,
-            keeps_all,
+            cleanup,
             ..
         } => {
             let safety = match safety {
                 Safety::Durable => "durable",
                 Safety::Lazy => "flushed now and then",
             };
-            let kept = if *keeps_all { "" } else { ", may forget" };
+            let kept = match cleanup {
+                Cleanup::Never => "",
+                Cleanup::Retention => ", with retention",
+                Cleanup::Compaction => ", compacted",
+            };
             let name = names.topic(*topic);
             format!("knows topic {name}: {partitions} partitions, {safety}{kept}")
         }
@@ -155,6 +169,7 @@ fn record(names: &Names, fact: &Fact) -> String {
             values,
             acks,
             sequence,
+            ..
         } => {
             let how = sequence.map_or_else(String::new, |(producer, epoch, base)| {
                 format!(", producer {producer} epoch {epoch} sequence {base}")

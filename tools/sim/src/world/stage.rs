@@ -9,7 +9,7 @@ use crate::random::{Purpose, Seed};
 use crate::schedule::Schedule;
 
 use super::{Counters, Event, Loss, Note, ShardStep, Trace, Watch};
-use crate::checker::Violation;
+use crate::checker::{Excuses, Violation};
 
 /// See the module.
 #[derive(Debug)]
@@ -19,6 +19,8 @@ pub struct Stage {
     pub(crate) network: Network,
     pub(crate) trace: Trace,
     pub(crate) counters: Counters,
+    /// Those that hosts and faults have used. The watch counts its own.
+    pub(crate) excuses: Excuses,
     pub(crate) watch: Box<dyn Watch>,
     pub(crate) violation: Option<Violation>,
 }
@@ -29,6 +31,7 @@ impl Stage {
             now: Mono(0),
             schedule: Schedule::new(seed.stream(Purpose::Schedule, u16::MAX)),
             counters: Counters::new(network.brokers()),
+            excuses: Excuses::default(),
             network,
             trace,
             watch,

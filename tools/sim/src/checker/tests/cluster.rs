@@ -20,6 +20,7 @@ const fn log(stable_end: i64, leads: Option<(i32, i64)>) -> Replica {
         generation: 0,
         leads,
         is_lazy: false,
+        is_compacted: false,
     }
 }
 

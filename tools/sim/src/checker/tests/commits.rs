@@ -56,8 +56,8 @@ fn an_acknowledged_commit_stays_until_the_next() {
             None,
         ),
         (
-            "damaged b-0\nm1 commits #1: a-0=5\nm1 committed #1\n. offsets: a-0=-1",
-            None,
+            "damaged b-0 0..9\nm1 commits #1: a-0=5\nm1 committed #1\n. offsets: a-0=-1",
+            Some(Rule::CommitLost),
         ),
         (
             "topic a 1\nm1 commits #1: a-0=5\nm1 committed #1\nd1 drops a\n. offsets: a-0=-1",

@@ -89,6 +89,14 @@ fn the_loss_of_one_broker_excuses_nothing() {
 }
 
 #[test]
+fn a_shortened_partition_excuses_no_other() {
+    let acked = "topic y 1 lazy; p1 sends #1 z-0: x; p1 acked #1 0; shortened y-0";
+    check(&[acked, ". end z-0 0"], Some(Rule::EndWentBack));
+    let replaced = "p2 sends #1 z-0: y; c1 reads z-0 0: 0=y";
+    check(&[acked, replaced], Some(Rule::Inconsistent));
+}
+
+#[test]
 fn a_deposed_leader_answers_for_the_time_of_its_deposal() {
     let grown = [". end a-0 1", ELECTION, ". end a-0 2 via=1"].join(";");
     check(&[&grown, ". end a-0 1"], None);

@@ -209,7 +209,10 @@ fn readers_miss_nothing_and_never_go_back() {
             Some(Rule::BeyondHighWatermark),
         ),
         ("c1 reads a-0 0 hw=2: 0=u 1=v", None),
-        ("damaged a-0\nc1 reads a-0 0: 0=u 2=w", None),
+        (
+            "damaged a-0 1..2\nc1 reads a-0 0: 0=u 2=w",
+            Some(Rule::Skipped),
+        ),
     ] {
         let history = format!("{SENT}{reads}\n. scan a-0 0..6: 0=u 1=v 2=w 3=x 4=y 5=z");
         let verdict = super::judge(&history);
@@ -219,10 +222,10 @@ fn readers_miss_nothing_and_never_go_back() {
         name: "compaction leaves gaps",
         breaks: None,
         history: "topic a 1 compact
-            p1 sends #1 a-0: u v w x
+            p1 sends #1 a-0 keys=aaaa: u v w x
             c1 reads a-0 0: 0=u 2=w
-            c1 reads a-0 3 start=2: 3=x
-            . scan a-0 2..4: 3=x",
+            c1 reads a-0 3: 3=x
+            . scan a-0 0..4: 3=x",
     }]);
 }
 

@@ -25,15 +25,59 @@ fn what_was_acknowledged_or_served_is_there() {
         ("", Some(Rule::Unseen)),
         ("d1 drops a", None),
         ("wiped", None),
-        ("damaged a-0", None),
-        ("damaged a-0\n. scan a-0 0..2: 0=u", None),
+        ("damaged a-0 1..2", Some(Rule::Unseen)),
+        ("damaged a-0 1..2\n. scan a-0 0..2: 0=u", None),
+        ("damaged a-0 1..2\n. scan a-0 0..2:", Some(Rule::Lost)),
+        ("damaged a-0 0..2\n. scan a-0 0..3:", Some(Rule::Skipped)),
+        ("damaged a-0 0..2\n. scan a-0 0..3: 2=w", None),
         (
-            "damaged a-0\n. scan a-0 0..2: 0=v",
+            "damaged a-0 0..2\n. scan a-0 0..2: 0=v",
             Some(Rule::Inconsistent),
         ),
         (". scan a-0 1..2: 1=v", Some(Rule::StartUnasked)),
         ("d1 deleting a-0 1\n. scan a-0 1..2: 1=v", None),
         ("d1 deleting a-0 1\n. scan a-0 0..2: 0=u 1=v", None),
+    ] {
+        let verdict = super::judge(&format!("{SENT}{facts}"));
+        assert_eq!(verdict.err().map(|it| it.rule), breaks, "{facts}");
+    }
+}
+
+#[test]
+fn retention_takes_only_what_lies_before_the_log_start() {
+    const SENT: &str = "topic a 1 retention
+        p1 sends #1 a-0: u
+        p1 acked #1 0
+        p1 sends #2 a-0: v w
+        p1 acked #2 1
+        ";
+    for (facts, breaks) in [
+        (". scan a-0 1..3: 1=v 2=w", None),
+        (". scan a-0 3..3:", None),
+        (". scan a-0 0..3: 1=v 2=w", Some(Rule::Lost)),
+        ("c1 reads a-0 0: 1=v 2=w", Some(Rule::Skipped)),
+    ] {
+        let verdict = super::judge(&format!("{SENT}{facts}"));
+        assert_eq!(verdict.err().map(|it| it.rule), breaks, "{facts}");
+    }
+}
+
+#[test]
+fn compaction_leaves_the_newest_record_of_each_key() {
+    const SENT: &str = "topic a 1 compact
+        p1 sends #1 a-0 keys=aba: u v w
+        p1 acked #1 0
+        p1 sends #2 a-0 keys=b: x
+        p1 unknown #2
+        ";
+    for (facts, breaks) in [
+        (". scan a-0 0..3: 1=v 2=w", None),
+        (". scan a-0 0..4: 2=w 3=x", None),
+        (". scan a-0 0..4: 2=w", Some(Rule::Lost)),
+        (". scan a-0 0..3: 0=u 1=v", Some(Rule::Lost)),
+        (". scan a-0 1..3: 1=v 2=w", Some(Rule::StartUnasked)),
+        ("damaged a-0 3..4\n. scan a-0 0..4: 2=w", None),
+        ("damaged a-0 0..1\n. scan a-0 0..4: 2=w", Some(Rule::Lost)),
     ] {
         let verdict = super::judge(&format!("{SENT}{facts}"));
         assert_eq!(verdict.err().map(|it| it.rule), breaks, "{facts}");
@@ -142,14 +186,28 @@ fn a_power_cut_takes_a_suffix_of_what_is_flushed_now_and_then() {
         ("power\n. scan a-0 0..2: 0=u 1=v", None),
         ("power\n. scan a-0 0..0:", None),
         ("crash\n. scan a-0 0..2: 0=u 1=v", Some(Rule::EndWentBack)),
-        ("damaged a-0\ncrash\nserves\n. scan a-0 0..2: 0=u 1=v", None),
-        ("crash\ndamaged a-0\nserves\n. scan a-0 0..2: 0=u 1=v", None),
         (
-            "damaged a-0\ncrash\n. scan a-0 0..2: 0=u 1=v",
+            "damaged a-0 2..3\ncrash\nserves\n. scan a-0 0..2: 0=u 1=v",
+            None,
+        ),
+        (
+            "crash\ndamaged a-0 2..3\nserves\n. scan a-0 0..2: 0=u 1=v",
+            None,
+        ),
+        (
+            "damaged a-0 2..3\ncrash\n. scan a-0 0..2: 0=u 1=v",
             Some(Rule::EndWentBack),
         ),
         (
-            "damaged a-0\n. scan a-0 0..2: 0=u 1=v",
+            "damaged a-0 2..3\n. scan a-0 0..2: 0=u 1=v",
+            Some(Rule::EndWentBack),
+        ),
+        (
+            "damaged a-0 2..3\ncrash\nserves\n. scan a-0 0..0:",
+            Some(Rule::EndWentBack),
+        ),
+        (
+            "topic b 1 lazy\ndamaged b-0 0..1\ncrash\nserves\n. scan a-0 0..2: 0=u 1=v",
             Some(Rule::EndWentBack),
         ),
         ("power\n. scan a-0 0..3: 2=w", Some(Rule::Lost)),

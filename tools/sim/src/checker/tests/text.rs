@@ -2,9 +2,10 @@
 //! number, from 1, is its time; `asked=2` means just after line 2.
 //!
 //! ```text
-//! topic a 1                        lazy, compact
+//! topic a 1                        lazy, compact, retention
 //! p1 is 7                          the id of a producer; asked=3
-//! p1 sends #1 a-0: x y             acks=1, seq=7/0/0
+//! p1 sends #1 a-0: x y             acks=1, seq=7/0/0; keys=ab gives x the key a
+//! damaged a-0 2..4
 //! p1 acked #1 0                    refused #1, unknown #1
 //! c1 reads a-0 0: 0=x 1=y          hw=2, start=0, asked=3, seek=1; group=1
 //! leads a-0 broker=1 epoch=2       groups; resigns a-0 epoch=2, shortened a-0
@@ -15,7 +16,9 @@
 use chronik_model::{Mono, TopicId};
 
 use crate::actor::{ActorId, BrokerId};
-use crate::history::{End, Entry, Event, Fact, Happening, OpId, Place, Reader, Safety, Value};
+use crate::history::{
+    Cleanup, End, Entry, Event, Fact, Happening, OpId, Place, Reader, Safety, Value,
+};
 
 /// Time of a line.
 const LINE: u64 = 1_000;
@@ -61,7 +64,7 @@ impl Line<'_> {
             "serves" => Happening::Serves { life: 2 },
             "wiped" => Happening::Wiped,
             "rebuilt" => Happening::Rebuilt,
-            "damaged" => Happening::Damaged(place(self.words[1])),
+            "damaged" => Happening::Damaged(place(self.words[1]), range(self.words[2])),
             "leads" => Happening::Leads {
                 place: place(self.words[1]),
                 broker: BrokerId(self.number("broker", 0)),
@@ -92,7 +95,11 @@ impl Line<'_> {
             } else {
                 Safety::Durable
             },
-            keeps_all: !self.has("compact"),
+            cleanup: match (self.has("compact"), self.has("retention")) {
+                (true, _) => Cleanup::Compaction,
+                (_, true) => Cleanup::Retention,
+                _ => Cleanup::Never,
+            },
         }
     }
 
@@ -106,6 +113,7 @@ impl Line<'_> {
                 op: op(self.words[2]),
                 place: place(self.words[3]),
                 values: self.list.iter().map(|it| value(it)).collect(),
+                keys: self.option("keys").unwrap_or_default().into(),
                 acks: self.number("acks", -1),
                 sequence: self.option("seq").map(sequence),
             },
@@ -214,11 +222,11 @@ impl Line<'_> {
     }
 
     fn scan(&self) -> Fact {
-        let (start, end) = self.words[3].split_once("..").unwrap();
+        let offsets = range(self.words[3]);
         Fact::Scanned {
             place: place(self.words[2]),
-            log_start: number(start),
-            high_watermark: number(end),
+            log_start: offsets.start,
+            high_watermark: offsets.end,
             records: self.records(),
         }
     }
@@ -260,6 +268,11 @@ fn half(text: &str) -> (&str, &str) {
 
 fn number(text: &str) -> i64 {
     text.parse().unwrap()
+}
+
+fn range(text: &str) -> std::ops::Range<i64> {
+    let (start, end) = text.split_once("..").unwrap();
+    number(start)..number(end)
 }
 
 fn op(text: &str) -> OpId {

@@ -6,24 +6,57 @@ use std::collections::BTreeMap;
 use chronik_model::Mono;
 
 use super::Verdict;
-use crate::checker::Rule;
+use crate::actor::ActorId;
+use crate::checker::{Excuse, Excuses, Rule};
 use crate::history::{Bookmark, TxnId};
 
 /// What one transaction does to an offset.
 #[derive(Debug, Clone, Copy)]
 struct Advance {
+    /// When it set out to commit the offset.
+    at: Mono,
     bookmark: Bookmark,
     /// Where its input began, if it has one.
     from: Option<i64>,
     to: i64,
 }
 
+/// What OffsetFetch has answered.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Answer {
+    pub(super) actor: ActorId,
+    pub(super) at: Mono,
+    /// It has to know of the commits that were known before this time. `None` without `require_stable`.
+    pub(super) binding: Option<Mono>,
+    /// Whether it came from a deposed coordinator. As in Kafka its offset may then be old.
+    pub(super) is_deposed: bool,
+    /// The offset, and the transaction that has committed it.
+    pub(super) found: Option<(i64, TxnId)>,
+}
+
 #[derive(Debug, Default)]
 struct Progress {
     /// The committed transactions, with the time since which that is known.
     committed: Vec<(Mono, TxnId, Advance)>,
-    /// A deposed coordinator has answered. As in Kafka its offset may be old, and its reader then applies inputs again.
-    is_misled: bool,
+    /// The answers of deposed coordinators.
+    doubtful: Vec<Answer>,
+}
+
+impl Progress {
+    /// Whether `later` is part of a repetition of `earlier`: between the two, a transformer was given an offset before the end
+    /// of `earlier`, and has committed a transaction from there. The repetition has nothing before that offset.
+    fn repeats(&self, earlier: &Advance, later: &Advance) -> bool {
+        self.doubtful.iter().any(|answer| {
+            let offset = answer.found.map_or(0, |(offset, _)| offset);
+            let is_followed = self.committed.iter().any(|(_, txn, it)| {
+                txn.actor == answer.actor && it.at >= answer.at && it.from == Some(offset)
+            });
+            (earlier.at..=later.at).contains(&answer.at)
+                && offset < earlier.to
+                && later.from >= Some(offset)
+                && is_followed
+        })
+    }
 }
 
 /// See the module.
@@ -34,58 +67,80 @@ pub(super) struct Inputs {
 }
 
 impl Inputs {
-    pub(super) fn advances(&mut self, txn: TxnId, bookmark: Bookmark, from: Option<i64>, to: i64) {
-        self.advances.insert(txn, Advance { bookmark, from, to });
+    /// A transaction sets out to commit an offset, with the inputs `from..to`.
+    pub(super) fn advances(
+        &mut self,
+        at: Mono,
+        txn: TxnId,
+        bookmark: Bookmark,
+        (from, to): (Option<i64>, i64),
+    ) {
+        let advance = Advance {
+            at,
+            bookmark,
+            from,
+            to,
+        };
+        self.advances.insert(txn, advance);
     }
 
     /// From now on it is known that the transaction is committed.
-    pub(super) fn committed(&mut self, now: Mono, txn: TxnId) -> Verdict {
+    pub(super) fn committed(&mut self, now: Mono, txn: TxnId, excuses: &Excuses) -> Verdict {
         let Some(&new) = self.advances.get(&txn) else {
             return Ok(());
         };
         let progress = self.bookmarks.entry(new.bookmark).or_default();
+        progress.committed.push((now, txn, new));
         let overlaps = |old: &Advance| {
             let starts = old.from.zip(new.from);
             starts.is_some_and(|(one, other)| one.max(other) < old.to.min(new.to))
         };
-        let twin = progress.committed.iter().find(|(.., old)| overlaps(old));
-        if let Some((_, other, old)) = twin.filter(|_| !progress.is_misled) {
+        let is_excused = |old: &Advance| {
+            let repeats = progress.repeats(old, &new) || progress.repeats(&new, old);
+            excuses.grant(Excuse::RepeatedInput, repeats)
+        };
+        let mut others = progress.committed.iter().filter(|it| it.1 != txn);
+        let twin = others.find(|(.., old)| overlaps(old) && !is_excused(old));
+        twin.map_or(Ok(()), |(_, other, old)| {
             let what = format!("{other} has committed {old:?}, and {txn} {new:?}");
-            return Err((Rule::ExactlyOnce, what));
-        }
-        progress.committed.push((now, txn, new));
-        Ok(())
+            Err((Rule::ExactlyOnce, what))
+        })
     }
 
-    /// OffsetFetch has answered. With `require_stable`, `times` are the time that binds it and the time of its request.
+    /// OffsetFetch has answered.
     pub(super) fn read(
         &mut self,
         bookmark: Bookmark,
-        times: Option<(Mono, Mono)>,
-        found: Option<(i64, TxnId)>,
+        answer: &Answer,
+        excuses: &Excuses,
     ) -> Verdict {
-        if let Some((offset, txn)) = found {
-            let advance = self.advances.get(&txn);
-            if advance.is_none_or(|it| (it.bookmark, it.to) != (bookmark, offset)) {
-                let what = format!("{bookmark} is {offset} by {txn}, which sent {advance:?}");
-                return Err((Rule::CommitInvented, what));
-            }
+        let source = answer.found.and_then(|(_, txn)| self.advances.get(&txn));
+        if let Some((offset, txn)) = answer.found
+            && source.is_none_or(|it| (it.bookmark, it.to) != (bookmark, offset))
+        {
+            let what = format!("{bookmark} is {offset} by {txn}, which sent {source:?}");
+            return Err((Rule::CommitInvented, what));
         }
-        let Some((binding, asked)) = times else {
+        let Some(binding) = answer.binding else {
             return Ok(());
         };
-        let offset = found.map_or(-1, |(offset, _)| offset);
+        let offset = answer.found.map_or(-1, |(offset, _)| offset);
         let progress = self.bookmarks.entry(bookmark).or_default();
-        let mut committed = progress.committed.iter();
-        let ahead = committed.find(|(known, _, it)| *known < binding && it.to > offset);
-        if let Some((_, txn, advance)) = ahead.filter(|_| !progress.is_misled) {
+        let is_excused = |ahead: &Advance| {
+            let repeats = source.is_some_and(|source| progress.repeats(ahead, source));
+            excuses.grant(Excuse::RepeatedInput, repeats)
+        };
+        let mut known = progress.committed.iter().filter(|it| it.0 < binding);
+        if let Some((_, txn, ahead)) = known.find(|(.., it)| it.to > offset && !is_excused(it)) {
             let what = format!(
                 "{bookmark} is {offset}, but {txn} has committed {}",
-                advance.to
+                ahead.to
             );
             return Err((Rule::PartialTransaction, what));
         }
-        progress.is_misled |= binding < asked;
+        progress
+            .doubtful
+            .extend(answer.is_deposed.then_some(*answer));
         Ok(())
     }
 

@@ -4,6 +4,7 @@
 //! visible, skipped or missing, an offset of a group. All signs of one transaction have to agree.
 
 mod inputs;
+mod stable;
 #[cfg(test)]
 mod tests;
 
@@ -11,12 +12,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::Mono;
 
-use self::inputs::Inputs;
+use self::inputs::{Answer, Inputs};
+use self::stable::Stability;
+use super::excuse::Excuses;
 use super::rule::{Rule, Violation};
-use crate::history::{Bookmark, CommittedRead, Deed, Part, TxnFact, TxnId, TxnTopic, Written};
+use crate::actor::ActorId;
+use crate::history::{Bookmark, CommittedRead, Deed, Part, TxnFact, TxnId, Written};
 
 /// A broken rule and what was seen.
 type Verdict = Result<(), (Rule, String)>;
+
+/// What the world knows of the broker that has answered.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Answerer {
+    /// When the successor of this group coordinator began, if that was before the question.
+    pub(super) deposed_at: Option<Mono>,
+    /// The high watermark of this compacted partition when the broker died last, or 0.
+    pub(super) forgotten: i64,
+}
 
 /// What tells how a transaction ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,8 +70,7 @@ struct Txn {
 struct Log {
     /// The acknowledged records, by offset.
     records: BTreeMap<i64, Written>,
-    /// Each last stable offset that was shown, with the lowest high watermark that came with it.
-    shown: BTreeMap<i64, i64>,
+    stability: Stability,
     /// Offsets of the records that were visible when all was over.
     scanned: Option<BTreeSet<i64>>,
 }
@@ -71,18 +83,19 @@ pub(super) struct Transactions {
     inputs: Inputs,
     deeds: BTreeMap<Deed, u64>,
     now: Mono,
+    pub(super) excuses: Excuses,
 }
 
 impl Transactions {
-    /// Takes the next fact. `binding` turns the time of an OffsetFetch into the time that binds its answer.
+    /// Takes the next fact, with its time and its witness.
     pub(super) fn take(
         &mut self,
-        at: Mono,
+        (at, actor): (Mono, ActorId),
         fact: &TxnFact,
-        binding: impl Fn(Mono) -> Mono,
+        answerer: Answerer,
     ) -> Result<(), Violation> {
         self.now = at;
-        let verdict = self.fact(fact, binding);
+        let verdict = self.fact(actor, fact, answerer);
         verdict.map_err(|(rule, what)| Violation::new(rule, at, what))
     }
 
@@ -112,7 +125,7 @@ impl Transactions {
         counts
     }
 
-    fn fact(&mut self, fact: &TxnFact, binding: impl Fn(Mono) -> Mono) -> Verdict {
+    fn fact(&mut self, actor: ActorId, fact: &TxnFact, answerer: Answerer) -> Verdict {
         match fact {
             TxnFact::Begins { txn, .. } => {
                 self.txns.entry(*txn).or_default();
@@ -127,28 +140,31 @@ impl Transactions {
                 bookmark,
                 from,
                 to,
-            } => self.inputs.advances(*txn, *bookmark, *from, *to),
+            } => self
+                .inputs
+                .advances(self.now, *txn, *bookmark, (*from, *to)),
             TxnFact::Commits(txn) => self.txns.entry(*txn).or_default().wants_commit = true,
             TxnFact::Ended { txn, committed } => self.sign(*txn, Sign::Told(*committed))?,
-            TxnFact::Read(read) => self.read(read)?,
+            TxnFact::Read(read) => self.read(read, answerer.forgotten)?,
             TxnFact::OffsetRead {
                 bookmark,
                 asked,
                 is_stable,
                 found,
             } => {
-                let times = is_stable.then(|| (binding(*asked), *asked));
                 if let Some((_, txn)) = found {
                     self.sign(*txn, Sign::Offset(*bookmark))?;
                 }
-                self.inputs.read(*bookmark, times, *found)?;
+                let answer = Answer {
+                    actor,
+                    at: self.now,
+                    binding: is_stable.then_some(answerer.deposed_at.unwrap_or(*asked)),
+                    is_deposed: answerer.deposed_at.is_some(),
+                    found: *found,
+                };
+                self.inputs.read(*bookmark, &answer, &self.excuses)?;
             }
-            TxnFact::Scanned {
-                part,
-                end,
-                visible,
-                spans,
-            } => self.scanned(*part, *end, visible, spans)?,
+            TxnFact::Scanned { part, end, visible } => self.scanned(*part, *end, visible)?,
             TxnFact::Hangs(what) => return Err((Rule::Hanging, what.clone())),
             TxnFact::Did(deed) => *self.deeds.entry(*deed).or_default() += 1,
         }
@@ -158,6 +174,7 @@ impl Transactions {
     fn wrote(&mut self, part: Part, base: i64, records: &[Written]) -> Verdict {
         let log = self.logs.entry(part).or_default();
         for (offset, record) in (base..).zip(records) {
+            log.stability.wrote(TxnId::of(record.value), offset);
             let known = log.records.entry(offset).or_insert(*record);
             if known != record {
                 let what =
@@ -177,7 +194,7 @@ impl Transactions {
         let Some(first) = txn.end else {
             txn.end = Some(sign);
             if sign.is_commit() {
-                return self.inputs.committed(self.now, id);
+                return self.inputs.committed(self.now, id, &self.excuses);
             }
             return Ok(());
         };
@@ -193,7 +210,7 @@ impl Transactions {
         Err((rule, what))
     }
 
-    fn read(&mut self, read: &CommittedRead) -> Verdict {
+    fn read(&mut self, read: &CommittedRead, forgotten: i64) -> Verdict {
         let CommittedRead { part, stable, .. } = *read;
         let last = read.visible.last().max(read.skipped.last());
         if stable > read.high_watermark || last.is_some_and(|(offset, _)| *offset >= stable) {
@@ -204,8 +221,7 @@ impl Transactions {
             return Err((Rule::DirtyRead, what));
         }
         let log = self.logs.entry(part).or_default();
-        let shown = log.shown.entry(stable).or_insert(read.high_watermark);
-        *shown = read.high_watermark.min(*shown);
+        log.stability.read(read, forgotten);
         let mut signs = Vec::new();
         let mut unseen: BTreeMap<_, _> = log.records.range(read.position..read.next).collect();
         let mut stray = None;
@@ -230,27 +246,14 @@ impl Transactions {
         })
     }
 
-    fn scanned(&mut self, part: Part, end: i64, visible: &[i64], spans: &[(i64, i64)]) -> Verdict {
+    fn scanned(&mut self, part: Part, end: i64, visible: &[i64]) -> Verdict {
         let log = self.logs.entry(part).or_default();
         log.scanned = Some(visible.iter().copied().collect());
         if let Some((offset, record)) = log.records.range(end..).next() {
             let what = format!("{part} ends at {end}, but {record:?} was acknowledged at {offset}");
             return Err((Rule::Lost, what));
         }
-        // The last stable offset of a log that loses its start is never below that start. Compaction takes committed markers
-        // only, but after a crash the high watermark may be lower than it was.
-        let is_whole = !matches!(part.topic, TxnTopic::Cut | TxnTopic::Compacted);
-        for (first, marker) in spans.iter().filter(|_| is_whole) {
-            let mut behind = log.shown.range(first + 1..);
-            if let Some((stable, high_watermark)) = behind.find(|(_, end)| *end <= marker) {
-                let what = format!(
-                    "{part} was stable up to {stable} with a high watermark of {high_watermark}, \
-                     but a transaction goes from {first} to its marker at {marker}"
-                );
-                return Err((Rule::DirtyRead, what));
-            }
-        }
-        Ok(())
+        log.stability.check(part, &self.excuses)
     }
 
     /// Compaction leaves the newest committed record of each key.

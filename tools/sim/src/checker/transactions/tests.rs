@@ -1,11 +1,11 @@
 //! Each rule of transactions with a history that breaks it, and a neighbour that does not.
 
-use chronik_model::Mono;
+use chronik_model::{Mono, TopicId};
 
-use super::Transactions;
+use super::{Answerer, Transactions};
 use crate::actor::ActorId;
 use crate::checker::Rule;
-use crate::history::{Bookmark, CommittedRead, Part, TxnFact, TxnId, TxnTopic, Written};
+use crate::history::{Bookmark, CommittedRead, Part, Place, TxnFact, TxnId, TxnTopic, Written};
 
 const A: Part = TxnTopic::Input.part(0);
 const B: Part = TxnTopic::Compacted.part(0);
@@ -44,12 +44,30 @@ fn read(part: Part, visible: &[(i64, u32)], skipped: &[(i64, u32)]) -> TxnFact {
     let record = |(offset, number): &(i64, u32)| (*offset, txn(*number).value(0));
     TxnFact::Read(CommittedRead {
         part,
+        place: Place {
+            topic: TopicId::ZERO,
+            partition: 0,
+        },
+        markers: Vec::new(),
+        log_start: 0,
         position: 0,
         next: 10,
         visible: visible.iter().map(record).collect(),
         skipped: skipped.iter().map(record).collect(),
         stable: 10,
         high_watermark: 12,
+    })
+}
+
+/// A read without records from a log that starts at `log_start`. It has the marker of transaction 1.
+fn marked(part: Part, marker: i64, log_start: i64) -> TxnFact {
+    let TxnFact::Read(empty) = read(part, &[], &[]) else {
+        unreachable!()
+    };
+    TxnFact::Read(CommittedRead {
+        markers: vec![(marker, txn(1))],
+        log_start,
+        ..empty
     })
 }
 
@@ -71,22 +89,32 @@ fn offset(found: Option<(i64, u32)>, is_stable: bool) -> TxnFact {
     }
 }
 
-fn scanned(part: Part, visible: &[i64], spans: &[(i64, i64)]) -> TxnFact {
+fn scanned(part: Part, visible: &[i64]) -> TxnFact {
     TxnFact::Scanned {
         part,
         end: 20,
         visible: visible.to_vec(),
-        spans: spans.to_vec(),
     }
 }
 
 /// Each ending follows the same beginning, and breaks its rule or none.
 #[track_caller]
 fn check(beginning: &[TxnFact], endings: &[(&[TxnFact], Option<Rule>)]) {
+    check_with(Answerer::default(), beginning, endings);
+}
+
+/// The same where this broker gives the answers of the beginning, and one without any excuse those of the endings.
+#[track_caller]
+fn check_with(first: Answerer, beginning: &[TxnFact], endings: &[(&[TxnFact], Option<Rule>)]) {
     for (ending, expected) in endings {
         let mut checker = Transactions::default();
-        let mut facts = (1..).zip(beginning.iter().chain(*ending));
-        let verdict = facts.try_for_each(|(at, fact)| checker.take(Mono(at), fact, |it| it));
+        let early = beginning.iter().map(|fact| (fact, first));
+        let late = ending.iter().map(|fact| (fact, Answerer::default()));
+        let verdict = (1..)
+            .zip(early.chain(late))
+            .try_for_each(|(at, (fact, answerer))| {
+                checker.take((Mono(at), ActorId(1)), fact, answerer)
+            });
         let verdict = verdict.and_then(|()| checker.finish());
         let broken = verdict.as_ref().err().map(|violation| violation.rule);
         assert_eq!(broken, *expected, "{ending:?}: {verdict:?}");
@@ -125,10 +153,59 @@ fn nothing_undecided_or_aborted_is_read() {
             (&[commits(1), visible.clone()], None),
             (&[commits(1), ended(1, false), visible.clone()], dirty),
             (&[read(A, &[], &[(10, 2)])], dirty),
-            (&[read(A, &[], &[]), scanned(A, &[], &[(9, 11)])], None),
-            (&[read(A, &[], &[]), scanned(A, &[], &[(9, 12)])], dirty),
         ],
     );
+}
+
+#[test]
+fn the_last_stable_offset_waits_for_the_high_watermark_to_pass_a_marker() {
+    const CUT: Part = TxnTopic::Cut.part(0);
+    let dirty = Some(Rule::DirtyRead);
+    for (part, marker, log_start, forgotten, expected) in [
+        (A, 11, 0, 0, None),
+        (A, 12, 0, 0, dirty),
+        (B, 12, 0, 0, dirty),
+        (B, 12, 0, 12, dirty),
+        (B, 12, 0, 13, None),
+        (CUT, 12, 9, 0, dirty),
+        (CUT, 12, 10, 0, None),
+    ] {
+        let answerer = Answerer {
+            forgotten,
+            ..Answerer::default()
+        };
+        let shown = [wrote(1, part, 9), marked(part, marker, log_start)];
+        check_with(answerer, &shown, &[(&[scanned(part, &[])], expected)]);
+    }
+}
+
+#[test]
+fn a_deposed_coordinator_excuses_only_the_inputs_that_its_answer_repeats() {
+    let deposed = Answerer {
+        deposed_at: Some(Mono(0)),
+        ..Answerer::default()
+    };
+    let applied = |spans: &[(u32, i64, i64)]| -> Vec<TxnFact> {
+        let facts = |&(it, from, to): &_| [applies(it, from, to), commits(it), ended(it, true)];
+        spans.iter().flat_map(facts).collect()
+    };
+    let answered = |found| [applied(&[(1, 0, 5), (2, 5, 9)]), vec![offset(found, true)]].concat();
+    let set_back = |found| [applied(&[(3, 5, 7)]), vec![offset(found, true)]].concat();
+    let (twice, partial) = (Some(Rule::ExactlyOnce), Some(Rule::PartialTransaction));
+    check_with(
+        deposed,
+        &answered(Some((5, 1))),
+        &[
+            (&applied(&[(3, 5, 7), (4, 7, 12)]), None),
+            (&applied(&[(3, 7, 12)]), twice),
+            (&applied(&[(3, 5, 7), (4, 4, 5)]), twice),
+            (&applied(&[(3, 5, 7), (4, 5, 7)]), twice),
+            (&set_back(Some((7, 3))), None),
+            (&set_back(Some((5, 1))), partial),
+        ],
+    );
+    let right = answered(Some((9, 2)));
+    check_with(deposed, &right, &[(&applied(&[(3, 5, 7)]), twice)]);
 }
 
 #[test]
@@ -167,7 +244,7 @@ fn a_record_has_one_offset_and_keeps_it() {
             (&[wrote(1, A, 0)], None),
             (&[wrote(2, A, 0)], Some(Rule::Inconsistent)),
             (&[twice], Some(Rule::Duplicate)),
-            (&[wrote(2, A, 20), scanned(A, &[], &[])], Some(Rule::Lost)),
+            (&[wrote(2, A, 20), scanned(A, &[])], Some(Rule::Lost)),
         ],
     );
 }
@@ -179,9 +256,9 @@ fn only_a_committed_record_replaces_another() {
     check(
         &[old, commits(1), ended(1, true), new, commits(2)],
         &[
-            (&[read(B, &[(2, 2)], &[]), scanned(B, &[2], &[])], None),
-            (&[ended(2, false), scanned(B, &[0], &[])], None),
-            (&[ended(2, false), scanned(B, &[], &[])], partial),
+            (&[read(B, &[(2, 2)], &[]), scanned(B, &[2])], None),
+            (&[ended(2, false), scanned(B, &[0])], None),
+            (&[ended(2, false), scanned(B, &[])], partial),
         ],
     );
 }

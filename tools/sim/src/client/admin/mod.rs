@@ -328,7 +328,7 @@ impl Admin {
                 }
                 let response = self.desk.read::<CreateTopicsResponse>(reply, out);
                 let topics = response.iter().flat_map(|it| &it.topics);
-                self.check_placed("CreateTopics", topics.map(|it| it.error_code), out);
+                check("CreateTopics", topics.map(|it| it.error_code), out);
                 self.desk.refresh(now);
             }
             About::Delete(plan, id, by_name) => {
@@ -339,7 +339,7 @@ impl Admin {
             About::Grow => {
                 let response = self.desk.read::<CreatePartitionsResponse>(reply, out);
                 let results = response.iter().flat_map(|it| &it.results);
-                self.check_placed("CreatePartitions", results.map(|it| it.error_code), out);
+                check("CreatePartitions", results.map(|it| it.error_code), out);
                 self.desk.refresh(now);
             }
             About::Move => self.take_moved(reply, out),
@@ -373,12 +373,6 @@ impl Admin {
             About::DeleteRecords(spot) => self.take_cut(*spot, reply, out),
             About::Look(look) => look.take(reply, &self.desk, out),
         }
-    }
-
-    /// A cluster may have too few live brokers for new partitions.
-    fn check_placed(&self, what: &str, codes: impl Iterator<Item = i16>, out: &mut ActorOutputs) {
-        let is_excused = |code: &i16| self.desk.is_cluster() && *code == INVALID_REPLICATION_FACTOR;
-        check(what, codes.filter(|code| !is_excused(code)), out);
     }
 
     fn take_cut(&mut self, spot: Spot, reply: &Reply<About>, out: &mut ActorOutputs) {
@@ -497,7 +491,6 @@ const TOPIC: i8 = 2;
 const SET: i8 = 0;
 const OFFSET_OUT_OF_RANGE: i16 = 1;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
-const INVALID_REPLICATION_FACTOR: i16 = 38;
 const UNKNOWN_TOPIC_ID: i16 = 100;
 /// Nobody knows whether it has happened: UNKNOWN_SERVER_ERROR, REQUEST_TIMED_OUT, NOT_CONTROLLER,
 /// KAFKA_STORAGE_ERROR.

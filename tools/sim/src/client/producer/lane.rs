@@ -13,6 +13,7 @@ use crate::history::{OpId, Value};
 pub(super) struct Pending {
     pub(super) op: OpId,
     pub(super) values: Vec<Value>,
+    pub(super) keys: Vec<u8>,
     pub(super) bytes: Bytes,
     /// Producer id, epoch and base sequence.
     pub(super) sequence: Option<(i64, i16, i32)>,

@@ -23,7 +23,7 @@ use super::desk::{Desk, News, Terms};
 use super::dice::{Dice, MS};
 use super::values::BatchStyle;
 use crate::actor::{Actor, ActorInput, ActorOutputs};
-use crate::history::{End, Fact, OpId, Safety, Value};
+use crate::history::{Cleanup, End, Fact, OpId, Safety, Value};
 
 /// What kind of producer it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -335,14 +335,15 @@ impl Producer {
             base_sequence,
         });
         let plan = self.desk.catalog.topics().get(spot.plan);
-        let needs_keys = plan.is_some_and(|plan| plan.compacted);
+        let needs_keys = plan.is_some_and(|plan| plan.cleanup == Cleanup::Compaction);
         let passed_ms = i64::try_from(now.0 / MS).unwrap_or(0);
         let stamp = (self.manner.wall_start_ms + passed_ms, producer);
         let style = self.manner.style;
-        let bytes = style.write(&values, stamp, needs_keys, &mut self.desk.dice);
+        let (bytes, keys) = style.write(&values, stamp, needs_keys, &mut self.desk.dice);
         Pending {
             op: self.desk.new_op(),
             values,
+            keys,
             bytes,
             sequence,
             attempts: 0,
@@ -378,6 +379,7 @@ impl Producer {
                     op: *op,
                     place: spot.place,
                     values: batch.values.clone(),
+                    keys: batch.keys.clone(),
                     acks,
                     sequence: batch.sequence,
                 });

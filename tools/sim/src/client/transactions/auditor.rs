@@ -1,7 +1,5 @@
 //! When the faults are over, every transaction ends. Then the auditor reads all partitions and offsets.
 
-use std::collections::BTreeMap;
-
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, StrBytes};
 
@@ -77,30 +75,14 @@ async fn scan(client: &mut Client, part: Part) -> Result<(), Failure> {
         max_bytes: 1 << 20,
         wait_ms: 100,
     };
-    let (mut visible, mut spans, mut open) = (Vec::new(), Vec::new(), BTreeMap::new());
+    let mut visible = Vec::new();
     let end = list(client, part, LATEST, false).await?;
     while wish.position < end {
-        let fetched = fetch(client, &wish).await?;
-        wish.position = fetched.read.next;
-        visible.extend(fetched.read.visible.iter().map(|(offset, _)| *offset));
-        for (offset, producer, is_marker) in fetched.batches {
-            if is_marker {
-                spans.extend(open.remove(&producer).map(|first| (first, offset)));
-            } else {
-                open.entry(producer).or_insert(offset);
-            }
-        }
+        let read = fetch(client, &wish).await?;
+        wish.position = read.next;
+        visible.extend(read.visible.iter().map(|(offset, _)| *offset));
     }
-    if client.brokers == 1 {
-        // On the only replica a marker counts once it is synced, which may be just before the high watermark passes it.
-        spans.clear();
-    }
-    client.tell(TxnFact::Scanned {
-        part,
-        end,
-        visible,
-        spans,
-    });
+    client.tell(TxnFact::Scanned { part, end, visible });
     Ok(())
 }
 

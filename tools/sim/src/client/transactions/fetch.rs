@@ -19,7 +19,7 @@ use super::client::{Call, Client, Failure, Target, first_error, topic_name};
 use crate::actor::ActorId;
 use crate::client::offsets::{group_name, listed};
 use crate::client::values::read_records;
-use crate::history::{Bookmark, CommittedRead, Deed, Part, TxnFact, TxnId, TxnTopic};
+use crate::history::{Bookmark, CommittedRead, Deed, Part, Place, TxnFact, TxnId, TxnTopic};
 
 /// What one Fetch asks for.
 #[derive(Debug, Clone)]
@@ -32,16 +32,8 @@ pub(super) struct Wish {
     pub(super) wait_ms: i32,
 }
 
-/// What it gave.
-#[derive(Debug)]
-pub(super) struct Fetched {
-    pub(super) read: CommittedRead,
-    /// Of each batch with records: its offset, its producer id, and whether it is a marker.
-    pub(super) batches: Vec<(i64, i64, bool)>,
-}
-
 /// Fetches once, and tells what came.
-pub(super) async fn fetch(client: &mut Client, wish: &Wish) -> Result<Fetched, Failure> {
+pub(super) async fn fetch(client: &mut Client, wish: &Wish) -> Result<CommittedRead, Failure> {
     let (key, version) = match wish.target {
         Target::Broker(_) => client.api(ApiKey::Fetch, FIRST_WITH_RACKS, 17),
         Target::Leader(_) | Target::Transactions(_) | Target::Group(_) => {
@@ -66,20 +58,24 @@ pub(super) async fn fetch(client: &mut Client, wish: &Wish) -> Result<Fetched, F
         .iter()
         .find_map(|it| it.partitions.first());
     let data = data.ok_or(Failure::Unknown)?;
-    let fetched = sort_out(wish, data).map_err(|what| {
+    let place = Place {
+        topic: client.topic_id(wish.part.topic),
+        partition: wish.part.index,
+    };
+    let read = sort_out(wish, place, data).map_err(|what| {
         client.complain(format!("{what}, in {}", wish.part));
         Failure::Unknown
     })?;
     let mut aborted = data.aborted_transactions.iter().flatten();
-    if !fetched.read.skipped.is_empty() && aborted.any(|it| it.first_offset < wish.position) {
+    if !read.skipped.is_empty() && aborted.any(|it| it.first_offset < wish.position) {
         client.did(Deed::ReadsInsideAborted);
     }
     let is_elsewhere = matches!(wish.target, Target::Broker(_)) && wish.target != leader;
-    if is_elsewhere && !fetched.batches.is_empty() {
+    if is_elsewhere && read.next > read.position {
         client.did(Deed::ReadsFollower);
     }
-    client.tell(TxnFact::Read(fetched.read.clone()));
-    Ok(fetched)
+    client.tell(TxnFact::Read(read.clone()));
+    Ok(read)
 }
 
 fn request(client: &Client, wish: &Wish, version: i16) -> FetchRequest {
@@ -105,7 +101,7 @@ fn request(client: &Client, wish: &Wish, version: i16) -> FetchRequest {
 }
 
 /// Skips aborted records by the rule of Kafka's clients: from a transaction's first offset to its abort marker.
-fn sort_out(wish: &Wish, data: &PartitionData) -> Result<Fetched, String> {
+fn sort_out(wish: &Wish, place: Place, data: &PartitionData) -> Result<CommittedRead, String> {
     let listed = data.aborted_transactions.iter().flatten();
     let mut listed: VecDeque<_> = listed
         .map(|it| (it.first_offset, it.producer_id.0))
@@ -117,14 +113,17 @@ fn sort_out(wish: &Wish, data: &PartitionData) -> Result<Fetched, String> {
     }
     let mut read = CommittedRead {
         part: wish.part,
+        place,
         position: wish.position,
         next: wish.position,
         visible: Vec::new(),
         skipped: Vec::new(),
+        markers: Vec::new(),
+        log_start: data.log_start_offset,
         stable: data.last_stable_offset,
         high_watermark: data.high_watermark,
     };
-    let (mut aborted, mut outline) = (BTreeSet::new(), Vec::new());
+    let mut aborted = BTreeSet::new();
     let (mut scratch, mut open) = (Decompressor::new(), BTreeMap::new());
     for batch in batches(data.records.as_deref().unwrap_or_default()) {
         let batch = batch.map_err(|error| format!("a fetched batch: {error}"))?;
@@ -137,11 +136,10 @@ fn sort_out(wish: &Wish, data: &PartitionData) -> Result<Fetched, String> {
             aborted.extend(listed.pop_front().map(|(_, producer)| producer));
         }
         read.next = read.next.max(header.next_offset().0);
-        if header.record_count() > 0 {
-            outline.push((header.base_offset().0, producer, header.is_control()));
-        }
         if header.is_control() {
-            open.remove(&producer);
+            let ended = open.remove(&producer);
+            read.markers
+                .extend(ended.map(|txn| (header.base_offset().0, txn)));
             if EndTxnMarker::of_batch(&batch).is_some_and(|it| it.kind == ControlKind::Abort) {
                 aborted.remove(&producer);
             }
@@ -159,10 +157,7 @@ fn sort_out(wish: &Wish, data: &PartitionData) -> Result<Fetched, String> {
             read.visible.extend(records);
         }
     }
-    Ok(Fetched {
-        read,
-        batches: outline,
-    })
+    Ok(read)
 }
 
 /// ListOffsets for [`EARLIEST`] or [`LATEST`], with `read_committed` or without.

@@ -75,7 +75,7 @@ async fn create_topics(client: &mut Client, segment_bytes: u64) {
             target: Target::Broker(client.any_broker()),
             api: (ApiKey::CreateTopics, 7),
             request: &request,
-            refusals: &[ErrorCode::InvalidReplicationFactor],
+            refusals: &[],
         };
         if client.ask(&call, code).await.is_ok() {
             return;

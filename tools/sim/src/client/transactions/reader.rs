@@ -48,7 +48,7 @@ async fn read(client: &mut Client, part: Part, furthest: &mut i64) {
         wait_ms: client.dice.pick(&[0, 0, 20, 150]),
     };
     match fetch(client, &wish).await {
-        Ok(fetched) => *furthest = fetched.read.next.max(*furthest),
+        Ok(read) => *furthest = read.next.max(*furthest),
         Err(Failure::Refused(ErrorCode::OffsetOutOfRange)) if !seeks => {
             let start = list(client, part, EARLIEST, true).await;
             *furthest = start.unwrap_or(0).max(*furthest);

@@ -55,7 +55,7 @@ async fn transform(
         max_bytes: client.dice.pick(&[1, 1, 400]),
         wait_ms: 50,
     };
-    let to = fetch(client, &wish).await?.read.next;
+    let to = fetch(client, &wish).await?.next;
     if to == from {
         return Ok(from);
     }

@@ -1,0 +1,114 @@
+//! Every reason for which the simulator accepts what would otherwise break a promise.
+//!
+//! An excuse is as narrow as its reason, and each use is counted. A range of seeds prints the counts, so that an excuse
+//! which hides a whole check shows.
+
+use std::cell::Cell;
+
+macro_rules! excuses {
+    ($($excuse:ident $name:literal: $reason:literal,)+) => {
+        /// Why something that looks like a broken promise is none.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum Excuse {
+            $(#[doc = $reason] $excuse,)+
+        }
+
+        impl Excuse {
+            /// Every excuse, with its name and its reason.
+            pub const ALL: &'static [(Self, &'static str, &'static str)] =
+                &[$((Self::$excuse, $name, $reason),)+];
+        }
+    };
+}
+
+excuses! {
+    RemovedTopic "removed-topic":
+        "Nothing is expected of a topic whose removal was asked for, or whose only disk was replaced.",
+    Expired "expired":
+        "Retention moves the log start without being asked. Every record from that start on has to be there.",
+    Superseded "superseded":
+        "Compaction takes a record if a later one has the same key.",
+    Unsynced "unsynced":
+        "With `flush.messages` above 1, a power cut of the only broker takes any suffix that was not synced.",
+    UnsyncedOnTwoReplicas "unsynced-on-two-replicas":
+        "With `flush.messages` above 1, a new leader may lack committed records of a partition if two of its replicas have died, one with its power.",
+    DamagedBatch "damaged-batch":
+        "A damaged batch on the only disk is answered with an error. If its header is hit, so may be the rest of its segment.",
+    CutAtDamage "cut-at-damage":
+        "With `flush.messages` above 1, a start takes a damaged batch for the torn end of the log, and cuts the log there.",
+    UnacknowledgedDeletion "unacknowledged-deletion":
+        "A log start that readers saw goes back if its broker dies or loses the lead before DeleteRecords is answered.",
+    LostCheckpoints "lost-checkpoints":
+        "Deleted records may be there again after both checkpoints of the only disk were damaged.",
+    StrayRetry "stray-retry":
+        "A batch that is sent by name while its topic is removed may reach the next topic of that name.",
+    LeaderAlone "leader-alone":
+        "A record with `acks=1` may vanish with its leader, until that leader has shown a high watermark behind it.",
+    NewLeader "new-leader":
+        "Fetch may show a lower high watermark until a new leader has heard of all followers. ListOffsets may not.",
+    RefusedAnew "refused-anew":
+        "A leader that has begun anew at the log start may refuse a repeated batch for its sequence.",
+    StoredAnew "stored-anew":
+        "A leader that has begun anew may store a repeated batch again if the first copy lies before its start.",
+    CrashedInElr "crashed-in-elr":
+        "A member of the ELR whose disk lost data may lack committed records. The controller compares its log before it leads.",
+    DeposedLeader "deposed-leader":
+        "A leader or coordinator that has not heard of its successor answers with what was true when the successor began.",
+    MisledMember "misled-member":
+        "A member that a deposed coordinator still answers may keep a partition that another member is given.",
+    RepeatedInput "repeated-input":
+        "A transformer that got an old offset from a deposed coordinator applies the inputs from that offset on again.",
+    StableAtLogStart "stable-at-log-start":
+        "The last stable offset is never below the log start, also where a transaction begins before it.",
+    ForgottenHighWatermark "forgotten-high-watermark":
+        "After a crash a replica may show an older high watermark, although compaction has taken transactions that ended behind it.",
+    FailingDisk "failing-disk":
+        "A broker does not start while its disk fails on purpose.",
+    LostVote "lost-vote":
+        "A voter that has lost its vote with both checkpoints refuses to start, and gets an empty disk.",
+}
+
+/// How often each excuse was used. Checks that only look at the history count, too.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Excuses([Cell<u64>; Excuse::ALL.len()]);
+
+impl Default for Excuses {
+    fn default() -> Self {
+        Self(std::array::from_fn(|_| Cell::new(0)))
+    }
+}
+
+impl Excuses {
+    /// Counts one use of `excuse` if it `applies`, and returns that. Call it last, when nothing else would keep the promise.
+    pub fn grant(&self, excuse: Excuse, applies: bool) -> bool {
+        self.0[excuse as usize].update(|count| count + u64::from(applies));
+        applies
+    }
+
+    /// Adds the uses that `other` has counted.
+    pub fn add(&self, other: &Self) {
+        for (own, other) in self.0.iter().zip(&other.0) {
+            own.update(|count| count + other.get());
+        }
+    }
+
+    /// The name of each excuse, with its uses.
+    pub fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let names = Excuse::ALL.iter().map(|(_, name, _)| *name);
+        names.zip(self.0.iter().map(Cell::get))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Excuse;
+
+    #[test]
+    fn the_manual_has_every_excuse_with_its_reason() {
+        let page = include_str!("../../../../docs/simulation.md");
+        let rows = Excuse::ALL.iter();
+        let rows = rows.map(|(_, name, reason)| format!("| `{name}` | {reason} |\n"));
+        let table: String = rows.collect();
+        assert!(page.contains(&table), "docs/simulation.md needs:\n{table}");
+    }
+}
