@@ -38,8 +38,9 @@ impl PartitionLog {
     /// End of the records that neither a crash nor a cleanly elected leader takes back.
     pub(crate) fn final_end(&self) -> Offset {
         let durable = self.durable_end();
-        self.high_watermark
-            .map_or(durable, |known| known.min(durable))
+        // A batch in bulk is synced before it is committed. Until then the only replica shows no high watermark behind it.
+        let shown = self.high_watermark.unwrap_or_else(|| self.stable_end());
+        shown.min(durable)
     }
 
     /// Keeps the high watermark at or below `end`.

@@ -19,6 +19,27 @@ fn markers(world: &mut World) -> Vec<i64> {
 }
 
 #[test]
+fn a_marker_that_is_synced_in_bulk_ends_its_transaction_only_with_its_commit() {
+    let mut world = World::new(1, false, 1);
+    let first = world.write(1, "a");
+    world.shell.drain().unwrap();
+    world.put(None, &["large"], 4 << 10);
+    let marker = world.end(1, Commit, 2);
+    for _ in 0..20 {
+        world.shell.work(1).unwrap();
+        if world.log().synced_end().0 > marker {
+            break;
+        }
+        world.shell.commit().unwrap();
+    }
+    // The next transactional batch makes the log forget what has ended for good.
+    world.write(2, "b");
+    let (log, end) = (world.log(), world.log().stable_end());
+    assert!((first + 1..=marker).contains(&end.0));
+    assert_eq!(log.last_stable_offset(end), Offset(first));
+}
+
+#[test]
 fn a_transaction_is_stable_once_its_marker_is_below_the_high_watermark() {
     let mut world = World::new(1, false, 1);
     let check = |world: &World, epoch| {
