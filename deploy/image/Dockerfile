@@ -2,8 +2,8 @@
 FROM docker.io/library/rust:1.95-bookworm AS build
 WORKDIR /source
 COPY . .
-RUN CARGO_PROFILE_RELEASE_DEBUG=0 cargo build --release --locked -p chronik-server \
-    && install target/release/chronik-server /chronik-server
+RUN CARGO_PROFILE_DIST_DEBUG=0 cargo build --profile dist --locked -p chronik-server \
+    && install target/dist/chronik-server /chronik-server
 
 # Testcontainers starts Kafka by scripts, so the image needs sh and bash, and must have no ENTRYPOINT.
 FROM docker.io/library/debian:bookworm-slim

@@ -121,6 +121,7 @@ impl TopicImage {
 
     /// One partition; `None` when the topic has fewer.
     #[must_use]
+    #[inline]
     pub fn partition(&self, partition: PartitionIndex) -> Option<&PartitionImage> {
         self.partitions.get(usize::try_from(partition.0).ok()?)
     }

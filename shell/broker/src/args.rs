@@ -137,7 +137,23 @@ pub(crate) enum Invocation {
 /// Reads the command line of this process. Help and mistakes are printed and end the process, with
 /// status 0 or 2.
 pub(crate) fn parse() -> Invocation {
+    if is_bare_cargo_run() {
+        return Invocation::Serve(ServerFlags::default());
+    }
     understand(&command().get_matches()).unwrap_or_else(|error| error.exit())
+}
+
+/// Whether `cargo run` has started this process without arguments, which means `standalone`. Started in any other way it
+/// prints its help: scripts may rely on that.
+pub(crate) fn is_bare_cargo_run() -> bool {
+    let package = std::env::var_os("CARGO_PKG_NAME");
+    std::env::args_os().len() == 1 && package.is_some_and(|name| name == env!("CARGO_PKG_NAME"))
+}
+
+/// This program as it was called, for commands that a person is to type.
+pub(crate) fn program() -> String {
+    let called = std::env::args_os().next().unwrap_or_default();
+    called.display().to_string()
 }
 
 /// Make a stopped node the only voter, after more than half of the voters are lost for good.

@@ -16,6 +16,8 @@ pub(crate) const STARTED: &str = "Kafka Server started";
 /// Facts about a server that has just started.
 #[derive(Debug)]
 pub(crate) struct Banner<'a> {
+    /// This program as it was called.
+    pub(crate) program: &'a str,
     /// Number of this node.
     pub(crate) node_id: NodeId,
     /// Id of its cluster.
@@ -150,7 +152,13 @@ impl fmt::Display for Banner<'_> {
         };
         write!(
             f,
-            " Try:  chronik-server produce hello{option}   |   kcat -b {brokers} -L"
+            " Ctrl-C stops it. Try in another terminal:
+
+  echo hi | {program} produce hello{option}
+  {program} consume hello --from-beginning -n 1{option}
+  kcat -b {brokers} -L
+",
+            program = self.program
         )
     }
 }
@@ -306,6 +314,7 @@ mod tests {
 
     fn banner<'a>(listeners: &'a [Listener], http: &str) -> Banner<'a> {
         Banner {
+            program: "./chronik-server",
             node_id: NodeId(1),
             cluster_id: "4L6g3nShT-eMCtK--X86sw",
             data_dir: Path::new("./chronik-data"),
@@ -336,7 +345,12 @@ mod tests {
             "  node 1  cluster 4L6g3nShT-eMCtK--X86sw  data ./chronik-data (412 GB free, ext4)
   kafka   localhost:9092  (advertised localhost:9092; other machines: --advertise HOST)
   http    http://localhost:9990   console  /metrics  /readyz
-  ready in 41 ms. Try:  chronik-server produce hello   |   kcat -b localhost:9092 -L"
+  ready in 41 ms. Ctrl-C stops it. Try in another terminal:
+
+  echo hi | ./chronik-server produce hello
+  ./chronik-server consume hello --from-beginning -n 1
+  kcat -b localhost:9092 -L
+"
         );
         assert_eq!(banner(&listeners, "[::]:9990").to_string(), expected);
     }
@@ -351,7 +365,7 @@ mod tests {
             "{text}"
         );
         assert!(text.contains("http://127.0.0.1:1 "), "{text}");
-        assert!(text.contains("produce hello -X 192.0.2.1:9192 "), "{text}");
+        assert!(text.contains("produce hello -X 192.0.2.1:9192\n"), "{text}");
     }
 
     #[test]

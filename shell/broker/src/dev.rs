@@ -135,8 +135,7 @@ fn announce(nodes: &[Node], ports: &[Ports]) {
     }
     let brokers = ports.iter().map(|own| format!("localhost:{}", own.kafka));
     let brokers = brokers.collect::<Vec<_>>().join(",");
-    let program = std::env::args_os().next().unwrap_or_default();
-    let program = program.display();
+    let program = crate::args::program();
     let (pid, seconds) = (nodes.first().map_or(0, Node::pid), RESTART_AFTER.as_secs());
     say(&format!(
         "

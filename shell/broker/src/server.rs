@@ -23,7 +23,7 @@ use std::time::Instant;
 use chronik_node::Identity;
 use chronik_security::authorizer::Authorizer;
 
-use crate::args::ServerFlags;
+use crate::args::{self, ServerFlags};
 use crate::banner::{Banner, Disk};
 use crate::clock::Clock;
 use crate::config::{self, ServerConfig};
@@ -73,7 +73,7 @@ pub(crate) fn run(flags: &ServerFlags) -> ExitCode {
         }
     };
     let to_people = match logging::start(config.log_format, &config.log_level) {
-        Ok(to_people) => to_people,
+        Ok(to_people) => to_people || args::is_bare_cargo_run(),
         Err(error) => {
             crate::complain(&error);
             return ExitCode::from(Failure::RUNTIME);
@@ -148,6 +148,7 @@ struct Running {
 impl Running {
     fn announce(&self, config: &ServerConfig, started: Instant, to_people: bool) {
         let banner = Banner {
+            program: &args::program(),
             node_id: self.identity.node_id,
             cluster_id: &self.identity.cluster_id,
             data_dir: &config.data_dir,

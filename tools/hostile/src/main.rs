@@ -46,6 +46,11 @@ struct Args {
 }
 
 fn main() -> ExitCode {
+    if cfg!(panic = "abort") {
+        println!(
+            "warning: this build ends at the first panic and does not report it; build without --release"
+        );
+    }
     let args = Args::parse();
     note_panics();
     if let Some(address) = args.address {

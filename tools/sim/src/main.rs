@@ -14,5 +14,10 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    if cfg!(panic = "abort") {
+        eprintln!(
+            "warning: this build ends at the first panic and does not report it; build without --release"
+        );
+    }
     cli::run()
 }

@@ -77,9 +77,11 @@ impl Simulator {
     pub(super) fn build() -> Result<Self, String> {
         let target = target_folder().join("mutants");
         let status = Command::new(tidy::cargo_program())
-            .args(["build", "--release", "--locked", "-p", "chronik-sim"])
+            .args(["build", "--locked", "--bin", "chronik-sim"])
             .current_dir(tidy::root())
             .env("RUSTFLAGS", "--cfg mutants")
+            // An incremental build is slower to run.
+            .env("CARGO_INCREMENTAL", "0")
             .env("CARGO_TARGET_DIR", &target)
             .status()
             .map_err(|error| format!("cannot start cargo: {error}"))?;
@@ -89,7 +91,7 @@ impl Simulator {
             ));
         }
         Ok(Self {
-            program: target.join("release").join("chronik-sim"),
+            program: target.join("debug").join("chronik-sim"),
         })
     }
 

@@ -28,7 +28,7 @@ impl Programs {
             Some(folder) => folder
                 .canonicalize()
                 .map_err(|error| format!("--binaries {}: {error}", folder.display()))?,
-            None => target_folder().join("release"),
+            None => target_folder().join("dist"),
         };
         let mut missing = Vec::new();
         let mut program = |variable: &str, package: &'static str| {
@@ -92,7 +92,7 @@ fn build(packages: &[&str]) -> Result<(), String> {
     }
     let names = packages.iter().flat_map(|package| ["-p", package]);
     run(Command::new(tidy::cargo_program())
-        .args(["build", "--release", "--locked"])
+        .args(["build", "--profile=dist", "--locked"])
         .args(names))
 }
 

@@ -1,7 +1,7 @@
 //! Seeded schedules of formation, joins, removals, wiped disks, crashes and cuts. No term has two leaders, committed entries
 //! never differ, and once the faults end every node is a live member, with the right number of voters.
 //!
-//! A longer search: `MEMBERSHIP_SEEDS=5000 cargo test --release -p chronik-node --lib quorum::search`.
+//! A longer search: `MEMBERSHIP_SEEDS=5000 cargo xtask test node quorum::search`.
 
 mod world;
 

@@ -400,7 +400,7 @@ fn the_manual_lists_every_metric() {
         std::fs::write(path, &page).unwrap();
     }
     let found = std::fs::read_to_string(path).unwrap_or_default();
-    let advice = "docs/metrics.md is old: UPDATE_DOCS=1 cargo test -p chronik-server manual";
+    let advice = "docs/metrics.md is old: UPDATE_DOCS=1 cargo xtask test server manual";
     assert!(found == page, "{advice}");
 }
 

@@ -1,6 +1,6 @@
 //! Writing primitives onto a buffer.
 
-use bytes::{BufMut, BytesMut};
+use bytes::BytesMut;
 
 /// Appends fields of one message to a buffer.
 #[derive(Debug)]
@@ -27,28 +27,32 @@ impl<'a> Writer<'a> {
     }
 
     /// An `int8`.
+    #[inline]
     pub fn i8(&mut self, value: i8) {
-        self.out.put_i8(value);
+        self.put(&value.to_be_bytes());
     }
 
     /// An `int16`.
+    #[inline]
     pub fn i16(&mut self, value: i16) {
-        self.out.put_i16(value);
+        self.put(&value.to_be_bytes());
     }
 
     /// An `int32`.
+    #[inline]
     pub fn i32(&mut self, value: i32) {
-        self.out.put_i32(value);
+        self.put(&value.to_be_bytes());
     }
 
     /// An `int64`.
+    #[inline]
     pub fn i64(&mut self, value: i64) {
-        self.out.put_i64(value);
+        self.put(&value.to_be_bytes());
     }
 
     /// A `uuid` from its 16 bytes.
     pub fn uuid(&mut self, value: [u8; 16]) {
-        self.out.put_slice(&value);
+        self.put(&value);
     }
 
     /// An `unsigned varint`.
@@ -58,9 +62,9 @@ impl<'a> Writer<'a> {
             let [.., low] = (value & 0x7f).to_be_bytes();
             value >>= 7;
             if value == 0 {
-                return self.out.put_u8(low);
+                return self.put(&[low]);
             }
-            self.out.put_u8(low | 0x80);
+            self.put(&[low | 0x80]);
         }
     }
 
@@ -76,25 +80,24 @@ impl<'a> Writer<'a> {
         if self.flexible {
             self.compact_length(value.len());
         } else {
-            self.out
-                .put_i16(i16::try_from(value.len()).unwrap_or(i16::MAX));
+            self.i16(i16::try_from(value.len()).unwrap_or(i16::MAX));
         }
-        self.out.put_slice(value.as_bytes());
+        self.put(value.as_bytes());
     }
 
     /// A string or null.
     pub fn nullable_string(&mut self, value: Option<&str>) {
         match value {
             Some(value) => self.string(value),
-            None if self.flexible => self.out.put_u8(0),
-            None => self.out.put_i16(-1),
+            None if self.flexible => self.put(&[0]),
+            None => self.i16(-1),
         }
     }
 
     /// Bytes with their length.
     pub fn bytes(&mut self, value: &[u8]) {
         self.long_length(value.len());
-        self.out.put_slice(value);
+        self.put(value);
     }
 
     /// Bytes with their length, or null.
@@ -111,20 +114,21 @@ impl<'a> Writer<'a> {
         if self.flexible {
             self.compact_length(length);
         } else {
-            self.out.put_i32(i32::try_from(length).unwrap_or(i32::MAX));
+            self.i32(i32::try_from(length).unwrap_or(i32::MAX));
         }
     }
 
     /// The null array, which is also how null bytes look.
     pub fn null_array(&mut self) {
         if self.flexible {
-            self.out.put_u8(0);
+            self.put(&[0]);
         } else {
-            self.out.put_i32(-1);
+            self.i32(-1);
         }
     }
 
     /// The number of tagged fields that follow; nothing in versions without them.
+    #[inline]
     pub fn tag_count(&mut self, count: u32) {
         if self.flexible {
             self.unsigned_varint(count);
@@ -141,7 +145,13 @@ impl<'a> Writer<'a> {
         write(&mut Writer::new(&mut value, true));
         self.unsigned_varint(tag);
         self.unsigned_varint(u32::try_from(value.len()).unwrap_or(u32::MAX));
-        self.out.put_slice(&value);
+        self.put(&value);
+    }
+
+    /// The methods of `BufMut` are calls into another crate, which copy a number as if its length were unknown.
+    #[inline]
+    fn put(&mut self, bytes: &[u8]) {
+        self.out.extend_from_slice(bytes);
     }
 
     fn compact_length(&mut self, length: usize) {
