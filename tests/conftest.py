@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from clients import harness
+from clients import harness, skips
 from clients.harness import Broker
 from clients.serving import RUNNING, scratch, serve
 from clients.tools import require_tool
@@ -13,7 +13,13 @@ from clients.tools import require_tool
 BrokerFactory = Callable[..., Broker]
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--build", default="debug", help="the folder of target/ whose programs are tested")
+    parser.addoption("--no-skips", action="store_true", help="a skip fails, unless clients/skips.py allows it")
+
+
 def pytest_configure(config: pytest.Config) -> None:
+    harness.build = config.getoption("--build")
     config.stash[RUNNING] = []
     harness.KafkaBroker.jvm_flags = harness.QUICK_JVM
 
@@ -22,13 +28,15 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     foreign = harness.PEER != "chronik" or harness.BOOTSTRAP
     for item in items:
         if foreign and item.get_closest_marker("chronik_only"):
-            item.add_marker(pytest.mark.skip(reason="about Chronik's own command line, files or endpoints"))
+            item.add_marker(pytest.mark.skip(reason=skips.OTHER_SERVER))
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo):
-    """A failure shows what the brokers said last."""
+    """A failure shows what the brokers said last. With `--no-skips` a skip is a failure, unless it is listed."""
     report = yield
+    if report.skipped and item.config.getoption("--no-skips") and not skips.is_allowed(report.longrepr[2]):
+        report.outcome, report.longrepr = "failed", f"this run allows no such skip: {report.longrepr[2]}"
     if report.failed:
         for broker in item.config.stash[RUNNING]:
             report.sections.append((f"broker {broker.bootstrap} ({broker.log_path})", broker.tail()))

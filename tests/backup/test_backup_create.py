@@ -48,6 +48,7 @@ def create(place, broker, *arguments) -> dict:
     return backup("create", place, *arguments, brokers=broker.bootstrap)
 
 
+@pytest.mark.gate
 def test_a_later_run_copies_what_is_new_and_no_more(source, tmp_path):
     first = create(tmp_path, source)
     assert first["new_bytes"] == first["bytes"] == sum(len(it) for log in logs_of([source], "orders") for it in log[2])
@@ -145,6 +146,7 @@ def test_a_run_that_is_killed_leaves_no_snapshot_and_of_two_runs_one_writes(sour
     assert backup("drill", tmp_path)["records"] == 2_200
 
 
+@pytest.mark.gate
 def test_a_run_outlasts_a_kill_of_its_broker(source, started, tmp_path):
     produce(source.bootstrap, "orders", orders(200, 6_000, 1_000))
     run = begin("create", tmp_path, "--rate", "2M", "--timeout", "30s", brokers=source.bootstrap)
@@ -332,6 +334,7 @@ def test_a_full_disk_fails_the_run_and_leaves_the_snapshots_sound(source, tmp_pa
         disk.remove()
 
 
+@pytest.mark.gate
 def test_wrong_arguments_say_what_to_do(source, started, tmp_path):
     assert "has no topic ordrs" in refusal(2, "create", tmp_path, "--topic", "ordrs", brokers=source.bootstrap)
     assert "s3://BUCKET/PREFIX" in refusal(2, "list", "gs://bucket")

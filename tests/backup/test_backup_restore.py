@@ -52,6 +52,7 @@ def send(broker: Broker, topic: str, batch: bytes) -> int:
         return raw.produce_error(connection.receive()[1])
 
 
+@pytest.mark.gate
 def test_batches_offsets_groups_and_settings_come_back(started, tmp_path):
     source = started({"log.cleaner.backoff.ms": "50", "log.retention.ms": "-1"})
     cli(source, "config", "set", "--broker-default", "log.segment.bytes=50000000")
@@ -219,6 +220,7 @@ def test_clients_wait_for_a_restore_that_is_killed_and_continued(started, tmp_pa
     assert_equal(logs_of([target], "orders"), logs_of([source], "orders"))
 
 
+@pytest.mark.gate
 def test_the_broker_takes_only_batches_that_continue_a_closed_topic(started):
     broker = started()
 

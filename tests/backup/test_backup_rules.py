@@ -12,7 +12,7 @@ from differential.exchange import Peer
 from security.acls import AUTHORIZER, EVERY_ACL, PREFIXED, Acl, grant
 from security.quotas import alter, described
 
-pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
+pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools, pytest.mark.gate]
 
 SMALL = {"chronik.journal.bytes": str(32 << 20)}
 GUARDED = SMALL | AUTHORIZER | {"allow.everyone.if.no.acl.found": "true"}

@@ -113,6 +113,7 @@ def check_commands_and_backups(source: Broker, started, place) -> None:
     wait_for_committed(target, ["first", "second", "behind"])
 
 
+@pytest.mark.gate
 def test_only_committed_records_are_found_and_come_back(started, tmp_path):
     check_commands_and_backups(started(FEW), started, tmp_path / "backup")
 

@@ -1,11 +1,10 @@
 """Running chronik-bench, and reading what it writes.
 
-CHRONIK_BENCH  path of the binary (default target/release/chronik-bench)
+CHRONIK_BENCH  path of another binary than the one in target/
 """
 
 import base64
 import json
-import os
 import signal
 import struct
 import subprocess
@@ -16,7 +15,7 @@ from pathlib import Path
 from typing import Self
 
 from clients.deadline import wait_until
-from clients.harness import REPOSITORY, die_with_parent
+from clients.harness import die_with_parent, program
 
 OK, FAILED, USAGE, BOUND_MISSED, UNREACHABLE = range(5)
 # Far above what any run here takes on a busy machine: for those that hang.
@@ -28,10 +27,7 @@ HISTOGRAM_HEADER_BYTES = 40
 
 
 def bench_binary() -> Path:
-    path = Path(os.environ.get("CHRONIK_BENCH", REPOSITORY / "target/release/chronik-bench"))
-    if not path.is_file():
-        raise FileNotFoundError(f"{path} is missing; run: cargo build --release -p chronik-bench")
-    return path
+    return program("chronik-bench")
 
 
 @dataclass(frozen=True)

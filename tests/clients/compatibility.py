@@ -19,7 +19,7 @@ COLUMNS = 6
 
 HEAD = """# Compatibility
 
-<!-- Written by tests/run --stage clients --full and --stage rolling --full. Do not edit. -->
+<!-- Written by tests/run --long clients rolling --full. Do not edit. -->
 
 Which clients and tools were run against Chronik, and what each of them did. Every suite is a program in the client's
 own language in `tests/clients/<suite>`; it gets a broker process of its own with an empty data directory, which is
@@ -54,7 +54,7 @@ def check(page: str) -> None:
     on_page, there = set(suites_on_the_page(page)), set(suites.names())
     if on_page != there:
         missing, gone = sorted(there - on_page), sorted(on_page - there)
-        raise ValueError(f"{PAGE.name} lacks {missing} and has {gone} too many; run tests/run --stage clients --full")
+        raise ValueError(f"{PAGE.name} lacks {missing} and has {gone} too many; run tests/run --long clients --full")
 
 
 def _summary(outcomes: list[Outcome]) -> str:

@@ -1,6 +1,6 @@
 """Broker processes for the suites: Chronik, a real Kafka as the peer, or one that is already running.
 
-CHRONIK_SERVER     path of the server binary (default target/release/chronik-server)
+CHRONIK_SERVER     path of another server binary than the one in target/; CHRONIK_BENCH and the like name other programs
 CHRONIK_PEER       "kafka" runs the suites against a real Kafka from the jars in KAFKA_LIB
 CHRONIK_BOOTSTRAP  host:port of a broker somebody else runs; it is never stopped or killed
 KAFKA_LIB          folder of Kafka's jars (default target/kafka-tools/lib)
@@ -24,6 +24,9 @@ REPOSITORY = Path(__file__).resolve().parents[2]
 KAFKA_LIB = Path(os.environ.get("KAFKA_LIB", REPOSITORY / "target/kafka-tools/lib"))
 PEER = os.environ.get("CHRONIK_PEER", "chronik")
 BOOTSTRAP = os.environ.get("CHRONIK_BOOTSTRAP")
+
+# The folder of `target` whose programs run. Scripts that measure take this one; tests take that of `--build`.
+build = "release"
 
 STOP_DEADLINE_S = 30.0
 # Below Linux's ephemeral range: a client that dials a killed broker again and again could otherwise be
@@ -53,12 +56,17 @@ def free_port() -> int:
     raise RuntimeError(f"no free port in {PORTS}")
 
 
-def server_binary() -> Path:
-    """The server under test; fails with the command that builds it."""
-    path = Path(os.environ.get("CHRONIK_SERVER", REPOSITORY / "target/release/chronik-server"))
+def program(name: str, folder: str | None = None) -> Path:
+    """A program of this repository, such as `chronik-bench`, from this folder of `target` or from that of `build`."""
+    path = Path(os.environ.get(name.upper().replace("-", "_"), REPOSITORY / "target" / (folder or build) / name))
     if not path.is_file():
-        raise FileNotFoundError(f"{path} is missing; run: cargo build --release -p chronik-server")
+        raise FileNotFoundError(f"{path} is missing; tests/run builds it, and tests/run --prepare a release build")
     return path
+
+
+def server_binary() -> Path:
+    """The server under test."""
+    return program("chronik-server")
 
 
 class Broker:
@@ -269,7 +277,7 @@ class KafkaBroker(Broker):
 
     def _java(self) -> list[str]:
         if not any(KAFKA_LIB.glob("kafka_2.13-*.jar")):
-            raise FileNotFoundError(f"no Kafka jars in {KAFKA_LIB}; run: tests/run --stage kafka-tools")
+            raise FileNotFoundError(f"no Kafka jars in {KAFKA_LIB}; run: tests/run --prepare")
         return ["java", f"-Dlog4j2.configurationFile={REPOSITORY / 'tests/kafka-tools/log4j2.xml'}"]
 
 

@@ -36,6 +36,7 @@ from pathlib import Path
 
 import pytest
 
+from clients import skips
 from clients.control import ControlServer
 from clients.deadline import Deadline
 from clients.harness import PEER, REPOSITORY, Broker, die_with_parent
@@ -226,21 +227,21 @@ def build(suite: str, security: Security = PLAIN_TEXT) -> None:
 
 
 def build_or_skip(suite: str, security: Security = PLAIN_TEXT) -> None:
-    """For a test that needs the suite. A missing toolchain is a failure in CI."""
+    """For a test that needs the suite. Without its toolchain the test is skipped."""
     try:
         build(suite, security)
     except ToolchainMissing as missing:
-        if os.environ.get("CI"):
-            pytest.fail(f"CI runs every suite: {missing}")
         pytest.skip(f"toolchain missing: {missing}")
 
 
-def judge(outcome: Outcome, subtests: pytest.Subtests) -> None:
-    """Reports every check as a result of its own."""
+def judge(outcome: Outcome, subtests: pytest.Subtests, has_login: bool = False) -> None:
+    """Reports every check as a result of its own. One that the suite has skipped fails, unless `skips` lists it."""
+    lacks = skips.LACKS.get(outcome.suite, set()) | (skips.LACKS_WITH_LOGIN if has_login else set())
     for check in outcome.checks:
         with subtests.test(check.check):
             if check.result == SKIP:
-                pytest.skip(f"{outcome.suite} {check.check}: {check.detail}")
+                assert check.check in lacks, f"skipped, and not listed in clients/skips.py: {check.detail}"
+                pytest.skip(f"{skips.CLIENT_LACKS}: {outcome.suite} {check.check}: {check.detail}")
             assert check.result == PASS, check.detail
     assert not outcome.problem, outcome.problem
 

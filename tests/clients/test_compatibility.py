@@ -13,6 +13,8 @@ from clients import compatibility, rolling_page, suites, unretried
 from clients.control import ControlServer
 from clients.suites import FAIL, PASS, SKIP, Check, Outcome
 
+pytestmark = pytest.mark.gate
+
 
 def outcome(suite: str, *checks: Check) -> Outcome:
     return Outcome(suite, f"client of {suite}", "1.0", checks=list(checks))

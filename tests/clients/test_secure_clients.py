@@ -1,4 +1,4 @@
-"""Six clients with every way to log in, against one server with an authorizer: tests/run --stage secure.
+"""Six clients with every way to log in, against one server with an authorizer: tests/run --long secure.
 
 Each way has a user of its own, who may use only names that begin with its own. A check that passes so shows which
 principal the server saw.

@@ -4,9 +4,12 @@ import pytest
 
 from clients import suites
 from conftest import BrokerFactory
+from tiers.gate import CLIENT_SUITES
+
+SUITES = [pytest.param(name, marks=[pytest.mark.gate] * (name in CLIENT_SUITES)) for name in suites.names()]
 
 
-@pytest.mark.parametrize("suite", suites.names())
+@pytest.mark.parametrize("suite", SUITES)
 def test_suite(
     suite: str,
     record_property,

@@ -13,6 +13,8 @@ from clients.old_groups import OldMember, Versions
 from clients.reading import create_topic
 from clients.wire import Connection, array, decode, nullable_bytes, string
 
+pytestmark = pytest.mark.gate
+
 COORDINATOR_LOAD_IN_PROGRESS = 14
 COORDINATOR_NOT_AVAILABLE = 15
 ILLEGAL_GENERATION = 22

@@ -112,7 +112,7 @@ def test_bench_for_a_day_is_ended_early(bootstrap: str, tmp_path: Path):
 def test_console_producer_and_consumer(bootstrap: str, topic: str):
     require_tool("java")
     if not kafka_tools.installed() and not os.environ.get("CI"):
-        pytest.skip("no Kafka tools; run: tests/run --stage kafka-tools")
+        pytest.skip("no Kafka tools; run: tests/run --prepare")
     where = ("--bootstrap-server", bootstrap, "--topic", topic)
 
     kafka_tools.run_tool(kafka_tools.PRODUCER, *where, stdin="\n".join(RECORDS) + "\n")

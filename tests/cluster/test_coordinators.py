@@ -117,6 +117,7 @@ def test_groups_of_both_protocols_outlive_their_coordinator(cluster: Cluster, en
         poll_until("a rebalance by the last coordinator", members, lambda one: len(one.owned()) == 1)
 
 
+@pytest.mark.gate
 def test_a_coordinator_without_followers_commits_nothing_and_goes_on_when_they_are_back(cluster: Cluster):
     cluster.start(SETTINGS | {"offsets.commit.timeout.ms": "500"})
     cluster.create_topic("t", PARTITIONS)

@@ -47,6 +47,7 @@ def running_nodes(said: Path) -> list[str]:
     return [pid for pid in re.findall(r"pid (\d+)", said.read_text()) if Path(f"/proc/{pid}/exe").exists()]
 
 
+@pytest.mark.gate
 def test_what_dev_says_to_type_works_and_ctrl_c_ends_all_nodes(tmp_path: Path):
     with dev(tmp_path) as (process, said):
         assert len(running_nodes(said)) == 3

@@ -23,6 +23,7 @@ def a_follower(cluster: Cluster, topic: str) -> Node:
     return next(node for node in cluster.others(cluster.leader(topic)) if node is not controller)
 
 
+@pytest.mark.gate
 def test_a_killed_and_a_paused_follower_leave_the_isr_and_return(cluster: Cluster):
     cluster.start()
     cluster.create_topic("t", 1)
@@ -55,6 +56,7 @@ def produce(node: Node, topic: str, value: bytes) -> int:
         return raw.produce_error(connection.receive()[1])
 
 
+@pytest.mark.gate
 def test_acks_all_is_refused_below_min_insync_replicas(cluster: Cluster):
     cluster.start()
     cluster.create_topic("t", 1, {"min.insync.replicas": "3"})

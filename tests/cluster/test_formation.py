@@ -34,6 +34,7 @@ def spawn_until_it_asks(node: Node) -> None:
 
 
 @pytest.mark.parametrize("order", ["".join(order) for order in itertools.permutations("123")])
+@pytest.mark.gate
 def test_each_start_order_forms_a_cluster_that_survives_a_death_at_once(cluster: Cluster, order, record_property):
     first, second, last = (cluster.node(int(digit)) for digit in order)
     spawn_until_it_asks(first)
@@ -101,6 +102,7 @@ def test_a_second_cluster_on_the_same_list_is_named_and_never_mixed_with_the_fir
 
 
 @pytest.mark.parametrize("style", ["voters", "bootstrap", "environment"])
+@pytest.mark.gate
 def test_kafkas_configuration_forms_a_cluster(cluster: Cluster, style: str):
     for node in cluster.nodes:
         configure_as_kafka(node, cluster.nodes, style)

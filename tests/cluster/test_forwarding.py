@@ -41,6 +41,7 @@ def read_as_group(address: str, group: str) -> list[bytes]:
     return sorted(values)
 
 
+@pytest.mark.gate
 def test_clients_produce_consume_and_use_groups_through_one_node(cluster: Cluster):
     door = cluster.nodes[0]
     port = add_forwarding_listener(door)
@@ -98,6 +99,7 @@ def test_clients_produce_consume_and_use_groups_through_one_node(cluster: Cluste
         assert [one["partitionIndex"] for one in partitions(answer) if one["records"]] == [with_news]
 
 
+@pytest.mark.gate
 def test_forwarded_records_are_stored_once_and_in_order_while_leaders_fail(cluster: Cluster):
     door, killed, paused = cluster.nodes
     port = add_forwarding_listener(door)

@@ -52,6 +52,7 @@ def test_the_package_index_goes_in_while_leaders_are_killed(cluster: Cluster, re
     record_property(f"package index over {ROUNDS} kills of leaders", f"{len(index)} records, three equal replicas")
 
 
+@pytest.mark.gate
 def test_a_leader_is_killed_and_started_again_at_once(cluster: Cluster):
     cluster.start()
     cluster.create_topic("t")
@@ -103,6 +104,7 @@ def offsets_call(call):
     return wait_until("a coordinator to answer", PATIENCE_S, attempt)
 
 
+@pytest.mark.gate
 def test_committed_offsets_outlive_their_coordinator(cluster: Cluster):
     cluster.start({"offsets.topic.num.partitions": "1"})
     cluster.create_topic("t", 1)
@@ -160,6 +162,7 @@ def test_the_bench_follows_a_leader(cluster: Cluster, tmp_path):
     run.wait().expect(OK)
 
 
+@pytest.mark.gate
 def test_the_next_leader_recognises_a_batch_that_is_repeated_behind_many_later_ones(cluster: Cluster):
     def produce(sequence: int, expected: int = 0) -> None:
         def is_answered() -> bool:

@@ -9,7 +9,7 @@ from routes import add_forwarding_listener, call, partitions
 from clients.deadline import Deadline, wait_until
 from differential.scenarios.writing import ask
 
-pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
+pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools, pytest.mark.gate]
 
 PARTITIONS = range(3)
 FEW_COORDINATORS = {"transaction.state.log.num.partitions": "3"}

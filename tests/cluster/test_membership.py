@@ -45,6 +45,7 @@ def create_on(cluster: Cluster, topic: str, replicas: list[int]) -> None:
     cluster.create(NewTopic(topic, 1, replica_assignment=[replicas]))
 
 
+@pytest.mark.gate
 def test_one_node_with_data_becomes_three_and_one_again_under_load(cluster: Cluster):
     first, *others = cluster.nodes
     alone = Cluster([first])
@@ -178,6 +179,7 @@ def test_a_replaced_disk_makes_no_majority_under_its_old_identity(cluster: Clust
     cluster.wait_healed("t")
 
 
+@pytest.mark.gate
 def test_a_survivor_is_recovered_refuses_old_members_and_serves_alone(cluster: Cluster):
     cluster.start()
     survivor, returning, lost = cluster.nodes

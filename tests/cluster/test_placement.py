@@ -60,6 +60,7 @@ def wait_deleted(node: Node, topic: str) -> None:
     wait_until(f"node {node.node_id} to delete its replicas", PATIENCE_S, is_deleted)
 
 
+@pytest.mark.gate
 def test_replicas_leave_a_node_and_come_back_under_load(cluster: Cluster):
     cluster.start()
     one, _two, three = cluster.nodes
@@ -134,6 +135,7 @@ def test_the_only_copy_on_a_dead_node_is_given_up_only_on_request(cluster: Clust
         assert [entry.value for entry in cluster.read(topic, len(expected))[0]] == expected
 
 
+@pytest.mark.gate
 def test_replicas_are_spread_over_racks(cluster: Cluster):
     for node, rack in zip(cluster.nodes, "aab", strict=True):
         node.properties["broker.rack"] = rack

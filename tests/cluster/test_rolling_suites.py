@@ -1,4 +1,4 @@
-"""Every client suite against three nodes that restart gracefully in turn: tests/run --stage rolling."""
+"""Every client suite against three nodes that restart gracefully in turn: tests/run --long rolling."""
 
 import itertools
 import time

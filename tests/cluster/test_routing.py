@@ -16,7 +16,7 @@ from differential.batches import Batch
 from differential.exchange import Request, error_codes
 from differential.scenarios.writing import ask, create, delete, fetch, produce, topic
 
-pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
+pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools, pytest.mark.gate]
 
 OUT_OF_RANGE, NOT_LEADER, INVALID_REQUEST, UNKNOWN_EPOCH, REBOOTSTRAP = 1, 6, 42, 75, 129
 # LEADER_NOT_AVAILABLE, REQUEST_TIMED_OUT, NOT_CONTROLLER

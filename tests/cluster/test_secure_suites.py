@@ -1,4 +1,4 @@
-"""Every client suite over SASL_SSL against three nodes with an authorizer: tests/run --stage secure.
+"""Every client suite over SASL_SSL against three nodes with an authorizer: tests/run --long secure.
 
 The nodes know each other by certificates and are the only super users. The suite's user has its rights from ACLs.
 
@@ -81,4 +81,4 @@ def test_suite(
         suite, cluster, folder, nodes=nodes, only=ONLY, restart=secured.restart, security=secured.security
     )
     record_property(suite, outcome.summary())
-    suites.judge(outcome, subtests)
+    suites.judge(outcome, subtests, has_login=True)

@@ -12,7 +12,7 @@ from clients import raw, wire
 from clients.deadline import wait_until
 from clients.reading import admin
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 
 UNKNOWN_TOPIC_OR_PARTITION, NOT_ENOUGH_REPLICAS, OUT_OF_ORDER_SEQUENCE_NUMBER = 3, 19, 45
 # Where a batch has its producer's epoch.

@@ -19,6 +19,7 @@ from clients.metrics import scrape
 pytestmark = pytest.mark.chronik_only
 
 
+@pytest.mark.gate
 def test_nothing_is_safe_after_a_death_and_nothing_is_ready_without_a_majority(cluster: Cluster):
     cluster.start()
     cluster.create_topic("t")
@@ -122,6 +123,7 @@ def problems(brokers: str, *arguments: str) -> list[str]:
     return found
 
 
+@pytest.mark.gate
 def test_the_doctor_finds_wrong_addresses_and_a_dead_node(cluster: Cluster, tmp_path: Path):
     cluster.start()
     cluster.create_topic("t")

@@ -25,6 +25,7 @@ RECORDS = [f"record {number}" for number in range(300)]
 READ_ALL = ("consume", "t", "--from-beginning", "-n", str(len(RECORDS)), "--format", "value")
 
 
+@pytest.mark.gate
 def test_every_node_serves_what_one_has_taken_also_after_a_restart_of_all(cluster: Cluster):
     cluster.start()
     cluster.nodes[0].create_topic("t", "--partitions", "3", "--replicas", "3")
@@ -129,6 +130,7 @@ def wait_for_sums(cluster: Cluster, **expected: int) -> None:
         time.sleep(0.1)
 
 
+@pytest.mark.gate
 def test_metrics_follow_a_failover(cluster: Cluster):
     term = lambda: scrape(cluster.controller())["kafka_server_raftmetrics_current_epoch"]
     total = lambda name: sum(scrape(node)[f"kafka_server_{name}_total"] for node in cluster.running())

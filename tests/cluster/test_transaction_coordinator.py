@@ -47,6 +47,7 @@ def committed_until(address: str, last: str) -> list[list[str]]:
     return values
 
 
+@pytest.mark.gate
 def test_producers_commit_abort_and_fence_each_other_through_one_node(cluster: Cluster):
     door = cluster.nodes[0]
     port = add_forwarding_listener(door)
@@ -82,6 +83,7 @@ def test_producers_commit_abort_and_fence_each_other_through_one_node(cluster: C
     assert committed_until(address, "last") == [[*IDS, "last"]] * 3
 
 
+@pytest.mark.gate
 def test_a_transaction_outlives_its_coordinator_before_and_after_the_commit(new_broker):
     broker = new_broker(properties=FEW_COORDINATORS)
     broker.start()

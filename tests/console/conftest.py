@@ -1,6 +1,5 @@
 """One browser for each file, and windows for each test."""
 
-import os
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -26,7 +25,7 @@ def server(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
 def browser() -> Iterator[Browser]:
     path = require_tool("chromium")
     if not AXE.exists():
-        (pytest.fail if os.environ.get("CI") else pytest.skip)("axe-core is missing: tests/run --stage console")
+        pytest.skip("axe-core is missing: tests/run --prepare")
     with chromium(path) as browser:
         yield browser
 

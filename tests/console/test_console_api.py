@@ -56,6 +56,7 @@ def statuses(api: Api, headers: dict[str, str] | None = None) -> list[int]:
     return [api.send(method, f"/v1/{path}", body, headers).status for method, path, body in asked]
 
 
+@pytest.mark.gate
 def test_every_route_answers_as_described_and_names_its_command(server: ChronikBroker):
     api, group = Api(server), "-a b/c"
     api.ask("POST", "topics", {"topic": "-t", "partitions": 2, "config": {"retention.ms": "-1"}})
@@ -101,6 +102,7 @@ def test_every_route_answers_as_described_and_names_its_command(server: ChronikB
     assert all(path in page for path in api.described["paths"])
 
 
+@pytest.mark.gate
 def test_bad_input_gets_a_problem_that_says_what_is_wrong(server: ChronikBroker, topic: str):
     create_topic(server.bootstrap, topic)
     api, own = Api(server), f"topics/{topic}"
@@ -196,6 +198,7 @@ def test_localhost_gets_what_an_open_listener_on_loopback_gives(new_broker):
     assert api.send("GET", "/t/_search").status == 401
 
 
+@pytest.mark.gate
 def test_other_origins_and_names_are_refused(server: ChronikBroker):
     create_topic(server.bootstrap, "t")
     api = Api(server)
@@ -265,6 +268,7 @@ def test_what_the_network_gets_without_a_name(new_broker, keys: dict[str, str], 
     assert 200 not in statuses(api, {"Host": "c.example"})
 
 
+@pytest.mark.gate
 def test_callers_have_the_rights_of_their_login(new_broker):
     server = new_broker(properties=AUTHORIZER)
     issuer = Issuer(server.root / "issuer")

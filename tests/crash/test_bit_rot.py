@@ -5,6 +5,7 @@ import random
 import subprocess
 import urllib.request
 from collections.abc import Callable
+from itertools import product
 from pathlib import Path
 
 import confluent_kafka
@@ -150,14 +151,22 @@ def test_a_marker_from_before_is_not_believed(killed: Filled, stopped: Filled):
 # Who owns the directory.
 
 
+NUMBERED_KEYS = [
+    "node.id",
+    "directory.id",
+    "chronik.format.version",
+    "chronik.journal.files",
+    "chronik.journal.file.bytes",
+]
+NO_NUMBERS = ["!", "\x00\xff", "99999999999999999999999", "-1"]
+
+
 @pytest.mark.parametrize(
-    "key", ["cluster.id", "node.id", "directory.id", "chronik.format.version", "chronik.journal.files",
-            "chronik.journal.file.bytes"]
-)  # fmt: skip
-@pytest.mark.parametrize("value", [None, "", "!", "\x00\xff", "99999999999999999999999", "-1"])
+    ("key", "value"),
+    # Any text is a cluster id.
+    [*product(["cluster.id", *NUMBERED_KEYS], [None, ""]), *product(NUMBERED_KEYS, NO_NUMBERS)],
+)
 def test_an_unreadable_identity_is_refused(killed: Filled, key: str, value: str | None):
-    if key == "cluster.id" and value not in (None, ""):
-        pytest.skip("any text is a cluster id")
     edit_meta(killed, key, value)
 
     said = refusal(killed.broker, None)

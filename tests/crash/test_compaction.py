@@ -41,6 +41,7 @@ DELAYS_US = {"swap": 30_000, "commit": 300}
 OPEN_SEGMENT_RECORDS = 2 * 20_000
 
 
+@pytest.mark.gate
 def test_the_last_value_of_each_key_outlives_kills(new_broker, topic: str, record_property):
     table = Table(new_broker(properties=PROPERTIES), topic)
     per_round = UPDATES // ROUNDS

@@ -10,6 +10,8 @@ from load import Reader
 from clients.producing import Sent, assert_kept
 from clients.reading import Entry
 
+pytestmark = pytest.mark.gate
+
 SENT = [Sent(b"key", b"value %d" % number) for number in range(6)]
 # The last two records of the producer were never answered.
 ACKS = [(0, 0), (0, 1), (0, 2), (0, 3), None, None]

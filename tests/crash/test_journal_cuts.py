@@ -27,6 +27,7 @@ def test_what_lies_behind_the_last_frame_does_not_matter(killed: Filled, cut):
         killed.broker.kill9()
 
 
+@pytest.mark.gate
 def test_a_torn_frame_is_reported(killed: Filled):
     chain = killed.directory.chain()
     last = chain.frames[-1]
@@ -61,6 +62,7 @@ def test_damage_to_an_acknowledged_frame_is_refused(killed: Filled, place):
     killed.assert_whole()
 
 
+@pytest.mark.gate
 def test_an_acknowledged_frame_that_is_gone_is_refused(killed: Filled):
     frame = middle(killed.directory.chain())
     overwrite(frame.path, frame.position, bytes(frame.size))
@@ -68,6 +70,7 @@ def test_an_acknowledged_frame_that_is_gone_is_refused(killed: Filled):
     assert_names(refusal(killed.broker), frame)
 
 
+@pytest.mark.gate
 def test_many_lost_frames_are_refused(killed: Filled):
     """Not the next frame but one much later vouches."""
     frames = killed.directory.chain().frames

@@ -33,6 +33,7 @@ START_S = 0.12
 DELAYS_US = {"commit": 300, "checkpoint": 6_000, "recovery": 20_000, "roll": 3_000}
 
 
+@pytest.mark.gate
 def test_nothing_is_lost_or_doubled_by_kills(new_broker, topic: str, record_property):
     kills = Kills(new_broker(properties=PROPERTIES), topic)
     for first in range(0, ROUNDS, KILLS_EACH):

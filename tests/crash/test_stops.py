@@ -7,7 +7,7 @@ import pytest
 from clients import wire
 from clients.deadline import Deadline
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 
 TIMES = 20
 START_DEADLINE_S = 30.0

@@ -188,7 +188,7 @@ HEAD = """# Differences from Apache Kafka
 <!-- Written by PYTHONPATH=tests python -m differential.differences. Do not edit. -->
 
 Every request that Chronik serves is put to Apache Kafka 4.3.1 as well: good and bad ones, in the newest, the oldest and
-a middle version, and every key of a setting with values at the edges of its rule (`tests/run --stage differential`).
+a middle version, and every key of a setting with values at the edges of its rule (`tests/run --long differential`).
 The answers are the same but for ids, times, the number at which epochs of leaders, coordinators and groups begin,
 the words of refusals, and these:
 """

@@ -12,14 +12,14 @@ from differential.questions import Answers, Question
 from differential.scenarios import SCENARIOS
 
 
-def common_versions(kafka: Peer, chronik: Peer) -> dict[str, range]:
+def common_versions(kafka: dict[str, range], chronik: dict[str, range]) -> dict[str, range]:
     """The versions that both speak of every API that both have.
 
     Kafka says that it knows the first versions of Produce, because some clients look for them, and does not.
     """
     common = {}
-    for api in kafka.served.keys() & chronik.served.keys():
-        ranges = (kafka.served[api], chronik.served[api], messages.request(api).versions)
+    for api in kafka.keys() & chronik.keys():
+        ranges = (kafka[api], chronik[api], messages.request(api).versions)
         common[api] = range(max(one[0] for one in ranges), min(one[-1] for one in ranges) + 1)
     return common
 

@@ -1,22 +1,30 @@
 """Chronik answers every request as Apache Kafka does, but for the few differences that are meant."""
 
-from collections.abc import Iterator
+import os
+from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from clients import kafka_tools, skips
 from clients.harness import Broker, ChronikBroker, KafkaBroker
-from clients.serving import scratch
+from clients.serving import scratch, serve
 from clients.tools import require_tool
-from differential import differences, rights
-from differential.comparing import compare
+from differential import differences, recorded, rights
+from differential.comparing import Line, compare
 from differential.exchange import Peer, error_codes
 from differential.keys import SUBJECTS, ask_for_keys
 from differential.questions import Answers
+from differential.recorded import Record
 from differential.running import ask_everything, common_versions
 from differential.scenarios import SCENARIOS
 from security.acls import REFUSALS
 
+pytestmark = pytest.mark.skipif(
+    not kafka_tools.installed(), reason="requests are written by the definitions in Kafka's jars"
+)
+
+EVERYTHING = [*SCENARIOS, *SUBJECTS]
 # Both get these. What takes its time in production has none to lose here.
 PROPERTIES = {
     "offsets.topic.num.partitions": "3",
@@ -30,80 +38,116 @@ FEATURES = ["eligible.leader.replicas.version=0"]
 
 
 @pytest.fixture(scope="module")
-def brokers(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[tuple[Broker, Broker]]:
-    """A Kafka and a Chronik, started side by side."""
-    require_tool("java")
-    with scratch(request.session, tmp_path_factory, "differential") as root:
-        kafka = KafkaBroker(root / "kafka", PROPERTIES)
-        kafka.features = FEATURES
-        both = (kafka, ChronikBroker(root / "chronik", PROPERTIES))
-        try:
-            for one in both:
-                rights.add_logins(one)
-                one.spawn()
-            for one in both:
-                one.wait_ready()
-            yield both
-        finally:
-            for one in both:
-                if one.process is not None:
-                    one.kill9()
+def chronik(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
+    with scratch(request.session, tmp_path_factory, "chronik") as root:
+        broker = ChronikBroker(root, PROPERTIES)
+        rights.add_logins(broker)
+        yield from serve(request.config, broker)
 
 
 @pytest.fixture(scope="module")
-def answers(request: pytest.FixtureRequest, brokers: tuple[Broker, Broker]) -> tuple[Answers, Answers]:
-    """What both said to everything, or to the scenarios that were selected."""
-    selected = {item.callspec.params["scenario"] for item in request.session.items if hasattr(item, "callspec")}
-    peers = [Peer(one) for one in brokers]
-    with ThreadPoolExecutor(len(peers)) as side_by_side:
-        list(side_by_side.map(Peer.prepare, peers))
-        versions = common_versions(*peers)
-        ask = lambda peer: ask_everything(peer, versions, selected) | ask_for_keys(peer, selected)
-        kafka, chronik = side_by_side.map(ask, peers)
-    for peer in peers:
-        peer.close()
-    return kafka, chronik
+def kafka(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
+    require_tool("java")
+    with scratch(request.session, tmp_path_factory, "kafka") as root:
+        broker = KafkaBroker(root, PROPERTIES)
+        broker.features = FEATURES
+        rights.add_logins(broker)
+        try:
+            broker.start()
+            yield broker
+        finally:
+            if broker.process is not None:
+                broker.kill9()
 
 
-@pytest.mark.parametrize("scenario", [*SCENARIOS, *SUBJECTS])
-def test_answers_are_those_of_kafka(answers: tuple[Answers, Answers], scenario: str):
-    found = [line for line in compare(*answers, scenario) if not line.is_meant()]
-    if found:
-        pytest.fail("\n".join([f"{len(found)} fields differ:", *map(str, found)]), pytrace=False)
+@pytest.fixture(scope="module")
+def selected(request: pytest.FixtureRequest) -> set[str]:
+    """The scenarios that tests of this run compare one by one; all if there is no such test."""
+    items = (item for item in request.session.items if item.path == request.path and hasattr(item, "callspec"))
+    return {item.callspec.params["scenario"] for item in items} or set(EVERYTHING)
 
 
-def test_every_difference_that_is_meant_is_there(request: pytest.FixtureRequest, answers: tuple[Answers, Answers]):
-    if len(request.session.items) < len([*SCENARIOS, *SUBJECTS]):
-        pytest.skip("not everything was asked")
-    lines = list(compare(*answers))
+@pytest.fixture(scope="module")
+def record() -> Record:
+    return Record.load()
+
+
+@pytest.fixture(scope="module")
+def answers(chronik: Broker, record: Record, selected: set[str]) -> Answers:
+    """What Chronik says."""
+    return ask(chronik, record.served, selected).answers
+
+
+@pytest.fixture(scope="module")
+def running(kafka: Broker, chronik: Broker) -> Record:
+    """What the running Kafka says to everything."""
+    return ask(kafka, served_by(chronik), set(EVERYTHING))
+
+
+def served_by(broker: Broker) -> dict[str, range]:
+    peer = Peer(broker)
+    peer.learn_versions()
+    return peer.served
+
+
+def ask(broker: Broker, of_other: dict[str, range], scenarios: set[str]) -> Record:
+    """Asks in the versions that the other server has, too."""
+    peer = Peer(broker)
+    peer.prepare()
+    answers = ask_everything(peer, common_versions(of_other, peer.served), scenarios) | ask_for_keys(peer, scenarios)
+    peer.close()
+    return Record(peer.served, answers)
+
+
+def expect_none(differing: Iterable[Line], advice: str = "") -> None:
+    if found := list(differing):
+        pytest.fail("\n".join([f"{len(found)} fields differ:", *map(str, found), advice]), pytrace=False)
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("scenario", EVERYTHING)
+def test_answers_are_those_of_kafka(record: Record, answers: Answers, scenario: str):
+    lines = compare(record.answers, answers, scenario)
+    expect_none((line for line in lines if not line.is_meant()), f"If the questions have changed, {recorded.ADVICE}")
+
+
+@pytest.mark.gate
+def test_every_difference_that_is_meant_is_there(record: Record, answers: Answers, selected: set[str]):
+    if len(selected) < len(EVERYTHING):
+        pytest.skip(skips.SOME_SELECTED)
+    lines = list(compare(record.answers, answers))
     stale = [one.what for one in differences.MEANT if not any(one.explains(line.place, line.kafka) for line in lines)]
     assert not stale, f"no longer differ: {stale}"
 
 
-@pytest.mark.usefixtures("answers")
-def test_users_are_refused_what_kafka_refuses_them(brokers: tuple[Broker, Broker], record_property):
+def test_the_record_is_what_kafka_answers(running: Record):
+    if os.environ.get("CHRONIK_RECORD"):
+        running.save()
+    record = Record.load()
+    assert running.served == record.served, recorded.ADVICE
+    expect_none(compare(running.answers, record.answers), recorded.ADVICE)
+
+
+@pytest.mark.usefixtures("answers", "running")
+def test_users_are_refused_what_kafka_refuses_them(kafka: Broker, chronik: Broker, record_property):
     """After the scenarios, which would list its topics."""
-    peers = [Peer(one) for one in brokers]
-    for peer in peers:
-        peer.learn_versions()
-    versions = common_versions(*peers)
+    brokers = (kafka, chronik)
+    versions = common_versions(*map(served_by, brokers))
     with ThreadPoolExecutor(len(brokers)) as side_by_side:
-        kafka, chronik = side_by_side.map(lambda one: rights.ask_matrix(one, versions), brokers)
-    assert versions.keys() - {question.api for question in kafka} <= rights.NOT_ASKED
-    refusals = sum(bool(REFUSALS.intersection(error_codes(answer))) for answer in kafka.values())
-    record_property("matrix of rights", f"{len(rights.cases())} users, {len(kafka)} requests, {refusals} refused")
-    assert 0 < refusals < len(kafka)
-    found = list(rights.compare_matrix(kafka, chronik))
-    if found:
-        pytest.fail("\n".join([f"{len(found)} fields differ:", *map(str, found)]), pytrace=False)
+        theirs, ours = side_by_side.map(lambda one: rights.ask_matrix(one, versions), brokers)
+    assert versions.keys() - {question.api for question in theirs} <= rights.NOT_ASKED
+    refusals = sum(bool(REFUSALS.intersection(error_codes(answer))) for answer in theirs.values())
+    record_property("matrix of rights", f"{len(rights.cases())} users, {len(theirs)} requests, {refusals} refused")
+    assert 0 < refusals < len(theirs)
+    expect_none(rights.compare_matrix(theirs, ours))
 
 
+@pytest.mark.gate
 def test_few_differences_are_meant():
     assert len(differences.MEANT) <= differences.MOST
 
 
+@pytest.mark.gate
 def test_the_page_has_the_differences():
     assert differences.PAGE.read_text() == differences.page(), (
         "run: PYTHONPATH=tests python -m differential.differences"

@@ -30,6 +30,8 @@ from clients.reading import (
     read_partitions,
 )
 
+pytestmark = pytest.mark.gate
+
 RECORDS = 100
 FIRST_TIMESTAMP_MS = 1_700_000_000_000
 STEP_MS = 1_000

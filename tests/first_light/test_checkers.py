@@ -8,6 +8,8 @@ from clients.packages import Package, assert_whole
 from clients.producing import Sent, assert_stored
 from clients.reading import Entry
 
+pytestmark = pytest.mark.gate
+
 Partitions = list[list[Entry]]
 
 RECORDS = 20

@@ -12,7 +12,7 @@ from clients.harness import Broker, server_binary
 from clients.metrics import scrape
 from clients.reading import create_topic
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 
 LATE = "kafka_server_replicamanager_partitionswithlatetransactionscount"
 UNSTABLE = 'kafka_cluster_partition_laststableoffsetlag{topic="orders",partition="0"}'

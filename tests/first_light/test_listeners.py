@@ -10,7 +10,7 @@ from clients import wire
 from clients.harness import ChronikBroker, free_port
 from clients.reading import ADMIN_DEADLINE_S, admin, create_topic, messages
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 
 DELIVERY_DEADLINE_S = 20.0
 COMMAND_DEADLINE_S = 20.0

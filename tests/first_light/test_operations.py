@@ -2,6 +2,7 @@
 
 import os
 import random
+import re
 import subprocess
 import time
 import urllib.error
@@ -12,7 +13,7 @@ import pytest
 
 from clients import wire
 from clients.deadline import Deadline, wait_until
-from clients.harness import Broker, ChronikBroker, server_binary
+from clients.harness import Broker, ChronikBroker, free_port, server_binary
 from clients.proc import of_threads
 from clients.producing import RecordingProducer
 from clients.reading import create_topic, read_partitions
@@ -36,6 +37,7 @@ COMMAND_DEADLINE_S = 20.0
 # Kills.
 
 
+@pytest.mark.gate
 def test_nothing_is_lost_or_doubled_by_kills(new_broker, topic: str, record_property):
     """SIGKILL, round after round, always with unacknowledged batches of an idempotent producer in flight."""
     chance = random.Random(SEED)
@@ -95,6 +97,7 @@ def test_an_empty_directory_is_ready_soon(new_broker, record_property):
 
 
 @pytest.mark.chronik_only
+@pytest.mark.gate
 def test_sigterm_ends_gracefully_with_clients_connected(new_broker):
     broker = new_broker()
     broker.start()
@@ -109,6 +112,7 @@ def test_sigterm_ends_gracefully_with_clients_connected(new_broker):
 
 
 @pytest.mark.chronik_only
+@pytest.mark.gate
 def test_port_0_is_picked_and_printed(tmp_path: Path):
     broker = ChronikBroker(tmp_path, pick_port=True)
     try:
@@ -119,6 +123,33 @@ def test_port_0_is_picked_and_printed(tmp_path: Path):
 
 
 @pytest.mark.chronik_only
+@pytest.mark.gate
+def test_without_arguments_only_cargo_run_starts_a_server(tmp_path: Path):
+    assert "Usage:" in run_refused([str(server_binary())])
+
+    # Cargo tells a program its package. The ports are not the default ones, which may be in use here.
+    port, log = free_port(), tmp_path / "log"
+    environment = {
+        "CARGO_PKG_NAME": "chronik-server",
+        "KAFKA_LISTENERS": f"PLAINTEXT://localhost:{port}",
+        "CHRONIK_METRICS_PORT": "0",
+    }
+    with log.open("wb") as out:
+        server = subprocess.Popen([server_binary()], cwd=tmp_path, env=environment, stderr=out)
+    try:
+        wait_until("the banner", COMMAND_DEADLINE_S, lambda: "kcat" in log.read_text() or server.poll())
+        produce, consume, _ = re.findall(r"^  (echo .*|/.*|kcat .*)$", log.read_text(), re.MULTILINE)
+        typed = f"{produce} && {consume}"
+        assert "hi" in subprocess.check_output(typed, shell=True, text=True, timeout=COMMAND_DEADLINE_S).split()
+        console = re.search(r"(http://\S+) +console", log.read_text())[1]
+        with urllib.request.urlopen(console, timeout=COMMAND_DEADLINE_S) as page:
+            assert b"<html" in page.read()
+    finally:
+        server.kill()
+        server.wait()
+
+
+@pytest.mark.gate
 def test_a_second_server_on_the_same_directory_is_refused(new_broker, tmp_path: Path):
     first = new_broker()
     first.start()
@@ -133,6 +164,7 @@ def test_a_second_server_on_the_same_directory_is_refused(new_broker, tmp_path: 
 
 
 @pytest.mark.chronik_only
+@pytest.mark.gate
 def test_a_port_in_use_is_refused(new_broker, tmp_path: Path):
     first = new_broker()
     first.start()
@@ -153,11 +185,13 @@ def test_a_port_in_use_is_refused(new_broker, tmp_path: Path):
     ],
     ids=["flag", "subcommand"],
 )
+@pytest.mark.gate
 def test_an_unknown_argument_is_refused_with_a_suggestion(arguments: list[str], suggestion: str):
     assert suggestion in run_refused([str(server_binary()), *arguments])
 
 
 @pytest.mark.chronik_only
+@pytest.mark.gate
 def test_an_unknown_config_key_is_refused_with_a_suggestion(tmp_path: Path):
     broker = ChronikBroker(tmp_path, {"auto.create.topic.enable": "false"})
 
@@ -167,6 +201,7 @@ def test_an_unknown_config_key_is_refused_with_a_suggestion(tmp_path: Path):
 
 
 @pytest.mark.chronik_only
+@pytest.mark.gate
 def test_a_directory_of_another_cluster_is_refused(new_broker):
     broker = new_broker(properties={"cluster.id": "c2VydmVyIG9mIG9yZGVycw"})
     broker.start()
@@ -268,6 +303,7 @@ def cpu_time_ns(pid: int) -> int:
 
 @pytest.mark.chronik_only
 @pytest.mark.parametrize("path", ["/livez", "/readyz", "/metrics"])
+@pytest.mark.gate
 def test_http_endpoints_answer(broker: Broker, path: str):
     status, body = get(broker, path)
 
@@ -277,6 +313,7 @@ def test_http_endpoints_answer(broker: Broker, path: str):
 
 
 @pytest.mark.chronik_only
+@pytest.mark.gate
 def test_metrics_count_what_is_produced(broker: Broker, topic: str):
     create_topic(broker.bootstrap, topic)
     _, before = get(broker, "/metrics")
@@ -306,6 +343,7 @@ def samples(text: str) -> dict[str, str]:
     return dict(line.rsplit(" ", 1) for line in lines)
 
 
+@pytest.mark.gate
 def test_the_first_request_after_the_start_is_served(new_broker, topic: str):
     """An answer to ApiVersions means ready: no first request that has to be tried again."""
     for _ in range(3):

@@ -11,6 +11,8 @@ from kafka import KafkaConsumer, KafkaProducer
 from clients.harness import Broker
 from clients.reading import Entry, assert_same, consumer, create_topic, messages, read_partitions
 
+pytestmark = pytest.mark.gate
+
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 RECORDS = 500
 FIRST_TIMESTAMP_MS = 1_700_000_000_000

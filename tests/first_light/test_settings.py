@@ -11,7 +11,7 @@ from clients import wire
 from clients.deadline import wait_until
 from clients.harness import ChronikBroker, free_port
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 
 COMMAND_DEADLINE_S = 20.0
 # The settings of the file that Kafka comes with for one node.

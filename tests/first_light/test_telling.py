@@ -12,7 +12,7 @@ from clients.metrics import scrape
 from clients.producing import RecordingProducer
 from clients.reading import create_topic, read_partitions
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 
 DEADLINE_S = 20.0
 

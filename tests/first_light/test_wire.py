@@ -13,6 +13,8 @@ from clients.harness import Broker
 from clients.reading import create_topic, read_partitions
 from clients.wire import API_VERSIONS, METADATA, PRODUCE, Connection
 
+pytestmark = pytest.mark.gate
+
 CORRUPT_MESSAGE = 2
 UNKNOWN_TOPIC_OR_PARTITION = 3
 PRODUCE_VERSION = 3

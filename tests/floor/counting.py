@@ -37,23 +37,27 @@ class CountedBroker(ChronikBroker):
 
     ready_deadline_s = DEADLINE_S
 
+    def __init__(self, root: Path, server: Path):
+        super().__init__(root)
+        self.server = server
+
     @property
     def profile(self) -> Path:
         return self.root / "callgrind.out"
 
     def command(self) -> list[str]:
-        return ["valgrind", "--tool=callgrind", f"--callgrind-out-file={self.profile}", *super().command()]
+        _, *arguments = super().command()
+        return ["valgrind", "--tool=callgrind", f"--callgrind-out-file={self.profile}", str(self.server), *arguments]
 
 
-def per_record(root: Path, few: int, many: int, *load: str | int) -> Counts:
-    """What one record of this load costs."""
-    return counted(root / "many", many, *load).between(counted(root / "few", few, *load), many - few)
+def per_record(root: Path, server: Path, few: int, many: int, *load: str | int) -> Counts:
+    """What one record of this load costs this server."""
+    return counted(root / "many", server, many, *load).between(counted(root / "few", server, few, *load), many - few)
 
 
-def counted(root: Path, records: int, *load: str | int) -> Counts:
+def counted(root: Path, server: Path, records: int, *load: str | int) -> Counts:
     """What a server does from its start to its end, with so many records in between."""
-    root.mkdir()
-    broker = CountedBroker(root)
+    broker = CountedBroker(root, server)
     broker.start()
     try:
         arguments = ["--driver", "native", "--create-topic", "--warmup", 0, "--message-count", records]

@@ -8,9 +8,13 @@ from dataclasses import dataclass
 import pytest
 from counting import per_record
 
+from clients.harness import program
 from clients.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
+
+# Instructions of the default release build for each of the build for packages, at most.
+OF_DIST = 1.1
 
 
 @dataclass(frozen=True)
@@ -37,8 +41,13 @@ CEILINGS = {
 @pytest.mark.parametrize("ceiling", CEILINGS.values(), ids=CEILINGS.keys())
 def test_a_request_costs_no_more(tmp_path, record_property, request, ceiling: Ceiling):
     require_tool("valgrind")
-    cost = per_record(tmp_path, ceiling.few, ceiling.many, *ceiling.load)
-    name = request.node.callspec.id
-    record_property(f"a Produce, {name}", f"{cost.instructions:,.0f} instructions, {cost.allocations:.1f} allocations")
+    cost, dist = (
+        per_record(tmp_path / build, program("chronik-server", build), ceiling.few, ceiling.many, *ceiling.load)
+        for build in ("release", "dist")
+    )
+    share = cost.instructions / dist.instructions
+    figures = f"{cost.instructions:,.0f} instructions, {share:.2f} of dist, {cost.allocations:.1f} allocations"
+    record_property(f"a Produce, {request.node.callspec.id}", figures)
     assert cost.instructions <= ceiling.instructions
     assert cost.allocations <= ceiling.allocations
+    assert share <= OF_DIST, "a small function of the hot path may lack #[inline]"

@@ -3,7 +3,6 @@
 `chronik-reference` (tools/reference) receives, journals and answers, and does nothing else.
 """
 
-import os
 import statistics
 import subprocess
 from collections.abc import Iterator
@@ -15,7 +14,7 @@ from benching import measured
 from confluent_kafka import Producer
 
 from clients.deadline import wait_until
-from clients.harness import REPOSITORY, Broker, die_with_parent
+from clients.harness import Broker, die_with_parent, program
 from clients.metrics import scrape
 from clients.reading import create_topic
 
@@ -25,21 +24,14 @@ PAIRS = 5
 START_DEADLINE_S = 30.0
 # Commits for 1,000 records of 128 connections: about 10 when all of them wait, more when the machine stalls clients.
 COMMITS_PER_1000 = 100
-
-
-@dataclass(frozen=True)
-class Load:
-    """What both servers are given."""
-
-    arguments: list[str | int]
-    # Of the reference's speed, at least: half of what was reached on a busy machine when this was set.
-    floor: float
-
-
-LOADS = {
-    "128 connections": Load(["-c", 128], 0.4),
-    "8 connections, 64 in flight on each": Load(["--connections", 8, "--pipeline", 64], 0.2),
-    "batches of 64 KiB": Load(["--connections", 4, "--pipeline", 4, "--batch-size", 65_536], 0.2),
+# Of the reference's speed, at least.
+FLOOR = 0.5
+# What both servers are given.
+Load = list[str | int]
+LOADS: dict[str, Load] = {
+    "128 connections": ["-c", 128],
+    "8 connections, 64 in flight on each": ["--connections", 8, "--pipeline", 64],
+    "batches of 64 KiB": ["--connections", 4, "--pipeline", 4, "--batch-size", 65_536],
 }
 
 
@@ -53,14 +45,12 @@ class Reference:
 
 @pytest.fixture(scope="module")
 def reference(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reference]:
-    program = Path(os.environ.get("CHRONIK_REFERENCE", REPOSITORY / "target/release/chronik-reference"))
-    if not program.is_file():
-        raise FileNotFoundError(f"{program} is missing; run: cargo build --release -p chronik-reference")
+    server = program("chronik-reference")
     root = tmp_path_factory.mktemp("reference")
     printed = root / "out"
     journal = root / "journal"
     with printed.open("wb") as out:
-        process = subprocess.Popen([str(program), "--journal", str(journal)], stdout=out, preexec_fn=die_with_parent)
+        process = subprocess.Popen([str(server), "--journal", str(journal)], stdout=out, preexec_fn=die_with_parent)
     try:
         wait_until("the reference server to listen", START_DEADLINE_S, lambda: "listening" in printed.read_text())
         yield Reference(printed.read_text().split()[-1], journal)
@@ -71,7 +61,7 @@ def reference(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reference]:
 
 def rate(folder: Path, bootstrap: str, topic: str, load: Load) -> float:
     arguments = ["--driver", "native", "--topic", topic, "--warmup", "500ms", "-d", "1s"]
-    return measured(folder, "-b", bootstrap, *arguments, *load.arguments)["results"]["records_per_s"]
+    return measured(folder, "-b", bootstrap, *arguments, *load)["results"]["records_per_s"]
 
 
 @pytest.mark.parametrize("load", LOADS.values(), ids=LOADS.keys())
@@ -88,7 +78,7 @@ def test_a_fair_share_of_the_least_server(
     record_property(
         f"of the reference, {request.node.callspec.id}", f"{median:.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f})"
     )
-    assert median >= load.floor, f"pairs: {ratios}"
+    assert median >= FLOOR, f"pairs: {ratios}"
 
 
 @pytest.mark.parametrize("codec", ["gzip", "snappy", "lz4", "zstd"])

@@ -16,6 +16,8 @@ from protocol import Identity
 from clients.harness import Broker, die_with_parent
 from clients.reading import create_topic
 
+pytestmark = pytest.mark.gate
+
 HERE = Path(__file__).parent
 BYSTANDERS = "bystanders"
 # A string has at most so many bytes, also where its length has room for more.

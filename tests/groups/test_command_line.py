@@ -35,6 +35,7 @@ def filled(eager_broker: Broker, topic: str) -> str:
     return topic
 
 
+@pytest.mark.gate
 def test_a_group_reads_once_and_goes_on_where_it_was(eager_broker: Broker, filled: str):
     group = f"{filled}-reader"
 
@@ -48,6 +49,7 @@ def test_a_group_reads_once_and_goes_on_where_it_was(eager_broker: Broker, fille
     assert [row["committed"] for row in described["partitions"]] == [RECORDS // PARTITIONS] * PARTITIONS
 
 
+@pytest.mark.gate
 def test_two_members_share_the_partitions(eager_broker: Broker, filled: str):
     group = f"{filled}-pair"
     command = arguments(eager_broker, "consume", filled, "--group", group, "--timeout", "20s")
@@ -71,6 +73,7 @@ def test_two_members_share_the_partitions(eager_broker: Broker, filled: str):
             member.wait()
 
 
+@pytest.mark.gate
 def test_offsets_are_moved_only_when_told_to(eager_broker: Broker, filled: str):
     group = f"{filled}-moved"
     consume(eager_broker, filled, group, "--exit-at-end")

@@ -24,7 +24,7 @@ SCRAPE_DEADLINE_S = 20.0
 MANY = 5_000
 MOST_PER_GROUP_S = 0.0005
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 
 
 @pytest.fixture

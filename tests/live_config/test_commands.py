@@ -70,6 +70,7 @@ def stored(lab: Lab, topic: str, partition: int = 0, at=None) -> tuple[int, int]
         ({}, "log.retention.bytes=2500", 18),
     ],
 )
+@pytest.mark.gate
 def test_retention_deletes_what_the_dry_run_said(lab: Lab, configs: dict, assignment: str, records: int):
     topic = lab.topic(SEGMENTS | configs)
     fill(lab, topic)
@@ -164,6 +165,7 @@ def test_only_a_person_is_asked_and_only_before_records_are_deleted(lab: Lab):
     start_moves_to(27)
 
 
+@pytest.mark.gate
 def test_a_change_is_reverted_unless_its_key_has_changed_since(lab: Lab):
     topic = lab.topic({"retention.ms": "1000"})
     whose = ["--topic", topic]
@@ -204,6 +206,7 @@ def test_a_change_is_reverted_unless_its_key_has_changed_since(lab: Lab):
     assert "does not have it" in run(lab.node, "config", "revert", "987654").stderr
 
 
+@pytest.mark.gate
 def test_live_values_and_the_newest_thousand_changes_outlast_kills_and_snapshots(new_broker):
     broker = new_broker(
         properties=FILE | {"num.partitions": "2", "log.retention.ms": "5000", "fetch.max.bytes": "9999"}

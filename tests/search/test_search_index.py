@@ -43,6 +43,7 @@ def filled(server: ChronikBroker) -> ChronikBroker:
     return server
 
 
+@pytest.mark.gate
 def test_an_index_spares_reads_while_the_topic_asks_for_it(filled: ChronikBroker):
     for query in ("_key:key-1234", "ORDER1234 all", "order1234 OR nosuchword"):
         words, fetched = find([filled], "t", query)
@@ -75,6 +76,7 @@ def test_damaged_and_removed_files_cost_no_hit_and_are_built_again(filled: Chron
     assert_looked_up([filled], "t", "order3999", ["order3999"])
 
 
+@pytest.mark.gate
 def test_a_start_after_a_kill_keeps_sound_files_and_replaces_the_others(filled: ChronikBroker):
     filled.kill9()
     torn, *sound = slices(filled, "t")

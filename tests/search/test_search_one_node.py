@@ -64,6 +64,7 @@ def write_orders(bootstrap: str) -> None:
     assert producer.flush(PATIENCE_S) == 0
 
 
+@pytest.mark.gate
 def test_the_command_prints_records_newest_first_and_says_that_these_are_all(port: Port):
     done = run(port.broker.bootstrap, "orders", "customer:4711 AND failed", "--since", "2026-12-24T10:00:11Z")
     assert done.returncode == 0
@@ -99,6 +100,7 @@ def test_the_command_says_what_is_wrong(port: Port, arguments: list[str], status
     assert (done.returncode, done.stdout) == (status, "") and words in done.stderr
 
 
+@pytest.mark.gate
 def test_curl_gets_hits_with_their_keys_and_what_was_searched(port: Port):
     command = [
         require_tool("curl"),
@@ -115,6 +117,7 @@ def test_curl_gets_hits_with_their_keys_and_what_was_searched(port: Port):
     assert answer["chronik"]["partitions"]["orders-1"] == {"searched": [0, 20], "log": [0, 20]}
 
 
+@pytest.mark.gate
 def test_the_client_of_elasticsearch_uses_every_route(port: Port):
     with Elasticsearch(port.url, request_timeout=PATIENCE_S) as client:
         assert client.ping() and client.info()["name"] == "node-1"

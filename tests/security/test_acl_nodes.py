@@ -112,6 +112,7 @@ def commit_twice(config: dict, name: str, partitions: int) -> None:
         producer.commit_transaction(PATIENCE_S)
 
 
+@pytest.mark.gate
 def test_every_node_obeys_the_acls_for_its_own_and_for_forwarded_clients(nodes: list[Node]):
     with ExitStack() as stack:
 

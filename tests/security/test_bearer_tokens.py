@@ -28,7 +28,7 @@ from clients.deadline import wait_until
 from clients.harness import ChronikBroker
 from clients.serving import scratch, serve
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 
 URL = "sasl.oauthbearer.jwks.endpoint.url"
 

@@ -32,7 +32,7 @@ from clients import wire
 from clients.deadline import wait_until
 from clients.harness import ChronikBroker, die_with_parent
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 
 JAAS, URL = "listener.name.clients.plain.sasl.jaas.config", "sasl.oauthbearer.jwks.endpoint.url"
 USERS = plain_users({"bob": "hunter2"})

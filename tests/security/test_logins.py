@@ -47,7 +47,7 @@ from clients.harness import ChronikBroker, free_port
 from clients.metrics import scrape
 from clients.serving import scratch, serve
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 
 BOB, EVE = Login(PLAIN, "bob", "password-of-bob"), Login(PLAIN, "eve", "password-of-eve")
 SESSION_MS, DELAY_MS, MAX_BYTES = 400, 30, 20_000

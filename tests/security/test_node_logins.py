@@ -73,6 +73,7 @@ def create(address: str, config: dict, topic: str, replicas: list[int]) -> None:
     client.create_topics([new])[topic].result(PATIENCE_S)
 
 
+@pytest.mark.gate
 def test_nodes_log_in_to_each_other_and_let_nobody_else_in(nodes: list[Node], topic: str):
     first, second, third = nodes
     # Whoever comes in at the second node is served through tunnels. librdkafka begins only there: a client that knew

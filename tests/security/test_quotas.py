@@ -106,6 +106,7 @@ def test_consumers_get_their_rate_and_every_record(broker: Broker, admin: Peer, 
 
 
 @pytest.mark.chronik_only
+@pytest.mark.gate
 def test_the_reply_leaves_at_once_and_the_connection_rests_until_the_quota_goes(broker: Broker, admin: Peer, topic):
     create_topic(broker.bootstrap, topic)
     with wire.Connection(broker.port, PATIENCE_S) as connection:
@@ -177,6 +178,7 @@ def test_request_time_delays_every_kind_of_request(broker: Broker, admin: Peer):
 
 
 @pytest.mark.chronik_only
+@pytest.mark.gate
 def test_mutations_above_the_quota_fail_in_versions_that_know_the_error(broker: Broker, admin: Peer, topic: str):
     def ask(api: str, version: int, **fields) -> tuple[list[int], int]:
         with closing(connect(broker)) as peer:
@@ -223,6 +225,7 @@ def test_an_address_that_connects_too_often_is_refused_and_others_are_not(broker
     assert throttled(broker, "connection_creation_rate", ip="127.0.0.2") > 0
 
 
+@pytest.mark.gate
 def test_each_entity_changes_as_a_whole_or_not_at_all(admin: Peer):
     entries = [
         entry({"user": "good"}, producer_byte_rate=5, request_percentage=0.5),

@@ -33,7 +33,7 @@ from clients.serving import scratch, serve
 from differential.exchange import Peer
 from differential.scenarios.writing import topic
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 
 ANN, BOB = Login(SHA_512, "ann", "password:of-ann"), Login(PLAIN, "bob", "password-of-bob")
 

@@ -43,6 +43,7 @@ def create(bootstrap: str, ca: Authority, topic: str, replicas: list[int]) -> Ad
     return client
 
 
+@pytest.mark.gate
 def test_a_cluster_file_with_stores_encrypts_every_port(nodes: list[EncryptedNode], topic: str):
     first, ca = nodes[0], nodes[0].ca
     # Whoever comes in at this address is served through tunnels.

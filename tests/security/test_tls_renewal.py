@@ -19,7 +19,7 @@ from clients.metrics import scrape
 from clients.reading import admin
 from clients.serving import scratch, serve
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 
 LISTENERS = ["FILE", "VOLUME", "SIGNAL", "CHECKED", "TRUST", "LIVE"]
 

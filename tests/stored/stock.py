@@ -107,7 +107,7 @@ def _commit(bootstrap: str, group: str, protocol: str) -> None:
 
 
 def _read(bootstrap: str, topic: str, partition: int) -> dict:
-    reader = consumer(bootstrap)
+    reader = consumer(bootstrap, fetch_wait_max_ms=10)
     low, high = reader.get_watermark_offsets(TopicPartition(topic, partition), DEADLINE_S)
     reader.assign([TopicPartition(topic, partition, low)])
     digest, newest, count = hashlib.sha256(), {}, 0

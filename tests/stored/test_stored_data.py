@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import stock
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 
 VERSIONS = sorted(path for path in Path(__file__).parent.iterdir() if (path / "expected.json").exists())
 # The records are as old as the directories: what retention would take in these seconds is not the question.

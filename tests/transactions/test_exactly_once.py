@@ -1,4 +1,4 @@
-"""Kafka Streams, Kafka Connect and a sink like Flink's on three nodes: tests/run --stage exactly-once.
+"""Kafka Streams, Kafka Connect and a sink like Flink's on three nodes: tests/run --long exactly-once.
 
 Each loses the node that coordinates its transactions, and is then killed itself. Every input must count once.
 """

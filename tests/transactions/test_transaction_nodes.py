@@ -37,6 +37,7 @@ def brokers(cluster: Cluster) -> Iterator[Brokers]:
         yield made
 
 
+@pytest.mark.gate
 def test_a_new_coordinator_ends_what_was_prepared_and_keeps_what_was_open(cluster: Cluster, brokers: Brokers):
     """The only replica of one partition is away, so no marker reaches it."""
     coordinator = brokers.coordinator("any")
@@ -152,6 +153,7 @@ def test_a_fence_that_is_not_stored_uses_no_epochs(cluster: Cluster, brokers: Br
     assert brokers.committed("written") == []
 
 
+@pytest.mark.gate
 def test_librdkafka_copies_each_record_once_while_its_coordinators_die(cluster: Cluster, brokers: Brokers):
     for topic in ("source", "target"):
         cluster.create_topic(topic, PARTITIONS)

@@ -11,6 +11,8 @@ from clients.deadline import wait_until
 from clients.reading import create_topic
 from differential.scenarios.transacting import FIRST, SECOND
 
+pytestmark = pytest.mark.gate
+
 DIALECTS = (FIRST, SECOND)
 PROPERTIES = SMALL | {
     "chronik.journal.bytes": str(32 << 20),

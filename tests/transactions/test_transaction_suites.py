@@ -1,4 +1,4 @@
-"""The checks of transactions in all client suites, on one node and on three: tests/run --stage transactions."""
+"""The checks of transactions in all client suites, on one node and on three: tests/run --long transactions."""
 
 import pytest
 from clusters import Cluster

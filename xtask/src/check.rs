@@ -1,16 +1,9 @@
-//! `check`, the read-only gate, and `fix`, its writing twin.
+//! `check`, the linters, and `fix`, its writing twin.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::tidy;
-
-/// Whether `check` runs the workspace's tests. CI skips them here: it has run them already.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Tests {
-    Run,
-    Skip,
-}
 
 /// One thing that must hold, and what to do when it does not.
 #[derive(Debug)]
@@ -25,8 +18,8 @@ enum Action {
     Tidy,
     /// Arguments of cargo.
     Cargo(&'static [&'static str]),
-    /// The formatter and linter of the suites in `tests/`.
-    Ruff,
+    /// The formatter and linter of the suites in `tests/`, and the type checker of their runner.
+    Python,
 }
 
 /// The steps in the order of what they cost. None of them writes outside the target folder, which
@@ -43,6 +36,11 @@ const STEPS: &[Step] = &[
         hint: "each line above says what to change; CONTRIBUTING.md says why",
     },
     Step {
+        name: "python",
+        action: Action::Python,
+        hint: "run `cargo xtask fix`, then change by hand what is left",
+    },
+    Step {
         name: "clippy",
         action: Action::Cargo(&[
             "clippy",
@@ -56,38 +54,33 @@ const STEPS: &[Step] = &[
         hint: "run `cargo xtask fix`, then change by hand what is left",
     },
     Step {
-        name: "ruff",
-        action: Action::Ruff,
-        hint: "run `cargo xtask fix`, then change by hand what is left",
-    },
-    Step {
-        name: TEST,
-        action: Action::Cargo(&["test", "--locked", "--workspace"]),
-        hint: "repeat one with `cargo test -p <crate> <part of its name>`",
-    },
-    Step {
         name: "doc",
         action: Action::Cargo(&["doc", "--locked", "--workspace", "--no-deps"]),
         hint: "mend the links and code blocks named above",
     },
 ];
 
-const TEST: &str = "test";
+const MYPY: &[&str] = &["--strict", "--cache-dir=target/mypy", "tests/tiers"];
 
-/// Runs every step and stops at the first that fails.
-pub(crate) fn check(tests: Tests) -> Result<(), String> {
-    let start = Instant::now();
-    for step in STEPS {
-        if step.name == TEST && tests == Tests::Skip {
-            println!("==> {} skipped", step.name);
-            continue;
-        }
+/// Runs the steps with these names, or all, and stops at the first that fails.
+pub(crate) fn check(names: &[&str]) -> Result<(), String> {
+    let known: Vec<_> = STEPS.iter().map(|step| step.name).collect();
+    if let Some(name) = names.iter().find(|name| !known.contains(name)) {
+        return Err(format!(
+            "no step is called {name}; there are: {}",
+            known.join(", ")
+        ));
+    }
+    let is_chosen = |step: &&Step| names.is_empty() || names.contains(&step.name);
+    for step in STEPS.iter().filter(is_chosen) {
         println!("==> {}", step.name);
         let step_start = Instant::now();
         let outcome = match step.action {
             Action::Tidy => tidy::run(),
             Action::Cargo(args) => cargo(args),
-            Action::Ruff => ruff(&["format", "--check"]).and_then(|()| ruff(&["check"])),
+            Action::Python => ruff(&["format", "--check"])
+                .and_then(|()| ruff(&["check"]))
+                .and_then(|()| from_venv("mypy", MYPY)),
         };
         let minutes = minutes(step_start.elapsed());
         match outcome {
@@ -100,7 +93,6 @@ pub(crate) fn check(tests: Tests) -> Result<(), String> {
             }
         }
     }
-    println!("==> all ok, {}", minutes(start.elapsed()));
     Ok(())
 }
 
@@ -120,7 +112,7 @@ pub(crate) fn fix() -> Result<(), String> {
 }
 
 /// Runs the cargo that runs us, in the workspace root, with its output on ours.
-fn cargo(args: &[&str]) -> Result<(), String> {
+pub(crate) fn cargo(args: &[&str]) -> Result<(), String> {
     let status = Command::new(tidy::cargo_program())
         .args(args)
         .current_dir(tidy::root())
@@ -134,28 +126,30 @@ fn cargo(args: &[&str]) -> Result<(), String> {
     }
 }
 
-/// Runs ruff on the suites, from the environment that `tests/run` makes for them. Without one nobody
-/// has worked on the suites here, so that it is left out; CI always has it.
 fn ruff(args: &[&str]) -> Result<(), String> {
-    let program = tidy::root().join("target/venv/bin/ruff");
-    if !program.is_file() {
-        let missing = "there is no ruff in target/venv: run `tests/run --stage venv`";
-        if std::env::var_os("CI").is_some() {
-            return Err(missing.to_owned());
-        }
-        println!("left out, for {missing}");
+    from_venv(
+        "ruff",
+        &[args, &["--no-cache", "tests", "tests/run"]].concat(),
+    )
+}
+
+/// Runs a program of the environment that `tests/run` makes. Without one nobody has worked on the suites here, so that it is
+/// left out; the gate always has it.
+fn from_venv(name: &str, args: &[&str]) -> Result<(), String> {
+    let venv = tidy::root().join("target/venv");
+    if !venv.is_dir() {
+        println!("{name} is left out until tests/run has made target/venv");
         return Ok(());
     }
-    let status = Command::new(program)
+    let status = Command::new(venv.join("bin").join(name))
         .args(args)
-        .args(["--no-cache", "tests"])
         .current_dir(tidy::root())
         .status()
-        .map_err(|error| format!("cannot start ruff: {error}"))?;
+        .map_err(|error| format!("cannot start {name}: {error}"))?;
     if status.success() {
         Ok(())
     } else {
-        Err(format!("ruff {} tests: {status}", args.join(" ")))
+        Err(format!("{name} {}: {status}", args.join(" ")))
     }
 }
 

@@ -1,5 +1,5 @@
 //! Chores of this repository, in plain Rust so that nothing else has to be installed:
-//! `cargo xtask check`, `cargo xtask tidy`, `cargo xtask fix`, `cargo xtask mutants`, `cargo xtask race`.
+//! `cargo xtask test`, `cargo xtask check`, `cargo xtask tidy`, `cargo xtask fix`, `cargo xtask mutants`, `cargo xtask race`.
 #![expect(
     clippy::print_stdout,
     clippy::print_stderr,
@@ -9,6 +9,7 @@
 mod check;
 mod mutants;
 mod race;
+mod test;
 mod tidy;
 
 use std::process::ExitCode;
@@ -16,7 +17,8 @@ use std::process::ExitCode;
 const USAGE: &str = "\
 usage: cargo xtask <command>
 
-  check [--no-test]   everything that must hold before a push; changes no file
+  test CRATE [NAME]   the tests of one crate, such as node, or those with NAME in their names
+  check [STEP...]     the linters: format, tidy, python, clippy, doc; changes no file
   tidy                the repository's own rules alone; a second or two
   fix                 format and apply the suggestions of clippy and ruff
   mutants [NAME...]   whether the simulator finds every deliberate bug; all of them takes a while
@@ -39,8 +41,8 @@ fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let outcome = match args.as_slice() {
-        ["check"] => check::check(check::Tests::Run),
-        ["check", "--no-test"] => check::check(check::Tests::Skip),
+        ["test", name, filters @ ..] => test::run(name, filters),
+        ["check", steps @ ..] => check::check(steps),
         ["tidy"] => tidy::run(),
         ["fix"] => check::fix(),
         ["mutants", options @ ..] => {

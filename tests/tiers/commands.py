@@ -1,0 +1,104 @@
+"""Runs commands in the repository, and keeps the time of stages."""
+
+import os
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+REPOSITORY = Path(__file__).resolve().parents[2]
+TARGET = REPOSITORY / "target"
+# A command that hangs ends as a failure, so that the long tier goes on.
+COMMAND_LIMIT = "3h"
+
+Word = str | Path
+
+
+class Failed(Exception):
+    """A command has failed, or can not run here. The text says what to do."""
+
+
+@dataclass(frozen=True)
+class Timed:
+    """A stage that has ended."""
+
+    name: str
+    wall_s: float
+    # Of the commands that ended within the stage.
+    cpu_s: float
+    # Empty if the stage passed.
+    failure: str
+
+    def __str__(self) -> str:
+        return f"{self.name:<14} {self.wall_s / 60:5.1f} min {self.cpu_s:7.0f} CPU-s"
+
+
+class Shell:
+    """Where the output of commands goes: to the terminal, and with `log` to that file too."""
+
+    def __init__(self, log: Path | None = None) -> None:
+        self.log = log
+
+    def run(self, *words: Word, also_good: int = 0) -> None:
+        """Runs a command to its end. Raises `Failed` unless its exit status is 0 or `also_good`."""
+        command = [str(word) for word in words]
+        if shutil.which(command[0]) is None:
+            raise Failed(f"{command[0]} is not installed; CONTRIBUTING.md lists what the tests need")
+        print(f"$ {shlex.join(command)}", flush=True)
+        status = self._copy(command, self.log) if self.log else subprocess.run(command, check=False).returncode
+        if status not in (0, also_good):
+            raise Failed(f"status {status} of: {shlex.join(command)}")
+
+    @staticmethod
+    def _copy(command: list[str], log: Path) -> int:
+        limited = ["timeout", "--foreground", "--kill-after=30s", COMMAND_LIMIT, *command]
+        with (
+            log.open("ab", buffering=0) as file,
+            subprocess.Popen(limited, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process,
+        ):
+            assert process.stdout is not None
+            while piece := os.read(process.stdout.fileno(), 1 << 16):
+                file.write(piece)
+                sys.stdout.buffer.write(piece)
+                sys.stdout.flush()
+        return process.returncode
+
+
+def timed(name: str, work: Callable[[Shell], None], shell: Shell) -> Timed:
+    """Does the work of a stage. A `Failed` ends the stage, and is part of the result."""
+    print(f"\n==> {name}", flush=True)
+    began, cpu_before, failure = time.monotonic(), _cpu_of_children_s(), ""
+    try:
+        work(shell)
+    except Failed as error:
+        failure = str(error)
+    stage = Timed(name, time.monotonic() - began, _cpu_of_children_s() - cpu_before, failure)
+    print(f"==> {stage}  {f'FAILED: {failure}' if failure else 'passed'}", flush=True)
+    return stage
+
+
+@contextmanager
+def head_start(*words: Word) -> Iterator[None]:
+    """Lets a command use the cores that the block leaves idle, and ends it with the block. Its output is dropped."""
+    command = ["nice", "-n", "19", *map(str, words)]
+    quiet = subprocess.DEVNULL
+    with ExitStack() as stack:
+        process = stack.enter_context(subprocess.Popen(command, stdout=quiet, stderr=quiet, process_group=0))
+        stack.callback(_end_group, process.pid)
+        yield
+
+
+def _end_group(leader: int) -> None:
+    with suppress(ProcessLookupError):
+        os.killpg(leader, signal.SIGKILL)
+
+
+def _cpu_of_children_s() -> float:
+    times = os.times()
+    return times.children_user + times.children_system

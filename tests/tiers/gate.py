@@ -1,0 +1,84 @@
+"""The gate: what every change passes before it lands. It stops at the first stage that fails."""
+
+import os
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+
+from tiers import tools
+from tiers.commands import REPOSITORY, TARGET, Shell, Timed, head_start, timed
+
+# With fewer seeds the simulator does not check that everything was exercised.
+SEEDS = "0..400"
+HOSTILE_FRAMES = "75000"
+# One of each implementation of the protocol that is in wide use.
+CLIENT_SUITES = ("java_4_3", "confluent_kafka_python", "franz_go")
+CLIPPY = ("cargo", "xtask", "check", "clippy")
+
+
+def build(shell: Shell) -> None:
+    """The quick linters, then one build of all programs and unit tests. What the suites need is fetched meanwhile."""
+    with ThreadPoolExecutor(1) as fetcher:
+        try:
+            venv = fetcher.submit(tools.venv, shell)
+            others = fetcher.submit(_fetch, shell)
+            shell.run("cargo", "xtask", "check", "format", "tidy")
+            venv.result()
+            shell.run("cargo", "xtask", "check", "python")
+            shell.run("cargo", "test", "--locked", "--no-run", "--quiet")
+            tools.dev_programs(shell, "chronik-server", "chronik-sim", "chronik-hostile", "chronik-reference")
+            tools.dev_bench(shell)
+            shell.run("cargo", "test", "--locked", "--no-run", "--quiet", *tools.BENCH)
+            others.result()
+        finally:
+            fetcher.shutdown(cancel_futures=True)
+    shell.run("npm", "--prefix", tools.CONSOLE, "run", "--silent", "check")
+
+
+def pure(shell: Shell) -> None:
+    """Unit tests and scenarios, seeds of one broker and of clusters, and hostile frames."""
+    unit_tests(shell)
+    simulator = TARGET / "debug/chronik-sim"
+    shell.run(simulator, "run", "--seeds", SEEDS)
+    shell.run(simulator, "run", "--seeds", SEEDS, "--brokers", "3..5")
+    shell.run(TARGET / "debug/chronik-hostile", "--frames", HOSTILE_FRAMES, "--seed", "1")
+
+
+def processes(shell: Shell) -> None:
+    """The tests marked `gate`. They mostly wait, so three run at once, and clippy gets what they leave."""
+    chosen = ["-m", "gate", "--numprocesses=3", "--dist=loadfile", "--durations=10", "--quiet"]
+    if os.environ.get("CI"):
+        chosen.append("--no-skips")
+    with head_start(*CLIPPY):
+        shell.run(*tools.pytest(*chosen, "tests"))
+    shell.run(*CLIPPY)
+
+
+def unit_tests(shell: Shell) -> None:
+    """`cargo test`, and the tests of the load generator."""
+    shell.run("cargo", "test", "--locked", "--quiet")
+    shell.run("cargo", "test", "--locked", "--quiet", *tools.BENCH)
+
+
+# With the minutes that each may take on two cores, from a clean clone.
+STAGES: tuple[tuple[Callable[[Shell], None], int], ...] = ((build, 11), (pure, 4), (processes, 10))
+
+
+def run() -> bool:
+    """Runs the gate, and prints each stage beside its budget. Returns whether it passed."""
+    ended: list[tuple[Timed, int]] = []
+    for stage, budget in STAGES:
+        ended.append((timed(stage.__name__, stage, Shell()), budget))
+        if ended[-1][0].failure:
+            break
+    print()
+    for result, budget in ended:
+        verdict = f"  FAILED: {result.failure}" if result.failure else "  OVER BUDGET" * (result.wall_s > budget * 60)
+        print(f"{result}   budget {budget:2} min{verdict}")
+    return not ended[-1][0].failure
+
+
+def _fetch(shell: Shell) -> None:
+    tools.kafka_jars(shell)
+    tools.console_packages(shell)
+    for suite in CLIENT_SUITES:
+        shell.run(REPOSITORY / "tests/clients" / suite / "run", "--build")

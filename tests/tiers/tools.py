@@ -1,0 +1,74 @@
+"""What the tests run and run with. Each function does nothing if its result is there and current."""
+
+import filecmp
+import shutil
+from pathlib import Path
+
+from tiers.commands import REPOSITORY, TARGET, Shell, Word
+
+VENV = TARGET / "venv"
+PYTHON = VENV / "bin/python"
+REQUIREMENTS = REPOSITORY / "tests/requirements.txt"
+CONSOLE = REPOSITORY / "shell/console/web"
+# What pytest ends with when it has selected no test.
+NO_TESTS = 5
+# The load generator needs librdkafka, so it is no default member. With the server it has the features that clippy sees.
+BENCH = ("-p", "chronik-bench", "-p", "chronik-server", "--bin", "chronik-bench")
+
+
+def pytest(*arguments: Word) -> tuple[Word, ...]:
+    """The command line of pytest."""
+    return (PYTHON, "-m", "pytest", "-c", "tests/pytest.ini", *arguments)
+
+
+def venv(shell: Shell) -> None:
+    """Python's clients, pytest and the linters."""
+    stamp = VENV / REQUIREMENTS.name
+    if stamp.exists() and filecmp.cmp(REQUIREMENTS, stamp, shallow=False):
+        return
+    shell.run("python3", "-m", "venv", VENV)
+    shell.run(PYTHON, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "-r", REQUIREMENTS)
+    shutil.copy(REQUIREMENTS, stamp)
+
+
+def kafka_jars(shell: Shell) -> None:
+    """Apache Kafka and its tools. Tests also write requests by the definitions in these jars."""
+    if not any(TARGET.glob("kafka-tools/lib/kafka-tools-*.jar")):
+        shell.run("mvn", "--quiet", "--batch-mode", "-f", "tests/kafka-tools/pom.xml", "package")
+
+
+def console_packages(shell: Shell) -> None:
+    """The type checker and bundler of the console's pages, and axe-core."""
+    stamp = CONSOLE / "node_modules/.package-lock.json"
+    if not stamp.exists() or stamp.stat().st_mtime < (CONSOLE / "package-lock.json").stat().st_mtime:
+        shell.run("npm", "--prefix", CONSOLE, "ci", "--ignore-scripts", "--silent")
+
+
+def s3_server(shell: Shell) -> None:
+    """SeaweedFS, for backups to S3."""
+    from_conda_forge(shell, "s3", "seaweedfs=4.18", "weed")
+
+
+def from_conda_forge(shell: Shell, folder: str, package: str, program: str) -> Path:
+    """Installs a package into a folder of `target`, and returns the path of its program."""
+    path = TARGET / folder / "bin" / program
+    if not path.exists():
+        channel = ("--override-channels", "--channel", "conda-forge")
+        shell.run("micromamba", "create", "--yes", "--quiet", "--prefix", TARGET / folder, *channel, package)
+    return path
+
+
+def dev_programs(shell: Shell, *names: str) -> None:
+    """Builds these programs with overflow checks. They share every library with `cargo test`."""
+    shell.run("cargo", "build", "--locked", *(f"--bin={name}" for name in names))
+
+
+def dev_bench(shell: Shell) -> None:
+    """The load generator, with overflow checks."""
+    shell.run("cargo", "build", "--locked", *BENCH)
+
+
+def release_programs(shell: Shell) -> None:
+    """The server as `cargo run --release` builds it, the reference server and the load generator."""
+    shell.run("cargo", "build", "--locked", "--release", "--bin=chronik-server", "--bin=chronik-reference")
+    shell.run("cargo", "build", "--locked", "--release", *BENCH)
