@@ -21,6 +21,8 @@ mod produce;
 mod pulse;
 mod report;
 mod restore;
+#[cfg(test)]
+mod tests;
 mod throttle;
 mod traffic;
 mod transactions;

@@ -93,6 +93,7 @@ impl Launch {
         let setup = &self.script.setup;
         Scenario {
             guards,
+            tests: Vec::new(),
             seed: self.script.seed.0,
             operations: setup.operations,
             brokers: setup.brokers,

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! # What it guards against, in words.
+//! test        the_machine_does_it_right
 //! seed        42
 //! operations  300
 //! duration    12.5s
@@ -14,7 +15,8 @@
 //! Only `seed` and `operations` have to be there. `idle` are the clients that do nothing. There is one
 //! broker where `brokers` does not say otherwise, and no transactional client without `transactions`. A file without
 //! `fault` lines and without `faults none` has the faults that its seed draws;
-//! `faults crash,torn` has those of some kinds drawn.
+//! `faults crash,torn` has those of some kinds drawn. Each `test` names a test that fails without the fix;
+//! `cargo xtask tidy` wants one in every scenario that is kept.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -30,6 +32,8 @@ use crate::plan::{Fault, FaultKind, Plan};
 pub struct Scenario {
     /// What it guards against.
     pub guards: String,
+    /// Tests that guard against the same, whatever history the seed has.
+    pub tests: Vec<String>,
     /// The seed.
     pub seed: u64,
     /// Client operations.
@@ -85,6 +89,9 @@ impl fmt::Display for Scenario {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for line in self.guards.lines() {
             writeln!(f, "# {line}")?;
+        }
+        for test in &self.tests {
+            writeln!(f, "test        {test}")?;
         }
         writeln!(f, "seed        {}", self.seed)?;
         writeln!(f, "operations  {}", self.operations)?;
@@ -144,6 +151,7 @@ impl fmt::Display for Told<'_> {
 #[derive(Debug, Default)]
 struct Draft {
     guards: Vec<String>,
+    tests: Vec<String>,
     seed: Option<u64>,
     operations: Option<u64>,
     brokers: Option<u16>,
@@ -164,6 +172,10 @@ impl Draft {
         let value = value.trim();
         match key {
             "" => Ok(()),
+            "test" => {
+                self.tests.push(value.to_owned());
+                Ok(())
+            }
             "seed" => once(&mut self.seed, key, parse_number(value)?),
             "operations" => once(&mut self.operations, key, parse_number(value)?),
             "brokers" => {
@@ -190,7 +202,7 @@ impl Draft {
                 Ok(())
             }
             other => Err(format!(
-                "{other:?} is none of seed, operations, brokers, transactions, duration, idle, faults and fault"
+                "{other:?} is none of test, seed, operations, brokers, transactions, duration, idle, faults and fault"
             )),
         }
     }
@@ -215,6 +227,7 @@ impl Draft {
         };
         Ok(Scenario {
             guards: self.guards.join("\n"),
+            tests: self.tests,
             seed: self.seed.ok_or("there is no `seed`")?,
             operations: self.operations.ok_or("there is no `operations`")?,
             brokers: self.brokers.unwrap_or(1),
@@ -314,6 +327,7 @@ mod tests {
     const TEXT: &str = "\
 # A lost write.
 # In two lines.
+test        no_write_is_lost
 seed        42
 operations  300
 transactions

@@ -8,6 +8,7 @@ mod modules;
 mod mutants;
 mod pages;
 mod purity;
+mod scenarios;
 mod sizes;
 mod source;
 mod text;
@@ -34,6 +35,7 @@ const RULES: &[Rule] = &[
     pages::api_table,
     pages::formats,
     pages::decisions,
+    scenarios::guarded,
     text::ascii,
     text::leftovers,
     text::dependency_reasons,

@@ -14,7 +14,7 @@ use super::source::Source;
 #[derive(Debug, Default)]
 pub(crate) struct Workspace {
     pub(crate) packages: Vec<Package>,
-    /// Text files other than Rust: pages and manifests.
+    /// Text files other than Rust: pages, manifests and scenarios.
     texts: BTreeMap<String, String>,
     sources: BTreeMap<String, Source>,
 }
@@ -61,7 +61,7 @@ impl Workspace {
         self.texts.get(path).map(String::as_str)
     }
 
-    /// Pages and manifests below `folder`, which ends with `/`.
+    /// Pages, manifests and scenarios below `folder`, which ends with `/`.
     pub(crate) fn texts_in(&self, folder: &str) -> impl Iterator<Item = (&str, &str)> {
         let inside = self
             .texts
@@ -147,7 +147,7 @@ fn is_skipped(folder: &str) -> bool {
 }
 
 fn is_text(file: &str) -> bool {
-    [".rs", ".toml", ".md"]
+    [".rs", ".toml", ".md", ".scenario"]
         .iter()
         .any(|ending| file.ends_with(ending))
 }

@@ -444,3 +444,12 @@ fn a_damaged_leader_makes_way_while_another_replica_is_eligible() {
     }
     assert_eq!(bench.state(), "[3] damaged, isr [3], elr []");
 }
+
+#[test]
+fn a_damaged_follower_begins_a_new_leader_epoch() {
+    let mut bench = Bench::new();
+    let before = bench.partition().leader_epoch;
+    bench.reports(3, PartitionNews::Damaged);
+    assert!(bench.partition().leader_epoch > before);
+    assert_eq!(bench.state(), "[1] damaged, isr [1, 2], elr []");
+}

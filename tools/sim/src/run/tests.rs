@@ -7,9 +7,10 @@ use chronik_protocol::messages::{
 };
 
 use super::*;
-use crate::actor::{ActorOutputs, Link, LinkOp};
+use crate::actor::{ActorId, ActorOutputs, Link, LinkOp};
+use crate::history::Entry;
 use crate::random::Seed;
-use crate::world::Unwatched;
+use crate::world::{ShardStep, Unwatched};
 
 const CREATE_TOPICS: i16 = 19;
 const VERSION: i16 = 5;
@@ -25,6 +26,8 @@ struct Creator {
     wake_at: Option<Mono>,
     asks_at: Option<Mono>,
     ending: bool,
+    /// It ends by itself after its first topic.
+    is_brief: bool,
 }
 
 impl Creator {
@@ -97,6 +100,7 @@ impl Actor for Creator {
             ActorInput::Received(link, bytes) => {
                 self.wake_at = Some(now.plus_ms(5_000));
                 if self.received(&bytes) {
+                    self.ending |= self.is_brief;
                     if self.ending {
                         self.link = None;
                         self.wake_at = None;
@@ -134,6 +138,29 @@ impl Actor for Creator {
 
     fn operations(&self) -> u64 {
         self.answered
+    }
+}
+
+/// Misses a partition until a broker has answered this actor.
+#[derive(Debug)]
+struct Misses(Option<ActorId>);
+
+impl Watch for Misses {
+    fn after_shard_step(&mut self, _step: &ShardStep<'_>) -> Result<(), Violation> {
+        Ok(())
+    }
+
+    fn answers(&mut self, _at: Mono, _broker: BrokerId, actor: ActorId) {
+        self.0.take_if(|awaited| *awaited == actor);
+    }
+
+    fn fact(&mut self, _entry: &Entry) -> Result<(), Violation> {
+        Ok(())
+    }
+
+    fn finish(&mut self) -> Result<(), Violation> {
+        let unseen = || Violation::new(Rule::Unseen, Mono(0), "no scan".to_owned());
+        self.0.map_or(Ok(()), |_| Err(unseen()))
     }
 }
 
@@ -234,6 +261,33 @@ fn an_offline_directory_is_not_stopped_cleanly() {
         offline += report.counters["offline"];
     }
     assert!(offline > 0);
+}
+
+/// Here the first scanner itself gives partitions a leader, by creating them.
+#[test]
+fn spare_scanners_read_only_if_a_partition_got_a_leader_during_the_scan() {
+    let quiet = Options {
+        kinds: Vec::new(),
+        operations: 0,
+        ..Options::of_brokers(3..=3)
+    };
+    let brief = || -> Box<dyn Actor> {
+        Box::new(Creator {
+            is_brief: true,
+            ..Creator::default()
+        })
+    };
+    for (count, expected) in [(0, Some(Rule::Unseen)), (1, None)] {
+        let cast = Cast {
+            actors: Vec::new(),
+            scanners: (0..count).map(|_| brief()).collect(),
+            spare_scanners: vec![brief()],
+            watch: Box::new(Misses(Some(ActorId(count)))),
+        };
+        let violation = play(&script(0, &quiet), cast, None).violation;
+        let broken = violation.as_ref().map(|it| it.rule);
+        assert_eq!(broken, expected, "{violation:?}");
+    }
 }
 
 #[test]

@@ -53,6 +53,17 @@ impl Cluster {
         self.heartbeat(1, BrokerWish::Stay, vec![report]);
     }
 
+    /// Broker 1 has found its log damaged.
+    pub(crate) fn report_damage(&mut self, partition: TopicPartition) {
+        let image = &self.view.image;
+        let report = PartitionReport {
+            partition,
+            partition_epoch: image.partition(partition).unwrap().partition_epoch,
+            news: PartitionNews::Damaged,
+        };
+        self.heartbeat(1, BrokerWish::Stay, vec![report]);
+    }
+
     pub(super) fn wish(&mut self, id: i32, wish: BrokerWish) {
         self.heartbeat(id, wish, Vec::new());
     }

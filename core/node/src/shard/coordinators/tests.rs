@@ -249,6 +249,15 @@ fn with_written_commit() -> Bench {
 }
 
 #[test]
+fn a_reply_does_not_wait_when_all_records_are_committed() {
+    let answer = with_written_commit().list();
+    assert!(
+        answer.is_some_and(|it| !matches!(it, PartitionAnswer::Failed(_))),
+        "no further record would release it"
+    );
+}
+
+#[test]
 fn what_a_timer_appends_past_the_journal_is_written_in_the_same_step() {
     let mut bench = with_written_commit();
     let machine = &mut bench.shard.groups.get_mut(LogSlot(0)).machine;

@@ -1,10 +1,10 @@
 //! Checkpoints, markers and what they remember (rules J7, J11, J14, J15).
 
 use chronik_model::ids::base64_url;
-use chronik_model::{Mono, Now, Offset};
-use chronik_sim_disk::{Crash, SimDisk};
+use chronik_model::{LeaderEpoch, Mono, Now, Offset};
+use chronik_sim_disk::{Action, Crash, Failure, Fault, Losses, SimDisk};
 use chronik_storage::checkpoint::CHECKPOINT_PATHS;
-use chronik_storage::disk::Disk;
+use chronik_storage::disk::{Disk, DiskErrorKind};
 use chronik_storage::journal::replay::ReplayError;
 use chronik_storage::log::LogConfig;
 use chronik_storage::recovery::{CLEAN_SHUTDOWN_PATH, DirectoryShape, recover};
@@ -93,6 +93,72 @@ fn j7_an_emptied_log_goes_on_where_it_ended_without_checkpoints() {
     }
     story.commit();
     story.crash(Crash::Power);
+    expire_everything(&mut story, id);
+    story.drain();
+    assert_eq!(story.of(id).log_start, Offset(3));
+    restart_beyond_the_ring(&mut story);
+    story.shell = start(without_checkpoints(story.shell.disk.clone())).unwrap();
+    let log = story.of(id);
+    assert_eq!((log.log_start, log.log_end), (Offset(3), Offset(3)));
+}
+
+#[test]
+fn j7_a_rebuild_makes_durable_what_a_failed_sync_left_in_the_cache() {
+    let mut story = Story::new();
+    let id = story.log(DURABLE);
+    story.shell.checkpoint_now().unwrap();
+    story.append(id, 9000);
+    story.commit();
+    story.shell.work(100).unwrap();
+    let fault = Fault::on_segment(Action::Sync, Failure::Nothing(DiskErrorKind::Failed));
+    story.shell.disk.faults().once.push(fault);
+    story.shell.store.flush_all();
+    story.shell.work(100).unwrap();
+    assert!(story.shell.store.offline().is_some());
+    let killed = story.shell.disk.after_exactly(None, None);
+
+    let rebuilt = start(without_checkpoints(killed)).unwrap();
+
+    let left = rebuilt.disk.after_exactly(None, Some(Losses::All));
+    story.check_damaged(left, "after a power cut");
+}
+
+#[test]
+fn j7_the_first_records_of_an_old_log_outlive_both_checkpoints() {
+    let trim_beyond_the_ring = |story: &mut Story| {
+        let other = story.log(DURABLE);
+        fill_beyond_the_ring(story, other);
+    };
+    for drop_the_open in [restart_beyond_the_ring, trim_beyond_the_ring] {
+        let mut story = Story::new();
+        let id = story.log(DURABLE);
+        let slot = story.shell.slot_of(id).unwrap();
+        story.shell.store.begin_epoch(slot, LeaderEpoch(3), None);
+        story.commit();
+        drop_the_open(&mut story);
+        story.append(id, 100);
+        story.commit();
+        assert_eq!(story.of(id).written_end(), Offset(0), "it has no file");
+        let disk = without_checkpoints(story.shell.disk.clone());
+        story.check_damaged(disk, "without checkpoints");
+    }
+}
+
+/// The checkpoint has the timestamp of a batch that never became durable.
+#[test]
+fn retention_does_not_close_a_segment_that_a_power_cut_has_emptied() {
+    let mut story = Story::new();
+    let id = story.log(DURABLE);
+    story.append(id, 100);
+    story.shell.checkpoint_now().unwrap();
+    story.crash(Crash::Power);
+    assert_eq!(story.of(id).log_end, Offset(0));
+    expire_everything(&mut story, id);
+    assert_eq!(story.shell.store.invariants(), Ok(()));
+    assert!(!story.shell.store.wants_commit(), "nothing is removed");
+}
+
+fn expire_everything(story: &mut Story, id: u64) {
     let slot = story.shell.slot_of(id).unwrap();
     let config = LogConfig {
         retention_ms: Some(1),
@@ -104,18 +170,16 @@ fn j7_an_emptied_log_goes_on_where_it_ended_without_checkpoints() {
         wall_ms: i64::MAX,
     };
     story.shell.store.retain(slot, now, Offset(i64::MAX));
-    story.drain();
-    assert_eq!(story.of(id).log_start, Offset(3));
-    // The journal comes to have nothing of the log.
+}
+
+/// Starts again until the journal has nothing of the logs that there are now.
+fn restart_beyond_the_ring(story: &mut Story) {
     let other = story.log(DURABLE);
     for _ in 0..=SHAPE.journal_files {
         story.append(other, 100);
         story.commit();
         story.crash(Crash::Power);
     }
-    story.shell = start(without_checkpoints(story.shell.disk.clone())).unwrap();
-    let log = story.of(id);
-    assert_eq!((log.log_start, log.log_end), (Offset(3), Offset(3)));
 }
 
 fn without_checkpoints(mut disk: SimDisk) -> SimDisk {

@@ -1,7 +1,7 @@
 //! A disk that is full or fails (rule J9).
 
 use chronik_model::Offset;
-use chronik_sim_disk::{Crash, Failure};
+use chronik_sim_disk::{Action, Crash, Failure, Fault};
 use chronik_storage::disk::DiskErrorKind;
 use chronik_storage::store::{ReadOutcome, ReadRequest, StoreError};
 
@@ -82,4 +82,25 @@ fn j9_a_failed_sync_takes_the_directory_offline_and_is_never_tried_again() {
     story.shell.store.retry_writes();
     assert!(story.shell.store.take_requests().is_empty());
     story.crash(Crash::Power);
+}
+
+#[test]
+fn j9_a_sync_that_was_under_way_behind_a_failed_one_is_not_believed() {
+    let mut story = Story::new();
+    let logs = [story.log(DURABLE), story.log(DURABLE)];
+    for id in logs {
+        story.append(id, 9000);
+    }
+    story.commit();
+    story.shell.work(100).unwrap();
+    story.shell.store.flush_all();
+    let fault = Fault::on_segment(Action::Sync, Failure::Nothing(DiskErrorKind::Failed));
+    story.shell.disk.faults().once.push(fault);
+    story.shell.work(1).unwrap();
+    assert!(story.shell.store.offline().is_some());
+    let operations = story.shell.disk.operations();
+    story.shell.work(1).unwrap();
+    assert!(story.shell.disk.operations() > operations);
+    assert_eq!(story.shell.failed.len(), 1, "the second sync went well");
+    assert_eq!(logs.map(|id| story.of(id).synced_end()), [Offset(0); 2]);
 }
