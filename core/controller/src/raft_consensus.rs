@@ -305,7 +305,7 @@ impl Consensus for RaftConsensus {
         if is_snapshot && self.own.is_some() {
             address_snapshot(&mut inner, own);
         }
-        if let Some(inner) = self.roll_call.admit(inner) {
+        if let Some(inner) = self.roll_call.admit(inner, self.node.raft.term) {
             self.amnesia.step(&mut self.node, inner);
         }
         self.roll_call.settle(&mut self.node, &self.amnesia);

@@ -38,11 +38,15 @@ impl RollCall {
         self.is_proven
     }
 
-    /// Returns a peer's message unless it has to wait. [`RollCall::settle`] has to follow.
-    pub(super) fn admit(&mut self, message: Message) -> Option<Message> {
-        let is_grant =
-            message.msg_type == MessageType::MsgRequestPreVoteResponse && !message.reject;
-        if is_grant && (!self.is_proven || message.reject_hint == UNPROVEN) {
+    /// Returns a peer's message unless it has to wait. `term` is this voter's. [`RollCall::settle`] has to follow.
+    pub(super) fn admit(&mut self, mut message: Message, term: u64) -> Option<Message> {
+        if message.msg_type != MessageType::MsgRequestPreVoteResponse {
+            return Some(message);
+        }
+        if message.reject {
+            // A refusal has its sender's term, and the library drops older terms. The best log may have missed an election.
+            message.term = message.term.max(term);
+        } else if !self.is_proven || message.reject_hint == UNPROVEN {
             self.held.insert(message.from, message);
             return None;
         }

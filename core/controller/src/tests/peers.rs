@@ -50,6 +50,10 @@ impl Group {
 
     /// The voter starts with the entries of term 1 up to `last`.
     fn restart(&mut self, voter: usize, last: u64, seed: u64) {
+        self.restart_in_term(1, voter, last, seed);
+    }
+
+    fn restart_in_term(&mut self, term: u64, voter: usize, last: u64, seed: u64) {
         let entry = |index| Entry {
             term: 1,
             index,
@@ -57,7 +61,7 @@ impl Group {
         };
         let recovered = Recovered {
             hard_state: Some(HardState {
-                term: 1,
+                term,
                 ..HardState::default()
             }),
             entries: (1..=last).map(entry).collect(),
@@ -221,6 +225,17 @@ fn after_a_power_cut_the_voter_with_the_best_log_leads() {
     for seed in 0..40 {
         let leader = Group::after_power_cut(seed * 10).tick_until_led();
         assert_eq!(leader, 2, "{seed}");
+    }
+}
+
+#[test]
+fn the_voter_with_the_best_log_leads_although_it_has_missed_an_election_without_a_winner() {
+    for seed in 0..40 {
+        let mut group = Group::after_power_cut(seed * 10);
+        for voter in 0..2 {
+            group.restart_in_term(2, voter, 1, seed * 10);
+        }
+        assert_eq!(group.tick_until_led(), 2, "{seed}");
     }
 }
 
