@@ -72,7 +72,7 @@ pub use members::hello::{Hello, Standing};
 pub use members::{MAX_MEMBERS, Member, Members, PeerAddress, Roles};
 pub use moves::Move;
 pub use moves::requests::{ElectLeaders, Reassign};
-pub use peer_message::PeerMessage;
+pub use peer_message::{Ballot, PeerMessage};
 pub use raft_consensus::RaftConsensus;
 pub use record::{
     BrokerRegistered, ConfigSet, ConfigTarget, DirectoryId, Endpoint, IncarnationId,

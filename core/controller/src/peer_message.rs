@@ -23,6 +23,24 @@ pub struct PeerMessage {
     pub(crate) inner: eraftpb::Message,
 }
 
+/// A message's part in an election, for whoever watches one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ballot {
+    /// The sender asks for a pre-vote.
+    PreVoteAsked,
+    /// The sender would vote for the receiver.
+    PreVoteGranted,
+    /// The sender would not.
+    PreVoteRefused,
+    /// The sender asks for a vote.
+    VoteAsked {
+        /// The term of its last entry.
+        last_term: u64,
+        /// The index of that entry.
+        last_index: u64,
+    },
+}
+
 impl PeerMessage {
     /// The receiver.
     #[must_use]
@@ -34,6 +52,25 @@ impl PeerMessage {
     #[must_use]
     pub fn is_snapshot(&self) -> bool {
         self.inner.msg_type == MessageType::MsgSnapshot
+    }
+
+    /// Its part in an election, if it has one.
+    #[must_use]
+    pub fn ballot(&self) -> Option<Ballot> {
+        let message = &self.inner;
+        if message.msg_type == MessageType::MsgRequestPreVoteResponse {
+            return Some(match message.reject {
+                true => Ballot::PreVoteRefused,
+                false => Ballot::PreVoteGranted,
+            });
+        }
+        if message.msg_type == MessageType::MsgRequestVote {
+            return Some(Ballot::VoteAsked {
+                last_term: message.log_term,
+                last_index: message.index,
+            });
+        }
+        (message.msg_type == MessageType::MsgRequestPreVote).then_some(Ballot::PreVoteAsked)
     }
 
     /// Whether a leader asks the receiver to take over.

@@ -138,6 +138,7 @@ mod chosen {
         AnyReplicaLeads: "a replica that is neither in sync nor eligible is elected",
         CrashedReplicaLeadsAlone: "a crashed replica leads without a second log to compare with",
         WipedDiskStaysEligible: "a broker with a new data directory keeps its place in the ELR",
+        RollCallSkipped: "a voter that has just started is trusted to have all entries that it had confirmed",
     }
 
     thread_local! {

@@ -31,7 +31,7 @@ mod wiring;
 
 pub use api::access::{AuditEvents, Permissions};
 pub use chronik_controller::{
-    Cause, ConfigResource, ControllerConfig, ControllerRequest, Endpoint, IncarnationId,
+    Ballot, Cause, ConfigResource, ControllerConfig, ControllerRequest, Endpoint, IncarnationId,
     LoginRequest, Logins, Losses, MAX_MEMBERS, MetadataDelta, MetadataImage, PartitionImage,
     PeerAddress, Recovered as RecoveredMetadata, RegisterBroker, Roles, SnapshotPolicy,
 };

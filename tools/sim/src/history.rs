@@ -331,6 +331,8 @@ pub enum Happening {
     /// A broker of a cluster has died while the high watermark of a compacted partition was this. It may come back with an
     /// older one.
     Forgets(Place, BrokerId, i64),
+    /// This broker leads the quorum without a committed entry, as a rollback and a silent voter allow. The run ends here.
+    MetadataLost(BrokerId),
     /// The faults are over.
     Healed,
 }

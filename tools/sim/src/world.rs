@@ -7,12 +7,13 @@ mod faults;
 mod stage;
 mod trace;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use chronik_model::{LeaderEpoch, Mono};
-use chronik_node::{ClusterView, Shard};
+use chronik_node::{Ballot, ClusterView, Shard};
 
 use crate::actor::{Actor, ActorId, ActorInput, ActorOutputs, BrokerId, Link, LinkOp};
 use crate::checker::{Excuses, Rule, Violation};
@@ -46,6 +47,25 @@ pub struct ShardStep<'a> {
     pub now: Mono,
 }
 
+/// A broker's quorum that has just taken a step.
+#[derive(Debug, Clone, Copy)]
+pub struct QuorumStep {
+    /// Its broker.
+    pub broker: BrokerId,
+    /// Raft's term there.
+    pub term: u64,
+    /// Raft's leader, if the broker knows one.
+    pub leader: Option<BrokerId>,
+    /// The index of the last entry in its metadata log.
+    pub last_entry: u64,
+    /// What another voter told it in this step.
+    pub heard: Option<Ballot>,
+    /// What it asks of the other voters in this step.
+    pub asked: Option<Ballot>,
+    /// World time.
+    pub now: Mono,
+}
+
 /// What a broker has lost. Each includes those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Loss {
@@ -66,6 +86,19 @@ pub trait Watch: fmt::Debug {
     /// # Errors
     /// An invariant of it does not hold.
     fn after_shard_step(&mut self, step: &ShardStep<'_>) -> Result<(), Violation>;
+
+    /// A quorum took a step.
+    ///
+    /// # Errors
+    /// It has won an election that it should have lost.
+    fn after_quorum_step(&mut self, _step: &QuorumStep) -> Result<(), Violation> {
+        Ok(())
+    }
+
+    /// Whether something has happened after which nothing is promised. The run ends there.
+    fn has_given_up(&self) -> bool {
+        false
+    }
 
     /// A broker hands metadata to its shards.
     ///
@@ -142,6 +175,8 @@ pub struct World {
     hosts: Vec<Host>,
     actors: Vec<Player>,
     plan: Plan,
+    /// Rollbacks that wait for an entry which some voters lack, by number in the plan, and until when.
+    aims: BTreeMap<u32, Mono>,
     steps: u64,
 }
 
@@ -164,6 +199,7 @@ impl World {
             hosts: (0..setup.brokers).map(host).collect(),
             actors: Vec::new(),
             plan: Plan::default(),
+            aims: BTreeMap::new(),
             steps: 0,
         };
         for host in &mut world.hosts {
@@ -297,10 +333,10 @@ impl World {
         self.begin_fault(fault, number);
     }
 
-    /// One thing happens, time passing until it does. False when nothing will ever happen again, or a
-    /// promise was broken.
+    /// One thing happens, time passing until it does. False when nothing will ever happen again, a
+    /// promise was broken, or the watch has given up.
     pub fn step(&mut self) -> bool {
-        if self.stage.violation.is_some() {
+        if self.stage.violation.is_some() || self.stage.watch.has_given_up() {
             return false;
         }
         let Some((at, event)) = self.stage.schedule.pop() else {

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::mutant;
 use raft::eraftpb::{Message, MessageType};
 use raft::{INVALID_ID, RawNode, StateRole};
 
@@ -61,7 +62,9 @@ impl RollCall {
 
     /// Marks this voter's pre-votes, and counts or drops the held ones when it is time.
     pub(super) fn settle(&mut self, node: &mut RawNode<RaftStorage>, amnesia: &Amnesia) {
-        self.is_proven |= amnesia.is_vouched_for() || node.raft.state == StateRole::Leader;
+        self.is_proven |= amnesia.is_vouched_for()
+            || node.raft.state == StateRole::Leader
+            || mutant!(RollCallSkipped);
         if node.raft.leader_id != INVALID_ID {
             self.yield_ticks = None;
         }

@@ -10,12 +10,13 @@ use chronik_storage::log::{Mode, PartitionLog};
 use rustc_hash::FxHashMap;
 
 use super::elections::Elections;
-use super::excuse::Excuses;
+use super::excuse::{Excuse, Excuses};
 use super::partition::{Batch, Members, Partition, Replica};
+use super::quorum::{EntryId, QuorumChecker};
 use super::rule::{Rule, Violation};
 use crate::actor::BrokerId;
 use crate::history::{Happening, Place};
-use crate::world::{Loss, ShardStep};
+use crate::world::{Loss, QuorumStep, ShardStep};
 
 /// The topic whose leaders coordinate groups.
 const GROUPS_TOPIC: &str = "__consumer_offsets";
@@ -30,6 +31,7 @@ pub(super) struct ClusterChecker {
     pub(super) happenings: Vec<Happening>,
     pub(super) elections: Elections,
     pub(super) excuses: Excuses,
+    pub(super) quorum: QuorumChecker,
     /// Those of the newest metadata.
     partitions: BTreeMap<Place, Partition>,
     /// Brokers whose process is registered. Of others, the controller may not know that they have died.
@@ -58,6 +60,11 @@ impl ClusterChecker {
         Err(Violation::new(Rule::Controllers, at, what))
     }
 
+    /// A broker's quorum has taken a step.
+    pub(super) fn quorum_stepped(&mut self, step: &QuorumStep) -> Result<(), Violation> {
+        self.in_quorum(|quorum| quorum.stepped(step))
+    }
+
     /// A broker hands metadata to its shards.
     pub(super) fn published(
         &mut self,
@@ -69,6 +76,11 @@ impl ClusterChecker {
             self.registered.entry(broker).or_default();
         }
         let offset = view.image.offset().0;
+        let entry = EntryId {
+            term: view.image.term(),
+            index: offset.unsigned_abs(),
+        };
+        self.in_quorum(|quorum| quorum.applied(at, broker, entry))?;
         let newest = self.views.values().next_back().cloned();
         let known = self.views.entry(offset).or_insert_with(|| Arc::clone(view));
         if known.image != view.image {
@@ -86,6 +98,7 @@ impl ClusterChecker {
 
     /// A broker has lost its process, and maybe more.
     pub(super) fn lost(&mut self, broker: BrokerId, loss: Loss) {
+        self.quorum.lost(broker, loss);
         let logs = self.registered.remove(&broker).unwrap_or_default();
         for (place, replica) in logs.into_values() {
             self.happenings.extend(resignation((place, replica)));
@@ -134,6 +147,22 @@ impl ClusterChecker {
             let verdict = self.changed(step.broker, log, before, now);
             verdict.map_err(|what| broken(step.now, log.partition.into(), &what))
         })
+    }
+
+    /// Lets the checker of the quorum do something, and tells the history if it has excused a loss.
+    fn in_quorum(
+        &mut self,
+        act: impl FnOnce(&mut QuorumChecker) -> Result<(), Violation>,
+    ) -> Result<(), Violation> {
+        if self.quorum.excused.is_some() {
+            return Ok(());
+        }
+        act(&mut self.quorum)?;
+        if let Some(winner) = self.quorum.excused {
+            self.excuses.grant(Excuse::SilentVoter, true);
+            self.happenings.push(Happening::MetadataLost(winner));
+        }
+        Ok(())
     }
 
     /// A log has changed; `now` is `None` if it has failed.

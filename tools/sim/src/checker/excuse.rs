@@ -52,6 +52,8 @@ excuses! {
         "A leader that has begun anew may store a repeated batch again if the first copy lies before its start.",
     CrashedInElr "crashed-in-elr":
         "A member of the ELR whose disk lost data may lack committed records. The controller compares its log before it leads.",
+    SilentVoter "silent-voter":
+        "A voter may win the quorum without a committed entry that a `rollback` has taken, after 100 ms without a refusal or 5 s after one. Nothing is promised from then on, so the run ends.",
     DeposedLeader "deposed-leader":
         "A leader or coordinator that has not heard of its successor answers with what was true when the successor began.",
     MisledMember "misled-member":

@@ -15,7 +15,7 @@ use super::{Checker, Excuses, ReplicaChecker, ReplicaState, Rule, Violation};
 use crate::actor::{ActorId, BrokerId};
 use crate::history::{Entry, Event, Happening};
 use crate::story::Chronicle;
-use crate::world::{Counters, Loss, ShardStep, Watch};
+use crate::world::{Counters, Loss, QuorumStep, ShardStep, Watch};
 
 /// Every so many steps of shards one is looked into.
 const LOOKS_EVERY: u64 = 16;
@@ -115,6 +115,15 @@ impl Watch for Judge {
             return Ok(());
         }
         self.look(step)
+    }
+
+    fn after_quorum_step(&mut self, step: &QuorumStep) -> Result<(), Violation> {
+        self.in_cluster(step.now, |cluster| cluster.quorum_stepped(step))
+    }
+
+    fn has_given_up(&self) -> bool {
+        let cluster = self.cluster.as_ref();
+        cluster.is_some_and(|it| it.quorum.excused.is_some())
     }
 
     fn published(

@@ -13,6 +13,7 @@
 //! | `replica` | a replica's own numbers, after each step |
 //! | `cluster` | what holds between brokers, after each step |
 //! | `partition` | what the replicas of one partition have of its committed records |
+//! | `quorum` | whether the leader of the quorum has every committed entry |
 //! | `leaders` | who leads a partition in which epoch |
 //! | `elections` | changes of leaders and ISRs, which are also counted |
 //!
@@ -31,6 +32,7 @@ mod judge;
 mod leaders;
 mod log;
 mod partition;
+mod quorum;
 mod records;
 mod replay;
 mod replica;
@@ -194,7 +196,7 @@ impl Checker {
                 self.commits.wiped(at);
             }
             Happening::Serves { .. } => self.records.started(),
-            Happening::Fault(_) | Happening::Healed => {}
+            Happening::Fault(_) | Happening::MetadataLost(_) | Happening::Healed => {}
         }
         Ok(())
     }

@@ -287,7 +287,7 @@ impl Rule {
             ),
             Self::Metadata => (
                 "metadata differ",
-                "Brokers that have applied the metadata log up to the same entry know the same.",
+                "Brokers that have applied the metadata log up to the same entry know the same, and no election loses a committed entry.",
             ),
             Self::Replicas => (
                 "replicas differ",

@@ -90,15 +90,18 @@ impl Host {
         stage.happened(Happening::Wiped);
     }
 
-    /// Keeps what a power cut would leave of the disk now. False if there is such a copy already.
-    pub(crate) fn back_up(&mut self, rng: &mut Rng) -> bool {
-        if self.backup.is_some() {
-            return false;
+    /// Keeps what a power cut would leave of the disk now, unless there is such a copy already.
+    pub(crate) fn back_up(&mut self, rng: &mut Rng) {
+        if self.has_backup() {
+            return;
         }
         let mut backup = self.disk.after(Crash::Power, rng);
         *backup.faults() = Faults::default();
         self.backup = Some(backup);
-        true
+    }
+
+    pub(crate) const fn has_backup(&self) -> bool {
+        self.backup.is_some()
     }
 
     /// What a fault did for a while is over.

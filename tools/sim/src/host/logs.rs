@@ -57,13 +57,20 @@ impl Host {
             .filter(|_| is_well && node.is_view_taken())
     }
 
-    /// Whether it serves, and its metadata log has no entry behind that metadata.
-    #[must_use]
-    pub fn has_applied_all(&self) -> bool {
-        let (State::Up(node), Some(view)) = (&self.state, self.view()) else {
-            return false;
-        };
-        u64::try_from(view.image.offset().0) == Ok(node.quorum.last_entry())
+    /// The index of the last entry in its metadata log, committed or not; 0 without a process.
+    pub(crate) fn last_entry(&self) -> u64 {
+        match &self.state {
+            State::Up(node) => node.quorum.last_entry(),
+            State::Dark | State::Idle => 0,
+        }
+    }
+
+    /// Raft's leader, if it knows one.
+    pub(crate) fn raft_leader(&self) -> Option<BrokerId> {
+        match &self.state {
+            State::Up(node) => node.raft_leader(),
+            State::Dark | State::Idle => None,
+        }
     }
 
     /// The directory of a partition's open log. A crash may have left others, of logs that were never durable.

@@ -5,20 +5,36 @@ use std::sync::Arc;
 
 use chronik_model::ErrorCode;
 use chronik_node::{
-    DirectoryInput, FrontendInput, FrontendOutput, Message, PartitionAnswer, QuorumInput,
-    ShardInput, ShardOutputs, ShardReply,
+    Ballot, DirectoryInput, FrontendInput, FrontendOutput, Message, PartitionAnswer, PeersInput,
+    QuorumInput, ShardInput, ShardOutputs, ShardReply,
 };
 
 use super::mail::Class;
 use super::node::{From, Moment, Node};
 use super::{HostEvent, Machine};
-use crate::world::{Note, ShardStep, Stage};
+use crate::actor::BrokerId;
+use crate::world::{Note, QuorumStep, ShardStep, Stage};
 
 impl Node {
     pub(super) fn step_quorum(&mut self, stage: &mut Stage, moment: &Moment, input: QuorumInput) {
         follow(stage, moment, "controller", &input);
         let mut out = Vec::new();
+        let heard = if let QuorumInput::Peer { message, .. } = &input {
+            message.ballot()
+        } else {
+            None
+        };
         self.quorum.step(moment.now, input, &mut out);
+        let verdict = stage.watch.after_quorum_step(&QuorumStep {
+            broker: moment.broker,
+            term: self.quorum.term(),
+            leader: self.raft_leader(),
+            last_entry: self.quorum.last_entry(),
+            heard,
+            asked: out.iter().rev().find_map(request_for_votes),
+            now: stage.now,
+        });
+        stage.judge(verdict);
         self.deliver(stage, moment, From::Quorum, out);
         if let Some(term) = self.quorum.deciding_term() {
             let verdict = stage.watch.decides(stage.now, moment.broker, term);
@@ -26,6 +42,10 @@ impl Node {
         }
         let deadline = self.quorum.deadline();
         self.arm(stage, moment, Machine::Quorum, deadline);
+    }
+
+    pub(super) fn raft_leader(&self) -> Option<BrokerId> {
+        BrokerId::of_node(self.quorum.leader()?.0)
     }
 
     pub(super) fn step_directory(
@@ -244,6 +264,14 @@ impl Node {
             self.tell_shard(stage, moment, from, shard, ShardInput::EndTurn);
         }
     }
+}
+
+fn request_for_votes(message: &Message) -> Option<Ballot> {
+    let Message::Peers(PeersInput::Vote(message)) = message else {
+        return None;
+    };
+    let ballot = message.ballot();
+    ballot.filter(|it| matches!(it, Ballot::PreVoteAsked | Ballot::VoteAsked { .. }))
 }
 
 pub(super) fn follow(

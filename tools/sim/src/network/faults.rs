@@ -58,10 +58,15 @@ impl Network {
         {
             let pairs = [(0, (broker, other)), (1, (other, broker))];
             for (_, pair) in pairs.into_iter().filter(|(spared, _)| *spared != ways) {
-                let cut = self.cuts.entry(pair).or_default();
-                *cut = until.max(*cut);
+                self.cut_one_way(pair, until);
             }
         }
+    }
+
+    /// Bytes from the first broker to the second stand still until a time.
+    pub(crate) fn cut_one_way(&mut self, pair: (BrokerId, BrokerId), until: Mono) {
+        let cut = self.cuts.entry(pair).or_default();
+        *cut = until.max(*cut);
     }
 
     /// Lets one connection between brokers stand still now and then, so that markers and the answers to a partition's

@@ -106,6 +106,10 @@ impl Script {
         if kinds.contains(&FaultKind::Cut) {
             kinds.extend([FaultKind::Cut; 2]);
         }
+        // Rollbacks are drawn twice as often: many wait in vain for a cluster that is whole.
+        if kinds.contains(&FaultKind::Rollback) {
+            kinds.push(FaultKind::Rollback);
+        }
         let odds = Odds {
             count: if kinds.is_empty() {
                 0

@@ -53,6 +53,10 @@ pub(super) fn happening(names: &Names, happening: &Happening) -> String {
             broker.0,
             names.place(*place)
         ),
+        Happening::MetadataLost(broker) => format!(
+            "broker {} is elected without a committed entry that a rollback took; nothing more is promised",
+            broker.0
+        ),
         Happening::Healed => "all is healed; what is left has to come to its end".to_owned(),
     }
 }

@@ -95,9 +95,11 @@ impl Stage {
         self.judge(verdict);
     }
 
-    /// The first violation is the one that is told.
+    /// The first violation is the one that is told, unless the watch has given up before.
     pub(crate) fn judge(&mut self, verdict: Result<(), Violation>) {
-        if let Err(violation) = verdict {
+        if let Err(violation) = verdict
+            && !self.watch.has_given_up()
+        {
             self.violation.get_or_insert(violation);
         }
     }

@@ -4,6 +4,7 @@ mod cluster;
 mod commits;
 mod failover;
 mod groups;
+mod quorum;
 mod records;
 mod replica;
 mod scans;
