@@ -78,7 +78,11 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     canary(&simulator, seeds)?;
     let page = fs::read_to_string(tidy::root().join(PAGE)).unwrap_or_default();
     let chosen = choose(mutants, &options.names)?;
+    let by_tests = simulator::killed_by_tests()?;
     let outcomes = run_all(chosen, |mutant| {
+        if by_tests.contains(&mutant.name) {
+            return Ok(Verdict::KilledByTest);
+        }
         let known = options
             .quick
             .then(|| table::known_seed(&page, &mutant.name));
@@ -112,8 +116,8 @@ fn canary(simulator: &Simulator, seeds: u64) -> Result<(), String> {
             println!("without a mutant: {seeds} seeds pass, {seconds:.1} s");
             Ok(())
         }
-        Verdict::Killed { seed, rule, .. } => Err(format!(
-            "without a mutant, seed {seed} breaks {rule:?}: what is killed below proves nothing"
+        killed @ (Verdict::Killed { .. } | Verdict::KilledByTest) => Err(format!(
+            "the simulator without a mutant is {killed}, so that what it finds proves nothing"
         )),
     }
 }

@@ -28,6 +28,26 @@ macro_rules! mutant {
     };
 }
 
+/// Says that a test fails with a deliberate bug which seeds find too rarely. `cargo xtask mutants` holds it to that.
+#[macro_export]
+macro_rules! killed_by {
+    ($name:ident, $test:ident) => {
+        #[cfg(mutants)]
+        #[allow(
+            non_snake_case,
+            reason = "`cargo xtask mutants` finds it by the mutant's name"
+        )]
+        mod $name {
+            #[test]
+            #[should_panic]
+            fn is_killed() {
+                $crate::mutant::set(Some($crate::mutant::Mutant::$name));
+                super::$test();
+            }
+        }
+    };
+}
+
 #[cfg(mutants)]
 pub use chosen::{Mutant, is_on, reached, set};
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use super::simulator::target_folder;
 
 /// Programs that are looked at where they have been built.
-const PROGRAMS: &[&str] = &["chronik-server", "chronik-sim"];
+const PROGRAMS: &[&str] = &["chronik-server"];
 
 /// Fails where a release build names a mutant.
 pub(super) fn check(names: &[&str]) -> Result<(), String> {

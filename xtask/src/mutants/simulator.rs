@@ -26,6 +26,8 @@ pub(super) enum Verdict {
         /// How often that seed came to the place of the bug.
         reached: u64,
     },
+    /// A test of `chronik-node` fails with it, so no seed was tried.
+    KilledByTest,
     /// All of so many seeds passed.
     Survived { seeds: u64, reached: u64 },
 }
@@ -34,6 +36,7 @@ impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Killed { seed, rule, .. } => write!(f, "killed by seed {seed}: {rule}"),
+            Self::KilledByTest => write!(f, "killed by a test"),
             Self::Survived { seeds, reached } => {
                 write!(
                     f,
@@ -73,25 +76,11 @@ pub(super) struct Simulator {
 }
 
 impl Simulator {
-    /// Builds it in a target folder of its own, as everything is compiled anew for it.
+    /// Builds it.
     pub(super) fn build() -> Result<Self, String> {
-        let target = target_folder().join("mutants");
-        let status = Command::new(tidy::cargo_program())
-            .args(["build", "--locked", "--bin", "chronik-sim"])
-            .current_dir(tidy::root())
-            .env("RUSTFLAGS", "--cfg mutants")
-            // An incremental build is slower to run.
-            .env("CARGO_INCREMENTAL", "0")
-            .env("CARGO_TARGET_DIR", &target)
-            .status()
-            .map_err(|error| format!("cannot start cargo: {error}"))?;
-        if !status.success() {
-            return Err(format!(
-                "the simulator does not build with --cfg mutants: {status}"
-            ));
-        }
+        cargo_with_mutants(&["build", "--locked", "--bin", "chronik-sim"])?;
         Ok(Self {
-            program: target.join("debug").join("chronik-sim"),
+            program: target_folder().join("mutants/debug/chronik-sim"),
         })
     }
 
@@ -134,6 +123,41 @@ impl Simulator {
         }
         String::from_utf8(output.stdout).map_err(|error| error.to_string())
     }
+}
+
+/// Runs the tests that `killed_by!` makes, and returns the names of their mutants.
+pub(super) fn killed_by_tests() -> Result<Vec<String>, String> {
+    let node = ["-p", "chronik-node", "-p", "chronik-server", "--lib"];
+    let said = cargo_with_mutants(&[&["test", "--locked"], &node[..], &["::is_killed"]].concat())?;
+    let paths = said
+        .lines()
+        .filter_map(|line| line.split_once("::is_killed"));
+    let names = paths.filter_map(|(path, _)| path.rsplit("::").next());
+    Ok(names.map(str::to_owned).collect())
+}
+
+/// Runs cargo with a target folder of its own, as everything is compiled anew for mutants. Returns its output.
+fn cargo_with_mutants(args: &[&str]) -> Result<String, String> {
+    let output = Command::new(tidy::cargo_program())
+        .args(args)
+        .current_dir(tidy::root())
+        .env("RUSTFLAGS", "--cfg mutants")
+        // An incremental build is slower to run.
+        .env("CARGO_INCREMENTAL", "0")
+        .env("CARGO_PROFILE_DEV_DEBUG", "0")
+        .env("CARGO_TARGET_DIR", target_folder().join("mutants"))
+        .stderr(Stdio::inherit())
+        .output()
+        .map_err(|error| format!("cannot start cargo: {error}"))?;
+    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    if output.status.success() {
+        return Ok(said);
+    }
+    Err(format!(
+        "{said}cargo {} with --cfg mutants: {}",
+        args.join(" "),
+        output.status
+    ))
 }
 
 /// Where cargo puts what it builds.

@@ -16,12 +16,13 @@ pub(super) fn render(outcomes: &[Outcome]) -> String {
     for Outcome { mutant, verdict } in outcomes {
         let (seed, rule) = match verdict {
             Verdict::Killed { seed, rule, .. } => (seed.to_string(), rule.as_str()),
+            Verdict::KilledByTest => ("a test".to_owned(), ""),
             Verdict::Survived { .. } => ("none".to_owned(), "none"),
         };
         let (name, broken) = (&mutant.name, &mutant.broken);
         let _infallible = writeln!(out, "| {name} | {broken} | {seed} | {rule} |");
     }
-    let is_killed = |outcome: &&Outcome| matches!(outcome.verdict, Verdict::Killed { .. });
+    let is_killed = |outcome: &&Outcome| !matches!(outcome.verdict, Verdict::Survived { .. });
     let killed = outcomes.iter().filter(is_killed).count();
     let _infallible = writeln!(out, "\n{killed} of {} killed.", outcomes.len());
     out

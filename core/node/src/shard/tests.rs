@@ -199,6 +199,11 @@ fn a_position_of_an_earlier_leader_epoch_does_not_move_the_high_watermark() {
     assert_eq!(bench.fetch(1, current).high_watermark, Offset(1));
 }
 
+chronik_model::killed_by!(
+    OldPositionCounts,
+    a_position_of_an_earlier_leader_epoch_does_not_move_the_high_watermark
+);
+
 #[test]
 fn a_leader_makes_way_when_it_reads_a_batch_with_a_wrong_leader_epoch() {
     let mut bench = Bench::new(&[1, 2]);

@@ -257,6 +257,11 @@ fn a_reply_does_not_wait_when_all_records_are_committed() {
     );
 }
 
+chronik_model::killed_by!(
+    GroupReplyForgotten,
+    a_reply_does_not_wait_when_all_records_are_committed
+);
+
 #[test]
 fn what_a_timer_appends_past_the_journal_is_written_in_the_same_step() {
     let mut bench = with_written_commit();

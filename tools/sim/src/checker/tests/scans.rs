@@ -25,9 +25,9 @@ fn what_was_acknowledged_or_served_is_there() {
         ("", Some(Rule::Unseen)),
         ("d1 drops a", None),
         ("wiped", None),
-        ("damaged a-0 1..2", Some(Rule::Unseen)),
-        ("damaged a-0 1..2\n. scan a-0 0..2: 0=u", None),
-        ("damaged a-0 1..2\n. scan a-0 0..2:", Some(Rule::Lost)),
+        ("damaged a-0 0..2", Some(Rule::Unseen)),
+        ("damaged a-0 0..2\n. scan a-0 0..2:", None),
+        ("damaged a-0 2..3\n. scan a-0 0..3:", Some(Rule::Lost)),
         ("damaged a-0 0..2\n. scan a-0 0..3:", Some(Rule::Skipped)),
         ("damaged a-0 0..2\n. scan a-0 0..3: 2=w", None),
         (
@@ -186,30 +186,6 @@ fn a_power_cut_takes_a_suffix_of_what_is_flushed_now_and_then() {
         ("power\n. scan a-0 0..2: 0=u 1=v", None),
         ("power\n. scan a-0 0..0:", None),
         ("crash\n. scan a-0 0..2: 0=u 1=v", Some(Rule::EndWentBack)),
-        (
-            "damaged a-0 2..3\ncrash\nserves\n. scan a-0 0..2: 0=u 1=v",
-            None,
-        ),
-        (
-            "crash\ndamaged a-0 2..3\nserves\n. scan a-0 0..2: 0=u 1=v",
-            None,
-        ),
-        (
-            "damaged a-0 2..3\ncrash\n. scan a-0 0..2: 0=u 1=v",
-            Some(Rule::EndWentBack),
-        ),
-        (
-            "damaged a-0 2..3\n. scan a-0 0..2: 0=u 1=v",
-            Some(Rule::EndWentBack),
-        ),
-        (
-            "damaged a-0 2..3\ncrash\nserves\n. scan a-0 0..0:",
-            Some(Rule::EndWentBack),
-        ),
-        (
-            "topic b 1 lazy\ndamaged b-0 0..1\ncrash\nserves\n. scan a-0 0..2: 0=u 1=v",
-            Some(Rule::EndWentBack),
-        ),
         ("power\n. scan a-0 0..3: 2=w", Some(Rule::Lost)),
         (
             "power\nc1 reads a-0 0: 0=u 1=v 2=w\n. scan a-0 0..2: 0=u 1=v",
@@ -250,6 +226,45 @@ fn a_power_cut_takes_a_suffix_of_what_is_flushed_now_and_then() {
         (
             "power\nc1 reads a-0 0 asked=4: 0=u 1=v 2=w\n. scan a-0 0..0:",
             None,
+        ),
+    ] {
+        let verdict = super::judge(&format!("{SENT}{facts}"));
+        assert_eq!(verdict.err().map(|it| it.rule), breaks, "{facts}");
+    }
+}
+
+#[test]
+fn a_start_cuts_what_is_flushed_now_and_then_at_its_damage() {
+    const SENT: &str = "topic a 1 lazy
+        p1 sends #1 a-0: u v
+        p1 acked #1 0
+        p1 sends #2 a-0: w
+        p1 acked #2 2
+        ";
+    for (facts, breaks) in [
+        (
+            "damaged a-0 2..3\ncrash\nserves\n. scan a-0 0..2: 0=u 1=v",
+            None,
+        ),
+        (
+            "crash\ndamaged a-0 2..3\nserves\n. scan a-0 0..2: 0=u 1=v",
+            None,
+        ),
+        (
+            "damaged a-0 2..3\ncrash\n. scan a-0 0..2: 0=u 1=v",
+            Some(Rule::EndWentBack),
+        ),
+        (
+            "damaged a-0 2..3\n. scan a-0 0..2: 0=u 1=v",
+            Some(Rule::EndWentBack),
+        ),
+        (
+            "damaged a-0 2..3\ncrash\nserves\n. scan a-0 0..0:",
+            Some(Rule::EndWentBack),
+        ),
+        (
+            "topic b 1 lazy\ndamaged b-0 0..1\ncrash\nserves\n. scan a-0 0..2: 0=u 1=v",
+            Some(Rule::EndWentBack),
         ),
     ] {
         let verdict = super::judge(&format!("{SENT}{facts}"));

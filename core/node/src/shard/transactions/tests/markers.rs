@@ -92,6 +92,11 @@ fn a_delayed_copy_of_a_marker_does_not_end_the_next_transaction_of_protocol_1() 
     assert_eq!(bench.offset(-1, true), Offset(2));
 }
 
+chronik_model::killed_by!(
+    LateMarkerAccepted,
+    a_delayed_copy_of_a_marker_does_not_end_the_next_transaction_of_protocol_1
+);
+
 #[test]
 fn a_marker_that_no_follower_fetches_is_refused_after_five_seconds() {
     let mut bench = Bench::new();
