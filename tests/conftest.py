@@ -1,16 +1,14 @@
 """Fixtures and rules common to all suites."""
 
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 import pytest
 
 from clients import harness, skips
 from clients.harness import Broker
-from clients.serving import RUNNING, scratch, serve
+from clients.serving import RUNNING, BrokerFactory, scratch, serve
 from clients.tools import require_tool
-
-BrokerFactory = Callable[..., Broker]
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

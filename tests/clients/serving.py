@@ -1,7 +1,7 @@
 """What the fixtures of all suites share: a directory that goes when it is not needed, a broker that must stop."""
 
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -9,6 +9,7 @@ import pytest
 
 from clients.harness import Broker
 
+BrokerFactory = Callable[..., Broker]
 RUNNING: pytest.StashKey[list[Broker]] = pytest.StashKey()
 
 

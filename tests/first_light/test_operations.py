@@ -142,7 +142,8 @@ def test_without_arguments_only_cargo_run_starts_a_server(tmp_path: Path):
         typed = f"{produce} && {consume}"
         assert "hi" in subprocess.check_output(typed, shell=True, text=True, timeout=COMMAND_DEADLINE_S).split()
         console = re.search(r"(http://\S+) +console", log.read_text())[1]
-        with urllib.request.urlopen(console, timeout=COMMAND_DEADLINE_S) as page:
+        as_a_browser = urllib.request.Request(console, headers={"Accept": "text/html"})
+        with urllib.request.urlopen(as_a_browser, timeout=COMMAND_DEADLINE_S) as page:
             assert b"<html" in page.read()
     finally:
         server.kill()

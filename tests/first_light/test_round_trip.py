@@ -11,7 +11,6 @@ from kafka import KafkaConsumer, KafkaProducer
 from clients.harness import Broker
 from clients.reading import Entry, assert_same, consumer, create_topic, messages, read_partitions
 
-pytestmark = pytest.mark.gate
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 RECORDS = 500
@@ -111,6 +110,7 @@ READERS = {"librdkafka": read_with_librdkafka, "kafka-python": read_with_kafka_p
 
 @pytest.mark.parametrize("codec", CODECS)
 @pytest.mark.parametrize("writer", WRITERS)
+@pytest.mark.gate
 def test_every_codec_is_read_back_by_both_clients(broker: Broker, topic: str, writer: str, codec: str):
     create_topic(broker.bootstrap, topic)
 
@@ -122,6 +122,7 @@ def test_every_codec_is_read_back_by_both_clients(broker: Broker, topic: str, wr
 
 
 @pytest.mark.parametrize("acks", ["0", "1", "all"])
+@pytest.mark.gate
 def test_every_level_of_acks_stores_the_records(broker: Broker, topic: str, acks: str):
     create_topic(broker.bootstrap, topic)
 
@@ -132,6 +133,7 @@ def test_every_level_of_acks_stores_the_records(broker: Broker, topic: str, acks
 
 
 @pytest.mark.parametrize("client", WRITERS)
+@pytest.mark.gate
 def test_idempotent_producers_write_in_order(broker: Broker, topic: str, client: str):
     create_topic(broker.bootstrap, topic)
 
@@ -141,6 +143,7 @@ def test_idempotent_producers_write_in_order(broker: Broker, topic: str, client:
     assert_same(read_with_librdkafka(broker.bootstrap, topic), expected(), "records")
 
 
+@pytest.mark.gate
 def test_null_and_empty_are_told_apart(broker: Broker, topic: str):
     create_topic(broker.bootstrap, topic)
     pairs = [(None, b"no key"), (b"", b"empty key"), (b"no value", None), (b"empty value", b"")]
@@ -155,6 +158,7 @@ def test_null_and_empty_are_told_apart(broker: Broker, topic: str):
 
 
 @pytest.mark.parametrize("codec", ["none", "zstd"])
+@pytest.mark.gate
 def test_reading_may_start_inside_a_batch(broker: Broker, topic: str, codec: str):
     create_topic(broker.bootstrap, topic)
     produce_with_librdkafka(broker.bootstrap, topic, compression_type=codec, linger_ms=200)
@@ -164,6 +168,7 @@ def test_reading_may_start_inside_a_batch(broker: Broker, topic: str, codec: str
         assert_same(found, expected()[start:], f"from offset {start}")
 
 
+@pytest.mark.gate
 def test_a_fetch_limit_below_one_batch_still_makes_progress(broker: Broker, topic: str):
     create_topic(broker.bootstrap, topic)
     produce_with_librdkafka(broker.bootstrap, topic, linger_ms=200)
@@ -194,6 +199,7 @@ def test_a_waiting_fetch_is_answered_by_the_next_record(broker: Broker, topic: s
 
 # Wire versions that kafka-python derives from the broker release it is told to expect.
 @pytest.mark.parametrize("release", [(0, 11), (1, 0), (1, 1), (2, 1), (2, 4), (3, 0)], ids=lambda r: f"{r[0]}.{r[1]}")
+@pytest.mark.gate
 def test_clients_that_speak_old_versions_are_served(broker: Broker, topic: str, release: tuple[int, int]):
     create_topic(broker.bootstrap, topic)
 
@@ -204,6 +210,7 @@ def test_clients_that_speak_old_versions_are_served(broker: Broker, topic: str, 
     assert_same(found, expected(), f"records as release {release} sees them")
 
 
+@pytest.mark.gate
 def test_log_append_time_replaces_the_producers_time(broker: Broker, topic: str):
     create_topic(broker.bootstrap, topic, config={"message.timestamp.type": "LogAppendTime"})
     before_ms = int(time.time() * 1_000)
@@ -219,6 +226,7 @@ def test_log_append_time_replaces_the_producers_time(broker: Broker, topic: str)
         assert before_ms <= timestamp_ms <= after_ms
 
 
+@pytest.mark.gate
 def test_many_partitions_keep_their_records_apart(broker: Broker, topic: str):
     partitions = 16
     create_topic(broker.bootstrap, topic, partitions)
@@ -232,6 +240,7 @@ def test_many_partitions_keep_their_records_apart(broker: Broker, topic: str):
         assert entries == [Entry(o, None, str(n).encode()) for o, n in enumerate(numbers)]
 
 
+@pytest.mark.gate
 def test_a_large_record_comes_back_whole(broker: Broker, topic: str):
     create_topic(broker.bootstrap, topic)
     large = bytes(range(256)) * 4_000
@@ -244,6 +253,7 @@ def test_a_large_record_comes_back_whole(broker: Broker, topic: str):
     assert len(entries) == 1 and entries[0].value == large
 
 
+@pytest.mark.gate
 def test_records_survive_a_graceful_restart(new_broker, topic: str):
     broker = new_broker()
     broker.start()

@@ -16,7 +16,6 @@ from protocol import Identity
 from clients.harness import Broker, die_with_parent
 from clients.reading import create_topic
 
-pytestmark = pytest.mark.gate
 
 HERE = Path(__file__).parent
 BYSTANDERS = "bystanders"
@@ -67,6 +66,7 @@ LIES = {
 
 
 @pytest.mark.parametrize("lie", LIES)
+@pytest.mark.gate
 def test_who_lies_about_itself_is_refused(group_broker: Broker, member: Alone, topic: str, lie: str):
     twist, expected = LIES[lie]
     who = twist(member.who)
@@ -79,12 +79,14 @@ def test_who_lies_about_itself_is_refused(group_broker: Broker, member: Alone, t
         assert asker.fetch(member.who.group, topic, 1) == (protocol.NONE, {}), "a refused commit is there"
 
 
+@pytest.mark.gate
 def test_an_outsider_does_not_commit_for_a_group_with_members(group_broker: Broker, member: Alone, topic: str):
     with Asker(group_broker.port) as asker:
         outsider = Identity(member.who.group)
         assert asker.commit(outsider, topic, {0: 666}) == {0: protocol.UNKNOWN_MEMBER_ID}
 
 
+@pytest.mark.gate
 def test_an_assignment_for_strangers_reaches_nobody(group_broker: Broker, bystander: Alone, topic: str):
     group = f"strangers-{topic}"
     with Asker(group_broker.port) as leader:
@@ -96,6 +98,7 @@ def test_an_assignment_for_strangers_reaches_nobody(group_broker: Broker, bystan
         assert leader.heartbeat(who) == protocol.NONE
 
 
+@pytest.mark.gate
 def test_joins_that_do_not_fit_are_refused(group_broker: Broker, member: Alone):
     with Asker(group_broker.port) as asker:
         group = member.who.group
@@ -107,6 +110,7 @@ def test_joins_that_do_not_fit_are_refused(group_broker: Broker, member: Alone):
             assert refused.error == protocol.INVALID_SESSION_TIMEOUT, timeout_ms
 
 
+@pytest.mark.gate
 def test_commits_that_can_not_be_kept_are_refused(group_broker: Broker, member: Alone, topic: str):
     who = member.who
     with Asker(group_broker.port) as asker:
@@ -122,6 +126,7 @@ def test_commits_that_can_not_be_kept_are_refused(group_broker: Broker, member: 
         assert asker.fetch(who.group, topic, 1) == (protocol.NONE, {0: 4})
 
 
+@pytest.mark.gate
 def test_metadata_that_is_no_string_ends_the_connection(group_broker: Broker, member: Alone, topic: str):
     with Asker(group_broker.port) as asker, pytest.raises(ConnectionError):
         asker.long_commit(member.who, topic, 0, 3, "m" * (1 << 20))

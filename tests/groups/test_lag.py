@@ -24,7 +24,7 @@ SCRAPE_DEADLINE_S = 20.0
 MANY = 5_000
 MOST_PER_GROUP_S = 0.0005
 
-pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
+pytestmark = pytest.mark.chronik_only
 
 
 @pytest.fixture
@@ -34,6 +34,7 @@ def lag_broker(new_broker) -> ChronikBroker:
     return broker
 
 
+@pytest.mark.gate
 def test_lag_is_what_is_ahead_of_the_commit(lag_broker: ChronikBroker, topic: str):
     create_topic(lag_broker.bootstrap, topic, 2)
     wait_for_coordinators(lag_broker.port, [GROUP])
@@ -50,6 +51,7 @@ def test_lag_is_what_is_ahead_of_the_commit(lag_broker: ChronikBroker, topic: st
     assert metrics[f'chronik_group_state{{group="{GROUP}",type="classic",state="Empty"}}'] == 1
 
 
+@pytest.mark.gate
 def test_deleted_records_are_ahead_of_nobody(lag_broker: ChronikBroker, topic: str):
     create_topic(lag_broker.bootstrap, topic)
     wait_for_coordinators(lag_broker.port, [GROUP])
@@ -63,6 +65,7 @@ def test_deleted_records_are_ahead_of_nobody(lag_broker: ChronikBroker, topic: s
         assert scrape(lag_broker)[records(topic, 0)] == left
 
 
+@pytest.mark.gate
 def test_members_are_counted_until_they_are_gone(lag_broker: ChronikBroker):
     wait_for_coordinators(lag_broker.port, ["lonely"])
     with Alone(lag_broker.port, "lonely"):

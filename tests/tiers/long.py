@@ -89,7 +89,8 @@ def run(chosen: Sequence[str], resume: bool, for_pytest: Sequence[str]) -> bool:
     """Runs these areas, and prints the time of each. Returns whether all have passed."""
     FOLDER.mkdir(parents=True, exist_ok=True)
     passed = [Timed(**one) for one in json.loads(PASSED.read_text())] if resume and PASSED.exists() else []
-    earlier, failed = {one.name for one in passed}, []
+    earlier = {one.name for one in passed}
+    failed: list[Timed] = []
     PASSED.write_text(json.dumps([asdict(one) for one in passed]))
     for area in (area for area in chosen if area not in earlier):
         log = FOLDER / f"{area}.log"

@@ -68,6 +68,7 @@ impl LogStore {
             return nothing;
         }
         if mutant!(RetentionHidesSegment)
+            && log.config.cleanup_delete
             && log.config.retention_ms.is_some()
             && let Some(from) = log.next_base(log.log_start).filter(|it| *it > request.from)
         {
