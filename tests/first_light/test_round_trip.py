@@ -11,7 +11,6 @@ from kafka import KafkaConsumer, KafkaProducer
 from clients.harness import Broker
 from clients.reading import Entry, assert_same, consumer, create_topic, messages, read_partitions
 
-
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 RECORDS = 500
 FIRST_TIMESTAMP_MS = 1_700_000_000_000

@@ -16,7 +16,6 @@ from protocol import Identity
 from clients.harness import Broker, die_with_parent
 from clients.reading import create_topic
 
-
 HERE = Path(__file__).parent
 BYSTANDERS = "bystanders"
 # A string has at most so many bytes, also where its length has room for more.

@@ -33,6 +33,7 @@ const OF_TRANSACTIONS: &[Mutant] = &[
     Mutant::StableEarlyIfCompacted,
     Mutant::StableEarlyAfterDeletion,
     Mutant::ZombieCommitsOffsets,
+    Mutant::InputRepeated,
     Mutant::AbortedOfAnotherView,
     Mutant::MarkerCompactedEarly,
     Mutant::LateEndTxnAccepted,

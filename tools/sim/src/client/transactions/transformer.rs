@@ -78,5 +78,6 @@ async fn transform(
     }
     let commit = client.dice.chance(85);
     producer.end(client, commit).await?;
-    Ok(if commit { to } else { from })
+    let repeats = chronik_model::mutant!(InputRepeated) && client.dice.chance(10);
+    Ok(if commit && !repeats { to } else { from })
 }
