@@ -13,6 +13,7 @@ pub mod odd;
 pub mod offsets;
 pub mod producer;
 pub mod scanner;
+mod script;
 pub mod topics;
 pub mod transactions;
 pub mod values;

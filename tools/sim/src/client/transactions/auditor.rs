@@ -4,7 +4,7 @@ use chronik_protocol::ApiKey;
 use chronik_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, StrBytes};
 
 use super::GROUPS;
-use super::client::{Call, Client, Failure, Target};
+use crate::client::script::{Call, Client, Failure, Target};
 use super::fetch::{EARLIEST, LATEST, Wish, fetch, list, read_offset};
 use crate::actor::BrokerId;
 use crate::history::{Bookmark, Part, TxnFact, TxnTopic};

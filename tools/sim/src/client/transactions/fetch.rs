@@ -15,7 +15,7 @@ use chronik_protocol::messages::{
     OffsetFetchRequest, OffsetFetchResponse, StrBytes,
 };
 
-use super::client::{Call, Client, Failure, Target, first_error, topic_name};
+use crate::client::script::{Call, Client, Failure, Target, first_error, topic_name};
 use crate::actor::ActorId;
 use crate::client::offsets::{group_name, listed};
 use crate::client::values::read_records;

@@ -1,32 +1,27 @@
-//! Transactional clients. Each follows a script, which is an `async` function that the world's inputs drive.
+//! Transactional clients. Each follows a script (`super::script`).
 //!
 //! | File | What it has |
 //! | --- | --- |
-//! | `script` | the actor that runs a script, and its connections |
-//! | `client` | requests: where they go, and when they are repeated |
 //! | `producer` | a transactional producer of either protocol |
 //! | `fetch` | reading records and offsets as `read_committed` consumers do |
 //! | `member` | membership in a group of either protocol |
 //! | `writer`, `transformer`, `reader`, `operator`, `auditor` | the scripts |
 
 mod auditor;
-mod client;
 mod fetch;
 mod member;
 mod operator;
 mod producer;
 mod reader;
-mod script;
 mod transformer;
 mod writer;
 
-use self::client::Client;
 use self::producer::{Producer, Protocol};
-use self::script::Scripted;
 use super::desk::Terms;
 use super::dice::Dice;
+use super::script::{Client, Scripted};
 use crate::actor::Actor;
-use crate::history::Bookmark;
+use crate::history::{Bookmark, Deed, Fact, TxnFact};
 
 /// What a transactional client does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -115,6 +110,16 @@ impl Role {
             Self::Auditor => auditor::run(&mut client).await,
         };
         Box::new(Scripted::new(self, terms, dice, script))
+    }
+}
+
+impl Client {
+    fn tell(&self, fact: TxnFact) {
+        self.note(Fact::Transactional(fact));
+    }
+
+    fn did(&self, deed: Deed) {
+        self.tell(TxnFact::Did(deed));
     }
 }
 

@@ -20,7 +20,7 @@ use chronik_protocol::messages::{
 };
 
 use super::auditor::settle;
-use super::client::{Call, Client, Target, first_error, topic_name};
+use crate::client::script::{Call, Client, Target, first_error, topic_name};
 use super::fetch::{LATEST, list};
 use super::producer::{Producer, Protocol};
 use super::{FENCED_NAME, writer_name};

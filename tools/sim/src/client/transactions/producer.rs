@@ -15,7 +15,7 @@ use chronik_protocol::messages::{
     TxnOffsetCommitResponse,
 };
 
-use super::client::{ATTEMPTS, Api, Call, Client, Failure, Target, first_error};
+use crate::client::script::{ATTEMPTS, Api, Call, Client, Failure, Target, first_error};
 use crate::client::offsets::Credentials;
 use crate::history::{Bookmark, Deed, Part, TxnFact, TxnId, Written};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chronik_model::ErrorCode;
 
 use super::GROUPS;
-use super::client::{Client, Failure, Target};
+use crate::client::script::{Client, Failure, Target};
 use super::fetch::{EARLIEST, Wish, fetch, list, read_offset};
 use crate::history::{Bookmark, Part};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::TRANSFORMERS_GROUP;
-use super::client::{Client, Failure, Target};
+use crate::client::script::{Client, Failure, Target};
 use super::fetch::{Wish, fetch, read_offset};
 use super::member::{Member, SESSION_MS};
 use super::producer::Producer;

@@ -1,6 +1,6 @@
 //! A producer that ends its transactions in every way there is.
 
-use super::client::{Client, Failure};
+use crate::client::script::{Client, Failure};
 use super::operator::abort_by_hand;
 use super::producer::Producer;
 use crate::client::offsets::Credentials;

@@ -14,19 +14,19 @@ use chronik_protocol::messages::{
     MetadataResponse, StrBytes, TopicName,
 };
 
-use super::script::Board;
+use super::Board;
 use crate::actor::{ActorId, BrokerId};
 use crate::client::desk::Terms;
 use crate::client::dice::{Dice, MS};
 use crate::client::offsets::group_name;
-use crate::history::{Deed, Fact, Part, TxnFact, TxnTopic};
+use crate::history::{Fact, Part, TxnTopic};
 
 /// An API and its version.
-pub(super) type Api = (ApiKey, i16);
+pub(crate) type Api = (ApiKey, i16);
 
 /// Whom a request is for.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Target {
+pub(crate) enum Target {
     Leader(Part),
     /// The coordinator of this transactional id.
     Transactions(String),
@@ -37,16 +37,16 @@ pub(super) enum Target {
 
 /// A request, and the errors beside [`PASSING`] that it may get.
 #[derive(Debug)]
-pub(super) struct Call<'a, Q> {
-    pub(super) target: Target,
-    pub(super) api: Api,
-    pub(super) request: &'a Q,
-    pub(super) refusals: &'a [ErrorCode],
+pub(crate) struct Call<'a, Q> {
+    pub(crate) target: Target,
+    pub(crate) api: Api,
+    pub(crate) request: &'a Q,
+    pub(crate) refusals: &'a [ErrorCode],
 }
 
 /// Why a request has no good reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Failure {
+pub(crate) enum Failure {
     /// No broker has given a final answer.
     Unknown,
     Refused(ErrorCode),
@@ -54,16 +54,16 @@ pub(super) enum Failure {
 
 /// See the module.
 #[derive(Debug)]
-pub(super) struct Client {
-    pub(super) id: ActorId,
-    pub(super) brokers: u16,
-    pub(super) dice: Dice,
+pub(crate) struct Client {
+    pub(crate) id: ActorId,
+    pub(crate) brokers: u16,
+    pub(crate) dice: Dice,
     /// Whether a request may still be on its way, or may have had an effect that no reply told of.
-    pub(super) is_in_doubt: bool,
+    pub(crate) is_in_doubt: bool,
     /// When the last request that was answered had been sent.
-    pub(super) asked: Mono,
+    pub(crate) asked: Mono,
     /// How long replies may take, in ns.
-    pub(super) timeout: u64,
+    pub(crate) timeout: u64,
     board: Rc<RefCell<Board>>,
     routes: BTreeMap<Target, BrokerId>,
     topic_ids: BTreeMap<TxnTopic, TopicId>,
@@ -93,61 +93,57 @@ impl Client {
         }
     }
 
-    pub(super) fn now(&self) -> Mono {
+    pub(crate) fn now(&self) -> Mono {
         self.board.borrow().now
     }
 
     /// Whether new work may begin.
-    pub(super) fn may_begin(&self) -> bool {
+    pub(crate) fn may_begin(&self) -> bool {
         !self.board.borrow().is_winding_down
     }
 
-    pub(super) fn tell(&self, fact: TxnFact) {
-        let fact = Fact::Transactional(fact);
+    /// Adds to the history.
+    pub(crate) fn note(&self, fact: Fact) {
         self.board.borrow_mut().out.facts.push(fact);
     }
 
-    pub(super) fn did(&self, deed: Deed) {
-        self.tell(TxnFact::Did(deed));
-    }
-
     /// A broker has broken the protocol.
-    pub(super) fn complain(&self, what: String) {
-        self.board.borrow_mut().out.facts.push(Fact::Protocol(what));
+    pub(crate) fn complain(&self, what: String) {
+        self.note(Fact::Protocol(what));
     }
 
     /// Draws a version for one request.
-    pub(super) fn api(&mut self, key: ApiKey, oldest: i16, newest: i16) -> Api {
+    pub(crate) fn api(&mut self, key: ApiKey, oldest: i16, newest: i16) -> Api {
         let drawn = self.dice.small(oldest.into(), newest.into());
         (key, i16::try_from(drawn).unwrap_or(newest))
     }
 
-    pub(super) fn any_broker(&mut self) -> BrokerId {
+    pub(crate) fn any_broker(&mut self) -> BrokerId {
         let drawn = self.dice.index(usize::from(self.brokers));
         BrokerId(u16::try_from(drawn).unwrap_or(0))
     }
 
     /// The id of a topic whose leaders were found.
-    pub(super) fn topic_id(&self, topic: TxnTopic) -> TopicId {
+    pub(crate) fn topic_id(&self, topic: TxnTopic) -> TopicId {
         *self.topic_ids.get(&topic).unwrap_or(&TopicId::ZERO)
     }
 
     /// Waits for a time of this range, in ms.
-    pub(super) async fn sleep(&mut self, low_ms: u64, high_ms: u64) {
+    pub(crate) async fn sleep(&mut self, low_ms: u64, high_ms: u64) {
         let at = self.dice.later(self.now(), low_ms, high_ms);
         self.wait(Some(at), |board| (board.now >= at).then_some(()))
             .await;
     }
 
     /// The same, but only while new work may begin.
-    pub(super) async fn pause(&mut self, low_ms: u64, high_ms: u64) {
+    pub(crate) async fn pause(&mut self, low_ms: u64, high_ms: u64) {
         let at = self.dice.later(self.now(), low_ms, high_ms);
         let is_over = |board: &mut Board| (board.now >= at || board.is_winding_down).then_some(());
         self.wait(Some(at), is_over).await;
     }
 
     /// Pauses so that the budget lasts as long as the run, but at most for `most_ms`.
-    pub(super) async fn think(&mut self, most_ms: u64) {
+    pub(crate) async fn think(&mut self, most_ms: u64) {
         let operations = self.board.borrow().operations;
         let left = self.budget.saturating_sub(operations).max(1);
         let owed = (operations - self.paid).max(1);
@@ -157,7 +153,7 @@ impl Client {
     }
 
     /// Sends a request until it has a final answer, or too often. `code` finds the error in a reply.
-    pub(super) async fn insist<Q: Encodable, R: Decodable>(
+    pub(crate) async fn insist<Q: Encodable, R: Decodable>(
         &mut self,
         call: &Call<'_, Q>,
         code: impl Fn(&R) -> i16,
@@ -171,13 +167,13 @@ impl Client {
         Err(Failure::Unknown)
     }
 
-    pub(super) async fn back_off(&mut self, attempt: u32) {
+    pub(crate) async fn back_off(&mut self, attempt: u32) {
         let most_ms = (4 << attempt).min(200);
         self.sleep(most_ms / 2, most_ms).await;
     }
 
     /// Sends a request once.
-    pub(super) async fn ask<Q: Encodable, R: Decodable>(
+    pub(crate) async fn ask<Q: Encodable, R: Decodable>(
         &mut self,
         call: &Call<'_, Q>,
         code: impl Fn(&R) -> i16,
@@ -187,7 +183,7 @@ impl Client {
     }
 
     /// Sends a request, and returns the ticket for its reply. `None` if its broker can not be reached.
-    pub(super) async fn send<Q: Encodable>(&mut self, call: &Call<'_, Q>) -> Option<u64> {
+    pub(crate) async fn send<Q: Encodable>(&mut self, call: &Call<'_, Q>) -> Option<u64> {
         let broker = self.locate(&call.target).await?;
         let ticket = self.put(broker, call.api, call.request, true).await;
         self.board.borrow_mut().operations += 1;
@@ -198,14 +194,14 @@ impl Client {
     }
 
     /// Sends a request on a connection of its own. Nobody waits for the reply.
-    pub(super) async fn post<Q: Encodable>(&mut self, target: &Target, api: Api, request: &Q) {
+    pub(crate) async fn post<Q: Encodable>(&mut self, target: &Target, api: Api, request: &Q) {
         if let Some(broker) = self.locate(target).await {
             self.put(broker, api, request, false).await;
         }
     }
 
     /// Waits for the reply to a request that was sent.
-    pub(super) async fn receive<Q, R: Decodable>(
+    pub(crate) async fn receive<Q, R: Decodable>(
         &mut self,
         call: &Call<'_, Q>,
         ticket: u64,
@@ -238,7 +234,7 @@ impl Client {
     }
 
     /// Waits until every topic has been made.
-    pub(super) async fn await_topics(&mut self) {
+    pub(crate) async fn await_topics(&mut self) {
         while self.may_begin() && self.topic_ids.len() < TxnTopic::ALL.len() {
             self.pause(50, 200).await;
             self.find_leaders().await;
@@ -246,7 +242,7 @@ impl Client {
     }
 
     /// The broker that a target is, as far as this client can find out.
-    pub(super) async fn locate(&mut self, target: &Target) -> Option<BrokerId> {
+    pub(crate) async fn locate(&mut self, target: &Target) -> Option<BrokerId> {
         if !self.routes.contains_key(target) {
             match target {
                 Target::Broker(broker) => return Some(*broker),
@@ -343,17 +339,17 @@ impl Client {
     }
 }
 
-pub(super) fn topic_name(topic: TxnTopic) -> TopicName {
+pub(crate) fn topic_name(topic: TxnTopic) -> TopicName {
     TopicName(StrBytes::from_static_str(topic.name()))
 }
 
 /// The first error among these codes, or 0.
-pub(super) fn first_error(mut codes: impl Iterator<Item = i16>) -> i16 {
+pub(crate) fn first_error(mut codes: impl Iterator<Item = i16>) -> i16 {
     codes.find(|code| *code != 0).unwrap_or(0)
 }
 
 /// How often a request is sent, at most.
-pub(super) const ATTEMPTS: u32 = 10;
+pub(crate) const ATTEMPTS: u32 = 10;
 /// Key types of FindCoordinator.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;

@@ -1,5 +1,7 @@
 //! An actor that runs an `async` function. The function waits on a [`Board`], and every input of the world polls it.
 
+mod client;
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,8 +11,9 @@ use std::task::{Context, Waker};
 
 use chronik_model::Mono;
 
-use super::Role;
-use super::client::Client;
+pub(super) use self::client::{
+    ATTEMPTS, Api, Call, Client, Failure, Target, first_error, topic_name,
+};
 use crate::actor::{Actor, ActorInput, ActorOutputs, BrokerId};
 use crate::client::connection::{Connection, Event, Habits, Reply};
 use crate::client::desk::Terms;
@@ -18,31 +21,32 @@ use crate::client::dice::{Dice, MS};
 use crate::history::Fact;
 
 /// Joins a request with its reply; `None` where nobody waits for the reply.
-pub(super) type Ticket = Option<u64>;
+type Ticket = Option<u64>;
 
 /// What a script shares with its actor.
 #[derive(Debug)]
-pub(super) struct Board {
-    pub(super) now: Mono,
-    pub(super) is_winding_down: bool,
+struct Board {
+    now: Mono,
+    is_winding_down: bool,
     /// When the script wants to be polled, whatever else happens.
-    pub(super) wake_at: Option<Mono>,
+    wake_at: Option<Mono>,
     /// Two for each broker. The second carries requests that nobody waits for. A lost one stays closed.
-    pub(super) lines: Vec<Connection<Ticket>>,
+    lines: Vec<Connection<Ticket>>,
     /// Lines that have been asked to open and have not been lost since.
-    pub(super) is_wanted: Vec<bool>,
+    is_wanted: Vec<bool>,
     /// By ticket; `None` for a request that nobody will answer.
-    pub(super) replies: BTreeMap<u64, Option<Reply<()>>>,
-    pub(super) out: ActorOutputs,
+    replies: BTreeMap<u64, Option<Reply<()>>>,
+    out: ActorOutputs,
     /// Requests without those that only look for a broker.
-    pub(super) operations: u64,
+    operations: u64,
     /// The last thing that went wrong.
-    pub(super) trouble: String,
+    trouble: String,
 }
 
 /// See the module.
 pub(super) struct Scripted {
-    role: Role,
+    /// What it is, for whoever asks why a run does not end.
+    role: String,
     board: Rc<RefCell<Board>>,
     dice: Dice,
     /// `None` once it has ended.
@@ -51,7 +55,7 @@ pub(super) struct Scripted {
 
 impl Scripted {
     pub(super) fn new(
-        role: Role,
+        role: impl fmt::Debug,
         terms: &Terms,
         mut dice: Dice,
         script: impl AsyncFnOnce(Client) + 'static,
@@ -82,7 +86,7 @@ impl Scripted {
         }));
         let client = Client::new(Rc::clone(&board), terms, timeout, dice.clone());
         Self {
-            role,
+            role: format!("{role:?}"),
             board,
             dice,
             script: Some(Box::pin(async move { script(client).await })),
@@ -151,11 +155,8 @@ impl Actor for Scripted {
     }
 
     fn state(&self) -> String {
-        format!(
-            "{:?}, last trouble: {}",
-            self.role,
-            self.board.borrow().trouble
-        )
+        let trouble = &self.board.borrow().trouble;
+        format!("{}, last trouble: {trouble}", self.role)
     }
 
     fn operations(&self) -> u64 {
