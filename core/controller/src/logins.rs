@@ -5,7 +5,7 @@ pub(crate) mod requests;
 
 use std::sync::Arc;
 
-use chronik_model::Principal;
+use chronik_model::{Principal, mutant};
 use chronik_security::sasl::{
     Accounts, Fingerprint, ScramCredential, ScramHash, Secret, TokenAccount,
 };
@@ -106,6 +106,7 @@ impl Logins {
                 let users = &mut self.users[place(change.hash)];
                 match &change.credential {
                     Some(new) => users.insert(change.name.clone(), Arc::new(new.clone())),
+                    None if mutant!(RemovedUserStays) => None,
                     None => users.remove(&change.name),
                 };
             }

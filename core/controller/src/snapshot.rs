@@ -3,7 +3,7 @@
 //! `docs/formats/metadata-snapshot.md` draws them.
 
 use bytes::Bytes;
-use chronik_model::{NodeId, Offset, PartitionIndex, ProducerId};
+use chronik_model::{NodeId, Offset, PartitionIndex, ProducerId, mutant};
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::delta::MetadataDelta;
@@ -113,14 +113,16 @@ fn write_records(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
     for topic in image.topics() {
         write_topic(topic, &mut write);
     }
-    for acl in image.acls().iter() {
+    let acls = image.acls().iter();
+    for acl in acls.filter(|_| !mutant!(SnapshotForgetsAcls)) {
         write(MetadataRecord::AclCreated(acl.clone()));
     }
     crate::quotas::records(image.quotas()).for_each(&mut write);
     for event in image.history().events() {
         write(MetadataRecord::Happened(event));
     }
-    for record in image.logins().records() {
+    let logins = image.logins().records();
+    for record in logins.filter(|_| !mutant!(SnapshotForgetsUsers)) {
         write(MetadataRecord::Login(record));
     }
     for changed in image.config_history().keys() {

@@ -160,6 +160,17 @@ mod chosen {
         CrashedReplicaLeadsAlone: "a crashed replica leads without a second log to compare with",
         WipedDiskStaysEligible: "a broker with a new data directory keeps its place in the ELR",
         RollCallSkipped: "a voter that has just started is trusted to have all entries that it had confirmed",
+        ServedAfterFailedLogin: "a connection whose login has failed is served until it is closed",
+        RemovedUserStays: "the removal of a user is acknowledged and has no effect",
+        SnapshotForgetsUsers: "a snapshot of the metadata leaves out the users",
+        SnapshotForgetsAcls: "a snapshot of the metadata leaves out the ACLs",
+        AllowBeatsDeny: "the first ACL that applies decides, even an ALLOW before a DENY",
+        QuotaPerFrontend: "each event loop counts quotas by itself",
+        DelayNotEnforced: "a reply names a delay, and its connection is read all the same",
+        TunnelNotIntroduced: "a tunnel does not name its client, so the leader checks the rights of the forwarding node",
+        LostForwardRefused: "a forwarded batch whose leader does not answer is reported as refused",
+        RestoreAnsweredEarly: "restored batches are acknowledged before the high watermark has passed them",
+        ClosedTopicServed: "consumers can read a topic while it is being restored",
     }
 
     thread_local! {

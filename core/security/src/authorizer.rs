@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use chronik_model::Principal;
 use chronik_model::rights::{Operation, ResourceType};
+use chronik_model::{Principal, mutant};
 
 use crate::acl::{Acl, Acls, CLUSTER_NAME, Pattern, WILDCARD};
 
@@ -104,7 +104,7 @@ impl Authorizer {
             is_protected = true;
             let applying = pattern.applying(who.principal, who.host);
             for acl in applying.filter(|acl| acl.covers(operation)) {
-                if !acl.is_allow() {
+                if !acl.is_allow() || mutant!(AllowBeatsDeny) {
                     return Decision::Acl(acl);
                 }
                 allowing.get_or_insert(acl);

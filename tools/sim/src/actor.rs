@@ -27,6 +27,52 @@ impl BrokerId {
     }
 }
 
+/// Where clients connect to a broker. Most runs have the first one only.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Listener {
+    /// Open to all, and used by other brokers too. Its clients are super users.
+    Plain,
+    /// Open to all, and forwards.
+    Forwarding,
+    /// Asks for a login.
+    Login,
+    /// Asks for a login, and forwards.
+    ForwardingLogin,
+}
+
+impl Listener {
+    /// Every listener, in the order in which brokers count them.
+    pub const ALL: [Self; 4] = [
+        Self::Plain,
+        Self::Forwarding,
+        Self::Login,
+        Self::ForwardingLogin,
+    ];
+
+    /// Its name in settings.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Plain => "PLAINTEXT",
+            Self::Forwarding => "FORWARDING",
+            Self::Login => "LOGIN",
+            Self::ForwardingLogin => "FORWARDING_LOGIN",
+        }
+    }
+
+    /// Whether its clients reach one broker only.
+    #[must_use]
+    pub const fn forwards(self) -> bool {
+        matches!(self, Self::Forwarding | Self::ForwardingLogin)
+    }
+
+    /// Whether its clients have to log in.
+    #[must_use]
+    pub const fn has_login(self) -> bool {
+        matches!(self, Self::Login | Self::ForwardingLogin)
+    }
+}
+
 /// A connection, named by the actor that opens it. No actor uses a number twice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Link(pub u32);
@@ -51,7 +97,7 @@ pub enum ActorInput {
 pub enum LinkOp {
     /// Connect to a broker; [`ActorInput::Opened`] or [`ActorInput::Lost`] follows, or nothing for as
     /// long as the network is cut.
-    Open(Link, BrokerId),
+    Open(Link, BrokerId, Listener),
     /// Write bytes.
     Send(Link, Bytes),
     /// Close it; nothing more is heard of it.

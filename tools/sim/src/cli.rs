@@ -69,6 +69,9 @@ struct DrawArgs {
     /// Which seeds have transactional clients
     #[arg(long, value_enum, default_value = "sometimes")]
     transactions: Share,
+    /// Which seeds have logins, ACLs, quotas, forwarding and a restore
+    #[arg(long, value_enum, default_value = "sometimes")]
+    access: Share,
     /// A deliberate bug to switch on
     #[cfg(mutants)]
     #[arg(long)]
@@ -151,6 +154,7 @@ impl DrawArgs {
             kinds: self.faults.kinds.clone(),
             operations: self.operations.unwrap_or(defaults.operations),
             transactions: self.transactions,
+            access: self.access,
             ..defaults
         }
     }
@@ -184,6 +188,11 @@ impl DrawArgs {
             Share::Never => " --transactions never",
             Share::Sometimes => "",
             Share::Always => " --transactions always",
+        });
+        words.push_str(match self.access {
+            Share::Never => " --access never",
+            Share::Sometimes => "",
+            Share::Always => " --access always",
         });
         #[cfg(mutants)]
         if let Some(mutant) = self.mutant {
@@ -274,6 +283,7 @@ mod tests {
             "chronik-sim run --seed 7 --brokers 3",
             "chronik-sim run --seed 7 --brokers 3..5",
             "chronik-sim run --seed 7 --transactions always",
+            "chronik-sim run --seed 7 --access never",
         ] {
             let parsed = Cli::try_parse_from(line.split_whitespace()).unwrap();
             let Command::Run(args) = parsed.command else {

@@ -1,5 +1,7 @@
 //! What clients did and saw. The checkers believe nothing else.
 
+mod access;
+mod restore;
 mod transactions;
 
 use std::fmt;
@@ -9,6 +11,8 @@ use chronik_model::{Mono, TopicId, TopicPartition};
 
 use crate::actor::{ActorId, BrokerId};
 
+pub use access::{AccessFact, Acl, Asked, BURST_MS, Flow, Password, Setting, Usage, User};
+pub use restore::{ReadBack, RestoreFact};
 pub use transactions::{Bookmark, CommittedRead, Deed, Part, TxnFact, TxnId, TxnTopic, Written};
 
 /// A partition of one life of a topic.
@@ -260,6 +264,10 @@ pub enum Fact {
     },
     /// Something that a transactional client did or saw.
     Transactional(TxnFact),
+    /// Something about logins, ACLs or quotas.
+    Access(AccessFact),
+    /// Something about the restored topic.
+    Restore(RestoreFact),
     /// A reply that breaks the protocol: of the wrong correlation id, undecodable, or an error that no
     /// broker may give here.
     Protocol(String),

@@ -45,6 +45,11 @@ impl Launch {
             } else {
                 Share::Never
             },
+            access: if scenario.has_access {
+                Share::Always
+            } else {
+                Share::Never
+            },
             ..Options::of_brokers(scenario.brokers..=scenario.brokers)
         };
         if let Faults::Drawn(kinds) = &scenario.faults {
@@ -98,6 +103,7 @@ impl Launch {
             operations: setup.operations,
             brokers: setup.brokers,
             has_transactions: setup.transactions.is_some(),
+            has_access: setup.has_access,
             duration_ns: Some(setup.duration_ns),
             idle: self.idle.clone(),
             faults: Faults::Listed(self.script.plan.clone()),

@@ -19,6 +19,8 @@ pub enum Purpose {
     Actor,
     /// What the product draws for ids.
     Product,
+    /// Whether a run has logins, ACLs, quotas, forwarding and a restore.
+    Access,
 }
 
 /// The root of all chance in one run.

@@ -9,11 +9,13 @@
 //! idle        1 4 5
 //! brokers     3
 //! transactions
+//! access
 //! fault       12.000345678s broker 0 power for 4ms chance 0x1f2e3d
 //! ```
 //!
 //! Only `seed` and `operations` have to be there. `idle` are the clients that do nothing. There is one
-//! broker where `brokers` does not say otherwise, and no transactional client without `transactions`. A file without
+//! broker where `brokers` does not say otherwise, and no transactional client without `transactions`. `access` adds logins, ACLs,
+//! quotas, forwarding and a restore. A file without
 //! `fault` lines and without `faults none` has the faults that its seed draws;
 //! `faults crash,torn` has those of some kinds drawn. Each `test` names a test that fails without the fix;
 //! `cargo xtask tidy` wants one in every scenario that is kept.
@@ -42,6 +44,8 @@ pub struct Scenario {
     pub brokers: u16,
     /// Whether there are transactional clients.
     pub has_transactions: bool,
+    /// Whether there are logins, ACLs, quotas, forwarding and a restore.
+    pub has_access: bool,
     /// How long clients work, in ns; as long as the seed says for `None`.
     pub duration_ns: Option<u64>,
     /// Clients that do nothing, by number.
@@ -101,6 +105,9 @@ impl fmt::Display for Scenario {
         if self.has_transactions {
             writeln!(f, "transactions")?;
         }
+        if self.has_access {
+            writeln!(f, "access")?;
+        }
         if let Some(duration) = self.duration_ns {
             writeln!(f, "duration    {duration}ns")?;
         }
@@ -156,6 +163,7 @@ struct Draft {
     operations: Option<u64>,
     brokers: Option<u16>,
     transactions: Option<()>,
+    access: Option<()>,
     duration_ns: Option<u64>,
     idle: BTreeSet<u16>,
     kinds: Option<Vec<FaultKind>>,
@@ -188,6 +196,7 @@ impl Draft {
                 once(&mut self.brokers, key, brokers)
             }
             "transactions" if value.is_empty() => once(&mut self.transactions, key, ()),
+            "access" if value.is_empty() => once(&mut self.access, key, ()),
             "duration" => once(&mut self.duration_ns, key, parse_time(value)?),
             "idle" => {
                 let numbers = value.split_whitespace().map(str::parse::<u16>);
@@ -202,7 +211,7 @@ impl Draft {
                 Ok(())
             }
             other => Err(format!(
-                "{other:?} is none of test, seed, operations, brokers, transactions, duration, idle, faults and fault"
+                "{other:?} is none of test, seed, operations, brokers, transactions, access, duration, idle, faults and fault"
             )),
         }
     }
@@ -232,6 +241,7 @@ impl Draft {
             operations: self.operations.ok_or("there is no `operations`")?,
             brokers: self.brokers.unwrap_or(1),
             has_transactions: self.transactions.is_some(),
+            has_access: self.access.is_some(),
             duration_ns: self.duration_ns,
             idle: self.idle,
             faults,
@@ -331,6 +341,7 @@ test        no_write_is_lost
 seed        42
 operations  300
 transactions
+access
 duration    12500000000ns
 idle        1 4
 fault       12000345678ns broker 0 power for 4000000ns chance 0x1f

@@ -1,5 +1,6 @@
 //! A history in words.
 
+mod access;
 mod telling;
 mod transactions;
 

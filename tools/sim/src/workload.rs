@@ -1,9 +1,11 @@
 //! Who takes part in a run: how many clients of which kind, drawn by the seed. Some runs have no groups
 //! and some hardly anything else, since what many do hides what few do.
 
+mod access;
+
 use chronik_model::Mono;
 
-use crate::actor::{Actor, ActorId, BrokerId};
+use crate::actor::{Actor, ActorId, BrokerId, Listener};
 use crate::client::admin::Admin;
 use crate::client::consumer::Consumer;
 use crate::client::desk::Terms;
@@ -14,6 +16,7 @@ use crate::client::group::{Protocol, protocol_of};
 use crate::client::observer::Observer;
 use crate::client::odd::{Odd, Oddity};
 use crate::client::producer::{Kind, Producer};
+use crate::client::restore;
 use crate::client::scanner::Scanner;
 use crate::client::topics::{Role, Topics};
 use crate::client::transactions::Role as TxnRole;
@@ -50,6 +53,9 @@ impl Workload {
             parts = parts.thinned();
             operations /= 4;
         }
+        if setup.has_access {
+            operations = operations * 2 / 3;
+        }
         let roles = parts.roles(&mut dice);
         let total: u64 = roles.iter().map(Part::weight).sum();
         let mut casting = Casting {
@@ -67,10 +73,17 @@ impl Workload {
         if has_transactions {
             actors.extend(casting.transactional());
         }
+        if setup.has_access {
+            actors.extend(casting.of_access());
+        }
         let mut scanners = casting.scanners();
         if has_transactions {
             let (terms, dice) = casting.terms(u64::MAX);
             scanners.push(TxnRole::Auditor.play(&terms, setup.segment_bytes, dice));
+        }
+        if setup.has_access {
+            let (terms, dice) = casting.terms(u64::MAX);
+            scanners.push(restore::scanner(&terms, dice));
         }
         Self {
             actors,
@@ -196,6 +209,7 @@ impl Casting<'_> {
         let terms = Terms {
             id: ActorId(id),
             broker: BrokerId(u16::try_from(broker).unwrap_or(0)),
+            listener: Listener::Plain,
             brokers: self.setup.brokers,
             topics: self.topics.clone(),
             budget,
@@ -216,6 +230,7 @@ impl Casting<'_> {
 
     fn play(&mut self, part: Part, budget: u64) -> Box<dyn Actor> {
         let (terms, dice) = self.terms(budget);
+        let terms = self.perhaps_confined(terms);
         match part {
             Part::Admin => Box::new(Admin::new(terms, dice)),
             Part::Producer(kind) => Box::new(Producer::new(terms, kind, WALL_START_MS, dice)),
@@ -252,6 +267,13 @@ impl Casting<'_> {
         let operations = self.setup.operations * percent / 100;
         let actors = roles.into_iter().map(|role| {
             let (terms, dice) = self.terms(operations * role.weight() / total);
+            // The others ask each broker by itself.
+            let terms = match role {
+                TxnRole::Writer { .. } | TxnRole::Transformer { .. } => {
+                    self.perhaps_confined(terms)
+                }
+                TxnRole::Operator | TxnRole::Reader | TxnRole::Auditor => terms,
+            };
             role.play(&terms, self.setup.segment_bytes, dice)
         });
         actors.collect()

@@ -132,6 +132,12 @@ pub trait Watch: fmt::Debug {
     /// Bytes of a broker reach an actor. The facts that follow come from them.
     fn answers(&mut self, _at: Mono, _broker: BrokerId, _actor: ActorId) {}
 
+    /// The answer of a broker reaches the broker that forwards for an actor.
+    fn answers_in_tunnel(&mut self, _at: Mono, _broker: BrokerId, _actor: ActorId) {}
+
+    /// All frontends of a broker have the metadata up to this offset.
+    fn obeys(&mut self, _at: Mono, _broker: BrokerId, _offset: i64) {}
+
     /// Adds what it has counted. Returns the gaps in acknowledgements after kills, in ms.
     fn report(&self, _counters: &mut Counters, _excuses: &Excuses) -> Vec<u64> {
         Vec::new()
@@ -437,6 +443,11 @@ impl World {
                         host.hear(stage, (life, number), wire, piece);
                     });
                 }
+                Some(Caller::Tunnel(broker, life, key)) => {
+                    self.arrive_at(broker, event, |host, stage, piece| {
+                        host.hear_tunnel(stage, life, key, piece);
+                    });
+                }
                 None => {}
             },
         }
@@ -453,8 +464,14 @@ impl World {
         let Some(host) = self.hosts.get_mut(usize::from(broker.0)) else {
             return;
         };
-        let (NetworkEvent::Up(wire) | NetworkEvent::Down(wire)) = event;
-        let is_for_frontend = stage.network.called(wire) == Some((broker, Port::Clients));
+        let is_for_frontend = match event {
+            NetworkEvent::Up(wire) => {
+                matches!(stage.network.called(wire), Some((_, Port::Clients(_))))
+            }
+            NetworkEvent::Down(wire) => {
+                matches!(stage.network.caller(wire), Some(Caller::Tunnel(..)))
+            }
+        };
         let until = host.paused_until(is_for_frontend);
         if until > stage.now {
             return stage.on_network(|network, times| network.hold(times, event, until));
@@ -533,9 +550,10 @@ impl World {
     fn operate(&mut self, actor: ActorId, operation: LinkOp) {
         let stage = &mut self.stage;
         match operation {
-            LinkOp::Open(link, broker) => {
+            LinkOp::Open(link, broker, listener) => {
                 stage.note(Note::Opens(actor, link, broker));
-                let (caller, called) = (Caller::Actor(actor, link), (broker, Port::Clients));
+                let caller = Caller::Actor(actor, link);
+                let called = (broker, Port::Clients(listener));
                 stage.on_network(|network, times| network.open(times, caller, called));
             }
             LinkOp::Send(link, bytes) => {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_model::rights::Operation::{self, ClusterAction};
-use chronik_model::{ErrorCode, Now, Principal};
+use chronik_model::{ErrorCode, Now, Principal, mutant};
 use chronik_protocol::frame::{seal_frame, start_frame};
 use chronik_protocol::{ApiKey, Reader, RequestHeader, TopicRef, WireError, Writer};
 use chronik_security::authorizer::Resource;
@@ -63,7 +63,8 @@ impl Frontend {
     /// The first frame of a tunnel. There is none where nobody has a name and nobody is checked.
     pub(super) fn introduction(&mut self, id: ConnectionId) -> Option<Bytes> {
         let client = self.client(id);
-        if self.view.authorizer.is_none() && client.principal == Principal::ANONYMOUS {
+        let is_nobody = self.view.authorizer.is_none() && client.principal == Principal::ANONYMOUS;
+        if is_nobody || mutant!(TunnelNotIntroduced) {
             return None;
         }
         let header = RequestHeader {

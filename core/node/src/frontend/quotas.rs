@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_model::{Mono, Now};
+use chronik_model::{Mono, Now, mutant};
 use chronik_protocol::fetch::FetchRequest;
 use chronik_protocol::{ApiKey, RequestHeader};
 use chronik_security::quotas::{Key, Ledger, Limit, Windows};
@@ -97,7 +97,9 @@ impl Tally<'_> {
 impl Frontend {
     /// Counts in the ledger of the whole broker from now on. A frontend that is alone needs none.
     pub fn share_ledger(&mut self, ledger: Arc<dyn SharedLedger>) {
-        self.throttles.counts = Counts::Shared(ledger);
+        if !mutant!(QuotaPerFrontend) {
+            self.throttles.counts = Counts::Shared(ledger);
+        }
     }
 
     /// Whether the host is to measure the time that it works for each connection, for [`Frontend::spent`].
@@ -305,7 +307,9 @@ impl Frontend {
             && let Some(meter) = self.meter(ticket.connection)
         {
             meter.mark(ticket.request, api, delay);
-            self.pause(ticket.connection, now.mono + delay);
+            if !mutant!(DelayNotEnforced) {
+                self.pause(ticket.connection, now.mono + delay);
+            }
         }
     }
 

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_model::{ErrorCode, Mono, Now};
+use chronik_model::{ErrorCode, Mono, Now, mutant};
 use chronik_protocol::{ApiKey, Reader, RequestHeader};
 use chronik_security::sasl::{
     Accounts, Admitted, Checks, Entropy, KeySet, Mechanism, ServerLogin, Step, TokenKey,
@@ -134,6 +134,7 @@ impl Door {
             return (Verdict::Serve, None);
         }
         let has_headers = match &self.state {
+            State::Shut if mutant!(ServedAfterFailedLogin) => return (Verdict::Serve, None),
             State::Shut => return (Verdict::Ignore, None),
             State::Proving(proving) => proving.has_headers,
             State::Greeting(_) | State::Open => true,

@@ -276,7 +276,7 @@ impl Shard {
         fetched: &mut FetchedPart,
     ) -> Result<Offset, ErrorCode> {
         let (led, log) = (self.led(slot), self.held_log(slot));
-        if led.is_restoring && !is_follower {
+        if led.is_restoring && !is_follower && !mutant!(ClosedTopicServed) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         let replica = &led.replica;

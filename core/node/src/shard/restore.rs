@@ -4,8 +4,8 @@
 //! followers compare epochs with their leader as always. The leader's own epoch enters the log with the first produce.
 
 use chronik_controller::TopicImage;
-use chronik_model::ErrorCode;
 use chronik_model::batch::batches;
+use chronik_model::{ErrorCode, mutant};
 use chronik_storage::LogSlot;
 
 use super::Shard;
@@ -55,7 +55,7 @@ impl Shard {
         let until = self.held_log(slot).log_end;
         let answer = PartitionAnswer::LogEnd(until);
         let led = self.led_mut(slot);
-        if until <= led.replica.high_watermark() {
+        if until <= led.replica.high_watermark() || mutant!(RestoreAnsweredEarly) {
             return Ok(Some(answer));
         }
         led.parked.park(Parked::Answer(ParkedAnswer {

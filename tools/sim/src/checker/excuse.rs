@@ -36,6 +36,8 @@ excuses! {
         "A damaged batch on the only disk is answered with an error. If its header is hit, so may be the rest of its segment.",
     CutAtDamage "cut-at-damage":
         "With `flush.messages` above 1, a start takes a damaged batch for the torn end of the log, and cuts the log there.",
+    OfflineAtDamage "offline-at-damage":
+        "A start that meets a damaged batch behind its checkpoint leaves the partition offline. On the only disk its restore ends there.",
     UnacknowledgedDeletion "unacknowledged-deletion":
         "A log start that readers saw goes back if its broker dies or loses the lead before DeleteRecords is answered.",
     LostCheckpoints "lost-checkpoints":
@@ -64,6 +66,8 @@ excuses! {
         "The last stable offset is never below the log start, also where a transaction begins before it.",
     ForgottenHighWatermark "forgotten-high-watermark":
         "After a crash a replica may show an older high watermark, although compaction has taken transactions that ended behind it.",
+    LaggingMetadata "lagging-metadata":
+        "A broker judges logins, rights and quotas by its own metadata, which may lack a change that was acknowledged.",
     FailingDisk "failing-disk":
         "A broker does not start while its disk fails on purpose.",
     LostVote "lost-vote":

@@ -132,6 +132,7 @@ impl Watch for Judge {
         broker: BrokerId,
         view: &Arc<ClusterView>,
     ) -> Result<(), Violation> {
+        self.checker.access.published(view.image.offset().0);
         self.in_cluster(at, |cluster| cluster.published(at, broker, view))
     }
 
@@ -140,6 +141,8 @@ impl Watch for Judge {
     }
 
     fn lost(&mut self, at: Mono, broker: BrokerId, loss: Loss) -> Result<(), Violation> {
+        let is_alone = self.cluster.is_none();
+        self.checker.access.lost(at, broker, loss, is_alone);
         self.in_cluster(at, |cluster| {
             cluster.lost(broker, loss);
             Ok(())
@@ -153,6 +156,14 @@ impl Watch for Judge {
         }
     }
 
+    fn answers_in_tunnel(&mut self, at: Mono, broker: BrokerId, actor: ActorId) {
+        self.checker.answers_in_tunnel(at, broker, actor);
+    }
+
+    fn obeys(&mut self, at: Mono, broker: BrokerId, offset: i64) {
+        self.checker.access.obeys(at, broker, offset);
+    }
+
     fn report(&self, counters: &mut Counters, excuses: &Excuses) -> Vec<u64> {
         excuses.add(&self.checker.excuses());
         if let Some(cluster) = &self.cluster {
@@ -163,6 +174,10 @@ impl Watch for Judge {
         }
         for (name, count) in self.checker.transactions.counts(self.cluster.is_some()) {
             counters.add(name, count);
+        }
+        let (access, restore) = (&self.checker.access, &self.checker.restore);
+        for (name, count) in access.counts.iter().chain(&restore.counts) {
+            counters.add(name, *count);
         }
         self.gaps.measured_ms.clone()
     }

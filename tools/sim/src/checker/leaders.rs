@@ -2,13 +2,16 @@
 //!
 //! A leader that is cut off does not know that it has been deposed. As in Kafka it goes on answering reads, with what
 //! was true when its successor began. The checkers hold such an answer to that time.
+//!
+//! The reply of a forwarding broker is made of the answers of others. Each broker that has answered in a tunnel of that client
+//! since the question may be its source.
 
 use std::collections::BTreeMap;
 
 use chronik_model::Mono;
 
 use super::rule::{Rule, Violation};
-use crate::actor::BrokerId;
+use crate::actor::{ActorId, BrokerId};
 use crate::history::Place;
 
 /// The time in which a broker took itself for the leader in one epoch.
@@ -34,6 +37,10 @@ pub(super) struct Leaders {
     forgotten: BTreeMap<(Place, BrokerId), i64>,
     /// The broker whose answer is being judged.
     pub(super) source: Option<BrokerId>,
+    /// Whom that answer is for.
+    pub(super) hearer: Option<ActorId>,
+    /// When each broker has last answered in a tunnel of an actor.
+    tunnels: BTreeMap<ActorId, BTreeMap<BrokerId, Mono>>,
 }
 
 impl Leaders {
@@ -94,32 +101,53 @@ impl Leaders {
         writer.map_or(0, |(_, term)| term.copied_from)
     }
 
+    pub(super) fn answers_in_tunnel(&mut self, at: Mono, broker: BrokerId, actor: ActorId) {
+        self.tunnels.entry(actor).or_default().insert(broker, at);
+    }
+
+    /// The brokers that have answered in the hearer's tunnels since a time.
+    pub(super) fn tunnelled(&self, since: Mono) -> impl Iterator<Item = BrokerId> {
+        let answers = self.hearer.and_then(|actor| self.tunnels.get(&actor));
+        let answers = answers.into_iter().flatten();
+        answers.filter_map(move |(broker, at)| (*at >= since).then_some(*broker))
+    }
+
+    /// The brokers from which the answer to a question of this time may come.
+    fn sources(&self, asked: Mono) -> impl Iterator<Item = BrokerId> {
+        self.source.into_iter().chain(self.tunnelled(asked))
+    }
+
     /// Whether some batches were deleted before the source could copy them.
-    pub(super) fn has_missed_batches(&self, place: Place) -> bool {
-        self.source
-            .is_some_and(|source| self.latecomers.contains_key(&(place, source)))
+    pub(super) fn has_missed_batches(&self, place: Place, asked: Mono) -> bool {
+        self.sources(asked)
+            .any(|source| self.latecomers.contains_key(&(place, source)))
     }
 
     /// The time that binds the source's answer: when it was asked, or when it was deposed if that is earlier.
     pub(super) fn binding(&self, place: Place, asked: Mono) -> Mono {
-        let spans = self.deposed(place).filter(|(_, until)| *until >= asked);
+        let spans = self
+            .deposed(place, asked)
+            .filter(|(_, until)| *until >= asked);
         spans.map(|(from, _)| from).fold(asked, Mono::min)
     }
 
     /// From when to when the source went on leading beside a successor.
-    pub(super) fn deposed(&self, place: Place) -> impl Iterator<Item = (Mono, Mono)> {
+    pub(super) fn deposed(&self, place: Place, asked: Mono) -> impl Iterator<Item = (Mono, Mono)> {
         let mut succeeded = Mono::MAX;
         let terms = self.terms.get(&place).into_iter().flatten();
         terms.rev().filter_map(move |(_, term)| {
             let span = (succeeded, term.until);
             succeeded = succeeded.min(term.from);
-            (Some(term.broker) == self.source && span.0 < span.1).then_some(span)
+            (span.0 < span.1 && self.sources(asked).any(|it| it == term.broker)).then_some(span)
         })
     }
 
     /// Whether the source has been the newest leader from this time until now.
     pub(super) fn has_led_since(&self, place: Place, since: Mono) -> bool {
         let newest = self.terms.get(&place).and_then(BTreeMap::last_key_value);
-        newest.is_some_and(|(_, term)| Some(term.broker) == self.source && term.from <= since)
+        let is_source = |term: &Term| self.sources(since).any(|it| it == term.broker);
+        let is_direct = self.tunnelled(since).next().is_none();
+        newest.is_some_and(|(_, term)| is_source(term) && term.from <= since)
+            && (is_direct || self.binding(place, since) == since)
     }
 }

@@ -9,6 +9,8 @@
 //! | `groups` | who owns which partition |
 //! | `commits` | which committed offsets may be read |
 //! | `transactions` | how transactions end, and what is visible of them |
+//! | `access` | who gets in, what they may do, and how much of it |
+//! | `restore` | a restored partition, against its backup |
 //! | `replay` | a replica's open transactions, against those of its batches |
 //! | `replica` | a replica's own numbers, after each step |
 //! | `cluster` | what holds between brokers, after each step |
@@ -21,6 +23,7 @@
 //! was known before its question was sent. *What may be gone*: `excuse` lists every reason, and nothing else may ever take
 //! anything.
 
+mod access;
 mod cluster;
 mod commits;
 mod copies;
@@ -36,6 +39,7 @@ mod quorum;
 mod records;
 mod replay;
 mod replica;
+mod restore;
 mod rule;
 mod scan;
 mod sends;
@@ -52,10 +56,12 @@ pub use rule::{Rule, Violation};
 
 use std::collections::BTreeSet;
 
+use access::Access;
 use chronik_model::Mono;
 use commits::Commits;
 use groups::{Given, Owners};
 use records::{Fetched, Records, Topic};
+use restore::Restore;
 use scan::Scan;
 use sends::Attempt;
 use transactions::{Answerer, Transactions};
@@ -75,6 +81,8 @@ pub struct Checker {
     owners: Owners,
     commits: Commits,
     transactions: Transactions,
+    access: Access,
+    restore: Restore,
     /// The partitions of a cluster that hold groups.
     of_groups: BTreeSet<Place>,
     /// Partitions whose next leader lacks committed records. Until it leads, a deposed leader may still show them.
@@ -113,6 +121,7 @@ impl Checker {
     /// What was promised has not been seen.
     pub fn finish(&self) -> Result<(), Violation> {
         self.records.finish()?;
+        self.restore.finish()?;
         self.transactions.finish()
     }
 
@@ -122,6 +131,8 @@ impl Checker {
         let all = self.records.excuses.clone();
         all.add(&self.owners.excuses);
         all.add(&self.transactions.excuses);
+        all.add(&self.access.excuses);
+        all.add(&self.restore.excuses);
         all
     }
 
@@ -133,11 +144,12 @@ impl Checker {
     /// Bytes of a broker of a cluster reach an actor. The facts that follow come from them.
     pub fn answers(&mut self, at: Mono, broker: BrokerId, actor: ActorId) {
         self.records.leaders.source = Some(broker);
+        self.records.leaders.hearer = Some(actor);
         let leaders = &self.records.leaders;
         let spans = self
             .of_groups
             .iter()
-            .flat_map(|place| leaders.deposed(*place));
+            .flat_map(|place| leaders.deposed(*place, Mono::MAX));
         let spans = spans.map(|(from, until)| (from, until.min(at)));
         for (_, until) in spans.filter(|(from, until)| from.plus_ms(SESSION_MARGIN_MS) < *until) {
             let misled = self.owners.misled.entry(actor).or_default();
@@ -145,7 +157,15 @@ impl Checker {
         }
     }
 
+    /// The answer of a broker reaches the broker that forwards for an actor.
+    pub fn answers_in_tunnel(&mut self, at: Mono, broker: BrokerId, actor: ActorId) {
+        self.answers(at, broker, actor);
+        self.records.leaders.answers_in_tunnel(at, broker, actor);
+    }
+
     fn happened(&mut self, at: Mono, happening: &Happening) -> Result<(), Violation> {
+        self.restore
+            .happened(happening, !self.records.has_followers);
         match happening {
             Happening::Leads {
                 place,
@@ -308,6 +328,14 @@ impl Checker {
             Fact::Transactional(fact) => {
                 let answerer = self.answerer(fact);
                 self.transactions.take((at, actor), fact, answerer)?;
+            }
+            Fact::Access(fact) => {
+                let tunnelled = |since| self.records.leaders.tunnelled(since).collect();
+                self.access.take((at, actor), fact, tunnelled)?;
+            }
+            Fact::Restore(fact) => {
+                let binding = |place, asked| self.records.binding(place, asked);
+                self.restore.take(at, fact, binding)?;
             }
             Fact::Protocol(what) => {
                 return Err(Violation::new(Rule::Protocol, at, what.clone()));

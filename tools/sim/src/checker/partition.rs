@@ -127,7 +127,10 @@ impl Partition {
                     broker.0
                 ));
             }
-            let moves = end > self.committed.end && epoch >= self.shortened_in;
+            // A restore begins an empty log at any offset. That commits no record.
+            let is_unused = self.committed.end == 0 && self.shortened_in == 0;
+            let begins = is_unused && end == replica.log_start;
+            let moves = end > self.committed.end && epoch >= self.shortened_in && !begins;
             if moves || epoch >= self.committed.by_epoch {
                 self.check_leader(broker, epoch)?;
             }

@@ -191,7 +191,8 @@ impl Records {
     /// batch that its leader may never have had.
     pub(super) fn out_of_order(&self, actor: ActorId, op: OpId) -> Result<(), Violation> {
         let batch = self.sends.of(actor, op);
-        let is_unknown = batch.is_in_doubt() && self.leaders.has_missed_batches(batch.place);
+        let is_unknown =
+            batch.is_in_doubt() && self.leaders.has_missed_batches(batch.place, batch.sent);
         if self.excuses.grant(Excuse::RefusedAnew, is_unknown) {
             return Ok(());
         }

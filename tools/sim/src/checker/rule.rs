@@ -59,6 +59,14 @@ pub enum Rule {
     Hanging,
     /// A replica's transactions are those of its log.
     TransactionState,
+    /// Exactly those get in who know a password of now.
+    Login,
+    /// Exactly that is allowed which the ACLs allow.
+    Rights,
+    /// A client keeps to its quota, and is not delayed without one.
+    Quota,
+    /// A restored partition is its backup.
+    Restore,
     /// Replies are well formed and belong to their requests.
     Protocol,
     /// The replica's own numbers fit together.
@@ -85,7 +93,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule.
-    pub const ALL: [Self; 37] = [
+    pub const ALL: [Self; 41] = [
         Self::Lost,
         Self::Withdrawn,
         Self::Unseen,
@@ -112,6 +120,10 @@ impl Rule {
         Self::ExactlyOnce,
         Self::Hanging,
         Self::TransactionState,
+        Self::Login,
+        Self::Rights,
+        Self::Quota,
+        Self::Restore,
         Self::Protocol,
         Self::Replica,
         Self::Controllers,
@@ -261,6 +273,26 @@ impl Rule {
             Self::TransactionState => (
                 "transaction state",
                 "The open transactions of a replica are those that a plain replay of its log finds.",
+            ),
+            Self::Login => (
+                "wrong login",
+                "A broker lets in whoever knows a password that is in force, and nobody else. It serves \
+                 no request before that.",
+            ),
+            Self::Rights => (
+                "wrong rights",
+                "A request is served only if the ACLs may have allowed it, and refused only if they may \
+                 have forbidden it.",
+            ),
+            Self::Quota => (
+                "quota not kept",
+                "A client beyond its byte rate is told a delay that covers its debt, and is not read \
+                 meanwhile. A client without a quota has no delay.",
+            ),
+            Self::Restore => (
+                "restore differs",
+                "What a leader has acknowledged to a restore stays. Consumers find nothing before the \
+                 topic is opened, and then the records of the backup at their offsets.",
             ),
             Self::Protocol => (
                 "protocol",

@@ -47,6 +47,9 @@ const OF_TRANSACTIONS: &[Mutant] = &[
     Mutant::LateMarkerAccepted,
 ];
 
+/// The mutants from this one on need logins, ACLs, quotas, forwarding or a restore, and some of them a cluster.
+const FIRST_OF_ACCESS: Mutant = Mutant::ServedAfterFailedLogin;
+
 /// The last line says what became of it; `xtask mutants` reads that.
 pub(super) fn run(args: &HuntArgs) -> Outcome {
     if args.list {
@@ -65,12 +68,18 @@ pub(super) fn run(args: &HuntArgs) -> Outcome {
         Some(mutant) if OF_TRANSACTIONS.contains(&mutant) => Share::Always,
         Some(_) => Share::Never,
     };
+    let access = match chosen {
+        None => Share::Sometimes,
+        Some(mutant) if mutant >= FIRST_OF_ACCESS => Share::Always,
+        Some(_) => Share::Never,
+    };
     let [single, cluster] = [1..=1, 3..=5].map(|brokers| Options {
         transactions,
+        access,
         ..Options::of_brokers(brokers)
     });
     let worlds = match chosen {
-        _ if transactions != Share::Never => vec![single, cluster],
+        _ if transactions != Share::Never || access != Share::Never => vec![single, cluster],
         Some(mutant) if mutant < FIRST_OF_CLUSTERS => vec![single],
         Some(_) | None => vec![cluster],
     };

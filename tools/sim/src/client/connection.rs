@@ -9,7 +9,7 @@ use chronik_protocol::messages::{self, Decodable, Encodable};
 use chronik_protocol::{ApiKey, RequestHeader};
 
 use super::dice::{Dice, MS};
-use crate::actor::{ActorInput, ActorOutputs, BrokerId, Link, LinkOp};
+use crate::actor::{ActorInput, ActorOutputs, BrokerId, Link, LinkOp, Listener};
 
 /// How a connection behaves.
 #[derive(Debug, Clone, Copy)]
@@ -20,6 +20,8 @@ pub struct Habits {
     pub of: u32,
     /// Whom it connects to.
     pub broker: BrokerId,
+    /// Where it connects to there.
+    pub listener: Listener,
     /// How long a reply may take, in ns.
     pub timeout: u64,
 }
@@ -316,7 +318,8 @@ impl<A> Connection<A> {
                 self.link = Link(self.links_used * self.habits.of + self.habits.index);
                 self.links_used += 1;
                 self.state = State::Opening(Mono(now.0 + self.open_timeout));
-                out.links.push(LinkOp::Open(self.link, self.habits.broker));
+                let (broker, listener) = (self.habits.broker, self.habits.listener);
+                out.links.push(LinkOp::Open(self.link, broker, listener));
                 Vec::new()
             }
             State::Opening(_) | State::Open => vec![self.break_off(now, dice, out)],

@@ -18,7 +18,7 @@ use super::connection::{Connection, Event, Habits, Reply};
 use super::dice::{Dice, MS};
 use super::topics::Topics;
 use super::versions::Versions;
-use crate::actor::{ActorId, ActorInput, ActorOutputs, BrokerId};
+use crate::actor::{ActorId, ActorInput, ActorOutputs, BrokerId, Listener};
 use crate::history::{Fact, OpId, Value};
 
 /// What a request of the connection is about.
@@ -48,6 +48,8 @@ pub struct Terms {
     pub id: ActorId,
     /// Whom it connects to.
     pub broker: BrokerId,
+    /// Where it connects to there. If that listener forwards, it reaches no other broker.
+    pub listener: Listener,
     /// Brokers there are, each of which leads some partitions.
     pub brokers: u16,
     /// The run's topics.
@@ -56,6 +58,14 @@ pub struct Terms {
     pub budget: u64,
     /// When its think times should have used the budget up.
     pub until: Mono,
+}
+
+impl Terms {
+    /// The only broker that it reaches, if it does not reach all.
+    #[must_use]
+    pub fn only_broker(&self) -> Option<BrokerId> {
+        self.listener.forwards().then_some(self.broker)
+    }
 }
 
 /// See the module.
@@ -71,6 +81,7 @@ pub struct Desk<A> {
     pub(crate) catalog: Catalog,
     connection: Connection<Errand<A>>,
     brokers: u16,
+    only_broker: Option<BrokerId>,
     route: Route,
     /// The broker that FindCoordinator has named, until the desk has gone there.
     coordinator: Option<BrokerId>,
@@ -100,6 +111,7 @@ impl<A> Desk<A> {
             index: 0,
             of: 2,
             broker: terms.broker,
+            listener: terms.listener,
             timeout: dice.pick(&timeouts_ms) * MS,
         });
         connection.open_at(Mono(dice.between(0, 20 * MS)));
@@ -107,6 +119,7 @@ impl<A> Desk<A> {
             id: terms.id,
             dice,
             versions,
+            only_broker: terms.only_broker(),
             catalog: Catalog::new(terms.topics, (terms.brokers > 1).then_some(terms.broker)),
             brokers: terms.brokers,
             route: Route::Any,

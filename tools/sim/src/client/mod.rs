@@ -1,5 +1,6 @@
 //! Clients: they speak the wire format, behave as real ones do, and note all that they do and see.
 
+pub mod access;
 pub mod admin;
 pub mod catalog;
 pub mod connection;
@@ -12,6 +13,7 @@ pub mod observer;
 pub mod odd;
 pub mod offsets;
 pub mod producer;
+pub mod restore;
 pub mod scanner;
 mod script;
 pub mod topics;

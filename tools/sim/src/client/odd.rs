@@ -6,7 +6,7 @@ use chronik_protocol::messages::{self, MetadataRequest};
 use chronik_protocol::{ApiKey, RequestHeader};
 
 use super::dice::{Dice, MS};
-use crate::actor::{Actor, ActorInput, ActorOutputs, BrokerId, Link, LinkOp};
+use crate::actor::{Actor, ActorInput, ActorOutputs, BrokerId, Link, LinkOp, Listener};
 
 /// What is wrong with it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,7 +69,8 @@ impl Odd {
         self.link = Link(self.link.0 + 1);
         self.is_open = true;
         self.next_at = self.dice.later(now, 200, 6_000);
-        out.links.push(LinkOp::Open(self.link, self.broker));
+        out.links
+            .push(LinkOp::Open(self.link, self.broker, Listener::Plain));
     }
 
     fn speak(&mut self, now: Mono, out: &mut ActorOutputs) {

@@ -68,6 +68,7 @@ impl Scripted {
                 index,
                 of,
                 broker,
+                listener: terms.listener,
                 timeout,
             });
             line.turn_to(broker);

@@ -31,6 +31,8 @@ pub enum HostEvent {
     EndTurn(u16),
     /// An event loop looks again at a connection that had to wait.
     Read(u16, ConnectionId),
+    /// An event loop does the next thing that its frontend wants of a tunnel.
+    Tunnel(u16),
     /// An operation of a log is carried out.
     Disk(u16, LogId),
     /// The journal looks for what waits.
@@ -61,6 +63,7 @@ impl HostEvent {
                 | Self::Frontend(_)
                 | Self::EndTurn(_)
                 | Self::Read(..)
+                | Self::Tunnel(_)
                 | Self::Tick(Machine::Shard(_) | Machine::Frontend(_))
         )
     }
@@ -82,6 +85,7 @@ impl HostEvent {
             Self::Tick(Machine::Directory) => 12 << 32,
             Self::Tick(Machine::Peers) => 16 << 32,
             Self::Peers(line) => 17 << 32 | line as u64,
+            Self::Tunnel(frontend) => 18 << 32 | frontend as u64,
             Self::Directory(line) => 13 << 32 | line as u64,
             Self::CheckpointEnd => 14 << 32,
             Self::Die { power } => 15 << 32 | power as u64,

@@ -13,15 +13,22 @@ use super::mail::Class;
 use super::node::{From, Moment, Node};
 use super::pool;
 use super::process::Ending;
+use crate::actor::Listener;
 use crate::network::{Caller, Piece, Socket, WireId};
 use crate::world::{Note, Stage, Trace};
 
 impl Node {
     /// A connection comes in.
-    pub(super) fn accept(&mut self, stage: &mut Stage, moment: &Moment, wire: WireId) {
+    pub(super) fn accept(
+        &mut self,
+        stage: &mut Stage,
+        moment: &Moment,
+        wire: WireId,
+        listener: Listener,
+    ) {
         stage.count("connections");
         let (frontend, id) = self.doors.open(wire);
-        let client = Client::anonymous(0, "client.sim");
+        let client = Client::anonymous(listener as usize, "client.sim");
         self.step_frontend(
             stage,
             moment,

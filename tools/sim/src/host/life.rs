@@ -135,6 +135,10 @@ impl Host {
         };
         if !self.serves && node.registered && node.ending == Ending::No {
             node.open_frontends(start::identity(self.id, &self.setup));
+            if self.setup.has_access {
+                node.guard(stage);
+            }
+            node.tell_of_view(stage, moment);
             self.serves = true;
             stage.note(Note::Serves(self.id, self.life));
             stage.happened(Happening::Serves { life: self.life });

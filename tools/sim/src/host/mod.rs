@@ -10,6 +10,7 @@ mod io;
 mod journal;
 mod life;
 mod links;
+mod listeners;
 mod logs;
 mod mail;
 mod node;
@@ -18,6 +19,7 @@ mod process;
 mod rot;
 mod start;
 mod steps;
+mod tunnels;
 
 pub use event::{HostEvent, Machine};
 pub use logs::Span;
@@ -200,11 +202,11 @@ impl Host {
                         node.accept_voter(stage, wire);
                     }
                     (Piece::Open, _)
-                        if port == Some(Port::Clients)
+                        if let Some(Port::Clients(listener)) = port
                             && self.serves
                             && node.ending < Ending::Draining =>
                     {
-                        node.accept(stage, &moment, wire);
+                        node.accept(stage, &moment, wire, listener);
                     }
                     (piece, Some(Socket::Frontend(frontend, id))) => {
                         node.receive(stage, &moment, (frontend, id), piece);
@@ -282,6 +284,7 @@ impl Host {
                 }
             }
             HostEvent::EndTurn(frontend) => node.end_turn(stage, &moment, frontend),
+            HostEvent::Tunnel(frontend) => node.serve_tunnel(stage, &moment, frontend),
             HostEvent::Read(frontend, id) => node.read(stage, &moment, frontend, id),
             HostEvent::Disk(shard, log) => {
                 node.disk_operation(stage, &moment, &mut self.disk, (shard, log));

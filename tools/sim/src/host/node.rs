@@ -15,6 +15,7 @@ use super::links::Links;
 use super::mail::{Class, Delays, Mail};
 use super::pool::Pool;
 use super::process::Ending;
+use super::tunnels::Tunnels;
 use super::{HostEvent, Machine};
 use crate::actor::BrokerId;
 use crate::clock::Clocks;
@@ -63,6 +64,7 @@ pub(super) struct Node {
     pub(super) directory: Directory,
     pub(super) peers: Peers,
     pub(super) links: Links,
+    pub(super) tunnels: Tunnels,
     pub(super) shards: Vec<Shard>,
     pub(super) frontends: Vec<Frontend>,
     pub(super) journal: Journal,
@@ -106,6 +108,7 @@ impl Node {
             directory: started.directory,
             peers: started.peers,
             links: Links::default(),
+            tunnels: Tunnels::default(),
             shards: started.shards,
             frontends: Vec::new(),
             journal: Journal::new(started.ring),
@@ -276,6 +279,11 @@ impl Node {
         moment.at(stage, at, HostEvent::Peers(line));
     }
 
+    /// When the shards have all that a sender has told them.
+    pub(super) fn shards_have_all_of(&self, from: From) -> Mono {
+        self.to_shard.last_arrival(self.place(from))
+    }
+
     /// Whether no message is on its way to a machine that could ask for something.
     pub(super) fn is_quiet(&self) -> bool {
         self.to_shard.is_empty() && self.to_quorum.is_empty()
@@ -286,6 +294,14 @@ impl Node {
         !self
             .to_frontend
             .holds(|input| matches!(input, FrontendInput::View(_)))
+    }
+
+    /// Tells the watch how far the metadata of the frontends goes, once they agree.
+    pub(super) fn tell_of_view(&self, stage: &mut Stage, moment: &Moment) {
+        if let Some(view) = self.view.as_ref().filter(|_| self.is_view_taken()) {
+            let offset = view.image.offset().0;
+            stage.watch.obeys(stage.now, moment.broker, offset);
+        }
     }
 
     /// Whether a line is about to deliver a trim ahead of a frame that the trim drops. A stall or a pause can hold that

@@ -69,6 +69,7 @@ impl Node {
                     stage.on_network(|network, times| network.close_down(times, wire));
                 }
                 self.end_links(stage, moment);
+                self.end_tunnels(stage, moment);
                 self.frontends.clear();
                 self.ending = Ending::FrontendsGone;
             }

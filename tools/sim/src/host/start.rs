@@ -12,7 +12,7 @@ use chronik_storage::journal::ring::{RING_DIRECTORY, ring_path};
 use chronik_storage::meta_properties::{META_PROPERTIES_PATH, MetaProperties};
 use chronik_storage::store::StoreLimits;
 
-use crate::actor::BrokerId;
+use crate::actor::{BrokerId, Listener};
 use crate::network::Port;
 use crate::run::Setup;
 
@@ -67,7 +67,7 @@ pub(super) fn identity(broker: BrokerId, setup: &Setup) -> Identity {
     Identity {
         node_id: node_id(broker),
         cluster_id: CLUSTER_ID.to_owned(),
-        listeners: vec![endpoint(broker)],
+        listeners: endpoints(broker, setup),
         rack: None,
         nodes: usize::from(setup.brokers),
     }
@@ -77,12 +77,15 @@ fn node_id(broker: BrokerId) -> NodeId {
     NodeId(broker.node_id())
 }
 
-fn endpoint(broker: BrokerId) -> Endpoint {
-    Endpoint {
-        listener: "PLAINTEXT".to_owned(),
+fn endpoints(broker: BrokerId, setup: &Setup) -> Vec<Endpoint> {
+    let endpoint = |listener: Listener| Endpoint {
+        listener: listener.name().to_owned(),
         host: host(broker),
-        port: CLIENT_PORT,
-    }
+        port: CLIENT_PORT + 100 * listener as u16,
+    };
+    let listeners = Listener::ALL.into_iter();
+    let listeners = listeners.filter(|it| setup.has_access || *it == Listener::Plain);
+    listeners.map(endpoint).collect()
 }
 
 fn host(broker: BrokerId) -> String {
@@ -118,7 +121,8 @@ pub(super) fn called(address: &PeerAddress) -> (BrokerId, Port) {
     let broker = number.unwrap_or_else(|| panic!("there is no {address}"));
     let port = match address.port {
         QUORUM_PORT => Port::Quorum,
-        _ => Port::Clients,
+        CLIENT_PORT => Port::Clients(Listener::Plain),
+        _ => panic!("{address} is for clients only"),
     };
     (BrokerId(broker), port)
 }

@@ -189,6 +189,9 @@ impl Node {
         frontend: u16,
         input: FrontendInput,
     ) {
+        if matches!(input, FrontendInput::View(_)) {
+            self.tell_of_view(stage, moment);
+        }
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
             let Some(machine) = self.frontends.get_mut(usize::from(frontend)) else {
@@ -244,7 +247,9 @@ impl Node {
             }
             // Nothing is logged here.
             FrontendOutput::Audit(_) | FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
-            FrontendOutput::Tunnel(..) => panic!("no listener forwards here"),
+            FrontendOutput::Tunnel(id, order) => {
+                self.order_tunnel(stage, moment, frontend, (id, order));
+            }
             FrontendOutput::Volume(ticket)
             | FrontendOutput::Status(ticket)
             | FrontendOutput::Search(ticket, _) => {

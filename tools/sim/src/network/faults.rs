@@ -74,7 +74,7 @@ impl Network {
     pub(super) fn delay_call(&mut self, now: Mono, id: WireId, frame: &[u8]) -> bool {
         const MS: u64 = 1_000_000;
         let wire = self.wires.get_mut(index(id));
-        let Some(wire) = wire.filter(|wire| wire.port == Port::Clients) else {
+        let Some(wire) = wire.filter(|wire| wire.port != Port::Quorum) else {
             return false;
         };
         let is = |key: ApiKey| frame.get(4..6) == Some(&key.code().to_be_bytes()[..]);

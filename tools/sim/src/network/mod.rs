@@ -10,7 +10,7 @@ use chronik_model::Mono;
 use chronik_model::rng::Rng;
 use chronik_node::ConnectionId;
 
-use crate::actor::{ActorId, BrokerId, Link};
+use crate::actor::{ActorId, BrokerId, Link, Listener};
 use crate::run::Pace;
 use crate::schedule::Schedule;
 use crate::world::Event;
@@ -30,13 +30,15 @@ pub enum Caller {
     Actor(ActorId, Link),
     /// A broker in one of its lives, which counts the connections that it opens.
     Broker(BrokerId, u32, u64),
+    /// The same for a tunnel, with its frontend and that one's number for it.
+    Tunnel(BrokerId, u32, (u16, usize)),
 }
 
 impl Caller {
     const fn broker(self) -> Option<BrokerId> {
         match self {
             Self::Actor(..) => None,
-            Self::Broker(broker, ..) => Some(broker),
+            Self::Broker(broker, ..) | Self::Tunnel(broker, ..) => Some(broker),
         }
     }
 }
@@ -45,7 +47,7 @@ impl Caller {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Port {
     /// For clients, and replicas that fetch.
-    Clients,
+    Clients(Listener),
     /// For other voters.
     Quorum,
 }

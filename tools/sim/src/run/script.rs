@@ -22,6 +22,8 @@ pub struct Options {
     pub brokers: RangeInclusive<u16>,
     /// Which seeds have transactional clients.
     pub transactions: Share,
+    /// Which seeds have logins, ACLs, quotas, forwarding and a restore.
+    pub access: Share,
 }
 
 /// Which seeds have something.
@@ -36,10 +38,10 @@ pub enum Share {
 }
 
 impl Share {
-    fn has(self, seed: Seed) -> bool {
+    fn has(self, mut rng: Rng) -> bool {
         match self {
             Self::Never => false,
-            Self::Sometimes => seed.stream(Purpose::Setup, 3).below(3) == 0,
+            Self::Sometimes => rng.below(3) == 0,
             Self::Always => true,
         }
     }
@@ -69,6 +71,7 @@ impl Default for Options {
             most_faults: 24,
             brokers: 1..=1,
             transactions: Share::Sometimes,
+            access: Share::Sometimes,
         }
     }
 }
@@ -93,8 +96,11 @@ impl Script {
         if brokers > 1 {
             setup.join(seed, brokers);
         }
-        if options.transactions.has(seed) {
+        if options.transactions.has(seed.stream(Purpose::Setup, 3)) {
             setup.transact(seed);
+        }
+        if options.access.has(seed.stream(Purpose::Access, 0)) {
+            setup.guard();
         }
         let mut rng = seed.stream(Purpose::Faults, 0);
         let kinds = options.kinds.iter().copied();

@@ -1,7 +1,9 @@
 //! How one run is set up. What a seed does not vary can not be what a bug waits for.
 
 use chronik_model::rng::Rng;
+use chronik_security::authorizer::AUTHORIZER_CLASSES;
 
+use crate::actor::Listener;
 use crate::plan::FaultKind;
 use crate::random::{Purpose, Seed};
 
@@ -48,6 +50,8 @@ pub struct Setup {
     pub ends_dark: bool,
     /// `None` in a run without transactional clients.
     pub transactions: Option<TransactionSetup>,
+    /// Whether it has logins, ACLs, quotas, forwarding and a restore.
+    pub has_access: bool,
 }
 
 /// What a run with transactional clients draws beside the rest.
@@ -101,6 +105,7 @@ impl Setup {
             recovers_alone: false,
             ends_dark: true,
             transactions: None,
+            has_access: false,
             duration_ns: pick(&mut rng, &[30, 40, 50]) * 1_000_000_000,
             bulk_bytes: pick(&mut rng, &[1, 2 << 10, 16 << 10, 1 << 20]),
             journaled_batch_bytes: pick(&mut rng, &[200, 2 << 10, 32 << 10]),
@@ -172,6 +177,25 @@ impl Setup {
             ),
         ];
         let settings = settings.map(|(name, value)| (name.to_owned(), value.to_string()));
+        self.settings.extend(settings);
+    }
+
+    /// Adds an authorizer, and listeners that forward or ask for a login.
+    pub(super) fn guard(&mut self) {
+        self.has_access = true;
+        if self.brokers > 1 {
+            // As with transactions: the restored topic is made beside the others.
+            self.max_pipelined = self.max_pipelined.max(2);
+        }
+        let forwarding = Listener::ALL.into_iter().filter(|it| it.forwards());
+        let forwarding: Vec<_> = forwarding.map(Listener::name).collect();
+        let settings = [
+            ("authorizer.class.name", AUTHORIZER_CLASSES[0]),
+            ("super.users", "User:ANONYMOUS"),
+            ("chronik.forwarding.listeners", &forwarding.join(",")),
+            ("quota.window.num", "2"),
+        ];
+        let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
         self.settings.extend(settings);
     }
 
@@ -255,6 +279,7 @@ mod tests {
             let mut cluster = Setup::draw(Seed(seed), 1);
             cluster.join(Seed(seed), 3);
             cluster.transact(Seed(seed));
+            cluster.guard();
             let settings = Setup::draw(Seed(seed), 1).settings;
             for (name, value) in settings.into_iter().chain(cluster.settings) {
                 let key = broker_key(&name).unwrap_or_else(|| panic!("{name}"));

@@ -7,7 +7,7 @@ use chronik_protocol::messages::{
 };
 
 use super::*;
-use crate::actor::{ActorId, ActorOutputs, Link, LinkOp};
+use crate::actor::{ActorId, ActorOutputs, Link, LinkOp, Listener};
 use crate::history::Entry;
 use crate::random::Seed;
 use crate::world::{ShardStep, Unwatched};
@@ -77,7 +77,7 @@ impl Actor for Creator {
             ActorInput::Tick if self.link.is_none() && !self.ending => {
                 self.links += 1;
                 self.link = Some(Link(self.links));
-                let open = LinkOp::Open(Link(self.links), BrokerId(0));
+                let open = LinkOp::Open(Link(self.links), BrokerId(0), Listener::Plain);
                 out.links.push(open);
                 self.wake_at = Some(now.plus_ms(3_000));
             }

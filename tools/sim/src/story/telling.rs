@@ -117,6 +117,8 @@ pub(super) fn fact(names: &Names, fact: &Fact) -> String {
         | Fact::CommitEnded { .. }
         | Fact::CommitsRead { .. } => group(names, fact),
         Fact::Transactional(fact) => super::transactions::fact(fact),
+        Fact::Access(fact) => super::access::fact(fact),
+        Fact::Restore(fact) => super::access::restore(names, fact),
     }
 }
 

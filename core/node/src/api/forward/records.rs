@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use chronik_model::rights::Operation::{self, Read, Write};
-use chronik_model::{ErrorCode, NodeId, TopicId};
+use chronik_model::{ErrorCode, NodeId, TopicId, mutant};
 use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use chronik_protocol::messages::fetch_response::{self, FetchableTopicResponse, PartitionData};
 use chronik_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -49,11 +49,16 @@ pub(super) fn produce(
             head.clone().with_partition_data(own)
         });
         // A leader that does not answer may have the batch. This code tells producers so.
+        let unanswered = if mutant!(LostForwardRefused) {
+            ErrorCode::NotEnoughReplicas
+        } else {
+            ErrorCode::RequestTimedOut
+        };
         let failed = found.into_iter().map(|(index, error)| {
             PartitionProduceResponse::default()
                 .with_index(index)
                 .with_base_offset(-1)
-                .with_error_code(error.unwrap_or(ErrorCode::RequestTimedOut).code())
+                .with_error_code(error.unwrap_or(unanswered).code())
         });
         let topic = TopicProduceResponse::default()
             .with_name(name)

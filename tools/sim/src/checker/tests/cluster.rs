@@ -72,6 +72,23 @@ fn a_high_watermark_covers_what_the_isr_has_synced() {
 }
 
 #[test]
+fn the_offset_at_which_a_restore_begins_commits_nothing() {
+    let begins = |log_start, end| Replica {
+        log_start,
+        ..log(30, Some((1, end)))
+    };
+    for (end, holds) in [(7, true), (8, false)] {
+        let mut partition = Partition::default();
+        partition.members = members(1, &[A, B], &[]);
+        partition.look(B, log(0, None), Vec::new()).unwrap();
+        let verdict = partition.look(A, begins(7, end), vec![(1, 7)]);
+        assert_eq!(verdict.is_ok(), holds, "{end}");
+    }
+    let verdict = committed(false).look(A, begins(25, 25), vec![(1, 25)]);
+    assert!(verdict.is_err());
+}
+
+#[test]
 fn a_replica_that_lacks_committed_records_is_not_eligible() {
     for (next, holds) in [
         (members(2, &[B], &[A]), true),

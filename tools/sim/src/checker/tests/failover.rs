@@ -1,4 +1,5 @@
-//! Histories of a cluster. Broker 0 leads first. It gives every answer, unless the line says `via=1`.
+//! Histories of a cluster. Broker 0 leads first. It gives every answer, unless the line says `via=1`. With `tunnel=N` the
+//! answer is forwarded, and broker N has answered in a tunnel.
 
 use super::text;
 use crate::actor::BrokerId;
@@ -16,6 +17,9 @@ fn check(lines: &[&str], breaks: Option<Rule>) {
         .zip(history.lines())
         .try_for_each(|(entry, line)| {
             let broker = BrokerId(line.contains("via=1").into());
+            for behind in (0..2).filter(|it| line.contains(&format!("tunnel={it}"))) {
+                checker.answers_in_tunnel(entry.at, BrokerId(behind), entry.actor.unwrap());
+            }
             checker.answers(entry.at, broker, entry.actor.unwrap());
             checker.take(entry)
         });
@@ -117,4 +121,16 @@ fn only_a_deposed_coordinator_may_miss_a_commit() {
         &[committed, "m2 offsets via=1: a-0=-1"],
         Some(Rule::CommitLost),
     );
+}
+
+#[test]
+fn a_forwarded_answer_is_that_of_the_brokers_in_its_tunnels() {
+    let grown = [". end a-0 1", ELECTION, ". end a-0 2 via=1"].join(";");
+    let (stale, broken) = (". end a-0 1 via=1 tunnel=0", Some(Rule::EndWentBack));
+    check(&[&grown, stale], None);
+    check(&[&grown, ". end a-0 0 via=1 tunnel=0"], broken);
+    check(&[&grown, stale, ". end a-0 1 via=1"], broken);
+    let acked = "p1 sends #1 a-0 acks=1: x; p1 acked #1 0 via=1 tunnel=0; p2 sends #1 a-0: y";
+    let shown = [acked, ". end a-0 1", ELECTION, "c1 reads a-0 0 via=1: 0=y"];
+    check(&shown, Some(Rule::Inconsistent));
 }

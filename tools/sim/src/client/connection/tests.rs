@@ -19,6 +19,7 @@ impl Bench {
             index: 1,
             of: 2,
             broker: BrokerId(0),
+            listener: Listener::Plain,
             timeout: 100 * MS,
         });
         connection.open_at(Mono(0));
@@ -29,7 +30,7 @@ impl Bench {
             now: Mono(0),
         };
         assert!(bench.take(&ActorInput::Tick).is_empty());
-        let [LinkOp::Open(Link(1), BrokerId(0))] = bench.out.links[..] else {
+        let [LinkOp::Open(Link(1), BrokerId(0), _)] = bench.out.links[..] else {
             panic!("{:?}", bench.out.links);
         };
         assert!(matches!(
@@ -111,7 +112,7 @@ fn what_is_not_answered_in_time_is_lost_and_a_new_link_opens() {
     bench.take(&ActorInput::Tick);
     assert!(matches!(
         bench.out.links.last(),
-        Some(LinkOp::Open(Link(3), _))
+        Some(LinkOp::Open(Link(3), ..))
     ));
     // What still comes from the old link is nothing.
     assert!(

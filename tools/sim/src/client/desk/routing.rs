@@ -7,6 +7,7 @@ use chronik_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse
 use super::{Desk, Errand, News};
 use crate::actor::{ActorOutputs, BrokerId};
 use crate::client::offsets::group_name;
+use crate::history::Fact;
 
 /// Of a hundred times that a client could go to another broker, those that it does.
 const RESTLESS_PERCENT: u64 = 8;
@@ -61,6 +62,10 @@ impl<A> Desk<A> {
 
     /// Hangs up and connects to this broker. Returns the requests that nobody will answer.
     pub fn go_to(&mut self, now: Mono, broker: BrokerId, out: &mut ActorOutputs) -> Vec<A> {
+        if self.only_broker.is_some_and(|only| only != broker) {
+            let what = format!("a forwarding listener names broker {}", broker.0);
+            out.facts.push(Fact::Protocol(what));
+        }
         self.turn_to(broker);
         let at = self.dice.later(now, 1, 60);
         self.reconnect(at, out)
@@ -69,7 +74,8 @@ impl<A> Desk<A> {
     /// Draws a broker.
     pub fn any_broker(&mut self) -> BrokerId {
         let broker = self.dice.index(usize::from(self.brokers));
-        BrokerId(u16::try_from(broker).unwrap_or(0))
+        let broker = BrokerId(u16::try_from(broker).unwrap_or(0));
+        self.only_broker.unwrap_or(broker)
     }
 
     /// The connection is lost: the next one leads to any broker.

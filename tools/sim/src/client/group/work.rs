@@ -81,6 +81,7 @@ impl Work {
             index: 1,
             of: 2,
             broker: terms.broker,
+            listener: terms.listener,
             timeout: 5_000 * MS,
         });
         data.open_at(desk.dice.later(Mono(0), 0, 50));

@@ -41,6 +41,7 @@ impl Bench {
         let terms = Terms {
             id: ActorId(5),
             broker: BrokerId(0),
+            listener: crate::actor::Listener::Plain,
             brokers: 1,
             topics: topics.clone(),
             budget: 100_000,
@@ -65,7 +66,7 @@ impl Bench {
         self.facts.append(&mut out.facts);
         for op in out.links {
             match op {
-                LinkOp::Open(link, _) => {
+                LinkOp::Open(link, ..) => {
                     self.link = Some(link);
                     self.step(ActorInput::Opened(link));
                 }

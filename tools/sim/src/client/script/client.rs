@@ -64,6 +64,7 @@ pub(crate) struct Client {
     pub(crate) asked: Mono,
     /// How long replies may take, in ns.
     pub(crate) timeout: u64,
+    only_broker: Option<BrokerId>,
     board: Rc<RefCell<Board>>,
     routes: BTreeMap<Target, BrokerId>,
     topic_ids: BTreeMap<TxnTopic, TopicId>,
@@ -83,6 +84,7 @@ impl Client {
             is_in_doubt: false,
             asked: Mono(0),
             timeout,
+            only_broker: terms.only_broker(),
             board,
             routes: BTreeMap::new(),
             topic_ids: BTreeMap::new(),
@@ -120,7 +122,14 @@ impl Client {
 
     pub(crate) fn any_broker(&mut self) -> BrokerId {
         let drawn = self.dice.index(usize::from(self.brokers));
-        BrokerId(u16::try_from(drawn).unwrap_or(0))
+        let drawn = BrokerId(u16::try_from(drawn).unwrap_or(0));
+        self.only_broker.unwrap_or(drawn)
+    }
+
+    /// Closes the connection to a broker on which replies are awaited. The next request opens a new one.
+    pub(crate) fn hang_up(&self, broker: BrokerId) {
+        let board = &mut *self.board.borrow_mut();
+        board.lines[2 * usize::from(broker.0)].close(&mut board.out);
     }
 
     /// The id of a topic whose leaders were found.

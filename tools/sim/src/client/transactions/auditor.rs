@@ -4,9 +4,9 @@ use chronik_protocol::ApiKey;
 use chronik_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, StrBytes};
 
 use super::GROUPS;
-use crate::client::script::{Call, Client, Failure, Target};
 use super::fetch::{EARLIEST, LATEST, Wish, fetch, list, read_offset};
 use crate::actor::BrokerId;
+use crate::client::script::{Call, Client, Failure, Target};
 use crate::history::{Bookmark, Part, TxnFact, TxnTopic};
 
 pub(super) async fn run(client: &mut Client) {

@@ -15,9 +15,9 @@ use chronik_protocol::messages::{
     OffsetFetchRequest, OffsetFetchResponse, StrBytes,
 };
 
-use crate::client::script::{Call, Client, Failure, Target, first_error, topic_name};
 use crate::actor::ActorId;
 use crate::client::offsets::{group_name, listed};
+use crate::client::script::{Call, Client, Failure, Target, first_error, topic_name};
 use crate::client::values::read_records;
 use crate::history::{Bookmark, CommittedRead, Deed, Part, Place, TxnFact, TxnId, TxnTopic};
 

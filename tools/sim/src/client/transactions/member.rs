@@ -12,9 +12,9 @@ use chronik_protocol::messages::{
 };
 
 use super::TRANSFORMERS_GROUP;
-use crate::client::script::{Api, Call, Client, Failure, Target, topic_name};
 use crate::client::dice::MS;
 use crate::client::offsets::{Credentials, group_name};
+use crate::client::script::{Api, Call, Client, Failure, Target, topic_name};
 use crate::history::TxnTopic;
 
 /// See the module.

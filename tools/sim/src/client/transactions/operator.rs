@@ -20,11 +20,11 @@ use chronik_protocol::messages::{
 };
 
 use super::auditor::settle;
-use crate::client::script::{Call, Client, Target, first_error, topic_name};
 use super::fetch::{LATEST, list};
 use super::producer::{Producer, Protocol};
 use super::{FENCED_NAME, writer_name};
 use crate::client::dice::Dice;
+use crate::client::script::{Call, Client, Target, first_error, topic_name};
 use crate::history::{Deed, Part, TxnTopic};
 
 pub(super) async fn run(client: &mut Client, segment_bytes: u64) {

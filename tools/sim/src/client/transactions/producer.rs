@@ -15,8 +15,8 @@ use chronik_protocol::messages::{
     TxnOffsetCommitResponse,
 };
 
-use crate::client::script::{ATTEMPTS, Api, Call, Client, Failure, Target, first_error};
 use crate::client::offsets::Credentials;
+use crate::client::script::{ATTEMPTS, Api, Call, Client, Failure, Target, first_error};
 use crate::history::{Bookmark, Deed, Part, TxnFact, TxnId, Written};
 
 /// See KIP-890.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use chronik_model::ErrorCode;
 
 use super::GROUPS;
-use crate::client::script::{Client, Failure, Target};
 use super::fetch::{EARLIEST, Wish, fetch, list, read_offset};
+use crate::client::script::{Client, Failure, Target};
 use crate::history::{Bookmark, Part};
 
 pub(super) async fn run(client: &mut Client) {

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::TRANSFORMERS_GROUP;
-use crate::client::script::{Client, Failure, Target};
 use super::fetch::{Wish, fetch, read_offset};
 use super::member::{Member, SESSION_MS};
 use super::producer::Producer;
+use crate::client::script::{Client, Failure, Target};
 use crate::history::{Bookmark, TxnTopic};
 
 pub(super) async fn run(client: &mut Client, mut producer: Producer, in_new_group: bool) {

@@ -1,9 +1,9 @@
 //! A producer that ends its transactions in every way there is.
 
-use crate::client::script::{Client, Failure};
 use super::operator::abort_by_hand;
 use super::producer::Producer;
 use crate::client::offsets::Credentials;
+use crate::client::script::{Client, Failure};
 use crate::history::{Bookmark, Deed, Part};
 
 /// `tally` is the offset that its transactions commit.

@@ -16,7 +16,7 @@ use chronik_protocol::messages::{
 use super::Producer;
 use crate::client::dice::{Dice, MS};
 use crate::client::offsets::{Credentials, group_name};
-use crate::client::transactions::client::{Api, Client, topic_name};
+use crate::client::script::{Api, Client, topic_name};
 use crate::client::values::write_value;
 use crate::clock::WALL_START_MS;
 use crate::history::{Bookmark, Part, TxnTopic, Written};
