@@ -10,7 +10,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use chronik_model::{Offset, mutant};
+use chronik_model::{LeaderEpoch, Offset, mutant};
 
 use super::cuts::{Cut, CutState};
 use super::placement::Placement;
@@ -43,7 +43,8 @@ impl PartitionLog {
     /// Where the log ends after a truncation to `end`. A log always ends with a batch, never with a gap.
     ///
     /// Batches in memory tell the exact place. Among gaps on disk it is the base of the segment. Only committed records are
-    /// compacted, so only an unclean election cuts there, and the follower fetches the segment again.
+    /// compacted, so only an unclean election cuts there, and the follower fetches the segment again. A restore has gaps
+    /// that are not committed yet: see [`crate::LogStore::truncate_behind_batch`].
     #[must_use]
     pub fn truncation_point(&self, end: Offset) -> Offset {
         if end >= self.log_end {
@@ -63,6 +64,15 @@ impl PartitionLog {
         } else {
             end
         }
+    }
+
+    /// Whether `end` lies inside the log, and the batches of `epoch` before it are as a restore has brought them.
+    pub(crate) fn is_as_restored(&self, epoch: LeaderEpoch, end: Offset) -> bool {
+        let is_whole = |segment: &Segment| !segment.id().is_compacted();
+        self.transactions.is_restored(epoch)
+            && self.log_start < end
+            && end < self.log_end
+            && self.segment_of(end - 1).is_some_and(is_whole)
     }
 
     /// Takes the log out of service: a truncation to `end` turned out to lie inside a batch. Appends may have followed,

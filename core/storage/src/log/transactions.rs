@@ -62,7 +62,7 @@ impl Transactions {
     }
 
     /// Whether the batches that were appended in this epoch come from a backup.
-    fn is_restored(&self, leader_epoch: LeaderEpoch) -> bool {
+    pub(super) fn is_restored(&self, leader_epoch: LeaderEpoch) -> bool {
         Some(leader_epoch) <= self.restored_epoch
     }
 }

@@ -1,6 +1,6 @@
 //! Truncation and reset of a log: in memory at once, then in the journal, then in the files.
 
-use chronik_model::{LogId, Offset};
+use chronik_model::{LeaderEpoch, LogId, Offset};
 
 use super::{LogStore, Pending, Token};
 use crate::disk::{DiskError, DiskErrorKind};
@@ -17,13 +17,26 @@ impl LogStore {
     ///
     /// If `end_offset` lies inside a batch that is not in memory, the log fails once that batch is seen.
     pub fn truncate(&mut self, slot: LogSlot, end_offset: Offset, token: Option<u64>) {
-        let log = self.held_mut(slot);
-        let asked = end_offset;
-        let end_offset = log.truncation_point(asked);
+        let point = self.held(slot).truncation_point(end_offset);
         assert!(
-            end_offset <= asked,
+            point <= end_offset,
             "a truncation keeps nothing that was to go"
         );
+        self.truncate_at(slot, point, token);
+    }
+
+    /// The same where some replica has a batch of `epoch` that ends at `end`. All replicas of a restore have the same
+    /// batches, so this log ends there too, whatever gaps it has.
+    pub fn truncate_behind_batch(&mut self, slot: LogSlot, epoch: LeaderEpoch, end: Offset) {
+        if self.held(slot).is_as_restored(epoch, end) {
+            self.truncate_at(slot, end, None);
+        } else {
+            self.truncate(slot, end, None);
+        }
+    }
+
+    fn truncate_at(&mut self, slot: LogSlot, end_offset: Offset, token: Option<u64>) {
+        let log = self.held_mut(slot);
         if end_offset <= log.log_start {
             return self.truncate_all(slot, end_offset, token);
         }

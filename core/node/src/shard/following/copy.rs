@@ -43,7 +43,7 @@ impl Shard {
             return Ok(());
         }
         if let Some((epoch, end)) = found.diverging {
-            self.cut_off(slot, epoch, end, out);
+            self.cut_off(slot, epoch, found.log_start..end, out);
             return Ok(());
         }
         // Deleting comes first: it may be what a full disk needs.
@@ -129,15 +129,26 @@ impl Shard {
         Ok(())
     }
 
-    /// This log went another way than the leader's: the records that the leader does not have go (rule T3).
-    fn cut_off(&mut self, slot: LogSlot, epoch: LeaderEpoch, end: Offset, out: &mut ShardOutputs) {
+    /// This log went another way than the leader's: the records that the leader does not have go (rule T3). `leader` is the
+    /// leader's log up to the end of `epoch`.
+    fn cut_off(
+        &mut self,
+        slot: LogSlot,
+        epoch: LeaderEpoch,
+        leader: Range<Offset>,
+        out: &mut ShardOutputs,
+    ) {
         let log = self.held_log(slot);
-        let end = end.min(epoch_end(log, epoch).1);
+        let end = leader.end.min(epoch_end(log, epoch).1);
         out.notes.push(format!(
             "{}: cut from offset {} to {end}, where its leader went another way",
             log.directory, log.log_end
         ));
-        self.store.truncate(slot, end, None);
+        if leader.is_empty() {
+            self.store.truncate(slot, end, None);
+        } else {
+            self.store.truncate_behind_batch(slot, epoch, end);
+        }
         assert!(
             self.held_log(slot).log_end <= end,
             "a truncation takes effect at once"
@@ -168,8 +179,13 @@ mod tests {
     use crate::shard::ShardConfig;
     use crate::shard::metadata::log_config;
 
-    /// Whether a follower in epoch 6 takes batches of these epochs. A crash has taken all that it had, which began in epoch 5.
-    fn copies(epochs: &[i32]) -> bool {
+    const PARTITION: TopicPartition = TopicPartition {
+        topic_id: TopicId([1; 16]),
+        partition: PartitionIndex(0),
+    };
+
+    /// A follower in epoch 6. A crash has taken all that it had, which began in epoch 5.
+    fn follower() -> (Shard, Followed) {
         let config = ShardConfig {
             id: ShardId(0),
             count: 1,
@@ -178,28 +194,64 @@ mod tests {
             seed: 7,
         };
         let mut shard = Shard::new(config, Vec::new(), Vote::default());
-        let partition = TopicPartition {
-            topic_id: TopicId([1; 16]),
-            partition: PartitionIndex(0),
-        };
         let mut log = PartitionLog::new(
             LogId(1),
-            partition,
+            PARTITION,
             "t".into(),
             log_config(&TopicConfig::default()),
         );
         log.epochs.assign(LeaderEpoch(5), Offset::ZERO);
-        let mut followed = Followed::new(shard.store.adopt(log), LeaderEpoch(6));
+        let followed = Followed::new(shard.store.adopt(log), LeaderEpoch(6));
+        (shard, followed)
+    }
+
+    fn batch(offset: i64, epoch: i32) -> Vec<u8> {
+        let mut builder = BatchBuilder::new(BatchSpec {
+            base_offset: Offset(offset),
+            leader_epoch: LeaderEpoch(epoch),
+            ..BatchSpec::default()
+        });
+        builder.append(0, None, None, &[]).unwrap();
+        builder.finish().unwrap()
+    }
+
+    /// Whether a follower takes batches of these epochs.
+    fn copies(epochs: &[i32]) -> bool {
+        let (mut shard, mut followed) = follower();
         (0..).zip(epochs).all(|(offset, epoch)| {
-            let mut builder = BatchBuilder::new(BatchSpec {
-                base_offset: Offset(offset),
-                leader_epoch: LeaderEpoch(*epoch),
-                ..BatchSpec::default()
-            });
-            builder.append(0, None, None, &[]).unwrap();
-            let batch = builder.finish().unwrap();
+            let batch = batch(offset, *epoch);
             shard.append_copies(&mut followed, &batch).is_ok()
         })
+    }
+
+    /// The end of a follower with batches of epoch 2 at 0, 5 and 9, once it has heard what its leader has of that epoch.
+    fn end_after_cut(is_restored: bool, leader: Range<i64>) -> i64 {
+        let (mut shard, mut followed) = follower();
+        if is_restored {
+            shard.store.note_restored(followed.slot, LeaderEpoch(2));
+        }
+        let records = [0, 5, 9].map(|offset| batch(offset, 2)).concat();
+        shard.append_copies(&mut followed, &records).unwrap();
+        shard.store.end_run();
+        let found = ReplicaRecords {
+            partition: PARTITION,
+            error_code: 0,
+            high_watermark: Offset(leader.end),
+            log_start: Offset(leader.start),
+            diverging: Some((LeaderEpoch(2), Offset(leader.end))),
+            records: bytes::Bytes::new(),
+        };
+        let out = &mut ShardOutputs::default();
+        shard.take_records(&mut followed, &found, out).unwrap();
+        shard.held_log(followed.slot).log_end.0
+    }
+
+    #[test]
+    fn a_cut_among_the_gaps_of_a_restore_keeps_what_the_leader_has() {
+        assert_eq!(end_after_cut(true, 0..6), 6);
+        assert_eq!(end_after_cut(false, 0..6), 1);
+        // An empty log may start in a gap.
+        assert_eq!(end_after_cut(true, 7..7), 1);
     }
 
     #[test]
