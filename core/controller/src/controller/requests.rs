@@ -6,6 +6,7 @@ use chronik_model::{Mono, Offset, mutant};
 use super::{Context, Controller, Outcome, offset_of};
 use crate::controller_io::ControllerOutput;
 use crate::failover::Failover;
+use crate::logins::requests::LoginRequest;
 use crate::members::unregister::unregister;
 use crate::moves::requests::{elect_leaders, reassign};
 use crate::record::{MetadataRecord, encode_batch};
@@ -95,7 +96,9 @@ impl Controller {
         };
         let next_offset = offset_of(self.consensus.last_index()).next();
         let Outcome { records, reply } = handle(&context, &mut active.rng, request, next_offset);
-        if !self.propose_decided(records, out) {
+        if records.is_empty() && changes_access(request) {
+            self.propose(encode_batch(&[]), &[], out);
+        } else if !self.propose_decided(records, out) {
             return out.push(refused(ControllerReply::TooLarge));
         }
         if let (ControllerRequest::AlterConfigs(_), Some((failover, _))) =
@@ -200,6 +203,17 @@ impl Controller {
             offset: self.image.offset(),
         });
     }
+}
+
+/// Whether a request gets an entry even if it changes nothing. A deposed controller may have missed the very ACL, quota or
+/// user that the request takes back, and only a commit shows that it is not deposed.
+const fn changes_access(request: &ControllerRequest) -> bool {
+    matches!(
+        request,
+        ControllerRequest::Acls(_)
+            | ControllerRequest::AlterQuotas(_)
+            | ControllerRequest::Login(LoginRequest::AlterUsers(..))
+    )
 }
 
 fn handle(

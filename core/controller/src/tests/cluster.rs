@@ -1,10 +1,12 @@
 //! Several controllers: leadership comes and goes, and all end with the same image.
 
 use chronik_model::{NodeId, Now};
+use chronik_security::sasl::Secret;
 
 use super::{ControllerConfig, config, create, register, text, topic};
 use crate::{
-    Controller, ControllerInput, ControllerOutput, ControllerRequest, Recovered, SnapshotPolicy,
+    AlterAcls, Controller, ControllerInput, ControllerOutput, ControllerRequest, LoginRequest,
+    Recovered, SnapshotPolicy,
 };
 
 /// Controllers on a network that may lose one of them, with disks that are instant.
@@ -185,4 +187,24 @@ fn a_voter_with_nothing_but_a_snapshot_campaigns() {
     cluster.unreachable = Some(away);
     cluster.ticks(30);
     assert_eq!(cluster.controllers[away].leader(), None);
+}
+
+#[test]
+fn a_leader_that_is_cut_off_acknowledges_no_change_of_access_even_if_it_finds_nothing_to_do() {
+    let users = LoginRequest::AlterUsers(Vec::new(), Secret::default());
+    for request in [
+        ControllerRequest::Acls(AlterAcls::Delete(Vec::new())),
+        ControllerRequest::AlterQuotas(Vec::new()),
+        ControllerRequest::Login(users),
+    ] {
+        let mut cluster = Cluster::new(SnapshotPolicy::default());
+        let first = cluster.active();
+        cluster.ask(first, 1, request.clone());
+        assert_eq!(cluster.replies.len(), 1);
+        cluster.unreachable = Some(first);
+        cluster.ask(first, 2, request);
+        cluster.active();
+        let refused = (2, "not controller, ask None".to_owned());
+        assert_eq!(cluster.replies[1..], [refused]);
+    }
 }
