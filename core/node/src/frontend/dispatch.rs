@@ -29,10 +29,14 @@ impl Frontend {
             connection.backlog.push_back(frame);
             return;
         }
+        let forwards = connection.forwards;
         if let Some(gate) = &connection.gate
             && !gate.door.lets_pass(now.mono, &frame)
             && !self.knock(now, (id, &frame), out)
         {
+            return;
+        }
+        if forwards && self.hold_produce(id, &frame) {
             return;
         }
         if self.throttles.is_on {

@@ -3,14 +3,17 @@
 //! Each connection has its own tunnel to each node that it needs: an ordinary connection to that node's listener for
 //! brokers. So a client's batches stay in order, and its waiting Fetch or JoinGroup holds up no other client. Produce
 //! requests pipeline. Any other forwarded request is a barrier, so that a connection has one large answer at a time.
+//! So is the first Produce after a change of partitions, until those before it are answered: they may be on their way to
+//! another leader.
 //! A tunnel names its client first (`access.rs`), so the other node checks the client's rights, not this node's.
 //! Nothing is sent twice: when a tunnel ends, its requests fail with a code that the client retries.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 
 use bytes::Bytes;
 use chronik_model::{Mono, NodeId, Now};
+use chronik_protocol::ApiKey;
 
 use super::timers::Timers;
 use super::{BROKER_LISTENER, CloseReason, Frontend, FrontendOutput, Observation, Slot};
@@ -66,6 +69,8 @@ pub fn tunnel_listener<'a>(
 pub(super) struct Forwarding {
     tunnels: BTreeMap<ConnectionId, BTreeMap<NodeId, Tunnel>>,
     requests: BTreeMap<Ticket, Forwarded>,
+    /// Connections whose backlog begins with a Produce that waits for their forwarded ones.
+    held: BTreeSet<ConnectionId>,
     pub(super) timers: Timers,
     opened: usize,
 }
@@ -80,6 +85,8 @@ struct Tunnel {
 struct Forwarded {
     correlation_id: i32,
     began: Mono,
+    /// Of the view by which it was divided.
+    topics_version: i64,
     deadline: Mono,
     /// The nodes that may still answer.
     awaited: Vec<NodeId>,
@@ -102,6 +109,7 @@ impl Forwarding {
 
     /// Forgets a connection that is closed.
     pub(super) fn leave(&mut self, client: ConnectionId, out: &mut Vec<FrontendOutput>) {
+        self.held.remove(&client);
         for tunnel in self
             .tunnels
             .remove(&client)
@@ -127,6 +135,26 @@ impl Frontend {
     pub fn forwards(&mut self, id: ConnectionId) -> bool {
         self.connection(id)
             .is_some_and(|connection| connection.forwards)
+    }
+
+    /// Keeps a Produce for later if partitions have changed since earlier ones were forwarded. Returns whether it did.
+    pub(super) fn hold_produce(&mut self, id: ConnectionId, frame: &Bytes) -> bool {
+        let is_outdated = |it: &Forwarded| it.topics_version != self.view.topics_version;
+        let holds = frame.starts_with(&ApiKey::Produce.code().to_be_bytes())
+            && self.oldest_forwarded(id).is_some_and(is_outdated);
+        if holds {
+            self.forwarding.held.insert(id);
+            let connection = self.connection(id).expect("a request has a connection");
+            connection.barrier = true;
+            connection.backlog.push_front(frame.clone());
+        }
+        holds
+    }
+
+    fn oldest_forwarded(&self, id: ConnectionId) -> Option<&Forwarded> {
+        let mut from_first = self.forwarding.requests.range(self.ticket(id, 0)..);
+        let (ticket, request) = from_first.next()?;
+        (ticket.connection == id).then_some(request)
     }
 
     /// Forwards a request, unless this node serves all of it. Returns whether it did.
@@ -188,6 +216,7 @@ impl Frontend {
         let request = Forwarded {
             correlation_id,
             began: now.mono,
+            topics_version: self.view.topics_version,
             deadline: now.mono.plus_ms(wait_ms),
             is_complete: awaited.len() == asked,
             awaited,
@@ -341,6 +370,10 @@ impl Frontend {
         if matches!(request.manner, Manner::Produce) {
             let took = Some(now.mono.since(request.began));
             self.observe(Observation::ProduceForwarded { took });
+            let id = ticket.connection;
+            if self.oldest_forwarded(id).is_none() && self.forwarding.held.remove(&id) {
+                self.lower_barrier(now, id, out);
+            }
         } else {
             self.lower_barrier(now, ticket.connection, out);
         }

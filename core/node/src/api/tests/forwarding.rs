@@ -94,6 +94,22 @@ fn a_batch_does_not_overtake_one_in_a_tunnel() {
 }
 
 #[test]
+fn a_batch_does_not_overtake_one_that_went_to_another_leader() {
+    let mut frontend = frontend();
+    let first = sent(&mut frontend, produce("t", &[1], -1))[0];
+    let mut moved = Cluster::new(&[]);
+    moved.create("other", &[1], &[]);
+    moved.create("t", &[2, 1], &[]);
+    step(&mut frontend, 0, FrontendInput::View(moved.view));
+    assert!(step(&mut frontend, 0, produce("t", &[1], -1)).is_empty());
+    assert!(!frontend.accepts(CONNECTION));
+    let outputs = step(&mut frontend, 0, stored(first, 5));
+    let is_appended = |it: &FrontendOutput| matches!(it, FrontendOutput::Shard(..));
+    assert!(outputs.iter().any(is_appended), "{outputs:?}");
+    assert!(frontend.accepts(CONNECTION));
+}
+
+#[test]
 fn a_node_that_ends_is_silent_or_talks_nonsense_fails_its_own_partitions_only() {
     let check = |at_ms, trouble: fn(TunnelId) -> FrontendInput| {
         let mut frontend = frontend();
