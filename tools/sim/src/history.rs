@@ -310,6 +310,8 @@ pub enum Happening {
     },
     /// A byte of this partition was damaged on one disk. Reads of these offsets may fail from now on, but may not lie.
     Damaged(Place, Range<i64>),
+    /// A start could recover this partition only up to this offset, and leaves it offline.
+    Offline(Place, i64),
     /// A start finds its checkpoints damaged, and knows of the logs what their segments and the journal
     /// tell: records that were deleted may be there again.
     Rebuilt,

@@ -37,7 +37,7 @@ excuses! {
     CutAtDamage "cut-at-damage":
         "With `flush.messages` above 1, a start takes a damaged batch for the torn end of the log, and cuts the log there.",
     OfflineAtDamage "offline-at-damage":
-        "A start that meets a damaged batch behind its checkpoint leaves the partition offline. On the only disk its restore ends there.",
+        "A start that meets a damaged batch behind its checkpoint can not know producers and transactions. It leaves that partition of the only disk offline.",
     UnacknowledgedDeletion "unacknowledged-deletion":
         "A log start that readers saw goes back if its broker dies or loses the lead before DeleteRecords is answered.",
     LostCheckpoints "lost-checkpoints":

@@ -71,6 +71,8 @@ pub(super) struct Log {
     pub(super) deleted: i64,
     /// Offsets that damage to its only copy may have made unreadable.
     pub(super) damaged: Vec<Range<i64>>,
+    /// Whether a start has met that damage, and left the partition offline.
+    pub(super) is_offline: bool,
     /// Whether it was read from its start to its end when all was over.
     pub(super) scanned: bool,
 }
@@ -87,6 +89,7 @@ impl Log {
             deletable: 0,
             deleted: 0,
             damaged: Vec::new(),
+            is_offline: false,
             scanned: false,
         }
     }

@@ -198,6 +198,7 @@ impl Checker {
             | Happening::Forgotten
             | Happening::Wiped
             | Happening::Damaged(..)
+            | Happening::Offline(..)
                 if self.records.has_followers => {}
             Happening::Died { power } => {
                 self.records.died();
@@ -209,6 +210,10 @@ impl Checker {
             Happening::Rebuilt => self.records.rebuilt(),
             Happening::Damaged(place, offsets) => {
                 self.records.log(*place).damaged.push(offsets.clone());
+            }
+            Happening::Offline(place, end) => {
+                let log = self.records.log(*place);
+                log.is_offline |= log.first_damaged().is_some_and(|first| first <= *end);
             }
             Happening::Wiped => {
                 self.records.wiped();

@@ -43,7 +43,7 @@ impl Records {
     pub(super) fn finish(&self) -> Result<(), Violation> {
         for (place, log) in &self.logs {
             let is_missed = !log.is_empty() && !log.scanned;
-            if is_missed && self.topics.contains_key(&place.topic) && !self.is_going(*place) {
+            if is_missed && self.topics.contains_key(&place.topic) && !self.may_be_unread(*place) {
                 let what = format!("nobody could read {} to its end", self.place_name(*place));
                 return Err(self.broken(Rule::Unseen, what));
             }
@@ -53,7 +53,7 @@ impl Records {
             batch.promised
                 && log.is_none_or(|log| !log.scanned)
                 && self.topics.contains_key(&batch.place.topic)
-                && !self.is_going(batch.place)
+                && !self.may_be_unread(batch.place)
         });
         match unseen {
             Some(batch) => {
@@ -63,6 +63,11 @@ impl Records {
             }
             None => Ok(()),
         }
+    }
+
+    fn may_be_unread(&self, place: Place) -> bool {
+        let is_offline = self.logs.get(&place).is_some_and(|log| log.is_offline);
+        self.is_going(place) || self.excuses.grant(Excuse::OfflineAtDamage, is_offline)
     }
 
     /// Every record that was ever known from the log start on is there, but for what may be gone.

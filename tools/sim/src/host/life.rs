@@ -2,7 +2,7 @@
 
 use chronik_model::Mono;
 use chronik_model::rng::Rng;
-use chronik_node::Started;
+use chronik_node::{Shard, Started};
 use chronik_sim_disk::Crash;
 use chronik_storage::recovery::RecoveryReport;
 
@@ -99,6 +99,12 @@ impl Host {
         let damaged = self.damaged == Some(Damaged::Checkpoints);
         if started.report.rebuilt && damaged {
             stage.happened(Happening::Rebuilt);
+        }
+        for store in started.shards.iter().map(Shard::store) {
+            let logs = store.slots().filter_map(|slot| store.log(slot));
+            for log in logs.filter(|log| log.failed.is_some()) {
+                stage.happened(Happening::Offline(log.partition.into(), log.log_end.0));
+            }
         }
         let delays = self.delays();
         let (node, wanted) = Node::new(started, &self.setup, delays);

@@ -25,6 +25,9 @@ pub(super) fn happening(names: &Names, happening: &Happening) -> String {
             broker.0,
             names.place(*place)
         ),
+        Happening::Offline(place, end) => {
+            format!("{} stays offline, intact up to {end}", names.place(*place))
+        }
         Happening::Rebuilt => {
             "the checkpoints are damaged: deleted records may be there again".to_owned()
         }

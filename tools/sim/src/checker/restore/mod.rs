@@ -49,7 +49,7 @@ struct Target {
     is_owed: bool,
     /// Offsets that damage to the only disk may have made unreadable.
     damaged: Vec<Range<i64>>,
-    /// The only broker has started since there is damage.
+    /// A start of the only broker has met that damage.
     may_be_offline: bool,
     /// The only broker has lost its checkpoints, so deleted records may be there again.
     is_rebuilt: bool,
@@ -121,8 +121,10 @@ impl Restore {
         {
             target.damaged.push(offsets.clone());
         }
-        let starts = matches!(happening, Happening::Serves { .. });
-        target.may_be_offline |= starts && !target.damaged.is_empty();
+        if let Happening::Offline(place, end) = happening {
+            let is_met = target.damaged.iter().any(|it| it.start <= *end);
+            target.may_be_offline |= *place == target.place && is_met;
+        }
         target.is_rebuilt |= *happening == Happening::Rebuilt;
         if (self.excuses).grant(Excuse::RemovedTopic, *happening == Happening::Wiped) {
             self.target = None;

@@ -123,9 +123,9 @@ fn only_the_disk_of_a_lone_broker_excuses_anything() {
 }
 
 #[test]
-fn only_a_start_that_may_have_met_damage_ends_a_restore() {
+fn only_a_start_that_has_met_damage_ends_a_restore() {
     let damaged = Happens(&Happening::Damaged(PLACE, 7..10));
-    let starts = Happens(&Happening::Serves { life: 2 });
+    let starts = Happens(&Happening::Offline(PLACE, 7));
     holds(&[Opens, damaged, starts, GivesUp]);
     breaks(&[starts, damaged, GivesUp]);
     breaks(&[Happens(&Happening::Wiped), GivesUp]);

@@ -26,6 +26,8 @@ fn what_was_acknowledged_or_served_is_there() {
         ("d1 drops a", None),
         ("wiped", None),
         ("damaged a-0 0..2", Some(Rule::Unseen)),
+        ("damaged a-0 0..2\noffline a-0 0", None),
+        ("damaged a-0 2..3\noffline a-0 0", Some(Rule::Unseen)),
         ("damaged a-0 0..2\n. scan a-0 0..2:", None),
         ("damaged a-0 2..3\n. scan a-0 0..3:", Some(Rule::Lost)),
         ("damaged a-0 0..2\n. scan a-0 0..3:", Some(Rule::Skipped)),

@@ -65,6 +65,7 @@ impl Line<'_> {
             "wiped" => Happening::Wiped,
             "rebuilt" => Happening::Rebuilt,
             "damaged" => Happening::Damaged(place(self.words[1]), range(self.words[2])),
+            "offline" => Happening::Offline(place(self.words[1]), number(self.words[2])),
             "leads" => Happening::Leads {
                 place: place(self.words[1]),
                 broker: BrokerId(self.number("broker", 0)),

@@ -78,6 +78,6 @@ async fn transform(
     }
     let commit = client.dice.chance(85);
     producer.end(client, commit).await?;
-    let repeats = chronik_model::mutant!(InputRepeated) && client.dice.chance(10);
+    let repeats = chronik_model::mutant!(InputRepeated) && client.now().0 > 5_500_000_000;
     Ok(if commit && !repeats { to } else { from })
 }
