@@ -24,14 +24,14 @@ PAIRS = 5
 START_DEADLINE_S = 30.0
 # Commits for 1,000 records of 128 connections: about 10 when all of them wait, more when the machine stalls clients.
 COMMITS_PER_1000 = 100
-# Of the reference's speed, at least.
-FLOOR = 0.5
 # What both servers are given.
 Load = list[str | int]
-LOADS: dict[str, Load] = {
-    "128 connections": ["-c", 128],
-    "8 connections, 64 in flight on each": ["--connections", 8, "--pipeline", 64],
-    "batches of 64 KiB": ["--connections", 4, "--pipeline", 4, "--batch-size", 65_536],
+# Each with its floor: the share of the reference's speed that Chronik has at least.
+LOADS: dict[str, tuple[Load, float]] = {
+    "128 connections": (["-c", 128], 0.5),
+    "8 connections, 64 in flight on each": (["--connections", 8, "--pipeline", 64], 0.5),
+    # Bytes count here. Chronik writes each to its journal and to a segment, and the reference only to its journal.
+    "batches of 64 KiB": (["--connections", 4, "--pipeline", 4, "--batch-size", 65_536], 0.35),
 }
 
 
@@ -64,9 +64,9 @@ def rate(folder: Path, bootstrap: str, topic: str, load: Load) -> float:
     return measured(folder, "-b", bootstrap, *arguments, *load)["results"]["records_per_s"]
 
 
-@pytest.mark.parametrize("load", LOADS.values(), ids=LOADS.keys())
+@pytest.mark.parametrize(("load", "floor"), LOADS.values(), ids=LOADS.keys())
 def test_a_fair_share_of_the_least_server(
-    broker: Broker, reference: Reference, topic: str, tmp_path, record_property, request, load: Load
+    broker: Broker, reference: Reference, topic: str, tmp_path, record_property, request, load: Load, floor: float
 ):
     create_topic(broker.bootstrap, topic)
 
@@ -78,7 +78,7 @@ def test_a_fair_share_of_the_least_server(
     record_property(
         f"of the reference, {request.node.callspec.id}", f"{median:.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f})"
     )
-    assert median >= FLOOR, f"pairs: {ratios}"
+    assert median >= floor, f"pairs: {ratios}"
 
 
 @pytest.mark.parametrize("codec", ["gzip", "snappy", "lz4", "zstd"])
