@@ -81,6 +81,30 @@ impl Banner<'_> {
     fn scheme(&self, place: Place) -> &'static str {
         if self.has_tls(place) { "https" } else { "http" }
     }
+
+    /// Says what to type next, if the first listener needs no TLS.
+    fn suggest_commands(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let is_plain = !self.has_tls(Place::Listener(0));
+        let Some(first) = self.listeners.first().filter(|_| is_plain) else {
+            return Ok(());
+        };
+        let brokers = first.advertised.to_string();
+        let option = if brokers == "localhost:9092" {
+            String::new()
+        } else {
+            format!(" -X {brokers}")
+        };
+        write!(
+            f,
+            " Ctrl-C stops it. Try in another terminal:
+
+  echo hi | {program} produce hello{option}
+  {program} consume hello --from-beginning -n 1{option}
+  kcat -b {brokers} -L
+",
+            program = self.program
+        )
+    }
 }
 
 impl fmt::Display for Banner<'_> {
@@ -140,26 +164,7 @@ impl fmt::Display for Banner<'_> {
             )?;
         }
         write!(f, "  ready in {} ms.", self.ready_after.as_millis())?;
-        let is_plain = !self.has_tls(Place::Listener(0));
-        let Some(first) = self.listeners.first().filter(|_| is_plain) else {
-            return Ok(());
-        };
-        let brokers = first.advertised.to_string();
-        let option = if brokers == "localhost:9092" {
-            String::new()
-        } else {
-            format!(" -X {brokers}")
-        };
-        write!(
-            f,
-            " Ctrl-C stops it. Try in another terminal:
-
-  echo hi | {program} produce hello{option}
-  {program} consume hello --from-beginning -n 1{option}
-  kcat -b {brokers} -L
-",
-            program = self.program
-        )
+        self.suggest_commands(f)
     }
 }
 

@@ -55,7 +55,12 @@ const EDGES: &[(&str, &[&str])] = &[
     ("bench", &["cli", "protocol", "model"]),
     ("reference", &["model", "protocol"]),
     ("sim-disk", &["model", "storage"]),
-    ("sim", &["model", "protocol", "storage", "node", "sim-disk"]),
+    (
+        "sim",
+        &[
+            "model", "protocol", "storage", "security", "node", "sim-disk",
+        ],
+    ),
     (
         "hostile",
         &[

@@ -75,9 +75,9 @@ impl PartitionLog {
     pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
         let transactions = &self.transactions;
         let mut end = transactions.ledger.stable_end(high_watermark);
-        if (mutant!(StableEarlyIfCompacted) && self.config.compact.is_some())
-            || (mutant!(StableEarlyAfterDeletion) && self.log_start > Offset::ZERO)
-        {
+        let if_compacted = mutant!(StableEarlyIfCompacted) && self.config.compact.is_some();
+        let after_deletion = mutant!(StableEarlyAfterDeletion) && self.log_start > Offset::ZERO;
+        if if_compacted || after_deletion {
             end = transactions
                 .ledger
                 .stable_end(Offset(i64::MAX))
