@@ -458,6 +458,11 @@ impl Shard {
         &self.store
     }
 
+    /// The logs that recovery found and no metadata has claimed yet.
+    pub fn unclaimed(&self) -> impl Iterator<Item = &PartitionLog> {
+        self.recovered.values()
+    }
+
     fn request(&mut self, now: Now, request: ShardRequest, out: &mut ShardOutputs) {
         if !request.is_of_produce() {
             self.store.end_run();

@@ -100,11 +100,9 @@ impl Host {
         if started.report.rebuilt && damaged {
             stage.happened(Happening::Rebuilt);
         }
-        for store in started.shards.iter().map(Shard::store) {
-            let logs = store.slots().filter_map(|slot| store.log(slot));
-            for log in logs.filter(|log| log.failed.is_some()) {
-                stage.happened(Happening::Offline(log.partition.into(), log.log_end.0));
-            }
+        let logs = started.shards.iter().flat_map(Shard::unclaimed);
+        for log in logs.filter(|log| log.failed.is_some()) {
+            stage.happened(Happening::Offline(log.partition.into(), log.log_end.0));
         }
         let delays = self.delays();
         let (node, wanted) = Node::new(started, &self.setup, delays);

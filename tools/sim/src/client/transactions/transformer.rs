@@ -2,12 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::{Mono, mutant};
+
 use super::TRANSFORMERS_GROUP;
 use super::fetch::{Wish, fetch, read_offset};
 use super::member::{Member, SESSION_MS};
 use super::producer::Producer;
 use crate::client::script::{Client, Failure, Target};
 use crate::history::{Bookmark, TxnTopic};
+
+/// By then most faults of a cluster have happened.
+const LATE: Mono = Mono(5_500_000_000);
 
 pub(super) async fn run(client: &mut Client, mut producer: Producer, in_new_group: bool) {
     let mut member = Member::new(in_new_group);
@@ -44,6 +49,10 @@ async fn transform(
 ) -> Result<i64, Failure> {
     let group = TRANSFORMERS_GROUP;
     let (bookmark, part) = (Bookmark { group, index }, TxnTopic::Input.part(index));
+    if mutant!(InputRepeated) {
+        // A right answer of a deposed coordinator must not excuse the repetition. This makes such answers frequent.
+        read_offset(client, bookmark, true).await?;
+    }
     let from = match position {
         Some(position) => position,
         None => read_offset(client, bookmark, true).await?.unwrap_or(0),
@@ -78,6 +87,6 @@ async fn transform(
     }
     let commit = client.dice.chance(85);
     producer.end(client, commit).await?;
-    let repeats = chronik_model::mutant!(InputRepeated) && client.now().0 > 5_500_000_000;
+    let repeats = mutant!(InputRepeated) && client.now() > LATE;
     Ok(if commit && !repeats { to } else { from })
 }
