@@ -1,6 +1,6 @@
 """How long it takes to find one key in a large topic: with the search index, by a scan, and with kcat and grep.
 
-    CHRONIK_SERVER=target/release/chronik-server target/venv/bin/python tests/bench/search_index.py [--gigabytes 20]
+    CHRONIK_SERVER=target/dist/chronik-server target/venv/bin/python tests/bench/search_index.py [--gigabytes 20]
 
 Fills a topic with JSON records of 1,000 bytes. Each has a key of its own, and a text of 40 words out of 50,000, some
 of them frequent and most of them rare. The rest is one long hex string; with `--words 130` it is all text.

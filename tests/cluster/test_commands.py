@@ -3,7 +3,6 @@
 They are as written but for the ports and the names of topics. All tests share one cluster.
 """
 
-import os
 import re
 import subprocess
 from collections.abc import Iterator
@@ -111,7 +110,7 @@ def test_bench_for_a_day_is_ended_early(bootstrap: str, tmp_path: Path):
 @pytest.mark.kafka_tools
 def test_console_producer_and_consumer(bootstrap: str, topic: str):
     require_tool("java")
-    if not kafka_tools.installed() and not os.environ.get("CI"):
+    if not kafka_tools.installed():
         pytest.skip("no Kafka tools; run: tests/run --prepare")
     where = ("--bootstrap-server", bootstrap, "--topic", topic)
 
