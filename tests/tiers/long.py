@@ -53,16 +53,17 @@ def lints(shell: Shell) -> None:
 
 def seeds(shell: Shell) -> None:
     """Seeds and hostile frames that never ran before. The commands that are printed repeat them."""
-    tools.dev_programs(shell, "chronik-sim", "chronik-hostile")
+    shell.run("cargo", "build", "--locked", "--profile=sim", "--bin=chronik-sim")
+    tools.dev_programs(shell, "chronik-hostile")
     first = int(time.time()) * NEW_SEEDS
-    simulate = (TARGET / "debug/chronik-sim", "run", "--seeds", f"{first}..{first + NEW_SEEDS}")
+    simulate = (TARGET / "sim/chronik-sim", "run", "--seeds", f"{first}..{first + NEW_SEEDS}")
     hostile = (TARGET / "debug/chronik-hostile", "--frames", HOSTILE_FRAMES, "--seed", str(first))
     _run_all(shell, [simulate, (*simulate, "--brokers", "3..5"), hostile])
 
 
 def mutants(shell: Shell) -> None:
-    """The simulator has to find every deliberate bug."""
-    shell.run("cargo", "xtask", "mutants")
+    """The simulator has to find every deliberate bug. A full run writes their table."""
+    shell.run("cargo", "xtask", "mutants", *["--write"] * _is_full())
 
 
 OF_RUST: dict[str, Callable[[Shell], None]] = {
@@ -112,6 +113,10 @@ def run(chosen: Sequence[str], resume: bool, for_pytest: Sequence[str]) -> bool:
     return not failed
 
 
+def _is_full() -> bool:
+    return os.environ.get("CHRONIK_PROFILE") == "full" and "CHRONIK_PEER" not in os.environ
+
+
 def _folders() -> set[str]:
     return {path.parent.name for path in REPOSITORY.glob("tests/*/test_*.py")}
 
@@ -129,8 +134,7 @@ def _suites(shell: Shell, area: str, for_pytest: Sequence[str]) -> None:
     common = ("--build=release", "--no-skips", "--durations=10", *for_pytest)
     commands = [tools.pytest(*common, *arguments) for arguments in runs]
     # What the suites have found belongs on the page also when one has failed.
-    is_full = os.environ.get("CHRONIK_PROFILE") == "full" and "CHRONIK_PEER" not in os.environ
-    if is_full and area in ("clients", "rolling"):
+    if _is_full() and area in ("clients", "rolling"):
         rolling = ["--rolling"] * (area == "rolling")
         commands.append(("env", "PYTHONPATH=tests", tools.PYTHON, "-m", "clients.compatibility", *rolling))
     _run_all(shell, commands, also_good=tools.NO_TESTS)
