@@ -55,7 +55,9 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="tests/run", usage=USAGE, epilog=epilog, allow_abbrev=False)
     parser.add_argument("--long", nargs="*", metavar="AREA", help="goes on after a failure; logs are in target/long")
     parser.add_argument("--resume", action="store_true", help="leaves out the areas that passed in the last long run")
-    parser.add_argument("--full", action="store_true", help="client suites at full length; writes their page")
+    parser.add_argument(
+        "--full", action="store_true", help="client suites at full length; writes their page and the table of mutants"
+    )
     parser.add_argument("--release", action="store_true", help="runs the chosen tests on a release build")
     parser.add_argument("--prepare", action="store_true", help="fetches all tools, makes a release build, and ends")
     return parser
