@@ -34,6 +34,8 @@ final class ProduceChecks {
 
     // Records under way at a time; enough for full batches on every connection.
     private static final int UNANSWERED = 1_000;
+    /** Later records are paced: the reader keeps all of them, and a rolling restart may take long. */
+    private static final int AT_FULL_SPEED = 200_000;
 
     private final Cluster cluster;
 
@@ -181,6 +183,9 @@ final class ProduceChecks {
                         new ProducerRecord<>(topic, number % partitions, null, String.valueOf(number))));
                 if (number >= UNANSWERED) {
                     Wait.get("Produce", sent.get(number - UNANSWERED));
+                }
+                if (number >= AT_FULL_SPEED && number % 4 == 0) {
+                    Thread.sleep(1);
                 }
                 if (number == least / 2) {
                     restart = CompletableFuture.runAsync(this::restartOrComplain);
