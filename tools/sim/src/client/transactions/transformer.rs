@@ -50,7 +50,7 @@ async fn transform(
     let group = TRANSFORMERS_GROUP;
     let (bookmark, part) = (Bookmark { group, index }, TxnTopic::Input.part(index));
     if mutant!(InputRepeated) {
-        // A right answer of a deposed coordinator must not excuse the repetition. This makes such answers frequent.
+        // A right answer of a deposed coordinator must not excuse the repetition. Each read may bring one.
         read_offset(client, bookmark, true).await?;
     }
     let from = match position {
