@@ -127,6 +127,28 @@ def test_forwarded_records_are_stored_once_and_in_order_while_leaders_fail(clust
     writer.check()
 
 
+def test_librdkafka_keeps_its_epoch_while_the_lead_moves_on_and_on(cluster: Cluster):
+    door = cluster.nodes[0]
+    port = add_forwarding_listener(door)
+    cluster.start()
+    cluster.create_topic("t", 1)
+    cluster.bootstrap = f"{HOST}:{port}"
+
+    with Writer(cluster, "t", rate=5_000, linger_ms=0) as writer:
+        for replicas in [[2, 3, 1], [3, 1, 2], [1, 2, 3]] * 50:
+            order = [{"name": "t", "partitions": [{"partitionIndex": 0, "replicas": replicas}]}]
+            call(door, ask("AlterPartitionReassignments", "", timeoutMs=30_000, topics=order))
+            call(door, ask("ElectLeaders", "", electionType=0, timeoutMs=30_000, topicPartitions=None))
+            cluster.wait_healed("t")
+            writer.wait_for_progress()
+
+    # With a new epoch it sends its unanswered batches again, and doubles those that were stored.
+    asked = ask("DescribeProducers", "", topics=[{"name": "t", "partitionIndexes": [0]}])
+    [partition] = call(door, asked, port=port)["topics"][0]["partitions"]
+    assert [one["producerEpoch"] for one in partition["activeProducers"]] == [0]
+    writer.check()
+
+
 @pytest.mark.parametrize(("name", "advice"), [("OUTSIDE", "the listeners are PLAINTEXT"), ("broker", "add a listener")])
 def test_a_listener_that_can_not_forward_is_refused(cluster: Cluster, name: str, advice: str):
     node = cluster.nodes[0]

@@ -23,7 +23,7 @@ pub(crate) const SETBACKS_REMEMBERED: usize = 4_096;
 const KEPT_MS: i64 = 60_000;
 
 /// A topic as a request has named it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum TopicKey {
     Id(TopicId),
     /// The hash of a name that this broker did not know yet.
@@ -37,7 +37,7 @@ impl TopicKey {
 }
 
 /// The batches of one producer for one partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Stream {
     pub(crate) topic: TopicKey,
     pub(crate) index: PartitionIndex,
@@ -55,6 +55,11 @@ impl Stream {
             epoch: batch.producer_epoch(),
         })
     }
+}
+
+/// The first sequence of the batch directly behind this one.
+pub(crate) fn sequence_behind(batch: &BatchHeader) -> i32 {
+    batch.last_sequence().checked_add(1).unwrap_or(0)
 }
 
 /// A refusal of a batch that its producer will repeat.
@@ -81,7 +86,7 @@ impl Setback {
         );
         passes.then(|| Self {
             stream,
-            next_sequence: batch.last_sequence().checked_add(1).unwrap_or(0),
+            next_sequence: sequence_behind(batch),
             error,
         })
     }

@@ -5,6 +5,7 @@
 
 mod entries;
 mod records;
+mod ways;
 
 use std::collections::BTreeSet;
 
@@ -31,6 +32,7 @@ use super::{Context, HandlerError, Outcome, Request, Way};
 use crate::shard::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::view::ClusterView;
 use entries::{Entries, List, OffsetsById};
+pub(crate) use ways::Ways;
 
 /// Time for an answer, beyond what its request asks to wait. A leader gives its own disk 30 s.
 const ANSWER_MS: i64 = 35_000;
@@ -77,7 +79,7 @@ pub(crate) enum Manner {
 pub(crate) fn plan(
     context: &Context<'_>,
     (request, frame): (&Request<'_>, &Bytes),
-    has_own_tunnel: bool,
+    (ways, has_own_tunnel): (&mut Ways, bool),
     allowance: usize,
 ) -> Result<Option<Plan>, HandlerError> {
     let whole = Whole {
@@ -86,7 +88,7 @@ pub(crate) fn plan(
         frame,
     };
     match request.api_key {
-        ApiKey::Produce => records::produce(context, request, has_own_tunnel),
+        ApiKey::Produce => records::produce(context, request, ways, has_own_tunnel),
         ApiKey::Fetch => records::fetch(context, request, allowance),
         ApiKey::ListOffsets => whole.for_owners::<ListOffsetsResponse>(),
         ApiKey::OffsetForLeaderEpoch => whole.for_owners::<OffsetForLeaderEpochResponse>(),

@@ -19,7 +19,7 @@ use super::timers::Timers;
 use super::{BROKER_LISTENER, CloseReason, Frontend, FrontendOutput, Observation, Slot};
 use crate::PeerAddress;
 use crate::api::access::Trail;
-use crate::api::forward::{self, Frames, Manner, Merge, Plan};
+use crate::api::forward::{self, Frames, Manner, Merge, Plan, Ways};
 use crate::api::{Context, HandlerError, Request};
 use crate::messages::{ConnectionId, Pieces, Ticket};
 
@@ -68,6 +68,7 @@ pub fn tunnel_listener<'a>(
 #[derive(Debug, Default)]
 pub(super) struct Forwarding {
     tunnels: BTreeMap<ConnectionId, BTreeMap<NodeId, Tunnel>>,
+    ways: BTreeMap<ConnectionId, Ways>,
     requests: BTreeMap<Ticket, Forwarded>,
     /// Connections whose backlog begins with a Produce that waits for their forwarded ones.
     held: BTreeSet<ConnectionId>,
@@ -110,6 +111,7 @@ impl Forwarding {
     /// Forgets a connection that is closed.
     pub(super) fn leave(&mut self, client: ConnectionId, out: &mut Vec<FrontendOutput>) {
         self.held.remove(&client);
+        self.ways.remove(&client);
         for tunnel in self
             .tunnels
             .remove(&client)
@@ -177,8 +179,8 @@ impl Frontend {
             trail: Trail::default(),
             now,
         };
-        let Some(plan) = forward::plan(&context, (request, frame), has_own_tunnel, allowance)?
-        else {
+        let earlier = (self.forwarding.ways.entry(id).or_default(), has_own_tunnel);
+        let Some(plan) = forward::plan(&context, (request, frame), earlier, allowance)? else {
             return Ok(false);
         };
         if let Manner::Unanswered(error) = plan.manner {
@@ -325,6 +327,9 @@ impl Frontend {
         let tunnels = self.forwarding.tunnels.get_mut(&client);
         let tunnel = tunnels.and_then(|tunnels| tunnels.remove(&node_id));
         let tunnel = tunnel.expect("an awaited node has a tunnel");
+        if let Some(ways) = self.forwarding.ways.get_mut(&client) {
+            ways.cut(node_id);
+        }
         out.extend(
             reason.map(|reason| FrontendOutput::Tunnel(tunnel.id, TunnelOrder::Abort(reason))),
         );

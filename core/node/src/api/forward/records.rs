@@ -19,7 +19,7 @@ use chronik_protocol::messages::{
 };
 use chronik_protocol::{RequestHeader, TopicRef, fetch, produce};
 
-use super::{ANSWER_MS, Frames, Manner, Plan, leaders, owned_by, replace};
+use super::{ANSWER_MS, Frames, Manner, Plan, Ways, leaders, owned_by, replace};
 use crate::api::support::{ReplyTo, text};
 use crate::api::{Context, HandlerError, Request};
 use crate::frontend::refuse_whole;
@@ -31,35 +31,31 @@ const MAX_FETCH_BYTES: i32 = 1 << 20;
 pub(super) fn produce(
     context: &Context<'_>,
     request: &Request<'_>,
+    ways: &mut Ways,
     has_own_tunnel: bool,
 ) -> Result<Option<Plan>, HandlerError> {
     let asked = produce::ProduceRequest::decode(request.body, request.version)?;
     let mut division = Division::default();
     let mut merged = ProduceResponse::default();
+    let mut is_any_turned = false;
     for topic in asked.topics.clone() {
         let (name, id) = label(topic.topic);
+        let leader_of = owners(context, Write, topic.topic);
         let parts = topic.partitions.map(|part| {
-            let data = PartitionProduceData::default().with_index(part.index.0);
-            (part.index.0, data.with_records(part.records))
+            let index = part.index.0;
+            let mut leader = leader_of(index);
+            let records = part.records.as_deref().unwrap_or_default();
+            if ways.would_turn((topic.topic, index), records, leader) {
+                (leader, is_any_turned) = (Err(ErrorCode::NotLeaderOrFollower), true);
+            }
+            let data = PartitionProduceData::default().with_index(index);
+            (index, leader, data.with_records(part.records))
         });
         let head = TopicProduceData::default()
             .with_name(name.clone())
             .with_topic_id(uuid(id));
-        let found = division.add(owners(context, Write, topic.topic), parts, |own| {
-            head.clone().with_partition_data(own)
-        });
-        // A leader that does not answer may have the batch. This code tells producers so.
-        let unanswered = if mutant!(LostForwardRefused) {
-            ErrorCode::NotEnoughReplicas
-        } else {
-            ErrorCode::RequestTimedOut
-        };
-        let failed = found.into_iter().map(|(index, error)| {
-            PartitionProduceResponse::default()
-                .with_index(index)
-                .with_base_offset(-1)
-                .with_error_code(error.unwrap_or(unanswered).code())
-        });
+        let found = division.add(parts, |own| head.clone().with_partition_data(own));
+        let failed = found.into_iter().map(unwritten);
         let topic = TopicProduceResponse::default()
             .with_name(name)
             .with_topic_id(uuid(id));
@@ -68,7 +64,7 @@ pub(super) fn produce(
             .push(topic.with_partition_responses(failed.collect()));
     }
     let stays = division.topics.is_empty() || (division.is_local(context.view) && !has_own_tunnel);
-    if stays || refuse_whole(request.version, &asked).is_some() {
+    if (stays && !is_any_turned) || refuse_whole(request.version, &asked).is_some() {
         return Ok(None);
     }
     let head = ProduceRequest::default()
@@ -117,13 +113,12 @@ pub(super) fn fetch(
         // A leader answers once for a partition that is named twice.
         let seen = seen.entry((name.clone(), id)).or_default();
         let parts = topic.partitions.filter(|part| seen.insert(part.index.0));
-        let parts = parts.map(|part| (part.index.0, wanted(&part)));
+        let leader_of = owners(context, Read, topic.topic);
+        let parts = parts.map(|part| (part.index.0, leader_of(part.index.0), wanted(&part)));
         let head = FetchTopic::default()
             .with_topic(name.clone())
             .with_topic_id(uuid(id));
-        let found = division.add(owners(context, Read, topic.topic), parts, |own| {
-            head.clone().with_partitions(own)
-        });
+        let found = division.add(parts, |own| head.clone().with_partitions(own));
         let topic = FetchableTopicResponse::default()
             .with_topic(name)
             .with_topic_id(uuid(id));
@@ -198,17 +193,15 @@ struct Division<T> {
 }
 
 impl<T> Division<T> {
-    /// Adds one topic. Returns the index of each partition, with a code if it has no leader.
+    /// Adds the partitions of one topic, each with its index and leader. Returns the index of each partition, with a code if it has no leader.
     fn add<P>(
         &mut self,
-        leader_of: impl Fn(i32) -> Result<NodeId, ErrorCode>,
-        partitions: impl Iterator<Item = (i32, P)>,
+        partitions: impl Iterator<Item = (i32, Result<NodeId, ErrorCode>, P)>,
         topic: impl Fn(Vec<P>) -> T,
     ) -> Vec<(i32, Option<ErrorCode>)> {
         let mut by_leader: BTreeMap<NodeId, Vec<P>> = BTreeMap::new();
         let mut found = Vec::new();
-        for (index, partition) in partitions {
-            let leader = leader_of(index);
+        for (index, leader, partition) in partitions {
             match leader {
                 Ok(leader) => by_leader.entry(leader).or_default().push(partition),
                 Err(error) => self.refused = self.refused.or(Some(error)),
@@ -247,6 +240,19 @@ fn wanted(part: &fetch::FetchPartition) -> FetchPartition {
         .with_fetch_offset(part.fetch_offset.0)
         .with_last_fetched_epoch(part.last_fetched_epoch.0)
         .with_partition_max_bytes(part.partition_max_bytes)
+}
+
+fn unwritten((index, error): (i32, Option<ErrorCode>)) -> PartitionProduceResponse {
+    // A leader that does not answer may have the batch. This code tells producers so.
+    let unanswered = if mutant!(LostForwardRefused) {
+        ErrorCode::NotEnoughReplicas
+    } else {
+        ErrorCode::RequestTimedOut
+    };
+    PartitionProduceResponse::default()
+        .with_index(index)
+        .with_base_offset(-1)
+        .with_error_code(error.unwrap_or(unanswered).code())
 }
 
 fn unread((index, error): (i32, Option<ErrorCode>)) -> PartitionData {

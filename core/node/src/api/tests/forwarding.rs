@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_model::ErrorCode;
+use chronik_model::batch::{BatchSpec, ProducerState};
+use chronik_model::{ErrorCode, ProducerEpoch, ProducerId};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use chronik_protocol::messages::produce_response::{
@@ -13,7 +14,7 @@ use chronik_protocol::messages::{
     ListOffsetsRequest, ListOffsetsResponse, ProduceResponse, encode_response,
 };
 
-use super::replicated::{CONNECTION, VERSION, frame, produce, response, step};
+use super::replicated::{CONNECTION, VERSION, frame, produce, produce_as, response, step};
 use super::{CLIENTS, CORRELATION_ID, Cluster, name, read_reply};
 use crate::frontend::{
     Frontend, FrontendConfig, FrontendInput, FrontendOutput, TunnelId, TunnelOrder,
@@ -107,6 +108,46 @@ fn a_batch_does_not_overtake_one_that_went_to_another_leader() {
     let is_appended = |it: &FrontendOutput| matches!(it, FrontendOutput::Shard(..));
     assert!(outputs.iter().any(is_appended), "{outputs:?}");
     assert!(frontend.accepts(CONNECTION));
+}
+
+#[test]
+fn a_batch_behind_one_that_may_be_lost_takes_a_new_way_only_when_it_is_repeated() {
+    let batch = |base_sequence| {
+        let producer = Some(ProducerState {
+            id: ProducerId(7),
+            epoch: ProducerEpoch(0),
+            base_sequence,
+        });
+        let spec = BatchSpec {
+            producer,
+            ..BatchSpec::default()
+        };
+        produce_as(spec, "t", &[1], -1)
+    };
+    let goes_on = |outputs: Vec<FrontendOutput>| {
+        let is_passed = |it| matches!(it, FrontendOutput::Shard(..) | FrontendOutput::Tunnel(..));
+        outputs.into_iter().any(is_passed)
+    };
+    let check = |trouble: fn(&mut Frontend, TunnelId)| {
+        let mut frontend = frontend();
+        let tunnel = sent(&mut frontend, batch(0))[0];
+        trouble(&mut frontend, tunnel);
+        for sequence in [1, 2] {
+            assert!(!goes_on(step(&mut frontend, 0, batch(sequence))));
+            let refused = told(step(&mut frontend, 0, FrontendInput::Tick));
+            assert_eq!(refused, [(ErrorCode::NotLeaderOrFollower.code(), -1)]);
+        }
+        for sequence in 0..4 {
+            assert!(goes_on(step(&mut frontend, 0, batch(sequence))));
+        }
+    };
+    check(|frontend, tunnel| drop(step(frontend, 0, FrontendInput::Tunnel(tunnel, None))));
+    check(|frontend, tunnel| {
+        step(frontend, 0, stored(tunnel, 5));
+        let mut moved = Cluster::new(&[]);
+        moved.create("t", &[2, 1], &[]);
+        step(frontend, 0, FrontendInput::View(moved.view));
+    });
 }
 
 #[test]

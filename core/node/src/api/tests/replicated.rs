@@ -75,8 +75,17 @@ pub(super) fn frame(key: ApiKey, api_version: i16, request: &impl Encodable) -> 
 
 /// With a timeout of 200 ms.
 pub(super) fn produce(topic: &'static str, partitions: &[i32], acks: i16) -> FrontendInput {
+    produce_as(BatchSpec::default(), topic, partitions, acks)
+}
+
+pub(super) fn produce_as(
+    spec: BatchSpec,
+    topic: &'static str,
+    partitions: &[i32],
+    acks: i16,
+) -> FrontendInput {
     let part = |index: &i32| {
-        let mut batch = BatchBuilder::new(BatchSpec::default());
+        let mut batch = BatchBuilder::new(spec);
         batch.append(0, None, Some(b"v"), &[]).unwrap();
         PartitionProduceData::default()
             .with_index(*index)
