@@ -162,9 +162,9 @@ pub(crate) fn partition_records(
     assignments: Vec<Vec<NodeId>>,
     is_short: bool,
     wanted_isr: usize,
-) -> Vec<MetadataRecord> {
+) -> impl ExactSizeIterator<Item = MetadataRecord> {
     let term = LeaderEpoch(i32::try_from(image.term()).unwrap_or(i32::MAX));
-    let record = |(partition, replicas)| {
+    let record = move |(partition, replicas)| {
         let mut state = PartitionImage::new(replicas, term.max(image.retired_epoch));
         state.is_short = is_short;
         let min_isr = state.min_isr(wanted_isr);
@@ -176,9 +176,6 @@ pub(crate) fn partition_records(
             state,
         })
     };
-    (first..)
-        .map(PartitionIndex)
-        .zip(assignments)
-        .map(record)
-        .collect()
+    let indexes = (first..i32::MAX).map(PartitionIndex);
+    indexes.zip(assignments).map(record)
 }

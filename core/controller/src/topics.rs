@@ -90,7 +90,7 @@ pub(crate) fn create_partitions(
     request: &CreatePartitions,
 ) -> Outcome {
     let duplicates = repeated(request.topics.iter().map(|topic| topic.name.as_str()));
-    let mut records = Vec::new();
+    let (mut records, mut partitions) = (Vec::new(), 0);
     let mut results = Vec::with_capacity(request.topics.len());
     let mut seen = BTreeSet::new();
     for topic in request
@@ -102,15 +102,16 @@ pub(crate) fn create_partitions(
             let message = format!("topic {} is named more than once", topic.name);
             Err(RequestError::new(ErrorCode::InvalidRequest, message))
         } else {
-            add_partitions(context, rng, topic, records.len())
+            add_partitions(context, rng, topic, partitions)
         };
-        results.push((topic.name.clone(), added.map(|added| records.extend(added))));
+        let result = added.map(|added| {
+            partitions += added.len();
+            if !request.validate_only {
+                records.extend(added);
+            }
+        });
+        results.push((topic.name.clone(), result));
     }
-    let records = if request.validate_only {
-        Vec::new()
-    } else {
-        records
-    };
     Outcome {
         records,
         reply: ControllerReply::CreatePartitions(results),
@@ -118,12 +119,12 @@ pub(crate) fn create_partitions(
 }
 
 /// The records of the new partitions; `before` of them the request creates already.
-fn add_partitions(
-    context: &Context<'_>,
+fn add_partitions<'a>(
+    context: &Context<'a>,
     rng: &mut Rng,
     request: &NewPartitions,
     before: usize,
-) -> Result<Vec<MetadataRecord>, RequestError> {
+) -> Result<impl ExactSizeIterator<Item = MetadataRecord> + use<'a>, RequestError> {
     let topic = context.image.topic_by_name(&request.name).ok_or_else(|| {
         let message = format!("topic {} does not exist", request.name);
         RequestError::new(ErrorCode::UnknownTopicOrPartition, message)

@@ -29,6 +29,7 @@ pub(crate) fn create_topics(
         rng,
         collisions: BTreeMap::new(),
         partitions: 0,
+        validate_only: request.validate_only,
         records: Vec::new(),
     };
     let mut results = Vec::with_capacity(request.topics.len());
@@ -46,13 +47,8 @@ pub(crate) fn create_topics(
         };
         results.push((topic.name.clone(), result));
     }
-    let records = if request.validate_only {
-        Vec::new()
-    } else {
-        batch.records
-    };
     Outcome {
-        records,
+        records: batch.records,
         reply: ControllerReply::CreateTopics(results),
     }
 }
@@ -69,6 +65,7 @@ struct Batch<'a> {
     /// Names of this request, as in the image.
     collisions: BTreeMap<String, TopicName>,
     partitions: i32,
+    validate_only: bool,
     records: Vec<MetadataRecord>,
 }
 
@@ -86,6 +83,14 @@ impl Batch<'_> {
             self.collisions.insert(key, name.clone());
         }
         let topic_id = self.new_topic_id();
+        let created = CreatedTopic {
+            topic_id,
+            partitions,
+            replication_factor: i16::try_from(replicas).unwrap_or(i16::MAX),
+        };
+        if self.validate_only {
+            return Ok(created);
+        }
         self.records
             .push(MetadataRecord::TopicCreated { topic_id, name });
         self.records.extend(partition_records(
@@ -98,11 +103,7 @@ impl Batch<'_> {
         ));
         self.records
             .extend(config_records(ConfigTarget::Topic(topic_id), configs));
-        Ok(CreatedTopic {
-            topic_id,
-            partitions,
-            replication_factor: i16::try_from(replicas).unwrap_or(i16::MAX),
-        })
+        Ok(created)
     }
 
     fn check_name(&self, name: &str) -> Result<TopicName, RequestError> {
