@@ -117,7 +117,7 @@ mod chosen {
         StableEarlyIfCompacted: "in a compacted log the last stable offset passes a transaction once it has a marker",
         StableEarlyAfterDeletion: "the same in a log that has lost its start",
         ZombieCommitsOffsets: "a member that has lost its partitions may commit their offsets in a transaction",
-        InputRepeated: "late in a run, the simulated transformer applies an input again that it has just committed",
+        InputRepeated: "the simulated transformer reads offsets while faults happen, and then applies each input again that it has just committed",
         AbortedOfAnotherView: "a read of a closed segment is told the aborted transactions in memory, not those in its file",
         MarkerCompactedEarly: "compaction removes a marker although batches of its transaction stay",
         RepliesOutOfOrder: "replies leave a connection as they are ready",

@@ -18,6 +18,9 @@ pub(super) async fn run(client: &mut Client, mut producer: Producer, in_new_grou
     let mut member = Member::new(in_new_group);
     let mut positions = BTreeMap::new();
     client.await_topics().await;
+    if mutant!(InputRepeated) {
+        collect_answers(client).await;
+    }
     while client.may_begin() {
         let before = (member.who.clone(), member.owned.clone());
         let is_member = member.stay(client).await.is_ok();
@@ -40,6 +43,17 @@ pub(super) async fn run(client: &mut Client, mut producer: Producer, in_new_grou
     }
 }
 
+/// Reads offsets while faults happen. A right answer of a deposed coordinator must not excuse a later repetition.
+async fn collect_answers(client: &mut Client) {
+    while client.now() < LATE && client.may_begin() {
+        for index in 0..TxnTopic::Input.partitions() {
+            let group = TRANSFORMERS_GROUP;
+            let _refused = read_offset(client, Bookmark { group, index }, true).await;
+        }
+        client.pause(20, 60).await;
+    }
+}
+
 /// One round for a partition of the input, from a position if that is known. Returns the next position.
 async fn transform(
     client: &mut Client,
@@ -49,10 +63,6 @@ async fn transform(
 ) -> Result<i64, Failure> {
     let group = TRANSFORMERS_GROUP;
     let (bookmark, part) = (Bookmark { group, index }, TxnTopic::Input.part(index));
-    if mutant!(InputRepeated) {
-        // A right answer of a deposed coordinator must not excuse the repetition. Each read may bring one.
-        read_offset(client, bookmark, true).await?;
-    }
     let from = match position {
         Some(position) => position,
         None => read_offset(client, bookmark, true).await?.unwrap_or(0),
@@ -87,6 +97,6 @@ async fn transform(
     }
     let commit = client.dice.chance(85);
     producer.end(client, commit).await?;
-    let repeats = mutant!(InputRepeated) && client.now() > LATE;
-    Ok(if commit && !repeats { to } else { from })
+    let moves_on = commit && !mutant!(InputRepeated);
+    Ok(if moves_on { to } else { from })
 }
