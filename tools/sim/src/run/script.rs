@@ -128,6 +128,10 @@ impl Script {
             brokers: setup.brokers,
         };
         let plan = Plan::draw(&mut rng, &odds);
+        if chronik_model::mutant!(InputRepeated) {
+            // Its transformers begin late.
+            setup.duration_ns += 6_000_000_000;
+        }
         Self { seed, setup, plan }
     }
 }

@@ -12,7 +12,7 @@ use crate::client::script::{Client, Failure, Target};
 use crate::history::{Bookmark, TxnTopic};
 
 /// By then most faults of a cluster have happened.
-const LATE: Mono = Mono(5_500_000_000);
+const LATE: Mono = Mono(8_000_000_000);
 
 pub(super) async fn run(client: &mut Client, mut producer: Producer, in_new_group: bool) {
     let mut member = Member::new(in_new_group);
