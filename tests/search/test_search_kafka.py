@@ -37,7 +37,7 @@ def test_aborted_and_open_transactions_are_not_found(tmp_path):
 
         found = wait_until("the second commit", PATIENCE_S, committed)
         assert [record["value"] for record in found.records] == ["second order", "first order"]
-        assert found.coverage["complete"]
+        assert found.coverage["complete"] and found.coverage["partitions"]["orders-0"]["held_back"] == [6, 7]
     finally:
         if kafka.process is not None:
             kafka.kill9()

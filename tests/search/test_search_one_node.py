@@ -76,7 +76,7 @@ def test_the_command_prints_records_newest_first_and_says_that_these_are_all(por
 
 
 def test_the_command_goes_on_from_its_token_after_a_restart(port: Port):
-    first = run(port.broker.bootstrap, "ord*", "paid", "--oldest-first", "-n", "2", "-f", "value")
+    first = run(port.broker.bootstrap, "ord*", "paid", "--oldest-first", "-n", "2", "-f", "value", "--print-token")
     assert first.returncode == 0 and [json.loads(line)["n"] for line in first.stdout.splitlines()] == [0, 4]
     assert "2 records. Not complete: 0 of 3 partitions\n  orders [0] searched 0..4 of 0..20\n" in first.stderr
     port.broker.restart()

@@ -1,8 +1,9 @@
 //! Clauses from the name of a field and a text. The field decides what the text means.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::ops::{Bound, RangeInclusive};
 
+use crate::hint::Hints;
 use crate::number::is_number;
 use crate::query::{
     Clause, Field, Limit, MAX_CLAUSES, MAX_QUERY_BYTES, MAX_TEXT_BYTES, Position, Query,
@@ -10,7 +11,7 @@ use crate::query::{
 };
 use crate::syntax::Operator;
 use crate::time::{looks_like_time, parse_time};
-use crate::words::words;
+use crate::words::runs;
 
 /// What all clauses of one query share. They are counted before they are made: a short query can name many.
 #[derive(Debug)]
@@ -19,6 +20,7 @@ pub(crate) struct Scope {
     now_ms: i64,
     clauses: Cell<usize>,
     bytes: Cell<usize>,
+    hints: RefCell<Hints>,
 }
 
 /// A field that a query names.
@@ -41,16 +43,21 @@ enum Kind {
 }
 
 impl Scope {
-    pub(crate) const fn new(now_ms: i64) -> Self {
+    pub(crate) fn new(now_ms: i64) -> Self {
         Self {
             now_ms,
             clauses: Cell::new(0),
             bytes: Cell::new(0),
+            hints: RefCell::default(),
         }
     }
 
     pub(crate) const fn now_ms(&self) -> i64 {
         self.now_ms
+    }
+
+    pub(crate) const fn hints(&self) -> &RefCell<Hints> {
+        &self.hints
     }
 }
 
@@ -92,6 +99,11 @@ impl<'a> Target<'a> {
         matches!(self.kind, Kind::Words(_))
     }
 
+    /// Whether it is a JSON path, searched by its words.
+    pub(crate) const fn is_path(&self) -> bool {
+        matches!(self.kind, Kind::Words(Field::Path(_)))
+    }
+
     /// The words of the text in a row, or the whole value.
     pub(crate) fn phrase(&self, text: &str) -> Result<Query, QueryError> {
         self.count(&[text])?;
@@ -108,8 +120,7 @@ impl<'a> Target<'a> {
         if !self.is_by_words() || is_number(text) {
             return self.phrase(text);
         }
-        let each = words(text.as_bytes());
-        let parts = each
+        let parts = runs(text)
             .map(|word| self.phrase(word))
             .collect::<Result<Vec<_>, _>>()?;
         Ok(match operator {
@@ -120,7 +131,7 @@ impl<'a> Target<'a> {
 
     /// The whole value. One word in small letters also finds that word, as in a text field of Elasticsearch.
     pub(crate) fn term(&self, text: &str) -> Result<Query, QueryError> {
-        let is_word = words(text.as_bytes()).eq([text]) && !text.contains(char::is_uppercase);
+        let is_word = runs(text).eq([text]) && !text.contains(char::is_uppercase);
         match &self.kind {
             Kind::Words(field) if !is_word => {
                 self.count(&[text])?;

@@ -2,6 +2,7 @@
 //!
 //! The token is JSON in base64 for URLs. It comes back from outside, and is checked like any request.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use base64::Engine;
@@ -9,10 +10,12 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chronik_model::{Offset, TopicName};
 use serde::{Deserialize, Serialize};
 
+use crate::doubt::Doubts;
+use crate::hint::Hints;
 use crate::logs::Topic;
 use crate::query::{Clause, MAX_DEPTH, Query, QueryError};
 
-/// A token of another version is refused.
+/// A token of another version is refused. A field with a default needs no new one: nodes pass over what they do not know.
 const VERSION: u8 = 1;
 /// A level of brackets makes five levels of the tree at most.
 const MAX_TREE_DEPTH: usize = 5 * (MAX_DEPTH + 2);
@@ -44,6 +47,15 @@ pub struct Cursor {
     /// Clients of a scroll take an empty page for the end. So it gets one only at the end, however long that takes.
     pub(crate) is_scroll: bool,
     pub(crate) topics: Vec<TopicPlaces>,
+    /// Of the records that the places have moved over.
+    #[serde(default, skip_serializing_if = "Doubts::is_empty")]
+    pub(crate) doubts: Doubts,
+    /// The hits that a page over HTTP has counted ahead, and whether those were all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) counted: Option<(u64, bool)>,
+    /// Only the first page has them.
+    #[serde(skip)]
+    pub(crate) hints: Hints,
 }
 
 /// The places in one topic.
@@ -54,6 +66,9 @@ pub(crate) struct TopicPlaces {
     pub(crate) id: u128,
     /// By index. `None` until the leader has told the offsets.
     pub(crate) partitions: Vec<Option<Place>>,
+    /// By index: offsets in which the query could match, and which an open transaction hid when the search began.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) held_back: BTreeMap<i32, Range<i64>>,
 }
 
 /// The place in one partition.
@@ -77,6 +92,7 @@ impl Cursor {
             name: topic.name.clone(),
             id: u128::from_be_bytes(topic.id.0),
             partitions: vec![None; topic.partitions],
+            held_back: BTreeMap::new(),
         };
         Self {
             version: VERSION,
@@ -87,13 +103,22 @@ impl Cursor {
             has_source: true,
             is_scroll: false,
             topics: topics.iter().map(unopened).collect(),
+            doubts: Doubts::default(),
+            counted: None,
+            hints: Hints::default(),
         }
+    }
+
+    /// The same search with the hints for its query.
+    #[must_use]
+    pub fn with_hints(self, hints: Hints) -> Self {
+        Self { hints, ..self }
     }
 
     /// The token.
     #[must_use]
     pub fn token(&self) -> String {
-        URL_SAFE_NO_PAD.encode(serde_json::to_vec(self).expect("a cursor has no maps"))
+        URL_SAFE_NO_PAD.encode(serde_json::to_vec(self).expect("a cursor is JSON"))
     }
 
     /// The cursor of a token. `topics` are those of the cluster now.
@@ -112,6 +137,7 @@ impl Cursor {
             name,
             id,
             partitions,
+            ..
         } in &cursor.topics
         {
             let now = topics.iter().find(|it| it.name == *name);

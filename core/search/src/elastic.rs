@@ -3,6 +3,8 @@
 //! A topic is an index, a partition a shard, and a record the document `PARTITION:OFFSET`. There is no score.
 
 mod clauses;
+mod cluster;
+mod filter;
 mod object;
 mod page;
 mod render;
@@ -17,6 +19,7 @@ use crate::clause::id;
 use crate::cursor::{Cursor, Order};
 use crate::logs::{Logs, Topic, select};
 use crate::query::QueryError;
+use filter::Filter;
 use object::Object;
 use page::{PAGE_BYTES, Page, Paging};
 use request::Search;
@@ -25,7 +28,7 @@ use request::Search;
 const MAX_SEARCHES: usize = 32;
 /// The version whose API this follows. Clients refuse a server that names none.
 const API_VERSION: &str = "8.19.0";
-const ROUTES: &str = "GET /, TOPICS/_search, TOPICS/_count, _msearch, _search/scroll, TOPIC/_doc/PARTITION:OFFSET and _cat/indices";
+const ROUTES: &str = "GET /, HEAD TOPICS, TOPICS/_search, TOPICS/_count, _msearch, _search/scroll, TOPIC/_doc/PARTITION:OFFSET, _cat/indices and _cluster/health";
 /// Parameters that change nothing here.
 const WITHOUT_EFFECT: [&str; 7] = [
     "error_trace",
@@ -80,8 +83,9 @@ pub fn answer(request: &Request, logs: &mut dyn Logs, host: &mut dyn Host) -> An
         logs,
         host,
         room_bytes: PAGE_BYTES,
+        has_notes: false,
     };
-    serving.route().unwrap_or_else(|refusal| refusal)
+    serving.filtered().unwrap_or_else(|refusal| refusal)
 }
 
 /// What a client asks first.
@@ -91,7 +95,18 @@ pub fn about(node: &str, cluster_id: &str, version: &str) -> Answer {
         "name": node,
         "cluster_name": cluster_id,
         "cluster_uuid": cluster_id,
-        "version": { "number": API_VERSION, "build_flavor": "default" },
+        // The client for Java needs all of these.
+        "version": {
+            "number": API_VERSION,
+            "build_flavor": "default",
+            "build_type": "unknown",
+            "build_hash": "unknown",
+            "build_date": "1970-01-01T00:00:00Z",
+            "build_snapshot": false,
+            "lucene_version": "0.0.0",
+            "minimum_wire_compatibility_version": API_VERSION,
+            "minimum_index_compatibility_version": API_VERSION,
+        },
         "tagline": "You Know, for Search",
         "chronik": { "version": version, "routes": ROUTES },
     }))
@@ -139,9 +154,26 @@ struct Serving<'a> {
     host: &'a mut dyn Host,
     /// What further hits may take, in all searches of the request together.
     room_bytes: usize,
+    /// A search has left something out.
+    has_notes: bool,
 }
 
 impl Serving<'_> {
+    /// The answer with what `filter_path` wants of it. Errors stay whole, and so do notes.
+    fn filtered(&mut self) -> Result<Answer, Answer> {
+        let mut parameters = self.request.parameters.iter();
+        let list = parameters.rfind(|it| it.0 == "filter_path");
+        let filter = list.map(|it| Filter::parse(&it.1)).transpose()?;
+        let mut answer = self.route()?;
+        if let Some(mut filter) = filter {
+            if self.has_notes {
+                filter.keep(["chronik.notes", "responses.chronik.notes"]);
+            }
+            answer.body = filter.apply(&answer.body).unwrap_or(answer.body);
+        }
+        Ok(answer)
+    }
+
     fn route(&mut self) -> Result<Answer, Answer> {
         let request = self.request;
         let path: Vec<_> = request.path.iter().map(String::as_str).collect();
@@ -160,6 +192,9 @@ impl Serving<'_> {
             ("GET" | "HEAD", [topic, "_doc", id]) => self.document(topic, id),
             ("GET", ["_cat", "indices"]) => self.indices("*"),
             ("GET", ["_cat", "indices", list]) => self.indices(list),
+            ("GET", ["_cluster", "health"]) => self.health("*"),
+            ("GET", ["_cluster", "health", list]) => self.health(list),
+            ("HEAD", [list]) => self.exists(list),
             (method, _) => {
                 let asked = format!("{method} /{}", path.join("/"));
                 let what = format!("is not served. This port only reads, by {ROUTES}");
@@ -177,6 +212,7 @@ impl Serving<'_> {
         let mut options = Object::parse("the request", body)?;
         options.overlay(&self.request.parameters);
         options.skip(&WITHOUT_EFFECT);
+        options.skip(&["filter_path"]);
         Ok(options)
     }
 
@@ -196,7 +232,7 @@ impl Serving<'_> {
         let search = Search::parse(&mut options, self.host.now_ms())?;
         let topics = self.topics(list, &mut options)?;
         options.end()?;
-        let mut cursor = Cursor::new(search.query, search.order, &topics);
+        let mut cursor = Cursor::new(search.query, search.order, &topics).with_hints(search.hints);
         (cursor.size, cursor.has_source) = (search.size, search.has_source);
         cursor.is_scroll = search.is_scroll;
         self.page(cursor, search.paging)
@@ -220,19 +256,24 @@ impl Serving<'_> {
     }
 
     fn page(&mut self, cursor: Cursor, paging: Paging) -> Result<Answer, Answer> {
+        Ok(Answer::json(200, self.fill(cursor, paging)?.render()))
+    }
+
+    fn fill(&mut self, cursor: Cursor, paging: Paging) -> Result<Page, Answer> {
         let page = Page::fill(cursor, paging, self.logs, self.host, &mut self.room_bytes)?;
-        Ok(Answer::json(200, page.render()))
+        self.has_notes |= page.has_notes;
+        Ok(page)
     }
 
     /// The answer has no place to say that it is partial, so it is exact or an error.
     fn count(&mut self, list: &str) -> Result<Answer, Answer> {
         let mut options = self.options()?;
-        let query = request::query(&mut options, self.host.now_ms())?;
+        let (query, hints) = request::query(&mut options, self.host.now_ms())?;
         let topics = self.topics(list, &mut options)?;
         options.end()?;
-        let mut cursor = Cursor::new(query, Order::AsStored, &topics);
+        let mut cursor = Cursor::new(query, Order::AsStored, &topics).with_hints(hints);
         cursor.size = 0;
-        let page = Page::fill(cursor, Paging::EXACT, self.logs, self.host, &mut 0)?;
+        let page = self.fill(cursor, Paging::EXACT)?;
         let shards = render::shards(&page.coverage);
         let count = json!({ "count": page.total, "_shards": shards, "chronik": page.told });
         Ok(Answer::ok(&count))
@@ -280,17 +321,12 @@ impl Serving<'_> {
         let topics = self.topics(topic, &mut options)?;
         options.end()?;
         let cursor = Cursor::new(id(wanted)?, Order::AsStored, &topics);
-        let page = Page::fill(
-            cursor,
-            Paging::EXACT,
-            self.logs,
-            self.host,
-            &mut self.room_bytes,
-        )?;
+        let page = self.fill(cursor, Paging::EXACT)?;
         Ok(match page.hits.first() {
             Some(hit) => Answer::json(200, render::with_raw(hit, "found", "true")),
             None => {
-                let missing = json!({ "_index": topic, "_id": wanted, "found": false });
+                let missing =
+                    json!({ "_index": topic, "_id": wanted, "found": false, "chronik": page.told });
                 Answer::json(404, missing.to_string())
             }
         })

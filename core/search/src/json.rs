@@ -7,6 +7,9 @@ use std::borrow::Cow;
 
 use serde::de::IgnoredAny;
 
+/// What some editors and libraries write in front of UTF-8.
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
 /// A value that a clause is held against.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Leaf<'a> {
@@ -36,8 +39,25 @@ impl<'a> Json<'a> {
         Some(Self(text.trim_ascii()))
     }
 
+    /// The JSON of a record's value, also behind a byte order mark or the frame of a schema registry.
+    pub(crate) fn of_value(value: &'a [u8]) -> Option<Self> {
+        Self::parse(payload(value))
+    }
+
     pub(crate) const fn text(self) -> &'a str {
         self.0
+    }
+
+    /// The parts of an object, each with its name in quotes, or those of an array.
+    pub(crate) fn members(self) -> impl Iterator<Item = (Option<&'a str>, Self)> {
+        let mut rest = self.0;
+        let is_object = take_token(&mut rest) == Some("{");
+        std::iter::from_fn(move || {
+            let name = is_object.then(|| take_token(&mut rest)).flatten();
+            let value = take_value(&mut rest)?;
+            take_token(&mut rest);
+            Some((name, Self(value)))
+        })
     }
 
     /// Whether `holds` is true of some leaf. A path has the names of objects with dots between them, and nothing for
@@ -82,6 +102,41 @@ impl<'a> Json<'a> {
     }
 }
 
+/// Whether a record's value begins and ends as an object or an array does.
+pub(crate) fn looks_like_json(value: &[u8]) -> bool {
+    has_brackets(payload(value))
+}
+
+fn has_brackets(bytes: &[u8]) -> bool {
+    matches!(bytes.trim_ascii(), [b'{', .., b'}'] | [b'[', .., b']'])
+}
+
+/// A registry's frame is a 0 and an id of 4 bytes, or a 1 and one of 16. Behind it, a lone digit would be Avro.
+fn payload(value: &[u8]) -> &[u8] {
+    let framed = match value {
+        [0, rest @ ..] => rest.get(4..),
+        [1, rest @ ..] => rest.get(16..),
+        _ => value.strip_prefix(BYTE_ORDER_MARK),
+    };
+    framed.filter(|it| has_brackets(it)).unwrap_or(value)
+}
+
+/// Splits the next value off valid JSON. `None` at the end of what holds it.
+fn take_value<'a>(rest: &mut &'a str) -> Option<&'a str> {
+    let text = rest.trim_start_matches(|it: char| it == ':' || it.is_ascii_whitespace());
+    let mut depth = 0_usize;
+    loop {
+        match take_token(rest)? {
+            "{" | "[" => depth += 1,
+            "}" | "]" => depth = depth.checked_sub(1)?,
+            _ => {}
+        }
+        if depth == 0 {
+            return text.get(..text.len() - rest.len());
+        }
+    }
+}
+
 /// Splits the next token off valid JSON. Colons are skipped.
 fn take_token<'a>(rest: &mut &'a str) -> Option<&'a str> {
     let is_between = |byte: u8| byte == b':' || byte.is_ascii_whitespace();
@@ -107,7 +162,7 @@ fn take_token<'a>(rest: &mut &'a str) -> Option<&'a str> {
 }
 
 /// What stands between the quotes. A string with half of a surrogate pair can not be decoded, and keeps its escapes.
-fn decoded(quoted: &str) -> Cow<'_, str> {
+pub(crate) fn decoded(quoted: &str) -> Cow<'_, str> {
     let raw = quoted.get(1..quoted.len() - 1);
     let raw = raw.expect("a string has two quotes");
     if !raw.contains('\\') {

@@ -8,7 +8,9 @@
 
 mod clause;
 mod cursor;
+mod doubt;
 pub mod elastic;
+mod hint;
 pub mod index;
 mod json;
 mod logs;
@@ -23,7 +25,8 @@ mod walk;
 mod words;
 
 pub use cursor::{Cursor, Order};
-pub use logs::{Aborted, Extent, Logs, Read, Topic, select};
+pub use hint::Hints;
+pub use logs::{Aborted, Extent, Failure, Health, Logs, Read, Topic, select};
 pub use query::{Query, QueryError};
 pub use syntax::{Operator, Syntax};
 pub use time::parse_time;

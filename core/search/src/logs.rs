@@ -16,13 +16,19 @@ pub trait Logs {
     /// No node has answered.
     fn topics(&mut self) -> Result<Vec<Topic>, String>;
 
+    /// The state of these topics' replicas.
+    ///
+    /// # Errors
+    /// No node has answered.
+    fn health(&mut self, topics: &[Topic]) -> Result<Health, String>;
+
     /// The offsets of these partitions of a topic, in the same order. `since_ms` is for [`Extent::since`].
     fn extents(
         &mut self,
         topic: &TopicName,
         partitions: &[PartitionIndex],
         since_ms: Option<i64>,
-    ) -> Vec<Result<Extent, String>>;
+    ) -> Vec<Result<Extent, Failure>>;
 
     /// Batches from an offset before the stable end: at least one, and about `max_bytes` at most.
     ///
@@ -34,10 +40,45 @@ pub trait Logs {
         partition: PartitionIndex,
         from: Offset,
         max_bytes: usize,
-    ) -> Result<Read, String>;
+    ) -> Result<Read, Failure>;
 
     /// Asks the index of a partition of this topic, once. After `None` the walk reads on, and asks again later.
     fn candidates(&mut self, topic: &TopicName, question: &Question) -> Option<Candidates>;
+}
+
+/// Why a partition can not be searched.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Failure {
+    /// A sentence for the person who searches.
+    pub why: String,
+    /// That person may not read the topic, so another attempt is of no use.
+    pub is_denied: bool,
+}
+
+impl From<String> for Failure {
+    fn from(why: String) -> Self {
+        Self {
+            why,
+            is_denied: false,
+        }
+    }
+}
+
+/// A cluster, and the partitions of some of its topics.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Health {
+    /// The id of the cluster.
+    pub cluster_id: String,
+    /// Brokers that run.
+    pub nodes: usize,
+    /// Partitions with a leader.
+    pub led: usize,
+    /// Partitions without one.
+    pub leaderless: usize,
+    /// Replicas that are in sync with a leader, or lead.
+    pub replicas: usize,
+    /// All other replicas.
+    pub replicas_missing: usize,
 }
 
 /// A topic of the cluster.
@@ -60,6 +101,8 @@ pub struct Extent {
     pub log: Range<Offset>,
     /// All records before this offset are older than the time that was asked for.
     pub since: Offset,
+    /// The high watermark. An open transaction hides what lies between the end of `log` and this.
+    pub written: Offset,
 }
 
 /// What a partition has at an offset.
@@ -124,7 +167,7 @@ pub fn select(
 }
 
 /// Whether a name fits a pattern with at least one `*`.
-fn fits(pattern: &str, name: &str) -> bool {
+pub(crate) fn fits(pattern: &str, name: &str) -> bool {
     let fitted = || {
         let (first, others) = pattern.split_once('*')?;
         let (middle, last) = others.rsplit_once('*').unwrap_or(("", others));

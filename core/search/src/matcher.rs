@@ -8,13 +8,14 @@ use chronik_model::PartitionIndex;
 use chronik_model::batch::RecordView;
 use regex::bytes::Regex;
 
+use crate::doubt::{Doubts, Obstacles};
 use crate::json::{Json, Leaf};
 use crate::number::{compare, without_trailing_zeros};
 use crate::query::{
     Clause, Field, Limit, MAX_CLAUSES, MAX_PHRASE_WORDS, Position, Query, QueryError, Test,
 };
 use crate::time::date;
-use crate::words::{has_phrase, words};
+use crate::words::{folded, has_phrase, may_hide_ascii, words};
 
 /// A needle of this length is rare enough.
 const NEEDLE_BYTES: usize = 16;
@@ -23,7 +24,14 @@ const MAX_NEEDLES: usize = 64;
 
 /// A query that is ready for many records.
 #[derive(Debug)]
-pub(crate) enum Matcher {
+pub(crate) struct Matcher {
+    root: Node,
+    /// Those of all its clauses.
+    obstacles: Obstacles,
+}
+
+#[derive(Debug)]
+enum Node {
     AtLeast(usize, Vec<Self>),
     Not(Box<Self>),
     Within(Position, RangeInclusive<i64>),
@@ -32,11 +40,13 @@ pub(crate) enum Matcher {
 
 /// A test of one field.
 #[derive(Debug)]
-pub(crate) struct Probe {
+struct Probe {
     field: Field,
     test: Test,
     phrase: Vec<String>,
-    /// Is found in the raw bytes of every value that passes. Most values are neither parsed nor split into words.
+    obstacles: Obstacles,
+    /// Is found in the raw bytes of every value that passes, unless they hide ASCII. Most values are neither parsed nor
+    /// split into words.
     needle: Option<Regex>,
 }
 
@@ -45,30 +55,56 @@ struct Candidate<'a> {
     partition: PartitionIndex,
     record: &'a RecordView<'a>,
     json: OnceCell<Option<Json<'a>>>,
+    /// Known once it has its answer.
+    obstacles: Obstacles,
 }
 
 impl Matcher {
     /// # Errors
     /// The query has too many clauses, or too long a phrase.
     pub(crate) fn new(query: &Query) -> Result<Self, QueryError> {
-        Self::compile(query, &mut 0)
+        Self::counting_from(query, 0)
     }
 
     /// The same answers the slow way.
     #[cfg(test)]
     pub(crate) fn without_needles(query: &Query) -> Result<Self, QueryError> {
-        let mut clauses = MAX_NEEDLES;
-        Self::compile(query, &mut clauses)
+        Self::counting_from(query, MAX_NEEDLES)
     }
 
-    pub(crate) fn matches(&self, partition: PartitionIndex, record: &RecordView<'_>) -> bool {
-        self.holds(&Candidate {
+    /// Whether the record matches. It is in doubt if a clause that could not read it might have changed that.
+    pub(crate) fn judge(
+        &self,
+        partition: PartitionIndex,
+        record: &RecordView<'_>,
+    ) -> (bool, Doubts) {
+        let mut candidate = Candidate {
             partition,
             record,
             json: OnceCell::new(),
-        })
+            obstacles: Obstacles::NONE,
+        };
+        let is_hit = self.root.holds(&candidate, false);
+        let is_broken = matches!(candidate.json.get(), Some(None));
+        candidate.obstacles = self.obstacles.met_in(record, is_broken);
+        let is_sure = candidate.obstacles == Obstacles::NONE
+            || self.root.holds(&candidate, !is_hit) == is_hit;
+        let doubted = if is_sure {
+            Obstacles::NONE
+        } else {
+            candidate.obstacles
+        };
+        (is_hit, doubted.counted())
     }
 
+    fn counting_from(query: &Query, mut clauses: usize) -> Result<Self, QueryError> {
+        let root = Node::compile(query, &mut clauses)?;
+        let obstacles = root.obstacles();
+        Ok(Self { root, obstacles })
+    }
+}
+
+impl Node {
     fn compile(query: &Query, clauses: &mut usize) -> Result<Self, QueryError> {
         if *clauses >= MAX_CLAUSES {
             return Err(QueryError::too_many_clauses());
@@ -94,22 +130,36 @@ impl Matcher {
         }
     }
 
-    fn holds(&self, candidate: &Candidate<'_>) -> bool {
+    fn obstacles(&self) -> Obstacles {
+        match self {
+            Self::AtLeast(_, parts) => parts
+                .iter()
+                .fold(Obstacles::NONE, |all, it| all | it.obstacles()),
+            Self::Not(part) => part.obstacles(),
+            Self::Within(..) => Obstacles::NONE,
+            Self::Has(probe) => probe.obstacles,
+        }
+    }
+
+    /// With `is_hopeful`, a clause holds if one of the candidate's obstacles is in its way. NOT turns that round.
+    fn holds(&self, candidate: &Candidate<'_>, is_hopeful: bool) -> bool {
         match self {
             Self::AtLeast(count, parts) if *count == parts.len() => {
-                parts.iter().all(|it| it.holds(candidate))
+                parts.iter().all(|it| it.holds(candidate, is_hopeful))
             }
             Self::AtLeast(count, parts) => {
-                let holding = parts.iter().filter(|it| it.holds(candidate));
+                let holding = parts.iter().filter(|it| it.holds(candidate, is_hopeful));
                 holding.take(*count).count() == *count
             }
-            Self::Not(part) => !part.holds(candidate),
+            Self::Not(part) => !part.holds(candidate, !is_hopeful),
             Self::Within(position, range) => range.contains(&match position {
                 Position::Timestamp => candidate.record.timestamp,
                 Position::Partition => candidate.partition.0.into(),
                 Position::Offset => candidate.record.offset.0,
             }),
-            Self::Has(probe) => probe.holds(candidate),
+            Self::Has(probe) => {
+                (is_hopeful && probe.obstacles.meets(candidate.obstacles)) || probe.holds(candidate)
+            }
         }
     }
 }
@@ -122,16 +172,21 @@ impl Probe {
             Test::Between(..) | Test::Exists => ("", false),
         };
         let phrase = words(text.as_bytes()).filter(|_| is_phrase);
-        let phrase: Vec<_> = phrase.map(str::to_owned).collect();
+        let phrase: Vec<String> = phrase.map(|it| folded(it).collect()).collect();
         if phrase.len() > MAX_PHRASE_WORDS {
             let what = format!("has more than {MAX_PHRASE_WORDS} words: search for fewer");
             return Err(QueryError::about(text, &what));
         }
+        let sought = match is_phrase && !text.is_ascii() {
+            true => &phrase.join(" "),
+            false => text,
+        };
         Ok(Self {
             field: field.clone(),
             test: test.clone(),
+            needle: has_needle.then(|| needle(sought)).flatten(),
             phrase,
-            needle: has_needle.then(|| needle(text)).flatten(),
+            obstacles: Obstacles::of_clause(field, test),
         })
     }
 
@@ -165,10 +220,10 @@ impl Probe {
         let Some(value) = candidate.record.value else {
             return false;
         };
-        if self.needle.as_ref().is_some_and(|it| !it.is_match(value)) {
+        if self.needle.as_ref().is_some_and(|it| !it.is_match(value)) && !may_hide_ascii(value) {
             return false;
         }
-        match candidate.json.get_or_init(|| Json::parse(value)) {
+        match candidate.json.get_or_init(|| Json::of_value(value)) {
             Some(json) => json.any_leaf(|path, leaf| is_meant(path) && self.passes(leaf)),
             None => is_meant("") && self.passes(Leaf::Text(value)),
         }

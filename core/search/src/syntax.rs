@@ -6,6 +6,7 @@
 use std::ops::Bound;
 
 use crate::clause::{Scope, Target};
+use crate::hint::Hints;
 use crate::query::{MAX_DEPTH, Query, QueryError};
 use crate::words::words;
 
@@ -30,12 +31,13 @@ pub struct Syntax<'a> {
 }
 
 impl Syntax<'_> {
-    /// Reads a query string.
+    /// Reads a query string, and says where it may be meant otherwise.
     ///
     /// # Errors
     /// The text breaks the syntax or a limit. The error quotes the place.
-    pub fn parse(&self, text: &str) -> Result<Query, QueryError> {
-        self.parse_in(text, &Scope::new(self.now_ms))
+    pub fn parse(&self, text: &str) -> Result<(Query, Hints), QueryError> {
+        let scope = Scope::new(self.now_ms);
+        Ok((self.parse_in(text, &scope)?, scope.hints().take()))
     }
 
     /// The same, as a part of a larger query.
@@ -128,17 +130,48 @@ impl Parser<'_> {
             return Err(self.error("has an operator where a word belongs"));
         }
         let before = self.rest;
-        let name = unescaped(self.take_until(|it| it == ':' || ends_term(it)));
+        let raw = self.take_until(|it| it == ':' || ends_term(it));
         let Some(value) = self.rest.strip_prefix(':') else {
+            self.scope.hints().borrow_mut().note_words(raw);
             self.rest = before;
             return self.value(targets);
         };
+        let name = unescaped(raw);
         self.rest = value;
+        if before
+            .split(ends_term)
+            .next()
+            .is_some_and(is_time_or_address)
+        {
+            // The name of a field may be a number too.
+            let in_field = Target::new(&name, self.scope).and_then(|it| self.term(&[it]));
+            self.rest = before;
+            return Ok(Query::any(
+                [self.term(targets)?].into_iter().chain(in_field).collect(),
+            ));
+        }
         if name == "_exists_" {
             let name = unescaped(self.take_until(ends_term));
             return Target::new(&name, self.scope)?.exists();
         }
-        self.value(&[Target::new(&name, self.scope)?])
+        if self.is_at_end() {
+            let what = "names a field, and lacks a word. To find this text, put it in quotes";
+            return Err(QueryError::about(before, what));
+        }
+        let target = Target::new(&name, self.scope)?;
+        let may_be_text = target.is_path()
+            && !self
+                .rest
+                .starts_with(|it| ends_term(it) || "<>*".contains(it));
+        let query = self.value(&[target])?;
+        if may_be_text {
+            let part = before.split_at(before.len() - self.rest.len()).0;
+            self.scope
+                .hints()
+                .borrow_mut()
+                .note_field(&name, part.trim_end_matches('*'));
+        }
+        Ok(query)
     }
 
     fn value(&mut self, targets: &[Target<'_>]) -> Result<Query, QueryError> {
@@ -303,6 +336,14 @@ fn bound(text: &str, is_included: bool) -> Bound<&str> {
         (_, true) => Bound::Included(text),
         (_, false) => Bound::Excluded(text),
     }
+}
+
+/// Whether a term with a colon is like `12:30`, `2026-12-24T10:00Z`, `10.0.0.1:9092`, `aa:bb:cc` or `fe80::1`.
+fn is_time_or_address(term: &str) -> bool {
+    let is_no_name =
+        term.starts_with(|it: char| it.is_ascii_digit()) || term.matches(':').count() > 1;
+    let fits = |it: char| it.is_ascii_hexdigit() || ":.,+-TZ".contains(it);
+    is_no_name && !term.ends_with(':') && term.chars().all(fits)
 }
 
 /// Whether a term has what only regular expressions have: `/a/`, `a|b`, `a.+` or `\d`.

@@ -1,6 +1,7 @@
 //! Logs in memory for the tests of queries, walks and requests.
 
 mod indexes;
+mod misses;
 mod queries;
 mod requests;
 mod walks;
@@ -9,7 +10,9 @@ use chronik_model::batch::{BatchBuilder, BatchSpec, BatchView};
 use chronik_model::{Offset, PartitionIndex, TopicId, TopicName};
 
 use crate::index::{Candidates, Question};
-use crate::{Aborted, Extent, Logs, Operator, Query, QueryError, Read, Syntax, Topic};
+use crate::{
+    Aborted, Extent, Failure, Health, Logs, Operator, Query, QueryError, Read, Syntax, Topic,
+};
 
 /// 2026-12-24T10:00:00Z.
 const NOW_MS: i64 = 1_798_106_400_000;
@@ -20,7 +23,7 @@ fn parsed(text: &str, operator: Operator) -> Result<Query, QueryError> {
         fields: &["*"],
         now_ms: NOW_MS,
     };
-    syntax.parse(text)
+    syntax.parse(text).map(|it| it.0)
 }
 
 /// Offset, timestamp and value.
@@ -39,6 +42,9 @@ struct Log {
     batches: Vec<Vec<u8>>,
     aborted: Vec<Aborted>,
     is_down: bool,
+    is_denied: bool,
+    /// Offsets behind the batches that an open transaction hides.
+    held_back: i64,
     index: Option<indexes::Index>,
 }
 
@@ -59,11 +65,11 @@ impl Stored {
         }
     }
 
-    fn log(&self, partition: PartitionIndex) -> Result<&Log, String> {
+    fn log(&self, partition: PartitionIndex) -> Result<&Log, Failure> {
         let log = &self.partitions[usize::try_from(partition.0).unwrap()];
         (!log.is_down)
             .then_some(log)
-            .ok_or_else(|| "down".to_owned())
+            .ok_or_else(|| "down".to_owned().into())
     }
 }
 
@@ -100,12 +106,24 @@ impl Logs for Stored {
         }])
     }
 
+    fn health(&mut self, _topics: &[Topic]) -> Result<Health, String> {
+        let down = self.partitions.iter().filter(|it| it.is_down).count();
+        let led = self.partitions.len() - down;
+        Ok(Health {
+            led,
+            leaderless: down,
+            replicas: led,
+            replicas_missing: down,
+            ..Health::default()
+        })
+    }
+
     fn extents(
         &mut self,
         _topic: &TopicName,
         partitions: &[PartitionIndex],
         since_ms: Option<i64>,
-    ) -> Vec<Result<Extent, String>> {
+    ) -> Vec<Result<Extent, Failure>> {
         let extent = |partition: &PartitionIndex| {
             let log = self.log(*partition)?;
             let young = log
@@ -114,6 +132,7 @@ impl Logs for Stored {
             Ok(Extent {
                 log: log.start..log.end(),
                 since: young.map_or_else(|| log.end(), |it| it.header().base_offset()),
+                written: log.end() + log.held_back,
             })
         };
         partitions.iter().map(extent).collect()
@@ -125,9 +144,16 @@ impl Logs for Stored {
         partition: PartitionIndex,
         from: Offset,
         max_bytes: usize,
-    ) -> Result<Read, String> {
+    ) -> Result<Read, Failure> {
         self.reads += 1;
         let log = self.log(partition)?;
+        if log.is_denied {
+            let why = "denied".to_owned();
+            return Err(Failure {
+                why,
+                is_denied: true,
+            });
+        }
         if from < log.start || from > log.end() {
             return Ok(Read::StartsAt(log.start));
         }

@@ -6,19 +6,22 @@
 //! that an index has excluded.
 
 mod coverage;
+mod remarks;
 mod skipping;
 mod window;
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
+use std::ops::Range;
 
 use chronik_model::batch::{OwnedRecord, RecordView};
 use chronik_model::compression::Decompressor;
 use chronik_model::{Offset, PartitionIndex, TopicId, TopicName};
 
 use crate::cursor::{Cursor, Order, Place};
+use crate::doubt::Doubts;
 use crate::index::{Candidates, Plan};
-use crate::logs::{Extent, Logs, Read};
+use crate::logs::{Extent, Failure, Logs, Read};
 use crate::matcher::Matcher;
 use crate::query::{Position, Query, QueryError};
 pub use coverage::{Coverage, Covered};
@@ -30,6 +33,7 @@ const HELD_BYTES: usize = 2 << 20;
 const NOTHING: Extent = Extent {
     log: Offset::ZERO..Offset::ZERO,
     since: Offset::ZERO,
+    written: Offset::ZERO,
 };
 
 /// See the module.
@@ -38,7 +42,7 @@ pub struct Walk {
     /// Without its places, which are in the lanes.
     cursor: Cursor,
     matcher: Matcher,
-    /// `None` if no index can help.
+    /// `None` if no index can help. It lets records in doubt through until one is met, so that no index hides them all.
     plan: Option<Plan>,
     lanes: Vec<Lane>,
     /// The lanes that are neither done nor being read.
@@ -81,16 +85,20 @@ struct Lane {
     topic_id: TopicId,
     partition: PartitionIndex,
     place: Option<Place>,
+    /// As in the cursor.
+    held_back: Option<Range<i64>>,
     /// The last answer of its index.
     candidates: Option<Candidates>,
     /// In the order in which they are given.
     hits: VecDeque<OwnedRecord>,
+    /// Those of each move that the place has yet to make over its window: to a hit, or to the end.
+    doubts: VecDeque<Doubts>,
     /// The place moves here with the last of those hits.
     searched_to: Offset,
     /// The time of the farthest record that was searched.
     last_ms: Option<i64>,
     stride: Stride,
-    failure: Option<String>,
+    failure: Option<Failure>,
 }
 
 /// The greatest has the turn: by rank, then who holds a hit, then the first lane.
@@ -109,6 +117,9 @@ impl Walk {
             let id = TopicId(topic.id.to_be_bytes());
             let places = (0..).map(PartitionIndex).zip(topic.partitions.drain(..));
             let mut own: Vec<_> = places.map(|it| Lane::new(&topic.name, id, it)).collect();
+            for lane in &mut own {
+                lane.held_back = topic.held_back.remove(&lane.partition.0);
+            }
             let mut new: Vec<_> = own.iter_mut().filter(|it| it.place.is_none()).collect();
             let indexes: Vec<_> = new.iter().map(|it| it.partition).collect();
             let extents = logs.extents(&topic.name, &indexes, since_ms);
@@ -127,7 +138,7 @@ impl Walk {
         let turns: BinaryHeap<_> = open.map(|it| (i64::MAX, false, Reverse(it.0))).collect();
         Ok(Self {
             share_bytes: HELD_BYTES / turns.len().max(1),
-            plan: Plan::of(&cursor.query),
+            plan: Plan::of(&cursor.query, cursor.doubts.is_empty()),
             cursor,
             matcher,
             lanes,
@@ -195,6 +206,10 @@ impl Walk {
         for topic in &mut cursor.topics {
             while let Some(lane) = lanes.next_if(|it| it.topic == topic.name) {
                 topic.partitions.push(lane.place.clone());
+                let held_back = lane.held_back.clone();
+                topic
+                    .held_back
+                    .extend(held_back.map(|it| (lane.partition.0, it)));
             }
         }
         cursor
@@ -220,16 +235,17 @@ impl Walk {
         let taken = match logs.read(&lane.topic, lane.partition, from, max_bytes) {
             Ok(Read::Batches(bytes, aborted)) => {
                 self.read_bytes += bytes.len() as u64;
-                let matches =
-                    |record: &RecordView<'_>| self.matcher.matches(lane.partition, record);
-                window.take(&bytes, aborted, &mut self.scratch, matches)
+                let judge = |record: &RecordView<'_>| self.matcher.judge(lane.partition, record);
+                window
+                    .take(&bytes, aborted, &mut self.scratch, judge)
+                    .map_err(Failure::from)
             }
             Ok(Read::StartsAt(start)) if start > from => {
                 lane.start_at(start);
                 let turn = lane.has_rest().then_some((i64::MAX, false, Reverse(index)));
                 return self.turns.extend(turn);
             }
-            Ok(Read::StartsAt(_)) => Err(format!("the log no longer reaches offset {from}")),
+            Ok(Read::StartsAt(_)) => Err(format!("the log no longer reaches offset {from}").into()),
             Err(failure) => Err(failure),
         };
         match taken {
@@ -243,19 +259,24 @@ impl Walk {
         let found = window.finish();
         // Single hits are larger than their shares. The other lanes read theirs again when they have the turn.
         if self.held_bytes > HELD_BYTES {
-            self.lanes.iter_mut().for_each(|lane| lane.hits.clear());
+            for lane in &mut self.lanes {
+                lane.hits.clear();
+                lane.doubts.clear();
+            }
             self.held_bytes = 0;
         }
         self.held_bytes += found.hits_bytes;
         self.has_moved = true;
         let lane = self.lane(index);
         (lane.hits, lane.searched_to, lane.stride) = (found.hits, found.searched_to, found.stride);
-        lane.last_ms = found.last_ms.or(lane.last_ms);
+        (lane.doubts, lane.last_ms) = (found.doubts, found.last_ms.or(lane.last_ms));
         self.line_up(index);
     }
 
     /// Moves the lane's place to its next hit, and gives it its next turn.
     fn line_up(&mut self, index: usize) {
+        let doubts = self.lane(index).doubts.pop_front();
+        self.count(doubts.unwrap_or_default());
         let order = self.cursor.order;
         let lane = self.lane(index);
         let next = lane.hits.front().map(|it| it.view());
@@ -279,6 +300,14 @@ impl Walk {
         }
     }
 
+    fn count(&mut self, doubts: Doubts) {
+        if self.cursor.doubts.is_empty() && !doubts.is_empty() {
+            self.plan = Plan::of(&self.cursor.query, false);
+            self.lanes.iter_mut().for_each(|it| it.candidates = None);
+        }
+        self.cursor.doubts += doubts;
+    }
+
     fn lane(&mut self, index: usize) -> &mut Lane {
         self.lanes.get_mut(index).expect("a turn names a lane")
     }
@@ -295,8 +324,10 @@ impl Lane {
             topic_id,
             partition,
             place,
+            held_back: None,
             candidates: None,
             hits: VecDeque::new(),
+            doubts: VecDeque::new(),
             searched_to: Offset::ZERO,
             last_ms: None,
             stride: Stride::FIRST,
@@ -318,6 +349,8 @@ impl Lane {
             log: start..end,
             rest: from..to,
         });
+        let hidden = end.0.max(first)..extent.written.0.min(last.saturating_add(1));
+        self.held_back = Some(hidden).filter(|it| !it.is_empty() && self.can_match(query));
     }
 
     fn can_match(&self, query: &Query) -> bool {

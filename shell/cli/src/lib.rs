@@ -47,7 +47,6 @@ pub use group::{call_coordinator, wire_group};
 pub use login::{Login, LoginArgs, SaslExchange, SaslStep, TLS_SCRATCH_BYTES, Tls};
 pub use offsets::{
     EARLIEST, LATEST, list_offset, list_offset_as, list_offsets_request, offsets_at_once,
-    offsets_held_back,
 };
 pub use output::{Table, plain};
 pub use record_format::record_json;

@@ -85,27 +85,6 @@ pub fn offsets_at_once(
     partitions: &[Partition],
     timestamp: i64,
 ) -> BTreeMap<PartitionIndex, Offset> {
-    let question = (timestamp, Isolation::ReadUncommitted);
-    offsets_at_once_as(client, topic, partitions, question)
-}
-
-/// How many offsets open transactions keep from `read_committed` readers. A partition without an answer counts as 0.
-pub fn offsets_held_back(client: &mut Client, topic: &TopicName, partitions: &[Partition]) -> i64 {
-    // In this order records that are written meanwhile do not count.
-    let [ends, stable] = [Isolation::ReadUncommitted, Isolation::ReadCommitted]
-        .map(|isolation| offsets_at_once_as(client, topic, partitions, (LATEST, isolation)));
-    let held = |(index, end): (&PartitionIndex, &Offset)| {
-        Some(end.0.saturating_sub(stable.get(index)?.0).max(0))
-    };
-    ends.iter().filter_map(held).fold(0, i64::saturating_add)
-}
-
-fn offsets_at_once_as(
-    client: &mut Client,
-    topic: &TopicName,
-    partitions: &[Partition],
-    (timestamp, isolation): (i64, Isolation),
-) -> BTreeMap<PartitionIndex, Offset> {
     let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for partition in partitions {
         if let Some(leader) = partition.leader {
@@ -114,8 +93,7 @@ fn offsets_at_once_as(
     }
     let mut found = BTreeMap::new();
     for (leader, indexes) in by_leader {
-        let mut request = list_offsets_request(topic, &indexes, timestamp);
-        request.isolation_level = isolation.code();
+        let request = list_offsets_request(topic, &indexes, timestamp);
         let answer = client.call(Target::Broker(leader), &request);
         let topics = answer.into_iter().flat_map(|it| it.topics);
         let told = topics.flat_map(|it| it.partitions);

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use chronik_model::{Offset, calendar};
 use chronik_search::{
-    Covered, Cursor, Operator, Order, Query, QueryError, Step, Syntax, Topic, Walk, parse_time,
-    select,
+    Covered, Cursor, Hints, Operator, Order, Query, QueryError, Step, Syntax, Topic, Walk,
+    parse_time, select,
 };
 use clap::Args;
 use serde_json::json;
@@ -51,6 +51,12 @@ pub struct SearchArgs {
     /// Go on with a search that has printed this token.
     #[arg(long, value_name = "TOKEN", conflicts_with_all = ["topics", "query", "since", "until", "oldest_first"])]
     pub next: Option<String>,
+    /// Print the token for --next also when --count has ended the search.
+    #[arg(long)]
+    pub print_token: bool,
+    /// Fail if an open transaction, or a record that is binary or no JSON, may hide a hit.
+    #[arg(long)]
+    pub strict: bool,
     /// How a record is printed; `-o json` implies `json`, and adds a last line about what was searched.
     #[arg(short, long, value_enum, default_value_t)]
     pub format: RecordFormat,
@@ -98,12 +104,12 @@ pub(crate) fn run(
         out.flush()?;
         tell(&summary(&walk, printed, args));
     }
-    verdict(&walk, args.count == Some(printed))
+    verdict(&walk, args.count == Some(printed), args.strict)
 }
 
 impl SearchArgs {
     /// `None` for a search that goes on.
-    fn query(&self) -> Result<Option<Query>, QueryError> {
+    fn query(&self) -> Result<Option<(Query, Hints)>, QueryError> {
         if self.next.is_some() {
             return Ok(None);
         }
@@ -114,12 +120,13 @@ impl SearchArgs {
         };
         let first = self.since.as_ref().map_or(i64::MIN, |it| *it.start());
         let last = self.until.as_ref().map_or(i64::MAX, |it| *it.end());
-        let words = syntax.parse(&self.query.join(" "))?;
-        Ok(Some(Query::All(vec![Query::during(first..=last), words])))
+        let (words, hints) = syntax.parse(&self.query.join(" "))?;
+        let query = Query::All(vec![Query::during(first..=last), words]);
+        Ok(Some((query, hints)))
     }
 
-    fn cursor(&self, query: Option<Query>, all: Vec<Topic>) -> Result<Cursor, CliError> {
-        let (Some(query), Some(list)) = (query, &self.topics) else {
+    fn cursor(&self, query: Option<(Query, Hints)>, all: Vec<Topic>) -> Result<Cursor, CliError> {
+        let (Some((query, hints)), Some(list)) = (query, &self.topics) else {
             let token = self
                 .next
                 .as_deref()
@@ -139,7 +146,7 @@ impl SearchArgs {
             true => Order::OldestFirst,
             false => Order::NewestFirst,
         };
-        Ok(Cursor::new(query, order, &topics))
+        Ok(Cursor::new(query, order, &topics).with_hints(hints))
     }
 }
 
@@ -167,13 +174,17 @@ fn summary(walk: &Walk, printed: u64, args: &SearchArgs) -> String {
     let open: Vec<_> = partitions.iter().filter(|it| !it.is_complete()).collect();
     let records = if printed == 1 { "record" } else { "records" };
     let (done, all) = (partitions.len() - open.len(), partitions.len());
-    if open.is_empty() {
-        let since = args.since.as_ref().map(|it| calendar::format(*it.start()));
-        let since = since.map_or_else(String::new, |time| format!(", back to {time}"));
-        return format!("{printed} {records}. Complete: {done} of {all} partitions{since}");
-    }
+    let notes = walk.notes();
+    let verdict = match (open.is_empty(), notes.is_empty()) {
+        (true, true) => "Complete",
+        (true, false) => "Complete, with exceptions",
+        (false, _) => "Not complete",
+    };
+    let since = args.since.as_ref().filter(|_| open.is_empty());
+    let since = since.map(|it| format!(", back to {}", calendar::format(*it.start())));
+    let since = since.unwrap_or_default();
     let mut lines = vec![format!(
-        "{printed} {records}. Not complete: {done} of {all} partitions"
+        "{printed} {records}. {verdict}: {done} of {all} partitions{since}"
     )];
     lines.extend(open.iter().take(NAMED_PARTITIONS).map(|it| {
         let (topic, index) = (&it.topic, it.partition.0);
@@ -188,19 +199,28 @@ fn summary(walk: &Walk, printed: u64, args: &SearchArgs) -> String {
     if open.len() > NAMED_PARTITIONS {
         lines.push(format!("  and {} more", open.len() - NAMED_PARTITIONS));
     }
-    lines.push(format!(
-        "Go on with: search --next {}",
-        walk.cursor().token()
-    ));
+    lines.extend(notes.iter().map(|it| format!("  {it}")));
+    lines.extend(walk.hints().iter().map(|it| format!("Hint: {}", plain(it))));
+    // A token is long. It is worth its place where the search was cut short, and can not be repeated cheaply.
+    let wants_token = args.print_token || args.next.is_some() || args.count != Some(printed);
+    lines.extend((!open.is_empty()).then(|| match wants_token {
+        true => format!("Go on with: search --next {}", walk.cursor().token()),
+        false => "For more, raise -n, or add --print-token to go on page by page".to_owned(),
+    }));
     lines.join("\n")
 }
 
-fn verdict(walk: &Walk, has_count: bool) -> Result<(), CliError> {
+fn verdict(walk: &Walk, has_count: bool, is_strict: bool) -> Result<(), CliError> {
     let coverage = walk.coverage();
     let (what, why) = match coverage.failures().next() {
         Some((covered, failure)) => (format!("search {}", covered.name()), failure.to_owned()),
-        None if has_count || coverage.is_complete() => return Ok(()),
-        None => ("search all".to_owned(), "--timeout has passed".to_owned()),
+        None if !has_count && !coverage.is_complete() => {
+            ("search all".to_owned(), "--timeout has passed".to_owned())
+        }
+        None if is_strict && !walk.notes().is_empty() => {
+            ("search all".to_owned(), walk.notes().join(" "))
+        }
+        None => return Ok(()),
     };
     let next = "".into();
     Err(CliError::Refused { what, why, next })

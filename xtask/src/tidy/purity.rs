@@ -31,6 +31,7 @@ const PURE_CRATES: &[&str] = &[
     "slog",
     "snap",
     "thiserror",
+    "unicode-normalization",
     "zstd",
 ];
 

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::object::{Object, scalar};
 use crate::clause::{Scope, Target, id};
+use crate::hint::Hints;
 use crate::query::{MAX_CLAUSES, MAX_DEPTH, Query, QueryError};
 use crate::syntax::{Operator, Syntax};
 
@@ -18,9 +19,10 @@ const TIME_FORMATS: [&str; 3] = [
 ];
 
 /// Reads a query. `now_ms` is what `now` stands for.
-pub(super) fn parse(query: Value, now_ms: i64) -> Result<Query, QueryError> {
+pub(super) fn parse(query: Value, now_ms: i64) -> Result<(Query, Hints), QueryError> {
     let scope = &Scope::new(now_ms);
-    Clauses { scope, depth: 0 }.clause(query)
+    let query = Clauses { scope, depth: 0 }.clause(query)?;
+    Ok((query, scope.hints().take()))
 }
 
 #[derive(Clone, Copy)]

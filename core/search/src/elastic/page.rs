@@ -1,5 +1,6 @@
 //! One page of hits: where it ends, and how its answer says so.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -7,10 +8,12 @@ use serde_json::{Value, json};
 use super::{Answer, Host, render};
 use crate::cursor::Cursor;
 use crate::logs::Logs;
-use crate::walk::{Coverage, Hit, Step, Walk};
+use crate::walk::{Coverage, Covered, Hit, Step, Walk};
 
 /// Most hits of a page, with those that are skipped.
 pub(super) const MAX_HITS: usize = 10_000;
+/// Hits are counted up to this number unless the request names another, as in Elasticsearch.
+pub(super) const USUAL_COUNT: u64 = 10_000;
 /// A page ends when its hits have this many bytes.
 pub(super) const PAGE_BYTES: usize = 4 << 20;
 
@@ -54,6 +57,7 @@ pub(super) struct Page {
     pub(super) coverage: Coverage,
     /// The same for programs, with the token of the next page.
     pub(super) told: Value,
+    pub(super) has_notes: bool,
     scroll_id: Option<String>,
     took: Duration,
     is_late: bool,
@@ -107,25 +111,28 @@ impl Page {
             is_heavy = *room_bytes == 0 && hits.len() < size;
         }
         // The next page begins behind the last hit, not behind the count. Without hits it is the count that goes on.
-        let mark = |walk: &Walk| (walk.coverage(), walk.coverage_json(), walk.cursor());
+        let mark = |walk: &Walk| (walk.coverage(), walk.cursor());
         let marked = (size > 0).then(|| mark(&timed.walk));
-        while timed.walk.found() < paging.counts_to && timed.next(false)?.is_some() {}
-        let (coverage, told, cursor) = marked.unwrap_or_else(|| mark(&timed.walk));
-        let must_be_complete = paging.is_exact || (is_scroll && hits.is_empty());
-        if let Some((covered, failure)) = coverage.failures().next().filter(|_| must_be_complete) {
-            let reason = format!("{} can not be searched: {failure}", covered.name());
-            return Err(Answer::unavailable(&reason));
-        }
+        let is_late = timed.count(paging)?;
+        let (coverage, mut cursor) = marked.unwrap_or_else(|| mark(&timed.walk));
+        check(&coverage, paging.is_exact || (is_scroll && hits.is_empty()))?;
+        let found = timed.walk.found();
+        let (total, is_total_exact) = match timed.walk.coverage().is_complete() {
+            true => (found, true),
+            false => (cursor.counted.filter(|it| it.0 >= found)).unwrap_or((found, false)),
+        };
+        cursor.counted = Some((total, is_total_exact));
         Ok(Self {
             hits,
-            total: timed.walk.found(),
-            is_total_exact: timed.walk.coverage().is_complete(),
+            total,
+            is_total_exact,
             is_heavy: is_heavy && !coverage.is_complete(),
+            told: timed.walk.told(&coverage, &cursor),
+            has_notes: !timed.walk.notes().is_empty(),
             coverage,
-            told,
             scroll_id: is_scroll.then(|| cursor.token()),
             took: timed.host.elapsed().saturating_sub(began),
-            is_late: timed.is_late,
+            is_late,
         })
     }
 
@@ -150,7 +157,7 @@ impl Page {
         );
         let mut body = json!({
             "took": self.took.as_millis(),
-            "timed_out": self.is_late && !self.is_total_exact,
+            "timed_out": self.is_late && !self.coverage.is_complete(),
             "_shards": render::shards(&self.coverage),
             "chronik": self.told,
         });
@@ -168,7 +175,36 @@ impl Page {
     }
 }
 
+/// Refuses a page whose failed partitions would mislead: it must be complete, or no topic of it may be read.
+fn check(coverage: &Coverage, must_be_complete: bool) -> Result<(), Answer> {
+    let is_denied = |it: &Covered| it.failure.as_ref().is_some_and(|it| it.is_denied);
+    let all = coverage.partitions.iter();
+    let denied: BTreeSet<_> =
+        (all.clone().filter(|it| is_denied(it)).map(|it| &it.topic)).collect();
+    let is_refused = must_be_complete || all.clone().all(|it| denied.contains(&it.topic));
+    let worst = coverage.failures().min_by_key(|(it, _)| !is_denied(it));
+    let Some((covered, why)) = worst.filter(|_| is_refused) else {
+        return Ok(());
+    };
+    let reason = format!("{} can not be searched: {why}", covered.name());
+    Err(match is_denied(covered) {
+        true => Answer::error(403, "security_exception", &reason),
+        false => Answer::unavailable(&reason),
+    })
+}
+
 impl Timed<'_> {
+    /// Counts the hits behind the page. Returns whether the time limit has cut short what was asked for.
+    fn count(&mut self, paging: Paging) -> Result<bool, Answer> {
+        let (was_late, is_usual) = (self.is_late, paging.counts_to == USUAL_COUNT);
+        // The searches of one request share the time for counts that nobody has asked for.
+        if is_usual {
+            self.deadline = self.deadline.min(paging.limit);
+        }
+        while self.walk.found() < paging.counts_to && self.next(false)?.is_some() {}
+        Ok(was_late || (self.is_late && !is_usual && !self.walk.coverage().is_complete()))
+    }
+
     /// The next hit. With `is_needed` the time limit does not count.
     fn next(&mut self, is_needed: bool) -> Result<Option<Hit>, Answer> {
         loop {

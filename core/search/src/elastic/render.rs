@@ -37,12 +37,23 @@ pub(super) fn hit(hit: &Hit, has_source: bool) -> String {
     if !has_source {
         return about.to_string();
     }
-    let source = match record.value.and_then(Json::parse).map(Json::text) {
-        Some(object) if object.starts_with('{') => object.to_owned(),
-        Some(other) => format!(r#"{{"_value":{other}}}"#),
-        None => Value::from_iter([named("_value", record.value)]).to_string(),
-    };
-    with_raw(&about.to_string(), "_source", &source)
+    with_raw(&about.to_string(), "_source", &source(record.value))
+}
+
+/// An object behind a frame has its fields beside the whole value.
+fn source(value: Option<&[u8]>) -> String {
+    match value.and_then(Json::parse).map(Json::text) {
+        Some(object) if object.starts_with('{') => return object.to_owned(),
+        Some(other) => return format!(r#"{{"_value":{other}}}"#),
+        None => {}
+    }
+    let whole = Value::from_iter([named("_value", value)]).to_string();
+    let framed = value.and_then(Json::of_value);
+    let fields = framed.and_then(|it| it.text().strip_prefix('{'));
+    match (whole.strip_suffix('}'), fields) {
+        (Some(open), Some(fields)) if fields.trim_start() != "}" => format!("{open},{fields}"),
+        _ => whole,
+    }
 }
 
 fn add_to(fields: &mut Map<String, Value>, (name, value): (String, Value)) {
@@ -63,7 +74,11 @@ fn named(name: &str, bytes: Option<&[u8]>) -> (String, Value) {
 /// `_shards`: the partitions that have failed.
 pub(super) fn shards(coverage: &Coverage) -> Value {
     let failures = coverage.failures().map(|(covered, failure)| {
-        let reason = json!({ "type": "no_shard_available_action_exception", "reason": failure });
+        let kind = match covered.failure.as_ref().is_some_and(|it| it.is_denied) {
+            true => "security_exception",
+            false => "no_shard_available_action_exception",
+        };
+        let reason = json!({ "type": kind, "reason": failure });
         json!({ "index": covered.topic.as_str(), "shard": covered.partition.0, "reason": reason })
     });
     let (total, failures) = (coverage.partitions.len(), failures.collect::<Vec<_>>());

@@ -6,8 +6,9 @@ use serde_json::{Value, json};
 
 use super::clauses;
 use super::object::{Object, scalar};
-use super::page::{MAX_HITS, Paging};
+use super::page::{MAX_HITS, Paging, USUAL_COUNT};
 use crate::cursor::{Cursor, Order};
+use crate::hint::Hints;
 use crate::query::{Query, QueryError};
 use crate::time::unit_ms;
 
@@ -15,6 +16,7 @@ use crate::time::unit_ms;
 #[derive(Debug)]
 pub(super) struct Search {
     pub(super) query: Query,
+    pub(super) hints: Hints,
     pub(super) order: Order,
     pub(super) size: usize,
     pub(super) has_source: bool,
@@ -36,15 +38,18 @@ impl Search {
             return Err(QueryError::about("size", "of a scroll is 1 or more"));
         }
         let counts_to = match options.text("track_total_hits")?.as_deref() {
-            None | Some("false") if size > 0 => 0,
+            None if size > 0 => USUAL_COUNT,
+            Some("false") if size > 0 => 0,
             None | Some("false" | "true" | "") => u64::MAX,
             Some(other) => other.parse().map_err(|_no_number| {
                 QueryError::about("track_total_hits", "takes true, false or a number")
             })?,
         };
         let limit = options.text("timeout")?.map(|it| duration(&it));
+        let (query, hints) = query(options, now_ms)?;
         Ok(Self {
-            query: query(options, now_ms)?,
+            query,
+            hints,
             order: order(options.list("sort"))?,
             size,
             has_source: options.flag("_source")?.unwrap_or(true),
@@ -60,14 +65,14 @@ impl Search {
 }
 
 /// The query of the parameter `q`, or else that of the body. Without both, every record matches.
-pub(super) fn query(options: &mut Object, now_ms: i64) -> Result<Query, QueryError> {
+pub(super) fn query(options: &mut Object, now_ms: i64) -> Result<(Query, Hints), QueryError> {
     let of_body = options.take("query");
     let of_url = options.take("q").map(|text| {
         let (field, operator) = (options.take("df"), options.take("default_operator"));
         json!({ "query_string": { "query": text, "default_field": field, "default_operator": operator } })
     });
-    let query = of_url.or(of_body);
-    query.map_or(Ok(Query::All(Vec::new())), |it| clauses::parse(it, now_ms))
+    let everything = || json!({ "match_all": {} });
+    clauses::parse(of_url.or(of_body).unwrap_or_else(everything), now_ms)
 }
 
 /// The first key decides. Later ones may only break ties, which the offsets do already.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::terms;
+use crate::doubt::Obstacles;
 use crate::number::is_number;
 use crate::query::{Clause, Field, Query, Test};
 use crate::words::words;
@@ -27,9 +28,9 @@ pub enum Plan {
 }
 
 impl Plan {
-    /// `None` if an index can exclude no block.
-    pub(crate) fn of(query: &Query) -> Option<Self> {
-        Self::of_part(query, MAX_LEVELS, &mut { MAX_TERMS })
+    /// `None` if an index can exclude no block. With `seeks_doubts` it also holds where a record may be in doubt.
+    pub(crate) fn of(query: &Query, seeks_doubts: bool) -> Option<Self> {
+        Self::of_part(query, seeks_doubts, MAX_LEVELS, &mut { MAX_TERMS })
     }
 
     /// How many terms it names. An empty list counts as one: it takes work too.
@@ -42,9 +43,9 @@ impl Plan {
         }
     }
 
-    fn of_part(query: &Query, levels: usize, room: &mut usize) -> Option<Self> {
+    fn of_part(query: &Query, seeks_doubts: bool, levels: usize, room: &mut usize) -> Option<Self> {
         let levels = levels.checked_sub(1)?;
-        let plan = |part| Self::of_part(part, levels, room);
+        let plan = |part| Self::of_part(part, seeks_doubts, levels, room);
         match query {
             Query::Not(_) | Query::AtLeast(0, _) | Query::Is(Clause::Within(..)) => None,
             Query::AtLeast(count, parts) if *count != parts.len() => {
@@ -54,10 +55,14 @@ impl Plan {
                 Self::all(parts.iter().filter_map(plan).collect())
             }
             Query::Is(Clause::Has(field, test)) => {
+                let obstacles = Obstacles::of_clause(field, test).terms();
+                let mut any: Vec<_> = obstacles.filter(|_| seeks_doubts).map(Self::Term).collect();
                 let mut terms = needed(field, test);
-                terms.truncate(MAX_CLAUSE_TERMS.min(*room));
-                *room -= terms.len();
-                Self::all(terms.into_iter().map(Self::Term).collect())
+                terms.truncate(MAX_CLAUSE_TERMS.min(room.saturating_sub(any.len())));
+                let count = terms.len() + any.len();
+                any.push(Self::all(terms.into_iter().map(Self::Term).collect())?);
+                *room -= count;
+                Some(<[_; 1]>::try_from(any).map_or_else(Self::Any, |[only]| only))
             }
         }
     }

@@ -8,11 +8,13 @@ use super::pages::{Damaged, PAGE_BYTES, PAYLOAD_BYTES, PageReader, Pages};
 use super::terms::TERM_BITS;
 
 /// Version of the files, and of how terms are made. A slice of another version is built anew.
-pub const SEARCH_INDEX_FORMAT_VERSION: u8 = 1;
-/// With the version of Unicode, which says what a word is. Only those who agree on this can share terms.
+pub const SEARCH_INDEX_FORMAT_VERSION: u8 = 2;
+/// With the versions of Unicode that say what a word is: that of letters, and that of normal forms.
+/// Only those who agree on this can share terms.
 pub(super) const DIALECT: [u8; 4] = {
-    let (major, minor, update) = char::UNICODE_VERSION;
-    [SEARCH_INDEX_FORMAT_VERSION, major, minor, update]
+    let (major, minor, _update) = char::UNICODE_VERSION;
+    let forms = unicode_normalization::UNICODE_VERSION.0;
+    [SEARCH_INDEX_FORMAT_VERSION, major, minor, forms]
 };
 /// Most blocks of a slice.
 pub(super) const MAX_BLOCKS: u32 = 1 << 19;

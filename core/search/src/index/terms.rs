@@ -5,8 +5,9 @@
 
 use chronik_model::batch::RecordView;
 
+use crate::doubt::Obstacles;
 use crate::json::{Json, Leaf};
-use crate::words::{fold, words};
+use crate::words::{folded, numbers_of_time, words};
 
 /// Bits of a term.
 pub(super) const TERM_BITS: u32 = 40;
@@ -32,6 +33,10 @@ const KEYS: [u64; 2] = [0x243f_6a88_85a3_08d3, 0x1319_8a2e_0370_7345];
 /// The terms of a record, some of them several times.
 #[inline]
 pub(super) fn of_record(record: &RecordView<'_>, each: &mut impl FnMut(u64)) {
+    Obstacles::ALL
+        .met_in(record, false)
+        .terms()
+        .for_each(&mut *each);
     let headers = record.headers.filter_map(|it| it.value);
     for bytes in record.key.into_iter().chain(headers) {
         each(of_whole(bytes));
@@ -41,7 +46,11 @@ pub(super) fn of_record(record: &RecordView<'_>, each: &mut impl FnMut(u64)) {
         return;
     };
     // Without an escape, each word of a JSON leaf is a word of the raw bytes too.
-    match value.contains(&b'\\').then(|| Json::parse(value)).flatten() {
+    match value
+        .contains(&b'\\')
+        .then(|| Json::of_value(value))
+        .flatten()
+    {
         Some(json) => drop(json.any_leaf(|_path, leaf| {
             match leaf {
                 Leaf::Text(text) => of_words(text, each),
@@ -60,11 +69,11 @@ pub(super) fn of_whole(bytes: &[u8]) -> u64 {
 
 /// The term of one word, in any case.
 pub(super) fn of_word(word: &str) -> u64 {
-    let folded: String = word.chars().map(fold).collect();
+    let folded: String = folded(word).collect();
     hash(folded.as_bytes(), folded.len(), SMALL).0
 }
 
-/// The terms of [`words`].
+/// The terms of [`words`], and of their [`numbers_of_time`].
 #[inline]
 pub(super) fn of_words(text: &[u8], each: &mut impl FnMut(u64)) {
     let (whole, rest) = text.as_chunks::<64>();
@@ -98,15 +107,26 @@ pub(super) fn of_words(text: &[u8], each: &mut impl FnMut(u64)) {
 /// The terms of the first `length` bytes, which hold no ASCII separator.
 #[inline(always)]
 fn of_run(text: &[u8], length: usize, each: &mut impl FnMut(u64)) {
+    let run = text.split_at(length).0;
     match hash(text, length, SMALL) {
-        (term, true) => each(term),
-        (_, false) => of_other_script(text.split_at(length).0, each),
+        (term, true) => with_numbers(term, run, each),
+        (_, false) => of_other_script(run, each),
     }
 }
 
 #[cold]
-fn of_other_script(run: &[u8], each: &mut dyn FnMut(u64)) {
-    words(run).for_each(|word| each(of_word(word)));
+fn of_other_script(run: &[u8], mut each: &mut dyn FnMut(u64)) {
+    words(run).for_each(|word| with_numbers(of_word(word), word.as_bytes(), &mut each));
+}
+
+#[inline(always)]
+fn with_numbers(term: u64, word: &[u8], each: &mut impl FnMut(u64)) {
+    each(term);
+    if let [Some(ending), beginning] = numbers_of_time(word) {
+        // Digits have no case.
+        each(of_whole(ending));
+        beginning.map(of_whole).into_iter().for_each(each);
+    }
 }
 
 /// A bit for each byte that is an ASCII letter, a digit, or no ASCII.
@@ -190,11 +210,13 @@ mod tests {
     proptest! {
         #[test]
         fn the_quick_split_has_the_words_of_the_matcher(
-            text in "([/09:@AZ\\[`az{ \u{e9}\u{c9}\u{3c2}\u{4eac}\u{2014}]|[a-zA-Z]{10,70}){0,40}",
+            text in "([/09:@AZ\\[`az{ \u{e9}\u{c9}\u{3c2}\u{4eac}\u{2014}\u{301}\u{e01}]|24T10|[a-zA-Z]{10,70}){0,40}",
             bytes in prop::collection::vec(any::<u8>(), 0..200),
         ) {
             for text in [text.as_bytes(), &bytes] {
-                prop_assert_eq!(terms(text), words(text).map(of_word).collect::<Vec<_>>());
+                let numbers = |word| numbers_of_time(word).into_iter().flatten().flat_map(str::from_utf8);
+                let all = words(text).flat_map(|it| [it].into_iter().chain(numbers(it.as_bytes())));
+                prop_assert_eq!(terms(text), all.map(of_word).collect::<Vec<_>>());
             }
         }
     }

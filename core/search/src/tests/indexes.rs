@@ -21,7 +21,7 @@ const PARTITION: TopicPartition = TopicPartition {
     partition: PartitionIndex(0),
 };
 /// Texts that JSON, words and numbers treat in different ways.
-const TEXTS: [&str; 16] = [
+const TEXTS: [&str; 24] = [
     "failed",
     "Failed-Again",
     "a\nb",
@@ -38,6 +38,14 @@ const TEXTS: [&str; 16] = [
     "\u{3bf}\u{3c2}",
     "",
     "longerThanSixteenBytes0",
+    "E\u{301}te\u{301}",
+    "\u{130}\u{df}",
+    "iss",
+    "\u{e01}\u{e34}\u{e19}",
+    "\u{e19}",
+    "24T12:12Z",
+    "12:12",
+    "24",
 ];
 
 /// The index of a log, with its files by name.
@@ -298,6 +306,11 @@ fn value(rng: &mut Rng) -> Option<Vec<u8>> {
             .flat_map(|_| format!("x{} ", rng.below(1 << 30)).into_bytes())
             .collect(),
         4 | 5 => text(rng).into_bytes(),
+        6 => [
+            b"\0\0\0\0w".as_slice(),
+            object.replace('w', "\\u0077").as_bytes(),
+        ]
+        .concat(),
         _ => object.into_bytes(),
     })
 }
@@ -422,6 +435,35 @@ fn the_hits_with_an_index_equal_those_of_a_scan() {
         found > 500 && spared > 20 && damaged > 20,
         "{found} {spared} {damaged}"
     );
+}
+
+#[test]
+fn an_index_never_hides_that_records_are_in_doubt() {
+    let mut noted = 0;
+    for seed in 0..40 {
+        let rng = &mut Rng::new(seed);
+        let log = random_history(rng);
+        for query in (0..6).map(|_| query(rng, 2)) {
+            let [scanned, indexed] = [None, log.index.clone()].map(|index| {
+                let partitions = vec![Log {
+                    index,
+                    ..log.clone()
+                }];
+                let mut logs = Stored {
+                    partitions,
+                    reads: 0,
+                };
+                let cursor =
+                    Cursor::new(query.clone(), Order::NewestFirst, &logs.topics().unwrap());
+                let mut walk = Walk::open(cursor, &mut logs).unwrap();
+                while !matches!(walk.step(&mut logs), Step::Ended) {}
+                walk.notes().is_empty()
+            });
+            assert_eq!(indexed, scanned, "seed {seed}: {query:?}");
+            noted += usize::from(!scanned);
+        }
+    }
+    assert!(noted > 40, "{noted}");
 }
 
 /// One record for each batch, block and slice, all of them indexed and merged.

@@ -36,14 +36,14 @@ fn record(value: &[u8]) -> OwnedRecord {
 }
 
 /// `found` and `missed` are queries with ` ; ` between them.
-fn check(operator: Operator, value: impl AsRef<[u8]>, found: &str, missed: &str) {
+pub(super) fn check(operator: Operator, value: impl AsRef<[u8]>, found: &str, missed: &str) {
     let record = record(value.as_ref());
     for (queries, expected) in [(found, true), (missed, false)] {
         for text in queries.split(" ; ") {
             let query = parsed(text, operator).unwrap_or_else(|error| panic!("{text}: {error}"));
             let matcher = Matcher::new(&query).unwrap();
             assert_eq!(
-                matcher.matches(PartitionIndex(3), &record.view()),
+                matcher.judge(PartitionIndex(3), &record.view()).0,
                 expected,
                 "{text}"
             );
@@ -204,7 +204,8 @@ fn a_time_spans_what_it_leaves_out() {
 }
 
 /// Few different characters, so that queries and values meet.
-const TEXT: &str = "[aAbk10. \"\\\\\n\u{e9}\u{c9}\u{212a}\u{4eac}-]{0,6}";
+const TEXT: &str =
+    "[aAbk10. \"\\\\\n\u{e9}\u{c9}\u{212a}\u{4eac}\u{130}\u{307}\u{df}\u{ff41}is-]{0,6}";
 
 fn json() -> impl Strategy<Value = Value> {
     let numbers = (-20..120i32).prop_map(|it| Value::from(f64::from(it) / 2.0));
@@ -266,7 +267,7 @@ proptest! {
                 let texts = [format!("{escaped}*"), format!("{keyword}*"), escaped, keyword];
                 for query in texts.iter().flat_map(|it| parsed(it, Operator::And)) {
                     let answers = [Matcher::new(&query), Matcher::without_needles(&query)];
-                    let [quick, slow] = answers.map(|it| it.unwrap().matches(PartitionIndex(0), &record.view()));
+                    let [quick, slow] = answers.map(|it| it.unwrap().judge(PartitionIndex(0), &record.view()).0);
                     prop_assert_eq!(quick, slow, "{:?}", query);
                 }
             }

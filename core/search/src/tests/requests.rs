@@ -28,7 +28,12 @@ impl Host for Slow {
     }
 }
 
-fn ask_slowly(logs: &mut Stored, url: &str, body: &str, seconds_per_read: u64) -> Answer {
+pub(super) fn ask_slowly(
+    logs: &mut Stored,
+    url: &str,
+    body: &str,
+    seconds_per_read: u64,
+) -> Answer {
     let (path, query) = url.split_once('?').unwrap_or((url, ""));
     let pairs = query.split('&').filter_map(|it| it.split_once('='));
     let request = Request {
@@ -44,7 +49,7 @@ fn ask_slowly(logs: &mut Stored, url: &str, body: &str, seconds_per_read: u64) -
     answer(&request, logs, &mut host)
 }
 
-fn ask(logs: &mut Stored, url: &str, body: &str) -> Value {
+pub(super) fn ask(logs: &mut Stored, url: &str, body: &str) -> Value {
     parsed(&ask_slowly(logs, url, body, 0))
 }
 
@@ -52,7 +57,7 @@ fn parsed(answer: &Answer) -> Value {
     serde_json::from_str(&answer.body).unwrap()
 }
 
-fn ids(answer: &Value) -> String {
+pub(super) fn ids(answer: &Value) -> String {
     let hits = answer["hits"]["hits"].as_array();
     let hits = hits.unwrap_or_else(|| panic!("{answer}")).iter();
     hits.map(|it| it["_id"].as_str().unwrap())
@@ -60,7 +65,7 @@ fn ids(answer: &Value) -> String {
         .join(" ")
 }
 
-fn go_on(before: &Value) -> String {
+pub(super) fn go_on(before: &Value) -> String {
     format!(
         "_search/scroll/{}",
         before["chronik"]["next"].as_str().unwrap()
@@ -195,7 +200,11 @@ fn a_hit_has_its_value_byte_for_byte() {
 
 #[test]
 fn a_full_page_says_what_it_covers_and_goes_on_behind_its_last_hit() {
-    let first = ask(&mut orders(), "t/_search?q=failed&size=1&from=1", "");
+    let first = ask(
+        &mut orders(),
+        "t/_search?q=failed&size=1&from=1&track_total_hits=false",
+        "",
+    );
     assert_eq!(ids(&first), "0:1");
     assert_eq!(
         first["hits"]["total"],

@@ -6,7 +6,8 @@ use chronik_model::{Offset, PartitionIndex, TopicName};
 use serde_json::{Map, Value, json};
 
 use super::{Lane, Walk};
-use crate::cursor::{Order, Place};
+use crate::cursor::{Cursor, Order, Place};
+use crate::logs::Failure;
 
 /// What a search has covered, with all its pages so far.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,7 +28,7 @@ pub struct Covered {
     /// What it had when the search began, less what was deleted before it was searched.
     pub log: Option<Range<Offset>>,
     /// Why this walk could not go on with it.
-    pub failure: Option<String>,
+    pub failure: Option<Failure>,
 }
 
 impl Walk {
@@ -51,28 +52,38 @@ impl Walk {
         }
     }
 
-    /// The coverage for programs, with the token to go on with.
+    /// The coverage for programs, with the remarks and the token to go on with.
     #[must_use]
     pub fn coverage_json(&self) -> Value {
-        let coverage = self.coverage();
+        self.told(&self.coverage(), &self.cursor())
+    }
+
+    /// The same for the coverage and the cursor of an earlier step. The remarks are those of now.
+    pub(crate) fn told(&self, coverage: &Coverage, cursor: &Cursor) -> Value {
         let ends = |range: &Option<Range<Offset>>| range.as_ref().map(|it| [it.start.0, it.end.0]);
-        let partitions = coverage.partitions.iter().map(|it| {
-            let mut told = json!({ "searched": ends(&it.searched), "log": ends(&it.log) });
-            if let (Some(told), Some(failure)) = (told.as_object_mut(), &it.failure) {
-                told.insert("failure".to_owned(), json!(failure));
-            }
-            (it.name(), told)
+        let partitions = (coverage.partitions.iter().zip(&self.lanes)).map(|(it, lane)| {
+            let parts = [
+                Some(("searched", json!(ends(&it.searched)))),
+                Some(("log", json!(ends(&it.log)))),
+                (lane.held_back.as_ref()).map(|it| ("held_back", json!([it.start, it.end]))),
+                it.failure.as_ref().map(|it| ("failure", json!(it.why))),
+            ];
+            (it.name(), Value::from_iter(parts.into_iter().flatten()))
         });
-        json!({
+        let mut told = json!({
             "complete": coverage.is_complete(),
-            "next": (!coverage.is_complete()).then(|| self.cursor().token()),
+            "next": (!coverage.is_complete()).then(|| cursor.token()),
             "partitions": partitions.collect::<Map<_, _>>(),
-        })
+        });
+        if let (Some(told), Value::Object(remarks)) = (told.as_object_mut(), self.remarks_json()) {
+            told.extend(remarks);
+        }
+        told
     }
 }
 
 impl Coverage {
-    /// Whether every hit was given.
+    /// Whether the search has reached its end. [`Walk::notes`] says what it could not see.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.partitions.iter().all(Covered::is_complete)
@@ -81,7 +92,7 @@ impl Coverage {
     /// The partitions that could not be searched, each with the reason.
     pub fn failures(&self) -> impl Iterator<Item = (&Covered, &str)> {
         let all = self.partitions.iter();
-        all.filter_map(|it| Some((it, it.failure.as_deref()?)))
+        all.filter_map(|it| Some((it, it.failure.as_ref()?.why.as_str())))
     }
 }
 

@@ -11,6 +11,7 @@ use chronik_model::batch::{BatchError, BatchView, OwnedRecord, RecordView, batch
 use chronik_model::compression::{DecompressLimits, Decompressor};
 
 use crate::cursor::Order;
+use crate::doubt::Doubts;
 use crate::logs::Aborted;
 
 /// Bytes of one read.
@@ -55,6 +56,8 @@ pub(super) struct Window {
     /// By offset.
     hits: VecDeque<OwnedRecord>,
     hits_bytes: usize,
+    /// Before, between and behind the hits. A hit's own belong to the side to which the walk goes on.
+    doubts: VecDeque<Doubts>,
     share_bytes: usize,
     /// Bytes of the hits that had no room, and the nearest of them with its timestamp. The next window has them.
     dropped: Option<(usize, Offset, i64)>,
@@ -68,6 +71,8 @@ pub(super) struct Found {
     /// In the direction of the walk.
     pub(super) hits: VecDeque<OwnedRecord>,
     pub(super) hits_bytes: usize,
+    /// Of the records up to the first hit, then from each hit up to the next, and last up to `searched_to`.
+    pub(super) doubts: VecDeque<Doubts>,
     /// Where the next window joins.
     pub(super) searched_to: Offset,
     pub(super) last_ms: Option<i64>,
@@ -99,6 +104,7 @@ impl Window {
             read_bytes: 0,
             hits: VecDeque::new(),
             hits_bytes: 0,
+            doubts: [Doubts::default()].into(),
             share_bytes,
             dropped: None,
             last_ms: None,
@@ -120,7 +126,7 @@ impl Window {
         bytes: &[u8],
         mut aborted: Vec<Aborted>,
         scratch: &mut Decompressor,
-        matches: impl Fn(&RecordView<'_>) -> bool,
+        judge: impl Fn(&RecordView<'_>) -> (bool, Doubts),
     ) -> Result<(), String> {
         let from = self.done.end;
         for batch in batches(bytes) {
@@ -136,8 +142,7 @@ impl Window {
             }
             self.read_bytes += header.size_bytes();
             if !Aborted::covers(&mut aborted, header) && !header.is_control() {
-                self.match_batch(&batch, scratch, &matches)
-                    .map_err(damaged)?;
+                self.match_batch(&batch, scratch, &judge).map_err(damaged)?;
             }
             self.done.end = header.next_offset().clamp(self.done.end, self.end);
             if self.done.end == self.end || (!self.is_backwards && self.dropped.is_some()) {
@@ -171,10 +176,12 @@ impl Window {
         };
         if self.is_backwards {
             self.hits.make_contiguous().reverse();
+            self.doubts.make_contiguous().reverse();
         }
         Found {
             hits: self.hits,
             hits_bytes: self.hits_bytes,
+            doubts: self.doubts,
             searched_to,
             last_ms: self.dropped.map(|it| it.2).or(self.last_ms),
             stride: Stride {
@@ -188,7 +195,7 @@ impl Window {
         &mut self,
         batch: &BatchView<'_>,
         scratch: &mut Decompressor,
-        matches: impl Fn(&RecordView<'_>) -> bool,
+        judge: impl Fn(&RecordView<'_>) -> (bool, Doubts),
     ) -> Result<(), BatchError> {
         let end = batch.header().next_offset().min(self.end);
         for record in records(batch, scratch, DECOMPRESS_LIMITS)? {
@@ -200,7 +207,12 @@ impl Window {
             if !self.is_backwards || self.last_ms.is_none() {
                 self.last_ms = Some(record.timestamp);
             }
-            if matches(&record) {
+            let (is_hit, mut doubts) = judge(&record);
+            if !is_hit || self.is_backwards {
+                *self.doubts.back_mut().expect("one is open") += std::mem::take(&mut doubts);
+            }
+            if is_hit {
+                self.doubts.push_back(doubts);
                 self.hold(&record);
             }
             if !self.is_backwards && self.dropped.is_some() {
@@ -216,9 +228,9 @@ impl Window {
         self.hits_bytes += hit.size_bytes();
         self.hits.push_back(hit);
         while self.hits_bytes > self.share_bytes && self.hits.len() > 1 {
-            let farthest = match self.is_backwards {
-                true => self.hits.pop_front(),
-                false => self.hits.pop_back(),
+            let (farthest, _doubts) = match self.is_backwards {
+                true => (self.hits.pop_front(), self.doubts.pop_front()),
+                false => (self.hits.pop_back(), self.doubts.pop_back()),
             };
             let farthest = farthest.expect("there are two hits");
             let (bytes, record) = (farthest.size_bytes(), farthest.view());

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
 use chronik_protocol::ApiKey;
+use chronik_protocol::messages::MetadataRequest;
 use chronik_protocol::own::OwnRequest;
 use chronik_search::index::{Answer, Candidates, Question};
-use chronik_search::{Extent, Logs, Read, Topic};
+use chronik_search::{Extent, Failure, Health, Logs, Read, Topic};
 
 use crate::api::Api;
 use crate::client::{Client, IfMissing, Target};
-use crate::consume::{aborted_in, fetch_request};
+use crate::consume::{Isolation, aborted_in, fetch_request};
 use crate::error::{CliError, is_transient};
 use crate::offsets::{EARLIEST, LATEST, list_offsets_request};
 use crate::retry::Retry;
@@ -22,7 +23,6 @@ const PATIENCE: Duration = Duration::from_secs(6);
 const FETCH_WAIT: Duration = Duration::from_millis(100);
 /// Most partitions of one ListOffsets.
 const PARTITIONS_AT_ONCE: usize = 1_000;
-const READ_COMMITTED: i8 = 1;
 
 /// Where requests for a partition go.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +57,8 @@ enum Trouble {
     /// New metadata or time may help.
     Passing(String),
     Lasting(String),
+    /// The caller may not read the topic.
+    Denied(String),
 }
 
 impl<'a> ClusterLogs<'a> {
@@ -153,8 +155,8 @@ impl<'a> ClusterLogs<'a> {
         &mut self,
         topic: &TopicName,
         partitions: &[PartitionIndex],
-        timestamp: i64,
-    ) -> Vec<Result<Offset, String>> {
+        question: (i64, Isolation),
+    ) -> Vec<Result<Offset, Failure>> {
         let unanswered = Err(Trouble::Passing("its leader has left it out".to_owned()));
         let mut found: BTreeMap<_, _> = partitions
             .iter()
@@ -172,7 +174,7 @@ impl<'a> ClusterLogs<'a> {
             }
             for (leader, indexes) in by_leader {
                 for indexes in indexes.chunks(PARTITIONS_AT_ONCE) {
-                    found.extend(self.ask_offsets(leader, topic, indexes, timestamp));
+                    found.extend(self.ask_offsets(leader, topic, indexes, question));
                 }
             }
             if !found.values().any(is_open) || !self.again(topic) {
@@ -181,7 +183,7 @@ impl<'a> ClusterLogs<'a> {
         }
         let told = |index| found.get(index).unwrap_or(&unanswered).clone();
         let told = partitions.iter().map(told);
-        told.map(|it| it.map_err(Trouble::into_text)).collect()
+        told.map(|it| it.map_err(Failure::from)).collect()
     }
 
     fn ask_offsets(
@@ -189,10 +191,10 @@ impl<'a> ClusterLogs<'a> {
         leader: Option<NodeId>,
         topic: &TopicName,
         indexes: &[PartitionIndex],
-        timestamp: i64,
+        (timestamp, isolation): (i64, Isolation),
     ) -> Vec<(PartitionIndex, Result<Offset, Trouble>)> {
         let mut request = list_offsets_request(topic, indexes, timestamp);
-        request.isolation_level = READ_COMMITTED;
+        request.isolation_level = isolation.code();
         let answer = match self.call(leader, &request) {
             Ok(answer) => answer,
             Err(trouble) => {
@@ -219,7 +221,7 @@ impl<'a> ClusterLogs<'a> {
     ) -> Result<Option<Read>, Trouble> {
         let max_bytes = i32::try_from(max_bytes).unwrap_or(i32::MAX);
         let mut request = fetch_request(topic, [from], max_bytes, FETCH_WAIT);
-        request.isolation_level = READ_COMMITTED;
+        request.isolation_level = Isolation::ReadCommitted.code();
         let answer = self.call(self.leader(topic, from.0), &request)?;
         check(answer.error_code)?;
         let empty = || Trouble::Passing(format!("its leader has no records at offset {}", from.1));
@@ -246,30 +248,55 @@ impl Logs for ClusterLogs<'_> {
         }
     }
 
+    fn health(&mut self, topics: &[Topic]) -> Result<Health, String> {
+        let mut request = MetadataRequest::default();
+        (request.topics, request.allow_auto_topic_creation) = (None, false);
+        let answer = self.client.ask_any(&request).map_err(|it| it.to_string())?;
+        let mut health = Health {
+            cluster_id: answer.cluster_id.as_deref().unwrap_or_default().to_owned(),
+            nodes: answer.brokers.len(),
+            ..Health::default()
+        };
+        let names: BTreeSet<_> = topics.iter().map(|it| it.name.as_str()).collect();
+        let meant = (answer.topics.iter()).filter(|it| {
+            it.name
+                .as_ref()
+                .is_some_and(|it| names.contains(it.as_str()))
+        });
+        for partition in meant.flat_map(|it| &it.partitions) {
+            let is_led = partition.leader_id.0 >= 0;
+            let in_sync = if is_led { partition.isr_nodes.len() } else { 0 };
+            health.led += usize::from(is_led);
+            health.leaderless += usize::from(!is_led);
+            health.replicas += in_sync;
+            health.replicas_missing += partition.replica_nodes.len().saturating_sub(in_sync);
+        }
+        Ok(health)
+    }
+
     fn extents(
         &mut self,
         topic: &TopicName,
         partitions: &[PartitionIndex],
         since_ms: Option<i64>,
-    ) -> Vec<Result<Extent, String>> {
-        let starts = self.offsets(topic, partitions, EARLIEST);
-        let ends = self.offsets(topic, partitions, LATEST);
+    ) -> Vec<Result<Extent, Failure>> {
+        let mut ask = |time, isolation| self.offsets(topic, partitions, (time, isolation));
+        let starts = ask(EARLIEST, Isolation::ReadCommitted);
+        // Asked before the stable ends, so that only an open transaction puts a high watermark behind one.
+        let written = ask(LATEST, Isolation::ReadUncommitted);
+        let ends = ask(LATEST, Isolation::ReadCommitted);
         // Asked last: if no record is that young now, none before the end was.
-        let since =
-            since_ms.map_or_else(|| starts.clone(), |ms| self.offsets(topic, partitions, ms));
-        let extent = |((start, end), since): ((Result<_, _>, Result<_, _>), Result<Offset, _>)| {
-            let (start, end, since) = (start?, end?, since?);
+        let since = since_ms.map_or_else(|| starts.clone(), |ms| ask(ms, Isolation::ReadCommitted));
+        let answers = starts.into_iter().zip(ends).zip(since).zip(written);
+        let extents = answers.map(|(((start, end), since), written)| {
+            let (start, written, end, since) = (start?, written?, end?, since?);
             Ok(Extent {
                 log: start..end,
                 since: if since < Offset::ZERO { end } else { since },
+                written,
             })
-        };
-        starts
-            .into_iter()
-            .zip(ends)
-            .zip(since)
-            .map(extent)
-            .collect()
+        });
+        extents.collect()
     }
 
     fn read(
@@ -278,19 +305,21 @@ impl Logs for ClusterLogs<'_> {
         partition: PartitionIndex,
         from: Offset,
         max_bytes: usize,
-    ) -> Result<Read, String> {
+    ) -> Result<Read, Failure> {
         self.begin_attempts();
         loop {
             match self.fetch(topic, (partition, from), max_bytes) {
                 Ok(Some(read)) => return Ok(read),
                 Ok(None) => {
-                    let start = self.offsets(topic, &[partition], EARLIEST).pop();
+                    let start = self
+                        .offsets(topic, &[partition], (EARLIEST, Isolation::ReadCommitted))
+                        .pop();
                     return start
                         .expect("one partition was asked for")
                         .map(Read::StartsAt);
                 }
                 Err(Trouble::Passing(_)) if self.again(topic) => {}
-                Err(trouble) => return Err(trouble.into_text()),
+                Err(trouble) => return Err(trouble.into()),
             }
         }
     }
@@ -317,10 +346,11 @@ impl Logs for ClusterLogs<'_> {
     }
 }
 
-impl Trouble {
-    fn into_text(self) -> String {
-        let (Self::Passing(text) | Self::Lasting(text)) = self;
-        text
+impl From<Trouble> for Failure {
+    fn from(trouble: Trouble) -> Self {
+        let is_denied = matches!(trouble, Trouble::Denied(_));
+        let (Trouble::Passing(why) | Trouble::Lasting(why) | Trouble::Denied(why)) = trouble;
+        Self { why, is_denied }
     }
 }
 
@@ -331,6 +361,7 @@ fn check(code: i16) -> Result<(), Trouble> {
     let why = CliError::refused("read it", code, None).to_string();
     Err(match is_transient(code) {
         true => Trouble::Passing(why),
+        false if code == ErrorCode::TopicAuthorizationFailed.code() => Trouble::Denied(why),
         false => Trouble::Lasting(why),
     })
 }

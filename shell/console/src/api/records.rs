@@ -1,15 +1,14 @@
 //! Records of one topic. A tail is a search, newest first, that leaves out what the last one has covered.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use chronik_cli::{ClusterLogs, now_ms, offsets_held_back, record_json};
+use chronik_cli::{ClusterLogs, now_ms, record_json};
 use chronik_model::{Offset, PartitionIndex, TopicName};
 use chronik_search::index::{Candidates, Question};
 use chronik_search::{
-    Coverage, Covered, Cursor, Extent, Logs, Operator, Order, Query, Read, Step, Syntax, Topic,
-    Walk,
+    Coverage, Covered, Cursor, Extent, Failure, Health, Logs, Operator, Order, Read, Step, Syntax,
+    Topic, Walk,
 };
 use serde_json::{Value, json};
 
@@ -53,13 +52,17 @@ const VALUE: &[Field] = fields! {
 };
 const FOUND: &[Field] = fields! {
     has "records": List(&Object(&[RECORD, VALUE])), "Committed records that match.";
-    has "complete": Flag, "Whether these and those of earlier pages are all.";
+    has "complete": Flag, "Whether the search has reached its end. Without notes, these and those of earlier pages are all.";
     may "reason": Word(&["page is full", "time limit", "partitions failed"]), "Why they are not.";
     has "partitions": Integer, "Of the topic.";
     has "partitions_complete": Integer, "Those that were searched to their end.";
     has "offsets": Integer, "Of all partitions whose leaders have answered.";
     has "offsets_searched": Integer, "Those of them that are done.";
     has "offsets_held_back": Integer, "Offsets from the first record of an open transaction on. They are not searched until it ends.";
+    has "records_unparsed": Integer, "Records that were read, and have no JSON for a field of the query.";
+    has "records_binary": Integer, "Records that were read, and whose binary key or value was searched as text.";
+    has "notes": List(&Text), "A sentence for each of these three numbers that is not 0.";
+    has "hints": List(&Text), "How to write the query if it was meant otherwise.";
     has "failures": List(&Text), "The first 10 partitions that could not be read, each with the reason.";
 };
 
@@ -152,17 +155,16 @@ fn search(call: &mut Call<'_>) -> Result<Value, Problem> {
         .flag("oldest-first", is_oldest_first)
         .on(&[topic.name.as_str(), words(input)]);
     let mut logs = ClusterLogs::new(&mut call.client, chronik_cli::Route::Bootstrap);
-    let topics = [logs.learn_topic(topic.clone())];
+    let topics = [logs.learn_topic(topic)];
     let cursor = match input.word("next") {
         Some(token) => Cursor::from_token(&token, &topics)?,
-        None if is_oldest_first => Cursor::new(query(input)?, Order::OldestFirst, &topics),
-        None => Cursor::new(query(input)?, Order::NewestFirst, &topics),
+        None if is_oldest_first => begin(input, Order::OldestFirst, &topics)?,
+        None => begin(input, Order::NewestFirst, &topics)?,
     };
     let (found, walk) = fill(cursor, input, &mut logs, call.host)?;
     let next = (!walk.coverage().is_complete()).then(|| walk.cursor().token());
     Ok(merged([
         found,
-        held_back(call, topic, &walk),
         json!({ "next": next, "command": command.line() }),
     ]))
 }
@@ -170,8 +172,8 @@ fn search(call: &mut Call<'_>) -> Result<Value, Problem> {
 fn tail(call: &mut Call<'_>) -> Result<Value, Problem> {
     let topic = call.topic()?;
     let mut logs = ClusterLogs::new(&mut call.client, chronik_cli::Route::Bootstrap);
-    let topics = [logs.learn_topic(topic.clone())];
-    let cursor = Cursor::new(query(&call.input)?, Order::NewestFirst, &topics);
+    let topics = [logs.learn_topic(topic)];
+    let cursor = begin(&call.input, Order::NewestFirst, &topics)?;
     let after = call.input.list("after");
     let mut logs = After { logs, after };
     let (found, walk) = fill(cursor, &call.input, &mut logs, call.host)?;
@@ -190,18 +192,8 @@ fn tail(call: &mut Call<'_>) -> Result<Value, Problem> {
     let skipped = partitions.iter().any(has_skipped);
     Ok(merged([
         found,
-        held_back(call, topic, &walk),
         json!({ "after": after, "skipped": skipped }),
     ]))
-}
-
-/// Leaders that have failed the walk are not waited for again.
-fn held_back(call: &mut Call<'_>, mut topic: chronik_cli::Topic, walk: &Walk) -> Value {
-    let coverage = walk.coverage();
-    let failed: BTreeSet<_> = coverage.failures().map(|(it, _)| it.partition).collect();
-    topic.partitions.retain(|it| !failed.contains(&it.index));
-    let offsets = offsets_held_back(&mut call.client, &topic.name, &topic.partitions);
-    json!({ "offsets_held_back": offsets })
 }
 
 fn words(input: &Input) -> &str {
@@ -209,16 +201,17 @@ fn words(input: &Input) -> &str {
     if words.is_empty() { "*" } else { words }
 }
 
-fn query(input: &Input) -> Result<Query, Problem> {
+fn begin(input: &Input, order: Order, topics: &[Topic]) -> Result<Cursor, Problem> {
     let syntax = Syntax {
         operator: Operator::And,
         fields: &["*"],
         now_ms: now_ms(),
     };
-    Ok(syntax.parse(words(input))?)
+    let (query, hints) = syntax.parse(words(input))?;
+    Ok(Cursor::new(query, order, topics).with_hints(hints))
 }
 
-/// Walks until the page is full, the time is up, or nothing more can be read. Returns most fields of [`FOUND`].
+/// Walks until the page is full, the time is up, or nothing more can be read. Returns the fields of [`FOUND`].
 fn fill(
     cursor: Cursor,
     input: &Input,
@@ -251,6 +244,7 @@ fn fill(
     let found = merged([
         json!({ "records": records }),
         told(&walk.coverage(), is_late),
+        walk.remarks_json(),
     ]);
     Ok((found, walk))
 }
@@ -303,12 +297,16 @@ impl Logs for After<'_> {
         self.logs.topics()
     }
 
+    fn health(&mut self, topics: &[Topic]) -> Result<Health, String> {
+        self.logs.health(topics)
+    }
+
     fn extents(
         &mut self,
         topic: &TopicName,
         partitions: &[PartitionIndex],
         since_ms: Option<i64>,
-    ) -> Vec<Result<Extent, String>> {
+    ) -> Vec<Result<Extent, Failure>> {
         let mut extents = self.logs.extents(topic, partitions, since_ms);
         for (extent, partition) in extents.iter_mut().zip(partitions) {
             if let (Ok(extent), Some(end)) = (extent, self.known_end(*partition)) {
@@ -324,7 +322,7 @@ impl Logs for After<'_> {
         partition: PartitionIndex,
         from: Offset,
         max_bytes: usize,
-    ) -> Result<Read, String> {
+    ) -> Result<Read, Failure> {
         self.logs.read(topic, partition, from, max_bytes)
     }
 

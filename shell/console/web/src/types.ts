@@ -154,6 +154,8 @@ export interface Found {
   offsets: number;
   offsets_searched: number;
   offsets_held_back: number;
+  notes: string[];
+  hints: string[];
   failures: string[];
   next?: string | null;
   after?: (number | null)[];

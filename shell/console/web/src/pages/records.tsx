@@ -114,11 +114,14 @@ function Search({ name, mode }: { name: string; mode: Mode }) {
       {problem && <Note tone="bad">{problem}</Note>}
       {found && (
         <>
-          <Note tone={found.complete && found.offsets_held_back === 0 ? "good" : found.reason === "page is full" ? "plain" : "warn"}>
+          <Note tone={found.notes.length > 0 ? "warn" : found.complete ? "good" : found.reason === "page is full" ? "plain" : "warn"}>
             <strong>{count(found.all, "record")}.</strong> {coverage(found)}
-            {waiting(found.offsets_held_back)}
+            {found.notes.map((it) => ` ${it}`)}
             {found.all > found.records.length && ` The list has the last ${FOUND_RECORDS}.`}
           </Note>
+          {found.hints.map((it) => (
+            <Note tone="plain">{it}</Note>
+          ))}
           <Failures lines={found.failures} />
           <RecordList records={found.records} />
           {found.next && (
@@ -168,7 +171,7 @@ function query(mode: Mode, values: Values): string {
 }
 
 function coverage(found: Found): string {
-  if (found.complete) return `Complete: ${number(found.partitions)} of ${count(found.partitions, "partition")}.`;
+  if (found.complete) return `Complete${found.notes.length > 0 ? ", with exceptions" : ""}: ${number(found.partitions)} of ${count(found.partitions, "partition")}.`;
   const percent = Math.floor((100 * found.offsets_searched) / Math.max(found.offsets, 1));
   const partitions = `${number(found.partitions_complete)} of ${count(found.partitions, "partition")}`;
   return `Not complete (${found.reason}): ${percent} % of ${count(found.offsets, "offset")} are searched, and ${partitions} to the end.`;
