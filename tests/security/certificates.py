@@ -74,8 +74,12 @@ def make(
     issuer: Certificate | None = None,
     days: int = 30,
     key: tuple[str, ...] = EC,
+    signing: tuple[str, ...] = (),
 ) -> Certificate:
-    """Self-signed without an issuer, of version 1 without extensions, and expired with negative days."""
+    """Self-signed without an issuer, of version 1 without extensions, and expired with negative days.
+
+    `signing` are options of `openssl x509`.
+    """
     folder.mkdir(parents=True, exist_ok=True)
     number = next(_numbers)
     made = Certificate(*(folder / f"{number}.{extension}" for extension in ("crt", "key", "pem")))
@@ -95,11 +99,11 @@ def make(
         "-out",
         request,
     )
-    signing = ["-CA", issuer.certificate, "-CAkey", issuer.key] if issuer else ["-key", made.key]
+    signer = ["-CA", issuer.certificate, "-CAkey", issuer.key] if issuer else ["-key", made.key]
     if extensions:
         listed.write_text("\n".join(extensions))
-        signing += ["-extfile", listed]
-    run("openssl", "x509", "-req", "-in", request, *signing, "-days", str(days), "-out", made.certificate)
+        signer += ["-extfile", listed]
+    run("openssl", "x509", "-req", "-in", request, *signer, *signing, "-days", str(days), "-out", made.certificate)
     if issuer:
         made.certificate.write_text(made.certificate.read_text() + issuer.certificate.read_text())
     made.pem.write_text(made.key.read_text() + made.certificate.read_text())

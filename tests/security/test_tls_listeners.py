@@ -202,6 +202,7 @@ def stranger(site: Site, subject: str = "/CN=Other CA") -> Certificate:
 
 LEAF = "basicConstraints=CA:FALSE"
 UNTRUSTED, UNUSABLE = "an issuer that is not in the trust store", "can not be verified"
+NO_CA = "is no authority"
 # The certificate, and the cause in the log.
 REFUSED = {
     "none": (lambda site: None, "has shown no certificate"),
@@ -211,14 +212,14 @@ REFUSED = {
     "other-issuer": (lambda site: make(site.ca.folder, "/CN=a", LEAF, issuer=stranger(site)), UNTRUSTED),
     "other-issuer-version-1": (lambda site: make(site.ca.folder, "/CN=a", issuer=stranger(site)), UNTRUSTED),
     "same-name-other-key": (lambda site: make(site.ca.folder, "/CN=a", issuer=stranger(site, "/CN=Test CA")), UNUSABLE),
-    "issued-by-a-client": (lambda site: make(site.ca.folder, "/CN=a", issuer=under(site, LEAF)), UNTRUSTED),
-    "issued-by-version-1": (lambda site: make(site.ca.folder, "/CN=a", issuer=under(site)), UNTRUSTED),
-    "issued-by-a-pinned-one": (lambda site: make(site.ca.folder, "/CN=a", LEAF, issuer=site.pinned), UNTRUSTED),
+    "issued-by-a-client": (lambda site: make(site.ca.folder, "/CN=a", issuer=under(site, LEAF)), NO_CA),
+    "issued-by-version-1": (lambda site: make(site.ca.folder, "/CN=a", issuer=under(site)), NO_CA),
+    "issued-by-a-pinned-one": (lambda site: make(site.ca.folder, "/CN=a", LEAF, issuer=site.pinned), NO_CA),
     "for-servers": (lambda site: site.ca.issue("/CN=a", "extendedKeyUsage=serverAuth"), "a client clientAuth"),
     "for-netscape-servers": (lambda site: site.ca.issue("/CN=a", "nsCertType=server"), "a client clientAuth"),
     "issuer-may-not-issue": (
         lambda site: make(site.ca.folder, "/CN=a", LEAF, issuer=under(site, AUTHORITY[0], "keyUsage=digitalSignature")),
-        UNTRUSTED,
+        NO_CA,
     ),
     "no-rule": (lambda site: site.ca.issue("/O=Else/CN=a"), "no rule of ssl.principal.mapping.rules"),
 }

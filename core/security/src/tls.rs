@@ -13,9 +13,11 @@ mod mapping;
 mod name;
 mod pem;
 mod pkcs12;
+mod refusal;
 mod session;
 mod settings;
 mod store;
+mod subject_names;
 mod verifier;
 
 pub use certificate::Summary;

@@ -26,6 +26,7 @@ const PURE_CRATES: &[&str] = &[
     "rustc-hash",
     // It asks the system for the time and for random bytes. No machine of the simulator has a session.
     "rustls",
+    "rustls-webpki",
     "serde",
     "serde_json",
     "slog",

@@ -2,6 +2,9 @@
 
 use core::net::IpAddr;
 
+use rustls::crypto::WebPkiSupportedAlgorithms;
+use rustls::pki_types::SignatureVerificationAlgorithm;
+
 use super::der::{
     BIT_STRING, BOOLEAN, EXPLICIT, INTEGER, OCTET_STRING, OID, Reader, SEQUENCE, dotted,
 };
@@ -33,14 +36,14 @@ pub(super) struct Certificate<'a> {
     netscape_type: Option<u8>,
     /// The extended key usage.
     purposes: Option<Vec<&'a [u8]>>,
-    hosts: Vec<&'a str>,
-    addresses: Vec<IpAddr>,
+    pub(super) hosts: Vec<&'a str>,
+    pub(super) addresses: Vec<IpAddr>,
     /// Alternative names that name no host.
-    other_names: Vec<&'a [u8]>,
-    /// It has name constraints.
-    pub(super) limits_names: bool,
-    /// It has a critical extension that is not read here.
-    pub(super) has_unknown_rules: bool,
+    pub(super) other_names: Vec<&'a [u8]>,
+    /// Its name constraints, without tag and length.
+    pub(super) name_limits: Option<&'a [u8]>,
+    /// The id of a critical extension that is not read here.
+    pub(super) unknown_rule: Option<String>,
 }
 
 /// What operators and metrics are told of a certificate.
@@ -125,6 +128,36 @@ impl<'a> Certificate<'a> {
         self.is_authority && self.usage.is_none_or(|it| it & KEY_CERT_SIGN != 0)
     }
 
+    /// As in Java, a trusted certificate issues others only if it is an authority, or is too old to say so. Else every client
+    /// whose certificate is in the trust store could make itself any name.
+    pub(super) fn is_root(&self) -> bool {
+        self.may_issue() || (self.is_version_1 && self.issuer == self.subject)
+    }
+
+    /// Whether it is the issuer that another one names, and its key has signed that one.
+    pub(super) fn has_signed(
+        &self,
+        other: &Certificate<'_>,
+        algorithms: &WebPkiSupportedAlgorithms,
+    ) -> bool {
+        self.subject == other.issuer
+            && algorithms.all.iter().any(|it| {
+                *it.signature_alg_id() == *other.signature_algorithm
+                    && self.is_signer(*it, other.signed, other.signature)
+            })
+    }
+
+    /// Whether its key has made this signature.
+    pub(super) fn is_signer(
+        &self,
+        algorithm: &dyn SignatureVerificationAlgorithm,
+        message: &[u8],
+        signature: &[u8],
+    ) -> bool {
+        *algorithm.public_key_alg_id() == *self.key_algorithm
+            && (algorithm.verify_signature(self.key, message, signature)).is_ok()
+    }
+
     /// Whether its key may sign a handshake.
     pub(super) fn may_sign(&self) -> bool {
         const DIGITAL_SIGNATURE: u8 = 0x80;
@@ -175,7 +208,7 @@ impl<'a> Certificate<'a> {
                 self.is_authority = constraints.take(BOOLEAN).is_some_and(|it| it != [0]);
                 self.max_path = constraints.number();
             }
-            "2.5.29.30" => self.limits_names = true,
+            "2.5.29.30" => self.name_limits = Some(value.take(SEQUENCE).unwrap_or_default()),
             "2.5.29.37" => {
                 let mut purposes = value.enter(SEQUENCE)?;
                 self.purposes = Some(std::iter::from_fn(|| purposes.take(OID)).collect());
@@ -183,7 +216,8 @@ impl<'a> Certificate<'a> {
             "2.16.840.1.113730.1.1" => {
                 self.netscape_type = Some(*value.take(BIT_STRING)?.get(1).unwrap_or(&0));
             }
-            _ => self.has_unknown_rules |= is_critical,
+            _ if is_critical => self.unknown_rule = Some(oid),
+            _ => {}
         }
         Some(())
     }

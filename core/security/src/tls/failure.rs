@@ -76,7 +76,7 @@ impl From<&Error> for TlsFailure {
             return Self::new(of_mismatch(why), &format!("{why:?}"));
         }
         if *error == Error::NoCertificatesPresented {
-            let cause = "the other end has shown no certificate, and this port requires one: give it a key store with a certificate that this trust store accepts";
+            let cause = "the other end has shown no certificate, and this port requires one: give it a key store with a certificate that this trust store accepts, and a key of RSA, P-256, P-384 or Ed25519";
             return Self::new(cause, "");
         }
         Self::new("the other end breaks the rules of TLS", &error.to_string())

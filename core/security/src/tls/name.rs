@@ -15,6 +15,7 @@ const KEYWORDS: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.1", "UID"),
 ];
 const COMMON_NAME: &str = "2.5.4.3";
+const MAIL_ADDRESS: &str = "1.2.840.113549.1.9.1";
 
 /// The text of a name, given with its tag and length; `None` if the bytes are no name.
 #[must_use]
@@ -31,6 +32,12 @@ pub fn rfc_2253(name: &[u8]) -> Option<String> {
 pub(super) fn common_name(name: &[u8]) -> Option<String> {
     let mut attributes = parts(name)?.into_iter().flatten();
     text(&attributes.rfind(|(oid, _)| oid == COMMON_NAME)?.1)
+}
+
+/// The values of `emailAddress`.
+pub(super) fn mail_addresses(name: &[u8]) -> impl Iterator<Item = String> {
+    let attributes = parts(name).into_iter().flatten().flatten();
+    attributes.filter_map(|(oid, value)| text(&value).filter(|_| oid == MAIL_ADDRESS))
 }
 
 fn parts(name: &[u8]) -> Option<Vec<Vec<(String, Value<'_>)>>> {

@@ -127,6 +127,15 @@ impl TlsSettings {
     pub const fn client_auth(&self) -> ClientAuth {
         self.client_auth
     }
+
+    /// The same with `ssl.client.auth=none`.
+    #[must_use]
+    pub fn without_client_auth(&self) -> Self {
+        Self {
+            client_auth: ClientAuth::None,
+            ..self.clone()
+        }
+    }
 }
 
 impl fmt::Debug for TlsSettings {
