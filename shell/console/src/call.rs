@@ -163,19 +163,49 @@ impl Command {
         self
     }
 
-    /// As a shell takes it.
+    /// As a shell takes it, in one line that is safe to paste.
     pub(crate) fn line(&self) -> String {
         let words: Vec<_> = self.0.iter().map(|it| quoted(it)).collect();
-        format!("chronik {}", words.join(" "))
+        // A shell would end the word there, and so name something else.
+        let comment = match self.0.iter().any(|it| it.contains('\0')) {
+            true => "# no argument can hold a zero byte: ",
+            false => "",
+        };
+        format!("{comment}chronik {}", words.join(" "))
     }
 }
 
 fn quoted(word: &str) -> Cow<'_, str> {
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.,:=/".contains(it);
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.into(),
-        false => format!("'{}'", word.replace('\'', r"'\''")).into(),
+    // zsh expands a word that begins with an equals sign.
+    if !word.is_empty() && !word.starts_with('=') && word.chars().all(is_plain) {
+        return word.into();
     }
+    // A page shows a run of spaces as one.
+    let has_run = word.contains("  ");
+    if !has_run && !word.contains(is_hidden) {
+        return format!("'{}'", word.replace('\'', r"'\''")).into();
+    }
+    // No quote stays inside, so a shell that lacks this form runs nothing of the word either.
+    let escaped = |it: char| match it {
+        '\n' => r"\n".to_owned(),
+        _ if is_hidden(it) || r"'\!".contains(it) || (has_run && it == ' ') => {
+            let bytes = it.to_string().into_bytes().into_iter();
+            bytes.map(|byte| format!(r"\{byte:03o}")).collect()
+        }
+        _ => it.to_string(),
+    };
+    format!("$'{}'", word.chars().map(escaped).collect::<String>()).into()
+}
+
+fn is_plain(letter: char) -> bool {
+    letter.is_ascii_alphanumeric() || "-_.,:=/".contains(letter)
+}
+
+/// A terminal obeys it, or a reader can not tell it: controls, other spaces, and marks without width or of direction.
+fn is_hidden(letter: char) -> bool {
+    letter.is_control()
+        || (letter.is_whitespace() && letter != ' ')
+        || matches!(letter, '\u{ad}' | '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
 pub(crate) fn gone(topic: &TopicName) -> Problem {
@@ -220,5 +250,21 @@ mod tests {
             line,
             r"chronik produce '--key=-p 3' -- t --acks=0 'it'\''s $HOME' ''"
         );
+    }
+
+    #[test]
+    fn what_a_terminal_obeys_or_a_page_hides_is_escaped() {
+        let line = |word: &str| Command::new("x").on(&[word]).line();
+        for (word, expected) in [
+            ("a\u{3}b\n", r"$'a\003b\n'"),
+            ("\u{1b}[201~'\\!", r"$'\033[201~\047\134\041'"),
+            ("\u{9b}1 \u{202e}", r"$'\302\2331 \342\200\256'"),
+            ("a  b", r"$'a\040\040b'"),
+            ("=ls", "'=ls'"),
+            ("gr\u{fc}n", "'gr\u{fc}n'"),
+        ] {
+            assert_eq!(line(word), format!("chronik x {expected}"));
+        }
+        assert!(line("a\0b").starts_with("# "));
     }
 }
