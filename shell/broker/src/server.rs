@@ -98,6 +98,8 @@ pub(crate) fn run(flags: &ServerFlags) -> ExitCode {
 }
 
 fn serve(mut config: ServerConfig, started: Instant, to_people: bool) -> Result<(), Failure> {
+    signals::outlive_hangups()
+        .map_err(|error| Failure::new(Failure::RUNTIME, error.to_string()))?;
     let clock = Clock::start();
     let stores = tls::load(&config, clock.now().wall_ms / 1_000);
     let stores = stores.map_err(|problem| Failure::new(Failure::CONFIG, problem))?;

@@ -1,9 +1,10 @@
-//! SIGTERM and SIGINT: the first asks for a graceful stop, the second for an immediate one.
+//! SIGTERM and SIGINT: the first asks for a graceful stop, the second for an immediate one. SIGHUP stops no server.
 
 use std::io;
+use std::sync::Arc;
 use std::thread;
 
-use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 use signal_hook::low_level;
 
@@ -32,6 +33,14 @@ impl StopSignal {
             Self::Terminate
         }
     }
+}
+
+/// Keeps SIGHUP from ending the process. Other handlers of it are still called.
+///
+/// # Errors
+/// The operating system refuses a handler.
+pub(crate) fn outlive_hangups() -> io::Result<()> {
+    signal_hook::flag::register(SIGHUP, Arc::default()).map(drop)
 }
 
 /// Calls `stop` on the first signal, and ends the process on the second without running anything

@@ -7,6 +7,7 @@ pub(crate) mod renewal;
 
 use std::collections::BTreeMap;
 use std::io::Read;
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -86,11 +87,12 @@ pub(crate) struct TlsSample {
 /// Reads the stores of all ports. `now` is in seconds since 1970.
 ///
 /// # Errors
-/// A sentence about the first port whose stores can not be used.
+/// A line about each port whose stores can not be used.
 pub(crate) fn load(config: &ServerConfig, now: i64) -> Result<Loaded, String> {
     let layers = Layers::of_static(&config.static_broker);
     let load = |plan: &TlsPort| {
-        let current = read(plan, &layers).and_then(|source| Current::new(plan, source));
+        let source = TlsSettings::read(&|key| plan.value(&layers, key)).and_then(with_files);
+        let current = source.and_then(|source| Current::first(plan, source));
         let current = current.map_err(|error| format!("listener {}: {error}", plan.name))?;
         // As in Kafka it starts: clients that do not verify are served, and a renewal can follow.
         if let Err(error) = current.context.check_dates(now) {
@@ -105,8 +107,18 @@ pub(crate) fn load(config: &ServerConfig, now: i64) -> Result<Loaded, String> {
             failed_handshakes: AtomicU64::new(0),
         }))
     };
+    let (mut ports, mut problems) = (Vec::new(), Vec::<String>::new());
+    for plan in &config.tls {
+        match load(plan) {
+            Ok(port) => ports.push(port),
+            Err(problem) => problems.push(problem),
+        }
+    }
+    if !problems.is_empty() {
+        return Err(problems.join("\n"));
+    }
     Ok(Loaded {
-        ports: config.tls.iter().map(load).collect::<Result<_, String>>()?,
+        ports,
         settings: config.static_broker.clone(),
     })
 }
@@ -207,6 +219,20 @@ impl Port {
 }
 
 impl Current {
+    /// Those of the start. Where only the certificate that nodes show as clients is in the way, the error names the key for that.
+    fn first(plan: &TlsPort, source: (TlsSettings, TlsFiles)) -> Result<Self, TlsError> {
+        let lenient = (source.0.without_client_auth(), source.1.clone());
+        Self::new(plan, source).map_err(|error| {
+            if plan.dialled_as.is_none() || Self::new(plan, lenient).is_err() {
+                return error;
+            }
+            TlsError(format!(
+                "{error}. Or set {}=none: then whoever reaches this port may act as a node, unless it has logins",
+                plan.own_key("ssl.client.auth")
+            ))
+        })
+    }
+
     /// Stores with which nodes reach each other have to pass a handshake with themselves, as in Kafka.
     fn new(plan: &TlsPort, source: (TlsSettings, TlsFiles)) -> Result<Self, TlsError> {
         let context = TlsContext::new(source.0.clone(), &source.1)?;
@@ -239,16 +265,15 @@ impl Current {
     }
 }
 
-fn read(plan: &TlsPort, layers: &Layers<'_>) -> Result<(TlsSettings, TlsFiles), TlsError> {
-    let settings = TlsSettings::read(&|key| plan.value(layers, key))?;
+fn with_files(settings: TlsSettings) -> Result<(TlsSettings, TlsFiles), TlsError> {
     let files = TlsFiles::read(&settings, &|path| {
-        read_store(path).map_err(|it| it.to_string())
+        read_store(Path::new(path)).map_err(|it| it.to_string())
     })?;
     Ok((settings, files))
 }
 
 /// A live setting can name any path: a pipe or a device must not hold the reader up.
-fn read_store(path: &str) -> std::io::Result<Vec<u8>> {
+fn read_store(path: &Path) -> std::io::Result<Vec<u8>> {
     let about = std::fs::metadata(path)?;
     if !about.is_file() || about.len() > MAX_STORE_BYTES {
         return Err(std::io::Error::other(

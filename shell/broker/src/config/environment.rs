@@ -153,7 +153,9 @@ fn general(
         let content = read_file(Path::new(value)).map_err(|error| format!("{value}: {error}"))?;
         let text = String::from_utf8(content)
             .map_err(|_bad| format!("{value} holds something other than text"))?;
-        environment.settings.push(Setting::new(&key, &text, origin));
+        let mut setting = Setting::new(&key, &text, origin);
+        setting.file = Some(value.into());
+        environment.settings.push(setting);
     } else {
         let key = keys(name).pop().unwrap_or_default();
         let nameless = unknown(&Setting::new(&key, "", origin));

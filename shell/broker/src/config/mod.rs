@@ -13,6 +13,7 @@ mod limits;
 mod listeners;
 mod logins;
 mod properties;
+mod provided;
 mod providers;
 mod routing;
 mod settings;
@@ -189,6 +190,7 @@ fn load_from(
         variables,
         read_file,
     };
+    let provided = provided::Provided::of(&settings, variables);
     providers::resolve(&mut settings, &world)?;
     let mut failure = ConfigFailure::default();
     settings.check(&mut failure);
@@ -216,7 +218,7 @@ fn load_from(
         config.cluster = Some(kraft::resolve(&settings, &config, list)?);
     }
     take_roles(&mut config, flags.found)?;
-    tls::resolve(&settings, &mut config, has_cluster_file)?;
+    tls::resolve((&settings, provided), &mut config, has_cluster_file)?;
     logins::resolve((&settings, &world), flags, &mut config, has_cluster_file)?;
     let unreachable =
         unreachable_replicas(&config.static_broker).filter(|_| config.cluster.is_none());

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::PathBuf;
 
 use chronik_model::config::{
     ConfigError, begins_like_a_broker_key, broker_key, broker_keys, is_key_of_kafka_3, topic_key,
@@ -63,6 +64,8 @@ pub(crate) struct Setting {
     pub(crate) origin: Origin,
     /// What was written, where a config provider has given the value. Such a value is not printed.
     variable: Option<String>,
+    /// The file that holds the value and nothing else, if there is one.
+    pub(super) file: Option<PathBuf>,
 }
 
 impl fmt::Debug for Setting {
@@ -80,6 +83,7 @@ impl Setting {
             value: value.trim().to_owned(),
             origin,
             variable: None,
+            file: None,
         }
     }
 

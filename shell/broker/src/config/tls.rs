@@ -1,11 +1,15 @@
 //! Which ports speak TLS, and whom each asks for a certificate.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use chronik_model::config::{Layers, broker_key};
+use chronik_security::tls::{TlsError, TlsSettings};
 
 use super::cluster::BROKER_LISTENER;
 use super::failure::ConfigFailure;
+use super::provided::{Provided, ReadFile};
 use super::settings::Settings;
 use super::{ServerConfig, listeners};
 
@@ -14,7 +18,7 @@ const METRICS: &str = "METRICS";
 const SEARCH: &str = "SEARCH";
 
 /// A listener name with TLS.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub(crate) struct TlsPort {
     /// In capitals.
     pub(crate) name: String,
@@ -24,6 +28,7 @@ pub(crate) struct TlsPort {
     client_auth: Option<&'static str>,
     /// The host under which other nodes dial it. This node dials theirs with the same stores.
     pub(crate) dialled_as: Option<String>,
+    provided: Arc<Provided>,
 }
 
 /// A use of TLS.
@@ -41,12 +46,45 @@ pub(crate) enum Place {
 impl TlsPort {
     /// The value of an `ssl.*` key here. The listener's prefix wins, from whichever source.
     pub(crate) fn value(&self, layers: &Layers<'_>, key: &str) -> Option<String> {
-        let own = layers.get(&format!("{}{key}", prefix(&self.name)));
+        let own = layers.get(&self.own_key(key));
         let fixed = self.client_auth.filter(|_| key == CLIENT_AUTH);
         let value = own.map(|it| it.0).or(fixed);
         value
             .or_else(|| Some(layers.get(key)?.0))
             .map(str::to_owned)
+    }
+
+    /// Its settings, with the values that config providers and variables with `_FILE` have now.
+    ///
+    /// # Errors
+    /// A file can not be read, or the keys are wrong.
+    pub(crate) fn settings_now(
+        &self,
+        layers: &Layers<'_>,
+        read_file: ReadFile<'_>,
+    ) -> Result<TlsSettings, TlsError> {
+        let unread = OnceCell::new();
+        let settings = TlsSettings::read(&|key| {
+            let own = self.own_key(key);
+            let name = layers.get(&own).map_or(key, |_| &own);
+            let provided = match layers.is_live(name) {
+                true => Ok(None),
+                false => self.provided.read(name, read_file),
+            };
+            // A password may have been there for the start only. If it no longer fits, the store says so.
+            if let Err(why) = &provided
+                && !key.ends_with(".password")
+            {
+                unread.get_or_init(|| TlsError(why.clone()));
+            }
+            provided.ok().flatten().or_else(|| self.value(layers, key))
+        });
+        unread.into_inner().map_or(settings, Err)
+    }
+
+    /// A key with the prefix of this listener.
+    pub(crate) fn own_key(&self, key: &str) -> String {
+        format!("{}{key}", prefix(&self.name))
     }
 
     /// As in Kafka, `ssl.client.auth` without a prefix is not meant for SASL_SSL.
@@ -61,6 +99,7 @@ impl TlsPort {
             places: vec![place],
             client_auth,
             dialled_as: None,
+            provided: Arc::default(),
         })
     }
 }
@@ -70,7 +109,7 @@ impl TlsPort {
 /// # Errors
 /// A port would be less safe than the settings say.
 pub(super) fn resolve(
-    settings: &Settings,
+    (settings, provided): (&Settings, Provided),
     config: &mut ServerConfig,
     has_cluster_file: bool,
 ) -> Result<(), ConfigFailure> {
@@ -112,6 +151,10 @@ pub(super) fn resolve(
         failure.add(setting.problem("the listener between brokers speaks plain text: give it a key store, and this protocol in listener.security.protocol.map"));
     }
     add_http(config, &protocols, &mut ports, &mut failure);
+    let provided = Arc::new(provided);
+    for port in &mut ports {
+        port.provided = Arc::clone(&provided);
+    }
     config.tls = ports;
     let warnings = warnings(settings, config);
     config.warnings.extend(warnings);
@@ -174,7 +217,7 @@ fn warnings(settings: &Settings, config: &ServerConfig) -> Vec<String> {
     };
     let brokers = cluster.broker_listener.map(|_| at(Place::Brokers));
     let of_nodes: Vec<_> = brokers.into_iter().chain([at(Place::Quorum)]).collect();
-    if of_nodes.contains(&None) && !cluster.bind.is_loopback() {
+    if of_nodes.iter().any(Option::is_none) && !cluster.bind.is_loopback() {
         warnings.push("the nodes talk to each other in plain text: keep their ports in a private network, or give them certificates with the ssl.* keys".to_owned());
     }
     let layers = Layers::of_static(&config.static_broker);

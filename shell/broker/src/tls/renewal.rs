@@ -3,21 +3,22 @@
 //! It sleeps until the folder of a store changes, metadata is published, or SIGHUP comes. Then it reads settings and files, and
 //! compares them with those in use. Stores that fail a check are not used: the old ones stay.
 
+use std::cell::RefCell;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_model::config::Layers;
 use chronik_node::ClusterView;
-use chronik_security::tls::{TlsError, TlsSettings, check_renewal};
+use chronik_security::tls::{TlsError, check_renewal};
 use mio::unix::{SourceFd, pipe};
 use mio::{Events, Interest, Poll, Token, Waker};
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 
-use super::{Current, Port, read};
+use super::{Current, Port, read_store, with_files};
 use crate::hub::{Hub, lock};
 
 /// Changes that belong together have this long to be complete.
@@ -36,7 +37,7 @@ pub(crate) struct Renewal {
 }
 
 impl Renewal {
-    /// `None` without TLS: then SIGHUP keeps its usual meaning.
+    /// `None` without TLS.
     ///
     /// # Errors
     /// The system refuses a poll, a pipe or a signal handler.
@@ -86,22 +87,24 @@ impl Renewal {
         }
     }
 
-    /// Watches the folders of the stores, and those that their links lead to: files are replaced, and Kubernetes replaces a
-    /// link. Returns whether all are watched.
+    /// Watches the folders of the stores and of the files that providers read, and those that their links lead to: files are
+    /// replaced, and Kubernetes replaces a link. Returns whether all are watched.
     fn watch(&self) -> bool {
         let view = self.hub.view();
         let layers = layers(&self.hub, view.as_deref());
-        let ports = self.hub.tls.ports().iter();
-        let settings =
-            ports.filter_map(|it| TlsSettings::read(&|key| it.plan.value(&layers, key)).ok());
+        let paths = RefCell::new(Vec::new());
+        let note = |path: &Path| read_store(path).inspect(|_| paths.borrow_mut().push(path.into()));
+        for port in self.hub.tls.ports() {
+            if let Ok(settings) = port.plan.settings_now(&layers, &note) {
+                (paths.borrow_mut()).extend(settings.paths().map(PathBuf::from));
+            }
+        }
         let changes = WatchFlags::CLOSE_WRITE | WatchFlags::MOVED_TO | WatchFlags::CREATE;
         let changes = changes | WatchFlags::MOVE_SELF | WatchFlags::DELETE_SELF;
         let mut is_watched = true;
-        for settings in settings {
-            let paths = settings.paths();
-            let paths =
-                paths.flat_map(|it| [std::path::absolute(it), Path::new(it).canonicalize()]);
-            for path in paths.flatten() {
+        for path in paths.into_inner() {
+            let paths = [std::path::absolute(&path), path.canonicalize()];
+            for path in paths.into_iter().flatten() {
                 let both = self.files.as_ref().zip(path.parent());
                 is_watched &= both.is_some_and(|(files, folder)| {
                     inotify::add_watch(files, folder, changes).is_ok()
@@ -145,7 +148,8 @@ fn layers<'a>(hub: &'a Hub, view: Option<&'a ClusterView>) -> Layers<'a> {
 }
 
 fn renew_port(port: &Port, layers: &Layers<'_>, now: i64) -> Result<(), TlsError> {
-    let (old, source) = (port.current(), read(&port.plan, layers)?);
+    let settings = port.plan.settings_now(layers, &read_store)?;
+    let (old, source) = (port.current(), with_files(settings)?);
     if source == old.source {
         return Ok(());
     }

@@ -1,0 +1,115 @@
+"""Stores whose settings stand in files of their own are renewed like any other, and SIGHUP ends no server."""
+
+import os
+import signal
+from pathlib import Path
+
+import pytest
+from certificates import Authority, Certificate
+from encrypted import PATIENCE_S, SMALL_JOURNAL, add_listeners, der, logged, replace, shown
+
+from clients.deadline import wait_until
+from clients.harness import ChronikBroker
+from clients.metrics import scrape
+from clients.reading import create_topic
+
+pytestmark = pytest.mark.chronik_only
+
+PROVIDERS = {
+    "config.providers": "dir,file",
+    "config.providers.dir.class": "org.apache.kafka.common.config.provider.DirectoryConfigProvider",
+    "config.providers.file.class": "org.apache.kafka.common.config.provider.FileConfigProvider",
+}
+
+
+def mount(volume: Path, version: str, files: dict[str, str]) -> None:
+    """What Kubernetes does with a secret: a new folder, and a new link `..data` in place of the old one."""
+    (volume / version).mkdir(parents=True)
+    for name, text in files.items():
+        (volume / version / name).write_text(text)
+        if not (volume / name).is_symlink():
+            (volume / name).symlink_to(f"..data/{name}")
+    (volume / "..new").symlink_to(version)
+    (volume / "..new").replace(volume / "..data")
+
+
+def secret(own: Certificate) -> dict[str, str]:
+    return {"tls.key": own.key.read_text(), "tls.crt": own.certificate.read_text()}
+
+
+def wait_for(port: int, ca: Authority, own: Certificate) -> None:
+    wait_until(f"{own.certificate} to be shown", PATIENCE_S, lambda: shown(port, ca.context()) == der(own))
+
+
+@pytest.mark.gate
+def test_a_secret_of_cert_manager_is_renewed_through_a_provider(new_broker, tmp_path: Path):
+    ca, volume = Authority(tmp_path / "ca"), tmp_path / "secret"
+    mount(volume, "..1", secret(ca.server()))
+    keys = {"ssl.keystore.key": f"${{dir:{volume}:tls.key}}"}
+    keys["ssl.keystore.certificate.chain"] = f"${{dir:{volume}:tls.crt}}"
+    server = new_broker(properties=PROVIDERS | keys)
+    own_store = dict.fromkeys(keys, "") | {"ssl.keystore.location": str(ca.server().pem)}
+    port = add_listeners(server, {"SSL": {}, "OTHER": own_store})["SSL"]
+    server.start()
+    metric = lambda name, listener="SSL": scrape(server)[f'chronik_tls_{name}{{listener="{listener}"}}']
+    second, third = ca.server(), ca.server()
+    mount(volume, "..2", secret(second))
+    wait_for(port, ca, second)
+
+    mount(volume, "..3", {"tls.crt": third.certificate.read_text()})
+    logged(server, "SSL keeps its old certificates", "can not read", "tls.key")
+    assert (metric("stale_stores"), metric("stale_stores", "OTHER")) == (1, 0)
+    assert shown(port, ca.context()) == der(second)
+
+    mount(volume, "..4", secret(third))
+    wait_for(port, ca, third)
+    wait_until("the alarm to end", PATIENCE_S, lambda: (metric("stale_stores"), metric("renewals_total")) == (0, 2))
+    assert "PRIVATE KEY" not in server.stderr()
+
+
+def test_a_password_may_change_with_its_store_or_be_gone(new_broker, tmp_path: Path):
+    ca, store, secrets = Authority(tmp_path / "ca"), tmp_path / "own.p12", tmp_path / "secrets" / "properties"
+    secrets.parent.mkdir()
+
+    def install(password: str) -> Certificate:
+        own = ca.server()
+        replace(store, own.pkcs12("-passout", f"pass:{password}").read_bytes())
+        return own
+
+    install("first")
+    secrets.write_text("password=first")
+    server = new_broker(properties=dict(PROVIDERS))
+    keys = {"ssl.keystore.location": str(store), "ssl.keystore.password": f"${{file:{secrets}:password}}"}
+    port = add_listeners(server, {"SSL": keys})["SSL"]
+    server.start()
+    secrets.unlink()
+    wait_for(port, ca, install("first"))
+    own = install("second")
+    secrets.write_text("password=second")
+    server.process.send_signal(signal.SIGHUP)
+    wait_for(port, ca, own)
+
+
+def test_the_file_of_a_variable_is_read_again(new_broker, tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    ca, volume = Authority(tmp_path / "ca"), tmp_path / "secret"
+    mount(volume, "..1", secret(ca.server()))
+    server: ChronikBroker = new_broker()
+    port = add_listeners(server, {"SSL": {}})["SSL"]
+    variables = [f"KAFKA_SSL_KEYSTORE_KEY_FILE={volume}/tls.key"]
+    variables += [f"KAFKA_SSL_KEYSTORE_CERTIFICATE_CHAIN_FILE={volume}/tls.crt"]
+    command = ["env", *variables, *server.command()]
+    monkeypatch.setattr(server, "command", lambda: command)
+    server.start()
+    new = ca.server()
+    mount(volume, "..2", secret(new))
+    wait_for(port, ca, new)
+
+
+@pytest.mark.gate
+def test_a_server_without_tls_outlives_sighup(new_broker):
+    server = new_broker(properties=dict(SMALL_JOURNAL))
+    server.start()
+    os.kill(server.pid, signal.SIGHUP)
+    server.restart()
+    os.kill(server.pid, signal.SIGHUP)
+    create_topic(server.bootstrap, "t")
