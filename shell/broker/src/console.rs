@@ -4,7 +4,6 @@
 
 mod activity;
 mod bodies;
-mod rules;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -12,20 +11,19 @@ use std::thread;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::extract::{ConnectInfo, Request};
-use axum::http::Version;
+use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::response::Response;
 use chronik_cli::{BrokerAddress, Client, Partition};
 use chronik_console::activity::{Answers, Question};
-use chronik_console::{Begun, Head, Host, Problem, Rules, Work};
-use chronik_model::{PartitionIndex, Principal, TopicName};
+use chronik_console::{Begun, Host, Problem, Work};
+use chronik_model::{PartitionIndex, TopicName};
 use chronik_node::PartitionImage;
 use chronik_search::elastic::Host as _;
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::config::ServerConfig;
-use crate::http::Caller;
+use crate::http::Guard;
 use crate::hub::Hub;
 use crate::inside::{Asker, Inside};
 use crate::memory::Kind;
@@ -47,9 +45,7 @@ const RUNNING: usize = 4;
 pub(crate) struct Console {
     hub: Arc<Hub>,
     journal: Arc<JournalCounters>,
-    rules: Rules,
-    /// A certificate of this port names the same principal at a listener for clients.
-    trusts_certificates: bool,
+    guard: Guard,
     inside: Inside,
     bodies: Bodies,
     places: Semaphore,
@@ -72,12 +68,11 @@ impl Console {
         hub: &Arc<Hub>,
         journal: &Arc<JournalCounters>,
     ) -> Option<Self> {
-        Some(Self {
-            rules: rules::of(config, config.console.as_ref()?),
+        config.console.is_on.then(|| Self {
+            guard: Guard::of_console(config),
             hub: Arc::clone(hub),
             journal: Arc::clone(journal),
-            trusts_certificates: rules::trusts_certificates(config),
-            inside: Inside::new(config, hub, &config.metrics),
+            inside: Inside::new(config, hub, true),
             bodies: Bodies::default(),
             places: Semaphore::new(PLACES),
             reading_places: Semaphore::new(READING_PLACES),
@@ -107,25 +102,8 @@ impl Console {
     }
 
     fn begin(&self, head: &Parts) -> (Begun, Asker) {
-        let caller = head.extensions.get::<ConnectInfo<Caller>>();
-        let ConnectInfo(caller) = caller.expect("the port names each caller");
-        let mut asker = Asker::new(caller, &head.headers);
-        if !self.trusts_certificates {
-            asker.principal = Principal::ANONYMOUS;
-        }
-        let headers = head.headers.iter();
-        let headers = headers.map(|(name, it)| (name.as_str(), it.to_str().unwrap_or_default()));
-        let head = Head {
-            method: head.method.as_str(),
-            path: head.uri.path(),
-            query: head.uri.query().unwrap_or_default(),
-            is_http_1_0: head.version == Version::HTTP_10,
-            headers: headers.collect(),
-            address: caller.address,
-            has_certificate: asker.principal != Principal::ANONYMOUS,
-        };
-        asker.set_local(self.rules.is_local(&head));
-        (chronik_console::begin(&head, &self.rules), asker)
+        let (head, asker) = self.guard.read(head);
+        (chronik_console::begin(&head, &self.guard.rules), asker)
     }
 
     async fn run(

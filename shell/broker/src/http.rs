@@ -2,6 +2,8 @@
 //!
 //! No handler here reads a body or waits for the console, which gets all other paths.
 
+mod guard;
+mod places;
 mod server;
 mod transport;
 
@@ -22,6 +24,7 @@ use tokio::task::spawn_blocking;
 
 use crate::console::Console;
 use crate::metrics::{Form, Metrics, is_locked_up};
+pub(crate) use guard::Guard;
 pub(crate) use server::{Caller, Door, Threads, start};
 
 /// The server, as the routes ask it. Neither call may block.

@@ -18,7 +18,7 @@ use chronik_node::Client;
 use chronik_security::authorizer::Authorizer;
 use chronik_security::sasl::{Accounts, Credentials, Mechanism};
 
-use crate::config::{HostPort, ServerConfig};
+use crate::config::ServerConfig;
 use crate::http::Caller;
 use crate::hub::{Hub, LoopMessage};
 
@@ -48,7 +48,7 @@ impl Asker {
         }
     }
 
-    /// For a port that can tell. Who calls from loopback and is not local has come through a proxy, from an unknown address.
+    /// Who calls from loopback and is not local has come through a proxy, from an unknown address.
     pub(crate) fn set_local(&mut self, is_local: bool) {
         self.is_local = is_local;
         if !is_local && self.address.is_loopback() {
@@ -87,8 +87,8 @@ impl Inside {
         with_sasl.next().or_else(|| config.for_clients().next())
     }
 
-    /// For the callers of this port.
-    pub(crate) fn new(config: &ServerConfig, hub: &Arc<Hub>, port: &HostPort) -> Self {
+    /// With `counts_loopback`, an open listener on loopback lets in the local callers that have no name.
+    pub(crate) fn new(config: &ServerConfig, hub: &Arc<Hub>, counts_loopback: bool) -> Self {
         let authorizer = Authorizer::of(&config.static_broker);
         let listener = Self::listener(config).unwrap_or(0);
         let is_super_user = authorizer.is_some_and(|it| it.is_super_user(&Principal::ANONYMOUS));
@@ -109,8 +109,8 @@ impl Inside {
             hub: Arc::clone(hub),
             listener,
             mechanisms: config.mechanisms(listener),
-            no_strangers: no_strangers(!port.is_loopback()),
-            no_local_strangers: no_strangers(false),
+            no_strangers: no_strangers(true),
+            no_local_strangers: no_strangers(!counts_loopback),
             is_cluster: config.cluster.is_some(),
         }
     }

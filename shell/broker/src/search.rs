@@ -4,14 +4,14 @@ pub(crate) mod index;
 mod queries;
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::body::to_bytes;
-use axum::extract::{ConnectInfo, Request, State};
-use axum::http::uri::Authority;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
+use axum::extract::{Request, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use chronik_node::Identity;
@@ -20,7 +20,7 @@ use percent_encoding::percent_decode_str;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::spawn_blocking;
 
-use crate::http::{Caller, Door, Threads, start};
+use crate::http::{Door, Guard, Threads, start};
 use crate::inside::Asker;
 pub(crate) use queries::{Pace, QUERY_BYTES, Queries};
 
@@ -39,7 +39,7 @@ const PRODUCT: (HeaderName, &str) = (
 #[derive(Debug)]
 struct Port {
     about: Answer,
-    is_loopback: bool,
+    guard: Guard,
     places: Arc<Semaphore>,
     queries: Queries,
 }
@@ -50,13 +50,20 @@ struct Port {
 /// The address can not be bound, or there is no thread to be had.
 pub(crate) fn serve(
     door: Door<'_>,
+    guard: Guard,
     identity: &Identity,
     queries: Queries,
 ) -> io::Result<SocketAddr> {
+    let closed_to_network = guard.rules.closed_to_network.as_ref();
+    if let Some(why) = &guard.rules.closed {
+        tracing::warn!("the search port serves nobody: {why}");
+    } else if let Some(why) = closed_to_network.filter(|_| !door.0.is_loopback()) {
+        tracing::warn!("the search port serves only this machine: {why}");
+    }
     let node = format!("node-{}", identity.node_id.0);
     let port = Port {
         about: elastic::about(&node, &identity.cluster_id, env!("CARGO_PKG_VERSION")),
-        is_loopback: door.0.is_loopback(),
+        guard,
         places: Arc::new(Semaphore::new(RUNNING + WAITING)),
         queries,
     };
@@ -68,12 +75,8 @@ pub(crate) fn serve(
     start(door, app, threads)
 }
 
-async fn handle(
-    State(port): State<Arc<Port>>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    request: Request,
-) -> Response {
-    let answer = answer(port, caller, request).await;
+async fn handle(State(port): State<Arc<Port>>, request: Request) -> Response {
+    let answer = answer(port, request).await;
     let status = StatusCode::from_u16(answer.status).expect("search has statuses of HTTP");
     let headers = [(header::CONTENT_TYPE, answer.content_type), PRODUCT];
     let mut response = (status, headers, answer.body).into_response();
@@ -84,15 +87,14 @@ async fn handle(
     response
 }
 
-async fn answer(port: Arc<Port>, caller: Caller, request: Request) -> Answer {
+async fn answer(port: Arc<Port>, request: Request) -> Answer {
     let (head, body) = request.into_parts();
-    if is_from_web_page(&head.headers, port.is_loopback) {
-        let reason = "web pages may not search: send no Origin, and call a port on loopback by localhost or by its address";
-        return Answer::error(403, "security_exception", reason);
-    }
-    if head.uri.path() == "/" && matches!(head.method, Method::GET | Method::HEAD) {
-        return port.about.clone();
-    }
+    let is_about = head.uri.path() == "/" && matches!(head.method, Method::GET | Method::HEAD);
+    let asker = match admit(&port.guard, &head, is_about) {
+        Ok(_) if is_about => return port.about.clone(),
+        Ok(asker) => asker,
+        Err(refusal) => return refusal,
+    };
     if head.headers.contains_key(header::CONTENT_ENCODING) {
         let reason = "compressed bodies are not served: turn the client's compression off";
         return Answer::error(415, "illegal_argument_exception", reason);
@@ -107,7 +109,6 @@ async fn answer(port: Arc<Port>, caller: Caller, request: Request) -> Answer {
         return Answer::error(413, "illegal_argument_exception", &reason);
     };
     let request = decoded(&head.method, &head.uri, body);
-    let asker = Asker::new(&caller, &head.headers);
     // When the client goes, this future is dropped, and the query sees that the channel is closed.
     let (sender, answered) = oneshot::channel();
     spawn_blocking(move || {
@@ -119,17 +120,15 @@ async fn answer(port: Arc<Port>, caller: Caller, request: Request) -> Answer {
     answered.await.expect("a panic ends the process")
 }
 
-/// Browsers send an Origin with requests of foreign pages. They send none if a page's own name was made to resolve to
-/// loopback, but then that name is the Host.
-fn is_from_web_page(headers: &HeaderMap, is_loopback: bool) -> bool {
-    let is_local = |host: &str| {
-        let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-        host.eq_ignore_ascii_case("localhost") || address.is_ok()
+/// What `is_open` needs no login, and is refused only to web pages.
+fn admit(guard: &Guard, request: &Parts, is_open: bool) -> Result<Asker, Answer> {
+    let (head, asker) = guard.read(request);
+    let verdict = match is_open {
+        true => guard.rules.refuse_foreign_pages(&head),
+        false => guard.rules.admit(&head).map(drop),
     };
-    let host = headers.get(header::HOST);
-    let host = host.map(|it| Authority::try_from(it.as_bytes()));
-    let has_foreign_name = host.is_some_and(|it| !it.is_ok_and(|it| is_local(it.host())));
-    headers.contains_key(header::ORIGIN) || (is_loopback && has_foreign_name)
+    verdict.map_err(|it| Answer::error(it.status(), "security_exception", it.detail()))?;
+    Ok(asker)
 }
 
 fn decoded(method: &Method, uri: &Uri, body: Bytes) -> elastic::Request {

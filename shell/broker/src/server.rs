@@ -157,7 +157,7 @@ impl Running {
             disk: Disk::of(&config.data_dir).ok(),
             listeners: &config.listeners,
             http: Some(self.metrics),
-            has_console: config.console.is_some(),
+            has_console: config.console.is_on,
             search: self.search,
             tls: &config.tls,
             has_authorizer: Authorizer::of(&config.static_broker).is_some(),

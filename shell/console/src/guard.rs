@@ -1,6 +1,6 @@
-//! Who gets through the port. What a caller may do then is decided by the node, as for any client.
+//! Who gets through the port of the console, or that of search. What a caller may do then is decided by the node, as for any client.
 //!
-//! Monitoring reaches this port where no Kafka client may go. So a caller without a name gets less here than at a
+//! Monitoring reaches the first where no Kafka client may go. So a caller without a name gets less there than at a
 //! listener, unless it is on this machine.
 
 use std::net::IpAddr;
@@ -30,6 +30,8 @@ pub struct Rules {
     pub host_names: Vec<String>,
     /// No caller counts as local, because a proxy may call that nothing gives away.
     pub distrusts_localhost: bool,
+    /// The port is for programs only: every origin is foreign, and a request may lack `Host`, which no browser's does.
+    pub has_no_pages: bool,
     /// The port speaks TLS.
     pub is_encrypted: bool,
     /// Every caller logs in, with a password or with a token.
@@ -39,9 +41,9 @@ pub struct Rules {
     /// The listener whose logins count wants a certificate as well.
     pub needs_certificate: bool,
     /// Why nobody is served, if so.
-    pub closed: Option<&'static str>,
+    pub closed: Option<String>,
     /// Why no caller from another machine is served, if so.
-    pub closed_to_network: Option<&'static str>,
+    pub closed_to_network: Option<String>,
     /// The most that a caller without a name gets from another machine.
     pub for_strangers: Option<Need>,
 }
@@ -57,36 +59,58 @@ impl Rules {
             && !is_proxied(head)
     }
 
-    /// The most that this caller gets. Its credentials have yet to be checked by the node.
-    pub(crate) fn admit(&self, head: &Head<'_>) -> Result<Need, Problem> {
-        let forbidden = |why: &str| Err(Problem::new(403, why));
-        if is_from_foreign_page(head) {
-            return forbidden("pages of other origins may not use this API");
+    /// Whether every caller logs in.
+    #[must_use]
+    pub const fn takes_logins(&self) -> bool {
+        self.takes_passwords || self.takes_tokens
+    }
+
+    /// The part of [`Self::admit`] that keeps the pages of other sites out.
+    ///
+    /// # Errors
+    /// 403 for a request that may come from one.
+    pub fn refuse_foreign_pages(&self, head: &Head<'_>) -> Result<(), Problem> {
+        if is_from_foreign_page(head) || (self.has_no_pages && head.header("origin").is_some()) {
+            return Err(Problem::new(
+                403,
+                "pages of other origins may not use this API",
+            ));
         }
+        // A foreign page can make its own name resolve to this node. It has no login, and TLS would not let the browser connect.
+        let is_safe = self.is_encrypted || self.takes_logins() || head.has_certificate;
+        if is_safe || host(head).map_or(self.has_no_pages, |it| self.is_own(it)) {
+            return Ok(());
+        }
+        let why = "this node does not know the name that it was called by: call it by its address, or add the name to console.hosts";
+        Err(Problem::new(403, why))
+    }
+
+    /// The most that this caller gets. Its credentials have yet to be checked by the node.
+    ///
+    /// # Errors
+    /// 401 if it has to log in, and 403 if that would not help.
+    pub fn admit(&self, head: &Head<'_>) -> Result<Need, Problem> {
+        let forbidden = |why: &str| Err(Problem::new(403, why));
+        self.refuse_foreign_pages(head)?;
         let is_local = self.is_local(head);
-        if let Some(why) = self
-            .closed
-            .or_else(|| self.closed_to_network.filter(|_| !is_local))
-        {
+        let closed_to_it = self.closed_to_network.as_ref().filter(|_| !is_local);
+        if let Some(why) = self.closed.as_ref().or(closed_to_it) {
             return forbidden(why);
         }
         if self.needs_certificate && !head.has_certificate {
             return forbidden("the listener for clients wants a certificate, and so does this API");
         }
-        if self.takes_passwords || self.takes_tokens {
+        if self.takes_logins() {
             return match head.header("authorization") {
                 Some(_) => Ok(Need::Change),
-                None => Err(Problem::new(401, "log in as at the listener for clients")),
+                None => Err(Problem::new(
+                    401,
+                    "log in as at the listener for clients: send Authorization with Basic for a password, with Bearer for a token",
+                )),
             };
         }
         if is_local || head.has_certificate {
             return Ok(Need::Change);
-        }
-        // A foreign page can make its own name resolve to this node. TLS would not let the browser connect.
-        if !self.is_encrypted && !host(head).is_some_and(|it| self.is_own(it)) {
-            return forbidden(
-                "this node does not know the name that it was called by: call it by its address, or add the name to console.hosts",
-            );
         }
         let why = "no listener for clients lets other machines in without a name, so this API does not either";
         self.for_strangers.map_or_else(|| forbidden(why), Ok)
@@ -104,7 +128,8 @@ impl Rules {
     }
 
     fn is_own(&self, host: &str) -> bool {
-        let is_host = |name: &String| name.eq_ignore_ascii_case(host);
+        let bare = host.trim_end_matches('.');
+        let is_host = |name: &String| name.trim_end_matches('.').eq_ignore_ascii_case(bare);
         is_loopback(host) || host.parse::<IpAddr>().is_ok() || self.host_names.iter().any(is_host)
     }
 }
@@ -236,13 +261,28 @@ mod tests {
     }
 
     #[test]
+    fn a_port_without_pages_takes_no_origin_and_needs_no_host() {
+        let mut rules = open();
+        rules.has_no_pages = true;
+        for (headers, expected) in [
+            ("", Ok(Look)),
+            ("host=node-1.:6080", Ok(Look)),
+            ("host=", Err(403)),
+            ("host=other.example", Err(403)),
+            ("host=node-1 origin=http://node-1", Err(403)),
+        ] {
+            assert_eq!(admit(&rules, LOCAL, headers), expected, "{headers}");
+        }
+    }
+
+    #[test]
     fn where_clients_log_in_everybody_does() {
         let mut rules = open();
         rules.takes_passwords = true;
         assert_eq!(admit(&rules, LOCAL, "host=localhost"), Err(401));
         assert_eq!(admit(&rules, FAR, "host=a certificate"), Err(401));
         assert_eq!(admit(&rules, FAR, "host=a authorization=x"), Ok(Change));
-        rules.closed_to_network = Some("no TLS");
+        rules.closed_to_network = Some("no TLS".to_owned());
         assert_eq!(admit(&rules, FAR, "host=a authorization=x"), Err(403));
         assert_eq!(
             admit(&rules, LOCAL, "host=localhost authorization=x"),

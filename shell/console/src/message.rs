@@ -29,7 +29,7 @@ const SAFEGUARDS: [(&str, &str); 7] = [
     ("referrer-policy", "same-origin"),
     ("cross-origin-resource-policy", "same-origin"),
     ("cache-control", "no-store"),
-    // The idle connections of a few browsers would take all places of the port, and probes would wait.
+    // The idle connections of a few browsers would take all places of the port, and push those of scrapers out.
     ("connection", "close"),
 ];
 
@@ -107,6 +107,18 @@ impl Problem {
             code: None,
             challenges: Vec::new(),
         }
+    }
+
+    /// Of HTTP.
+    #[must_use]
+    pub const fn status(&self) -> u16 {
+        self.status
+    }
+
+    /// What has happened, and what to do.
+    #[must_use]
+    pub fn detail(&self) -> &str {
+        &self.detail
     }
 }
 

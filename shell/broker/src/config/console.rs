@@ -1,4 +1,4 @@
-//! The keys of the console.
+//! The keys of the console. Those about names and localhost hold for the search port too.
 
 use super::settings::Settings;
 
@@ -10,7 +10,9 @@ pub(super) const SHOWS_RECORDS: &str = "console.anonymous.records.enable";
 /// See the module.
 #[derive(Debug, Clone)]
 pub(crate) struct ConsoleConfig {
-    /// Further names under which browsers reach this node.
+    /// Its pages and its API are served.
+    pub(crate) is_on: bool,
+    /// Further names under which callers reach this node.
     pub(crate) hosts: Vec<String>,
     /// Callers on other machines get records without a login.
     pub(crate) shows_records: bool,
@@ -19,14 +21,14 @@ pub(crate) struct ConsoleConfig {
 }
 
 impl ConsoleConfig {
-    /// `None` if the console is turned off.
-    pub(super) fn of(settings: &Settings) -> Option<Self> {
+    pub(super) fn of(settings: &Settings) -> Self {
         let text = |key| settings.text(key).unwrap_or_default();
-        super::flag(settings, ENABLE).then(|| Self {
+        Self {
+            is_on: super::flag(settings, ENABLE),
             hosts: names(text(HOSTS)).map(str::to_owned).collect(),
             shows_records: text(SHOWS_RECORDS).eq_ignore_ascii_case("true"),
             trusts_localhost: super::flag(settings, TRUSTS_LOCALHOST),
-        })
+        }
     }
 }
 

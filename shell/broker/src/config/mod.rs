@@ -82,8 +82,8 @@ pub(crate) struct ServerConfig {
     pub(crate) log_format: LogFormat,
     /// Which metrics are shown.
     pub(crate) metrics_view: MetricsView,
-    /// The keys of the console; `None` with `console.enable=false`.
-    pub(crate) console: Option<ConsoleConfig>,
+    /// The keys of the console.
+    pub(crate) console: ConsoleConfig,
     /// How long a graceful stop may take.
     pub(crate) shutdown_timeout: Duration,
     /// What is worth one line at level info.

@@ -12,15 +12,18 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::connect_info::Connected;
+use axum::extract::{ConnectInfo, Request};
+use axum::middleware::{Next, from_fn};
+use axum::response::Response;
 use axum::serve::{IncomingStream, Listener};
 use chronik_model::Principal;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 use tokio::runtime;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep};
 
+use super::places::{Places, Seat};
 use super::transport::Transport;
 use crate::config::HostPort;
 use crate::listen::listen;
@@ -46,6 +49,7 @@ pub(crate) struct Threads {
 pub(crate) struct Caller {
     pub(crate) address: IpAddr,
     principal: Arc<OnceLock<Principal>>,
+    seat: Arc<Seat>,
 }
 
 impl Caller {
@@ -63,6 +67,7 @@ impl Connected<IncomingStream<'_, Bounded>> for Caller {
         Self {
             address: incoming.remote_addr().ip().to_canonical(),
             principal: Arc::clone(&incoming.io().stream.principal),
+            seat: Arc::clone(&incoming.io().seat),
         }
     }
 }
@@ -103,12 +108,12 @@ async fn serve_all(
     tls: Option<Arc<Port>>,
     app: Router,
 ) -> io::Result<()> {
-    let free = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let (places, app) = (Arc::new(Places::new()), app.layer(from_fn(keep_seat)));
     let mut served = JoinSet::new();
     for socket in sockets {
         let listener = Bounded {
             listener: TcpListener::from_std(socket)?,
-            free: Arc::clone(&free),
+            places: Arc::clone(&places),
             tls: tls.clone(),
         };
         served.spawn(
@@ -125,11 +130,19 @@ async fn serve_all(
     Ok(())
 }
 
-/// Accepts no more than [`MAX_CONNECTIONS`] at a time; others wait in the backlog.
+async fn keep_seat(
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    request: Request,
+    next: Next,
+) -> Response {
+    caller.seat.keep_during(next.run(request)).await
+}
+
+/// Accepts one connection more than there are places; others wait in the backlog.
 #[derive(Debug)]
 struct Bounded {
     listener: TcpListener,
-    free: Arc<Semaphore>,
+    places: Arc<Places>,
     tls: Option<Arc<Port>>,
 }
 
@@ -138,14 +151,13 @@ impl Listener for Bounded {
     type Addr = SocketAddr;
 
     async fn accept(&mut self) -> (Self::Io, Self::Addr) {
-        // The semaphore is never closed; without a permit the connection would only go uncounted.
-        let permit = Arc::clone(&self.free).acquire_owned().await.ok();
         let (stream, address) = loop {
             let (stream, address) = Listener::accept(&mut self.listener).await;
             if let Some(stream) = Transport::new(stream, self.tls.as_ref()) {
                 break (stream, address);
             }
         };
+        let seat = self.places.take().await;
         let patience = if stream.is_handshaking() {
             HANDSHAKE_TIMEOUT
         } else {
@@ -157,7 +169,7 @@ impl Listener for Bounded {
                 stream,
                 deadline,
                 is_idle: true,
-                _permit: permit,
+                seat,
             },
             address,
         )
@@ -176,13 +188,14 @@ struct Connection {
     deadline: Pin<Box<Sleep>>,
     /// Nothing was read since the last answer.
     is_idle: bool,
-    _permit: Option<OwnedSemaphorePermit>,
+    seat: Arc<Seat>,
 }
 
 impl Connection {
     fn prolong(&mut self) {
         let end = Instant::now() + ANSWER_TIMEOUT;
         self.deadline.as_mut().reset(end);
+        self.seat.touch();
     }
 
     fn in_time<T>(
@@ -190,7 +203,10 @@ impl Connection {
         context: &mut Context<'_>,
         polled: Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
-        if polled.is_pending() && self.deadline.as_mut().poll(context).is_ready() {
+        if polled.is_pending()
+            && (self.seat.must_leave(context.waker())
+                || self.deadline.as_mut().poll(context).is_ready())
+        {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
         polled
@@ -235,7 +251,5 @@ impl AsyncWrite for Connection {
     }
 }
 
-/// Scrapers, probes and a few people.
-const MAX_CONNECTIONS: usize = 64;
 /// Longer than the usual interval of scrapers, so that they can keep their connection.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(90);

@@ -59,7 +59,7 @@ impl Queries {
             .search
             .as_ref()
             .filter(|_| Inside::is_protected(config));
-        let inside = port.map(|port| Inside::new(config, hub, port));
+        let inside = port.map(|port| Inside::new(config, hub, port.is_loopback()));
         let (index, route) = match config.cluster.as_ref().filter(|_| inside.is_none()) {
             Some(cluster) => (cluster.broker_listener.unwrap_or(0), Route::Leader),
             None => (0, Route::Bootstrap),

@@ -376,7 +376,8 @@ fn serve_search(
     let serve = |address| {
         let queries = search::Queries::new(config, hub, journal);
         let tls = hub.tls.at(Place::Search).cloned();
-        search::serve((address, tls), identity, queries).map_err(|error| {
+        let guard = http::Guard::of_search(config);
+        search::serve((address, tls), guard, identity, queries).map_err(|error| {
             let message = format!(
                 "E0108 cannot serve search on {address}: {error}. Stop what listens there, or choose another port with --search-port."
             );
