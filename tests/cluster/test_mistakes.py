@@ -104,7 +104,7 @@ def test_garbage_on_the_ports_for_peers_closes_that_connection_only(cluster: Clu
             with wire.Connection(port, PATIENCE_S) as connection, contextlib.suppress(ConnectionError):
                 connection.sock.sendall(content)
         with wire.Connection(ports[-1], PATIENCE_S) as connection:
-            connection.send(wire.API_VERSIONS, 0, 1)
+            connection.send(wire.METADATA, 1, 1, wire.array([]))
             assert connection.closed_by_peer()
         writer.wait_for_progress()
     for node in cluster.nodes:

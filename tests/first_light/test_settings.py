@@ -61,7 +61,9 @@ def refusal(broker: ChronikBroker) -> str:
 
 def test_kafkas_own_file_starts_a_server(new_broker):
     broker = new_broker()
-    broker.extra_args = ["--config", str(KAFKAS_FILE)]
+    path = broker.root / KAFKAS_FILE.name
+    path.write_text(KAFKAS_FILE.read_text().replace(":9093", f":{free_port()}"))
+    broker.extra_args = ["--config", str(path)]
 
     broker.start()
 

@@ -88,8 +88,8 @@ def test_a_node_for_another_host_is_refused_until_it_is_renewed(nodes: list[Encr
     third.install(third.issue(names="DNS:localhost"))
     for one in nodes:
         one.node.properties["formation.timeout.ms"] = "500"
-    third.node.spawn()
     start([first, second])
+    third.node.spawn()
     logged(third.node, "other nodes will refuse this one at 127.0.0.1")
     logs = lambda: first.node.stderr() + second.node.stderr()
     wait_until("a node to say what to do", PATIENCE_S, lambda: "keytool -ext SAN=IP:127.0.0.1" in logs())

@@ -37,6 +37,7 @@ mod cluster_rights;
 mod config_resources;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
+pub mod controller_endpoint;
 mod coordinator_topics;
 mod create_acls;
 mod create_delegation_token;

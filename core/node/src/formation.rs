@@ -4,7 +4,8 @@
 //! | --- | --- |
 //! | name one cluster | joins it |
 //! | name two | joins none |
-//! | of all, or after the timeout of a majority, have the same list and no cluster | takes part in the first election |
+//! | of all have the same list and no cluster | takes part in the first election |
+//! | of a majority have said so for the whole timeout, and no other listed node shows a sign of life | the same |
 //!
 //! The voters of that election are the whole list, absent nodes included. Nobody founds anything alone: a cluster begins with
 //! the first entry that a majority of the list commits, and Raft allows one such entry.
@@ -38,6 +39,14 @@ pub struct ClusterStart {
     pub founds: bool,
 }
 
+impl ClusterStart {
+    /// Whether the list certainly leaves this node out. Among several addresses without ids, one may be another name of it.
+    pub(crate) fn leaves_out(&self, node: &Member) -> bool {
+        let is_certain = |it: &Listed| it.node_id.is_some() || self.list.len() == 1;
+        self.list.iter().all(|it| is_certain(it) && !it.names(node))
+    }
+}
+
 /// A node as the configuration names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed {
@@ -49,16 +58,27 @@ pub struct Listed {
     pub brokers: Option<PeerAddress>,
 }
 
+impl Listed {
+    fn names(&self, node: &Member) -> bool {
+        self.node_id
+            .map_or_else(|| self.quorum == node.quorum, |id| id == node.node_id)
+    }
+}
+
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct Formation {
     start: ClusterStart,
-    /// When every listed address had been tried. The timeout counts from here.
+    /// Since when enough nodes agree without a break. The timeout counts from here.
     since: Option<Mono>,
     /// What this node says of itself.
     hello: Hello,
     /// The last answer of each listed address that was tried; `None` if the last attempt failed.
     answers: BTreeMap<PeerAddress, Option<Hello>>,
+    /// The listed addresses that took the last connection, and gave no answer on it.
+    mute: BTreeSet<PeerAddress>,
+    /// The listed addresses whose nodes have called as members of a cluster, and have not answered since.
+    callers: BTreeSet<PeerAddress>,
     /// By id. Empty unless the node is founding.
     founders: Vec<Member>,
 }
@@ -84,6 +104,8 @@ impl Formation {
                 members: None,
             },
             answers: BTreeMap::new(),
+            mute: BTreeSet::new(),
+            callers: BTreeSet::new(),
             founders: Vec::new(),
         }
     }
@@ -112,7 +134,27 @@ impl Formation {
 
     pub(crate) fn answered(&mut self, address: PeerAddress, answer: Option<Hello>) {
         if self.start.list.iter().any(|it| it.quorum == address) {
+            self.mute.remove(&address);
+            if answer.is_some() {
+                self.callers.remove(&address);
+            }
             self.answers.insert(address, answer);
+        }
+    }
+
+    /// Something at this address has taken the connection, and has not answered.
+    pub(crate) fn ignored(&mut self, address: PeerAddress) {
+        self.answered(address.clone(), None);
+        if self.answers.contains_key(&address) {
+            self.mute.insert(address);
+        }
+    }
+
+    /// Another node has introduced itself. It may reach this one although this one does not reach it.
+    pub(crate) fn called(&mut self, other: &Hello) {
+        let mut listed = self.start.list.iter();
+        if let Some(listed) = listed.find(|it| other.members.is_some() && it.names(&other.node)) {
+            self.callers.insert(listed.quorum.clone());
         }
     }
 
@@ -127,9 +169,9 @@ impl Formation {
         if self.hello.members.is_some() || !self.start.list.iter().all(is_tried) {
             return;
         }
-        let waited = now.since(*self.since.get_or_insert(now));
+        let since = self.since.take();
         match self.clusters().as_slice() {
-            [] => self.found(waited),
+            [] => self.found(now, since),
             [(id, members)]
                 if *id == self.hello.cluster_id || !(has_id || self.start.is_id_chosen) =>
             {
@@ -181,10 +223,13 @@ impl Formation {
                 "waiting until the listed nodes have formed a cluster".to_owned()
             }
             _ if self.start.list.len() == 1 => format!(
-                "waiting for {missing}. If that node has both roles and lists only itself, it is a standalone server unless it is started with --found"
+                "waiting for {missing}. If this node is the first of its cluster, start it with --found"
+            ),
+            Some(_) if self.start.list.iter().any(|it| self.may_have_cluster(it)) => format!(
+                "waiting for {missing}. A node that runs may have data, so no new cluster is founded without it: check its process, and the way to it"
             ),
             Some(timeout) => format!(
-                "waiting for {missing}. After {} ms (formation.timeout.ms) more than half of the listed nodes form a cluster without the rest",
+                "waiting for {missing}. When more than half of the listed nodes have answered for {} ms (formation.timeout.ms), they form a cluster without the rest",
                 timeout.as_millis()
             ),
             None => format!(
@@ -194,10 +239,17 @@ impl Formation {
     }
 
     fn is_own(&self, listed: &Listed) -> bool {
-        let own = &self.hello.node;
-        listed
-            .node_id
-            .map_or_else(|| listed.quorum == own.quorum, |id| id == own.node_id)
+        listed.names(&self.hello.node)
+    }
+
+    /// Whether a process runs there that has not said that it has no cluster.
+    fn may_have_cluster(&self, listed: &Listed) -> bool {
+        match self.answer(listed) {
+            Some(hello) => {
+                hello.standing != Standing::Undecided && self.objection(listed, hello).is_some()
+            }
+            None => self.mute.contains(&listed.quorum) || self.callers.contains(&listed.quorum),
+        }
     }
 
     fn answer(&self, listed: &Listed) -> Option<&Hello> {
@@ -238,6 +290,8 @@ impl Formation {
                 "two addresses answer as node {}: give each node an id of its own",
                 id.0
             ))
+        } else if other.node == self.hello.node && self.joins_only() {
+            Some("this node answers there, but the name may lead to others too".to_owned())
         } else if other.list != self.hello.list || other.cluster_id != self.hello.cluster_id {
             Some(
                 "it has another list of nodes or another cluster id: compare both configurations"
@@ -250,7 +304,14 @@ impl Formation {
         }
     }
 
-    fn found(&mut self, waited: Duration) {
+    /// Whether the node has both roles, and its list is one address that is not known to be its own.
+    fn joins_only(&self) -> bool {
+        let start = &self.start;
+        start.roles == Roles::Both && !start.founds && start.leaves_out(&self.hello.node)
+    }
+
+    /// `since` is what the last decision has left in the field of that name.
+    fn found(&mut self, now: Mono, since: Option<Mono>) {
         let together = Standing::Founding(self.hello.list);
         let agreeing = |listed| {
             self.answer(listed)
@@ -268,9 +329,13 @@ impl Formation {
             let seat =
                 |it: &Listed| Some(Member::unseen(it.node_id?, it.quorum.clone()).voting(true));
             let seats: Option<Vec<Member>> = self.start.list.iter().map(seat).collect();
-            let is_late = self.start.timeout.is_some_and(|timeout| timeout <= waited);
+            let may_go_on = seats.is_some()
+                && present.len() * 2 > listed
+                && !self.start.list.iter().any(|it| self.may_have_cluster(it));
+            self.since = may_go_on.then(|| since.unwrap_or(now));
+            let wait = self.since.zip(self.start.timeout);
             let is_enough = present.len() == listed
-                || (is_late && seats.is_some() && present.len() * 2 > listed);
+                || wait.is_some_and(|(since, timeout)| timeout <= now.since(since));
             let is_first = self
                 .answers
                 .values()

@@ -54,7 +54,7 @@ pub enum PeersInput {
     Watch,
     /// The cluster or its nodes have changed.
     Roster(Roster),
-    /// Introduce this node at these addresses; [`Greeting::Answered`] follows for each.
+    /// Introduce this node at these addresses; [`Greeting::Answered`] or [`Greeting::Ignored`] follows for each.
     Greet(BTreeSet<PeerAddress>, Box<Hello>),
     /// The answer to [`Greeting::Asked`].
     GreetBack(PeerTicket, Box<Hello>),

@@ -73,6 +73,11 @@ pub enum StartError {
     /// What the metadata log says can not be continued.
     #[error("metadata: {0}")]
     Metadata(#[from] OpenError),
+    /// The directory is that of a standalone server, and the settings ask it to join other nodes. It is left as it was.
+    #[error(
+        "the data directory is that of a standalone server, and the list of nodes names only others. Clusters never merge. To join those nodes, move the directory away and start with an empty one. To go on with its data, list this node itself, or start it with --found"
+    )]
+    CannotJoin,
 }
 
 /// A broker that is about to be registered. [`crate::Order::Serve`] says when frontends may be opened.
@@ -114,7 +119,7 @@ impl Start {
     /// Recovers what is on the disk and puts the machines together.
     ///
     /// # Errors
-    /// What is on the disk is damaged, or a later version wrote it.
+    /// What is on the disk is damaged, a later version wrote it, or it can not join the listed nodes.
     pub fn run(mut self, disk: &mut dyn Disk, now: Now) -> Result<Started, StartError> {
         let has_peers = self.cluster.is_some();
         for (key, value) in CLUSTER_DEFAULTS.into_iter().filter(|_| has_peers) {
@@ -189,8 +194,16 @@ impl Start {
         else {
             return Ok(metadata);
         };
+        if (self.cluster.as_ref()).is_some_and(|it| it.leaves_out(&own) && !it.founds) {
+            return Err(StartError::CannotJoin);
+        }
         begin_generation(disk, &snapshot)?;
-        Ok(metadata_log::load(disk, log, vote, false)?)
+        let mut metadata = metadata_log::load(disk, log, vote, false)?;
+        metadata.warnings.push(format!(
+            "this standalone server is now the first node of cluster {}, with all its data. Other nodes can join it at {}",
+            self.identity.cluster_id, own.quorum
+        ));
+        Ok(metadata)
     }
 
     fn shards(&self, recovered: Vec<PartitionLog>, checkpoint: &Checkpoint) -> Vec<Shard> {

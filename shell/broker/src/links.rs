@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use chronik_model::Mono;
+use chronik_node::api::controller_endpoint;
 use chronik_node::{LinkId, Message, PeerAddress, Peers, PeersInput, PeersOutput};
 use mio::event::Event;
 use mio::net::{TcpListener, TcpStream};
@@ -56,6 +57,8 @@ pub(crate) struct Links {
     accepted: u64,
     /// What the machine is to be told, in order.
     news: VecDeque<PeersInput>,
+    /// Requests of Kafka's tools, which the control thread answers after each turn.
+    questions: Vec<(LinkId, Bytes)>,
     /// Fetches that wait until this node has stored enough of what earlier ones brought.
     held_back: Vec<PeersInput>,
     /// For other machines, in order. The thread carries them after each turn.
@@ -112,6 +115,7 @@ impl Links {
             connections: BTreeMap::new(),
             accepted: 0,
             news: VecDeque::new(),
+            questions: Vec::new(),
             held_back: Vec::new(),
             outbox: VecDeque::new(),
             dirty: BTreeSet::new(),
@@ -453,12 +457,14 @@ impl Links {
                 }
                 connection.last_read = self.hub.clock.mono();
             }
-            for frame in &frames {
+            for frame in frames {
                 self.handle.counters.received(frame.len());
+                if matches!(id, LinkId::Accepted(_)) && controller_endpoint::is_asked(&frame) {
+                    self.questions.push((id, frame));
+                } else {
+                    self.news.push_back(PeersInput::Frame(id, frame));
+                }
             }
-            let frames = frames.into_iter();
-            self.news
-                .extend(frames.map(|frame| PeersInput::Frame(id, frame)));
             self.tell();
             match read {
                 Read::More => {}

@@ -101,12 +101,15 @@ fn serve(mut config: ServerConfig, started: Instant, to_people: bool) -> Result<
     signals::outlive_hangups()
         .map_err(|error| Failure::new(Failure::RUNTIME, error.to_string()))?;
     let clock = Clock::start();
-    let stores = tls::load(&config, clock.now().wall_ms / 1_000);
-    let stores = stores.map_err(|problem| Failure::new(Failure::CONFIG, problem))?;
-    let logins = logins::load(&config)?;
-    own_rights::check(&config, &stores)?;
-    let directory = DataDirectory::open(&mut config)?;
-    let sockets = listeners::bind(&mut config)?;
+    let open = |config: &mut ServerConfig| {
+        let stores = tls::load(config, clock.now().wall_ms / 1_000);
+        let stores = stores.map_err(|problem| Failure::new(Failure::CONFIG, problem))?;
+        let logins = logins::load(config)?;
+        own_rights::check(config, &stores)?;
+        let directory = DataDirectory::open(config)?;
+        Ok((stores, logins, directory, listeners::bind(config)?))
+    };
+    let (stores, logins, directory, sockets) = open_or_stay_alone(&mut config, open)?;
     let (events_in, events) = channel();
     let startup = Startup {
         config: &config,
@@ -131,6 +134,21 @@ fn serve(mut config: ServerConfig, started: Instant, to_people: bool) -> Result<
     };
     running.announce(&config, started, to_people);
     running.process.run()
+}
+
+/// The only voter goes on as a standalone server if what it lacks is needed only by a node of a cluster.
+fn open_or_stay_alone<T>(
+    config: &mut ServerConfig,
+    open: impl Fn(&mut ServerConfig) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    open(config).or_else(|cause| {
+        let is_of_settings = matches!(cause.status, Failure::CONFIG | Failure::PORT_IN_USE);
+        let Some(alone) = config.alone.take().filter(|_| is_of_settings) else {
+            return Err(cause);
+        };
+        *config = *alone;
+        open(config).inspect(|_| tracing::warn!("{}", config::stays_alone(&cause)))
+    })
 }
 
 fn disk_failure(error: &dyn fmt::Display) -> Failure {

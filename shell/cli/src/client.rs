@@ -456,12 +456,7 @@ fn bootstrap(
             Err(error) => reasons.push(error.to_string()),
         }
     }
-    reasons.dedup();
-    let brokers: Vec<_> = addresses.iter().map(ToString::to_string).collect();
-    Err(refusal.unwrap_or_else(|| CliError::Unreachable {
-        brokers: brokers.join(","),
-        reason: reasons.join("; "),
-    }))
+    Err(refusal.unwrap_or_else(|| CliError::unreachable(addresses, reasons)))
 }
 
 fn topic_of(topic: &MetadataResponseTopic) -> Result<Topic, CliError> {

@@ -326,7 +326,7 @@ fn is_timeout(error: &io::Error) -> bool {
 /// The reason in a few lower-case words, without the operating system's number.
 fn describe(error: &io::Error) -> String {
     let known = [
-        (io::ErrorKind::ConnectionRefused, "connection refused"),
+        (io::ErrorKind::ConnectionRefused, REFUSED),
         (io::ErrorKind::ConnectionReset, "connection reset"),
         (io::ErrorKind::BrokenPipe, CLOSED),
         (io::ErrorKind::UnexpectedEof, CLOSED),
@@ -352,6 +352,8 @@ const LONGEST_THROTTLE: Duration = Duration::from_secs(120);
 const LENGTH_BYTES: usize = 4;
 const CORRELATION_ID_BYTES: usize = 4;
 const CLIENT_ID: &str = "chronik-cli";
+/// The reason of [`CliError::Connect`] where nothing listens.
+pub(crate) const REFUSED: &str = "connection refused";
 const CLOSED: &str = "the other side closed the connection";
 
 #[cfg(test)]

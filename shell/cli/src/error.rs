@@ -6,7 +6,9 @@ use std::io;
 use chronik_model::ErrorCode;
 
 use crate::args::BrokerAddress;
+use crate::connection::REFUSED;
 use crate::output::plain;
+use crate::waiting;
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
@@ -18,15 +20,14 @@ pub enum CliError {
     #[error("{0}")]
     No(String),
     /// No bootstrap address answered; nothing was sent.
-    #[error(
-        "cannot reach any of {brokers}: {reason}. Is the server running? Start one with: \
-         chronik-server standalone"
-    )]
+    #[error("cannot reach any of {brokers}: {reason}. {next}")]
     Unreachable {
         /// All addresses tried, with commas.
         brokers: String,
         /// The failure of the last.
         reason: String,
+        /// What a node that waits for its cluster says, or else advice.
+        next: String,
     },
     /// One broker could not be connected to; nothing was sent.
     #[error(
@@ -131,6 +132,22 @@ pub enum CliError {
 }
 
 impl CliError {
+    /// None of `addresses` has answered, each for the reason at its place in `reasons`.
+    pub(crate) fn unreachable(addresses: &[BrokerAddress], mut reasons: Vec<String>) -> Self {
+        let mut refused = addresses.iter().zip(&reasons).filter(|it| it.1 == REFUSED);
+        let waits = refused.find_map(|(address, _)| {
+            let line = waiting::ask(address)?;
+            Some(format!("The node at {address} runs and says: {line}"))
+        });
+        reasons.dedup();
+        let brokers: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+        Self::Unreachable {
+            brokers: brokers.join(","),
+            reason: reasons.join("; "),
+            next: waits.unwrap_or_else(|| NOBODY.to_owned()),
+        }
+    }
+
     /// The cluster answered `code`, maybe with a message of its own.
     pub fn refused(what: impl Into<String>, code: i16, message: Option<&str>) -> Self {
         let known = ErrorCode::from_code(code);
@@ -209,6 +226,9 @@ fn advice(code: ErrorCode) -> &'static str {
         .find(|(known, _)| *known == code)
         .map_or("", |(_, advice)| advice)
 }
+
+const NOBODY: &str = "Is the server running? A node of a cluster refuses clients until it has found the others, \
+    and its log names them. Start a single server with: chronik-server standalone";
 
 const TRANSIENT: &[ErrorCode] = &[
     ErrorCode::UnknownTopicOrPartition,

@@ -27,6 +27,7 @@ mod search;
 mod stream;
 mod time;
 mod topic;
+pub mod waiting;
 
 pub use api::{Api, Versions};
 pub use args::{

@@ -87,11 +87,20 @@ fn response(context: &Context<'_>, version: i16, is_own_client: bool) -> ApiVers
             .with_min_version(range.min_version)
             .with_max_version(opted.unwrap_or(range.max_version))
     });
-    let response = ApiVersionsResponse::default().with_api_keys(ranges.collect());
+    with_features(context.view, version, ranges.collect())
+}
+
+/// The answer of a listener that serves these versions.
+pub(super) fn with_features(
+    view: &ClusterView,
+    version: i16,
+    served: Vec<ApiVersion>,
+) -> ApiVersionsResponse {
+    let response = ApiVersionsResponse::default().with_api_keys(served);
     if version < 3 {
         return response;
     }
-    let features = features(context.view);
+    let features = features(view);
     let readable = (features.iter()).filter(|it| *it.supported.start() > 0 || version >= 4);
     let supported = readable.map(|feature| {
         SupportedFeatureKey::default()
@@ -107,7 +116,7 @@ fn response(context: &Context<'_>, version: i16, is_own_client: bool) -> ApiVers
     });
     response
         .with_supported_features(supported.collect())
-        .with_finalized_features_epoch(context.view.image.offset().0)
+        .with_finalized_features_epoch(view.image.offset().0)
         .with_finalized_features(finalized.collect())
 }
 

@@ -1,7 +1,7 @@
 //! DescribeCluster (API 60), v0 to v2 (KIP-700): cluster id, controller and brokers.
 //!
-//! - v1 asks for endpoints of brokers or of controllers (KIP-919); controllers have none that
-//!   clients could use, so those who ask a broker for them are sent away as Kafka does.
+//! - v1 asks for endpoints of brokers or of controllers (KIP-919); as in Kafka, those of
+//!   controllers are told only on the [listener of the quorum](super::controller_endpoint).
 //! - v2 also lists fenced brokers when asked (KIP-1073).
 //! - The controller is this broker: it hands requests on to the active one. A broker that stops names another.
 //! - A request with the tagged field 10004 gets the cluster's status in the same field, as JSON. Only that needs a right.
@@ -18,8 +18,8 @@ use super::support::{ReplyTo, cluster_operations, decode, text};
 use super::{Context, HandlerError, Outcome, Request};
 use crate::messages::PartitionAnswer;
 
-const BROKERS: i8 = 1;
-const CONTROLLERS: i8 = 2;
+pub(super) const BROKERS: i8 = 1;
+pub(super) const CONTROLLERS: i8 = 2;
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -78,7 +78,7 @@ fn describe(context: &Context<'_>, body: &DescribeClusterRequest) -> DescribeClu
         .with_cluster_authorized_operations(operations)
 }
 
-fn refuse(error: ErrorCode, message: String) -> DescribeClusterResponse {
+pub(super) fn refuse(error: ErrorCode, message: String) -> DescribeClusterResponse {
     DescribeClusterResponse::default()
         .with_error_code(error.code())
         .with_error_message(Some(text(message)))

@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 use chronik_controller::{ControllerReply, ControllerRequest, LogPosition, Member};
-use chronik_model::{ErrorCode, NodeId, TopicId};
+use chronik_model::{ErrorCode, NodeId, Now, TopicId};
 use chronik_protocol::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
 };
@@ -17,6 +17,7 @@ use chronik_protocol::messages::{
 
 use super::support::{ReplyTo, decode, text};
 use super::{Context, HandlerError, Outcome, Request};
+use crate::view::ClusterView;
 
 const METADATA_TOPIC: &str = chronik_model::TopicName::CLUSTER_METADATA;
 const METADATA_PARTITION: i32 = 0;
@@ -30,22 +31,23 @@ pub(super) fn handle(
     let body: DescribeQuorumRequest = decode(request)?;
     let reply = ReplyTo::new(request);
     if context.view.image.members().is_none() {
-        return answer(context, reply, body, &[]).map(Outcome::Reply);
+        return answer((context.view, context.now), reply, body, &[]).map(Outcome::Reply);
     }
     Ok(Outcome::Controller(
         ControllerRequest::DescribeQuorum,
         Box::new(move |context, described| {
             if let ControllerReply::DescribeQuorum(positions) = described {
-                answer(context, reply, body, &positions)
+                answer((context.view, context.now), reply, body, &positions)
             } else {
-                answer(context, reply, body, &[])
+                answer((context.view, context.now), reply, body, &[])
             }
         }),
     ))
 }
 
-fn answer(
-    context: &Context<'_>,
+/// `positions` are those that the controller knows.
+pub(super) fn answer(
+    (view, now): (&ClusterView, Now),
     reply: ReplyTo,
     body: DescribeQuorumRequest,
     positions: &[LogPosition],
@@ -53,7 +55,13 @@ fn answer(
     let topics = body.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.into_iter().map(|asked| {
             let index = asked.partition_index;
-            match describe(context, reply.version, &topic.topic_name, index, positions) {
+            match describe(
+                (view, now),
+                reply.version,
+                &topic.topic_name,
+                index,
+                positions,
+            ) {
                 Ok(described) => described,
                 Err(error) => PartitionData::default()
                     .with_error_message(Some(text("the quorum has one partition only")))
@@ -74,7 +82,7 @@ fn answer(
         .with_topics(topics);
     let response = if reply.version >= 2 && names_voters {
         let node = |id: &NodeId| {
-            let listener = member(context, *id).map(|it| {
+            let listener = member(view, *id).map(|it| {
                 Listener::default()
                     .with_name(text("CONTROLLER"))
                     .with_host(text(it.quorum.host.as_str()))
@@ -84,19 +92,19 @@ fn answer(
                 .with_node_id(BrokerId(id.0))
                 .with_listeners(listener.into_iter().collect())
         };
-        response.with_nodes(context.view.voters.iter().map(node).collect())
+        response.with_nodes(view.voters.iter().map(node).collect())
     } else {
         response
     };
     reply.encode(&response)
 }
 
-fn member<'a>(context: &Context<'a>, node_id: NodeId) -> Option<&'a Member> {
-    context.view.image.members()?.get(node_id)
+fn member(view: &ClusterView, node_id: NodeId) -> Option<&Member> {
+    view.image.members()?.get(node_id)
 }
 
 fn describe(
-    context: &Context<'_>,
+    (view, now): (&ClusterView, Now),
     version: i16,
     topic: &TopicName,
     index: i32,
@@ -105,8 +113,8 @@ fn describe(
     if topic.as_str() != METADATA_TOPIC || index != METADATA_PARTITION {
         return Err(ErrorCode::UnknownTopicOrPartition);
     }
-    let image = &context.view.image;
-    let leader = BrokerId(context.view.controller.map_or(-1, |id| id.0));
+    let image = &view.image;
+    let leader = BrokerId(view.controller.map_or(-1, |id| id.0));
     // Entries count from 1: the end is one behind the last one.
     let end = image.offset().0.saturating_add(1);
     let replica = |id: &NodeId| {
@@ -116,23 +124,20 @@ fn describe(
         let (mut heard_ms, mut caught_up_ms) = (UNKNOWN, UNKNOWN);
         if let Some(position) = positions.iter().find(|it| it.node_id == *id && it.end > 0) {
             state.log_end_offset = 1_i64.saturating_add_unsigned(position.end);
-            heard_ms = context
-                .now
-                .wall_ms
-                .saturating_sub_unsigned(position.silent_ms);
+            heard_ms = now.wall_ms.saturating_sub_unsigned(position.silent_ms);
             if state.log_end_offset >= end {
                 caught_up_ms = heard_ms;
             }
-        } else if *id == context.view.node_id {
+        } else if *id == view.node_id {
             state.log_end_offset = end;
-            if context.view.controller == Some(*id) {
-                caught_up_ms = context.now.wall_ms;
+            if view.controller == Some(*id) {
+                caught_up_ms = now.wall_ms;
             }
         }
         if version >= 1 {
             (state.last_fetch_timestamp, state.last_caught_up_timestamp) = (heard_ms, caught_up_ms);
         }
-        if let Some(directory) = member(context, *id)
+        if let Some(directory) = member(view, *id)
             .and_then(|it| it.directory)
             .filter(|_| version >= 2)
         {
@@ -150,6 +155,6 @@ fn describe(
         .with_leader_id(leader)
         .with_leader_epoch(i32::try_from(image.term()).unwrap_or(i32::MAX))
         .with_high_watermark(end)
-        .with_current_voters(context.view.voters.iter().map(replica).collect())
+        .with_current_voters(view.voters.iter().map(replica).collect())
         .with_observers(observers.collect()))
 }

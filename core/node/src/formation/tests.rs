@@ -146,3 +146,64 @@ fn a_slow_start_founds_nothing_before_it_has_asked() {
     node.decide(Mono(0).plus_ms(99_000), false);
     assert_eq!(node.hello.standing, Standing::Undecided);
 }
+
+/// When node 1 founds, in whole seconds, if it hears `news` before each decision.
+fn founds_at(news: impl Fn(&mut Formation, i64)) -> Option<i64> {
+    let mut node = node(1, |_| ());
+    (0..100).find(|second| {
+        news(&mut node, *second);
+        node.decide(Mono(0).plus_ms(second * 1_000), false);
+        node.hello.standing != Standing::Undecided
+    })
+}
+
+#[test]
+fn the_timeout_runs_only_while_a_majority_answers() {
+    let check = |answers: fn(i64) -> bool, expected| {
+        let found = founds_at(|node, second| {
+            node.answered(address(2), blank(2).filter(|_| answers(second)));
+            node.answered(address(3), None);
+        });
+        assert_eq!(found, Some(expected));
+    };
+    check(|second| second >= 30, 40);
+    check(|second| second != 9, 20);
+}
+
+#[test]
+fn nothing_is_founded_beside_a_node_that_runs() {
+    let check = |third: fn(&mut Formation, i64), expected| {
+        let found = founds_at(|node, second| {
+            node.answered(address(2), blank(2));
+            node.answered(address(3), None);
+            third(node, second);
+        });
+        assert_eq!(found, expected);
+    };
+    check(|node, _| node.ignored(address(3)), None);
+    check(|node, _| node.called(&member(3, 1, 7).unwrap()), None);
+    check(|node, _| node.called(&blank(3).unwrap()), Some(10));
+    let ends = |node: &mut Formation, second| {
+        if second < 30 {
+            node.ignored(address(3));
+        }
+    };
+    check(ends, Some(40));
+    let founds_another = |node: &mut Formation, _| {
+        let standing = Standing::Founding(2);
+        node.answered(address(3), blank(3).map(|it| Hello { standing, ..it }));
+    };
+    check(founds_another, None);
+}
+
+#[test]
+fn a_name_that_may_be_shared_makes_no_founder() {
+    let mut node = node(1, |start| {
+        start.list.drain(..2);
+        start.list[0].node_id = None;
+    });
+    node.answered(address(3), Some(node.hello.clone()));
+    node.decide(Mono(0), false);
+    let line = node.waiting(&|_| String::new()).unwrap();
+    assert!(line.contains("this node answers there"), "{line}");
+}

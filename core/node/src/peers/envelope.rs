@@ -76,7 +76,7 @@ pub(super) fn read_envelope(frame: &Bytes) -> Result<Envelope, String> {
     .into_iter();
     let Some(kind) = kinds.find(|kind| (*kind as i16, 0) == (api_key, version)) else {
         return Err(format!(
-            "request {api_key} version {version}, and this listener serves other nodes of the cluster only"
+            "request {api_key} version {version}, and this listener serves other nodes of the cluster only, and tools that describe the controllers"
         ));
     };
     let read = || -> Result<Envelope, WireError> {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use chronik_controller::{Hello, PeerAddress};
+use chronik_controller::PeerAddress;
 use chronik_model::Mono;
 
 use super::envelope::read_hello;
@@ -90,7 +90,10 @@ impl Greetings {
     }
 
     pub(super) fn lost(&mut self, id: LinkId, out: &mut Vec<PeersOutput>) {
-        out.extend(self.0.remove(&id).map(|call| answer(call.address, None)));
+        out.extend(self.0.remove(&id).map(|call| match call.queued {
+            Some(_) => tell(Greeting::Answered(call.address, None)),
+            None => tell(Greeting::Ignored(call.address)),
+        }));
     }
 
     pub(super) fn answered(
@@ -102,12 +105,12 @@ impl Greetings {
         let call = self.0.get_mut(&id).expect("the caller has looked");
         let hello = call.deadline.take().and_then(|_| read_hello(frame));
         let hello = hello.ok_or("what answers there is no raft listener of this version")?;
-        out.push(answer(call.address.clone(), Some(hello)));
+        out.push(tell(Greeting::Answered(call.address.clone(), Some(hello))));
         Ok(())
     }
 }
 
-fn answer(address: PeerAddress, hello: Option<Hello>) -> PeersOutput {
-    let greeting = Box::new(Greeting::Answered(address, hello));
+fn tell(greeting: Greeting) -> PeersOutput {
+    let greeting = Box::new(greeting);
     PeersOutput::Message(Message::Quorum(QuorumInput::Greeting(greeting)))
 }

@@ -46,6 +46,11 @@ pub(super) fn lines(
             events.entry(event).or_insert((*partition, 0)).1 += 1;
         }
     }
+    // That is how a cluster of one stops.
+    let is_alone = image.members().is_some_and(|it| it.nodes.len() == 1);
+    if is_alone && image.brokers().all(|it| it.fenced == Some(Cause::Shutdown)) {
+        events.remove(&Event::Leaderless);
+    }
     lines.extend(events.into_iter().map(|(event, (first, count))| {
         let topic = image
             .topic(first.topic_id)

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_controller::{ControllerInput, Hello, MAX_MEMBERS, Member, PeerAddress, Standing};
+use chronik_controller::{
+    ControllerInput, Hello, MAX_MEMBERS, Member, Members, PeerAddress, Standing,
+};
 use chronik_model::{Mono, NodeId, Now};
 
 use super::Quorum;
@@ -20,8 +22,10 @@ const SETTLED_MS: i64 = 5_000;
 pub enum Greeting {
     /// Another node introduces itself, and waits for [`PeersInput::GreetBack`].
     Asked(PeerTicket, Hello),
-    /// The node at this address has answered, or will not.
+    /// The node at this address has answered, or no connection came about.
     Answered(PeerAddress, Option<Hello>),
+    /// A connection to this address stood, and has ended without an answer.
+    Ignored(PeerAddress),
 }
 
 /// See the module.
@@ -143,8 +147,9 @@ impl Membership {
         }
     }
 
-    /// Acts on what another node says. Returns whether that node belongs to this cluster, or wants to.
-    fn hear(&mut self, other: &Hello, out: &mut Vec<Message>) -> bool {
+    /// Acts on what another node says. Returns whether that node belongs to this cluster, or wants to. This cluster has
+    /// so many `topics`.
+    fn hear(&mut self, other: &Hello, topics: usize, out: &mut Vec<Message>) -> bool {
         let own = self.hello();
         let Some((ours, theirs)) = own.members.as_ref().zip(other.members.as_ref()) else {
             return false;
@@ -159,11 +164,29 @@ impl Membership {
             return false;
         }
         if own.cluster_id != other.cluster_id || own.standing != Standing::of(theirs) {
-            let line = format!(
-                "node {id} at {address} belongs to another cluster ({}, generation {}) than this node ({}, generation {}). Clusters never merge: stop the nodes of the one that is not wanted, and empty their data directories",
-                other.cluster_id, theirs.generation, own.cluster_id, ours.generation
+            let name = |hello: &Hello, members: &Members| {
+                let (generation, origin) = (members.generation, members.origin);
+                let id = &hello.cluster_id;
+                format!("{id}, generation {generation}, origin {origin:016x}")
+            };
+            let what = format!(
+                "node {id} at {address} belongs to another cluster ({}) than this node ({})",
+                name(other, theirs),
+                name(own, ours)
             );
-            if self.warned.len() < MAX_MEMBERS && self.warned.insert(line.clone()) {
+            let earlier = match (had(ours, &other.node), had(theirs, &own.node)) {
+                (true, false) => format!(
+                    "This node's cluster has the earlier data: node {id} was in it with another data directory. "
+                ),
+                (false, true) => format!(
+                    "Node {id}'s cluster has the earlier data: this node was in it with another data directory. "
+                ),
+                _ => String::new(),
+            };
+            let line = format!(
+                "{what}. {earlier}Topics in this node's cluster: {topics}. Clusters never merge: stop the nodes of the one that is not wanted, and empty their data directories"
+            );
+            if self.warned.len() < MAX_MEMBERS && self.warned.insert(what) {
                 out.push(Message::Process(Order::Tell(Severity::Warning, line)));
             }
             return false;
@@ -245,6 +268,12 @@ impl Membership {
     }
 }
 
+/// Whether these members know the node's id with another directory than it has now.
+fn had(members: &Members, node: &Member) -> bool {
+    let seat = members.get(node.node_id);
+    seat.is_some_and(|it| it.directory.is_some() && it.directory != node.directory)
+}
+
 impl Quorum {
     /// Why this node has no cluster yet, if it has none. `trouble` knows what became of the last connection to an address.
     #[must_use]
@@ -253,21 +282,27 @@ impl Quorum {
     }
 
     pub(super) fn greeting(&mut self, now: Now, greeting: Greeting, out: &mut Vec<Message>) {
+        let topics = self.controller.image().topic_count();
         let membership = &mut self.member().membership;
         match greeting {
             Greeting::Asked(ticket, hello) => {
                 let own = Box::new(membership.hello().clone());
                 out.push(Message::Peers(PeersInput::GreetBack(ticket, own)));
-                if membership.hear(&hello, out) {
+                membership.formation.called(&hello);
+                if membership.hear(&hello, topics, out) {
                     self.tell(now, ControllerInput::Introduced(hello.node));
                 }
             }
             Greeting::Answered(address, answer) => {
-                if let Some(hello) = answer.as_ref().filter(|it| membership.hear(it, out)) {
+                if let Some(hello) = answer
+                    .as_ref()
+                    .filter(|it| membership.hear(it, topics, out))
+                {
                     membership.yield_to(&hello.node, out);
                 }
                 membership.formation.answered(address, answer);
             }
+            Greeting::Ignored(address) => membership.formation.ignored(address),
         }
         self.review_membership(now, out);
     }

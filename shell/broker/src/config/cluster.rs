@@ -10,8 +10,10 @@ use chronik_node::{ClusterStart, FORMATION_TIMEOUT, Listed, MAX_MEMBERS, PeerAdd
 
 use super::cluster_file::{Addresses, ListedNode, Parsed};
 use super::failure::ConfigFailure;
-use super::settings::Settings;
+use super::settings::{Origin, Setting, Settings};
 use super::{HostPort, Listener, kraft, parsed};
+
+const TIMEOUT: &str = "formation.timeout.ms";
 
 /// What makes a server a node of a cluster, from a cluster file or from Kafka's keys.
 #[derive(Debug, Clone)]
@@ -39,7 +41,7 @@ impl ClusterConfig {
         (bind, advertised): (HostPort, HostPort),
         broker_listener: Option<usize>,
     ) -> Self {
-        let timeout = parsed(settings, "formation.timeout.ms")
+        let timeout = parsed(settings, TIMEOUT)
             .map(|ms: i64| u64::try_from(ms).ok().map(Duration::from_millis));
         Self {
             list,
@@ -72,6 +74,17 @@ impl ClusterConfig {
     }
 }
 
+/// Makes founders wait for their whole list, unless the settings say otherwise. A pod that is away has no name and
+/// refuses nothing, whether its volume has data or not.
+pub(super) fn wait_under_kubernetes(settings: &mut Settings, variables: &[(String, String)]) {
+    const MARK: &str = "KUBERNETES_SERVICE_HOST";
+    let is_pod = variables.iter().any(|it| it.0 == MARK && !it.1.is_empty());
+    if is_pod && settings.text(TIMEOUT).is_none() {
+        let origin = Origin::Environment(MARK.to_owned());
+        settings.set(Setting::new(TIMEOUT, "-1", origin));
+    }
+}
+
 /// What a cluster file says of the cluster.
 #[derive(Debug, Clone)]
 pub(super) struct Cluster {
@@ -92,7 +105,8 @@ pub(super) struct Cluster {
 /// A node among several on one host. Each needs a default data directory and metrics port of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct SharedHost {
-    pub(super) node_id: i32,
+    /// What the name of the default data directory ends with.
+    pub(super) node_id: Option<i32>,
     /// What is added to the default metrics port.
     pub(super) place: u16,
 }
@@ -163,7 +177,7 @@ fn shared_host(own: &Node, others: &[Node]) -> Option<SharedHost> {
     near().next()?;
     let place = near().filter(|other| other.id < own.id).count();
     Some(SharedHost {
-        node_id: own.id,
+        node_id: Some(own.id),
         place: u16::try_from(place).ok()?,
     })
 }

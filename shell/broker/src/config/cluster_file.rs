@@ -43,6 +43,7 @@ pub(super) fn read(
     let table: Table = toml::from_str(text).map_err(mistyped)?;
     let mut failure = ConfigFailure::default();
     check_names(file, &table, &mut failure);
+    check_filled(file, &table, &mut failure);
     failure.unless_any(())?;
     let parsed: Parsed = toml::from_str(text).map_err(mistyped)?;
     translate(file, &parsed, node_id)
@@ -91,11 +92,11 @@ fn translate(
 ) -> Result<ClusterFile, ConfigFailure> {
     let mut failure = ConfigFailure::default();
     check_addresses(file, parsed, &mut failure);
+    let node_id = node_id.or(parsed.node_id);
     let cluster = if parsed.peers.len() > 1 {
-        let node_id = node_id.or(parsed.node_id);
         cluster::resolve(file, parsed, node_id, &mut failure)
     } else {
-        check_only_peer(file, parsed, &mut failure);
+        check_only_peer(file, parsed, node_id, &mut failure);
         None
     };
     let origin = Origin::File {
@@ -159,8 +160,8 @@ fn plaintext(address: &str) -> String {
     format!("PLAINTEXT://{address}")
 }
 
-fn check_only_peer(file: &str, parsed: &Parsed, failure: &mut ConfigFailure) {
-    if let ([peer], Some(node_id)) = (parsed.peers.as_slice(), parsed.node_id)
+fn check_only_peer(file: &str, parsed: &Parsed, node_id: Option<i32>, failure: &mut ConfigFailure) {
+    if let ([peer], Some(node_id)) = (parsed.peers.as_slice(), node_id)
         && peer.id != node_id
     {
         failure.add(format!(
@@ -251,6 +252,31 @@ fn scalar(value: &Value, separator: &str) -> Option<String> {
             .collect::<Option<Vec<_>>>()
             .map(|items| items.join(separator)),
         Value::Datetime(_) | Value::Table(_) => None,
+    }
+}
+
+/// What is wrong with a file that says nothing.
+pub(super) fn empty(file: &dyn std::fmt::Display) -> String {
+    format!(
+        "{file}: it has no settings: check what writes it, or start without it to have the defaults"
+    )
+}
+
+/// Refuses what a failed template leaves. Defaults in its place would make another server than was meant.
+fn check_filled(file: &str, table: &Table, failure: &mut ConfigFailure) {
+    if table.is_empty() {
+        failure.add(empty(&file));
+    }
+    let is_empty = |value: &Value| {
+        value.as_str().is_some_and(|it| it.trim().is_empty())
+            || value.as_array().is_some_and(Vec::is_empty)
+    };
+    for name in ["cluster_id", "data_dir", "peers"] {
+        if table.get(name).is_some_and(is_empty) {
+            failure.add(format!(
+                "{file}: {name} is empty: give it a value, or remove it to have the default"
+            ));
+        }
     }
 }
 
@@ -412,6 +438,12 @@ mod tests {
         };
         check("[bind]\nsearch = \"6080\"", 78, "bind.search");
         check(&format!("node_id = 2\n{PEER}"), 78, "node_id is 2");
+        check("", 78, "no settings");
+        check("# node_id = 1\n", 78, "no settings");
+        check("data_dir = \"\"", 78, "data_dir is empty");
+        check("cluster_id = \" \"", 78, "cluster_id is empty");
+        check("peers = []", 78, "peers is empty");
+        assert!(read("n.toml", PEER, Some(2)).is_err());
         check("nod_id = 1", 78, "did you mean node_id?");
         check("[bind]\nkafak = \"a:1\"", 78, "did you mean bind.kafka?");
         check(

@@ -1,13 +1,15 @@
 //! A cluster in Kafka's words: `controller.quorum.voters`, `controller.quorum.bootstrap.servers` and `process.roles`.
 
+use chronik_cli::waiting::is_this_machine;
 use chronik_model::NodeId;
-use chronik_node::{Listed, MAX_MEMBERS, Roles};
+use chronik_node::{Listed, MAX_MEMBERS, PeerAddress, Roles};
 
 use super::cluster::{BROKER_LISTENER, ClusterConfig, SharedHost};
 use super::failure::ConfigFailure;
 use super::listeners::{self, items};
-use super::settings::Settings;
-use super::{HostPort, Listener, ServerConfig};
+use super::providers::World;
+use super::settings::{Setting, Settings};
+use super::{DEFAULT_NODE_ID, HostPort, Listener, ServerConfig, host_name};
 
 const VOTERS: &str = "controller.quorum.voters";
 const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
@@ -22,25 +24,103 @@ pub(super) fn roles(settings: &Settings) -> Roles {
     }
 }
 
-/// The nodes that the settings name; `None` for a single server, which has both roles and names one node at most.
-pub(super) fn list(
-    settings: &Settings,
-    founds: bool,
-    failure: &mut ConfigFailure,
-) -> Option<Vec<Listed>> {
-    let key = [VOTERS, BOOTSTRAP]
-        .into_iter()
-        .find(|key| settings.text(key).is_some());
-    let needs_others = roles(settings) != Roles::Both;
-    let Some(setting) = key.and_then(|key| settings.get(key)) else {
-        if needs_others {
+/// The nodes that Kafka's keys name.
+#[derive(Debug)]
+pub(super) struct List {
+    nodes: Vec<Listed>,
+    /// Set if that is one node, and this one has both roles and no `--found`.
+    single: Option<Single>,
+}
+
+/// Who the one node of a list is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Single {
+    Own,
+    Other,
+}
+
+impl List {
+    /// See [`super::only_voter`].
+    pub(super) fn is_only_voter(&self) -> bool {
+        self.single == Some(Single::Own)
+    }
+
+    /// Kafka's files say nothing of metrics. Where all nodes are on one host, each takes the port of its id.
+    pub(super) fn shared_host(&self, node_id: Option<NodeId>) -> Option<SharedHost> {
+        let NodeId(node_id) = node_id.filter(|_| !self.is_only_voter())?;
+        let first = HostPort::new(&self.nodes.first()?.quorum.host, 0);
+        let is_one_host = self.nodes.iter().all(|it| it.quorum.host == first.host)
+            && (self.nodes.len() > 1 || first.is_loopback());
+        is_one_host.then_some(SharedHost {
+            // A standalone server may have left its data in the default directory, which must not be passed over.
+            node_id: self.single.is_none().then_some(node_id),
+            place: u16::try_from(node_id).ok()?,
+        })
+    }
+}
+
+/// `None` if the settings name no node. `founds` is `--found`.
+pub(super) fn list(settings: &Settings, founds: bool, failure: &mut ConfigFailure) -> Option<List> {
+    let written = || {
+        [VOTERS, BOOTSTRAP]
+            .map(|key| settings.get(key))
+            .into_iter()
+            .flatten()
+    };
+    let has_both_roles = roles(settings) == Roles::Both;
+    let Some(setting) = written().find(|it| items(&it.value).next().is_some()) else {
+        if let Some(empty) = written().next() {
+            failure.add(empty.problem(
+                "it names no node: list the controllers, or remove it to have a standalone server",
+            ));
+        } else if !has_both_roles {
             failure.add(format!("process.roles: a node with one role needs others: set {VOTERS}, or write broker,controller"));
         }
         return None;
     };
-    if items(&setting.value).count() < 2 && !needs_others && !founds {
-        return None;
+    let nodes = nodes(setting, failure);
+    let own_id = super::node_id(settings, &mut ConfigFailure::default()).unwrap_or(DEFAULT_NODE_ID);
+    let single = match nodes.as_slice() {
+        [only] if has_both_roles && !founds => Some(match only.node_id {
+            Some(id) if id == own_id => Single::Own,
+            Some(NodeId(id)) => {
+                failure.add(setting.problem(&format!(
+                    "it names only node {id}, and this is node {} with the role of a controller. To join node {id}, list this node too, or set process.roles=broker. To run alone, name this node",
+                    own_id.0
+                )));
+                Single::Other
+            }
+            None if is_own_address(settings, &only.quorum) => Single::Own,
+            None => Single::Other,
+        }),
+        _ => None,
+    };
+    Some(List { nodes, single })
+}
+
+/// Whether an address leads to this node's quorum, and to no other. It may look the name up.
+fn is_own_address(settings: &Settings, address: &PeerAddress) -> bool {
+    let address = HostPort::new(&address.host, address.port);
+    let (bind, advertised) = listeners::of_controller(settings);
+    let is_same =
+        |it: &HostPort| it.port == address.port && it.host.eq_ignore_ascii_case(&address.host);
+    if bind.iter().chain(&advertised).any(is_same) {
+        return true;
     }
+    if bind.as_ref().is_some_and(|it| it.port != address.port) {
+        return false;
+    }
+    let found = address.bind_addresses().unwrap_or_default();
+    let is_bound = |bind: HostPort| {
+        let bound = bind.bind_addresses().unwrap_or_default();
+        found.iter().any(|it| bound.contains(it))
+    };
+    !found.is_empty()
+        && found.iter().all(|it| is_this_machine(it.ip()))
+        && bind.filter(|it| !it.is_wildcard()).is_none_or(is_bound)
+}
+
+fn nodes(setting: &Setting, failure: &mut ConfigFailure) -> Vec<Listed> {
     let mut list: Vec<Listed> = Vec::new();
     for item in items(&setting.value) {
         let is_twin = |a: &Listed, b: &Listed| {
@@ -59,16 +139,7 @@ pub(super) fn list(
     if list.len() > MAX_MEMBERS {
         failure.add(setting.problem(&format!("a cluster has {MAX_MEMBERS} nodes at most")));
     }
-    Some(list)
-}
-
-/// A warning for a single server whose only voter is another node: somebody may have meant it to join that node.
-pub(super) fn foreign_voter(settings: &Settings, config: &ServerConfig) -> Option<String> {
-    let voter = listed(settings.text(VOTERS)?, true).ok()?.node_id?;
-    (config.cluster.is_none() && config.node_id? != voter).then(|| format!(
-        "{VOTERS} names only node {}, so this is a standalone server. To join that node's cluster, list this node too, and start it with an empty data directory",
-        voter.0
-    ))
+    list
 }
 
 fn listed(item: &str, has_id: bool) -> Result<Listed, String> {
@@ -96,29 +167,27 @@ fn listed(item: &str, has_id: bool) -> Result<Listed, String> {
     })
 }
 
-/// Kafka's files say nothing of metrics. Where all nodes are on one host, each takes the port of its id.
-pub(super) fn shared_host(list: &[Listed], node_id: Option<NodeId>) -> Option<SharedHost> {
-    let NodeId(node_id) = node_id?;
-    let first = HostPort::new(&list.first()?.quorum.host, 0);
-    let is_one_host = list.iter().all(|it| it.quorum.host == first.host)
-        && (list.len() > 1 || first.is_loopback());
-    let place = u16::try_from(node_id).ok()?;
-    is_one_host.then_some(SharedHost { node_id, place })
-}
-
 /// Finds where this node serves the quorum and other brokers.
 ///
 /// # Errors
 /// The settings do not say it, or contradict each other.
 pub(super) fn resolve(
-    settings: &Settings,
-    config: &ServerConfig,
-    list: Vec<Listed>,
+    (settings, world): (&Settings, &World<'_>),
+    config: &mut ServerConfig,
+    list: List,
 ) -> Result<ClusterConfig, ConfigFailure> {
+    let (is_only_voter, mut list) = (list.is_only_voter(), list.nodes);
     let node_id = config.node_id.ok_or_else(|| {
         ConfigFailure::invalid("node.id is missing: give each node of a cluster an id of its own")
     })?;
     let brokers = broker_listener(settings, &config.listeners)?;
+    let is_remote = |it: &Listed| !HostPort::new(&it.quorum.host, 0).is_loopback();
+    let is_spread = list.iter().any(is_remote);
+    let is_local = brokers.is_some_and(|index| config.listeners[index].local_only);
+    // Clients of the only voter keep `localhost`, as those of any single server.
+    if is_local && is_spread && !is_only_voter {
+        advertise_host_name(&mut config.listeners, world);
+    }
     let for_brokers = brokers.and_then(|index| config.listeners.get(index));
     let (bind, advertised) = listeners::of_controller(settings);
     // Kafka's brokers call their controllers. Here the leader calls them, at any free port.
@@ -132,16 +201,27 @@ pub(super) fn resolve(
     let advertised = own
         .map(|it| HostPort::new(&it.quorum.host, it.quorum.port))
         .or_else(|| advertised.into_iter().chain([bind.clone()]).find(|it| !it.is_wildcard()))
-        .or_else(|| for_brokers.map(|it| HostPort::new(&it.advertised.host, bind.port)))
+        .or_else(|| {
+            let named = list.first().filter(|_| is_only_voter && is_spread);
+            let host = named.map(|it| &it.quorum.host).or_else(|| Some(&for_brokers?.advertised.host));
+            let host = host.cloned().or_else(|| host_name::of(world))?;
+            Some(HostPort::new(&host, bind.port))
+        })
         .ok_or_else(|| ConfigFailure::invalid(
             "advertised.listeners does not say where other nodes reach this controller: add CONTROLLER://HOST:PORT",
         ))?;
-    let is_remote = |it: &Listed| !HostPort::new(&it.quorum.host, 0).is_loopback();
-    if let Some(local) = for_brokers.filter(|it| it.local_only && list.iter().any(is_remote)) {
+    if let Some(local) = for_brokers.filter(|it| it.local_only && is_spread) {
         return Err(ConfigFailure::invalid(format!(
             "advertised.listeners does not say where other brokers reach this one: add {}://HOST:{}",
             local.name, local.bind.port
         )));
+    }
+    if is_only_voter {
+        list = vec![Listed {
+            node_id: Some(node_id),
+            quorum: advertised.clone().into(),
+            brokers: None,
+        }];
     }
     Ok(ClusterConfig::new(
         settings,
@@ -149,6 +229,19 @@ pub(super) fn resolve(
         (bind, advertised),
         brokers,
     ))
+}
+
+/// As in Kafka, a listener without a host is advertised under the name of this machine, if others can use that.
+fn advertise_host_name(listeners: &mut [Listener], world: &World<'_>) {
+    let Some(host) = host_name::of(world).filter(|it| !HostPort::new(it, 0).is_loopback()) else {
+        return;
+    };
+    for listener in listeners {
+        if listener.local_only && listener.bind.host.is_empty() {
+            listener.advertised.host.clone_from(&host);
+            listener.local_only = false;
+        }
+    }
 }
 
 /// Followers are served on the listener called BROKER, if there is one, and else on any.

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::failure::ConfigFailure;
+use super::providers::World;
 use super::settings::{Setting, Settings};
-use super::{Advertise, HostPort};
+use super::{Advertise, HostPort, host_name};
 
 /// An address that clients connect to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,6 +63,26 @@ pub(super) fn resolve(
         first.local_only = false;
     }
     failure.unless_any(listeners)
+}
+
+/// Writes the name of this machine where `advertised.listeners` gives clients a port without a host, as Kafka does.
+pub(super) fn fill_in_host(settings: &mut Settings, world: &World<'_>) {
+    let setting = settings.get(ADVERTISED);
+    let Some(mut setting) = setting.filter(|it| it.value.contains("://:")).cloned() else {
+        return;
+    };
+    let Some(host) = host_name::of(world) else {
+        return;
+    };
+    let protocols = Protocols::of(settings, &mut ConfigFailure::default());
+    let filled = items(&setting.value).map(|item| match item.split_once("://:") {
+        Some((name, port)) if !protocols.is_controller(&name.to_ascii_uppercase()) => {
+            format!("{name}://{host}:{port}")
+        }
+        _ => item.to_owned(),
+    });
+    setting.value = filled.collect::<Vec<_>>().join(",");
+    settings.set(setting);
 }
 
 /// What the first listener for the quorum listens on, and what it advertises. [`resolve`] reports their mistakes.

@@ -8,10 +8,12 @@ mod cluster_file;
 mod console;
 mod environment;
 mod failure;
+mod host_name;
 mod kraft;
 mod limits;
 mod listeners;
 mod logins;
+mod only_voter;
 mod properties;
 mod provided;
 mod providers;
@@ -23,6 +25,7 @@ use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_model::NodeId;
@@ -35,6 +38,7 @@ pub(crate) use console::ConsoleConfig;
 pub(crate) use failure::ConfigFailure;
 pub(crate) use listeners::Listener;
 pub(crate) use logins::{Issuer, KeySource, LoginConfig};
+pub(crate) use only_voter::stays_alone;
 pub(crate) use tls::{Place, TlsPort};
 
 use crate::args::ServerFlags;
@@ -60,6 +64,8 @@ pub(crate) struct ServerConfig {
     pub(crate) listeners: Vec<Listener>,
     /// `None` for a single server.
     pub(crate) cluster: Option<ClusterConfig>,
+    /// What the [only voter](only_voter) runs as if it can not open its side of a cluster.
+    pub(crate) alone: Option<Box<Self>>,
     /// Where metrics and health are served over HTTP.
     pub(crate) metrics: HostPort,
     /// Where search is served over HTTP, if at all.
@@ -107,9 +113,10 @@ pub(crate) const DEFAULT_NODE_ID: NodeId = NodeId(1);
 impl ServerConfig {
     /// The id of a cluster that this node founds; `None` for a single server that may make one up.
     pub(crate) fn first_cluster_id(&self) -> Option<String> {
+        let with_others = self.cluster.as_ref().filter(|_| self.alone.is_none());
         self.cluster_id
             .clone()
-            .or_else(|| self.cluster.as_ref().map(ClusterConfig::default_id))
+            .or_else(|| with_others.map(ClusterConfig::default_id))
     }
 
     /// Which of `listeners` is for other brokers; a single server has none.
@@ -177,6 +184,11 @@ fn load_from(
     if let Some(path) = flags.config.as_deref().or(environment.config.as_deref()) {
         let node_id = chosen_node(flags, &environment);
         let file = read_config(path, read_file, node_id)?;
+        // Kafka's image adds the variables to its file, so an empty one is usual there.
+        let is_all_empty = file.settings.is_empty() && environment.settings.is_empty();
+        if is_all_empty && path.extension().is_some_and(|it| it == "properties") {
+            return Err(ConfigFailure::invalid(cluster_file::empty(&path.display())));
+        }
         file.settings
             .into_iter()
             .for_each(|setting| settings.set(setting));
@@ -190,8 +202,10 @@ fn load_from(
         variables,
         read_file,
     };
-    let provided = provided::Provided::of(&settings, variables);
+    let provided = Arc::new(provided::Provided::of(&settings, variables));
     providers::resolve(&mut settings, &world)?;
+    listeners::fill_in_host(&mut settings, &world);
+    cluster::wait_under_kubernetes(&mut settings, variables);
     let mut failure = ConfigFailure::default();
     settings.check(&mut failure);
     access::check_keys(&settings, &mut failure);
@@ -200,10 +214,10 @@ fn load_from(
         .then(|| kraft::list(&settings, flags.found, &mut failure))
         .flatten();
     let shared_host = match &list {
-        Some(list) => kraft::shared_host(list, node_id(&settings, &mut ConfigFailure::default())),
+        Some(list) => list.shared_host(node_id(&settings, &mut ConfigFailure::default())),
         None => cluster.as_ref().and_then(|cluster| cluster.shared_host),
     };
-    let mut config = resolve(
+    let config = resolve(
         &settings,
         flags,
         environment,
@@ -211,20 +225,35 @@ fn load_from(
         notes,
         failure,
     )?;
+    let complete = |nodes| complete((&settings, &world, &provided), flags, config.clone(), nodes);
+    match list {
+        Some(list) if list.is_only_voter() => {
+            let alone = complete((None, None))?;
+            Ok(only_voter::choose(alone, complete((None, Some(list)))))
+        }
+        list => complete((cluster, list)),
+    }
+}
+
+/// Adds what depends on the other nodes, which a cluster file or Kafka's keys may name.
+fn complete(
+    (settings, world, provided): (&Settings, &providers::World<'_>, &Arc<provided::Provided>),
+    flags: &ServerFlags,
+    mut config: ServerConfig,
+    (cluster, list): (Option<Cluster>, Option<kraft::List>),
+) -> Result<ServerConfig, ConfigFailure> {
     let has_cluster_file = cluster.is_some();
     if let Some(cluster) = cluster {
-        join(&settings, &mut config, cluster)?;
+        join(settings, &mut config, cluster)?;
     } else if let Some(list) = list {
-        config.cluster = Some(kraft::resolve(&settings, &config, list)?);
+        config.cluster = Some(kraft::resolve((settings, world), &mut config, list)?);
     }
     take_roles(&mut config, flags.found)?;
-    tls::resolve((&settings, provided), &mut config, has_cluster_file)?;
-    logins::resolve((&settings, &world), flags, &mut config, has_cluster_file)?;
+    tls::resolve((settings, provided), &mut config, has_cluster_file)?;
+    logins::resolve((settings, world), flags, &mut config, has_cluster_file)?;
     let unreachable =
         unreachable_replicas(&config.static_broker).filter(|_| config.cluster.is_none());
     config.warnings.extend(unreachable);
-    let foreign = kraft::foreign_voter(&settings, &config);
-    config.warnings.extend(foreign);
     let open = access::warnings(&config);
     config.warnings.extend(open);
     routing::check(config)
@@ -352,10 +381,10 @@ fn resolve(
         .map_err(|problems| failure.absorb(problems))
         .unwrap_or_default();
     let node_id = node_id(settings, &mut failure);
-    let data_dir = data_dir(settings, &mut failure).unwrap_or_else(|| match shared_host {
-        Some(shared) => format!("{DEFAULT_DATA_DIR}-{}", shared.node_id).into(),
-        None => DEFAULT_DATA_DIR.into(),
-    });
+    let suffix = shared_host.and_then(|shared| shared.node_id);
+    let suffix = suffix.map(|id| format!("-{id}")).unwrap_or_default();
+    let data_dir = data_dir(settings, &mut failure)
+        .unwrap_or_else(|| format!("{DEFAULT_DATA_DIR}{suffix}").into());
     let place = shared_host.map_or(0, |shared| shared.place);
     failure.unless_any(())?;
 
@@ -374,6 +403,7 @@ fn resolve(
         search: search(settings, search_port, &listeners),
         listeners,
         cluster: None,
+        alone: None,
         tls: Vec::new(),
         logins: LoginConfig::default(),
         metrics: metrics(
@@ -424,9 +454,12 @@ fn node_id(settings: &Settings, failure: &mut ConfigFailure) -> Option<NodeId> {
 }
 
 fn data_dir(settings: &Settings, failure: &mut ConfigFailure) -> Option<PathBuf> {
-    let setting = settings
-        .stronger("log.dirs", "log.dir")
-        .filter(|dir| !dir.value.is_empty())?;
+    let setting = settings.stronger("log.dirs", "log.dir")?;
+    if setting.value.is_empty() {
+        failure.add(setting.problem(&format!(
+            "it is empty: name the data directory, or remove this to have {DEFAULT_DATA_DIR}"
+        )));
+    }
     let is_flag = matches!(setting.origin, Origin::Flag(_));
     // A flag names one directory, whatever characters are in it.
     if !is_flag && items(&setting.value).count() > 1 {
@@ -529,5 +562,7 @@ const DEFAULT_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod effect_tests;
+#[cfg(test)]
+mod kraft_tests;
 #[cfg(test)]
 mod tests;

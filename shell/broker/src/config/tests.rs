@@ -151,13 +151,17 @@ fn kafkas_own_file_works() {
     .unwrap();
     assert_eq!(config.listeners.len(), 1);
     assert!(!config.listeners[0].local_only);
-    assert_eq!(config.notes.len(), 2, "{:?}", config.notes);
     assert_eq!(
-        config.notes[1],
-        "accepted without effect: num.io.threads, num.network.threads, \
+        config.notes,
+        [
+            "accepted without effect: num.io.threads, num.network.threads, \
          socket.send.buffer.bytes"
+        ]
     );
-    assert!(config.warnings.is_empty(), "{:?}", config.warnings);
+    let [open] = config.warnings.as_slice() else {
+        panic!("{:?}", config.warnings);
+    };
+    assert!(open.contains("plain text"), "{open}");
 }
 
 #[test]
@@ -251,7 +255,7 @@ fn requests_are_as_large_as_was_asked_for_or_the_start_says_why_not() {
             (found, _) => panic!("{text}: {found:?}"),
         }
     };
-    check("", Ok(100 << 20));
+    check("num.partitions=1", Ok(100 << 20));
     let large = "socket.request.max.bytes=200000000\n";
     check(
         &format!("{large}message.max.bytes=190000000\n"),

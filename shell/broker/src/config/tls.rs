@@ -109,7 +109,7 @@ impl TlsPort {
 /// # Errors
 /// A port would be less safe than the settings say.
 pub(super) fn resolve(
-    (settings, provided): (&Settings, Provided),
+    (settings, provided): (&Settings, &Arc<Provided>),
     config: &mut ServerConfig,
     has_cluster_file: bool,
 ) -> Result<(), ConfigFailure> {
@@ -151,9 +151,8 @@ pub(super) fn resolve(
         failure.add(setting.problem("the listener between brokers speaks plain text: give it a key store, and this protocol in listener.security.protocol.map"));
     }
     add_http(config, &protocols, &mut ports, &mut failure);
-    let provided = Arc::new(provided);
     for port in &mut ports {
-        port.provided = Arc::clone(&provided);
+        port.provided = Arc::clone(provided);
     }
     config.tls = ports;
     let warnings = warnings(settings, config);

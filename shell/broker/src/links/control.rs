@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
 
+use chronik_cli::waiting::Notice;
 use chronik_model::Mono;
 use chronik_node::{ClusterView, Message, PeersInput, Quorum, QuorumInput, ShardId, ShardInput};
 use chronik_status::Pace;
@@ -30,6 +31,8 @@ pub(crate) struct Control {
     to_apply: Sender<Message>,
     /// When to say which nodes this one waits for, until it is registered.
     next_report: Option<Mono>,
+    /// Says the same to commands on this machine, for as long.
+    notice: Option<Notice>,
 }
 
 impl Control {
@@ -39,11 +42,13 @@ impl Control {
         quorum: Quorum,
         first: Vec<Message>,
         to_apply: Sender<Message>,
+        notice: Notice,
     ) -> Self {
         let hub = Arc::clone(&links.hub);
         hub.cluster.stepped(hub.clock.mono(), &quorum, &first);
         let mut control = Self {
             next_report: Some(hub.clock.mono() + FIRST_REPORT),
+            notice: Some(notice),
             hub,
             links,
             quorum,
@@ -64,6 +69,7 @@ impl Control {
             // Before the tick: a heartbeat that has arrived is not overdue.
             self.carry();
             self.timers();
+            self.answer_tools();
             self.carry();
             let report = self.quorum.report(self.hub.clock.mono(), &mut pace);
             *lock(&self.hub.status.raft) = Some(report);
@@ -82,10 +88,34 @@ impl Control {
         }
         if self.next_report.take_if(|at| *at <= now).is_some() && !self.hub.is_registered() {
             self.next_report = Some(now + REPEAT_INTERVAL);
-            let forming = self
-                .quorum
-                .waiting(&|address| self.links.troubles.last_reason(address));
-            tracing::info!("{}", forming.unwrap_or_else(|| self.links.report()));
+            tracing::info!("{}", self.waiting());
+        }
+    }
+
+    /// For whom this node waits.
+    fn waiting(&self) -> String {
+        let forming = self
+            .quorum
+            .waiting(&|address| self.links.troubles.last_reason(address));
+        forming.unwrap_or_else(|| self.links.report())
+    }
+
+    fn answer_tools(&mut self) {
+        self.notice.take_if(|_| self.hub.is_registered());
+        if let Some(notice) = &self.notice {
+            notice.tell(|| self.waiting());
+        }
+        for (id, frame) in std::mem::take(&mut self.links.questions) {
+            if !self.links.connections.contains_key(&id) {
+                continue;
+            }
+            let view = self.hub.view();
+            let view = view.ok_or_else(|| "this node has no cluster to describe yet".to_owned());
+            match view.and_then(|view| self.quorum.describe(&view, self.hub.clock.now(), &frame)) {
+                Ok(reply) => self.links.send(id, reply),
+                Err(reason) => self.links.refuse(id, &reason),
+            }
+            self.links.tell();
         }
     }
 

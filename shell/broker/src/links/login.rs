@@ -7,8 +7,8 @@ use bytes::Bytes;
 use chronik_model::rights::Operation::ClusterAction;
 use chronik_model::{Mono, Principal};
 use chronik_node::{
-    Caller, CallerStep, Door, LOGIN_DEADLINE_MS, LoginFailure, LoginReport, LoginRules, Logins,
-    Piece, Records, Verdict,
+    ApiKey, Caller, CallerStep, Door, LOGIN_DEADLINE_MS, LoginFailure, LoginReport, LoginRules,
+    Logins, Piece, Records, Verdict,
 };
 use chronik_security::authorizer::{Authorizer, Resource, Subject};
 use chronik_security::sasl::{Credentials, Entropy, KeySet};
@@ -150,6 +150,7 @@ impl Login {
                 let (verdict, report) = side.door.take(now, &frame, records, &mut side.entropy);
                 side.tell(report);
                 match verdict {
+                    Verdict::Serve if frame.starts_with(&API_VERSIONS) => return Ok(Some(frame)),
                     Verdict::Serve => {
                         return Err("this listener serves other nodes only".to_owned());
                     }
@@ -217,4 +218,6 @@ impl Listening {
     }
 }
 
+/// How the one request begins that may come before a login.
+const API_VERSIONS: [u8; 2] = ApiKey::ApiVersions.code().to_be_bytes();
 const TIMEOUT: Duration = Duration::from_millis(LOGIN_DEADLINE_MS.unsigned_abs());

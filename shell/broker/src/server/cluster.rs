@@ -4,6 +4,7 @@ use std::net::TcpListener as StdListener;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 
+use chronik_cli::waiting::Notice;
 use chronik_node::{Message, Peers, Quorum};
 use chronik_security::authorizer::Authorizer;
 
@@ -22,8 +23,9 @@ pub(super) fn start(
     config: &ServerConfig,
     (quorum, first): (Quorum, Vec<Message>),
     peers: Peers,
-    sockets: Vec<StdListener>,
+    (sockets, for_clients): (Vec<StdListener>, &[(usize, StdListener)]),
 ) -> Result<(), Failure> {
+    let notice = Notice::post(for_clients.iter().filter_map(|it| it.1.local_addr().ok()));
     listeners::open(config, &sockets)?;
     let most = u32::try_from(config.max_request_bytes).unwrap_or(u32::MAX);
     let authorizer = Authorizer::of(&config.static_broker).map(Arc::new);
@@ -72,6 +74,6 @@ pub(super) fn start(
     let (to_apply, messages) = channel();
     let hub = Arc::clone(hub);
     spawn("apply", move || control::apply(&hub, messages))?;
-    let control = Control::new(control, quorum, first, to_apply);
+    let control = Control::new(control, quorum, first, to_apply, notice);
     spawn("control", move || control.run()).map(drop)
 }

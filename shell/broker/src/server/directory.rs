@@ -88,6 +88,7 @@ impl DataDirectory {
         };
         let started = start.run(&mut self.disk, now).map_err(|error| {
             let code = match error {
+                StartError::CannotJoin => return Failure::new(Failure::CONFIG, error.to_string()),
                 StartError::Recovery(_) => "E0120 ",
                 StartError::MetadataLog(_) | StartError::Metadata(_) => "",
             };

@@ -91,7 +91,8 @@ impl Startup<'_> {
         let metrics = serve_metrics(&hub, config, &meta, loops, Arc::clone(&journal_counters))?;
         let has_joined = if config.cluster.is_some() {
             let quorum = (started.quorum, started.messages);
-            cluster::start(&hub, config, quorum, started.peers, self.sockets.quorum)?;
+            let sockets = (self.sockets.quorum, self.sockets.listeners.as_slice());
+            cluster::start(&hub, config, quorum, started.peers, sockets)?;
             process.join_cluster()
         } else {
             hub.start_quorum(started.quorum, started.messages);

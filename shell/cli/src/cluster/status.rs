@@ -186,11 +186,6 @@ impl Nodes {
             }
             self.addresses.rotate_left(1);
         }
-        reasons.dedup();
-        let brokers: Vec<String> = self.addresses.iter().map(ToString::to_string).collect();
-        doubtful.ok_or_else(|| CliError::Unreachable {
-            brokers: brokers.join(","),
-            reason: reasons.join("; "),
-        })
+        doubtful.ok_or_else(|| CliError::unreachable(&self.addresses, reasons))
     }
 }
