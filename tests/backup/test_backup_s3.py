@@ -99,3 +99,26 @@ def test_what_is_wrong_with_bucket_keys_or_server_is_said(server, started, monke
     assert "refused" in refusal(1, "list", place, "--timeout", "100ms")
     monkeypatch.delenv("AWS_SECRET_ACCESS_KEY")
     assert "S3 needs AWS_ACCESS_KEY_ID" in refusal(2, "list", place)
+
+
+def test_prune_says_that_a_bucket_with_versions_frees_nothing(server, started):
+    source = started()
+    assert server.put("versions", "") == "200"
+    enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+    assert server.put("versions?versioning=", enabled) == "200"
+    for place, has_versions in (("s3://versions/p", True), (f"s3://{BUCKET}/plain", False)):
+        for _ in range(2):
+            backup("create", place, brokers=source.bootstrap)
+        for flags in (["--dry-run"], []):
+            report = backup("prune", place, "--keep", "0s", *flags)
+            assert any("frees no space" in note for note in report["notes"]) == has_versions
+            assert (report["snapshots"], report["versioned"]) == (1, has_versions)
+
+
+def test_a_system_without_root_certificates_is_told_so(server, monkeypatch, tmp_path):
+    place = f"s3://{BUCKET}/roots"
+    monkeypatch.setenv("AWS_ENDPOINT_URL_S3", f"https://{seaweed.HOST}:{server.tls_port}")
+    monkeypatch.setenv("SSL_CERT_DIR", str(tmp_path))
+    assert "No root certificates were found: install the package ca-certificates" in refusal(1, "list", place)
+    monkeypatch.setenv("AWS_CA_BUNDLE", str(server.certificate))
+    assert "has no snapshot" in refusal(2, "list", place)

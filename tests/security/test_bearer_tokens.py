@@ -34,7 +34,7 @@ URL = "sasl.oauthbearer.jwks.endpoint.url"
 
 
 class KeyServer(http.server.ThreadingHTTPServer):
-    """Serves the keys at /keys, sends everything else there, and notes what it is asked."""
+    """Serves the keys at /keys, sends everything else to another scheme, and notes what it is asked."""
 
     def __init__(self, issuer: Issuer):
         super().__init__(("127.0.0.1", 0), KeyHandler)
@@ -46,7 +46,7 @@ class KeyHandler(http.server.BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         self.server.asked.append(self.path)
         self.send_response(self.server.status if self.path == "/keys" else 302)
-        self.send_header("Location", "/keys")
+        self.send_header("Location", f"https://127.0.0.1:{self.server.server_port}/keys")
         self.end_headers()
         self.wfile.write(self.server.issuer.path.read_bytes())
 
@@ -157,7 +157,7 @@ def test_only_the_configured_address_is_read(server: ChronikBroker, keys: KeySer
     broker.properties = sasl_listener(broker, BEARER) | keys.issuer.properties(f"{keys.url}/moved")
     broker.properties["sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"] = "10"
     status, said = refusal(broker)
-    assert (status, "it answers 302" in said) == (78, True), said
+    assert (status, "it redirects away from http" in said) == (78, True), said
     broker.properties[URL] = f"{keys.url}/unlisted"
     assert refusal(broker)[0] == 78
     assert set(keys.asked) == {"/keys", "/moved"}

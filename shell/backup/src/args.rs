@@ -26,7 +26,7 @@ pub enum BackupCommand {
     Restore(RestoreArgs),
     /// Restore into a throwaway broker and compare every batch. The status is 3 if they differ.
     Drill(DrillArgs),
-    /// Remove old snapshots, and the files that no snapshot needs. The newest snapshot always stays.
+    /// Remove old snapshots, and the files that no snapshot needs. The newest snapshot stays, and the newest copy of each topic that later runs left out.
     Prune(PruneArgs),
 }
 
@@ -184,6 +184,17 @@ impl Selection {
     ) -> Option<&str> {
         let mut patterns = self.included.iter().map(String::as_str);
         patterns.find(|pattern| !names.clone().any(|name| matches(pattern, name)))
+    }
+
+    /// A note for each `--exclude` that matches none of these names. It is no failure: the topic may come later.
+    pub(crate) fn idle_exclusions<'a>(
+        &self,
+        names: impl Iterator<Item = &'a str> + Clone,
+    ) -> Vec<String> {
+        let patterns = self.excluded.iter();
+        let idle = patterns.filter(|pattern| !names.clone().any(|name| matches(pattern, name)));
+        idle.map(|pattern| format!("--exclude {pattern} matches no topic"))
+            .collect()
     }
 }
 

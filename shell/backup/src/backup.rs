@@ -13,6 +13,8 @@ use crate::store::{self, Store};
 
 const SNAPSHOTS: &str = "snapshots";
 const DATA: &str = "data";
+/// Has an empty file whose name is the highest number that `prune` has removed behind a snapshot that stays.
+const PRUNED: &str = "pruned";
 
 /// See the module.
 #[derive(Debug)]
@@ -23,7 +25,7 @@ pub(crate) struct Backup {
 }
 
 impl Backup {
-    /// Nothing is read or written yet. `timeout` is for connecting to S3.
+    /// Nothing is read or written yet. `timeout` is how long S3 may be silent.
     pub(crate) fn at(place: &str, timeout: Duration) -> Result<Self, BackupError> {
         Ok(Self {
             store: store::open(place, timeout).map_err(BackupError::Usage)?,
@@ -101,6 +103,29 @@ impl Backup {
         self.remove(&snapshot_key(number))
     }
 
+    /// Up to this number, a snapshot that is not there is no loss.
+    pub(crate) fn pruned_up_to(&self) -> Result<u64, BackupError> {
+        Ok(self.prune_marks()?.into_keys().max().unwrap_or(0))
+    }
+
+    /// Raises [`Self::pruned_up_to`].
+    pub(crate) fn mark_pruned(&self, number: u64) -> Result<(), BackupError> {
+        self.write(&format!("{PRUNED}/{number:010}"), &[])?;
+        let marks = self.prune_marks()?;
+        let mut lower = marks.range(..number);
+        lower.try_for_each(|(_, key)| self.remove(key))
+    }
+
+    /// See [`Store::keeps_versions`].
+    pub(crate) fn keeps_versions(&self) -> bool {
+        self.store.keeps_versions()
+    }
+
+    /// See [`Store::refuses_keys`].
+    pub(crate) fn refuses_keys(&self) -> bool {
+        self.store.refuses_keys()
+    }
+
     /// Keys and sizes of all data files, those of unfinished runs included.
     pub(crate) fn data_files(&self) -> Result<BTreeMap<String, u64>, BackupError> {
         self.list(DATA)
@@ -132,6 +157,15 @@ impl Backup {
             file: format!("{}/{key}", self.place),
             why: why.into(),
         }
+    }
+
+    fn prune_marks(&self) -> Result<BTreeMap<u64, String>, BackupError> {
+        let numbered = |key: String| Some((key.rsplit('/').next()?.parse().ok()?, key));
+        Ok(self
+            .list(PRUNED)?
+            .into_keys()
+            .filter_map(numbered)
+            .collect())
     }
 
     fn get(&self, key: &str) -> Result<Vec<u8>, BackupError> {

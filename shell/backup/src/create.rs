@@ -42,7 +42,7 @@ pub(crate) fn run(
     let mut notes = Vec::new();
     let (number, previous) = newest(backup, &cluster_id, &mut notes)?;
     let (groups, groups_missing) = read_groups(cluster, args.allow_missing)?;
-    let (found, unselected) = select(args, cluster)?;
+    let (found, unselected) = select(args, cluster, &mut notes)?;
     let time_ms = now_ms();
     // Asked first, so that only an open transaction makes a high watermark lie behind a stable end.
     let high_watermarks = cluster.offsets(&found, Mark::HighWatermark, false);
@@ -173,8 +173,11 @@ fn read_groups(
 fn select(
     args: &CreateArgs,
     cluster: &mut Cluster,
+    notes: &mut Vec<String>,
 ) -> Result<(Vec<chronik_cli::Topic>, Vec<String>), BackupError> {
     let mut topics = cluster.topics()?;
+    let names = topics.iter().map(|it| it.name.as_str());
+    notes.extend(args.topics.idle_exclusions(names));
     topics.retain(|it| !it.internal && !it.name.is_internal());
     if let Some(pattern) = args
         .topics

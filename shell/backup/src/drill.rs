@@ -13,6 +13,7 @@ use serde_json::json;
 use crate::args::{DrillArgs, RestoreOptions};
 use crate::backup::Backup;
 use crate::cluster::{Cluster, Read};
+use crate::elsewhere::Elsewhere;
 use crate::error::BackupError;
 use crate::report::Report;
 use crate::restore;
@@ -71,7 +72,9 @@ pub(crate) fn run(
         rules: Some(crate::args::Rules::None),
         ..RestoreOptions::default()
     };
-    let mut report = restore::run(&options, (backup, &snapshot), &mut cluster).map_err(faulty)?;
+    let elsewhere = Elsewhere::find(backup, &snapshot, &args.topics).map_err(faulty)?;
+    let source = (backup, &snapshot, &elsewhere);
+    let mut report = restore::run(&options, source, &mut cluster).map_err(faulty)?;
 
     let topics = snapshot
         .topics
@@ -98,6 +101,7 @@ pub(crate) fn run(
         .first()
         .map(|_| format!("snapshot {} is not complete", snapshot.number));
     report.notes.extend(snapshot.held_back());
+    elsewhere.report(&snapshot, &args.topics, &mut report);
     Ok(report)
 }
 

@@ -71,7 +71,9 @@ pub(crate) fn verify(backup: &Backup) -> Result<Report, BackupError> {
     let numbers = backup.existing_numbers()?;
     let mut problems = Vec::new();
     let mut needed: BTreeMap<String, Needed> = BTreeMap::new();
-    for pair in numbers.windows(2).filter(|pair| pair[0] + 1 != pair[1]) {
+    let pruned = backup.pruned_up_to()?;
+    let is_loss = |pair: &&[u64]| pair[0].max(pruned) < pair[1] - 1;
+    for pair in numbers.windows(2).filter(is_loss) {
         problems.push(format!(
             "a snapshot between {} and {} is missing",
             pair[0], pair[1]

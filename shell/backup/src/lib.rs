@@ -10,6 +10,7 @@ mod create;
 mod data_file;
 mod digest;
 mod drill;
+mod elsewhere;
 mod error;
 mod inspect;
 mod prune;
@@ -31,6 +32,7 @@ pub use drill::{StartThrowaway, Throwaway};
 use args::CreateArgs;
 use backup::Backup;
 use cluster::Cluster;
+use elsewhere::Elsewhere;
 use error::BackupError;
 
 /// Runs a command. Results go to standard output; progress and one line about a failure go to standard error.
@@ -62,7 +64,12 @@ fn execute(
         BackupCommand::Verify { .. } => inspect::verify(&backup)?,
         BackupCommand::Restore(args) => {
             let snapshot = backup.choose(args.which)?;
-            restore::run(&args.options, (&backup, &snapshot), &mut cluster(globals)?)?
+            let (options, topics) = (&args.options, &args.options.topics);
+            let elsewhere = Elsewhere::find(&backup, &snapshot, topics)?;
+            let source = (&backup, &snapshot, &elsewhere);
+            let mut report = restore::run(options, source, &mut cluster(globals)?)?;
+            elsewhere.report(&snapshot, topics, &mut report);
+            report
         }
         BackupCommand::Drill(args) => {
             drill::run(args, &backup, globals.request_timeout(), throwaway)?
@@ -72,7 +79,7 @@ fn execute(
     report.print(globals.output)
 }
 
-/// Goes on until the process is ended. After a run that fails, the next one tries again.
+/// Goes on until the process is ended. After a run that fails, the next one tries again, unless it would need other keys.
 fn create_in_turns(
     args: &CreateArgs,
     backup: &Backup,
@@ -84,6 +91,7 @@ fn create_in_turns(
         match create::run(args, backup, &mut cluster(globals)?) {
             Ok(report) => report.print(globals.output)?,
             Err(error @ BackupError::Usage(_)) => return Err(error),
+            Err(error) if backup.refuses_keys() => return Err(error),
             Err(error) => tell(&error),
         }
         std::thread::sleep(next.saturating_duration_since(Instant::now()));

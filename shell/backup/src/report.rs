@@ -1,11 +1,15 @@
 //! What a command has done, for people and for programs.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use chronik_cli::{OutputFormat, plain};
 use serde_json::{Value, json};
 
 use crate::error::BackupError;
+
+/// Most topics that one note names. The JSON has all.
+const NAMED_TOPICS: usize = 20;
 
 /// See the module.
 #[derive(Debug)]
@@ -49,6 +53,23 @@ pub(crate) fn size(bytes: u64) -> String {
         Some((name, unit)) => format!("{}.{} {name}", bytes / unit, bytes % unit * 10 / unit),
         None => format!("{bytes} bytes"),
     }
+}
+
+/// For each key, the topics that have it: `topic a`, `topics b, c and 5 more`.
+pub(crate) fn topics_by<'a, K: Ord>(
+    topics: impl Iterator<Item = (&'a str, K)>,
+) -> BTreeMap<K, String> {
+    let mut groups: BTreeMap<K, Vec<&str>> = BTreeMap::new();
+    for (name, key) in topics {
+        groups.entry(key).or_default().push(name);
+    }
+    let text = |names: &[&str]| match names.split_at(names.len().min(NAMED_TOPICS)) {
+        ([name], []) => format!("topic {name}"),
+        (named, []) => format!("topics {}", named.join(", ")),
+        (named, more) => format!("topics {} and {} more", named.join(", "), more.len()),
+    };
+    let groups = groups.into_iter();
+    groups.map(|(key, names)| (key, text(&names))).collect()
 }
 
 /// `1 topic`, `2 topics`.

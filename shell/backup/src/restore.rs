@@ -16,6 +16,7 @@ use serde_json::json;
 use crate::args::RestoreOptions;
 use crate::backup::Backup;
 use crate::cluster::Cluster;
+use crate::elsewhere::Elsewhere;
 use crate::error::BackupError;
 use crate::report::{Report, count, size};
 use crate::snapshot::{Group, Snapshot};
@@ -25,11 +26,11 @@ use plan::Plan;
 
 pub(crate) fn run(
     options: &RestoreOptions,
-    (backup, snapshot): (&Backup, &Snapshot),
+    (backup, snapshot, elsewhere): (&Backup, &Snapshot, &Elsewhere<'_>),
     cluster: &mut Cluster,
 ) -> Result<Report, BackupError> {
     let began = Instant::now();
-    let plan = Plan::checked(options, (backup, snapshot), cluster)?;
+    let plan = Plan::checked(options, (backup, snapshot, elsewhere), cluster)?;
     let mut notes = plan.notes.clone();
     notes.extend(snapshot.held_back());
     let work = Work::new(("restored", "partitions"), options.rate);

@@ -210,8 +210,12 @@ impl Topic {
 
     /// The key of a partition's directory in the store.
     pub(crate) fn directory(&self, index: i32) -> String {
-        let name: String = self.name.chars().take(NAME_CHARACTERS).collect();
-        format!("data/{name}-{}/{index}", self.id)
+        format!("{}{}/{index}", Self::directory_start(&self.name), self.id)
+    }
+
+    /// How the keys of all files of topics with this name begin.
+    pub(crate) fn directory_start(name: &str) -> String {
+        format!("data/{name:.NAME_CHARACTERS$}-")
     }
 
     pub(crate) fn indexed(&self) -> impl Iterator<Item = (i32, &Partition)> {
@@ -239,6 +243,12 @@ impl Topic {
                 "{name} [{index}] is missing from offset {end} on: {why}"
             ))
         })
+    }
+
+    /// Whether a partition could not be read, and the snapshot before had no files of it to hand on.
+    pub(crate) fn lacks_a_partition(&self) -> bool {
+        let is_lacking = |it: &Partition| it.missing.is_some() && it.files.is_empty();
+        self.partitions.iter().any(is_lacking)
     }
 
     /// Whether its names make keys inside the backup, and its numbers are in order.

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use std::{fmt, io};
 
+use chronik_cli::without_password;
+
 /// No file of a backup is larger, and no larger one is read.
 pub(crate) const MAX_FILE_BYTES: u64 = 1 << 30;
 
@@ -26,6 +28,16 @@ pub(crate) trait Store: fmt::Debug + Sync {
 
     /// A file that is not there is no error.
     fn remove(&self, key: &str) -> io::Result<()>;
+
+    /// Whether the answers so far show that a removed file stays, as an old version.
+    fn keeps_versions(&self) -> bool {
+        false
+    }
+
+    /// Whether a request has failed because the keys are wrong or have expired. This process gets no others.
+    fn refuses_keys(&self) -> bool {
+        false
+    }
 }
 
 /// The store at a path or an `s3://` address.
@@ -33,11 +45,50 @@ pub(crate) trait Store: fmt::Debug + Sync {
 /// # Errors
 /// What is wrong with the address, or missing in the environment.
 pub(crate) fn open(place: &str, timeout: Duration) -> Result<Box<dyn Store>, String> {
+    let shown = without_password(place);
     match place.split_once("://") {
-        Some(("s3", rest)) => Ok(Box::new(s3::Bucket::open(rest, timeout)?)),
-        None if !place.is_empty() => Ok(Box::new(directory::Directory(place.into()))),
-        Some(_) | None => Err(format!(
-            "{place:?} is no place for a backup: give a directory, or s3://BUCKET/PREFIX"
+        Some(("s3", _)) if shown != place => Err(format!(
+            "write {shown}, and give the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
         )),
+        Some(("s3", rest)) => Ok(Box::new(s3::Bucket::open(rest, timeout)?)),
+        None if !place.is_empty() => match mistake(place) {
+            Some(why) => Err(format!(
+                "{place:?} {why}. For a directory of that name, write ./{place}"
+            )),
+            None => Ok(Box::new(directory::Directory(place.into()))),
+        },
+        Some(_) | None => Err(format!(
+            "{shown:?} is no place for a backup: give a directory, or s3://BUCKET/PREFIX"
+        )),
+    }
+}
+
+/// Why this is hardly meant as a path below the working directory.
+fn mistake(path: &str) -> Option<&'static str> {
+    let lower = path.trim_start().to_ascii_lowercase();
+    let first = lower.split('/').next().unwrap_or_default();
+    if first.ends_with(':') || first.starts_with("s3:") || lower.starts_with("s3//") {
+        Some("looks like an address: a bucket is written s3://BUCKET/PREFIX")
+    } else if first.starts_with(['~', '$', '"', '\'']) {
+        Some("was not expanded by a shell: give the full path")
+    } else {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::mistake;
+
+    #[test]
+    fn a_mistyped_address_and_what_no_shell_expanded_are_no_directories() {
+        let addresses = ["s3:/b/p", "S3:b", "s3//b", "gs:/b", "host:/backups"];
+        let unexpanded = ["~", "~/x", "~bob/x", "$HOME/x", "${DIR}", "\"/x\""];
+        for path in addresses.into_iter().chain(unexpanded) {
+            assert!(mistake(path).is_some(), "{path}");
+        }
+        for path in ["s3", "s3/b", "./s3:/b", "./~", "/a/~", "x~", "at-10:00/x"] {
+            assert_eq!(mistake(path), None, "{path}");
+        }
     }
 }

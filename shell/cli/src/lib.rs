@@ -14,6 +14,7 @@ mod doctor;
 mod embedded;
 mod error;
 mod group;
+mod http;
 mod login;
 mod member;
 mod offsets;
@@ -45,6 +46,7 @@ pub use consume::{ConsumeArgs, Isolation, aborted_in, fetch_request};
 pub use embedded::run_for_json;
 pub use error::{CliError, is_transient, is_unknown_topic};
 pub use group::{call_coordinator, wire_group};
+pub use http::{Http, first_cause, system_roots, variable, without_password};
 pub use login::{Login, LoginArgs, SaslExchange, SaslStep, TLS_SCRATCH_BYTES, Tls};
 pub use offsets::{
     EARLIEST, LATEST, list_offset, list_offset_as, list_offsets_request, offsets_at_once,

@@ -16,9 +16,9 @@ use chronik_security::sasl::{Credentials, LoginModule, Mechanism};
 use chronik_security::tls::client_config;
 use clap::Args;
 use rustls::ClientConfig;
-use rustls::pki_types::CertificateDer;
 
 use crate::error::CliError;
+use crate::http::system_roots;
 use properties::Properties;
 pub use sasl::{SaslExchange, SaslStep};
 pub use tls::{TLS_SCRATCH_BYTES, Tls};
@@ -233,10 +233,6 @@ fn read_file(path: &Path) -> Result<Vec<u8>, String> {
         return Err(format!("it has more than {MAX_FILE_BYTES} bytes"));
     }
     Ok(bytes)
-}
-
-fn system_roots() -> Vec<CertificateDer<'static>> {
-    rustls_native_certs::load_native_certs().certs
 }
 
 const MAX_FILE_BYTES: u64 = 16 << 20;

@@ -14,16 +14,10 @@ const MAX_TRIED: usize = 8;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KeySet(Vec<Key>);
 
-/// Why a document gives no keys.
+/// A document is no JWKS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum KeySetError {
-    /// It is something else.
-    #[error("it is no JSON object with a list \"keys\"")]
-    Malformed,
-    /// All its keys are symmetric, for encryption, too short or of unknown types.
-    #[error("it has no key for signatures of type RSA (from 2048 bits), P-256, P-384 or Ed25519")]
-    NoKeys,
-}
+#[error("it is no JSON object with a list \"keys\"")]
+pub struct KeySetError;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Key {
@@ -42,19 +36,20 @@ enum Public {
 }
 
 impl KeySet {
-    /// Reads a document. Keys that can not check signatures are left out.
+    /// Reads a document. Keys that can not or may not check signatures are left out, and none need be left.
     ///
     /// # Errors
-    /// It is malformed, or no key is left.
+    /// It is malformed.
     pub fn parse(document: &[u8]) -> Result<Self, KeySetError> {
-        let document: Value = serde_json::from_slice(document).or(Err(KeySetError::Malformed))?;
-        let keys = document.get("keys").and_then(Value::as_array);
-        let keys = keys.ok_or(KeySetError::Malformed)?;
-        let keys: Vec<Key> = keys.iter().filter_map(Key::read).collect();
-        if keys.is_empty() {
-            return Err(KeySetError::NoKeys);
-        }
-        Ok(Self(keys))
+        let document: Value = serde_json::from_slice(document).or(Err(KeySetError))?;
+        let keys = document["keys"].as_array().ok_or(KeySetError)?;
+        Ok(Self(keys.iter().filter_map(Key::read).collect()))
+    }
+
+    /// Whether it refuses every token.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// Checks that a key of the set has signed `text`.
@@ -87,7 +82,9 @@ impl Key {
         let point = || Some([vec![4], bytes("x")?, bytes("y")?].concat());
         // Some issuers put a zero in front, as Java's BigInteger does.
         let number = |name| Some(bytes(name)?.into_iter().skip_while(|it| *it == 0).collect());
-        if text("use").is_some_and(|purpose| purpose != "sig") {
+        let operations = &key["key_ops"];
+        let may_verify = operations.is_null() || operations.as_array()?.contains(&"verify".into());
+        if !may_verify || text("use").is_some_and(|purpose| purpose != "sig") {
             return None;
         }
         let public = match (text("kty")?, text("crv")) {

@@ -229,7 +229,8 @@ fn a_bearer_token_must_keep_every_rule() {
         check(1, (name, value), Some(expected));
     }
     let symmetric = br#"{"keys": [{"kty": "oct", "k": "c2VjcmV0"}]}"#;
-    assert_eq!(KeySet::parse(symmetric), Err(KeySetError::NoKeys));
+    assert_eq!(KeySet::parse(symmetric), Ok(KeySet::default()));
+    assert_eq!(KeySet::parse(b"[]"), Err(KeySetError));
 }
 
 #[test]

@@ -10,6 +10,7 @@ use crate::args::{RestoreOptions, matches};
 use crate::backup::Backup;
 use crate::cluster::Cluster;
 use crate::digest::sha256;
+use crate::elsewhere::Elsewhere;
 use crate::error::BackupError::{self, Usage};
 use crate::report::count;
 use crate::snapshot::{Committed, Group, Snapshot, Topic};
@@ -38,10 +39,10 @@ pub(super) struct Planned<'a> {
 impl<'a> Plan<'a> {
     pub(super) fn checked(
         options: &'a RestoreOptions,
-        (backup, snapshot): (&Backup, &'a Snapshot),
+        (backup, snapshot, elsewhere): (&Backup, &'a Snapshot, &Elsewhere<'_>),
         cluster: &mut Cluster,
     ) -> Result<Self, BackupError> {
-        let selected = select(options, snapshot)?;
+        let selected = select(options, snapshot, elsewhere)?;
         let (_, brokers) = cluster.introduce()?;
         if !cluster.can_restore()? {
             let why = "only a cluster of Chronik takes records with their offsets: check --brokers, or upgrade it";
@@ -210,13 +211,16 @@ pub(super) fn lacking(group: &Group, cluster: &mut Cluster) -> Result<Vec<Commit
 fn select<'a>(
     options: &RestoreOptions,
     snapshot: &'a Snapshot,
+    elsewhere: &Elsewhere<'_>,
 ) -> Result<Vec<&'a Topic>, BackupError> {
     let names = snapshot.topics.iter().map(|it| it.name.as_str());
     if let Some(pattern) = options.topics.unmatched(names) {
-        return Err(Usage(format!(
+        let mut said = vec![format!(
             "snapshot {} has no topic {pattern}",
             snapshot.number
-        )));
+        )];
+        said.extend(elsewhere.notes());
+        return Err(Usage(said.join("; ")));
     }
     let selected: Vec<_> = snapshot
         .topics

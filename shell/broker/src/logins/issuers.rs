@@ -1,24 +1,21 @@
 //! Reads the keys of the issuers of bearer tokens: once at the start, and then on a thread for each listener.
 //!
-//! Only the configured address is ever read. Redirects are not followed, and no token names an address.
+//! Only the configured address is ever read, and those that it redirects to. No token names an address.
 
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use chronik_cli::{Http, system_roots, without_password};
 use chronik_node::FrontendInput;
 use chronik_security::sasl::KeySet;
-use ureq::Agent;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use crate::config::{Issuer, KeySource};
 use crate::hub::{Hub, LoopMessage, lock};
 
-/// Time for one request with its answer.
-const REQUEST_TIME: Duration = Duration::from_secs(10);
-/// Of a JWKS document.
+/// Of a JWKS file.
 const MAX_BYTES: u64 = 1 << 20;
 
 /// Wakes the threads, by the index of their listener.
@@ -43,14 +40,14 @@ impl Reminders {
 /// The keys for the start. A server is asked until the longest wait has passed.
 ///
 /// # Errors
-/// Why there are none.
+/// Why they can not be read.
 pub(crate) fn first_keys(issuer: &Issuer) -> Result<Arc<KeySet>, String> {
     let (began, mut wait) = (Instant::now(), issuer.backoff);
     loop {
         let keys = read(&issuer.source);
         let is_file = matches!(issuer.source, KeySource::File(_));
         if keys.is_ok() || is_file || began.elapsed() + wait > issuer.max_backoff {
-            return keys;
+            return keys.inspect(|keys| warn_if_empty(keys));
         }
         std::thread::sleep(wait);
         wait *= 2;
@@ -59,13 +56,16 @@ pub(crate) fn first_keys(issuer: &Issuer) -> Result<Arc<KeySet>, String> {
 
 /// Runs until the process ends. While the keys can not be read, the last ones stay.
 pub(crate) fn refresh(hub: &Hub, (listener, issuer): (usize, &Issuer), reminders: &Receiver<()>) {
-    let mut last = Instant::now();
+    let (mut last, mut was_empty) = (Instant::now(), false);
     loop {
         if reminders.recv_timeout(issuer.refresh).is_ok() {
             // Anybody can send such tokens, and must not make this node flood the issuer.
             std::thread::sleep(issuer.max_backoff.saturating_sub(last.elapsed()));
         }
         let keys = insist(issuer);
+        if !std::mem::replace(&mut was_empty, keys.is_empty()) {
+            warn_if_empty(&keys);
+        }
         last = Instant::now();
         for handle in hub.loops() {
             let keys = FrontendInput::Keys(listener, Arc::clone(&keys));
@@ -101,37 +101,23 @@ fn read(source: &KeySource) -> Result<Arc<KeySet>, String> {
             let file = std::fs::File::open(path).map_err(|error| error.to_string());
             (path.display().to_string(), file.and_then(bounded))
         }
-        KeySource::Http(url) => (url.clone(), get(url)),
+        KeySource::Http(url) => {
+            let http = Http::to(url, || Ok(system_roots()));
+            (without_password(url), http.and_then(|it| it.get()))
+        }
     };
     let keys = document.and_then(|it| KeySet::parse(&it).map_err(|error| error.to_string()));
     keys.map(Arc::new)
         .map_err(|reason| format!("the keys for OAUTHBEARER can not be read from {name}: {reason}"))
 }
 
-#[expect(
-    deprecated,
-    reason = "ring lacks post-quantum key exchange, and compiles in half the time of aws-lc"
-)]
-fn get(url: &str) -> Result<Vec<u8>, String> {
-    let trusted = url.starts_with("https:");
-    let trusted = trusted.then(|| rustls_native_certs::load_native_certs().certs);
-    let trusted = trusted.iter().flatten();
-    let trusted = trusted.map(|it| Certificate::from_der(it).to_owned());
-    let tls = TlsConfig::builder()
-        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .root_certs(RootCerts::Specific(Arc::new(trusted.collect())));
-    let config = Agent::config_builder()
-        .http_status_as_error(false)
-        .max_redirects(0)
-        .proxy(None)
-        .timeout_global(Some(REQUEST_TIME))
-        .tls_config(tls.build());
-    let answer = Agent::from(config.build()).get(url).call();
-    let answer = answer.map_err(|error| error.to_string())?;
-    if answer.status() != 200 {
-        return Err(format!("it answers {}", answer.status()));
+/// An issuer may withdraw all its keys, so that is no failure.
+fn warn_if_empty(keys: &KeySet) {
+    if keys.is_empty() {
+        tracing::warn!(
+            "the issuer for OAUTHBEARER has no key for signatures of type RSA (from 2048 bits), P-256, P-384 or Ed25519. Every token is refused until it has one"
+        );
     }
-    bounded(answer.into_body().into_reader())
 }
 
 fn bounded(from: impl Read) -> Result<Vec<u8>, String> {

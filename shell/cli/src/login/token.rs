@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use base64::Engine;
@@ -12,16 +12,13 @@ use chronik_security::tls::read_trust_store;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls::pki_types::CertificateDer;
 use serde_json::Value;
-use ureq::Agent;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use super::properties::{Properties, read_pem};
-use super::{read_file, system_roots};
+use super::read_file;
+use crate::http::{Http, system_roots, without_password};
 use crate::output::plain;
 
 const URL_KEY: &str = "sasl.oauthbearer.token.endpoint.url";
-const REQUEST_TIME: Duration = Duration::from_secs(10);
-const MAX_ANSWER_BYTES: u64 = 1 << 20;
 /// What a form leaves as it is.
 const FORM: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
@@ -36,12 +33,13 @@ pub(super) struct Tokens {
 enum Source {
     /// It is read for each login, so that another program can renew it.
     File(PathBuf),
-    Provider(Provider),
+    Provider(Box<Provider>),
 }
 
 #[derive(Debug)]
 struct Provider {
-    agent: Agent,
+    http: Http,
+    /// As messages show it.
     url: String,
     /// The value of the header `Authorization`.
     authorization: Secret,
@@ -61,7 +59,7 @@ impl Tokens {
         let source = if let Some(path) = url.strip_prefix("file:") {
             Source::File(path.strip_prefix("//").unwrap_or(path).into())
         } else if url.starts_with("https://") || url.starts_with("http://") {
-            Source::Provider(Provider::of(url, properties, module)?)
+            Source::Provider(Provider::of(url, properties, module)?.into())
         } else {
             return Err(format!(
                 "{URL_KEY} begins with none of https://, http:// and file:"
@@ -121,14 +119,10 @@ impl Provider {
         };
         let scope = setting(&["sasl.oauthbearer.scope"], "scope");
         let scope = scope.map(|scope| format!("&scope={}", encoded(scope)));
-        let trusted = if url.starts_with("https://") {
-            trusted(properties, module)?
-        } else {
-            Vec::new()
-        };
+        let http = Http::to(url, || trusted(properties, module));
         Ok(Self {
-            agent: agent(&trusted),
-            url: url.to_owned(),
+            http: http.map_err(|why| format!("{URL_KEY}: {why}"))?,
+            url: without_password(url),
             authorization: Secret::new(format!("Basic {}", BASE64_STANDARD.encode(basic))),
             form: format!("grant_type=client_credentials{}", scope.unwrap_or_default()),
             kept: Mutex::default(),
@@ -152,18 +146,9 @@ impl Provider {
     }
 
     fn fetch(&self) -> Result<(Secret, Duration), String> {
-        let request = self.agent.post(&self.url);
-        let mut response = request
-            .header("Authorization", self.authorization.expose())
-            .header("Accept", "application/json")
-            .content_type("application/x-www-form-urlencoded")
-            .send(&self.form)
-            .map_err(|error| error.to_string())?;
-        let body = response.body_mut().with_config().limit(MAX_ANSWER_BYTES);
-        let body = body.read_to_vec().map_err(|error| error.to_string())?;
+        let (status, body) = self.http.post(self.authorization.expose(), &self.form)?;
         let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
         let text = |field| answer.get(field).and_then(Value::as_str);
-        let status = response.status();
         let Some(token) = text("access_token").filter(|_| status.is_success()) else {
             let error: String = text("error")
                 .unwrap_or("no access_token")
@@ -199,24 +184,4 @@ fn trusted(
     bytes
         .and_then(|bytes| read_trust_store(&bytes, password).map_err(|error| error.0))
         .map_err(|why| format!("the trust store {path} of the identity provider: {why}"))
-}
-
-#[expect(
-    deprecated,
-    reason = "ring lacks post-quantum key exchange, and compiles in half the time of aws-lc"
-)]
-fn agent(trusted: &[CertificateDer<'static>]) -> Agent {
-    let trusted = trusted
-        .iter()
-        .map(|it| Certificate::from_der(it).to_owned());
-    let tls = TlsConfig::builder()
-        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .root_certs(RootCerts::Specific(Arc::new(trusted.collect())));
-    Agent::config_builder()
-        .http_status_as_error(false)
-        .max_redirects(0)
-        .timeout_global(Some(REQUEST_TIME))
-        .tls_config(tls.build())
-        .build()
-        .into()
 }

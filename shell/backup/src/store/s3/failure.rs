@@ -1,0 +1,147 @@
+//! Which answers of S3 are failures, what they say, and whether time may help.
+
+use std::fmt::Display;
+
+use chronik_cli::plain;
+use http::StatusCode;
+
+/// S3's codes for keys that are wrong or have expired.
+const BAD_KEYS: [&str; 5] = [
+    "ExpiredToken",
+    "InvalidAccessKeyId",
+    "InvalidToken",
+    "SignatureDoesNotMatch",
+    "TokenRefreshRequired",
+];
+
+/// Why one attempt has failed.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{said}")]
+pub(super) struct Failure {
+    said: String,
+    /// Of a refusal, like `code`.
+    pub(super) status: Option<StatusCode>,
+    code: String,
+    /// Whether another attempt may succeed.
+    pub(super) may_pass: bool,
+}
+
+/// What a successful answer has in its body.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Content {
+    /// Any bytes.
+    Object,
+    Listing,
+    Nothing,
+}
+
+impl Failure {
+    /// There is no answer that could be used.
+    pub(super) const fn new(said: String, may_pass: bool) -> Self {
+        Self {
+            said,
+            status: None,
+            code: String::new(),
+            may_pass,
+        }
+    }
+
+    /// Something else has answered, such as a proxy with a page of its own.
+    pub(super) fn unlike_s3(why: impl Display) -> Self {
+        let why = format!("{:.300}", why.to_string());
+        let said = format!("the server does not answer as S3 does: {}", plain(&why));
+        Self::new(said, true)
+    }
+
+    /// `None` if the answer is a success. S3 may send the status 200 before it knows, and an error behind it.
+    pub(super) fn of_answer(status: StatusCode, content: Content, body: &[u8]) -> Option<Self> {
+        if status.is_success() && content == Content::Object {
+            return None;
+        }
+        let text = String::from_utf8_lossy(body);
+        if !status.is_success() || text.contains("<Error>") || text.contains("<Error ") {
+            return Some(Self::refusal(status, &text));
+        }
+        // The library takes any XML for a listing, and one without a token for the last.
+        let is_whole = || match element(&text, "IsTruncated").as_deref() {
+            Some("true") => {
+                element(&text, "NextContinuationToken").is_some_and(|it| !it.is_empty())
+            }
+            other => other.is_some(),
+        };
+        (content == Content::Listing && !is_whole())
+            .then(|| Self::unlike_s3("a listing does not say how it goes on"))
+    }
+
+    /// Whether only other keys can help. Some servers deny access to temporary keys that have expired, and say no more.
+    pub(super) fn is_about_keys(&self, are_temporary: bool) -> bool {
+        BAD_KEYS.contains(&self.code.as_str()) || (are_temporary && self.code == "AccessDenied")
+    }
+
+    fn refusal(status: StatusCode, text: &str) -> Self {
+        let code = element(text, "Code").unwrap_or_else(|| status.to_string());
+        let advice = match code.as_str() {
+            "NoSuchBucket" => ". Create the bucket first",
+            "PermanentRedirect" | "AuthorizationHeaderMalformed" => ". Check AWS_REGION",
+            code if BAD_KEYS.contains(&code) => {
+                ". Check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN"
+            }
+            _ => "",
+        };
+        let message = element(text, "Message").unwrap_or_else(|| "the server refuses".to_owned());
+        let said = format!("{:.300} ({code:.60})", message.trim_end_matches('.'));
+        Self {
+            said: format!("{}{advice}", plain(&said)),
+            status: Some(status),
+            may_pass: matches!(status.as_u16(), 200..300 | 408 | 409 | 429 | 500..)
+                || matches!(code.as_str(), "RequestTimeout" | "IncompleteBody"),
+            code,
+        }
+    }
+}
+
+/// The text of the first element with this name. Those that are read here have no attributes and no children.
+fn element(xml: &str, name: &str) -> Option<String> {
+    const ESCAPES: [(&str, &str); 7] = [
+        ("&lt;", "<"),
+        ("&gt;", ">"),
+        ("&quot;", "\""),
+        ("&#34;", "\""),
+        ("&apos;", "'"),
+        ("&#39;", "'"),
+        ("&amp;", "&"),
+    ];
+    let (text, _) = xml.split_once(&format!("<{name}>"))?.1.split_once('<')?;
+    let unescape = |text: String, (from, to): &(&str, &str)| text.replace(from, to);
+    Some(ESCAPES.iter().fold(text.to_owned(), unescape))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Content::{Listing, Nothing, Object};
+    use super::*;
+
+    #[test]
+    fn a_failure_is_repeated_if_time_may_help() {
+        let error = |code| format!("<Error><Code>{code}</Code></Error>");
+        let page = |more| format!("<IsTruncated>{more}</IsTruncated>");
+        for (status, content, body, may_pass) in [
+            (200, Nothing, String::new(), None),
+            (200, Object, error("InternalError"), None),
+            (200, Nothing, error("InternalError"), Some(true)),
+            (200, Listing, error("SlowDown"), Some(true)),
+            (200, Listing, page(false), None),
+            (200, Listing, page(true), Some(true)),
+            (200, Listing, "<html></html>".to_owned(), Some(true)),
+            (400, Nothing, error("RequestTimeout"), Some(true)),
+            (400, Nothing, error("ExpiredToken"), Some(false)),
+            (403, Object, error("AccessDenied"), Some(false)),
+            (409, Nothing, String::new(), Some(true)),
+            (503, Object, String::new(), Some(true)),
+        ] {
+            let status = StatusCode::from_u16(status).unwrap();
+            let failure = Failure::of_answer(status, content, body.as_bytes());
+            assert_eq!(failure.map(|it| it.may_pass), may_pass, "{status} {body}");
+        }
+    }
+}
