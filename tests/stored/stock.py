@@ -32,14 +32,16 @@ GROUPS = {"old-group": "classic", "new-group": "consumer"}
 GROUP_READS = 300
 # Records have times of their own, so that what is read does not depend on when it was written.
 FIRST_TIME_MS = 1_700_000_000_000
+# The records are as old as the directories: what retention would take in these seconds is not the question.
+LATER = {"log.retention.check.interval.ms": str(24 * 3_600_000)}
 
 
-def fill(bootstrap: str) -> None:
+def fill(bootstrap: str, replicas: int = 1) -> None:
     """Stores everything that `state` describes."""
     admin = AdminClient({"bootstrap.servers": bootstrap})
-    topics = [NewTopic(f"codec-{codec}", 2, 1) for codec in CODECS]
-    topics += [NewTopic(name, 3 if name == "rolled" else 1, 1, config=config) for name, config in SETTINGS.items()]
-    topics += [NewTopic("gone", 1, 1), NewTopic("Odd.name_-1", 1, 1)]
+    topics = [NewTopic(f"codec-{codec}", 2, replicas) for codec in CODECS]
+    topics += [NewTopic(name, 3 if name == "rolled" else 1, replicas, config=it) for name, it in SETTINGS.items()]
+    topics += [NewTopic("gone", 1, replicas), NewTopic("Odd.name_-1", 1, replicas)]
     _wait(admin.create_topics(topics))
     for codec in CODECS:
         _produce(bootstrap, f"codec-{codec}", 600, partitions=2, **{"compression.type": codec})

@@ -7,18 +7,16 @@ from pathlib import Path
 import pytest
 import stock
 
-pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
+pytestmark = pytest.mark.chronik_only
 
-VERSIONS = sorted(path for path in Path(__file__).parent.iterdir() if (path / "expected.json").exists())
-# The records are as old as the directories: what retention would take in these seconds is not the question.
-LATER = {"log.retention.check.interval.ms": str(24 * 3_600_000)}
+OLDEST, *NEWER = sorted(path for path in Path(__file__).parent.iterdir() if (path / "expected.json").exists())
 
 
 @pytest.mark.parametrize("ended", ["clean", "killed"])
-@pytest.mark.parametrize("version", VERSIONS, ids=lambda path: path.name)
+@pytest.mark.parametrize("version", [pytest.param(OLDEST, marks=pytest.mark.gate), *NEWER], ids=lambda path: path.name)
 def test_what_an_earlier_version_stored_is_read_as_it_was(new_broker, version: Path, ended: str):
     expected = json.loads((version / "expected.json").read_text())
-    broker = new_broker(properties=LATER)
+    broker = new_broker(properties=stock.LATER)
     broker.data_dir.mkdir()
     subprocess.run(["tar", "xSf", version / f"{ended}.tar.xz", "-C", broker.data_dir], check=True)
     broker.start()

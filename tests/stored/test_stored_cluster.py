@@ -1,0 +1,68 @@
+"""Three nodes that an earlier version left behind by SIGKILL go on whole, and its backup of them is restored."""
+
+import json
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+import stock
+import stock_cluster
+from stock_cluster import BROKERS, LEDGER, PATIENCE_S, TRANSACTIONS, facts, ledger, run, running
+
+from clients.deadline import wait_until
+
+VERSIONS = sorted(path.parent for path in Path(__file__).parent.glob("*/cluster.json"))
+
+pytestmark = [pytest.mark.chronik_only, pytest.mark.parametrize("version", VERSIONS, ids=lambda path: path.name)]
+
+
+@pytest.fixture
+def root(version: Path, tmp_path: Path) -> Path:
+    """The folder with the nodes, their files and the backup."""
+    subprocess.run(["tar", "xSf", version / "cluster.tar.xz", "-C", tmp_path], check=True)
+    for config in tmp_path.glob("*.properties"):
+        config.write_text(config.read_text() + "".join(f"{key}={value}\n" for key, value in stock.LATER.items()))
+    return tmp_path
+
+
+@pytest.fixture
+def own_network() -> Iterator[None]:
+    with ExitStack() as network:
+        try:
+            network.enter_context(stock_cluster.own_network())
+        except PermissionError:
+            pytest.skip("NOT TESTED: a network namespace needs root")
+        yield
+
+
+@pytest.mark.root
+@pytest.mark.usefixtures("own_network")
+def test_a_cluster_of_an_earlier_version_has_all_that_it_stored_and_goes_on(version: Path, root: Path):
+    expected = json.loads((version / "cluster.json").read_text())
+    with running(root):
+        assert facts() == expected
+    # What this version has written over it opens as well.
+    with running(root):
+        assert facts() == expected
+        stock_cluster.transact(TRANSACTIONS, 1)
+        longer = sorted([*expected["ledger as ann"], f"{TRANSACTIONS}-0", f"{TRANSACTIONS}-1"])
+        wait_until("a new transaction of the stored id", PATIENCE_S, lambda: ledger(BROKERS) == longer)
+
+
+def test_a_backup_of_an_earlier_version_is_restored(new_broker, version: Path, root: Path):
+    expected = json.loads((version / "cluster.json").read_text())
+    broker = new_broker(properties=stock.LATER)
+    broker.start()
+    run("backup", "restore", root / "backup", "--replicas", "1", brokers=broker.bootstrap)
+    restored = stock.state(broker.bootstrap)
+    assert ledger(broker.bootstrap) == expected["ledger as ann"]
+    assert restored["topics"].keys() == expected["state"]["topics"].keys()
+    # A backup keeps no aborted record.
+    del restored["topics"][LEDGER], expected["state"]["topics"][LEDGER]
+    for part in ("topics", "groups"):
+        assert restored[part] == expected["state"][part]
+    # A restore turns retention off where it would take the records at once.
+    others = lambda state: {name: keys | {"retention.ms": None} for name, keys in state["configs"].items()}
+    assert others(restored) == others(expected["state"])
