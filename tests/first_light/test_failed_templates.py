@@ -17,7 +17,7 @@ COMMAND_DEADLINE_S = 20.0
     [
         ("node.toml", "", "it has no settings"),
         ("node.toml", 'data_dir = ""', "data_dir is empty"),
-        ("server.properties", "", "it has no settings"),
+        ("server.properties", "", "is empty: write the settings"),
         ("server.properties", "controller.quorum.voters=", "it names no node"),
     ],
 )

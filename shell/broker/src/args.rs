@@ -226,8 +226,15 @@ fn invocation(cli: Cli) -> Result<Invocation, clap::Error> {
     }
 }
 
-/// Our version, and the release of Kafka whose protocol is spoken.
-pub(crate) const VERSION_LINE: &str = concat!(env!("CARGO_PKG_VERSION"), " (Kafka protocol 4.3)");
+/// The commit of the sources, with `-dirty` if they differ from it, or `unknown`.
+pub(crate) const COMMIT: &str = env!("BUILT_FROM");
+
+/// Our version, the release of Kafka whose protocol is spoken, and [`COMMIT`]. Scripts count its words, so new ones go last.
+pub(crate) const VERSION_LINE: &str = concat!(
+    env!("CARGO_PKG_VERSION"),
+    " (Kafka protocol 4.3) commit ",
+    env!("BUILT_FROM")
+);
 
 const EXAMPLES: &str = "\
 Examples:

@@ -38,6 +38,8 @@ pub(crate) struct Banner<'a> {
     pub(crate) tls: &'a [TlsPort],
     /// ACLs decide who may read and write.
     pub(crate) has_authorizer: bool,
+    /// This process is in a container.
+    pub(crate) in_container: bool,
     /// Time since the process was started.
     pub(crate) ready_after: Duration,
 }
@@ -52,6 +54,7 @@ impl Banner<'_> {
         } else {
             tracing::info!(
                 version = env!("CARGO_PKG_VERSION"),
+                commit = crate::args::COMMIT,
                 node_id = self.node_id.0,
                 cluster_id = self.cluster_id,
                 data_dir = %self.data_dir.display(),
@@ -67,11 +70,19 @@ impl Banner<'_> {
         } else {
             tracing::info!("{}", Reach(self.listeners));
         }
-        tracing::info!(
-            "[BrokerLifecycleManager id={}] Transitioning from RECOVERY to RUNNING",
-            self.node_id.0
-        );
-        tracing::info!("[KafkaRaftServer nodeId={}] {STARTED}", self.node_id.0);
+        let id = self.node_id.0;
+        for line in [
+            format!("[BrokerLifecycleManager id={id}] Transitioning from RECOVERY to RUNNING"),
+            format!("[KafkaRaftServer nodeId={id}] {STARTED}"),
+        ] {
+            tracing::info!("{line}");
+            // Kafka logs to stdout, and some harnesses read only that.
+            if self.in_container && has_own_stdout() {
+                let event = serde_json::json!({"level": "INFO", "message": line});
+                let line = if to_people { line } else { event.to_string() };
+                drop(writeln!(io::stdout(), "{line}"));
+            }
+        }
     }
 
     fn has_tls(&self, place: Place) -> bool {
@@ -166,6 +177,12 @@ impl fmt::Display for Banner<'_> {
         write!(f, "  ready in {} ms.", self.ready_after.as_millis())?;
         self.suggest_commands(f)
     }
+}
+
+/// Whether stdout leads somewhere else than stderr.
+fn has_own_stdout() -> bool {
+    let place = |it: rustix::fs::Stat| (it.st_dev, it.st_ino);
+    rustix::fs::fstat(io::stdout()).map(place) != rustix::fs::fstat(io::stderr()).map(place)
 }
 
 /// An address that is listened on, `*` for all of the machine.
@@ -333,6 +350,7 @@ mod tests {
             search: None,
             tls: &[],
             has_authorizer: false,
+            in_container: false,
             ready_after: Duration::from_micros(41_900),
         }
     }

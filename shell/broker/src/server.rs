@@ -179,6 +179,7 @@ impl Running {
             search: self.search,
             tls: &config.tls,
             has_authorizer: Authorizer::of(&config.static_broker).is_some(),
+            in_container: config.in_container,
             ready_after: started.elapsed(),
         };
         banner.announce(to_people);

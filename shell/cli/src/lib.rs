@@ -15,6 +15,7 @@ mod embedded;
 mod error;
 mod group;
 mod http;
+mod java;
 mod login;
 mod member;
 mod offsets;
@@ -47,6 +48,7 @@ pub use embedded::run_for_json;
 pub use error::{CliError, is_transient, is_unknown_topic};
 pub use group::{call_coordinator, wire_group};
 pub use http::{Http, first_cause, system_roots, variable, without_password};
+pub use java::{JavaOptions, NoProperty, Property, read_properties};
 pub use login::{Login, LoginArgs, SaslExchange, SaslStep, TLS_SCRATCH_BYTES, Tls};
 pub use offsets::{
     EARLIEST, LATEST, list_offset, list_offset_as, list_offsets_request, offsets_at_once,

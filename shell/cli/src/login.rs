@@ -7,7 +7,7 @@ mod tests;
 mod tls;
 mod token;
 
-use std::io;
+use std::io::{self, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,6 +19,7 @@ use rustls::ClientConfig;
 
 use crate::error::CliError;
 use crate::http::system_roots;
+use crate::java::JavaOptions;
 use properties::Properties;
 pub use sasl::{SaslExchange, SaslStep};
 pub use tls::{TLS_SCRATCH_BYTES, Tls};
@@ -64,7 +65,7 @@ enum Sasl {
 }
 
 impl LoginArgs {
-    /// Reads the file, and the stores that it names.
+    /// Reads the file, the stores that it names, and Java's JAAS file if it names no user. Warnings go to stderr.
     ///
     /// # Errors
     /// [`CliError::Usage`] with the file and what to change in it.
@@ -72,9 +73,11 @@ impl LoginArgs {
         let Some(path) = &self.command_config else {
             return Ok(Login::default());
         };
+        let mut warn = |text| drop(writeln!(io::stderr(), "{}: {text}", path.display()));
+        let java = JavaOptions::of(&|name| std::env::var(name).ok());
         let login = read_file(path)
-            .and_then(|bytes| Properties::parse(&bytes))
-            .and_then(|properties| Login::of(&properties));
+            .and_then(|bytes| Properties::parse(&bytes, &mut warn))
+            .and_then(|properties| Login::of(&properties, &java));
         login.map_err(|why| CliError::Usage(format!("--command-config {}: {why}", path.display())))
     }
 }
@@ -138,7 +141,7 @@ impl Login {
         }
     }
 
-    fn of(properties: &Properties) -> Result<Self, String> {
+    fn of(properties: &Properties, java: &JavaOptions) -> Result<Self, String> {
         let (has_tls, has_sasl) = protocol(properties)?;
         let tls = has_tls.then(|| {
             let ssl = properties.for_tls()?;
@@ -148,7 +151,7 @@ impl Login {
         Ok(Self {
             tls: tls.transpose()?,
             sasl: has_sasl
-                .then(|| sasl(properties))
+                .then(|| sasl(properties, java))
                 .transpose()?
                 .map(Arc::new),
             client_id: properties.client_id()?.map(Into::into),
@@ -184,7 +187,7 @@ fn protocol(properties: &Properties) -> Result<(bool, bool), String> {
         .ok_or_else(|| format!("security.protocol is {name}: set it to {CHOICES}"))
 }
 
-fn sasl(properties: &Properties) -> Result<Sasl, String> {
+fn sasl(properties: &Properties, java: &JavaOptions) -> Result<Sasl, String> {
     const CHOICES: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER";
     let name = properties.first(&["sasl.mechanism", "sasl.mechanisms"]);
     let name = name.ok_or_else(|| format!("sasl.mechanism is missing: set it to {CHOICES}"))?;
@@ -195,7 +198,6 @@ fn sasl(properties: &Properties) -> Result<Sasl, String> {
     let module = module
         .transpose()
         .map_err(|error| format!("sasl.jaas.config: {error}"))?;
-    let is_kafkas = |it: &LoginModule| Mechanism::ALL.iter().any(|m| m.login_module() == it.class);
     if module.as_ref().is_some_and(|it| !is_kafkas(it)) {
         return Err(format!(
             "sasl.jaas.config names Java code, which can not run here: {mechanism} takes the options of {}",
@@ -203,7 +205,12 @@ fn sasl(properties: &Properties) -> Result<Sasl, String> {
         ));
     }
     if mechanism == Mechanism::OAuthBearer {
-        return Tokens::of(properties, module.as_ref()).map(Sasl::Bearer);
+        let tokens = match module.map_or_else(|| of_jaas_file(java, mechanism), |it| Ok(Some(it))) {
+            Ok(module) => Tokens::of(properties, module.as_ref()),
+            // Keys can say all that a module says, and then the file is not needed.
+            Err(of_file) => Tokens::of(properties, None).or(Err(of_file)),
+        };
+        return tokens.map(Sasl::Bearer);
     }
     let named = (
         properties.get("sasl.username"),
@@ -212,14 +219,39 @@ fn sasl(properties: &Properties) -> Result<Sasl, String> {
     let credentials = match (&module, named) {
         (Some(module), _) => Credentials::of_module(mechanism, module),
         (None, (Some(user), Some(password))) => Credentials::password(mechanism, user, password),
-        (None, _) => {
-            return Err(format!(
-                "{mechanism} needs a user and a password: set sasl.jaas.config, or sasl.username and sasl.password"
-            ));
-        }
+        (None, _) => return user_of_jaas_file(java, mechanism).map(Sasl::Fixed),
     };
     let credentials = credentials.map_err(|error| format!("sasl.jaas.config: {error}"))?;
     Ok(Sasl::Fixed(credentials))
+}
+
+fn is_kafkas(module: &LoginModule) -> bool {
+    let mut mechanisms = Mechanism::ALL.into_iter();
+    mechanisms.any(|it| it.login_module() == module.class)
+}
+
+/// The module for this mechanism in the section of clients. As in Java, the user of PLAIN also serves SCRAM, and the reverse.
+fn of_jaas_file(java: &JavaOptions, mechanism: Mechanism) -> Result<Option<LoginModule>, String> {
+    let modules = java.jaas_section(&[JAAS_SECTION], &read_file)?;
+    let usable = modules.into_iter().filter(is_kafkas);
+    Ok(usable.min_by_key(|it| it.class != mechanism.login_module()))
+}
+
+fn user_of_jaas_file(java: &JavaOptions, mechanism: Mechanism) -> Result<Credentials, String> {
+    let advice = format!(
+        "{mechanism} needs a user and a password: set sasl.jaas.config, or sasl.username and sasl.password"
+    );
+    let Some(file) = java.jaas_file() else {
+        return Err(advice);
+    };
+    let Some(module) = of_jaas_file(java, mechanism)? else {
+        let class = mechanism.login_module();
+        return Err(format!(
+            "{advice}, or add a section {JAAS_SECTION} with {class} to {file}"
+        ));
+    };
+    Credentials::of_module(mechanism, &module)
+        .map_err(|error| format!("{file}: {JAAS_SECTION}: {error}"))
 }
 
 /// The bytes of a file of settings, keys or tokens, or the system's reason.
@@ -235,4 +267,5 @@ fn read_file(path: &Path) -> Result<Vec<u8>, String> {
     Ok(bytes)
 }
 
+const JAAS_SECTION: &str = "KafkaClient";
 const MAX_FILE_BYTES: u64 = 16 << 20;

@@ -4,19 +4,25 @@
 //! a dash. `CHRONIK_` works the same, and finds keys that begin with `chronik.` too. A name with
 //! `_FILE` behind it reads the value from that file, for secrets.
 
+mod bitnami;
+mod escapes;
+
 use std::io;
 use std::path::{Path, PathBuf};
 
 use super::Advertise;
 use super::failure::ConfigFailure;
-use super::settings::{Origin, Setting, is_known, suggestion, unknown};
+use super::listeners::items;
+use super::settings::{Origin, Setting, Settings, is_known, suggestion, unknown};
 
 /// What the environment says.
 #[derive(Debug, Default)]
 pub(super) struct Environment {
     /// Values under Kafka's names.
     pub(super) settings: Vec<Setting>,
-    /// Stands in for `--config`.
+    /// Keys whose variables are empty, which sets nothing.
+    pub(super) unset: Vec<Setting>,
+    /// Stands in for `--config`; empty if the variable is.
     pub(super) config: Option<PathBuf>,
     /// Stands in for `--kafka-port`.
     pub(super) kafka_port: Option<u16>,
@@ -47,10 +53,11 @@ pub(super) fn read(
         ..Environment::default()
     };
     let mut failure = ConfigFailure::default();
-    let mut listeners = variables
-        .iter()
-        .filter(|it| it.0 == "KAFKA_ADVERTISED_LISTENERS");
+    let mut listeners = variables.iter().filter(|it| it.0 == ADVERTISED);
     let has_ssl = listeners.any(|it| it.1.contains("SSL://"));
+    let is_bitnami = variables.iter().any(|(name, value)| {
+        name.starts_with(bitnami::PREFIX) && !value.is_empty() && !is_foreign(name, value)
+    });
     for (name, value) in variables {
         let ours = name == "CLUSTER_ID" || PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         let of_image = has_ssl
@@ -60,7 +67,16 @@ pub(super) fn read(
         // Only here an empty value says something: check no host names.
         let is_unset =
             value.trim().is_empty() && !name.ends_with("SSL_ENDPOINT_IDENTIFICATION_ALGORITHM");
-        if !ours || is_unset || is_foreign(name, value) {
+        if !ours || is_foreign(name, value) {
+            continue;
+        }
+        if is_unset && name != "CHRONIK_CONFIG" {
+            let key = known_key(name).or_else(|| key_of_file(name));
+            let unset = key.map(|key| Setting::new(&key, "", Origin::Environment(name.clone())));
+            environment.unset.extend(unset);
+            continue;
+        }
+        if is_bitnami && bitnami::key_of_script(name).is_some() {
             continue;
         }
         let taken = match special(&mut environment, name, value.trim()) {
@@ -71,7 +87,35 @@ pub(super) fn read(
             failure.add(format!("environment variable {name}: {reason}"));
         }
     }
+    if is_bitnami {
+        // As in that image, a variable without its prefix wins.
+        let all = std::mem::take(&mut environment.settings).into_iter();
+        let (mut weaker, stronger): (Vec<_>, Vec<_>) = all.partition(bitnami::is_source);
+        weaker.retain(|it| !stronger.iter().any(|other| other.name == it.name));
+        environment.settings = [weaker, stronger].concat();
+        bitnami::complete(variables, &mut environment.settings, &mut failure);
+    }
     failure.unless_any(environment)
+}
+
+/// What Kafka's image listens on where only `KAFKA_ADVERTISED_LISTENERS` is given: their ports, on all addresses.
+pub(super) fn implied_listeners(settings: &Settings) -> Option<Setting> {
+    let advertised = settings.get("advertised.listeners")?;
+    let is_of_image = advertised.origin == Origin::Environment(ADVERTISED.to_owned());
+    if !is_of_image
+        || settings.text("listeners").is_some()
+        || settings.text("process.roles") == Some("controller")
+    {
+        return None;
+    }
+    let everywhere = |item: &str| {
+        let (name, address) = item.split_once("://")?;
+        let port: u16 = address.rsplit_once(':')?.1.parse().ok()?;
+        Some(format!("{name}://:{port}"))
+    };
+    let listeners: Option<Vec<_>> = items(&advertised.value).map(everywhere).collect();
+    let origin = advertised.origin.clone();
+    Some(Setting::new("listeners", &listeners?.join(","), origin))
 }
 
 /// Kafka's images name stores and files with passwords within one folder. Returns the usual variable for that.
@@ -111,15 +155,7 @@ fn is_container(
 
 /// Variables with a meaning of their own; `None` for all others.
 fn special(environment: &mut Environment, name: &str, value: &str) -> Option<Result<(), String>> {
-    let mut set = |key: &str| {
-        let origin = Origin::Environment(name.to_owned());
-        environment.settings.push(Setting::new(key, value, origin));
-        Ok(())
-    };
     Some(match name {
-        "CLUSTER_ID" => set("cluster.id"),
-        "CHRONIK_DATA_DIR" => set("log.dirs"),
-        "CHRONIK_LOG" => set("log.level"),
         "CHRONIK_CONFIG" => {
             environment.config = Some(PathBuf::from(value));
             Ok(())
@@ -148,8 +184,17 @@ fn general(
 ) -> Result<(), String> {
     let origin = Origin::Environment(name.to_owned());
     if let Some(key) = known_key(name) {
+        let has_escapes = name.starts_with("KAFKA_") && value.contains('\\');
+        let resolved = has_escapes.then(|| escapes::resolved(&key, value));
+        if resolved == Some(None) {
+            environment.warnings.push(format!(
+                "{origin}: its backslashes are taken as they are written. Kafka's image needs each of them twice, which works here too"
+            ));
+        }
+        let resolved = resolved.flatten();
+        let value = resolved.as_deref().unwrap_or(value);
         environment.settings.push(Setting::new(&key, value, origin));
-    } else if let Some(key) = name.strip_suffix("_FILE").and_then(known_key) {
+    } else if let Some(key) = key_of_file(name) {
         let content = read_file(Path::new(value)).map_err(|error| format!("{value}: {error}"))?;
         let text = String::from_utf8(content)
             .map_err(|_bad| format!("{value} holds something other than text"))?;
@@ -173,8 +218,20 @@ fn known_key(name: &str) -> Option<String> {
     keys(name).into_iter().find(|key| is_known(key))
 }
 
+/// The key of a variable that names a file with the value. `CHRONIK_LOG_FILE` would be taken for something else.
+fn key_of_file(name: &str) -> Option<String> {
+    let name = name.strip_suffix("_FILE")?;
+    known_key(name).filter(|_| OWN_NAMES.iter().all(|(own, _)| *own != name))
+}
+
 /// The keys that a variable can mean, the likeliest last.
 fn keys(name: &str) -> Vec<String> {
+    if let Some((_, key)) = OWN_NAMES.iter().find(|(own, _)| *own == name) {
+        return vec![(*key).to_owned()];
+    }
+    if let Some(rest) = name.strip_prefix(bitnami::PREFIX) {
+        return vec![bitnami::key(&key(rest))];
+    }
     match (name.strip_prefix("KAFKA_"), name.strip_prefix("CHRONIK_")) {
         (Some(rest), _) => vec![key(rest)],
         (None, Some(rest)) => vec![format!("chronik.{}", key(rest)), key(rest)],
@@ -197,8 +254,7 @@ fn is_foreign(name: &str, value: &str) -> bool {
         || value.starts_with("udp://")
         || name.contains("_SERVICE_HOST")
         || name.contains("_SERVICE_PORT")
-        || name.contains("_TCP_")
-        || name.contains("_UDP_");
+        || (name.contains("_PORT_") && (name.contains("_TCP_") || name.contains("_UDP_")));
     let of_scripts =
         |rest: &str| FOREIGN.contains(&rest) || FOREIGN_ENDS.iter().any(|end| rest.ends_with(end));
     // The client commands read the brokers and their properties.
@@ -208,6 +264,13 @@ fn is_foreign(name: &str, value: &str) -> bool {
         || name.strip_prefix("KAFKA_").is_some_and(of_scripts)
 }
 
+const ADVERTISED: &str = "KAFKA_ADVERTISED_LISTENERS";
+/// Variables whose names do not follow from their keys.
+const OWN_NAMES: [(&str, &str); 3] = [
+    ("CHRONIK_DATA_DIR", "log.dirs"),
+    ("CHRONIK_LOG", "log.level"),
+    ("CLUSTER_ID", "cluster.id"),
+];
 const CONTAINER_FILES: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
 const CONTAINER_VARIABLES: [&str; 2] = ["container", "KUBERNETES_SERVICE_HOST"];
 const PREFIXES: [&str; 2] = ["KAFKA_", "CHRONIK_"];

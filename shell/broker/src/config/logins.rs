@@ -54,12 +54,7 @@ pub(super) fn resolve(
     };
     let brokers = config.cluster.as_ref().and_then(|it| it.broker_listener);
     let quorum = (config.cluster.as_ref()).map(|_| listeners::controller_name(settings));
-    let mut names = config.listeners.iter().map(|it| &it.name).chain(&quorum);
-    let java = if names.any(|name| has_sasl(name)) {
-        JavaOptions::read(world)?
-    } else {
-        JavaOptions::default()
-    };
+    let java = JavaOptions::of(world);
     let keys = |listener| Keys {
         settings,
         java: &java,
@@ -119,7 +114,7 @@ fn is_misprefixed(name: &str, has_sasl: impl Fn(&str) -> bool) -> bool {
 #[derive(Clone, Copy)]
 struct Keys<'a> {
     settings: &'a Settings,
-    java: &'a JavaOptions,
+    java: &'a JavaOptions<'a>,
     listener: &'a str,
 }
 
@@ -313,8 +308,9 @@ impl<'a> Keys<'a> {
     fn lacks(self, mechanism: Mechanism, options: &str) -> ConfigFailure {
         let key = self.name(Some(mechanism), "sasl.jaas.config");
         let class = mechanism.login_module();
+        let other_place = self.java.other_place().unwrap_or_default();
         self.problem(&format!(
-            "{mechanism} needs {key}={class} required {options};"
+            "{mechanism} needs {key}={class} required {options};{other_place}"
         ))
     }
 

@@ -19,6 +19,7 @@ mod provided;
 mod providers;
 mod routing;
 mod settings;
+mod templates;
 mod tls;
 
 use std::collections::BTreeMap;
@@ -92,6 +93,8 @@ pub(crate) struct ServerConfig {
     pub(crate) console: ConsoleConfig,
     /// How long a graceful stop may take.
     pub(crate) shutdown_timeout: Duration,
+    /// Whether this process is in a container.
+    pub(crate) in_container: bool,
     /// What is worth one line at level info.
     pub(crate) notes: Vec<String>,
     /// What is worth one line at level warn.
@@ -181,14 +184,9 @@ fn load_from(
     let mut settings = Settings::default();
     let mut notes = Vec::new();
     let mut cluster = None;
-    if let Some(path) = flags.config.as_deref().or(environment.config.as_deref()) {
+    if let Some(path) = flags.config.clone().or_else(|| environment.config.take()) {
         let node_id = chosen_node(flags, &environment);
-        let file = read_config(path, read_file, node_id)?;
-        // Kafka's image adds the variables to its file, so an empty one is usual there.
-        let is_all_empty = file.settings.is_empty() && environment.settings.is_empty();
-        if is_all_empty && path.extension().is_some_and(|it| it == "properties") {
-            return Err(ConfigFailure::invalid(cluster_file::empty(&path.display())));
-        }
+        let file = read_config(&path, read_file, node_id, &mut environment)?;
         file.settings
             .into_iter()
             .for_each(|setting| settings.set(setting));
@@ -203,10 +201,13 @@ fn load_from(
         read_file,
     };
     let provided = Arc::new(provided::Provided::of(&settings, variables));
-    providers::resolve(&mut settings, &world)?;
-    listeners::fill_in_host(&mut settings, &world);
-    cluster::wait_under_kubernetes(&mut settings, variables);
-    let mut failure = ConfigFailure::default();
+    let mut failure = fill(
+        &mut settings,
+        flags,
+        &mut environment,
+        &world,
+        cluster.is_some(),
+    )?;
     settings.check(&mut failure);
     access::check_keys(&settings, &mut failure);
     let list = cluster
@@ -257,6 +258,28 @@ fn complete(
     let open = access::warnings(&config);
     config.warnings.extend(open);
     routing::check(config)
+}
+
+/// Fills in what the settings leave to providers and to Kafka's image. Returns what is wrong with the values that stay empty.
+fn fill(
+    settings: &mut Settings,
+    flags: &ServerFlags,
+    environment: &mut Environment,
+    world: &providers::World<'_>,
+    has_peers: bool,
+) -> Result<ConfigFailure, ConfigFailure> {
+    templates::check_placeholders(settings)?;
+    providers::resolve(settings, world)?;
+    let has_port = flags.kafka_port.or(environment.kafka_port).is_some();
+    if let Some(listeners) = environment::implied_listeners(settings).filter(|_| !has_port) {
+        settings.set(listeners);
+    }
+    listeners::fill_in_host(settings, world);
+    cluster::wait_under_kubernetes(settings, world.variables);
+    let mut failure = ConfigFailure::default();
+    let unset = templates::check_empty(settings, &environment.unset, has_peers, &mut failure);
+    environment.warnings.extend(unset);
+    Ok(failure)
 }
 
 /// Which node this is, where that is said outside of files.
@@ -324,14 +347,21 @@ fn read_config(
     path: &Path,
     read_file: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
     node_id: Option<i32>,
+    environment: &mut Environment,
 ) -> Result<ClusterFile, ConfigFailure> {
     let file = path.display().to_string();
+    if file.is_empty() {
+        return Err(ConfigFailure::invalid(
+            "environment variable CHRONIK_CONFIG: it is empty: name a file, or remove it",
+        ));
+    }
     let bytes = read_file(path)
         .map_err(|error| ConfigFailure::invalid(format!("can not read {file}: {error}")))?;
     let is_toml = |extension: &OsStr| extension.eq_ignore_ascii_case("toml");
     if !path.extension().is_some_and(is_toml) {
+        templates::check_file(&file, &bytes, &environment.settings)?;
         return Ok(ClusterFile {
-            settings: properties::read(&file, &bytes)?,
+            settings: properties::read(&file, &bytes, &mut environment.warnings)?,
             notes: Vec::new(),
             cluster: None,
         });
@@ -429,6 +459,7 @@ fn resolve(
                 Duration::from_millis(ms.into())
             }),
         static_broker,
+        in_container: environment.in_container,
         notes,
         warnings,
     })
@@ -562,6 +593,8 @@ const DEFAULT_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod effect_tests;
+#[cfg(test)]
+mod image_tests;
 #[cfg(test)]
 mod kraft_tests;
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! Values that a setting names instead of holding them: `${provider:path:key}`, by the three config providers that come
 //! with Kafka.
 //!
-//! A variable of a name that `config.providers` does not list is plain text, as in Kafka. One that a provider has no
-//! value for would be text there too, and so a password that everybody can guess: here it is refused.
+//! A variable that a provider has no value for would be text in Kafka, and so a password that everybody can guess: here it is
+//! refused. One of a name that `config.providers` does not list is left to [`super::templates`].
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,6 +25,14 @@ pub(super) struct World<'a> {
 pub(super) fn is_key(name: &str) -> bool {
     name.strip_prefix(PROVIDERS)
         .is_some_and(|rest| rest.starts_with('.'))
+}
+
+/// Whether a text such as `${env:NAME}` names a provider that the settings describe.
+pub(super) fn is_variable(text: &str, settings: &Settings) -> bool {
+    let name = text.strip_prefix("${");
+    let name = name.and_then(|rest| rest.split([':', '}']).next());
+    items(settings.text(PROVIDERS).unwrap_or_default())
+        .any(|it| Some(it) == name && settings.get(&format!("{PROVIDERS}.{it}.class")).is_some())
 }
 
 /// Puts values in the place of variables.

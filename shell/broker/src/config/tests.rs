@@ -3,7 +3,7 @@
 use super::*;
 
 /// A file `server.properties` or `node.toml`, variables and flags.
-fn loaded(
+pub(super) fn loaded(
     file: Option<(&str, &str)>,
     variables: &[(&str, &str)],
     mut flags: ServerFlags,
@@ -255,7 +255,7 @@ fn requests_are_as_large_as_was_asked_for_or_the_start_says_why_not() {
             (found, _) => panic!("{text}: {found:?}"),
         }
     };
-    check("num.partitions=1", Ok(100 << 20));
+    check("#", Ok(100 << 20));
     let large = "socket.request.max.bytes=200000000\n";
     check(
         &format!("{large}message.max.bytes=190000000\n"),

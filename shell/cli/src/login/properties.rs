@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use java_properties::PropertiesIter;
-
 use super::read_file;
+use crate::java::read_properties;
 
 /// Keys and values. It has passwords, so it has no `Debug`. Keys that say nothing about the way in are passed over.
 pub(super) struct Properties(BTreeMap<String, String>);
@@ -33,18 +32,26 @@ const CLASSES: [&str; 4] = [
     "sasl.oauthbearer.jwt.retriever.class",
 ];
 
+/// Java's keys whose values the other side compares with its own: it must get the letters that Kafka's tools send. The other
+/// keys are librdkafka's, or name and open files of this machine, so they may be UTF-8.
+const LATIN_1: [&str; 4] = [
+    "client.id",
+    "sasl.jaas.config",
+    "sasl.oauthbearer.client.credentials.client.id",
+    "sasl.oauthbearer.client.credentials.client.secret",
+];
+
 impl Properties {
-    /// Java's syntax. The text is UTF-8 if it can be, and Latin-1 otherwise.
-    pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let encoding = match str::from_utf8(bytes) {
-            Ok(_) => encoding_rs::UTF_8,
-            Err(_) => encoding_rs::WINDOWS_1252,
-        };
+    /// Java's syntax and encoding. `warn` is told of each value that is UTF-8 and is not read so.
+    pub(super) fn parse(bytes: &[u8], warn: &mut dyn FnMut(String)) -> Result<Self, String> {
         let mut entries = BTreeMap::new();
-        PropertiesIter::new_with_encoding(bytes, encoding)
-            .read_into(|key, value| drop(entries.insert(key.trim().to_owned(), value)))
-            // The parser's words may quote a password.
-            .map_err(|error| format!("line {} is no property", error.line_number().unwrap_or(0)))?;
+        for mut property in read_properties(bytes).map_err(|error| error.to_string())? {
+            if !LATIN_1.contains(&property.key.as_str()) {
+                property.value = property.as_utf8.take().unwrap_or(property.value);
+            }
+            property.warning().into_iter().for_each(&mut *warn);
+            entries.insert(property.key, property.value);
+        }
         let properties = Self(entries);
         if properties.get("config.providers").is_some() {
             return Err(

@@ -1,7 +1,8 @@
-use super::{Login, Properties};
+use super::{JavaOptions, Login, Properties};
 
 fn login(text: &str) -> Result<Login, String> {
-    Login::of(&Properties::parse(text.replace(" | ", "\n").as_bytes())?)
+    let properties = Properties::parse(text.replace(" | ", "\n").as_bytes(), &mut drop)?;
+    Login::of(&properties, &JavaOptions::default())
 }
 
 #[test]
@@ -9,7 +10,7 @@ fn the_names_of_java_and_of_librdkafka_mean_the_same() {
     let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
     for text in [
         format!(
-            "security.protocol=SASL_PLAINTEXT | sasl.mechanism=SCRAM-SHA-512 | sasl.jaas.config={module} required \\\n username=\"zo\u{eb}\" password=\"hunter2\";"
+            "security.protocol=SASL_PLAINTEXT | sasl.mechanism=SCRAM-SHA-512 | sasl.jaas.config={module} required \\\n username=\"zo\\u00eb\" password=\"hunter2\";"
         ),
         "security.protocol=sasl_plaintext | sasl.mechanisms=SCRAM-SHA-512 | sasl.username=zo\u{eb} | sasl.password=hunter2".to_owned(),
     ] {

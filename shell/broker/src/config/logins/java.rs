@@ -1,71 +1,64 @@
-//! What Kafka's users hand to Java in `KAFKA_OPTS`: the JAAS file, and the allowed URLs.
+//! What Kafka's users hand to Java in `KAFKA_OPTS` and its like: the JAAS file, and the allowed URLs.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
-use chronik_security::sasl::{LoginModule, Mechanism, jaas_sections};
+use chronik_security::sasl::{LoginModule, Mechanism};
 
 use super::{ALLOWED_URLS, not_built};
 use crate::config::failure::ConfigFailure;
 use crate::config::providers::World;
 
+const SECTION: &str = "KafkaServer";
+
 /// See the module.
-#[derive(Debug, Default)]
-pub(super) struct JavaOptions {
-    file: String,
-    sections: BTreeMap<String, Vec<LoginModule>>,
+pub(super) struct JavaOptions<'a> {
+    options: chronik_cli::JavaOptions,
+    world: &'a World<'a>,
     pub(super) allowed_urls: Option<String>,
 }
 
-impl JavaOptions {
-    /// # Errors
-    /// The JAAS file can not be read.
-    pub(super) fn read(world: &World<'_>) -> Result<Self, ConfigFailure> {
-        let options = world
-            .variables
-            .iter()
-            .find(|(name, _)| name == "KAFKA_OPTS");
-        let property = |name: &str| {
-            let (prefix, words) = (format!("-D{name}="), options?.1.split_whitespace());
-            words.rev().find_map(|word| word.strip_prefix(&prefix))
-        };
-        let mut found = Self {
-            allowed_urls: property(ALLOWED_URLS).map(str::to_owned),
-            ..Self::default()
-        };
-        if let Some(file) = property("java.security.auth.login.config") {
-            let problem = |reason: &dyn std::fmt::Display| {
-                ConfigFailure::invalid(format!("KAFKA_OPTS: the JAAS file {file}: {reason}"))
-            };
-            let bytes = (world.read_file)(Path::new(file)).map_err(|error| problem(&error))?;
-            let sections = jaas_sections(&String::from_utf8_lossy(&bytes));
-            found.sections = sections.map_err(|error| problem(&error))?;
-            file.clone_into(&mut found.file);
+impl<'a> JavaOptions<'a> {
+    pub(super) fn of(world: &'a World<'a>) -> Self {
+        let options = chronik_cli::JavaOptions::of(&|name| {
+            let found = world.variables.iter().find(|it| it.0 == name);
+            found.map(|(_, value)| value.clone())
+        });
+        Self {
+            allowed_urls: options.property(ALLOWED_URLS).map(str::to_owned),
+            options,
+            world,
         }
-        Ok(found)
     }
 
     /// The module of this class in the section of a listener, or else in `KafkaServer`.
     ///
     /// # Errors
-    /// The section has a module that is not built in.
+    /// The JAAS file can not be read, or the section has a module that is not built in.
     pub(super) fn module(
         &self,
         listener: &str,
         class: &str,
     ) -> Result<Option<LoginModule>, ConfigFailure> {
-        let own = format!("{}.KafkaServer", listener.to_ascii_lowercase());
-        let section = self.sections.get(&own);
-        let Some(modules) = section.or_else(|| self.sections.get("KafkaServer")) else {
-            return Ok(None);
-        };
+        let read = |path: &Path| (self.world.read_file)(path).map_err(|error| error.to_string());
+        let own = format!("{}.{SECTION}", listener.to_ascii_lowercase());
+        let modules = self.options.jaas_section(&[&own, SECTION], &read);
+        let modules = modules.map_err(ConfigFailure::invalid)?;
         if let Some(other) = modules.iter().find(|it| !is_built_in(it)) {
             return Err(not_built(format!(
                 "{}: no Java class is loaded here: remove the login module {}",
-                self.file, other.class
+                self.options.jaas_file().unwrap_or_default(),
+                other.class
             )));
         }
-        Ok(modules.iter().find(|it| it.class == class).cloned())
+        Ok(modules.into_iter().find(|it| it.class == class))
+    }
+
+    /// The end of a sentence about a module that is missing: where else it may stand, if a JAAS file is named.
+    pub(super) fn other_place(&self) -> Option<String> {
+        let file = self.options.jaas_file()?;
+        Some(format!(
+            " or that module in the section {SECTION} of {file}"
+        ))
     }
 }
 
