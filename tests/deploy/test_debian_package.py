@@ -42,6 +42,7 @@ def test_records_and_settings_outlive_an_upgrade_and_records_a_purge(new_root, k
     require_tool("systemd-analyze")
     command = [BUILD, "--binary", server_binary(), "--out", root.path("/tmp")]
     subprocess.run(command, env=os.environ | {"DPKG_DEB_COMPRESSOR_TYPE": "none"}, check=True, timeout=PATIENCE_S)
+    assert "ca-certificates" in root.run("dpkg-deb --field /tmp/chronik_*.deb Depends")
     install = "dpkg --force-unsafe-io --no-triggers --install /tmp/chronik_*.deb"
     assert "systemctl enable --now chronik" in root.run(install)
     assert "chronik" not in root.run(f"systemd-analyze verify {UNIT} 2>&1")

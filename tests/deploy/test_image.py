@@ -10,6 +10,7 @@ import shutil
 from signal import SIGKILL, SIGTERM
 
 import pytest
+from certificates import Authority
 from scratch_root import PATIENCE_S, ScratchRoot, connect
 
 from clients.deadline import wait_until
@@ -22,6 +23,7 @@ LAST_STAGE = (IMAGE / "Dockerfile").read_text().replace("\\\n", "").rpartition("
 INSTRUCTIONS = re.findall(r"^([A-Z]+) (.*)$", LAST_STAGE, re.MULTILINE)
 COMMAND = json.loads(dict(INSTRUCTIONS)["CMD"])
 (HEALTH_CHECK,) = json.loads(dict(INSTRUCTIONS)["HEALTHCHECK"].partition(" CMD ")[2])
+PACKAGES = " ".join(re.findall(r"apt-get install (?:--\S+ )*([^&]*)", LAST_STAGE)).split()
 
 # What Testcontainers waits for in Java and Go, and in Python.
 RUNNING, STARTED = "Transitioning from RECOVERY to RUNNING", "Kafka Server started"
@@ -62,6 +64,9 @@ def build(root: ScratchRoot) -> ScratchRoot:
                 shutil.copy(server_binary(), root.path(target))
             case "COPY", [source, target]:
                 shutil.copytree(REPOSITORY / source, root.path(target))
+            case "RUN", ["apt-get", *_]:
+                # There is no network. The root has the packages of this machine.
+                root.run(f"dpkg --status {' '.join(PACKAGES)}")
             case "RUN", _:
                 root.run(rest)
             case "ENV", pairs:
@@ -149,6 +154,40 @@ def test_variables_are_stronger_than_a_mounted_file(new_root):
     root.start(COMMAND, {"KAFKA_NODE_ID": "6"})
     wait_healthy(root)
     assert "broker 6 at localhost:7000" in root.run("kcat -b localhost:7000 -m 60 -L")
+
+
+def test_a_variable_with_a_dash_in_its_name_counts(new_root):
+    root = build(new_root("broker"))
+    authority = Authority(root.path("/tmp/certificates"))
+    own = authority.server()
+    root.run("chmod -R a+rX /tmp/certificates", as_root=True)
+    ca, pem = (f"/tmp/certificates/{path.name}" for path in (authority.root.certificate, own.pem))
+    variables = {
+        "KAFKA_LISTENERS": "MY-SSL://localhost:9092",
+        "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "MY-SSL:SSL",
+        "KAFKA_LISTENER_NAME_MY-SSL_SSL_CLIENT_AUTH": "required",
+        "KAFKA_SSL_KEYSTORE_LOCATION": pem,
+        "KAFKA_SSL_TRUSTSTORE_LOCATION": ca,
+    }
+    root.start(COMMAND, variables)
+    root.wait_for_line(STARTED)
+    root.run(f"printf '%s\\n' security.protocol=SSL ssl.truststore.location={ca} >/tmp/client")
+    listing = "chronik topic list --command-config /tmp/client"
+    assert "certificate" in root.attempt(listing).stderr
+    root.run(f"echo ssl.keystore.location={pem} >>/tmp/client; {listing}")
+
+
+def test_the_image_has_the_authorities_of_the_web():
+    assert "ca-certificates" in PACKAGES
+
+
+def test_testcontainers_for_rust_writes_its_script_and_reads_stdout(new_root):
+    root, script = build(new_root("broker")), "/opt/kafka/testcontainers_start.sh"
+    connect([root])
+    root.run(f"echo /etc/kafka/docker/run >{script}; chmod 755 {script}")
+    root.start(["bash", "-c", f"{script} 2>/dev/null"], TESTCONTAINERS)
+    root.wait_for_line(STARTED)
+    round_trip(root, "localhost:9092")
 
 
 @pytest.mark.parametrize("script", START_SCRIPTS)
