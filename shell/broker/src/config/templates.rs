@@ -1,6 +1,8 @@
 //! What a template leaves that was not filled in: an empty file, empty values, and placeholders. With any of them a server
 //! would come up alone, in another directory, or with a password that everybody can guess.
 
+use std::cell::LazyCell;
+
 use chronik_model::config::{Effect, broker_key};
 use regex::Regex;
 
@@ -52,8 +54,8 @@ pub(super) fn check_placeholders(settings: &Settings) -> Result<(), ConfigFailur
     let suspects = settings
         .iter()
         .filter(|it| it.value.contains(['$', '{', '<']) && can_have_placeholder(it));
+    let pattern = LazyCell::new(|| Regex::new(PLACEHOLDER).expect("the pattern is a constant"));
     for setting in suspects {
-        let pattern = Regex::new(PLACEHOLDER).expect("the pattern is a constant");
         let mut found = pattern.find_iter(&setting.value).map(|it| it.as_str());
         let Some(found) = found.find(|it| !providers::is_variable(it, settings)) else {
             continue;
