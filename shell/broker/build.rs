@@ -27,7 +27,8 @@ fn main() {
 }
 
 fn of_git() -> Option<String> {
-    for file in git(&["ls-files"], &SOURCES)?.lines() {
+    let list = ["ls-files", "--cached", "--others", "--exclude-standard"];
+    for file in git(&list, &SOURCES)?.lines() {
         // Cargo takes a missing file for one that changes all the time.
         let path = Path::new(ROOT).join(file);
         if path.is_file() {
