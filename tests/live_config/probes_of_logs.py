@@ -48,11 +48,11 @@ def a_transaction_that_no_coordinator_knows(lab: Lab):
 @probe("producer.id.expiration.ms")
 def producers_are_forgotten(lab: Lab):
     topic = lab.topic()
-    lab.write(topic, age_ms=3 * HOUR_MS, producer_id=777, producer_epoch=0, base_sequence=0)
+    lab.write(topic, producer_id=777, producer_epoch=0, base_sequence=0)
     described = lambda: lab.ask("DescribeProducers", topics=[{"name": topic, "partitionIndexes": [0]}])
     lab.set(QUICK_RETENTION)
     lab.releases(
-        "producer.id.expiration.ms", HOUR_MS, lambda: not described()["topics"][0]["partitions"][0]["activeProducers"]
+        "producer.id.expiration.ms", 1, lambda: not described()["topics"][0]["partitions"][0]["activeProducers"]
     )
 
 

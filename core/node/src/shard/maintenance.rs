@@ -253,7 +253,7 @@ impl Shard {
                 }
             }
             self.store
-                .expire_producers(slot, wall_ms.saturating_sub(expiration));
+                .expire_producers(slot, wall_ms, wall_ms.saturating_sub(expiration));
             self.schedule_retention(now, slot);
         }
     }

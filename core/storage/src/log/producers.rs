@@ -148,11 +148,15 @@ impl ProducerTable {
         newest.all(|entry| entry.last_offset() < end)
     }
 
-    /// Forgets producers whose newest entry is older than `before_ms` by its own timestamp, unless they are needed.
-    pub(crate) fn expire(&mut self, before_ms: i64, is_needed: impl Fn(ProducerId) -> bool) {
+    /// Forgets producers that have been idle since `before_ms`, unless they are needed.
+    pub(crate) fn expire(
+        &mut self,
+        now_ms: i64,
+        before_ms: i64,
+        is_needed: impl Fn(ProducerId) -> bool,
+    ) {
         self.producers.retain(|id, producer| {
-            let newest = producer.newest();
-            newest.is_some_and(|it| it.timestamp_ms() >= before_ms) || is_needed(ProducerId(*id))
+            producer.check_activity(now_ms, before_ms) || is_needed(ProducerId(*id))
         });
     }
 

@@ -161,10 +161,10 @@ impl PartitionLog {
     }
 
     /// Forgets producers that have been idle since `before_ms`, unless they have an open transaction (rule P4).
-    pub(crate) fn expire_producers(&mut self, before_ms: i64) {
+    pub(crate) fn expire_producers(&mut self, now_ms: i64, before_ms: i64) {
         let Transactions { ledger, reread, .. } = &self.transactions;
         let is_needed = |id| reread.is_some() || ledger.first_offset_of(id).is_some();
-        self.producers.expire(before_ms, is_needed);
+        self.producers.expire(now_ms, before_ms, is_needed);
         self.producers.settle(self.final_end());
         self.settle_transactions();
     }

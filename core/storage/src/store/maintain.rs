@@ -255,8 +255,8 @@ impl LogStore {
     }
 
     /// Forgets producers that have been idle since `before_ms`, unless they have an open transaction.
-    pub fn expire_producers(&mut self, slot: LogSlot, before_ms: i64) {
-        self.held_mut(slot).expire_producers(before_ms);
+    pub fn expire_producers(&mut self, slot: LogSlot, now_ms: i64, before_ms: i64) {
+        self.held_mut(slot).expire_producers(now_ms, before_ms);
         self.push_transactions(slot);
     }
 

@@ -10,6 +10,9 @@ use super::forgotten::Forgotten;
 
 /// Entries of each sort that are remembered per producer at most.
 const MAX_ENTRIES: usize = 64;
+/// The most that a start adds to the life of a producer, in ms. Clients repeat a batch for minutes. With the whole
+/// expiration, a broker that is started daily would forget nobody.
+const GRACE_AFTER_START_MS: i64 = 3_600_000;
 
 /// See the module. The two sorts are kept apart, so that markers do not push batches out of the window.
 #[derive(Debug, Clone, Default, Eq)]
@@ -17,6 +20,19 @@ pub(super) struct Producer {
     pub(super) batches: VecDeque<RememberedBatch>,
     pub(super) unsequenced: Vec<Unsequenced>,
     pub(super) forgotten: Forgotten,
+    activity: Activity,
+}
+
+/// When a producer wrote last, by the broker's clock. Timestamps do not tell: a client may date its records back.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Activity {
+    /// It comes from a checkpoint, which has timestamps only.
+    #[default]
+    Unknown,
+    /// Since the last check for idle producers.
+    Recent,
+    /// Not after this time, in ms.
+    Until(i64),
 }
 
 /// Compares what a checkpoint keeps.
@@ -64,6 +80,7 @@ impl Producer {
     /// Takes in an entry, unless it is known. Replay may meet entries behind others that a scan of the segments found first.
     #[inline]
     pub(super) fn insert(&mut self, entry: Entry) {
+        self.activity = Activity::Recent;
         match entry {
             Entry::Batch(batch) => {
                 let batches = &mut self.batches;
@@ -85,6 +102,18 @@ impl Producer {
                 }
             }
         }
+    }
+
+    /// Whether it has written since `before_ms`, by the broker's clock or by its own timestamps. Notes the time of this check.
+    pub(super) fn check_activity(&mut self, now_ms: i64, before_ms: i64) -> bool {
+        let until_ms = match self.activity {
+            Activity::Unknown => now_ms.min(before_ms.saturating_add(GRACE_AFTER_START_MS)),
+            Activity::Recent => now_ms,
+            Activity::Until(until_ms) => until_ms,
+        };
+        self.activity = Activity::Until(until_ms);
+        let newest = self.newest();
+        newest.is_some_and(|it| it.timestamp_ms().max(until_ms) >= before_ms)
     }
 
     /// Keeps the newest entries and, as long as any of them may be lost, those before them.

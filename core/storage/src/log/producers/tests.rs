@@ -262,3 +262,32 @@ fn a_full_table_keeps_producers_with_an_open_transaction() {
     assert!(table.len() < MAX_PRODUCERS);
     assert!(table.has_batches(ProducerId(7)));
 }
+
+/// Whether the producer is remembered after a check in this hour of the tenth day. It expires after a day.
+fn outlives(table: &mut ProducerTable, hour: i64) -> bool {
+    const HOUR_MS: i64 = 3_600_000;
+    let now_ms = (240 + hour) * HOUR_MS;
+    table.expire(now_ms, now_ms - 24 * HOUR_MS, |_| false);
+    !table.is_empty()
+}
+
+#[test]
+fn a_producer_with_old_timestamps_is_idle_from_its_last_write_on() {
+    let mut table = table();
+    assert!(outlives(&mut table, 0));
+    assert!(outlives(&mut table, 24));
+    table.record(&batch(1, 60, 60), (Offset(60), Offset(60)), Offset(61));
+    assert!(outlives(&mut table, 25));
+    assert!(outlives(&mut table, 49));
+    assert!(!outlives(&mut table, 50));
+}
+
+#[test]
+fn a_start_keeps_a_producer_with_old_timestamps_for_an_hour() {
+    let mut bytes = BytesMut::new();
+    table().encode(&mut bytes);
+    let mut table = ProducerTable::decode(&mut Reader::new(&bytes), 4).unwrap();
+    assert!(outlives(&mut table, 0));
+    assert!(outlives(&mut table, 1));
+    assert!(!outlives(&mut table, 2));
+}
