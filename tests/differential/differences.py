@@ -135,9 +135,14 @@ MEANT: tuple[Difference, ...] = (
         ),
     ),
     Difference(
-        "A topic that is made because somebody asks for it is in the answer. Kafka answers UNKNOWN_TOPIC_OR_PARTITION.",
-        "The client need not ask again.",
-        (r"^topics: describe: Metadata .*, made by asking: topics.*errorCode",),
+        "A topic that is made because somebody asks for it is in the answer. Kafka answers UNKNOWN_TOPIC_OR_PARTITION. "
+        "A member whose consumer group is not there, or is a classic one, gets UNKNOWN_MEMBER_ID for its heartbeat. "
+        "Kafka answers GROUP_ID_NOT_FOUND.",
+        "The client need not ask again. The member joins again instead of ending, as after a [restore](backup.md).",
+        (
+            r"^topics: describe: Metadata .*, made by asking: topics.*errorCode",
+            r"ConsumerGroupHeartbeat v\d+, (a group that is not there|a stranger of the other protocol): errorCode$",
+        ),
     ),
     Difference(
         "What makes Kafka fail with UNKNOWN_SERVER_ERROR is answered, or refused with a code that says why.",

@@ -38,7 +38,7 @@ mod config_resources;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
 pub mod controller_endpoint;
-mod coordinator_topics;
+pub(crate) mod coordinator_topics;
 mod create_acls;
 mod create_delegation_token;
 mod create_partitions;

@@ -138,6 +138,8 @@ pub enum Asker {
     Quorum,
     /// Another node, which takes this one for the controller.
     Node(PeerTicket),
+    /// Whoever asked sees the outcome in the views, and wants no answer.
+    Nobody,
 }
 
 /// Bytes of a reply.

@@ -276,8 +276,8 @@ impl Quorum {
         let asked = std::mem::take(&mut self.asked).into_values();
         // Nobody misses the registration of a broker that ends.
         let others = asked.filter(|asker| !matches!(asker, Asker::Quorum));
-        out.extend(others.map(refusal));
-        out.extend(std::mem::take(&mut self.held).askers().map(refusal));
+        out.extend(others.filter_map(refusal));
+        out.extend(std::mem::take(&mut self.held).askers().filter_map(refusal));
         out.push(Message::Directory(DirectoryInput::ControllerEnded));
     }
 
@@ -367,7 +367,7 @@ impl Quorum {
             (Asker::Quorum, ControllerReply::Partitions(_)) => {}
             // The next tick tries again.
             (Asker::Quorum, reply) if self.member.is_some() && is_transient(reply) => {}
-            _ => out.push(answer(asker, reply, offset)),
+            _ => out.extend(answer(asker, reply, offset)),
         }
     }
 
@@ -472,11 +472,11 @@ fn refuse(input: QuorumInput, out: &mut Vec<Message>) {
         | QuorumInput::Tick
         | QuorumInput::Offline => return,
     };
-    out.push(refusal(asker));
+    out.extend(refusal(asker));
 }
 
 /// Clients take it as a reason to look for another controller, and to try again.
-fn refusal(asker: Asker) -> Message {
+fn refusal(asker: Asker) -> Option<Message> {
     let refused = ControllerReply::NotController { leader: None };
     answer(asker, refused, Offset::ZERO)
 }
@@ -490,8 +490,9 @@ fn producer_ids(reply: &ControllerReply) -> std::ops::Range<i64> {
     }
 }
 
-fn answer(asker: Asker, reply: ControllerReply, offset: Offset) -> Message {
-    match (asker, reply) {
+fn answer(asker: Asker, reply: ControllerReply, offset: Offset) -> Option<Message> {
+    Some(match (asker, reply) {
+        (Asker::Nobody, _) => return None,
         (Asker::Request(ticket), reply) => {
             let input = FrontendInput::Controller(ticket, reply, offset);
             Message::Frontend(ticket.frontend, input)
@@ -513,5 +514,5 @@ fn answer(asker: Asker, reply: ControllerReply, offset: Offset) -> Message {
             let reason = format!("this broker can not be registered: {reason}");
             Message::Process(Order::Halt(reason))
         }
-    }
+    })
 }

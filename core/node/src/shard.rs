@@ -167,7 +167,11 @@ impl ShardOutputs {
         match asker {
             Asker::Request(ticket) => self.replies.push(ShardReply::Partition { ticket, answer }),
             Asker::Errand(to, number) => self.send_errand(to, Errand::Answer(number, answer)),
-            Asker::Frontend(_) | Asker::Shard(_) | Asker::Quorum | Asker::Node(_) => {
+            Asker::Frontend(_)
+            | Asker::Shard(_)
+            | Asker::Quorum
+            | Asker::Node(_)
+            | Asker::Nobody => {
                 panic!("{asker:?} asks the controller only")
             }
         }

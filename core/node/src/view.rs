@@ -79,9 +79,13 @@ impl ClusterView {
     /// How many brokers the cluster has, those included that it was founded with and that have not come yet.
     #[must_use]
     pub fn nodes(&self, identity: &Identity) -> usize {
-        self.image.members().map_or(identity.nodes, |members| {
-            members.nodes.iter().filter(|it| it.is_broker()).count()
-        })
+        self.listed_brokers().unwrap_or(identity.nodes)
+    }
+
+    /// The brokers in the list of members, if the metadata has one.
+    pub(crate) fn listed_brokers(&self) -> Option<usize> {
+        let members = self.image.members()?;
+        Some(members.nodes.iter().filter(|it| it.is_broker()).count())
     }
 
     /// The level of `transaction.version`.

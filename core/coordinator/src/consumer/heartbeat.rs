@@ -119,15 +119,15 @@ impl GroupCoordinator {
         let joins = request.member_epoch == 0;
         let group_id: Arc<str> = request.group_id.as_str().into();
         match self.groups.get(&*group_id) {
-            None if !joins => {
-                return Err(not_found(format!("Consumer group {group_id} not found.")));
+            // Kafka says GROUP_ID_NOT_FOUND, which ends a consumer. After a restore its group has offsets only.
+            None | Some(Group::Classic(_)) if !joins => {
+                return Err(unknown_member(&group_id, &request.member_id));
             }
             None => {
                 check_room(0, false, &self.config)?;
                 check_regex(None, request.subscribed_topic_regex.as_deref())?;
             }
             Some(Group::Consumer(_)) => {}
-            Some(Group::Classic(_)) if !joins => return Err(not_a_consumer_group(&group_id)),
             Some(Group::Classic(_)) => {
                 check_regex(None, request.subscribed_topic_regex.as_deref())?;
                 let metadata = updated_metadata(&Member::default(), request);
@@ -216,7 +216,7 @@ impl ConsumerGroup {
         let before = match self.members.get(&member_id) {
             Some(member) => member.clone(),
             None if joins => Member::default(),
-            None => return Err(self.unknown_member(&member_id)),
+            None => return Err(unknown_member(&self.id, &member_id)),
         };
         let reported = request.owned_partitions.as_deref();
         check_epoch(&before, request.member_epoch, reported)?;
@@ -291,7 +291,7 @@ impl ConsumerGroup {
     /// The member of that id.
     pub(super) fn known_member(&self, member_id: &str) -> Result<(Arc<str>, &Member), Refusal> {
         let found = self.members.get_key_value(member_id);
-        let (id, member) = found.ok_or_else(|| self.unknown_member(member_id))?;
+        let (id, member) = found.ok_or_else(|| unknown_member(&self.id, member_id))?;
         Ok((Arc::clone(id), member))
     }
 
@@ -305,13 +305,6 @@ impl ConsumerGroup {
                 let text = format!("Instance id {instance_id} is unknown.");
                 Refusal::new(ErrorCode::UnknownMemberId, text)
             })
-    }
-
-    fn unknown_member(&self, member_id: &str) -> Refusal {
-        Refusal::new(
-            ErrorCode::UnknownMemberId,
-            format!("Member {member_id} is not a member of group {}.", self.id),
-        )
     }
 }
 
@@ -354,6 +347,12 @@ fn updated_metadata(before: &Member, request: &ConsumerHeartbeat) -> MemberMetad
     metadata.client_host.clone_from(&request.client_host);
     metadata.classic = None;
     metadata
+}
+
+/// The member joins again.
+fn unknown_member(group_id: &str, member_id: &str) -> Refusal {
+    let text = format!("Member {member_id} is not a member of group {group_id}.");
+    Refusal::new(ErrorCode::UnknownMemberId, text)
 }
 
 fn not_found(text: String) -> Refusal {

@@ -75,7 +75,7 @@ fn requests_that_can_not_be_are_refused() {
         join_regex("g", "m", "("),
         ErrorCode::InvalidRegularExpression,
     );
-    check(stay("g", "m", 1), ErrorCode::GroupIdNotFound);
+    check(stay("g", "m", 1), ErrorCode::UnknownMemberId);
     check(stay("g", "m", -1), ErrorCode::GroupIdNotFound);
     assert_eq!(world.list(), []);
 }
@@ -188,5 +188,5 @@ fn groups_are_listed_described_and_deleted() {
     delete(ErrorCode::NonEmptyGroup);
     delete(ErrorCode::None);
     assert_eq!(world.list(), []);
-    assert_eq!(world.error(stay("g", "m", 1)), ErrorCode::GroupIdNotFound);
+    assert_eq!(world.error(stay("g", "m", 1)), ErrorCode::UnknownMemberId);
 }

@@ -115,7 +115,7 @@ fn a_group_goes_back_when_the_last_new_member_leaves() {
     );
     assert_eq!(kind(&mut world), ("classic", "Stable"));
     world.restart();
-    assert_eq!(world.error(stay("g", "new", 2)), ErrorCode::GroupIdNotFound);
+    assert_eq!(world.error(stay("g", "new", 2)), ErrorCode::UnknownMemberId);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use chronik_controller::{ControllerReply, ControllerRequest, CreateTopics, NewTo
 use super::support::results;
 use super::{Context, HandlerError, Outcome};
 use crate::shard::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::view::ClusterView;
 
 /// `__consumer_offsets`.
 pub(super) fn of_groups(context: &Context<'_>) -> NewTopic {
@@ -20,12 +21,13 @@ pub(super) fn of_groups(context: &Context<'_>) -> NewTopic {
         ("compression.type", "producer"),
         ("segment.bytes", &segment_bytes),
     ];
-    compacted(context, OFFSETS_TOPIC, layout, &configs)
+    let brokers = context.view.nodes(context.identity);
+    compacted(brokers, OFFSETS_TOPIC, layout, &configs)
 }
 
 /// `__transaction_state`. An unclean election could take a decision back, whatever the broker's default allows.
-pub(super) fn of_transactions(context: &Context<'_>) -> NewTopic {
-    let settings = &context.view.broker.transactions;
+pub(crate) fn of_transactions(view: &ClusterView, brokers: usize) -> NewTopic {
+    let settings = &view.broker.transactions;
     let layout = (
         settings.topic_num_partitions,
         settings.topic_replication_factor,
@@ -38,7 +40,7 @@ pub(super) fn of_transactions(context: &Context<'_>) -> NewTopic {
         ("segment.bytes", &segment_bytes),
         ("unclean.leader.election.enable", "false"),
     ];
-    compacted(context, TRANSACTIONS_TOPIC, layout, &configs)
+    compacted(brokers, TRANSACTIONS_TOPIC, layout, &configs)
 }
 
 /// Has the topic created. `finish` sees in the view whether it was created now, by somebody else, or not at all.
@@ -65,12 +67,12 @@ pub(super) fn create(
 }
 
 fn compacted(
-    context: &Context<'_>,
+    brokers: usize,
     name: &str,
     (partitions, replicas): (i32, i16),
     configs: &[(&str, &str)],
 ) -> NewTopic {
-    let brokers = i16::try_from(context.view.nodes(context.identity)).unwrap_or(i16::MAX);
+    let brokers = i16::try_from(brokers).unwrap_or(i16::MAX);
     let configs = [("cleanup.policy", "compact")].iter().chain(configs);
     let owned = configs.map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned())));
     NewTopic {

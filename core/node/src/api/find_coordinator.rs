@@ -56,7 +56,8 @@ pub(super) fn handle(
         _ if is_refused || (is_idle && is_guarded) => None,
         GROUP if is_missing(OFFSETS_TOPIC) => Some(coordinator_topics::of_groups(context)),
         TRANSACTION if is_missing(TRANSACTIONS_TOPIC) => {
-            Some(coordinator_topics::of_transactions(context))
+            let brokers = context.view.nodes(context.identity);
+            Some(coordinator_topics::of_transactions(context.view, brokers))
         }
         _ => None,
     };

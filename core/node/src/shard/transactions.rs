@@ -37,6 +37,8 @@ pub(super) struct TxnTraffic {
     flights: FxHashMap<i32, Flight>,
     /// How many there were so far.
     sent: u64,
+    /// The topic of transactions is not asked for again before this.
+    want_topic_at: Mono,
     /// Something is to be sent at the end of this step, or is under way.
     is_busy: bool,
     /// The node stops. No errand appends any more: the last checkpoint would lack it.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_controller::{ControllerRequest, CreateTopics};
 use chronik_coordinator::{
     AddPartitions, Joining, Producer, TxnPartition, TxnRequest, TxnResponse,
 };
@@ -11,11 +12,16 @@ use chronik_model::{ErrorCode, LeaderEpoch, NodeId, Now, TopicPartition};
 
 use super::verify::Asked;
 use super::{Flight, MAX_PER_CALL};
-use crate::api::{calls, transactions};
+use crate::api::{calls, coordinator_topics, transactions};
 use crate::errands::{Claim, Errand};
-use crate::messages::PartitionAnswer;
+use crate::messages::{Asker, PartitionAnswer};
+use crate::quorum::QuorumInput;
 use crate::shard::{Shard, ShardOutputs, TRANSACTIONS_TOPIC};
 use crate::view::ClusterView;
+use crate::wiring::Message;
+
+/// Time between two requests of a shard for the topic of transactions, in ms.
+const WANT_TOPIC_EVERY_MS: i64 = 1_000;
 
 /// Where the coordinator of a transactional id is.
 #[derive(Debug, Clone, Copy)]
@@ -35,6 +41,7 @@ impl Shard {
             return false;
         }
         let view = self.view.clone().expect("a view has named the leader");
+        self.want_topic(now, &view, out);
         // The partitions of one request join with one record of the coordinator.
         let mut by_producer: BTreeMap<(Arc<Claim>, Producer), Vec<Asked>> = BTreeMap::new();
         for asked in std::mem::take(&mut self.txn.waits.to_ask) {
@@ -73,6 +80,25 @@ impl Shard {
         let results = unasked.map(|asked| (asked, ErrorCode::CoordinatorNotAvailable));
         self.questions_answered(now, results, out);
         true
+    }
+
+    /// Has the topic of transactions created if there is none. A producer that began at another cluster, as before a restore,
+    /// writes without FindCoordinator. Only a coordinator can tell it that its id is unknown: this view may just be late.
+    fn want_topic(&mut self, now: Now, view: &ClusterView, out: &mut ShardOutputs) {
+        if view.image.topic_by_name(TRANSACTIONS_TOPIC).is_some()
+            || now.mono < self.txn.want_topic_at
+        {
+            return;
+        }
+        self.txn.want_topic_at = now.mono.plus_ms(WANT_TOPIC_EVERY_MS);
+        let brokers = view.listed_brokers().unwrap_or(view.voters.len().max(1));
+        let request = ControllerRequest::CreateTopics(CreateTopics {
+            topics: vec![coordinator_topics::of_transactions(view, brokers)],
+            validate_only: false,
+        });
+        let asker = Asker::Nobody;
+        out.messages
+            .push(Message::Quorum(QuorumInput::Request { asker, request }));
     }
 
     /// A coordinator whose successor has sent a marker may still think that the transaction goes on.
