@@ -126,6 +126,21 @@ def broker_on(disk: LoopDisk, root: Path, properties: dict[str, str]) -> Iterato
         disk.remove()
 
 
+def fill_up(disk: Path) -> None:
+    """Takes every block of a small filesystem, with files in `ballast`."""
+    (disk / "ballast").mkdir(exist_ok=True)
+    # Blocks that were just released become free by a sync.
+    for _round in range(2):
+        with (disk / "ballast" / "file").open("ab") as file:
+            size = 1 << 28
+            while size >= 1 << 10:
+                try:
+                    os.posix_fallocate(file.fileno(), os.fstat(file.fileno()).st_size, size)
+                except OSError:
+                    size //= 2
+            _libc.syncfs(file.fileno())
+
+
 def write_back_some(folder: Path, chance: random.Random) -> None:
     """Does what a kernel may do at any time: writes some of what is only in memory, in any order.
 

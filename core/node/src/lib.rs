@@ -20,6 +20,7 @@ mod login;
 mod messages;
 pub mod metadata_log;
 mod metadata_snapshot;
+mod obstacle;
 mod peers;
 mod quorum;
 mod setbacks;
@@ -59,6 +60,7 @@ pub use messages::{
     Ticket, VolumeBytes,
 };
 pub use metadata_snapshot::{MetadataTrim, SnapshotId, Snapshots};
+pub use obstacle::Obstacle;
 pub use peers::{LinkId, Peer, PeerTicket, Peers, PeersConfig, PeersInput, PeersOutput, Roster};
 pub use quorum::{Greeting, Quorum, QuorumInput, SnapshotWritten};
 pub use setbacks::Setback;

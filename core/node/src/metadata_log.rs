@@ -3,16 +3,22 @@
 //!
 //! Entry `index` (from 1) stands at offset `index - 1`; its term is the batch's leader epoch.
 
-use chronik_controller::{Entry, HardState, Recovered as RecoveredMetadata, members_of_snapshot};
+use std::collections::BTreeSet;
+
+use chronik_controller::{
+    Entry, HardState, MetadataRecord, Recovered as RecoveredMetadata, decode_batch,
+    members_of_snapshot,
+};
 use chronik_model::batch::{BatchBuilder, BatchSpec, BatchView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
-use chronik_model::{LeaderEpoch, NodeId, Offset};
+use chronik_model::{LeaderEpoch, NodeId, Offset, TopicId};
 use chronik_storage::checkpoint::Vote;
 use chronik_storage::disk::{Disk, DiskError, DiskErrorKind, Steady};
 use chronik_storage::log::PartitionLog;
 use chronik_storage::store::METADATA_DIRECTORY;
 
 use crate::metadata_snapshot::{self, SnapshotInstall, Snapshots};
+use crate::start::StartError;
 
 /// Bytes read at once: any entry (the controller allows 4 MiB of data) with what its batch adds.
 const READ_BYTES: usize = (4 << 20) + (64 << 10);
@@ -78,6 +84,21 @@ pub struct Loaded {
     pub warnings: Vec<String>,
 }
 
+impl Loaded {
+    /// The topics that its entries delete, committed or not.
+    pub(crate) fn deleted_topics(&self) -> BTreeSet<TopicId> {
+        let entries = self.recovered.entries.iter();
+        let records = entries.flat_map(|entry| decode_batch(&entry.data).unwrap_or_default());
+        let deleted = records.filter_map(|record| {
+            let MetadataRecord::TopicDeleted { topic_id } = record else {
+                return None;
+            };
+            Some(topic_id)
+        });
+        deleted.collect()
+    }
+}
+
 /// Reads the newest intact snapshot of the metadata and the log behind it. One of several voters may have got a snapshot
 /// from another one, and have crashed before the log went on behind it.
 ///
@@ -88,7 +109,7 @@ pub fn load(
     log: Option<&PartitionLog>,
     vote: Vote,
     is_alone: bool,
-) -> Result<Loaded, DiskError> {
+) -> Result<Loaded, StartError> {
     let disk = &mut Steady(disk);
     let (start, end) = log.map_or_else(Default::default, |log| (log.log_start, log.log_end));
     let found = metadata_snapshot::load(disk, start)?;
@@ -107,7 +128,7 @@ pub fn load(
             "the log ends at offset {end}, before its snapshot of {taken} entries: restore the directory from a copy"
         );
         let kind = DiskErrorKind::Corrupt;
-        return Err(DiskError::new(METADATA_DIRECTORY, kind, detail));
+        return Err(DiskError::new(METADATA_DIRECTORY, kind, detail).into());
     }
     if let Some(log) = log {
         load_entries(disk, log, &mut recovered)?;

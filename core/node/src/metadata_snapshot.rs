@@ -10,10 +10,13 @@
 //! The log reaches back to the older of two snapshots, so that the newer one may be damaged.
 
 use bytes::Bytes;
-use chronik_controller::{ConsensusSnapshot, decode_snapshot};
+use chronik_controller::{ConsensusSnapshot, OpenError, SnapshotError, decode_snapshot};
 use chronik_model::Offset;
 use chronik_storage::disk::{Disk, DiskError, DiskErrorKind};
 use chronik_storage::store::METADATA_DIRECTORY;
+
+use crate::obstacle::Obstacle;
+use crate::start::StartError;
 
 /// Snapshots that are kept.
 const KEPT: usize = 2;
@@ -126,7 +129,7 @@ pub(crate) struct Found {
 ///
 /// # Errors
 /// The disk fails, or the log begins behind the end of every intact snapshot.
-pub(crate) fn load(disk: &mut dyn Disk, log_start: Offset) -> Result<Found, DiskError> {
+pub(crate) fn load(disk: &mut dyn Disk, log_start: Offset) -> Result<Found, StartError> {
     let mut found = Found::default();
     let mut ids = Vec::new();
     for entry in disk.list(METADATA_DIRECTORY)? {
@@ -141,21 +144,33 @@ pub(crate) fn load(disk: &mut dyn Disk, log_start: Offset) -> Result<Found, Disk
         disk.sync_directory("")?;
     }
     ids.sort_unstable();
+    let mut of_later_version = None;
     for (id, bytes) in ids.iter().rev() {
-        match read(disk, *id, *bytes) {
-            Err(error) => {
-                found.snapshots.damaged.push(*id);
-                found.warnings.push(format!("{}: {error}", id.path()));
-            }
+        let reason = match read(disk, *id, *bytes) {
             Ok(snapshot) => {
                 found.snapshots.intact.insert(0, *id);
                 found.newest.get_or_insert(snapshot);
+                continue;
             }
-        }
+            Err(Unread::Disk(error)) if error.kind == DiskErrorKind::Full => {
+                return Err(error.into());
+            }
+            Err(Unread::Disk(error)) => error.detail,
+            Err(Unread::Content(error)) => {
+                let reason = error.to_string();
+                if matches!(&error, SnapshotError::Decode(it) if Obstacle::of_decoding(it) == Obstacle::LaterVersion)
+                {
+                    of_later_version = Some(OpenError::Snapshot(error));
+                }
+                reason
+            }
+        };
+        found.snapshots.damaged.push(*id);
+        found.warnings.push(format!("{}: {reason}", id.path()));
     }
     let reached = found.newest.as_ref().map_or(0, |newest| newest.index);
     if log_start.0.unsigned_abs() > reached {
-        return Err(lost(&found, log_start));
+        return Err(of_later_version.map_or_else(|| lost(&found, log_start).into(), Into::into));
     }
     for warning in &mut found.warnings {
         warning.push_str("; the metadata log has what it held, and replaces it");
@@ -163,17 +178,22 @@ pub(crate) fn load(disk: &mut dyn Disk, log_start: Offset) -> Result<Found, Disk
     Ok(found)
 }
 
-fn read(disk: &mut dyn Disk, id: SnapshotId, bytes: u64) -> Result<ConsensusSnapshot, String> {
-    let length = usize::try_from(bytes).map_err(|error| error.to_string())?;
-    let bytes = disk.read(&id.path(), 0, length);
-    let bytes = Bytes::from(bytes.map_err(|error| error.detail)?);
-    let image = decode_snapshot(&bytes).map_err(|error| error.to_string())?;
+/// Why a snapshot is of no use.
+enum Unread {
+    Disk(DiskError),
+    Content(SnapshotError),
+}
+
+fn read(disk: &mut dyn Disk, id: SnapshotId, bytes: u64) -> Result<ConsensusSnapshot, Unread> {
+    let length = usize::try_from(bytes).unwrap_or(usize::MAX);
+    let bytes = Bytes::from(disk.read(&id.path(), 0, length).map_err(Unread::Disk)?);
+    let image = decode_snapshot(&bytes).map_err(Unread::Content)?;
     let SnapshotId { index, term } = id;
     if (image.offset(), image.term()) != (id.end(), term) {
         let (offset, term) = (image.offset(), image.term());
-        return Err(format!(
-            "it is the snapshot of entry {offset} of term {term}"
-        ));
+        let detail = format!("it is the snapshot of entry {offset} of term {term}");
+        let error = DiskError::new(&id.path(), DiskErrorKind::Corrupt, detail);
+        return Err(Unread::Disk(error));
     }
     Ok(ConsensusSnapshot { index, term, bytes })
 }

@@ -28,13 +28,13 @@ mod traffic;
 mod transactions;
 mod wall_clock;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_controller::{MetadataDelta, PartitionReport};
 use chronik_coordinator::{GroupCoordinator, TransactionCoordinator};
-use chronik_model::{LeaderEpoch, Mono, NodeId, Now, Offset, TopicPartition};
+use chronik_model::{LeaderEpoch, Mono, NodeId, Now, Offset, TopicId, TopicPartition};
 use chronik_storage::checkpoint::{CheckpointPart, LogCheckpoint, Vote};
 use chronik_storage::journal::SealedFrame;
 use chronik_storage::journal::frame::{CommittedFrame, WritingFrame};
@@ -204,6 +204,8 @@ pub struct Shard {
     view: Option<Arc<ClusterView>>,
     /// Logs that recovery found and no metadata has claimed yet.
     recovered: BTreeMap<TopicPartition, PartitionLog>,
+    /// Topics whose deletion the metadata log had at the start, committed or not.
+    deleted_topics: BTreeSet<TopicId>,
     /// The logs of all replicas.
     logs: BTreeMap<TopicPartition, OpenLog>,
     /// The logs of the partitions that this node leads.
@@ -302,6 +304,7 @@ impl Shard {
             store,
             view: None,
             recovered: logs,
+            deleted_topics: BTreeSet::new(),
             slots: FxHashMap::default(),
             partitions: Vec::new(),
             watches: Watches::default(),
@@ -348,7 +351,7 @@ impl Shard {
             }
             ShardInput::EndTurn => self.store.end_turn(),
             ShardInput::Writing(frame) => self.store.writing(&frame),
-            ShardInput::Committed(frame) => self.committed(&frame, out),
+            ShardInput::Committed(frame) => self.committed(now, &frame, out),
             ShardInput::JournalFailed(reason) => {
                 // The failure may be this shard's own.
                 if self.store.offline().is_none() {

@@ -138,7 +138,7 @@ impl Start {
         let metadata = self.metadata(disk, log, checkpoint.vote)?;
         report.warnings.extend(metadata.warnings.iter().cloned());
         let mut messages = Vec::new();
-        let shards = self.shards(recovered.logs, &checkpoint);
+        let shards = self.shards(recovered.logs, &checkpoint, &metadata);
         let directory = Directory::new(self.shard_count, &checkpoint).with_peers(has_peers);
         let (files, bytes) = (self.meta.journal_files, self.meta.journal_file_bytes);
         let ring = Ring::new(self.meta.directory_id, files, bytes, checkpoint.start);
@@ -206,7 +206,13 @@ impl Start {
         Ok(metadata)
     }
 
-    fn shards(&self, recovered: Vec<PartitionLog>, checkpoint: &Checkpoint) -> Vec<Shard> {
+    fn shards(
+        &self,
+        recovered: Vec<PartitionLog>,
+        checkpoint: &Checkpoint,
+        metadata: &metadata_log::Loaded,
+    ) -> Vec<Shard> {
+        let deleted = metadata.deleted_topics();
         let mut logs: Vec<Vec<_>> = (0..self.shard_count).map(|_| Vec::new()).collect();
         for log in recovered {
             let home = match log.log_id {
@@ -225,7 +231,7 @@ impl Start {
                 next_log_id: checkpoint.next_log_id,
                 seed: seed(self.incarnation),
             };
-            Shard::new(config, logs, checkpoint.vote)
+            Shard::new(config, logs, checkpoint.vote).with_deleted_topics(deleted.clone())
         };
         (0..).zip(logs).map(shard).collect()
     }

@@ -131,14 +131,17 @@ impl Replica {
         1 + in_sync.count() >= self.min_isr || mutant!(MinIsrIgnored)
     }
 
-    /// Whether every replica that may lead next has deleted the records before `log_start`.
+    /// Whether every replica that may lead next has deleted the records before `log_start`. Below min ISR, the members of
+    /// the `elr` may.
     #[must_use]
-    pub fn all_start_at(&self, log_start: Offset) -> bool {
+    pub fn all_start_at(&self, log_start: Offset, elr: &[NodeId]) -> bool {
         let wanted = Position {
             log_start,
             end: log_start,
         };
-        self.has_min_isr() && self.electable().all(|follower| follower.has(wanted))
+        let is_eligible = |it: &&Follower| !self.has_min_isr() && elr.contains(&it.member.node_id);
+        let eligible = self.followers.iter().filter(is_eligible);
+        self.electable().chain(eligible).all(|it| it.has(wanted))
     }
 
     /// Whether time alone changes nothing: the ISR has all of the leader's log, and no follower is about to join.

@@ -198,7 +198,7 @@ fn the_position_of_a_former_process_does_not_count() {
 fn records_are_deleted_once_the_whole_isr_has_deleted_them() {
     let mut leader = Leader::with_isr(&[1]);
     leader.hears(1, 10);
-    assert!(!leader.replica.all_start_at(Offset(3)));
+    assert!(!leader.replica.all_start_at(Offset(3), &[]));
     let position = Position {
         log_start: Offset(3),
         ..up_to(10)
@@ -206,5 +206,24 @@ fn records_are_deleted_once_the_whole_isr_has_deleted_them() {
     leader
         .replica
         .fetched(leader.now, (NodeId(1), LIFE), position, Offset(10));
-    assert!(leader.replica.all_start_at(Offset(3)));
+    assert!(leader.replica.all_start_at(Offset(3), &[]));
+}
+
+#[test]
+fn below_min_isr_records_are_deleted_once_the_elr_has_deleted_them() {
+    let mut leader = Leader::with_isr(&[]);
+    let position = Position {
+        log_start: Offset(3),
+        ..up_to(4)
+    };
+    leader
+        .replica
+        .fetched(leader.now, (NodeId(1), LIFE), position, Offset(10));
+    assert!(leader.replica.all_start_at(Offset(3), &[NodeId(1)]));
+    assert!(!leader.replica.all_start_at(Offset(4), &[NodeId(1)]));
+    assert!(
+        !leader
+            .replica
+            .all_start_at(Offset(3), &[NodeId(1), NodeId(2)])
+    );
 }

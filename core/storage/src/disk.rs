@@ -24,7 +24,7 @@ pub struct DiskError {
 pub enum DiskErrorKind {
     /// No such file.
     NotFound,
-    /// No space left on the device: data stays in memory and the write is tried again.
+    /// No space is left on the device, or no file can be opened: data stays in memory and the write is tried again.
     Full,
     /// The bytes that came back fail their checksum.
     Corrupt,

@@ -15,6 +15,7 @@ use chronik_storage::journal::{Commit, JournalStart, Ring, RingError, Waiting};
 
 use crate::disk::filesystem::free_bytes;
 use crate::disk::journal_files::JournalFiles;
+use crate::disk::spare::{FREE_SPACE_RESERVE_BYTES, Spare};
 use crate::freeze::{Beat, Role};
 use crate::hub::{Hub, lock};
 use crate::memory::Kind;
@@ -25,8 +26,6 @@ use crate::metrics::JournalCounters;
 const FREE_SPACE_EVERY_BYTES: u64 = 4 << 20;
 /// While the disk is full, free space is looked at this often.
 const FREE_SPACE_RETRY: Duration = Duration::from_millis(500);
-/// Produce is refused when free space falls below what is promised to the segments plus this.
-const FREE_SPACE_RESERVE_BYTES: u64 = 64 << 20;
 /// An event loop commits itself only on a disk that takes no longer for it than this.
 const QUICK_COMMIT: Duration = Duration::from_micros(500);
 
@@ -188,6 +187,7 @@ pub(crate) struct Journal {
     files: JournalFiles,
     counters: Arc<JournalCounters>,
     data_dir: PathBuf,
+    spare: Spare,
     /// What shards had when they were told of the last commit: it goes first.
     next: Waiting,
     /// Empty, with memory that is used again: what shards answer to a commit.
@@ -205,6 +205,7 @@ impl Journal {
         files: JournalFiles,
         counters: Arc<JournalCounters>,
         data_dir: PathBuf,
+        spare: Spare,
     ) -> Self {
         let handle = hub.journal.clone();
         // The first commit looks.
@@ -217,6 +218,7 @@ impl Journal {
             files,
             counters,
             data_dir,
+            spare,
             next: Waiting::default(),
             replies: Vec::new(),
             trimming: false,
@@ -390,7 +392,9 @@ impl Journal {
         let Ok(free) = free_bytes(&self.data_dir) else {
             return;
         };
-        let full = free < self.hub.memory.unwritten() + FREE_SPACE_RESERVE_BYTES;
+        let unpromised = free.saturating_sub(self.hub.memory.unwritten());
+        self.spare.grow(unpromised);
+        let full = unpromised < FREE_SPACE_RESERVE_BYTES;
         if full == self.disk_full {
             return;
         }

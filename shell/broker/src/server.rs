@@ -6,6 +6,7 @@ mod groups;
 mod health;
 mod listeners;
 mod logins;
+mod obstacles;
 mod open_files;
 mod overruled;
 mod own_rights;
@@ -42,10 +43,12 @@ pub(crate) struct Failure {
 
 impl Failure {
     const RUNTIME: u8 = 1;
+    const LATER_VERSION: u8 = 65;
     const PORT_IN_USE: u8 = 69;
     const BUG: u8 = 70;
     const CANNOT_CREATE: u8 = 73;
     const DISK: u8 = 74;
+    const SHORTAGE: u8 = 75;
     const CONFIG: u8 = 78;
 
     fn new(status: u8, message: impl Into<String>) -> Self {

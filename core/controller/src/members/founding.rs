@@ -15,7 +15,7 @@ use crate::controller::{load, replay};
 use crate::controller_io::OpenError;
 use crate::delta::MetadataDelta;
 use crate::image::{MIN_INSYNC_REPLICAS, MetadataImage, PartitionImage};
-use crate::record::DirectoryId;
+use crate::record::{DirectoryId, decode_batch};
 use crate::snapshot::encode_snapshot;
 
 /// All metadata of a data directory, committed or not.
@@ -53,7 +53,13 @@ impl Heritage {
         for entry in &recovered.entries {
             // A crash may have left entries that the snapshot was to replace.
             if entry.index == image.offset.0.unsigned_abs() + 1 && entry.term >= image.term {
-                replay(&mut image, entry, delta).map_err(RecoveryError::Refused)?;
+                let index = entry.index;
+                replay(&mut image, entry, delta).map_err(|reason| {
+                    match decode_batch(&entry.data) {
+                        Ok(_) => RecoveryError::Refused(reason).into(),
+                        Err(error) => OpenError::Entry { index, error },
+                    }
+                })?;
             }
         }
         let term = recovered.hard_state.map_or(0, |it| it.term).max(image.term);

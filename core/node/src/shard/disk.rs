@@ -12,7 +12,7 @@ use crate::quorum::QuorumInput;
 use crate::wiring::Message;
 
 impl Shard {
-    pub(super) fn committed(&mut self, frame: &CommittedFrame, out: &mut ShardOutputs) {
+    pub(super) fn committed(&mut self, now: Now, frame: &CommittedFrame, out: &mut ShardOutputs) {
         self.pulse.committed();
         self.store.committed(frame);
         let mut persisted = None;
@@ -29,13 +29,16 @@ impl Shard {
                     asker,
                     partition,
                     start,
-                }) => self.log_start_is_durable(asker, partition, start, out),
+                }) => self.log_start_is_durable(now, asker, partition, start, out),
                 Some(Control::FollowLogStart {
                     partition,
                     leader_epoch,
                 }) => {
                     self.following.start_is_durable(partition, leader_epoch);
                     self.following.note_progress(&self.store, partition);
+                    if let Some(slot) = self.logs.get(&partition).map(|open| open.slot) {
+                        self.remove_emptied(slot);
+                    }
                 }
                 // It was refused when the directory went offline.
                 None => assert!(self.store.offline().is_some(), "a token comes back once"),

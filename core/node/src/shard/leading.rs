@@ -228,8 +228,11 @@ impl Shard {
             log_start: log.log_start,
             end: log.replicable_end(),
         };
+        self.answer_deletions(now.mono, slot, out);
         let led = self.led_mut(slot);
-        led.answer_deletions(out);
+        if !led.replica.has_min_isr() {
+            led.refuse_lookups(ErrorCode::LeaderNotAvailable, out);
+        }
         let report = led
             .replica
             .propose(now.mono, own, max_lag)
@@ -238,7 +241,8 @@ impl Shard {
                 partition_epoch: PartitionEpoch(proposal.partition_epoch),
                 news: PartitionNews::Isr(proposal.followers.clone()),
             });
-        let restless = (!led.replica.is_at_rest(own)).then_some(led.partition);
+        let is_at_rest = led.replica.is_at_rest(own) && led.deletions.is_empty();
+        let restless = (!is_at_rest).then_some(led.partition);
         self.leading.restless.extend(restless);
         self.reports.extend(report);
     }

@@ -212,6 +212,14 @@ impl Shard {
             None => self.maintenance.flushed(slot),
         }
         self.schedule_retention(now, slot);
+        self.remove_emptied(slot);
+    }
+
+    /// Gives back the space of segments whose records are all deleted.
+    pub(super) fn remove_emptied(&mut self, slot: LogSlot) {
+        if !self.maintenance.is_stopping {
+            self.store.remove_emptied(slot);
+        }
     }
 
     pub(super) fn maintain(&mut self, now: Now, out: &mut ShardOutputs) {

@@ -7,7 +7,7 @@ use chronik_controller::{
     MetadataDelta, PartitionImage, PartitionNews, PartitionReport, TopicImage,
 };
 use chronik_model::config::TopicConfig;
-use chronik_model::{ErrorCode, LeaderEpoch, Now, TopicPartition};
+use chronik_model::{ErrorCode, LeaderEpoch, Now, TopicId, TopicPartition};
 use chronik_storage::LogSlot;
 use chronik_storage::log::{CompactionConfig, LogConfig, Mode};
 
@@ -29,6 +29,14 @@ pub(super) struct OpenLog {
 }
 
 impl Shard {
+    /// Tells which topics the node's own metadata log has deleted. A crash may have left their logs.
+    pub(crate) fn with_deleted_topics(self, deleted_topics: BTreeSet<TopicId>) -> Self {
+        Self {
+            deleted_topics,
+            ..self
+        }
+    }
+
     pub(super) fn apply_view(
         &mut self,
         now: Now,
@@ -56,6 +64,9 @@ impl Shard {
         for partition in gone {
             self.drop_replica(partition, out);
         }
+        if view.is_current {
+            self.delete_unclaimed(&view, out);
+        }
         if delta.reset || !delta.topics_deleted.is_empty() {
             self.for_scrapes.forget_deleted(&view);
         }
@@ -81,6 +92,20 @@ impl Shard {
         self.coordinators_see(now, &view, delta, out);
         let taken = QuorumInput::ViewTaken(self.config.id);
         out.messages.push(Message::Quorum(taken));
+    }
+
+    /// Deletes recovered logs whose topic was deleted before any view had it (rule J6). A current view is newer than the
+    /// creation of every recovered log. But a node that votes alone may have lost metadata, and needs the deletion itself.
+    fn delete_unclaimed(&mut self, view: &ClusterView, out: &mut ShardOutputs) {
+        let has_witness = view.voters.iter().any(|voter| *voter != view.node_id);
+        let is_deleted = |it: &&TopicPartition| {
+            view.image.topic(it.topic_id).is_none()
+                && (has_witness || self.deleted_topics.contains(&it.topic_id))
+        };
+        let gone: Vec<_> = self.recovered.keys().filter(is_deleted).copied().collect();
+        for partition in gone {
+            self.delete_log(partition, out);
+        }
     }
 
     /// Lines about logs that no topic claims: they are kept, not served.
@@ -115,7 +140,7 @@ impl Shard {
             self.following.unfollow(partition);
             // A view from before the registration may be older than a move back to this node (rule P4).
             if view.is_current {
-                self.moved_away(partition, out);
+                self.delete_log(partition, out);
             }
             return;
         }
@@ -217,8 +242,8 @@ impl Shard {
         })
     }
 
-    /// Deletes the log of a partition that lives on other nodes now, also if it moved while this one was down.
-    fn moved_away(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
+    /// Deletes the log of a partition that is gone or lives on other nodes now, also if that happened while this one was down.
+    fn delete_log(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
         self.drop_replica(partition, out);
         if let Some(log) = self.recovered.remove(&partition) {
             let slot = self.store.adopt(log);

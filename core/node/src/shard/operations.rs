@@ -10,7 +10,7 @@ use chronik_storage::{LogSlot, LogStore};
 use rustc_hash::FxHashMap;
 
 use super::following::epoch_end;
-use super::partition::{ParkedLookup, check_epoch};
+use super::partition::{ParkedDeletion, ParkedLookup, check_epoch};
 use super::{Control, Shard, ShardOutputs};
 use crate::error_code;
 use crate::messages::{Asker, PartitionAnswer, PartitionOp};
@@ -275,10 +275,12 @@ impl Shard {
         before: Offset,
     ) -> Result<Option<PartitionAnswer>, ErrorCode> {
         let partition = self.led(slot);
-        if !partition.replica.is_caught_up() || !partition.replica.has_min_isr() {
+        let high_watermark = partition.replica.high_watermark();
+        // A stale high watermark catches up soon. Below min ISR it does not, and full disks may be why.
+        let is_worth_waiting = partition.replica.has_min_isr() || before > high_watermark;
+        if !partition.replica.is_caught_up() && is_worth_waiting {
             return Err(ErrorCode::LeaderNotAvailable);
         }
-        let high_watermark = partition.replica.high_watermark();
         let before = if before.0 == -1 {
             high_watermark
         } else {
@@ -307,6 +309,7 @@ impl Shard {
     /// The leader's journal has the log start of a DeleteRecords. The answer waits for the followers.
     pub(super) fn log_start_is_durable(
         &mut self,
+        now: Now,
         asker: Asker,
         partition: TopicPartition,
         start: Offset,
@@ -320,9 +323,15 @@ impl Shard {
             };
             return out.answer(asker, PartitionAnswer::Failed(error));
         };
-        let led = self.led_mut(slot);
-        led.deletions.push((asker, start));
-        led.answer_deletions(out);
+        let since = now.mono;
+        let deletion = ParkedDeletion {
+            asker,
+            start,
+            since,
+        };
+        self.led_mut(slot).deletions.push(deletion);
+        self.answer_deletions(now.mono, slot, out);
+        self.remove_emptied(slot);
         self.wake_followers(partition, out);
     }
 }

@@ -1,6 +1,6 @@
 //! What a shard keeps of a partition beside its log.
 
-use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, TopicName, TopicPartition, mutant};
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicName, TopicPartition, mutant};
 use chronik_replication::Replica;
 use chronik_storage::LogSlot;
 use chronik_storage::log::Newest;
@@ -10,6 +10,9 @@ use super::parked::ParkedReplies;
 use super::transactions::Dispatches;
 use super::{Shard, ShardOutputs, Traffic};
 use crate::messages::{Asker, PartitionAnswer, ProduceRun, Produced};
+
+/// How long a DeleteRecords waits for replicas outside the ISR, in ms. Nothing else ends the wait for one that is away.
+const ELR_WAIT_MS: i64 = 5_000;
 
 /// A partition that this broker leads.
 #[derive(Debug)]
@@ -22,8 +25,8 @@ pub(super) struct Partition {
     pub(super) parked_for_leader: ParkedReplies,
     /// Lookups of the newest record that wait for records under way.
     pub(super) lookups: Vec<ParkedLookup>,
-    /// DeleteRecords that wait for the followers, each with its log start.
-    pub(super) deletions: Vec<(Asker, Offset)>,
+    /// DeleteRecords that wait for the followers.
+    pub(super) deletions: Vec<ParkedDeletion>,
     /// The last stable offset when waiting fetches were last told of it.
     last_stable: Offset,
     pub(super) dispatches: Dispatches,
@@ -44,6 +47,14 @@ pub(super) struct ParkedLookup {
     pub(super) is_committed: bool,
 }
 
+/// A DeleteRecords whose log start is in the leader's journal.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ParkedDeletion {
+    pub(super) asker: Asker,
+    pub(super) start: Offset,
+    pub(super) since: Mono,
+}
+
 impl Partition {
     pub(super) fn new(partition: TopicPartition, replica: Replica) -> Self {
         Self {
@@ -61,28 +72,19 @@ impl Partition {
         }
     }
 
-    /// Answers the DeleteRecords that no next leader could take back.
-    pub(super) fn answer_deletions(&mut self, out: &mut ShardOutputs) {
-        let is_done = |(_, start): &mut (Asker, Offset)| self.replica.all_start_at(*start);
-        for (asker, start) in self.deletions.extract_if(.., is_done) {
-            out.answer(asker, PartitionAnswer::LogStart(start));
-        }
-        if !self.replica.has_min_isr() {
-            self.refuse_operations(ErrorCode::LeaderNotAvailable, out);
-        }
-    }
-
     /// Answers all that waits for records to become durable: that is not to be expected any more.
     pub(super) fn refuse_waiting(&mut self, error: ErrorCode, out: &mut ShardOutputs) {
         self.parked_for_leader.refuse(error, out);
         self.parked.refuse(error, out);
-        self.refuse_operations(error, out);
+        self.refuse_lookups(error, out);
+        for deletion in self.deletions.drain(..) {
+            out.answer(deletion.asker, PartitionAnswer::Failed(error));
+        }
     }
 
-    fn refuse_operations(&mut self, error: ErrorCode, out: &mut ShardOutputs) {
-        let lookups = self.lookups.drain(..).map(|lookup| lookup.asker);
-        for asker in lookups.chain(self.deletions.drain(..).map(|(asker, _)| asker)) {
-            out.answer(asker, PartitionAnswer::Failed(error));
+    pub(super) fn refuse_lookups(&mut self, error: ErrorCode, out: &mut ShardOutputs) {
+        for lookup in self.lookups.drain(..) {
+            out.answer(lookup.asker, PartitionAnswer::Failed(error));
         }
     }
 }
@@ -247,6 +249,33 @@ impl Shard {
             self.look_up(lookup, slot, out);
         }
         self.wake_consumers(partition, is_stable_news, out);
+    }
+
+    /// Answers the DeleteRecords that no next leader could take back (rule T7), and those that have waited in vain.
+    pub(super) fn answer_deletions(&mut self, now: Mono, slot: LogSlot, out: &mut ShardOutputs) {
+        if self.led(slot).deletions.is_empty() {
+            return;
+        }
+        let view = self.view.clone().expect("a view has named the leader");
+        let Partition {
+            partition,
+            replica,
+            deletions,
+            ..
+        } = self.led_mut(slot);
+        let state = view.image.partition(*partition);
+        let elr = &state.expect("a replica goes with its topic").elr;
+        deletions.retain(|it| {
+            let answer = if replica.all_start_at(it.start, elr) {
+                PartitionAnswer::LogStart(it.start)
+            } else if !replica.has_min_isr() && it.since.plus_ms(ELR_WAIT_MS) <= now {
+                PartitionAnswer::Failed(ErrorCode::NotEnoughReplicas)
+            } else {
+                return true;
+            };
+            out.answer(it.asker, answer);
+            false
+        });
     }
 
     /// High watermark of the partition whose log is in `slot`.

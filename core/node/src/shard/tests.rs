@@ -236,3 +236,51 @@ fn a_follower_keeps_its_damaged_log_while_the_leader_knows_its_position() {
     bench.show_view();
     assert_ne!(bench.log_id(), damaged);
 }
+
+/// Whether a start keeps a log whose topic the view lacks.
+fn keeps_unclaimed(voters: &[i32], knows_deletion: bool, is_current: bool) -> bool {
+    let mut bench = Bench::new(&[1]);
+    let partition = bench.partition;
+    let config = bench.shard.held_log(LogSlot(0)).config.clone();
+    let log = PartitionLog::new(LogId(1), partition, "t".into(), config);
+    let deleted = knows_deletion.then_some(partition.topic_id);
+    bench.shard = Shard::new(bench.shard.config, vec![log], Vote::default())
+        .with_deleted_topics(deleted.into_iter().collect());
+    bench.cluster.delete(partition.topic_id);
+    let view = Arc::make_mut(&mut bench.cluster.view);
+    view.voters = voters.iter().copied().map(NodeId).collect();
+    view.is_current = is_current;
+    bench.show_view();
+    bench.shard.unclaimed().next().is_some()
+}
+
+#[test]
+fn a_log_without_a_topic_goes_only_when_the_topic_is_known_to_be_deleted() {
+    assert!(!keeps_unclaimed(&[1, 2], false, true));
+    assert!(!keeps_unclaimed(&[1], true, true));
+    // The only voter may have lost its metadata.
+    assert!(keeps_unclaimed(&[1], false, true));
+    // The creation may be still to come, and the deletion may never be committed.
+    assert!(keeps_unclaimed(&[1, 2], true, false));
+}
+
+#[test]
+fn deleting_all_records_removes_the_active_segment_too() {
+    let mut bench = Bench::new(&[1]);
+    let stored_bytes = |bench: &Bench| -> usize {
+        let paths = bench
+            .disk
+            .paths()
+            .into_iter()
+            .filter(|it| it.ends_with(".log"));
+        paths.map(|it| bench.disk.content(&it).unwrap().len()).sum()
+    };
+    bench.produce();
+    bench.produce();
+    for (before, is_kept) in [(1, true), (2, false)] {
+        bench.delete_records(Offset(before));
+        bench.commit();
+        bench.commit();
+        assert_eq!(stored_bytes(&bench) > 0, is_kept, "{before}");
+    }
+}

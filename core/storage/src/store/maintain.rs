@@ -171,6 +171,32 @@ impl LogStore {
         }
     }
 
+    /// Removes segments that have only deleted records, and that [`LogStore::delete_records`] had to leave: the active one,
+    /// and those that were not written whole. The latter are written now, and go at the next call.
+    #[inline]
+    pub fn remove_emptied(&mut self, slot: LogSlot) {
+        let Some(log) = self.log(slot) else { return };
+        let next = log.segments.get(1).map(|segment| segment.base_offset);
+        let start = log.log_start;
+        if next.unwrap_or(log.log_end) > start {
+            return;
+        }
+        let is_sound = self.offline.is_none() && log.failed.is_none() && log.cuts.is_empty();
+        let Some(first) = log.segments.front().filter(|it| is_sound && it.bytes > 0) else {
+            return;
+        };
+        if first.written_bytes < first.bytes {
+            return self.write_back(slot, false);
+        }
+        if next.is_none() {
+            if log.stable_end() < log.log_end {
+                return;
+            }
+            self.held_mut(slot).roll();
+        }
+        self.delete_records(slot, start, None);
+    }
+
     /// Journals the producers' batches that a new log start removes, and the transactions that are open there. The last
     /// checkpoint may lack them. A start would then refuse the next sequences, and take the transactions for ended.
     fn journal_producers_below(&mut self, slot: LogSlot, start_offset: Offset) {

@@ -26,12 +26,18 @@ const MAX_STALLED_WRITES: usize = 8;
 
 /// What an operating system error on `path` means.
 pub(crate) fn disk_error(path: &str, error: &io::Error) -> DiskError {
+    let lacks_files = matches!(
+        Errno::from_io_error(error),
+        Some(Errno::MFILE | Errno::NFILE)
+    );
     let kind = if error.kind() == ErrorKind::NotFound {
         DiskErrorKind::NotFound
-    } else if matches!(
-        error.kind(),
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded
-    ) {
+    } else if lacks_files
+        || matches!(
+            error.kind(),
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+        )
+    {
         DiskErrorKind::Full
     } else {
         DiskErrorKind::Failed
@@ -264,6 +270,8 @@ mod tests {
         check(Errno::NOENT.into(), DiskErrorKind::NotFound);
         check(Errno::NOSPC.into(), DiskErrorKind::Full);
         check(Errno::DQUOT.into(), DiskErrorKind::Full);
+        check(Errno::MFILE.into(), DiskErrorKind::Full);
+        check(Errno::NFILE.into(), DiskErrorKind::Full);
         check(Errno::IO.into(), DiskErrorKind::Failed);
         check(Errno::ROFS.into(), DiskErrorKind::Failed);
         assert_eq!(

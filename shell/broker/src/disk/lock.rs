@@ -26,7 +26,7 @@ pub(crate) enum LockError {
         /// The holder, where it has told.
         holder: Option<Holder>,
     },
-    /// The lock file can not be opened or written.
+    /// The lock file can not be opened or locked.
     Io {
         /// The lock file.
         path: PathBuf,
@@ -86,7 +86,7 @@ impl DirectoryLock {
     /// Takes `data_dir` for this process, making the directory where it is absent.
     ///
     /// # Errors
-    /// Another process has it, or the lock file can not be written.
+    /// Another process has it, or the lock file can not be opened.
     pub(crate) fn acquire(data_dir: &Path) -> Result<Self, LockError> {
         let path = data_dir.join(LOCK_FILE);
         let failed = |error| LockError::Io {
@@ -109,7 +109,8 @@ impl DirectoryLock {
             }
             Err(TryLockError::Error(error)) => return Err(failed(error)),
         }
-        write_holder(&mut file).map_err(failed)?;
+        // The name only helps with a message, and a full disk must not keep the server from starting.
+        drop(write_holder(&mut file));
         Ok(Self { _file: file })
     }
 }

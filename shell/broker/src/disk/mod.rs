@@ -15,6 +15,7 @@ pub(crate) mod pre_writer;
 mod reclaimer;
 mod reservation;
 pub(crate) mod secrets;
+pub(crate) mod spare;
 mod staging;
 mod together;
 mod write_out;

@@ -20,8 +20,9 @@ use std::time::Duration;
 use chronik_storage::journal::ring::{Ring, ring_path};
 
 use super::file_io::{DIRECT_ALIGNMENT, write_all_at, write_all_direct};
-use super::filesystem::open_with_flags;
+use super::filesystem::{free_bytes, open_with_flags};
 use super::locked;
+use super::spare::FREE_SPACE_RESERVE_BYTES;
 use super::staging::Staging;
 
 /// Bytes of one write; the ring waits for at most one.
@@ -30,6 +31,8 @@ const PIECE_BYTES: usize = 1 << 20;
 const PIECES_PER_TURN: usize = 8;
 /// How long the disk is left to others.
 const PAUSE: Duration = Duration::from_millis(5);
+/// While the disk is nearly full, free space is looked at this often. What is left is for deleting.
+const FULL_PAUSE: Duration = Duration::from_millis(500);
 /// How far ahead of the ring files are prepared while it is in use, and at any time those that only a burst needs.
 const AHEAD_BYTES: u64 = 32 << 20;
 /// Commits of this size take about as long where nothing is prepared.
@@ -200,11 +203,14 @@ impl Shared {
         let zeros = Staging::new()?;
         while let Some(file) = self.next_short() {
             let is_stopped = match self.wanted(file) {
+                Wanted::Now if free_bytes(&self.ring.data_dir)? < FREE_SPACE_RESERVE_BYTES / 2 => {
+                    self.pause(FULL_PAUSE)
+                }
                 Wanted::Now => {
                     self.fill_some(file, &zeros)?;
-                    self.pause()
+                    self.pause(PAUSE)
                 }
-                Wanted::Later => self.pause(),
+                Wanted::Later => self.pause(PAUSE),
                 Wanted::At(place) => self.sleep_until(place),
             };
             if is_stopped {
@@ -284,12 +290,12 @@ impl Shared {
     }
 
     /// Leaves the disk to others for a while; true when the thread is to end.
-    fn pause(&self) -> bool {
+    fn pause(&self, time: Duration) -> bool {
         self.in_use.store(false, Ordering::Relaxed);
         let stopping = locked(&self.stopping);
         let waited = self
             .wake
-            .wait_timeout_while(stopping, PAUSE, |stopping| !*stopping);
+            .wait_timeout_while(stopping, time, |stopping| !*stopping);
         *waited.unwrap_or_else(PoisonError::into_inner).0
     }
 }

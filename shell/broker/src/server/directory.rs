@@ -4,17 +4,19 @@ use std::path::Path;
 
 use chronik_model::Now;
 use chronik_model::ids::base64_url;
-use chronik_node::{Rescue, Start, StartError, Started, seed};
+use chronik_node::{Rescue, Start, Started, seed};
 use chronik_storage::checkpoint::CHECKPOINT_PATHS;
 use chronik_storage::disk::{Disk, DiskErrorKind, replace_file};
 use chronik_storage::journal::ring::{RING_DIRECTORY, ring_path};
 use chronik_storage::meta_properties::{META_PROPERTIES_PATH, MetaProperties, MetaPropertiesError};
 
+use super::obstacles::{later_version, of_disk, of_start};
 use super::{Failure, disk_failure};
 use crate::config::{DEFAULT_NODE_ID, ServerConfig};
 use crate::disk::filesystem::{size_ring, total_bytes};
 use crate::disk::lock::DirectoryLock;
 use crate::disk::os_disk::OsDisk;
+use crate::disk::spare::Spare;
 
 /// A directory that this process owns.
 #[derive(Debug)]
@@ -78,22 +80,21 @@ impl DataDirectory {
         })
     }
 
+    /// The space that is set aside for a start, given up if the disk is nearly full.
+    pub(super) fn release_spare(&self, path: &Path) -> Spare {
+        let journal_bytes =
+            (self.meta.journal_files as u64).saturating_mul(self.meta.journal_file_bytes);
+        let mut spare = Spare::find(path, journal_bytes);
+        spare.release();
+        spare
+    }
+
     /// Recovers the directory and puts the machines of a broker together.
     pub(super) fn start(&mut self, start: Start, now: Now) -> Result<Started, Failure> {
         self.check_ring()?;
-        let remedy = if start.cluster.is_none() {
-            ""
-        } else {
-            ". If the data is damaged and the other nodes run, move this directory away and start with an empty one: the node copies everything"
-        };
-        let started = start.run(&mut self.disk, now).map_err(|error| {
-            let code = match error {
-                StartError::CannotJoin => return Failure::new(Failure::CONFIG, error.to_string()),
-                StartError::Recovery(_) => "E0120 ",
-                StartError::MetadataLog(_) | StartError::Metadata(_) => "",
-            };
-            Failure::new(Failure::DISK, format!("{code}{error}{remedy}"))
-        })?;
+        let has_peers = start.cluster.is_some();
+        let started = start.run(&mut self.disk, now);
+        let started = started.map_err(|error| of_start(&error, has_peers))?;
         let report = &started.report;
         for warning in &report.warnings {
             tracing::warn!("{warning}");
@@ -114,7 +115,7 @@ impl DataDirectory {
     pub(super) fn plan_rescue(&mut self) -> Result<Result<Rescue, &'static str>, Failure> {
         self.check_ring()?;
         Rescue::plan(&mut self.disk, &self.meta, seed(self.incarnation))
-            .map_err(|error| disk_failure(&error))
+            .map_err(|error| of_start(&error, false))
     }
 
     /// Every ring file must be there: a new directory has them before it has `meta.properties`, and
@@ -123,7 +124,7 @@ impl DataDirectory {
         let present = self
             .disk
             .list(RING_DIRECTORY)
-            .map_err(|error| disk_failure(&error))?;
+            .map_err(|error| of_disk(&error))?;
         for file in 0..self.meta.journal_files {
             let path = ring_path(file);
             let name = path.rsplit('/').next().unwrap_or_default();
@@ -140,7 +141,7 @@ impl DataDirectory {
     /// Closes what recovery has opened.
     pub(super) fn close_files(&mut self) -> Result<(), Failure> {
         let closed = self.disk.close_files();
-        closed.map_err(|error| disk_failure(&error))
+        closed.map_err(|error| of_disk(&error))
     }
 
     pub(super) fn into_parts(self) -> (OsDisk, DirectoryLock) {
@@ -157,7 +158,7 @@ pub(super) fn adopt_cluster_id(path: &Path, cluster_id: &str) -> Result<(), Fail
     };
     cluster_id.clone_into(&mut meta.cluster_id);
     replace_file(&mut disk, META_PROPERTIES_PATH, meta.encode().as_bytes())
-        .map_err(|error| disk_failure(&error))
+        .map_err(|error| of_disk(&error))
 }
 
 fn read_meta(disk: &mut OsDisk, path: &Path) -> Result<Option<MetaProperties>, Failure> {
@@ -165,7 +166,7 @@ fn read_meta(disk: &mut OsDisk, path: &Path) -> Result<Option<MetaProperties>, F
     let bytes = match disk.read(META_PROPERTIES_PATH, 0, MAX_BYTES) {
         Ok(bytes) => bytes,
         Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(disk_failure(&error)),
+        Err(error) => return Err(of_disk(&error)),
     };
     let text = String::from_utf8_lossy(&bytes);
     match MetaProperties::decode(&text) {
@@ -177,7 +178,10 @@ fn read_meta(disk: &mut OsDisk, path: &Path) -> Result<Option<MetaProperties>, F
             );
             Err(Failure::new(Failure::CANNOT_CREATE, message))
         }
-        Err(error) => Err(disk_failure(&error)),
+        Err(
+            error @ (MetaPropertiesError::TooNew { .. } | MetaPropertiesError::Incompatible(_)),
+        ) => Err(later_version(&error)),
+        Err(error @ MetaPropertiesError::Invalid(_)) => Err(disk_failure(&error)),
     }
 }
 
@@ -202,21 +206,20 @@ fn create_meta(
     };
     for file in 0..journal_files {
         disk.write(&ring_path(file), 0, &[])
-            .map_err(|error| disk_failure(&error))?;
+            .map_err(|error| of_disk(&error))?;
     }
     disk.sync_directory(RING_DIRECTORY)
-        .map_err(|error| disk_failure(&error))?;
-    disk.sync_directory("")
-        .map_err(|error| disk_failure(&error))?;
+        .map_err(|error| of_disk(&error))?;
+    disk.sync_directory("").map_err(|error| of_disk(&error))?;
     replace_file(disk, META_PROPERTIES_PATH, meta.encode().as_bytes())
-        .map_err(|error| disk_failure(&error))?;
+        .map_err(|error| of_disk(&error))?;
     Ok(meta)
 }
 
 /// A directory that has a checkpoint had a `meta.properties`. With a new one, its journal would be taken
 /// for another's.
 fn refuse_orphans(disk: &mut OsDisk, path: &Path) -> Result<(), Failure> {
-    let entries = disk.list("").map_err(|error| disk_failure(&error))?;
+    let entries = disk.list("").map_err(|error| of_disk(&error))?;
     let orphan = entries
         .iter()
         .find(|entry| CHECKPOINT_PATHS.contains(&entry.name.as_str()));

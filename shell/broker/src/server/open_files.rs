@@ -5,11 +5,15 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use super::Failure;
+
 /// Open files that nobody has to ask for: listeners, directories that are synced, and segments that are removed, or
 /// still sent to somebody.
 const RESERVED: usize = 176;
 /// Those of an event loop: what it polls, and what wakes it.
 const OF_A_LOOP: usize = 2;
+/// The fewest that segments and connections can share.
+const LEAST_SHARED: usize = 16;
 /// Segments that each thread of the disk pool keeps open under a limit of some thousands.
 const USUAL_SEGMENTS: usize = 1_024;
 /// The same where there is plenty. A written segment is synced before it is closed, so each partition should have one open.
@@ -27,7 +31,14 @@ pub(super) struct OpenFiles {
 impl OpenFiles {
     /// Raises the soft limit as far as the hard one allows, and divides what is left beside the files of the journal:
     /// all of them stay open.
-    pub(super) fn claim(journal_files: usize, disk_threads: usize, event_loops: usize) -> Self {
+    ///
+    /// # Errors
+    /// The limit is too low to recover and to serve.
+    pub(super) fn claim(
+        journal_files: usize,
+        disk_threads: usize,
+        event_loops: usize,
+    ) -> Result<Self, Failure> {
         let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
         let raised = Rlimit {
             current: maximum,
@@ -39,8 +50,18 @@ impl OpenFiles {
         // No limit is `None`.
         let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        let free = limit.saturating_sub(journal_files);
-        Self::share(free, disk_threads, event_loops)
+        let least = journal_files + RESERVED + OF_A_LOOP * event_loops + LEAST_SHARED;
+        if limit < least {
+            let message = format!(
+                "E0126 the limit of open files is {limit}, and this server needs at least {least}, and one more for each connection. Raise it with ulimit -n, LimitNOFILE= of systemd, or --ulimit nofile= of Docker."
+            );
+            return Err(Failure::new(Failure::CONFIG, message));
+        }
+        Ok(Self::share(
+            limit - journal_files,
+            disk_threads,
+            event_loops,
+        ))
     }
 
     /// A quarter of a small limit is for segments, and a sixteenth of a large one; connections have the rest.

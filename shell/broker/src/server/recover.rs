@@ -7,6 +7,7 @@ use chronik_node::Losses;
 
 use super::Failure;
 use super::directory::DataDirectory;
+use super::open_files::OpenFiles;
 use crate::args::ServerFlags;
 use crate::config::{self, ServerConfig};
 
@@ -45,6 +46,9 @@ fn recover(mut config: ServerConfig, is_accepted: bool) -> Result<(), Failure> {
     say(&format!(
         "Reading {path}, the data directory of node {node_id}."
     ));
+    OpenFiles::claim(directory.meta.journal_files, 0, 0)?;
+    // The next start sets space aside again.
+    directory.release_spare(&config.data_dir);
     let rescue = directory.plan_rescue()?.map_err(refused)?;
     let Losses {
         generation,
@@ -84,7 +88,7 @@ fn recover(mut config: ServerConfig, is_accepted: bool) -> Result<(), Failure> {
     let (mut disk, _lock) = directory.into_parts();
     rescue
         .carry_out(&mut disk)
-        .map_err(|error| super::disk_failure(&error))?;
+        .map_err(|error| super::obstacles::of_disk(&error))?;
     say(&format!(
         "Generation {generation} has begun. Start node {node_id} as before. Then start the others with empty data directories and node {node_id} on their lists, or remove them: chronik-server cluster remove {nodes} --accept-fewer-replicas"
     ));

@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use chronik_model::config::{BrokerConfig, Layers};
 use chronik_node::{
-    Endpoint, Frontend, FrontendConfig, FrontendId, Identity, Start, index_bytes, seed,
+    Endpoint, Frontend, FrontendConfig, FrontendId, Identity, Start, Started, index_bytes, seed,
 };
+use chronik_storage::journal::ring::RING_DIRECTORY;
 use chronik_storage::meta_properties::MetaProperties;
 use chronik_storage::store::StoreLimits;
 
@@ -18,10 +19,13 @@ use super::directory::{DataDirectory, adopt_cluster_id};
 use super::listeners::{self, Sockets};
 use super::open_files::OpenFiles;
 use super::process::{Process, spawn};
-use super::{Failure, Running, cluster, disk_failure, groups, health, logins, overruled};
+use super::{
+    Failure, Running, cluster, disk_failure, groups, health, logins, obstacles, overruled,
+};
 use crate::clock::Clock;
 use crate::config::{Listener, Place, ServerConfig};
 use crate::console::{ActivityThread, Console};
+use crate::disk::file_io::disk_error;
 use crate::disk::filesystem::FilesystemKind;
 use crate::disk::journal_files::JournalFiles;
 use crate::disk::pool::{self, DEFAULT_WORKERS, DiskPool};
@@ -56,12 +60,13 @@ impl Startup<'_> {
     /// Recovers the directory, puts the machines together and lets them serve. `None` when a stop came first.
     pub(super) fn run(self, mut data: DataDirectory) -> Result<Option<Running>, Failure> {
         let (config, clock) = (self.config, self.clock);
-        let open_files = OpenFiles::claim(data.meta.journal_files, DEFAULT_WORKERS, self.cores);
+        let open_files = OpenFiles::claim(data.meta.journal_files, DEFAULT_WORKERS, self.cores)?;
         let identity = identity(config, &data);
         let start = start(config, &data, identity.clone(), self.cores);
-        let started = data.start(start, clock.now())?;
-        // A segment that stays open here would keep its space when it is removed.
-        data.close_files()?;
+        let mut spare = data.release_spare(&config.data_dir);
+        let recovered = recover(config, &mut data, start, clock);
+        spare.take_back();
+        let (started, journal_files) = recovered?;
         let memory = Memory::new(config.memory_bytes, started.shards.len());
         let journal = JournalHandle::default();
         let hub = Hub::new(clock, started.shards, journal, memory, self.events_in);
@@ -73,9 +78,10 @@ impl Startup<'_> {
         let journal = Journal::new(
             Arc::clone(&hub),
             started.ring,
-            open_journal(config, &data, started.journal_start.file)?,
+            journal_files,
             Arc::clone(&journal_counters),
             config.data_dir.clone(),
+            spare,
         );
         let (meta, incarnation) = (data.meta.clone(), data.incarnation);
         let (disk, lock) = data.into_parts();
@@ -151,6 +157,20 @@ fn start(config: &ServerConfig, data: &DataDirectory, identity: Identity, cores:
     }
 }
 
+/// All that a start writes before the journal takes over.
+fn recover(
+    config: &ServerConfig,
+    data: &mut DataDirectory,
+    start: Start,
+    clock: Clock,
+) -> Result<(Started, JournalFiles), Failure> {
+    let started = data.start(start, clock.now())?;
+    // A segment that stays open here would keep its space when it is removed.
+    data.close_files()?;
+    let files = open_journal(config, data, started.journal_start.file)?;
+    Ok((started, files))
+}
+
 fn start_tls(hub: &Arc<Hub>, stores: Loaded) -> Result<(), Failure> {
     hub.tls.set(stores);
     let unwatched = |error| {
@@ -172,7 +192,7 @@ fn open_journal(
 ) -> Result<JournalFiles, Failure> {
     let (count, bytes) = (data.meta.journal_files, data.meta.journal_file_bytes);
     let files = JournalFiles::open(&config.data_dir, count, bytes, first_file);
-    let files = files.map_err(|error| disk_failure(&error))?;
+    let files = files.map_err(|error| obstacles::of_disk(&disk_error(RING_DIRECTORY, &error)))?;
     match files.filesystem() {
         FilesystemKind::Direct => {}
         FilesystemKind::Buffered(reason) => {

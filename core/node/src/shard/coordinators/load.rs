@@ -87,7 +87,8 @@ impl Shard {
             Err(error) => {
                 self.read_failed(self.held_log(slot).partition, from, &error);
                 self.fail_load::<C>(slot, &error.to_string(), out);
-                if error.kind == DiskErrorKind::Failed && self.store.offline().is_none() {
+                let may_pass = matches!(error.kind, DiskErrorKind::Failed | DiskErrorKind::Full);
+                if may_pass && self.store.offline().is_none() {
                     C::home(self).get_mut(slot).resume_at = Some(now.mono.plus_ms(RELOAD_MS));
                 }
             }

@@ -388,7 +388,7 @@ impl Admin {
             } else if part.error_code == OFFSET_OUT_OF_RANGE {
                 // The log has lost its end, as it may where it was not synced.
                 self.ends.remove(&spot);
-            } else {
+            } else if part.error_code != chronik_model::ErrorCode::NotEnoughReplicas.code() {
                 check("DeleteRecords", [part.error_code], out);
             }
         }
