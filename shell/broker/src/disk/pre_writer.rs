@@ -403,7 +403,7 @@ mod tests {
         check(2, 0, Wanted::Later);
         shared.note(0, &(0..LARGE_WRITE_BYTES));
         check(0, LARGE_WRITE_BYTES, Wanted::Later);
-        assert!(!shared.pause());
+        assert!(!shared.pause(PAUSE));
         check(0, LARGE_WRITE_BYTES, Wanted::Now);
     }
 
@@ -422,7 +422,7 @@ mod tests {
             shared.note(in_turns - 1, &(0..1));
             assert!(!sleeper.join().unwrap());
         });
-        assert!(!shared.pause());
+        assert!(!shared.pause(PAUSE));
         assert_eq!(shared.wanted(in_turns), Wanted::Now);
     }
 

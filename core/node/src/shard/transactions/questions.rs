@@ -91,7 +91,9 @@ impl Shard {
             return;
         }
         self.txn.want_topic_at = now.mono.plus_ms(WANT_TOPIC_EVERY_MS);
-        let brokers = view.listed_brokers().unwrap_or(view.voters.len().max(1));
+        let brokers = view
+            .listed_brokers()
+            .unwrap_or_else(|| view.voters.len().max(1));
         let request = ControllerRequest::CreateTopics(CreateTopics {
             topics: vec![coordinator_topics::of_transactions(view, brokers)],
             validate_only: false,
