@@ -18,7 +18,7 @@ COMMAND_DEADLINE_S = 20.0
         ("node.toml", "", "it has no settings"),
         ("node.toml", 'data_dir = ""', "data_dir is empty"),
         ("server.properties", "", "is empty: write the settings"),
-        ("server.properties", "controller.quorum.voters=", "it names no node"),
+        ("server.properties", "controller.quorum.voters=", "it is empty"),
     ],
 )
 def test_the_start_is_refused(tmp_path, name: str, text: str, said: str):

@@ -64,7 +64,7 @@ impl StartError {
             Self::Metadata(
                 OpenError::Entry { error, .. } | OpenError::Snapshot(SnapshotError::Decode(error)),
             ) => Obstacle::of_decoding(error),
-            Self::Metadata(OpenError::NotAlone) => Obstacle::Other,
+            Self::Metadata(OpenError::NotAlone) | Self::CannotJoin => Obstacle::Other,
             Self::Recovery(_) | Self::Metadata(_) => Obstacle::Damage,
         }
     }

@@ -255,17 +255,12 @@ fn scalar(value: &Value, separator: &str) -> Option<String> {
     }
 }
 
-/// What is wrong with a file that says nothing.
-pub(super) fn empty(file: &dyn std::fmt::Display) -> String {
-    format!(
-        "{file}: it has no settings: check what writes it, or start without it to have the defaults"
-    )
-}
-
 /// Refuses what a failed template leaves. Defaults in its place would make another server than was meant.
 fn check_filled(file: &str, table: &Table, failure: &mut ConfigFailure) {
     if table.is_empty() {
-        failure.add(empty(&file));
+        failure.add(format!(
+            "{file}: it has no settings: check what writes it, or start without it to have the defaults"
+        ));
     }
     let is_empty = |value: &Value| {
         value.as_str().is_some_and(|it| it.trim().is_empty())

@@ -69,7 +69,8 @@ pub(super) fn list(settings: &Settings, founds: bool, failure: &mut ConfigFailur
     };
     let has_both_roles = roles(settings) == Roles::Both;
     let Some(setting) = written().find(|it| items(&it.value).next().is_some()) else {
-        if let Some(empty) = written().next() {
+        // A value without any character is refused with the other empty ones.
+        if let Some(empty) = written().find(|it| !it.value.is_empty()) {
             failure.add(empty.problem(
                 "it names no node: list the controllers, or remove it to have a standalone server",
             ));

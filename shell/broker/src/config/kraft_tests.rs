@@ -99,7 +99,7 @@ fn a_listener_without_a_host_is_advertised_under_the_name_of_the_machine() {
 
 #[test]
 fn what_a_failed_template_leaves_is_refused() {
-    check("controller.quorum.voters=", "it names no node");
+    check("controller.quorum.voters=", "it is empty");
     check("controller.quorum.bootstrap.servers=,", "it names no node");
     let empty = |variables: &[(String, String)]| {
         let flags = ServerFlags {
@@ -108,9 +108,12 @@ fn what_a_failed_template_leaves_is_refused() {
         };
         load_from(&flags, variables, &|_| Ok(Vec::new())).map(drop)
     };
-    assert!(empty(&[]).unwrap_err().to_string().contains("no settings"));
+    assert!(empty(&[]).unwrap_err().to_string().contains("is empty"));
     assert_eq!(
-        empty(&[("KAFKA_NODE_ID".to_owned(), "1".to_owned())]),
+        empty(&[(
+            "KAFKA_PROCESS_ROLES".to_owned(),
+            "broker,controller".to_owned()
+        )]),
         Ok(())
     );
     check("log.dirs=", "log.dirs: it is empty");
