@@ -29,6 +29,7 @@ use crate::disk::file_io::disk_error;
 use crate::disk::filesystem::FilesystemKind;
 use crate::disk::journal_files::JournalFiles;
 use crate::disk::pool::{self, DEFAULT_WORKERS, DiskPool};
+use crate::disk::spare::Spare;
 use crate::event_loop::{EventLoop, LoopConfig};
 use crate::hub::{Hub, HubEvent, LoopHandle};
 use crate::journal::{Journal, JournalHandle};
@@ -63,10 +64,7 @@ impl Startup<'_> {
         let open_files = OpenFiles::claim(data.meta.journal_files, DEFAULT_WORKERS, self.cores)?;
         let identity = identity(config, &data);
         let start = start(config, &data, identity.clone(), self.cores);
-        let mut spare = data.release_spare(&config.data_dir);
-        let recovered = recover(config, &mut data, start, clock);
-        spare.take_back();
-        let (started, journal_files) = recovered?;
+        let (started, journal_files, spare) = recover(config, &mut data, start, clock)?;
         let memory = Memory::new(config.memory_bytes, started.shards.len());
         let journal = JournalHandle::default();
         let hub = Hub::new(clock, started.shards, journal, memory, self.events_in);
@@ -157,18 +155,22 @@ fn start(config: &ServerConfig, data: &DataDirectory, identity: Identity, cores:
     }
 }
 
-/// All that a start writes before the journal takes over.
+/// All that a start writes before the journal takes over. It may use the space that is set aside.
 fn recover(
     config: &ServerConfig,
     data: &mut DataDirectory,
     start: Start,
     clock: Clock,
-) -> Result<(Started, JournalFiles), Failure> {
-    let started = data.start(start, clock.now())?;
-    // A segment that stays open here would keep its space when it is removed.
-    data.close_files()?;
-    let files = open_journal(config, data, started.journal_start.file)?;
-    Ok((started, files))
+) -> Result<(Started, JournalFiles, Spare), Failure> {
+    let mut spare = data.release_spare(&config.data_dir);
+    let recovered = data.start(start, clock.now()).and_then(|started| {
+        // A segment that stays open here would keep its space when it is removed.
+        data.close_files()?;
+        let files = open_journal(config, data, started.journal_start.file)?;
+        Ok((started, files))
+    });
+    spare.take_back();
+    recovered.map(|(started, files)| (started, files, spare))
 }
 
 fn start_tls(hub: &Arc<Hub>, stores: Loaded) -> Result<(), Failure> {
