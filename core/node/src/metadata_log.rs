@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use chronik_controller::{
     Entry, HardState, MetadataRecord, Recovered as RecoveredMetadata, decode_batch,
-    members_of_snapshot,
+    decode_snapshot, members_of_snapshot,
 };
 use chronik_model::batch::{BatchBuilder, BatchSpec, BatchView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
@@ -84,18 +84,30 @@ pub struct Loaded {
     pub warnings: Vec<String>,
 }
 
+/// The topics of which a node's own snapshot and entries tell, committed or not.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct KnownTopics {
+    pub(crate) created: BTreeSet<TopicId>,
+    pub(crate) deleted: BTreeSet<TopicId>,
+}
+
 impl Loaded {
-    /// The topics that its entries delete, committed or not.
-    pub(crate) fn deleted_topics(&self) -> BTreeSet<TopicId> {
+    /// What does not decode tells of none: the quorum refuses it.
+    pub(crate) fn known_topics(&self) -> KnownTopics {
+        let mut known = KnownTopics::default();
+        let snapshot = self.recovered.snapshot.as_ref();
+        if let Some(image) = snapshot.and_then(|it| decode_snapshot(&it.bytes).ok()) {
+            known.created.extend(image.topics().map(|topic| topic.id));
+        }
         let entries = self.recovered.entries.iter();
-        let records = entries.flat_map(|entry| decode_batch(&entry.data).unwrap_or_default());
-        let deleted = records.filter_map(|record| {
-            let MetadataRecord::TopicDeleted { topic_id } = record else {
-                return None;
-            };
-            Some(topic_id)
-        });
-        deleted.collect()
+        for record in entries.flat_map(|entry| decode_batch(&entry.data).unwrap_or_default()) {
+            if let MetadataRecord::TopicCreated { topic_id, .. } = record {
+                known.created.insert(topic_id);
+            } else if let MetadataRecord::TopicDeleted { topic_id } = record {
+                known.deleted.insert(topic_id);
+            }
+        }
+        known
     }
 }
 

@@ -28,13 +28,13 @@ mod traffic;
 mod transactions;
 mod wall_clock;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_controller::{MetadataDelta, PartitionReport};
 use chronik_coordinator::{GroupCoordinator, TransactionCoordinator};
-use chronik_model::{LeaderEpoch, Mono, NodeId, Now, Offset, TopicId, TopicPartition};
+use chronik_model::{LeaderEpoch, Mono, NodeId, Now, Offset, TopicPartition};
 use chronik_storage::checkpoint::{CheckpointPart, LogCheckpoint, Vote};
 use chronik_storage::journal::SealedFrame;
 use chronik_storage::journal::frame::{CommittedFrame, WritingFrame};
@@ -48,6 +48,7 @@ use crate::api::access::Permissions;
 use crate::directory::DirectoryInput;
 use crate::errands::Errand;
 use crate::messages::{Asker, PartitionAnswer, ShardId, ShardReply, ShardRequest};
+use crate::metadata_log::KnownTopics;
 use crate::metadata_log::MetadataWrite;
 use crate::metadata_snapshot::{MetadataTrim, SnapshotId};
 use crate::quorum::QuorumInput;
@@ -204,8 +205,8 @@ pub struct Shard {
     view: Option<Arc<ClusterView>>,
     /// Logs that recovery found and no metadata has claimed yet.
     recovered: BTreeMap<TopicPartition, PartitionLog>,
-    /// Topics whose deletion the metadata log had at the start, committed or not.
-    deleted_topics: BTreeSet<TopicId>,
+    /// What the node's own metadata said at the start.
+    known_topics: KnownTopics,
     /// The logs of all replicas.
     logs: BTreeMap<TopicPartition, OpenLog>,
     /// The logs of the partitions that this node leads.
@@ -304,7 +305,7 @@ impl Shard {
             store,
             view: None,
             recovered: logs,
-            deleted_topics: BTreeSet::new(),
+            known_topics: KnownTopics::default(),
             slots: FxHashMap::default(),
             partitions: Vec::new(),
             watches: Watches::default(),

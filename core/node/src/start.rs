@@ -212,7 +212,7 @@ impl Start {
         checkpoint: &Checkpoint,
         metadata: &metadata_log::Loaded,
     ) -> Vec<Shard> {
-        let deleted = metadata.deleted_topics();
+        let known = metadata.known_topics();
         let mut logs: Vec<Vec<_>> = (0..self.shard_count).map(|_| Vec::new()).collect();
         for log in recovered {
             let home = match log.log_id {
@@ -231,7 +231,7 @@ impl Start {
                 next_log_id: checkpoint.next_log_id,
                 seed: seed(self.incarnation),
             };
-            Shard::new(config, logs, checkpoint.vote).with_deleted_topics(deleted.clone())
+            Shard::new(config, logs, checkpoint.vote).with_known_topics(known.clone())
         };
         (0..).zip(logs).map(shard).collect()
     }

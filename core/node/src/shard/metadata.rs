@@ -7,13 +7,14 @@ use chronik_controller::{
     MetadataDelta, PartitionImage, PartitionNews, PartitionReport, TopicImage,
 };
 use chronik_model::config::TopicConfig;
-use chronik_model::{ErrorCode, LeaderEpoch, Now, TopicId, TopicPartition};
+use chronik_model::{ErrorCode, LeaderEpoch, Now, TopicPartition};
 use chronik_storage::LogSlot;
 use chronik_storage::log::{CompactionConfig, LogConfig, Mode};
 
 use super::following::log_end;
 use super::{Shard, ShardOutputs};
 use crate::messages::ShardId;
+use crate::metadata_log::KnownTopics;
 use crate::quorum::QuorumInput;
 use crate::view::ClusterView;
 use crate::wiring::Message;
@@ -29,10 +30,10 @@ pub(super) struct OpenLog {
 }
 
 impl Shard {
-    /// Tells which topics the node's own metadata log has deleted. A crash may have left their logs.
-    pub(crate) fn with_deleted_topics(self, deleted_topics: BTreeSet<TopicId>) -> Self {
+    /// Tells what the node's own metadata says at the start. A crash may have left the logs of deleted topics.
+    pub(crate) fn with_known_topics(self, known_topics: KnownTopics) -> Self {
         Self {
-            deleted_topics,
+            known_topics,
             ..self
         }
     }
@@ -94,15 +95,21 @@ impl Shard {
         out.messages.push(Message::Quorum(taken));
     }
 
-    /// Deletes recovered logs whose topic was deleted before any view had it (rule J6). A current view is newer than the
-    /// creation of every recovered log. But a node that votes alone may have lost metadata, and needs the deletion itself.
+    /// Deletes recovered logs whose topic was deleted before any view had it (rule J6). That a current view lacks a topic
+    /// proves nothing: metadata may have been lost. The node needs the deletion itself, or the creation and several voters.
     fn delete_unclaimed(&mut self, view: &ClusterView, out: &mut ShardOutputs) {
-        let has_witness = view.voters.iter().any(|voter| *voter != view.node_id);
-        let is_deleted = |it: &&TopicPartition| {
-            view.image.topic(it.topic_id).is_none()
-                && (has_witness || self.deleted_topics.contains(&it.topic_id))
+        let KnownTopics { created, deleted } = &self.known_topics;
+        let is_deleted = |id| {
+            view.image.topic(id).is_none()
+                && (deleted.contains(&id) || (created.contains(&id) && view.voters.len() > 1))
         };
-        let gone: Vec<_> = self.recovered.keys().filter(is_deleted).copied().collect();
+        let logs = self.recovered.values();
+        let mut gone = Vec::new();
+        for log in logs.filter(|log| is_deleted(log.partition.topic_id)) {
+            let note = format!("{} is removed: its topic was deleted", log.directory);
+            out.notes.push(note);
+            gone.push(log.partition);
+        }
         for partition in gone {
             self.delete_log(partition, out);
         }

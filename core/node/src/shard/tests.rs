@@ -237,15 +237,19 @@ fn a_follower_keeps_its_damaged_log_while_the_leader_knows_its_position() {
     assert_ne!(bench.log_id(), damaged);
 }
 
-/// Whether a start keeps a log whose topic the view lacks.
-fn keeps_unclaimed(voters: &[i32], knows_deletion: bool, is_current: bool) -> bool {
+/// Whether a start keeps a log whose topic the view lacks. The node's own metadata has its creation, its deletion, or neither.
+fn keeps_unclaimed(voters: &[i32], knows: &str, is_current: bool) -> bool {
     let mut bench = Bench::new(&[1]);
     let partition = bench.partition;
     let config = bench.shard.held_log(LogSlot(0)).config.clone();
     let log = PartitionLog::new(LogId(1), partition, "t".into(), config);
-    let deleted = knows_deletion.then_some(partition.topic_id);
-    bench.shard = Shard::new(bench.shard.config, vec![log], Vote::default())
-        .with_deleted_topics(deleted.into_iter().collect());
+    let ids = |what| (knows == what).then_some(partition.topic_id).into_iter();
+    let known = KnownTopics {
+        created: ids("creation").collect(),
+        deleted: ids("deletion").collect(),
+    };
+    bench.shard =
+        Shard::new(bench.shard.config, vec![log], Vote::default()).with_known_topics(known);
     bench.cluster.delete(partition.topic_id);
     let view = Arc::make_mut(&mut bench.cluster.view);
     view.voters = voters.iter().copied().map(NodeId).collect();
@@ -256,12 +260,15 @@ fn keeps_unclaimed(voters: &[i32], knows_deletion: bool, is_current: bool) -> bo
 
 #[test]
 fn a_log_without_a_topic_goes_only_when_the_topic_is_known_to_be_deleted() {
-    assert!(!keeps_unclaimed(&[1, 2], false, true));
-    assert!(!keeps_unclaimed(&[1], true, true));
-    // The only voter may have lost its metadata.
-    assert!(keeps_unclaimed(&[1], false, true));
-    // The creation may be still to come, and the deletion may never be committed.
-    assert!(keeps_unclaimed(&[1, 2], true, false));
+    assert!(!keeps_unclaimed(&[1, 2], "creation", true));
+    assert!(!keeps_unclaimed(&[1], "deletion", true));
+    // The only voter may have lost its metadata, be it this node or another.
+    assert!(keeps_unclaimed(&[1], "creation", true));
+    assert!(keeps_unclaimed(&[2], "creation", true));
+    // It may have lost it before the other voters came.
+    assert!(keeps_unclaimed(&[1, 2], "neither", true));
+    // The deletion may never be committed.
+    assert!(keeps_unclaimed(&[1, 2], "deletion", false));
 }
 
 #[test]

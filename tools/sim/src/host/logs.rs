@@ -45,15 +45,6 @@ impl Host {
             .collect()
     }
 
-    /// The directory of a log that recovery found, and that is neither served nor deleted.
-    pub(crate) fn unclaimed(&self) -> Option<String> {
-        let State::Up(node) = &self.state else {
-            return None;
-        };
-        let mut logs = node.shards.iter().flat_map(Shard::unclaimed);
-        logs.next().map(|log| log.directory.to_string())
-    }
-
     /// The metadata that its frontends have; `None` unless it serves and means to go on.
     #[must_use]
     pub fn view(&self) -> Option<&ClusterView> {

@@ -1,4 +1,4 @@
-//! When all is over, every partition has its preferred leader and a full ISR, and its replicas are equal. No log is without a topic.
+//! When all is over, every partition has its preferred leader and a full ISR, and its replicas are equal.
 
 use std::collections::BTreeMap;
 
@@ -74,9 +74,6 @@ pub(super) fn differences(world: &World) -> String {
 
 fn first_difference(world: &World) -> Option<String> {
     let view = world.hosts().iter().find_map(Host::view)?;
-    if let Some(directory) = world.hosts().iter().find_map(Host::unclaimed) {
-        return Some(format!("{directory} belongs to no topic"));
-    }
     let logs: Vec<_> = world.hosts().iter().map(Host::logs).collect();
     view.partitions().find_map(|(topic, partition)| {
         let (place, state) = (Place::from(partition), view.image.partition(partition)?);
