@@ -60,8 +60,9 @@ def test_records_are_deleted_after_full_followers_have_left_the_isr(cluster: Clu
     cluster.wait_in_sync("t", [leader])
 
     assert delete_records(leader, "t", 100) == 100
-    # One segment has them all, and goes with the last record that a follower has.
-    assert delete_records(leader, "t", -1) >= 200
+    # One segment has them all, and goes with the last record that a follower has. If the followers end at different
+    # offsets, the shorter one gets space first, and its return lets the high watermark pass the other.
+    wait_until("all records to be deleted", PATIENCE_S, lambda: delete_records(leader, "t", -1) == 240)
 
     cluster.wait_in_sync("t")
     write(cluster, "t", 1)
