@@ -102,12 +102,15 @@ fn what_is_empty_is_refused_where_the_default_is_another_server() {
         "CHRONIK_CONFIG",
         "CHRONIK_DATA_DIR",
         "KAFKA_CFG_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS",
-        "KAFKA_LISTENER_NAME_A_SSL_CLIENT_AUTH",
         "KAFKA_NODE_ID",
         "KAFKA_PROCESS_ROLES",
     ] {
         check_refusal("", &format!("{name}="), name);
     }
+    let auth = "KAFKA_LISTENER_NAME_A_SSL_CLIENT_AUTH";
+    check_refusal("ssl.keystore.location=k", &format!("{auth}="), auth);
+    assert!(load("", "KAFKA_SSL_CLIENT_AUTH=").is_ok());
+    assert!(load(" \n", "KAFKA_LISTENERS=PLAINTEXT://:9092").is_ok());
     check_value("log.dirs=/a", "KAFKA_LOG_DIRS=", "log.dirs", "/a");
     let other = "controller.quorum.bootstrap.servers=localhost:9093";
     assert!(load(other, "KAFKA_CONTROLLER_QUORUM_VOTERS=").is_ok());
@@ -136,6 +139,7 @@ fn placeholders_are_refused() {
     check_refusal(secret, "", "a part of it is a placeholder");
     for meant in [
         "ssl.key.password=a${1}$(b){{",
+        "ssl.key.password=x7{{Kq}}9$(B9)${b}c",
         "ssl.principal.mapping.rules=RULE:(?<a>.*)/${a}/",
         "opa.authorizer.url=${a}",
     ] {

@@ -36,7 +36,8 @@ pub(super) fn check_file(
     bytes: &[u8],
     variables: &[Setting],
 ) -> Result<(), ConfigFailure> {
-    let has_node = variables.iter().any(|it| it.name == "process.roles");
+    let is_of_a_node = |name: &str| name == "process.roles" || name.ends_with("listeners");
+    let has_node = variables.iter().any(|it| is_of_a_node(&it.name));
     if bytes.trim_ascii().is_empty() && !has_node && file != "/dev/null" {
         return Err(ConfigFailure::invalid(format!(
             "{file} is empty: write the settings into it, or a comment if the defaults are meant"
@@ -56,11 +57,16 @@ pub(super) fn check_placeholders(settings: &Settings) -> Result<(), ConfigFailur
         .filter(|it| it.value.contains(['$', '{', '<']) && can_have_placeholder(it));
     let pattern = LazyCell::new(|| Regex::new(PLACEHOLDER).expect("the pattern is a constant"));
     for setting in suspects {
+        let is_secret = broker_key(&setting.name).is_some_and(|key| key.sensitive());
+        let is_left = |it: &&str| {
+            // A random password may have such letters within it.
+            let is_whole = *it == setting.value || setting.value.contains(&format!("\"{it}\""));
+            (is_whole || !is_secret) && !providers::is_variable(it, settings)
+        };
         let mut found = pattern.find_iter(&setting.value).map(|it| it.as_str());
-        let Some(found) = found.find(|it| !providers::is_variable(it, settings)) else {
+        let Some(found) = found.find(is_left) else {
             continue;
         };
-        let is_secret = broker_key(&setting.name).is_some_and(|key| key.sensitive());
         let shown = if is_secret { "a part of it" } else { found };
         failure.add(setting.problem(&format!(
             "{shown} is a placeholder that nothing has filled in: write the value, or name its provider in config.providers. A text that is meant so can come from a provider, or from a variable that ends in _FILE"
@@ -91,6 +97,7 @@ pub(super) fn check_empty(
     failure: &mut ConfigFailure,
 ) -> Vec<String> {
     let is_missing = |it: &&Setting| settings.text(&it.name).is_none();
+    let has_tls = settings.iter().any(|it| it.name.contains("ssl.keystore."));
     let mut warnings = Vec::new();
     for setting in settings.iter().chain(unset).filter(is_missing) {
         let name = setting.name.as_str();
@@ -98,7 +105,7 @@ pub(super) fn check_empty(
             Some((VOTERS | BOOTSTRAP, _)) if has_peers => continue,
             Some((_, others)) if others.iter().any(|it| settings.text(it).is_some()) => continue,
             Some(_) => true,
-            None => name.ends_with("ssl.client.auth"),
+            None => has_tls && name.ends_with("ssl.client.auth"),
         };
         if is_vital {
             failure.add(setting.problem("it is empty: give it a value, or remove it"));

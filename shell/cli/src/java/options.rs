@@ -46,6 +46,7 @@ impl JavaOptions {
     #[must_use]
     pub fn of(variable: &dyn Fn(&str) -> Option<String>) -> Self {
         let mut properties = BTreeMap::new();
+        properties.insert("java.io.tmpdir".to_owned(), ("/tmp".to_owned(), "Java"));
         for (name, source) in BUILT_IN {
             properties.extend(variable(source).map(|value| (name.to_owned(), (value, source))));
         }
