@@ -8,6 +8,7 @@ pub mod compression;
 pub mod config;
 pub mod error_code;
 pub mod ids;
+pub mod level;
 pub mod mutant;
 pub mod offset;
 pub mod principal;
@@ -20,6 +21,7 @@ pub use ids::{
     BrokerEpoch, LeaderEpoch, LogId, NodeId, PartitionIndex, ProducerEpoch, ProducerId, TopicId,
     TopicName, TopicPartition,
 };
+pub use level::Level;
 pub use offset::Offset;
 pub use principal::Principal;
 pub use time::{Mono, Now};

@@ -74,6 +74,8 @@ pub struct ClusterSettings {
     pub recovery_timeout: Duration,
     /// Time between two returns of preferred leaders; `None` for never.
     pub rebalance_interval: Option<Duration>,
+    /// Slow and full nodes are set aside.
+    pub sets_nodes_aside: bool,
 }
 
 /// Sockets and requests.
@@ -272,6 +274,7 @@ fn cluster(broker: &Broker<'_>) -> ClusterSettings {
         rebalance_interval: broker
             .flag("auto.leader.rebalance.enable")
             .then_some(rebalance),
+        sets_nodes_aside: broker.flag("chronik.slow.node.detection.enable"),
     }
 }
 

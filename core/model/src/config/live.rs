@@ -123,10 +123,11 @@ pub fn check_live_values(layers: &Layers<'_>, changed: &[&str]) -> Result<(), Co
     Ok(())
 }
 
-const ONE_FOR_A_CLUSTER: [&str; 9] = [
+const ONE_FOR_A_CLUSTER: [&str; 10] = [
     "auto.leader.rebalance.enable",
     "broker.heartbeat.interval.ms",
     "broker.session.timeout.ms",
+    "chronik.slow.node.detection.enable",
     "default.replication.factor",
     "delete.topic.enable",
     "leader.imbalance.check.interval.seconds",

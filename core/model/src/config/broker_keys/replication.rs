@@ -9,6 +9,8 @@ config_keys! { REPLICATION:
         "Seconds in one window of that quota.";
     "auto.leader.rebalance.enable" Boolean ["true"] ANY, ClusterWide Honoured
         "Moves leadership back to the preferred replicas from time to time.";
+    "chronik.slow.node.detection.enable" Boolean ["true"] ANY, ClusterWide Honoured
+        "Sets a node aside while it is much slower than the others, or while its disk is full.";
     "default.replication.factor" Int ["1"] at_least(1), ClusterWide Honoured(NewTopics)
         "Replicas of a new topic that does not say how many.";
     "fetch.max.bytes" Int ["57671680"] at_least(1024), ClusterWide Honoured
