@@ -36,11 +36,15 @@ pub enum Cause {
     Operator = 12,
     /// A reassignment changed the replicas.
     Moved = 13,
+    /// The leader was set aside as slow or silent.
+    Slow = 14,
+    /// The leader was set aside, as its disk is full.
+    Full = 15,
 }
 
 impl Cause {
     /// Every cause.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 16] = [
         Self::Created,
         Self::Refused,
         Self::Ended,
@@ -55,6 +59,8 @@ impl Cause {
         Self::Damaged,
         Self::Operator,
         Self::Moved,
+        Self::Slow,
+        Self::Full,
     ];
 
     /// One word, for logs and labels.
@@ -75,6 +81,8 @@ impl Cause {
             Self::Damaged => "damaged",
             Self::Operator => "operator",
             Self::Moved => "moved",
+            Self::Slow => "slow",
+            Self::Full => "full",
         }
     }
 

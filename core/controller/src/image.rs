@@ -11,6 +11,7 @@ use chronik_security::acl::Acls;
 use chronik_security::quotas::Quotas;
 use imbl::OrdMap;
 
+use crate::aside::Aside;
 use crate::cause::Cause;
 use crate::config_history::ConfigHistory;
 use crate::features::TransactionVersion;
@@ -37,6 +38,8 @@ pub struct MetadataImage {
     pub(crate) acls: Acls,
     pub(crate) members: Option<Arc<Members>>,
     pub(crate) brokers: OrdMap<NodeId, Arc<BrokerImage>>,
+    /// Only of live brokers.
+    pub(crate) asides: OrdMap<NodeId, Aside>,
     pub(crate) topics: OrdMap<TopicId, Arc<TopicImage>>,
     /// Ids only: a topic's record would otherwise be shared and copied by each of its changes.
     pub(crate) topic_ids: OrdMap<TopicName, TopicId>,
@@ -204,6 +207,7 @@ impl Default for MetadataImage {
             acls: Acls::default(),
             members: None,
             brokers: OrdMap::new(),
+            asides: OrdMap::new(),
             topics: OrdMap::new(),
             topic_ids: OrdMap::new(),
             collisions: OrdMap::new(),

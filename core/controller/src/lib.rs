@@ -8,6 +8,7 @@
 //! every output of [`Controller::step`].
 
 mod acls;
+mod aside;
 mod brokers;
 mod cause;
 mod codec;
@@ -46,6 +47,7 @@ mod topics_create;
 mod tests;
 
 pub use acls::AlterAcls;
+pub use aside::{Aside, Sickness};
 pub use cause::Cause;
 pub use codec::DecodeError;
 pub use config_history::{ChangedKey, ConfigHistory, KEPT_CONFIG_CHANGES};

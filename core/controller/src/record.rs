@@ -19,6 +19,7 @@ use chronik_security::acl::Acl;
 use chronik_security::quotas;
 
 use crate::acls::{decode_acl, encode_acl};
+use crate::aside::Aside;
 use crate::cause::Cause;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::config_history::ChangedKey;
@@ -82,6 +83,13 @@ pub enum MetadataRecord {
         node_id: NodeId,
         /// Why it is fenced, if it is.
         fenced: Option<Cause>,
+    },
+    /// A live broker is set aside, or returns. Level 1.
+    BrokerSetAside {
+        /// The broker.
+        node_id: NodeId,
+        /// The whole new state.
+        aside: Aside,
     },
     /// The whole new list of members. It is the first record of its entry or snapshot, where consensus looks for it.
     Members(Members),
@@ -265,6 +273,7 @@ const fn newest_version(kind: u8) -> Option<u8> {
         | CONFIG_SET
         | PRODUCER_IDS_RESERVED
         | BROKER_CHANGED
+        | BROKER_SET_ASIDE
         | GROUP_CONFIG_SET
         | CONFIG_CHANGED
         | FIRST_LOGIN_RECORD..=LAST_LOGIN_RECORD
@@ -296,6 +305,7 @@ const fn kind_of(record: &MetadataRecord) -> u8 {
         MetadataRecord::ProducerIdsReserved { .. } => PRODUCER_IDS_RESERVED,
         MetadataRecord::PartitionChanged(_) => PARTITION_CHANGED,
         MetadataRecord::BrokerChanged { .. } => BROKER_CHANGED,
+        MetadataRecord::BrokerSetAside { .. } => BROKER_SET_ASIDE,
         MetadataRecord::Login(record) => record.kind(),
         MetadataRecord::EpochRetired(_) => EPOCH_RETIRED,
         MetadataRecord::TransactionVersion(_) => TRANSACTION_VERSION,
@@ -308,6 +318,10 @@ fn encode_body(record: &MetadataRecord, out: &mut Writer) {
         MetadataRecord::BrokerRegistered(broker) => encode_broker(broker, out),
         MetadataRecord::Members(members) => members.encode(out),
         MetadataRecord::BrokerUnregistered { node_id } => out.i32(node_id.0),
+        MetadataRecord::BrokerSetAside { node_id, aside } => {
+            out.i32(node_id.0);
+            aside.encode(out);
+        }
         MetadataRecord::TopicCreated { topic_id, name } => {
             out.raw(&topic_id.0);
             out.string(name.as_str());
@@ -414,6 +428,10 @@ fn decode_body(
         MEMBERS => MetadataRecord::Members(Members::decode(body)?),
         BROKER_UNREGISTERED => MetadataRecord::BrokerUnregistered {
             node_id: NodeId(body.i32()?),
+        },
+        BROKER_SET_ASIDE => MetadataRecord::BrokerSetAside {
+            node_id: NodeId(body.i32()?),
+            aside: Aside::decode(body)?,
         },
         TOPIC_CREATED => MetadataRecord::TopicCreated {
             topic_id: body.topic_id()?,
@@ -526,6 +544,7 @@ const CONFIG_SET: u8 = 6;
 const PRODUCER_IDS_RESERVED: u8 = 7;
 const PARTITION_CHANGED: u8 = 8;
 const BROKER_CHANGED: u8 = 9;
+const BROKER_SET_ASIDE: u8 = 24;
 const MEMBERS: u8 = 10;
 const BROKER_UNREGISTERED: u8 = 11;
 const TOPIC_RESTORED: u8 = 12;

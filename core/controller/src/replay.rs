@@ -116,6 +116,14 @@ impl MetadataImage {
             MetadataRecord::BrokerChanged { node_id, fenced } => {
                 let broker = self.brokers.get_mut(node_id);
                 Arc::make_mut(broker.ok_or(ReplayError::NoBroker(*node_id))?).fenced = *fenced;
+                self.asides.remove(node_id);
+                delta.brokers_changed.insert(*node_id);
+                Ok(())
+            }
+            MetadataRecord::BrokerSetAside { node_id, aside } => {
+                let live = self.live_epoch(*node_id);
+                live.ok_or(ReplayError::NoBroker(*node_id))?;
+                self.asides.insert(*node_id, *aside);
                 delta.brokers_changed.insert(*node_id);
                 Ok(())
             }
@@ -158,6 +166,7 @@ impl MetadataImage {
             fenced: None,
         };
         self.brokers.insert(broker.node_id, Arc::new(image));
+        self.asides.remove(&broker.node_id);
         delta.brokers_registered.insert(broker.node_id);
         if broker.broker_epoch.is_none() {
             self.start_leader_epochs(broker.node_id, delta);
@@ -173,6 +182,7 @@ impl MetadataImage {
         self.brokers
             .remove(&node_id)
             .ok_or(ReplayError::NoBroker(node_id))?;
+        self.asides.remove(&node_id);
         delta.brokers_changed.insert(node_id);
         if self.broker_configs.remove(&Some(node_id)).is_some() {
             delta.broker_configs_changed.insert(Some(node_id));

@@ -103,6 +103,9 @@ fn write_records(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
             write(MetadataRecord::BrokerChanged { node_id, fenced });
         }
     }
+    for (&node_id, &aside) in &image.asides {
+        write(MetadataRecord::BrokerSetAside { node_id, aside });
+    }
     for (node_id, configs) in &image.broker_configs {
         write_configs(&ConfigTarget::Broker(*node_id), configs, &mut write);
     }

@@ -32,9 +32,10 @@ mod wiring;
 
 pub use api::access::{AuditEvents, Permissions};
 pub use chronik_controller::{
-    Ballot, Cause, ConfigResource, ControllerConfig, ControllerRequest, Endpoint, IncarnationId,
-    LoginRequest, Logins, Losses, MAX_MEMBERS, MetadataDelta, MetadataImage, PartitionImage,
-    PeerAddress, Recovered as RecoveredMetadata, RegisterBroker, Roles, SnapshotPolicy,
+    Aside, Ballot, Cause, ConfigResource, ControllerConfig, ControllerRequest, Endpoint,
+    IncarnationId, LoginRequest, Logins, Losses, MAX_MEMBERS, MetadataDelta, MetadataImage,
+    PartitionImage, PeerAddress, Recovered as RecoveredMetadata, RegisterBroker, Roles, Sickness,
+    SnapshotPolicy,
 };
 pub use chronik_coordinator::{CommittedOffset, GroupStatus};
 pub use chronik_protocol::ApiKey;

@@ -88,7 +88,7 @@ impl Elections {
 
 const fn counter(cause: Cause) -> Option<&'static str> {
     Some(match cause {
-        Cause::Created | Cause::Operator | Cause::Moved => return None,
+        Cause::Created | Cause::Operator | Cause::Moved | Cause::Slow | Cause::Full => return None,
         Cause::Refused => "elections-refused",
         Cause::Ended => "elections-ended",
         Cause::Silent => "elections-silent",

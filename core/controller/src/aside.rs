@@ -1,0 +1,137 @@
+//! A node that is set aside: it runs and copies, but others lead, and nobody waits for it where enough replicas are left
+//! (rules S1 to S5 of `docs/replication.md`).
+
+use std::fmt;
+use std::time::Duration;
+
+use chronik_model::NodeId;
+
+use crate::cause::Cause;
+use crate::codec::{DecodeError, Reader, Writer};
+use crate::image::MetadataImage;
+
+/// How long a node keeps pace before it returns for the first time.
+const FIRST_PROBATION: Duration = Duration::from_secs(10);
+/// The time doubles up to 43 minutes.
+const MOST_DOUBLINGS: u8 = 8;
+
+/// The last time that a live broker was set aside. Fencing ends it, and makes the metadata forget it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Aside {
+    /// Why.
+    pub sickness: Sickness,
+    /// The controller's wall clock at the verdict, in ms since 1970.
+    pub since_ms: i64,
+    /// The same at the node's return; `None` while it is aside.
+    pub until_ms: Option<i64>,
+    /// What was measured of the node at the verdict, in microseconds; 0 for a full disk.
+    pub own_us: u32,
+    /// The same of the slowest node that it was compared with.
+    pub others_us: u32,
+    /// How often in a row it was set aside again within an hour of its return.
+    pub relapses: u8,
+}
+
+/// Why a node is set aside. The numbers are stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[repr(u8)]
+pub enum Sickness {
+    /// Records wait much longer for its disk than for those of the others.
+    SlowDisk = 0,
+    /// Again and again it answers pings much later than the others: its process stutters, or its network is slow.
+    SlowAnswers = 1,
+    /// It has stopped answering, and records wait for it.
+    Silent = 2,
+    /// Its disk is full.
+    FullDisk = 3,
+}
+
+impl Sickness {
+    /// Every sickness.
+    pub const ALL: [Self; 4] = [
+        Self::SlowDisk,
+        Self::SlowAnswers,
+        Self::Silent,
+        Self::FullDisk,
+    ];
+
+    /// One word, for logs and labels.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::SlowDisk => "slow-disk",
+            Self::SlowAnswers => "slow-answers",
+            Self::Silent => "silent",
+            Self::FullDisk => "full-disk",
+        }
+    }
+
+    /// The cause of the elections that it brings about.
+    #[must_use]
+    pub const fn cause(self) -> Cause {
+        match self {
+            Self::SlowDisk | Self::SlowAnswers | Self::Silent => Cause::Slow,
+            Self::FullDisk => Cause::Full,
+        }
+    }
+}
+
+impl fmt::Display for Sickness {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl Aside {
+    /// How long the node has to be well before it returns (rule S5).
+    #[must_use]
+    pub fn probation(&self) -> Duration {
+        FIRST_PROBATION * (1 << self.relapses.min(MOST_DOUBLINGS))
+    }
+
+    /// `docs/formats/metadata-snapshot.md` has the bytes.
+    pub(crate) fn encode(&self, out: &mut Writer) {
+        out.u8(self.sickness as u8);
+        out.i64(self.since_ms);
+        out.u32(self.own_us);
+        out.u32(self.others_us);
+        out.u8(self.relapses);
+        out.bool(self.until_ms.is_some());
+        if let Some(until_ms) = self.until_ms {
+            out.i64(until_ms);
+        }
+    }
+
+    pub(crate) fn decode(body: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let code = body.u8()?;
+        let sickness = Sickness::ALL.into_iter().find(|it| *it as u8 == code);
+        Ok(Self {
+            sickness: sickness.ok_or(DecodeError::Invalid("sickness"))?,
+            since_ms: body.i64()?,
+            own_us: body.u32()?,
+            others_us: body.u32()?,
+            relapses: body.u8()?,
+            until_ms: body.bool("returned")?.then(|| body.i64()).transpose()?,
+        })
+    }
+}
+
+impl MetadataImage {
+    /// Why and since when the broker is set aside, if it is now. Such a broker is live.
+    #[must_use]
+    pub fn aside(&self, node_id: NodeId) -> Option<&Aside> {
+        self.last_aside(node_id).filter(|it| it.until_ms.is_none())
+    }
+
+    /// The brokers that are set aside now, by id.
+    pub fn asides(&self) -> impl Iterator<Item = (NodeId, &Aside)> {
+        let all = self.asides.iter().map(|(node_id, it)| (*node_id, it));
+        all.filter(|(_, it)| it.until_ms.is_none())
+    }
+
+    /// The last time that the broker was set aside since it was unfenced, also if it has returned.
+    #[must_use]
+    pub fn last_aside(&self, node_id: NodeId) -> Option<&Aside> {
+        self.asides.get(&node_id)
+    }
+}
