@@ -64,6 +64,21 @@ def a_slow_follower_leaves_the_isr(lab: Lab):
         lab.turns("min.insync.replicas", 1, lambda: lab.produce(topic)["errorCode"], NOT_ENOUGH_REPLICAS, 0)
 
 
+@probe("chronik.slow.node.detection.enable", nodes=THREE)
+def a_silent_follower_is_set_aside(lab: Lab):
+    leader, follower, other = lab.choose_nodes()
+    topic = lab.topic(on=[[leader, follower, other]])
+
+    def is_aside() -> bool:
+        lab.write(topic, acks=1)
+        return follower.node_id not in lab.partition(topic).isr
+
+    with paused(follower):
+        lab.releases("chronik.slow.node.detection.enable", "true", is_aside, 1.0)
+    lab.set({"chronik.slow.node.detection.enable": "false"})
+    lab.cluster.wait_healed(topic)
+
+
 @probe("broker.session.timeout.ms", "broker.heartbeat.interval.ms", nodes=THREE)
 def only_a_silent_broker_is_fenced(lab: Lab):
     """At the interval of their files the others would be fenced in the same moment."""

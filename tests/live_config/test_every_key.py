@@ -51,6 +51,7 @@ FILE_OF_THREE = {
     "broker.heartbeat.interval.ms": "30000",
     "broker.session.timeout.ms": str(HOUR_MS),
     "chronik.journal.bytes": str(32 << 20),
+    "chronik.slow.node.detection.enable": "false",
     "leader.imbalance.check.interval.seconds": "3600",
     "offsets.commit.timeout.ms": str(HOUR_MS),
     "replica.lag.time.max.ms": str(HOUR_MS),

@@ -1,6 +1,11 @@
 //! A node that is set aside: it runs and copies, but others lead, and nobody waits for it where enough replicas are left
 //! (rules S1 to S5 of `docs/replication.md`).
 
+mod diagnosis;
+mod partitions;
+mod readings;
+mod triage;
+
 use std::fmt;
 use std::time::Duration;
 
@@ -9,6 +14,8 @@ use chronik_model::NodeId;
 use crate::cause::Cause;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::image::MetadataImage;
+pub use readings::{PeerReading, Readings, Waits};
+pub(crate) use triage::Triage;
 
 /// How long a node keeps pace before it returns for the first time.
 const FIRST_PROBATION: Duration = Duration::from_secs(10);
@@ -127,6 +134,12 @@ impl MetadataImage {
     pub fn asides(&self) -> impl Iterator<Item = (NodeId, &Aside)> {
         let all = self.asides.iter().map(|(node_id, it)| (*node_id, it));
         all.filter(|(_, it)| it.until_ms.is_none())
+    }
+
+    /// Whether any broker is set aside now.
+    #[must_use]
+    pub fn has_asides(&self) -> bool {
+        !self.asides.is_empty() && self.asides().next().is_some()
     }
 
     /// The last time that the broker was set aside since it was unfenced, also if it has returned.

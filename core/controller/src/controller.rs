@@ -4,6 +4,7 @@
 //! request -> records -> propose -> Persist ... Persisted -> committed -> replay -> Publish -> Reply
 //! ```
 
+mod aside;
 mod cluster;
 mod leadership;
 mod live_settings;
@@ -61,6 +62,8 @@ pub struct Controller {
     gone: BTreeMap<NodeId, Cause>,
     /// Set while Raft's leader is gone and has no successor.
     succession: Option<Succession>,
+    /// From when this node may hand its role over for being set aside.
+    sheds_from: Mono,
     /// The time of this step.
     now: Mono,
     wall_ms: i64,
@@ -176,6 +179,7 @@ impl Controller {
             early_heartbeats: BTreeMap::new(),
             gone: BTreeMap::new(),
             succession: None,
+            sheds_from: Mono::default(),
             now: Mono::default(),
             wall_ms: 0,
             witness: Witness::default(),
@@ -203,6 +207,7 @@ impl Controller {
             ControllerInput::Heartbeat(heartbeat) => self.heartbeat(&heartbeat, out),
             ControllerInput::Gone(node_id, cause) => self.node_gone(node_id, cause),
             ControllerInput::Back(node_id) => drop(self.gone.remove(&node_id)),
+            ControllerInput::Doubt(node_id) => self.doubt(node_id),
             ControllerInput::HandOver => {
                 let successors: Vec<NodeId> = self.successors().collect();
                 self.consensus.hand_over(&successors);
@@ -219,6 +224,7 @@ impl Controller {
         self.run(out);
         self.release_replies(out);
         self.steer(out);
+        self.shed_role(out);
         self.snapshot_if_due(now.mono, out);
     }
 

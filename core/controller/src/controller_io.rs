@@ -93,6 +93,8 @@ pub enum ControllerInput {
     Gone(NodeId, Cause),
     /// That node is connected again.
     Back(NodeId),
+    /// A node is silent, and records wait for it. If it is the controller, this voter wants another.
+    Doubt(NodeId),
     /// Another voter is to lead, if this one does.
     HandOver,
     /// These nodes, by id, elect the first leader. With none, this node waits for a leader of others.

@@ -12,9 +12,10 @@ use std::time::Duration;
 
 use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Now, Offset, TopicPartition, mutant};
 
+use crate::aside::Triage;
 use crate::cause::Cause;
 use crate::heartbeat::{BrokerWish, Heartbeat, LogEnd, PartitionNews, PartitionReport};
-use crate::image::{MetadataImage, PartitionEpoch};
+use crate::image::{MetadataImage, PartitionEpoch, PartitionImage};
 use crate::moves::growth::Factors;
 use crate::record::MetadataRecord;
 use crate::request::{RegisterBroker, RequestError};
@@ -25,6 +26,8 @@ use sessions::Sessions;
 /// Preferred leaders return in this many steps, so that clients do not lose all their leaders at once.
 const REBALANCE_STEPS: usize = 20;
 const REBALANCE_PAUSE: Duration = Duration::from_millis(250);
+/// A node that was set aside gets its partitions back when it is in sync. That is looked at this often.
+const RETURN_CHECK: Duration = Duration::from_secs(2);
 /// Without news, only `unclean.recovery.timeout.ms` can fill a vacancy. It is looked at this often.
 const VACANCY_CHECK: Duration = Duration::from_millis(500);
 
@@ -41,6 +44,8 @@ pub struct FailoverSettings {
     pub min_insync_replicas: usize,
     /// `unclean.leader.election.enable`, where the metadata does not set it.
     pub unclean_leader_election: bool,
+    /// `chronik.slow.node.detection.enable`.
+    pub sets_nodes_aside: bool,
 }
 
 /// See the module.
@@ -48,6 +53,7 @@ pub struct FailoverSettings {
 pub(crate) struct Failover {
     settings: FailoverSettings,
     sessions: Sessions,
+    triage: Triage,
     vacancies: BTreeMap<TopicPartition, Vacancy>,
     /// When they were last looked at, and the offset of the image then; `None` after a new report.
     vacancies_seen: Option<(Mono, Offset)>,
@@ -87,6 +93,7 @@ impl Failover {
             grown_at: Offset::ZERO,
             settings,
             sessions: Sessions::new(now, settings.session_timeout),
+            triage: Triage::default(),
             vacancies: BTreeMap::new(),
             vacancies_seen: None,
             needs_review: true,
@@ -129,6 +136,7 @@ impl Failover {
         };
         self.sessions.advance(now);
         self.sessions.heard(node_id, heartbeat.applied);
+        self.triage.heard(now, node_id, &heartbeat.readings);
         let mut draft = Draft::on(image);
         match heartbeat.wish {
             BrokerWish::Fence(cause) => self.sessions.end(node_id, cause),
@@ -191,7 +199,7 @@ impl Failover {
         }
     }
 
-    /// Fences the brokers that are dead, and elects leaders. `gone` has the nodes whose connections have ended.
+    /// Fences the brokers that are dead, sets sick ones aside, and elects leaders. `gone` has the nodes whose connections have ended.
     pub(crate) fn supervise(
         &mut self,
         Now { mono: now, wall_ms }: Now,
@@ -204,6 +212,7 @@ impl Failover {
             draft.set_fenced(node_id, Some(cause));
             self.needs_review = true;
         }
+        self.set_aside(Now { mono: now, wall_ms }, &mut draft);
         if std::mem::take(&mut self.needs_review) {
             let brokers = draft.image().clone();
             let fenced = |node| brokers.broker(node).and_then(|broker| broker.fenced);
@@ -221,6 +230,17 @@ impl Failover {
             self.rebalance(now, &mut draft);
         }
         draft.into_records()
+    }
+
+    fn set_aside(&mut self, now: Now, draft: &mut Draft) {
+        let is_enabled = self.settings.sets_nodes_aside;
+        for (node_id, aside) in self.triage.verdicts(now, draft.image(), is_enabled) {
+            draft.set_aside(node_id, aside);
+            self.needs_review = true;
+            if aside.until_ms.is_some() {
+                self.rebalance_at = (self.rebalance_at).map(|at| at.min(now.mono + RETURN_CHECK));
+            }
+        }
     }
 
     fn fill_vacancies(&mut self, now: Mono, draft: &mut Draft) {
@@ -283,16 +303,23 @@ impl Failover {
     fn rebalance(&mut self, now: Mono, draft: &mut Draft) {
         let image = draft.image().clone();
         let share = image.partitions().count().div_ceil(REBALANCE_STEPS);
+        let is_fit = |node: NodeId| image.live_epoch(node).is_some() && image.aside(node).is_none();
         let mut displaced = image
             .partitions()
-            .filter(|(_, state)| state.displaced().is_some() && state.moving.is_none());
+            .filter(|(_, state)| state.displaced().is_some_and(is_fit) && state.moving.is_none());
         for (partition, _) in displaced.by_ref().take(share) {
             draft.change(partition, |state, _| {
                 state.set_leader(state.displaced(), Cause::Preferred)
             });
         }
         let pause = displaced.next().map(|_| REBALANCE_PAUSE);
+        let is_awaited = |state: &PartitionImage| {
+            let preferred = state.replicas.first().filter(|it| !state.isr.contains(it));
+            matches!(state.cause, Cause::Slow | Cause::Full)
+                && preferred.copied().is_some_and(is_fit)
+        };
         self.rebalance_at = pause
+            .or_else(|| (image.partitions().any(|it| is_awaited(it.1))).then_some(RETURN_CHECK))
             .or(self.settings.rebalance_interval)
             .map(|pause| now + pause);
     }

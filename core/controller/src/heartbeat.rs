@@ -3,11 +3,13 @@
 //! A heartbeat has no reply. The broker repeats each wish until the metadata log shows what came of it, so a lost heartbeat
 //! or a change of controller needs no handling of its own.
 //!
-//! The bytes are the format of requests, then the fields in the order of the structs.
+//! The bytes are the format of requests, then the fields in the order of the structs. Empty readings take no bytes, and
+//! only a cluster of level 1 has others.
 
 use bytes::Bytes;
 use chronik_model::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicPartition};
 
+use crate::aside::Readings;
 use crate::cause::Cause;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::image::PartitionEpoch;
@@ -26,6 +28,8 @@ pub struct Heartbeat {
     pub wish: BrokerWish,
     /// What it has to say about partitions.
     pub reports: Vec<PartitionReport>,
+    /// What it has measured.
+    pub readings: Readings,
 }
 
 /// What a broker wants for itself.
@@ -89,6 +93,9 @@ impl Heartbeat {
             BrokerWish::Fence(cause) => out.raw(&[FENCE, cause as u8]),
         }
         out.list(&self.reports, encode_report);
+        if self.readings != Readings::default() {
+            self.readings.encode(&mut out);
+        }
         out.into_bytes().into()
     }
 
@@ -110,6 +117,10 @@ impl Heartbeat {
                 _ => return Err(DecodeError::Invalid("wish")),
             },
             reports: reader.list(decode_report)?,
+            readings: match reader.is_empty() {
+                true => Readings::default(),
+                false => Readings::decode(&mut reader)?,
+            },
         };
         reader.finish()?;
         Ok(heartbeat)

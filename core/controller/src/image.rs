@@ -317,10 +317,10 @@ impl MetadataImage {
     }
 
     /// How many replicas must be in sync for the high watermark to move: `min.insync.replicas`, but no more than there are.
-    /// Replicas that a move adds do not raise it (rule P1).
+    /// Replicas that a move adds do not raise it (rule P1), and one that is set aside does (rule S3).
     #[must_use]
     pub fn min_isr(&self, topic: &TopicImage, partition: &PartitionImage) -> usize {
-        partition.min_isr(self.wanted_isr(topic))
+        partition.min_isr(self.wanted_isr(topic).max(self.least_min_isr(partition)))
     }
 
     /// The topic's `min.insync.replicas`.

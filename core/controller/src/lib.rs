@@ -47,7 +47,7 @@ mod topics_create;
 mod tests;
 
 pub use acls::AlterAcls;
-pub use aside::{Aside, Sickness};
+pub use aside::{Aside, PeerReading, Readings, Sickness, Waits};
 pub use cause::Cause;
 pub use codec::DecodeError;
 pub use config_history::{ChangedKey, ConfigHistory, KEPT_CONFIG_CHANGES};

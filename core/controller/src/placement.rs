@@ -170,6 +170,7 @@ pub(crate) fn partition_records(
         let min_isr = state.min_isr(wanted_isr);
         state.set_isr(min_isr, |node| image.live_epoch(node).is_some());
         state.leader = state.isr.first().copied();
+        image.spare(&mut state, min_isr, LeaderEpoch::NONE);
         MetadataRecord::PartitionCreated(PartitionRecord {
             topic_id,
             partition,

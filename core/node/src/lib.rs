@@ -63,7 +63,7 @@ pub use messages::{
 pub use metadata_snapshot::{MetadataTrim, SnapshotId, Snapshots};
 pub use obstacle::Obstacle;
 pub use peers::{LinkId, Peer, PeerTicket, Peers, PeersConfig, PeersInput, PeersOutput, Roster};
-pub use quorum::{Greeting, Quorum, QuorumInput, SnapshotWritten};
+pub use quorum::{Echo, Greeting, Quorum, QuorumInput, Sign, SnapshotWritten};
 pub use setbacks::Setback;
 pub use shard::{
     Ahead, GroupCursor, PartitionStatus, Shard, ShardConfig, ShardGauges, ShardInput, ShardOutputs,

@@ -22,7 +22,7 @@ use chronik_model::{Mono, NodeId, Now, Offset};
 
 use crate::errands::CallKind;
 use crate::messages::ShardId;
-use crate::quorum::{Greeting, QuorumInput};
+use crate::quorum::{Greeting, QuorumInput, Sign};
 use crate::wiring::Message;
 use envelope::{Envelope, Kind, encode_answer, encode_hello, encode_pong, envelope, read_envelope};
 use greetings::Greetings;
@@ -52,6 +52,8 @@ pub struct PeerTicket {
 pub enum PeersInput {
     /// Keep a connection to every node from now on, and tell the quorum which nodes are gone.
     Watch,
+    /// Ping every node that has answered the last one; [`Sign::Echoes`] follows at once.
+    Probe,
     /// The cluster or its nodes have changed.
     Roster(Roster),
     /// Introduce this node at these addresses; [`Greeting::Answered`] or [`Greeting::Ignored`] follows for each.
@@ -216,6 +218,7 @@ impl Peers {
     pub fn step(&mut self, now: Now, input: PeersInput, out: &mut Vec<PeersOutput>) {
         match input {
             PeersInput::Watch => self.watch_all(now.mono),
+            PeersInput::Probe => self.probe(now.mono, out),
             PeersInput::Roster(roster) => self.follow(now, roster, out),
             PeersInput::Greet(addresses, hello) => {
                 let frame = envelope(&self.config, Kind::Hello, (ANYBODY, 0), &hello.encode());
@@ -281,6 +284,13 @@ impl Peers {
         let id = i32::try_from(number % (1 << 31)).expect("31 bits fit");
         let frame = envelope(&self.config, Kind::Request, (to, id), &request.encode());
         self.request(now, (to, Lane::Controller), (number, id), frame, out);
+    }
+
+    fn probe(&mut self, now: Mono, out: &mut Vec<PeersOutput>) {
+        let watches = self.watches.iter_mut();
+        let echoes = watches.filter_map(|(node_id, watch)| Some((*node_id, watch.probe(now)?)));
+        let input = QuorumInput::Sign(Sign::Echoes(echoes.collect()));
+        out.push(PeersOutput::Message(Message::Quorum(input)));
     }
 
     /// Sends the pings that are due, and tells the quorum of nodes that came or went.

@@ -4,12 +4,14 @@
 mod events;
 mod member;
 mod membership;
+mod observer;
 mod publications;
 mod relay;
 mod report;
 #[cfg(test)]
 mod search;
 mod session;
+mod signs;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,6 +35,7 @@ use crate::view::{ClusterView, ViewBuilder};
 use crate::wiring::{Message, Order};
 use member::Member;
 pub use membership::Greeting;
+pub use observer::{Echo, Sign};
 use publications::Publications;
 use relay::Held;
 
@@ -79,6 +82,8 @@ pub enum QuorumInput {
     },
     /// A shard has news of its partitions for the controller.
     Reports(Vec<PartitionReport>),
+    /// Something was measured.
+    Sign(Sign),
     /// The journal of a shard has stopped moving, or moves again.
     Stuck(ShardId, bool),
     /// A thread without which the node can not serve stands still, or all of them move again.
@@ -224,9 +229,8 @@ impl Quorum {
                 message,
             } => self.hear_voter(now, (from, directory), message, out),
             QuorumInput::Greeting(greeting) => self.greeting(now, *greeting, out),
-            QuorumInput::Heartbeat(heartbeat) => {
-                self.tell(now, ControllerInput::Heartbeat(heartbeat))
-            }
+            QuorumInput::Heartbeat(heartbeat) => self.hear_heartbeat(now, heartbeat),
+            QuorumInput::Sign(sign) => self.take_sign(sign, out),
             QuorumInput::Presence { node_id, gone } => {
                 let gone = gone.map(|cause| ControllerInput::Gone(node_id, cause));
                 self.tell(now, gone.unwrap_or(ControllerInput::Back(node_id)));
@@ -462,6 +466,7 @@ fn refuse(input: QuorumInput, out: &mut Vec<Message>) {
         | QuorumInput::Heartbeat(_)
         | QuorumInput::Presence { .. }
         | QuorumInput::Reports(_)
+        | QuorumInput::Sign(_)
         | QuorumInput::Stuck(..)
         | QuorumInput::Frozen(_)
         | QuorumInput::Leave

@@ -21,6 +21,7 @@ mod produce;
 mod pulse;
 mod report;
 mod restore;
+mod stopwatch;
 #[cfg(test)]
 mod tests;
 mod throttle;
@@ -72,6 +73,8 @@ use operations::Lookups;
 use partition::Partition;
 pub use partition::PartitionStatus;
 use pulse::Pulse;
+use stopwatch::Stopwatch;
+pub(crate) use stopwatch::micros;
 use throttle::Throttles;
 pub use traffic::Traffic;
 use transactions::TxnTraffic;
@@ -143,6 +146,8 @@ pub enum ShardInput {
     RetryWrites,
     /// A block of producer ids for transactions; empty if there is none to be had now.
     ProducerIds(std::ops::Range<i64>),
+    /// A node does not answer: do records wait for it?
+    Awaits(NodeId),
     /// A deadline passed.
     Tick,
 }
@@ -230,6 +235,7 @@ pub struct Shard {
     reports: Vec<PartitionReport>,
     damage: Damage,
     pulse: Pulse,
+    stopwatch: Stopwatch,
     throttles: Throttles,
     /// Control tokens and what they were for.
     controls: FxHashMap<u64, Control>,
@@ -324,6 +330,7 @@ impl Shard {
             reports: Vec::new(),
             damage: Damage::default(),
             pulse: Pulse::default(),
+            stopwatch: Stopwatch::default(),
             throttles: Throttles::default(),
             controls: FxHashMap::default(),
             next_control: 0,
@@ -387,6 +394,7 @@ impl Shard {
             ShardInput::DiskFull(full) => self.store.set_disk_full(full),
             ShardInput::RetryWrites => self.store.retry_writes(),
             ShardInput::ProducerIds(ids) => self.take_producer_ids(now, ids),
+            ShardInput::Awaits(node_id) => self.look_for_waits(now.mono, node_id, out),
             ShardInput::Tick => {
                 self.maintain(now, out);
                 self.tick_all_coordinators(now, out);
@@ -418,6 +426,7 @@ impl Shard {
     pub fn seal(&mut self) -> Vec<SealedFrame> {
         let frames = self.store.seal();
         self.pulse.sealed(frames.len());
+        self.stopwatch.sealed(&frames);
         frames
     }
 
@@ -436,6 +445,7 @@ impl Shard {
         }
         let replication = [
             self.pulse.due,
+            self.stopwatch.due,
             self.leading.check_at,
             self.throttles.due,
             self.following.deadline(),
@@ -532,6 +542,7 @@ impl Shard {
         }
         self.compact(now, out);
         self.answer_trim(out);
+        self.watch_disk(now.mono, out);
         out.disk.extend(self.store.take_requests());
     }
 

@@ -126,6 +126,12 @@ impl ClusterView {
         self.is_current && self.image.live_epoch(self.node_id).is_some()
     }
 
+    /// Whether sick nodes are set aside.
+    #[must_use]
+    pub fn sets_nodes_aside(&self) -> bool {
+        self.broker.cluster.sets_nodes_aside && self.image.level() >= chronik_model::Level::ONE
+    }
+
     /// Whether this broker leads the partition.
     #[must_use]
     pub fn leads(&self, topic: &TopicImage, partition: PartitionIndex) -> bool {

@@ -22,6 +22,8 @@ pub struct Member {
     pub broker_epoch: Option<BrokerEpoch>,
     /// Whether the controller has it in the ISR.
     pub is_in_sync: bool,
+    /// It is set aside, and the ISR does without it (rule S3).
+    pub is_kept_out: bool,
 }
 
 /// What a follower's Fetch says is on its disk. Its log agrees with the leader's up to there.

@@ -169,6 +169,7 @@ impl Replica {
             let known = self.followers.iter().find(is_same).copied();
             let mut follower = known.unwrap_or_else(|| Follower::new(*member, now));
             follower.member = *member;
+            follower.is_joining &= !member.is_kept_out;
             follower
         };
         self.followers = membership.followers.iter().map(updated).collect();
@@ -206,6 +207,7 @@ impl Replica {
         let keeps_pace = follower.fetched(now, position, leader_end);
         follower.is_joining = keeps_pace
             && !follower.member.is_in_sync
+            && !follower.member.is_kept_out
             && now.since(follower.caught_up_at) < JOINING_LAG;
         self.raise_high_watermark()
     }
@@ -233,8 +235,8 @@ impl Replica {
         let belongs = |follower: &&Follower| {
             let is_timely = follower.has(leader) || now.since(follower.caught_up_at) <= max_lag;
             let is_complete = follower.has(committed) || mutant!(FollowerJoinsEarly);
-            is_timely
-                && (follower.member.is_in_sync || (is_complete && follower.position.is_some()))
+            let may_join = follower.position.is_some() && !follower.member.is_kept_out;
+            is_timely && (follower.member.is_in_sync || (is_complete && may_join))
         };
         let is_settled = self
             .followers

@@ -20,6 +20,7 @@ fn membership(partition_epoch: i32, isr: &[i32]) -> Membership {
         node_id: NodeId(id),
         broker_epoch: Some(LIFE),
         is_in_sync: isr.contains(&id),
+        is_kept_out: false,
     };
     Membership {
         partition_epoch,
@@ -115,6 +116,24 @@ fn a_follower_joins_only_with_all_records_of_earlier_epochs() {
     leader.hears(2, 10);
     assert_eq!(leader.proposes(), Some(vec![1, 2]));
     assert_eq!(leader.proposes(), None, "one proposal at a time");
+}
+
+#[test]
+fn a_follower_that_is_kept_out_neither_joins_nor_holds_the_high_watermark() {
+    let mut leader = Leader::with_isr(&[1]);
+    let mut aside = membership(1, &[1]);
+    aside.followers[1].is_kept_out = true;
+    leader.hears(2, 10);
+    leader.sees(&aside);
+    leader.writes(12);
+    assert_eq!(leader.hears(1, 12), 12);
+    leader.hears(2, 12);
+    leader.writes(14);
+    assert_eq!(leader.hears(1, 14), 14);
+    leader.hears(2, 14);
+    assert_eq!(leader.proposes(), None);
+    leader.sees(&membership(1, &[1]));
+    assert_eq!(leader.proposes(), Some(vec![1, 2]));
 }
 
 #[test]

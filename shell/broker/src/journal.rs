@@ -147,6 +147,11 @@ impl JournalHandle {
         }
     }
 
+    /// Has the journal thread look whether the disk is full.
+    pub(crate) fn look_at_free_space(&self) {
+        self.segments_grow(FREE_SPACE_EVERY_BYTES);
+    }
+
     fn is_free_space_due(&self) -> bool {
         self.shared.grown_bytes.load(Ordering::Relaxed) >= FREE_SPACE_EVERY_BYTES
     }

@@ -104,6 +104,6 @@ fn why_handed_over(image: &MetadataImage, node_id: NodeId) -> Cause {
         Some(member) if !member.may_vote() => Cause::Operator,
         // It has no registration that could show its stop.
         Some(member) if !member.is_broker() => Cause::Shutdown,
-        Some(_) | None => Cause::Stuck,
+        Some(_) | None => (image.aside(node_id)).map_or(Cause::Stuck, |it| it.sickness.cause()),
     }
 }

@@ -2,6 +2,7 @@
 
 use chronik_model::{NodeId, TopicPartition};
 
+use crate::aside::Aside;
 use crate::cause::Cause;
 use crate::delta::MetadataDelta;
 use crate::image::{MetadataImage, PartitionImage};
@@ -34,8 +35,12 @@ impl Draft {
         self.add(MetadataRecord::BrokerChanged { node_id, fenced });
     }
 
+    pub(crate) fn set_aside(&mut self, node_id: NodeId, aside: Aside) {
+        self.add(MetadataRecord::BrokerSetAside { node_id, aside });
+    }
+
     /// Lets `change` alter a partition, given its `min.insync.replicas`. Adds a record if the partition differs afterwards.
-    /// Any change may be the one that a move has waited for.
+    /// Any change may be the one that a move has waited for, or that lets a node which is set aside go.
     pub(crate) fn change(
         &mut self,
         partition: TopicPartition,
@@ -48,6 +53,10 @@ impl Draft {
         let mut state = before.clone();
         change(&mut state, self.image.min_isr(topic, before));
         state.finish_move(self.image.wanted_isr(topic));
+        if self.image.has_asides() {
+            let min_isr = self.image.min_isr(topic, &state);
+            self.image.spare(&mut state, min_isr, before.leader_epoch);
+        }
         if state == *before {
             return;
         }

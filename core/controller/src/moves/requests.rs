@@ -130,6 +130,14 @@ fn elect_preferred(draft: &mut Draft, partition: TopicPartition) -> Result<(), R
             "the preferred replica is not in sync",
         )
     })?;
+    if let Some(aside) = draft.image().aside(preferred) {
+        let message = format!(
+            "the preferred replica is set aside ({}), and leads again once it is well",
+            aside.sickness
+        );
+        let code = ErrorCode::PreferredLeaderNotAvailable;
+        return Err(RequestError::new(code, message));
+    }
     draft.change(partition, |state, _| {
         state.set_leader(Some(preferred), Cause::Operator)
     });

@@ -1,5 +1,6 @@
 //! Sessions, ISRs and elections, on one partition with the replicas 1, 2 and 3, and `min.insync.replicas` 2.
 
+mod aside;
 mod moves;
 
 use std::time::Duration;
@@ -45,6 +46,7 @@ impl Bench {
             rebalance_interval: Some(Duration::from_secs(60)),
             min_insync_replicas: 2,
             unclean_leader_election: false,
+            sets_nodes_aside: true,
         });
         let node = Node::open(config, Disk::default()).unwrap();
         let mut bench = Self { node, lives: 0 };
@@ -107,6 +109,7 @@ impl Bench {
             applied: self.node.published.offset(),
             wish,
             reports: reports.collect(),
+            readings: crate::Readings::default(),
         };
         assert_eq!(
             Heartbeat::decode(&heartbeat.encode()).as_ref(),

@@ -8,10 +8,13 @@
 //! A proxy may refuse connections for a node that runs, but the node's own connection then stands or is back at once. A
 //! paused process keeps its connections: sessions and Raft's timeout deal with that.
 
+use std::time::Duration;
+
 use chronik_controller::Cause;
 use chronik_model::Mono;
 
 use super::LinkId;
+use crate::quorum::Echo;
 
 /// A ping finds a connection that died without a word, and tells the other node whose connection it is.
 const PING_MS: i64 = 500;
@@ -26,6 +29,9 @@ const REFUSALS: u32 = 2;
 pub(super) struct Watch {
     /// When the next ping leaves, on a new connection if need be; `None` while one is unanswered.
     ping_at: Option<Mono>,
+    /// When the last ping left, and how long the last answer took.
+    pinged_at: Mono,
+    round_trip: Duration,
     backoff_ms: i64,
     /// Connects in a row that were refused.
     refusals: u32,
@@ -42,6 +48,8 @@ impl Watch {
     pub(super) const fn new(now: Mono) -> Self {
         Self {
             ping_at: Some(now),
+            pinged_at: now,
+            round_trip: Duration::ZERO,
             backoff_ms: 0,
             refusals: 0,
             answers: false,
@@ -62,11 +70,24 @@ impl Watch {
 
     /// Whether a ping is to leave now.
     pub(super) fn take_ping(&mut self, now: Mono) -> bool {
-        self.ping_at.take_if(|due| *due <= now).is_some()
+        let due = self.ping_at.take_if(|due| *due <= now);
+        due.inspect(|_| self.pinged_at = now).is_some()
+    }
+
+    /// What came of the last ping, if the connection stands. After an answer the next one is due.
+    pub(super) fn probe(&mut self, now: Mono) -> Option<Echo> {
+        self.answers.then(|| match &mut self.ping_at {
+            None => Echo::Awaited(now.since(self.pinged_at)),
+            Some(due) => {
+                *due = now;
+                Echo::Answered(self.round_trip)
+            }
+        })
     }
 
     pub(super) fn answered(&mut self, now: Mono) {
         assert!(self.ping_at.is_none(), "one ping is on its way at a time");
+        self.round_trip = now.since(self.pinged_at);
         (self.answers, self.refusals, self.backoff_ms) = (true, 0, 0);
         self.ping_at = Some(now.plus_ms(PING_MS));
     }

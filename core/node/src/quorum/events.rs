@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_controller::{Cause, MetadataDelta, MetadataImage, PartitionImage};
+use chronik_controller::{Aside, Cause, MetadataDelta, MetadataImage, PartitionImage, Sickness};
 use chronik_model::NodeId;
 
 use crate::wiring::Severity;
@@ -31,6 +31,11 @@ pub(super) fn lines(
     let brokers =
         brokers.filter(|it| before.live_epoch(it.node_id) != image.live_epoch(it.node_id));
     let mut lines: Vec<_> = brokers.map(|it| of_broker(it.node_id, it.fenced)).collect();
+    lines.extend(delta.brokers_changed.iter().filter_map(|node| {
+        let aside = image.last_aside(*node);
+        let news = aside.filter(|_| aside != before.last_aside(*node));
+        news.map(|aside| of_aside(*node, aside))
+    }));
     lines.extend(
         of_members(before, image)
             .into_iter()
@@ -124,6 +129,33 @@ fn of_broker(NodeId(node): NodeId, fenced: Option<Cause>) -> (Severity, String) 
             format!("node {node} is fenced (cause: {cause}): check its process, disk and network"),
         ),
     }
+}
+
+fn of_aside(NodeId(node): NodeId, aside: &Aside) -> (Severity, String) {
+    if aside.until_ms.is_some() {
+        return (
+            Severity::Info,
+            format!("node {node} is no longer set aside"),
+        );
+    }
+    let [own, others] = [aside.own_us, aside.others_us].map(|us| f64::from(us) / 1e3);
+    let why = match aside.sickness {
+        Sickness::SlowDisk => format!(
+            "records wait {own:.0} ms for its disk, and {others:.1} ms on other nodes. Check the disk"
+        ),
+        Sickness::SlowAnswers => format!(
+            "it answers after {own:.0} ms, and other nodes after {others:.1} ms. Check its CPU, memory and network"
+        ),
+        Sickness::Silent => {
+            format!("it has not answered for {own:.0} ms. Check its host and network")
+        }
+        Sickness::FullDisk => "its disk is full. Free some space".to_owned(),
+    };
+    let (sickness, seconds) = (aside.sickness, aside.probation().as_secs());
+    let line = format!(
+        "node {node} is set aside ({sickness}): {why}. It returns when it has been well for {seconds} s"
+    );
+    (Severity::Warning, line)
 }
 
 fn of_partitions(event: Event, partitions: &str) -> (Severity, String) {

@@ -92,6 +92,7 @@ impl Quorum {
         if let Some(member) = self.member.as_mut().filter(|it| it.next_tick <= now.mono) {
             member.next_tick = now.mono.plus_ms(TICK_MS);
             self.tell(now, ControllerInput::Tick);
+            self.observe(out);
             self.review_membership(now, out);
             self.register(now, out);
         }
@@ -111,6 +112,7 @@ impl Quorum {
                 self.register(now, out);
             }
             self.send_heartbeat(now, controller, out);
+            self.doubt_controller(now, leader);
         }
         if let Some(cause) = self.member().session.leaving() {
             self.hand_over(now, cause, out);
@@ -139,7 +141,10 @@ impl Quorum {
             (Some(heartbeat), to) if to == self.node_id => {
                 self.tell(now, ControllerInput::Heartbeat(heartbeat))
             }
-            (Some(heartbeat), to) => out.push(Message::Peers(PeersInput::Heartbeat(to, heartbeat))),
+            (Some(heartbeat), to) => {
+                self.complain(to, &heartbeat, out);
+                out.push(Message::Peers(PeersInput::Heartbeat(to, heartbeat)));
+            }
             (None, _) => {}
         }
     }

@@ -2,15 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_controller::{BrokerWish, Cause, Heartbeat, PartitionReport};
+use chronik_controller::{BrokerWish, Cause, Heartbeat, PartitionReport, Readings};
 use chronik_model::{Mono, NodeId, TopicPartition};
 
+use super::observer::Observer;
 use crate::messages::ShardId;
 use crate::view::ClusterView;
 
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Session {
+    pub(super) observer: Observer,
     /// What shards have reported, until a change of the partition outdates it.
     reports: BTreeMap<TopicPartition, PartitionReport>,
     /// Those that no heartbeat has carried yet.
@@ -109,6 +111,10 @@ impl Session {
                 .filter(|report| !is_outdated(report))
                 .cloned()
                 .collect(),
+            readings: match view.sets_nodes_aside() {
+                true => self.observer.readings(),
+                false => Readings::default(),
+            },
         })
     }
 }

@@ -14,6 +14,7 @@ use crate::wiring::Message;
 impl Shard {
     pub(super) fn committed(&mut self, now: Now, frame: &CommittedFrame, out: &mut ShardOutputs) {
         self.pulse.committed();
+        self.stopwatch.committed(now.mono, self.pulse.under_way);
         self.store.committed(frame);
         let mut persisted = None;
         for token in &frame.controls {

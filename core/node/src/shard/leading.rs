@@ -27,7 +27,7 @@ pub(super) struct Leading {
     /// How many of them have other replicas.
     replicated: usize,
     /// Those whose followers may lack something. The others have no lag to check.
-    restless: BTreeSet<TopicPartition>,
+    pub(super) restless: BTreeSet<TopicPartition>,
     /// When their ISRs are looked at next.
     pub(super) check_at: Option<Mono>,
 }
@@ -267,6 +267,7 @@ fn membership(view: &ClusterView, topic: &TopicImage, state: &PartitionImage) ->
         node_id: *node_id,
         broker_epoch: view.image.live_epoch(*node_id),
         is_in_sync: state.isr.contains(node_id),
+        is_kept_out: view.image.keeps_out(topic, state, *node_id),
     };
     Membership {
         partition_epoch: state.partition_epoch.0,

@@ -88,6 +88,7 @@ impl Shard {
         if all_configs {
             self.follow_settings(now.mono, &view);
         }
+        self.set_stopwatch(view.sets_nodes_aside());
         self.review_throttles(now.mono, &view);
         self.redirect_transactions();
         self.coordinators_see(now, &view, delta, out);

@@ -13,7 +13,7 @@ const STUCK_LOOKS: u32 = 10;
 #[derive(Debug, Default)]
 pub(super) struct Pulse {
     /// Frames that the journal has taken and not committed.
-    under_way: usize,
+    pub(super) under_way: usize,
     idle_looks: u32,
     is_stuck: bool,
     /// When to look next; `None` for a broker that is alone.

@@ -140,6 +140,11 @@ impl Control {
                     }
                     self.links.step(PeersInput::Roster(roster));
                 }
+                Message::Peers(PeersInput::Probe) => {
+                    // While the node writes. Another process may have filled the disk.
+                    self.hub.journal.look_at_free_space();
+                    self.links.step(PeersInput::Probe);
+                }
                 Message::Peers(input) => self.links.step(input),
                 // The directory must not hear that the controller has ended before shards have its last writes.
                 Message::Shard(..) | Message::Directory(_) => drop(self.to_apply.send(message)),

@@ -275,12 +275,28 @@ fn heartbeats() -> [Heartbeat; 3] {
         BrokerWish::Unfence,
         BrokerWish::Fence(Cause::Shutdown),
     ];
+    let waits = chronik_controller::Waits {
+        least_us: 100_000,
+        most_us: 200_000,
+    };
+    let readings = chronik_controller::Readings {
+        is_full: false,
+        disk: Some(waits),
+        bytes_per_s: 1_000,
+        peers: vec![chronik_controller::PeerReading {
+            node_id: NodeId(2),
+            answers: waits,
+            is_silent: true,
+            holds_back: true,
+        }],
+    };
     wishes.map(|wish| Heartbeat {
         node_id: NodeId(1),
         broker_epoch: BrokerEpoch(4),
         applied: Offset(9),
         wish,
         reports: reports.to_vec(),
+        readings: readings.clone(),
     })
 }
 

@@ -78,6 +78,17 @@ fn one_of_each() -> Vec<MetadataRecord> {
             node_id: NodeId(1),
             next_producer_id: ProducerId(1_000),
         },
+        MetadataRecord::BrokerSetAside {
+            node_id: NodeId(1),
+            aside: chronik_controller::Aside {
+                sickness: chronik_controller::Sickness::SlowDisk,
+                since_ms: 5,
+                until_ms: Some(6),
+                own_us: 100_000,
+                others_us: 1_000,
+                relapses: 1,
+            },
+        },
         MetadataRecord::BrokerChanged {
             node_id: NodeId(1),
             fenced: Some(Cause::Silent),

@@ -30,6 +30,7 @@ impl Cluster {
             rebalance_interval: None,
             min_insync_replicas: 2,
             unclean_leader_election: false,
+            sets_nodes_aside: true,
         };
         let mut cluster = Self::with(&[], Some(failover));
         cluster.wish(1, BrokerWish::Unfence);
@@ -75,6 +76,7 @@ impl Cluster {
             applied: self.view.image.offset(),
             wish,
             reports,
+            readings: chronik_controller::Readings::default(),
         }));
     }
 }

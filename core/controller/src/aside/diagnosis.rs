@@ -1,0 +1,123 @@
+//! Whether the readings of all brokers show that one of them is slow or silent (rules S1 and S2).
+
+use chronik_model::{NodeId, mutant};
+
+use super::Sickness;
+use super::readings::{ANSWER_FLOOR_US, DISK_FLOOR_US, PeerReading, Readings};
+
+/// A disk that takes this much, and twice as much as another, is not compared with that one: it is busy.
+const BUSY_BYTES_PER_S: u64 = 10 << 20;
+
+/// What is wrong with a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Finding {
+    pub(super) sickness: Sickness,
+    pub(super) own_us: u32,
+    pub(super) others_us: u32,
+}
+
+/// What counts as slow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Bar {
+    /// For a verdict.
+    High,
+    /// For a node that is aside. One that is nearly slow enough for a verdict would come and go.
+    Low,
+}
+
+impl Bar {
+    const fn is_slower(self, own_us: u32, other_us: u32, floor_us: u32) -> bool {
+        let (floor_us, times) = match self {
+            Self::High => (floor_us, 5),
+            Self::Low => (floor_us / 2, 3),
+        };
+        own_us >= floor_us && own_us / times >= other_us
+    }
+}
+
+/// What the recent readings of the live brokers say of one of them.
+pub(super) fn diagnose(node_id: NodeId, all: &[(NodeId, &Readings)], bar: Bar) -> Option<Finding> {
+    let own = all.iter().find(|(id, _)| *id == node_id);
+    let others = all.iter().filter(|(id, _)| *id != node_id).map(|it| it.1);
+    let witnesses: Vec<_> = (others.clone())
+        .filter_map(|it| Some((it, it.of(node_id)?)))
+        .collect();
+    own.and_then(|(_, own)| slow_disk(own, others, bar))
+        .or_else(|| slow_answers(&witnesses, bar))
+        .or_else(|| silent(&witnesses, bar))
+}
+
+/// Most nodes that write must be much quicker. The slow one counts, so one other node is not enough.
+fn slow_disk<'a>(
+    own: &Readings,
+    others: impl Iterator<Item = &'a Readings>,
+    bar: Bar,
+) -> Option<Finding> {
+    let own_us = own.disk?.least_us;
+    let is_quicker = |other_us, bytes_per_s| {
+        let is_busier = own.bytes_per_s >= BUSY_BYTES_PER_S && own.bytes_per_s / 2 > bytes_per_s;
+        let other_us = if mutant!(SlowByItself) { 0 } else { other_us };
+        !is_busier && bar.is_slower(own_us, other_us, DISK_FLOOR_US)
+    };
+    let compared = others.filter_map(|it| {
+        let other_us = it.disk?.most_us;
+        Some(is_quicker(other_us, it.bytes_per_s).then_some(other_us))
+    });
+    Some(Finding {
+        sickness: Sickness::SlowDisk,
+        own_us,
+        others_us: most_of(compared.chain([None]))?.into_iter().max()?,
+    })
+}
+
+/// A witness counts itself among the quick. One that is slow itself finds all others slow, and accuses nobody.
+fn slow_answers(witnesses: &[(&Readings, &PeerReading)], bar: Bar) -> Option<Finding> {
+    let accusations = witnesses.iter().map(|(readings, accused)| {
+        let own_us = accused.answers.least_us;
+        let compared = readings.peers.iter().map(|it| {
+            let other_us = it.answers.most_us;
+            bar.is_slower(own_us, other_us, ANSWER_FLOOR_US)
+                .then_some(other_us)
+        });
+        let others_us = most_of(compared.chain([Some(0)]))?.into_iter().max()?;
+        Some((own_us, others_us))
+    });
+    agreed(Sickness::SlowAnswers, accusations)
+}
+
+/// A node that is aside holds nobody back, and is still not well.
+fn silent(witnesses: &[(&Readings, &PeerReading)], bar: Bar) -> Option<Finding> {
+    let does_harm = bar == Bar::Low || witnesses.iter().any(|(_, it)| it.holds_back);
+    let accusations = witnesses.iter().map(|(readings, accused)| {
+        let others = readings.peers.iter().filter(|it| !it.is_silent);
+        let others_us = others.map(|it| it.answers.most_us).max();
+        accused
+            .is_silent
+            .then_some((accused.answers.most_us, others_us.unwrap_or(0)))
+    });
+    agreed(Sickness::Silent, accusations).filter(|_| does_harm)
+}
+
+/// The finding of most witnesses, and of two at least: a single slow link has one at each end.
+fn agreed(
+    sickness: Sickness,
+    accusations: impl Iterator<Item = Option<(u32, u32)>>,
+) -> Option<Finding> {
+    let times = if mutant!(OneWitnessSuffices) {
+        accusations.flatten().collect()
+    } else {
+        most_of(accusations).filter(|it| it.len() >= 2)?
+    };
+    Some(Finding {
+        sickness,
+        own_us: times.iter().map(|it| it.0).min()?,
+        others_us: times.iter().map(|it| it.1).max()?,
+    })
+}
+
+/// The values, if more than half of all have one.
+fn most_of<T>(all: impl Iterator<Item = Option<T>>) -> Option<Vec<T>> {
+    let mut count = 0;
+    let values: Vec<T> = all.inspect(|_| count += 1).flatten().collect();
+    (values.len() * 2 > count).then_some(values)
+}

@@ -1,0 +1,96 @@
+//! What it means for a partition that some of its replicas are set aside (rules S3 and S4).
+
+use chronik_model::{LeaderEpoch, NodeId, mutant};
+
+use super::Sickness;
+use crate::image::{MetadataImage, PartitionImage, TopicImage};
+
+/// How much a replica hinders its partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Burden {
+    None,
+    /// It is set aside as slow, and stays in the ISR: another replica was later, or a move waits for this one.
+    Borne,
+    Slow,
+    Full,
+}
+
+impl MetadataImage {
+    /// Whether a follower stays out of the ISR even if it has caught up. The controller would take it out again.
+    #[must_use]
+    pub fn keeps_out(&self, topic: &TopicImage, state: &PartitionImage, node_id: NodeId) -> bool {
+        if self.aside(node_id).is_none() || state.isr.contains(&node_id) {
+            return false;
+        }
+        let (mut joined, min_isr) = (state.clone(), self.min_isr(topic, state));
+        joined.set_isr(min_isr, |it| it == node_id || state.isr.contains(&it));
+        self.spare(&mut joined, min_isr, state.leader_epoch);
+        !joined.isr.contains(&node_id) || mutant!(AsideNeverNeeded)
+    }
+
+    /// The least min ISR of a partition. Had its slow replica stayed in the ISR, the loss of another would leave two.
+    pub(crate) fn least_min_isr(&self, state: &PartitionImage) -> usize {
+        let may_lack_one =
+            self.has_asides() && state.original().len() > 2 && self.slowest(state).is_some();
+        1 + usize::from(may_lack_one && !mutant!(AsideLeavesOneCopy))
+    }
+
+    /// Lets the fittest member of the ISR lead, and takes out those that are set aside, as far as enough are left. If the
+    /// partition is no longer in `leader_epoch`, its election is corrected: a change begins one epoch.
+    pub(crate) fn spare(
+        &self,
+        state: &mut PartitionImage,
+        min_isr: usize,
+        leader_epoch: LeaderEpoch,
+    ) {
+        let Some(leader) = state.leader.filter(|_| self.has_asides()) else {
+            return;
+        };
+        let mut members: Vec<_> = (state.isr.iter())
+            .map(|node| (self.burden(state, *node), *node))
+            .collect();
+        members.sort_by_key(|(burden, _)| *burden);
+        let &(least, fittest) = members.first().expect("a leader is in sync");
+        if let Some(aside) = self.aside(leader)
+            && least < self.burden(state, leader)
+            && !mutant!(AsideLeadsOn)
+        {
+            if state.leader_epoch == leader_epoch {
+                state.set_leader(Some(fittest), aside.sickness.cause());
+            } else {
+                state.leader = Some(fittest);
+            }
+        }
+        let copies = if mutant!(AsideBelowTwoCopies) {
+            1
+        } else {
+            min_isr.max(2).max(state.original().len() / 2 + 1)
+        };
+        let goes = |(burden, node): &(Burden, NodeId)| {
+            *burden > least.max(Burden::Borne) && state.leader != Some(*node)
+        };
+        let gone: Vec<_> = members.iter().skip(copies).filter(|it| goes(it)).collect();
+        if !gone.is_empty() {
+            let isr = state.isr.clone();
+            let stays = |node| isr.contains(&node) && gone.iter().all(|it| it.1 != node);
+            state.set_isr(min_isr, stays);
+        }
+    }
+
+    fn burden(&self, state: &PartitionImage, node_id: NodeId) -> Burden {
+        match self.aside(node_id) {
+            None => Burden::None,
+            Some(aside) if aside.sickness == Sickness::FullDisk => Burden::Full,
+            Some(_) if self.slowest(state) == Some(node_id) => Burden::Slow,
+            Some(_) => Burden::Borne,
+        }
+    }
+
+    /// The one replica that may leave for slowness: the last that was found slow. The others may be well by now.
+    fn slowest(&self, state: &PartitionImage) -> Option<NodeId> {
+        let slow = self.asides().filter(|(node_id, aside)| {
+            aside.sickness != Sickness::FullDisk && state.original().contains(node_id)
+        });
+        slow.max_by_key(|(_, aside)| aside.since_ms).map(|it| it.0)
+    }
+}

@@ -1,0 +1,106 @@
+//! What a broker has measured of its own disk and of the other brokers (rule S1). It is the last part of a heartbeat.
+
+use chronik_model::NodeId;
+
+use crate::codec::{DecodeError, Reader, Writer};
+
+/// No disk is slow for which records wait less, in microseconds.
+pub(super) const DISK_FLOOR_US: u32 = 25_000;
+/// No node is slow that answers pings sooner, in microseconds. Nodes in other regions of a continent do.
+pub(super) const ANSWER_FLOOR_US: u32 = 100_000;
+
+/// See the module. A broker that writes nothing measures nothing.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Readings {
+    /// Its disk is full.
+    pub is_full: bool,
+    /// How long its records wait for its journal, if it has written in the last two seconds.
+    pub disk: Option<Waits>,
+    /// What it has written in that time.
+    pub bytes_per_s: u64,
+    /// The live brokers that it has pinged.
+    pub peers: Vec<PeerReading>,
+}
+
+/// The bounds of a time that varies. A node is slow if its least is several times the most of others. So neither the
+/// beginning nor the end of a slowness of all nodes singles one out.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Waits {
+    /// It has been this long for about a second, and still is. In microseconds.
+    pub least_us: u32,
+    /// It has been this long for about a second, or just now.
+    pub most_us: u32,
+}
+
+/// What a broker knows of another one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PeerReading {
+    /// The other broker.
+    pub node_id: NodeId,
+    /// The round trips of pings.
+    pub answers: Waits,
+    /// A ping has been unanswered for 300 ms.
+    pub is_silent: bool,
+    /// It is silent, and a high watermark of this broker waits for it.
+    pub holds_back: bool,
+}
+
+impl Readings {
+    /// Whether they can lead to a verdict. Other readings only serve for comparison.
+    #[must_use]
+    pub fn are_alarming(&self) -> bool {
+        let is_late = |it: &PeerReading| it.is_silent || it.answers.least_us >= ANSWER_FLOOR_US;
+        self.disk.is_some_and(|it| it.least_us >= DISK_FLOOR_US) || self.peers.iter().any(is_late)
+    }
+
+    /// What they say of another broker.
+    #[must_use]
+    pub fn of(&self, node_id: NodeId) -> Option<&PeerReading> {
+        self.peers.iter().find(|it| it.node_id == node_id)
+    }
+
+    pub(crate) fn encode(&self, out: &mut Writer) {
+        out.bool(self.is_full);
+        out.bool(self.disk.is_some());
+        if let Some(disk) = self.disk {
+            disk.encode(out);
+        }
+        out.u64(self.bytes_per_s);
+        out.list(&self.peers, |peer, out| {
+            out.i32(peer.node_id.0);
+            peer.answers.encode(out);
+            out.bool(peer.is_silent);
+            out.bool(peer.holds_back);
+        });
+    }
+
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            is_full: reader.bool("full")?,
+            disk: (reader.bool("disk")?.then(|| Waits::decode(reader))).transpose()?,
+            bytes_per_s: reader.u64()?,
+            peers: reader.list(|reader| {
+                Ok(PeerReading {
+                    node_id: NodeId(reader.i32()?),
+                    answers: Waits::decode(reader)?,
+                    is_silent: reader.bool("silent")?,
+                    holds_back: reader.bool("holds back")?,
+                })
+            })?,
+        })
+    }
+}
+
+impl Waits {
+    fn encode(self, out: &mut Writer) {
+        out.u32(self.least_us);
+        out.u32(self.most_us);
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            least_us: reader.u32()?,
+            most_us: reader.u32()?,
+        })
+    }
+}

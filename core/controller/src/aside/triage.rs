@@ -1,0 +1,118 @@
+//! The active controller sets nodes aside, and takes them back (rules S2 and S5).
+//!
+//! Readings are soft state, which brokers repeat. With a new controller, a node's time of being well begins anew.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_model::{Level, Mono, NodeId, Now, mutant};
+
+use super::diagnosis::{Bar, Finding, diagnose};
+use super::{Aside, Readings, Sickness};
+use crate::image::MetadataImage;
+
+/// Older readings are not compared. A broker that measures sends new ones every 300 ms.
+const FRESH: Duration = Duration::from_millis(700);
+/// A verdict within this time of the node's return is a relapse, in ms.
+const RELAPSE_MS: u64 = 3_600_000;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct Triage {
+    /// The last of each broker, and when they came.
+    readings: BTreeMap<NodeId, (Mono, Readings)>,
+    /// When each node that is aside was last found unwell.
+    unwell_at: BTreeMap<NodeId, Mono>,
+    has_news: bool,
+}
+
+impl Triage {
+    pub(crate) fn heard(&mut self, now: Mono, node_id: NodeId, readings: &Readings) {
+        self.readings.insert(node_id, (now, readings.clone()));
+        self.has_news = true;
+    }
+
+    /// The brokers whose state changes. Without `is_enabled` all return.
+    pub(crate) fn verdicts(
+        &mut self,
+        now: Now,
+        image: &MetadataImage,
+        is_enabled: bool,
+    ) -> Vec<(NodeId, Aside)> {
+        if !std::mem::take(&mut self.has_news) {
+            return Vec::new();
+        }
+        (self.readings).retain(|node_id, _| image.live_epoch(*node_id).is_some());
+        (self.unwell_at).retain(|node_id, _| image.aside(*node_id).is_some());
+        let back = |aside: &Aside| Aside {
+            until_ms: Some(now.wall_ms),
+            ..*aside
+        };
+        if !is_enabled || image.level() < Level::ONE {
+            return image.asides().map(|(id, it)| (id, back(it))).collect();
+        }
+        let fresh = self.readings.iter();
+        let fresh = fresh.filter(|(_, (at, _))| now.mono.since(*at) <= FRESH);
+        let fresh: Vec<_> = fresh.map(|(node_id, (_, it))| (*node_id, it)).collect();
+        let is_alarm = fresh.iter().any(|(_, it)| it.are_alarming());
+        let mut verdicts = Vec::new();
+        for node_id in image.live_brokers().map(|it| it.node_id) {
+            let is_full = self.readings.get(&node_id).is_some_and(|it| it.1.is_full);
+            let found = is_full.then_some(FULL);
+            let found = found.or_else(|| is_alarm.then(|| diagnose(node_id, &fresh, Bar::High))?);
+            let Some(aside) = image.aside(node_id) else {
+                let new = found.map(|it| set_aside(now.wall_ms, it, image.last_aside(node_id)));
+                verdicts.extend(new.map(|new| (node_id, new)));
+                continue;
+            };
+            let unwell_at = self.unwell_at.entry(node_id).or_insert(now.mono);
+            if found.is_some() || diagnose(node_id, &fresh, Bar::Low).is_some() {
+                *unwell_at = now.mono;
+            }
+            if now.mono.since(*unwell_at) >= aside.probation() {
+                verdicts.push((node_id, back(aside)));
+            } else if let Some(found) = found.filter(|it| corrects(it.sickness, aside.sickness)) {
+                verdicts.push((node_id, with_finding(*aside, found)));
+            }
+        }
+        verdicts
+    }
+}
+
+const FULL: Finding = Finding {
+    sickness: Sickness::FullDisk,
+    own_us: 0,
+    others_us: 0,
+};
+
+fn set_aside(now_ms: i64, found: Finding, last: Option<&Aside>) -> Aside {
+    let is_recent = |it: &&Aside| {
+        it.until_ms
+            .is_some_and(|at| at.abs_diff(now_ms) < RELAPSE_MS)
+    };
+    let last = last
+        .filter(is_recent)
+        .filter(|_| !mutant!(RelapseForgotten));
+    Aside {
+        sickness: found.sickness,
+        since_ms: now_ms,
+        until_ms: None,
+        own_us: found.own_us,
+        others_us: found.others_us,
+        relapses: last.map_or(0, |it| it.relapses.saturating_add(1)),
+    }
+}
+
+const fn with_finding(aside: Aside, found: Finding) -> Aside {
+    Aside {
+        sickness: found.sickness,
+        own_us: found.own_us,
+        others_us: found.others_us,
+        ..aside
+    }
+}
+
+/// Whether a new finding is worth a record. A node that stutters is silent first, and again and again.
+fn corrects(new: Sickness, old: Sickness) -> bool {
+    new.cause() != old.cause() || (old == Sickness::Silent && new != old)
+}

@@ -1,0 +1,45 @@
+//! The last samples of a time that varies, one for each tick that had any.
+
+use std::collections::VecDeque;
+
+use chronik_controller::Waits;
+
+/// So many samples are kept. Under load they cover two seconds.
+const KEPT: usize = 20;
+/// Samples count for so many ticks.
+const MEMORY_TICKS: u64 = 300;
+/// Without a sample in so many ticks nothing is known.
+const FRESH_TICKS: u64 = 20;
+/// So many ticks, or samples, are "just now".
+const LATEST: usize = 3;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Series {
+    /// Ticks and microseconds, newest first.
+    samples: VecDeque<(u64, u32)>,
+}
+
+impl Series {
+    pub(super) fn add(&mut self, tick: u64, time_us: u32) {
+        self.samples.truncate(KEPT - 1);
+        self.samples.push_front((tick, time_us));
+    }
+
+    /// What is known at this tick. A time has lasted if `lasting` samples reach it.
+    pub(super) fn waits(&self, tick: u64, lasting: usize) -> Option<Waits> {
+        let within = |ticks: u64| {
+            let samples = self.samples.iter();
+            (samples.take_while(move |(at, _)| tick - at < ticks)).map(|(_, time_us)| *time_us)
+        };
+        within(FRESH_TICKS).next()?;
+        let mut all: Vec<u32> = within(MEMORY_TICKS).collect();
+        let last_us = all.iter().take(LATEST).max().copied()?;
+        all.sort_unstable();
+        let lasting_us = all.iter().rev().nth(lasting - 1).copied().unwrap_or(0);
+        Some(Waits {
+            least_us: lasting_us.min(within(LATEST as u64).max().unwrap_or(0)),
+            most_us: lasting_us.max(last_us),
+        })
+    }
+}

@@ -1,0 +1,87 @@
+//! One tick is 100 ms.
+
+use chronik_controller::Waits;
+
+use super::*;
+
+const OTHER: NodeId = NodeId(2);
+
+const fn ms(ms: u64) -> Duration {
+    Duration::from_millis(ms)
+}
+
+const fn in_ms(waits: Waits) -> (u32, u32) {
+    (waits.least_us / 1_000, waits.most_us / 1_000)
+}
+
+/// So many ticks with this wait for the disk.
+fn writes(observer: &mut Observer, ticks: u32, wait_ms: u64) -> (u32, u32) {
+    for _ in 0..ticks {
+        observer.disk_took(ms(wait_ms), 1_000);
+        assert!(observer.tick(false));
+    }
+    in_ms(observer.readings().disk.unwrap())
+}
+
+/// One tick. Returns whether shards are asked.
+fn hears(observer: &mut Observer, echo: Echo) -> bool {
+    observer.tick(true);
+    observer.hear([(OTHER, echo)].into_iter()) == [OTHER]
+}
+
+/// The other node stands still for this long, then answers twice.
+fn pauses(observer: &mut Observer, pause_ms: u64) -> (u32, u32) {
+    for waited in (100..pause_ms).step_by(100) {
+        hears(observer, Echo::Awaited(ms(waited)));
+    }
+    hears(observer, Echo::Answered(ms(pause_ms)));
+    hears(observer, Echo::Answered(ms(1)));
+    in_ms(observer.readings().of(OTHER).unwrap().answers)
+}
+
+#[test]
+fn the_least_wait_rises_late_and_falls_early_and_the_most_the_other_way() {
+    let observer = &mut Observer::default();
+    assert_eq!(writes(observer, 20, 1), (1, 1));
+    assert_eq!(writes(observer, 1, 100), (1, 100));
+    assert_eq!(writes(observer, 10, 100), (1, 100));
+    assert_eq!(writes(observer, 1, 100), (100, 100));
+    assert_eq!(writes(observer, 3, 1), (1, 100));
+    assert_eq!(writes(observer, 6, 1), (1, 1));
+}
+
+#[test]
+fn a_broker_that_writes_no_more_measures_and_reports_nothing() {
+    let observer = &mut Observer::default();
+    writes(observer, 20, 100);
+    let pings = (0..100).filter(|_| observer.tick(false)).count();
+    assert_eq!((pings, observer.readings()), (19, Readings::default()));
+}
+
+#[test]
+fn one_pause_of_any_length_has_not_lasted_and_three_have() {
+    let observer = &mut Observer::default();
+    assert_eq!(pauses(observer, 2_500), (0, 2_500));
+    let observer = &mut Observer::default();
+    let least = [(); 3].map(|()| pauses(observer, 400).0);
+    assert_eq!(least, [0, 1, 400]);
+}
+
+#[test]
+fn a_node_is_silent_after_three_ticks_and_given_up_if_records_wait() {
+    let observer = &mut Observer::default();
+    // The pause of this process is one tick.
+    let asked = [5_000, 5_100].map(|waited| hears(observer, Echo::Awaited(ms(waited))));
+    assert_eq!(asked, [false, true]);
+    assert!(!observer.held_back_by(OTHER) && !observer.gives_up_on(OTHER));
+    assert!(!hears(observer, Echo::Awaited(ms(5_200))));
+    assert!(observer.gives_up_on(OTHER) && observer.has_news());
+
+    pauses(observer, 100);
+    for waited in [100, 200, 300] {
+        hears(observer, Echo::Awaited(ms(waited)));
+    }
+    assert!(!observer.gives_up_on(OTHER));
+    observer.hear_complaint(OTHER);
+    assert!(observer.gives_up_on(OTHER));
+}
