@@ -100,7 +100,8 @@ def wait_for_series(node: Node, expected: dict[str, float]) -> None:
 
 
 def test_the_leader_tells_what_a_paused_follower_lacks(cluster):
-    cluster.start({"broker.session.timeout.ms": "600000", "replica.lag.time.max.ms": "600000"})
+    patient = {"broker.session.timeout.ms": "600000", "replica.lag.time.max.ms": "600000"}
+    cluster.start(patient | {"chronik.slow.node.detection.enable": "false"})
     cluster.create_topic("orders", 1)
     leader = cluster.node(cluster.wait_healed("orders")[0].leader)
     paused, other = sorted(cluster.others(leader), key=Node.is_controller)

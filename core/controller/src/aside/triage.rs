@@ -13,6 +13,8 @@ use crate::image::MetadataImage;
 
 /// Older readings are not compared. A broker that measures sends new ones every 300 ms.
 const FRESH: Duration = Duration::from_millis(700);
+/// Equal disks fill together, and get their space back together. What happens to them within this time is one entry.
+const TOGETHER: Duration = Duration::from_millis(300);
 /// A verdict within this time of the node's return is a relapse, in ms.
 const RELAPSE_MS: u64 = 3_600_000;
 
@@ -23,6 +25,8 @@ pub(crate) struct Triage {
     readings: BTreeMap<NodeId, (Mono, Readings)>,
     /// When each node that is aside was last found unwell.
     unwell_at: BTreeMap<NodeId, Mono>,
+    /// Since when a broker says that it is full, and is not set aside for it.
+    filled_at: Option<Mono>,
     has_news: bool,
 }
 
@@ -39,7 +43,7 @@ impl Triage {
         image: &MetadataImage,
         is_enabled: bool,
     ) -> Vec<(NodeId, Aside)> {
-        if !std::mem::take(&mut self.has_news) {
+        if !std::mem::take(&mut self.has_news) && self.filled_at.is_none() {
             return Vec::new();
         }
         (self.readings).retain(|node_id, _| image.live_epoch(*node_id).is_some());
@@ -49,8 +53,24 @@ impl Triage {
             ..*aside
         };
         if !is_enabled || image.level() < Level::ONE {
+            self.filled_at = None;
             return image.asides().map(|(id, it)| (id, back(it))).collect();
         }
+        let mut verdicts = self.judge(now, image);
+        let is_back = |(node_id, aside): &(NodeId, &Aside), early: Duration| {
+            let well = self.unwell_at.get(node_id).map(|at| now.mono.since(*at));
+            well.is_some_and(|well| well + early >= aside.probation())
+        };
+        if image.asides().any(|it| is_back(&it, Duration::ZERO)) {
+            let all = image.asides().filter(|it| is_back(it, TOGETHER * 2));
+            verdicts.extend(all.map(|(node_id, it)| (node_id, back(it))));
+        }
+        verdicts
+    }
+
+    /// New findings. Notes which of the nodes that are aside are still unwell.
+    fn judge(&mut self, now: Now, image: &MetadataImage) -> Vec<(NodeId, Aside)> {
+        let is_settled = self.are_full_disks_settled(now.mono, image);
         let fresh = self.readings.iter();
         let fresh = fresh.filter(|(_, (at, _))| now.mono.since(*at) <= FRESH);
         let fresh: Vec<_> = fresh.map(|(node_id, (_, it))| (*node_id, it)).collect();
@@ -58,24 +78,34 @@ impl Triage {
         let mut verdicts = Vec::new();
         for node_id in image.live_brokers().map(|it| it.node_id) {
             let is_full = self.readings.get(&node_id).is_some_and(|it| it.1.is_full);
-            let found = is_full.then_some(FULL);
-            let found = found.or_else(|| is_alarm.then(|| diagnose(node_id, &fresh, Bar::High))?);
+            let found = match is_full {
+                true => is_settled.then_some(FULL),
+                false => is_alarm
+                    .then(|| diagnose(node_id, &fresh, Bar::High))
+                    .flatten(),
+            };
             let Some(aside) = image.aside(node_id) else {
                 let new = found.map(|it| set_aside(now.wall_ms, it, image.last_aside(node_id)));
                 verdicts.extend(new.map(|new| (node_id, new)));
                 continue;
             };
             let unwell_at = self.unwell_at.entry(node_id).or_insert(now.mono);
-            if found.is_some() || diagnose(node_id, &fresh, Bar::Low).is_some() {
+            if is_full || diagnose(node_id, &fresh, Bar::Low).is_some() {
                 *unwell_at = now.mono;
             }
-            if now.mono.since(*unwell_at) >= aside.probation() {
-                verdicts.push((node_id, back(aside)));
-            } else if let Some(found) = found.filter(|it| corrects(it.sickness, aside.sickness)) {
-                verdicts.push((node_id, with_finding(*aside, found)));
-            }
+            let news = found.filter(|it| corrects(it.sickness, aside.sickness));
+            verdicts.extend(news.map(|found| (node_id, with_finding(*aside, found))));
         }
         verdicts
+    }
+
+    /// Whether other brokers have had their time to say that they are full too.
+    fn are_full_disks_settled(&mut self, now: Mono, image: &MetadataImage) -> bool {
+        let is_known = |id| (image.aside(id)).is_some_and(|it| it.sickness == Sickness::FullDisk);
+        let mut all = self.readings.iter();
+        let is_new = all.any(|(node_id, (_, it))| it.is_full && !is_known(*node_id));
+        self.filled_at = is_new.then(|| self.filled_at.unwrap_or(now));
+        (self.filled_at.take_if(|at| *at + TOGETHER <= now)).is_some()
     }
 }
 

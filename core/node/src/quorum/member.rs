@@ -90,9 +90,10 @@ impl Quorum {
 
     pub(super) fn tick_raft(&mut self, now: Now, out: &mut Vec<Message>) {
         if let Some(member) = self.member.as_mut().filter(|it| it.next_tick <= now.mono) {
+            let late = now.mono.since(member.next_tick);
             member.next_tick = now.mono.plus_ms(TICK_MS);
             self.tell(now, ControllerInput::Tick);
-            self.observe(out);
+            self.observe(late, out);
             self.review_membership(now, out);
             self.register(now, out);
         }

@@ -2,6 +2,9 @@
 //!
 //! It counts in ticks of the quorum, so a pause of this process is one tick. Other brokers are pinged with each tick, but
 //! only while this one writes or a node is set aside.
+//!
+//! A broker finds nothing quicker than its own longest pause. On a busy machine two nodes may run at the same times, and
+//! would find each other quick and the third slow.
 
 mod series;
 #[cfg(test)]
@@ -10,7 +13,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use chronik_controller::{PeerReading, Readings};
+use chronik_controller::{PeerReading, Readings, Waits};
 use chronik_model::NodeId;
 
 use crate::messages::ShardId;
@@ -29,6 +32,8 @@ const LASTING_ANSWERS: usize = 8;
 const TICKS_PER_ANSWER: u32 = 3;
 /// A node is silent once a ping is unanswered at so many ticks. Shards are asked about it one tick earlier.
 const SILENT_TICKS: u32 = 3;
+/// It must also have been silent for so many times this broker's own longest pause.
+const SILENT_PAUSES: u32 = 5;
 /// Another broker's word that records wait for a node counts for so many ticks.
 const COMPLAINT_TICKS: u64 = 10;
 
@@ -64,8 +69,8 @@ pub(super) struct Observer {
     disk: Series,
     /// The longest wait that a shard has told since the last tick, and the bytes of all.
     lap: Option<(Duration, u64)>,
-    /// The bytes of the last ticks, newest first.
-    written: VecDeque<u64>,
+    /// Of the ticks of two seconds, newest first: how late each came, and the bytes that were written before it.
+    recent: VecDeque<(Duration, u64)>,
     peers: BTreeMap<NodeId, Peer>,
     was_alarming: bool,
 }
@@ -76,15 +81,10 @@ struct Peer {
     /// Of the ping that is on its way.
     awaited: Duration,
     awaited_ticks: u32,
+    is_silent: bool,
     holds_back: bool,
     /// The first tick at which another broker's complaint no longer counts.
     accused_until: u64,
-}
-
-impl Peer {
-    const fn is_silent(&self) -> bool {
-        self.awaited_ticks >= SILENT_TICKS
-    }
 }
 
 impl Observer {
@@ -109,15 +109,16 @@ impl Observer {
         };
     }
 
-    /// Time passes. Returns whether the other nodes are to be pinged.
-    pub(super) fn tick(&mut self, has_asides: bool) -> bool {
+    /// A tick comes, this `late`. Returns whether the other nodes are to be pinged.
+    pub(super) fn tick(&mut self, late: Duration, has_asides: bool) -> bool {
         self.tick += 1;
         let lap = self.lap.take();
         if let Some((wait, _)) = lap {
             self.disk.add(self.tick, micros(wait));
         }
-        self.written.push_front(lap.map_or(0, |(_, bytes)| bytes));
-        self.written.truncate(2 * TICKS_PER_S as usize);
+        self.recent
+            .push_front((late, lap.map_or(0, |(_, bytes)| bytes)));
+        self.recent.truncate(2 * TICKS_PER_S as usize);
         // Producers that wait for a silent node write no more.
         if lap.is_some() || has_asides || self.peers.values().any(|it| it.holds_back) {
             self.busy_until = self.tick + BUSY_TICKS;
@@ -146,6 +147,8 @@ impl Observer {
                     peer.holds_back = false;
                 }
             }
+            peer.is_silent = peer.awaited_ticks >= SILENT_TICKS
+                && peer.awaited >= self.longest_pause() * SILENT_PAUSES;
             self.peers.insert(node_id, peer);
         }
         let peers = self.peers.iter();
@@ -165,7 +168,7 @@ impl Observer {
     pub(super) fn held_back_by(&mut self, node_id: NodeId) -> bool {
         let peer = self.peers.get_mut(&node_id);
         peer.filter(|it| it.awaited_ticks > 0)
-            .is_some_and(|it| !std::mem::replace(&mut it.holds_back, true) && it.is_silent())
+            .is_some_and(|it| !std::mem::replace(&mut it.holds_back, true) && it.is_silent)
     }
 
     /// Records of another broker wait for the node.
@@ -176,27 +179,36 @@ impl Observer {
 
     /// Whether the node is silent, and records of any broker wait for it.
     pub(super) fn gives_up_on(&self, node_id: NodeId) -> bool {
-        let peer = self.peers.get(&node_id).filter(|it| it.is_silent());
+        let peer = self.peers.get(&node_id).filter(|it| it.is_silent);
         peer.is_some_and(|it| it.holds_back || self.tick < it.accused_until)
     }
 
     pub(super) fn readings(&self) -> Readings {
+        let at_least = |waits: Waits, time: Duration| Waits {
+            most_us: waits.most_us.max(micros(time.max(self.longest_pause()))),
+            ..waits
+        };
+        let disk = self.disk.waits(self.tick, LASTING_LAPS);
         let peers = self.peers.iter().filter_map(|(node_id, peer)| {
             let answers = peer.answers.waits(self.tick, LASTING_ANSWERS);
-            let mut answers = answers.or_else(|| peer.is_silent().then(Default::default))?;
-            answers.most_us = answers.most_us.max(micros(peer.awaited));
+            let answers = answers.or_else(|| peer.is_silent.then(Default::default))?;
             Some(PeerReading {
                 node_id: *node_id,
-                answers,
-                is_silent: peer.is_silent(),
-                holds_back: peer.is_silent() && peer.holds_back,
+                answers: at_least(answers, peer.awaited),
+                is_silent: peer.is_silent,
+                holds_back: peer.is_silent && peer.holds_back,
             })
         });
         Readings {
             is_full: !self.full.is_empty(),
-            disk: self.disk.waits(self.tick, LASTING_LAPS),
-            bytes_per_s: self.written.iter().sum::<u64>() / 2,
+            disk: disk.map(|it| at_least(it, Duration::ZERO)),
+            bytes_per_s: self.recent.iter().map(|(_, bytes)| bytes).sum::<u64>() / 2,
             peers: peers.collect(),
         }
+    }
+
+    fn longest_pause(&self) -> Duration {
+        let late = self.recent.iter().map(|(late, _)| *late);
+        late.max().unwrap_or_default()
     }
 }

@@ -1,5 +1,7 @@
 //! The quorum's part in setting nodes aside: it feeds the [observer](super::observer), and gives up on a silent controller.
 
+use std::time::Duration;
+
 use chronik_controller::{ControllerInput, Heartbeat};
 use chronik_model::{NodeId, Now};
 
@@ -10,14 +12,14 @@ use crate::shard::ShardInput;
 use crate::wiring::Message;
 
 impl Quorum {
-    /// With each tick.
-    pub(super) fn observe(&mut self, out: &mut Vec<Message>) {
+    /// With each tick, which is this `late`.
+    pub(super) fn observe(&mut self, late: Duration, out: &mut Vec<Message>) {
         let is_on = (self.published.as_ref()).is_some_and(|view| view.sets_nodes_aside());
         let has_asides = self.controller.image().has_asides();
         let observer = &mut self.member().session.observer;
         if !is_on {
             observer.forget();
-        } else if observer.tick(has_asides) {
+        } else if observer.tick(late, has_asides) {
             out.push(Message::Peers(PeersInput::Probe));
         }
     }

@@ -67,14 +67,18 @@ impl Bench {
         for _ in 0..ms / 500 {
             self.node.now.mono = self.node.now.mono.plus_ms(500);
             self.node.now.wall_ms += 500;
-            for (id, readings) in (1..).zip(all) {
-                let mut input = self.heartbeat(id, BrokerWish::Stay, None);
-                if let ControllerInput::Heartbeat(it) = &mut input {
-                    it.readings = readings.clone();
-                    assert_eq!(Heartbeat::decode(&it.encode()).as_ref(), Ok(&*it));
-                }
-                self.tell(input);
+            self.says(all);
+        }
+    }
+
+    fn says(&mut self, all: &[Readings]) {
+        for (id, readings) in (1..).zip(all) {
+            let mut input = self.heartbeat(id, BrokerWish::Stay, None);
+            if let ControllerInput::Heartbeat(it) = &mut input {
+                it.readings = readings.clone();
+                assert_eq!(Heartbeat::decode(&it.encode()).as_ref(), Ok(&*it));
             }
+            self.tell(input);
         }
     }
 
@@ -179,7 +183,7 @@ killed_by!(
 #[test]
 fn a_new_partition_begins_without_the_node() {
     let mut bench = Bench::without_topic(&ALL);
-    bench.measures(500, &full(&[1]));
+    bench.measures(1_000, &full(&[1]));
     bench.create();
     assert_eq!(bench.state(), "[2] created, isr [2, 3], elr []");
 }
@@ -261,12 +265,26 @@ fn a_node_on_probation_takes_the_place_of_one_that_falls_sick() {
 #[test]
 fn a_full_node_needs_no_witness_and_the_last_one_keeps_what_it_has() {
     let mut bench = Bench::new();
-    bench.measures(500, &full(&[1]));
+    bench.measures(1_000, &full(&[1]));
     assert_eq!(bench.state(), "[2] full, isr [2, 3], elr []");
-    bench.measures(500, &full(&[1, 2]));
+    bench.measures(1_000, &full(&[1, 2]));
     assert_eq!(bench.state(), "[3] full, isr [2, 3], elr []");
     bench.measures(20_000, &full(&ALL));
     assert_eq!(bench.state(), "[3] full, isr [2, 3], elr []");
+}
+
+#[test]
+fn nothing_moves_when_all_disks_fill_and_empty_together() {
+    let mut bench = Bench::new();
+    bench.measures(500, &full(&[1]));
+    bench.node.now.mono = bench.node.now.mono.plus_ms(200);
+    bench.says(&full(&ALL));
+    bench.measures(1_000, &full(&ALL));
+    assert_eq!(bench.asides().len(), 3);
+    bench.measures(500, &full(&[1]));
+    bench.measures(11_000, &full(&[]));
+    assert_eq!(bench.asides(), []);
+    assert_eq!(bench.state(), "[1] created, isr [1, 2, 3], elr []");
 }
 
 #[test]

@@ -18,14 +18,14 @@ const fn in_ms(waits: Waits) -> (u32, u32) {
 fn writes(observer: &mut Observer, ticks: u32, wait_ms: u64) -> (u32, u32) {
     for _ in 0..ticks {
         observer.disk_took(ms(wait_ms), 1_000);
-        assert!(observer.tick(false));
+        assert!(observer.tick(Duration::ZERO, false));
     }
     in_ms(observer.readings().disk.unwrap())
 }
 
 /// One tick. Returns whether shards are asked.
 fn hears(observer: &mut Observer, echo: Echo) -> bool {
-    observer.tick(true);
+    observer.tick(Duration::ZERO, true);
     observer.hear([(OTHER, echo)].into_iter()) == [OTHER]
 }
 
@@ -54,7 +54,9 @@ fn the_least_wait_rises_late_and_falls_early_and_the_most_the_other_way() {
 fn a_broker_that_writes_no_more_measures_and_reports_nothing() {
     let observer = &mut Observer::default();
     writes(observer, 20, 100);
-    let pings = (0..100).filter(|_| observer.tick(false)).count();
+    let pings = (0..100)
+        .filter(|_| observer.tick(Duration::ZERO, false))
+        .count();
     assert_eq!((pings, observer.readings()), (19, Readings::default()));
 }
 
@@ -70,11 +72,10 @@ fn one_pause_of_any_length_has_not_lasted_and_three_have() {
 #[test]
 fn a_node_is_silent_after_three_ticks_and_given_up_if_records_wait() {
     let observer = &mut Observer::default();
-    // The pause of this process is one tick.
-    let asked = [5_000, 5_100].map(|waited| hears(observer, Echo::Awaited(ms(waited))));
+    let asked = [100, 200].map(|waited| hears(observer, Echo::Awaited(ms(waited))));
     assert_eq!(asked, [false, true]);
     assert!(!observer.held_back_by(OTHER) && !observer.gives_up_on(OTHER));
-    assert!(!hears(observer, Echo::Awaited(ms(5_200))));
+    assert!(!hears(observer, Echo::Awaited(ms(300))));
     assert!(observer.gives_up_on(OTHER) && observer.has_news());
 
     pauses(observer, 100);
@@ -84,4 +85,17 @@ fn a_node_is_silent_after_three_ticks_and_given_up_if_records_wait() {
     assert!(!observer.gives_up_on(OTHER));
     observer.hear_complaint(OTHER);
     assert!(observer.gives_up_on(OTHER));
+}
+
+#[test]
+fn a_broker_that_stands_still_itself_finds_nobody_quick_or_silent() {
+    let observer = &mut Observer::default();
+    observer.tick(ms(400), true);
+    assert_eq!(pauses(observer, 100), (0, 400));
+    assert_eq!(writes(observer, 1, 1), (0, 400));
+    let is_silent = [100, 200, 300, 400, 2_000].map(|waited| {
+        hears(observer, Echo::Awaited(ms(waited)));
+        observer.readings().of(OTHER).unwrap().is_silent
+    });
+    assert_eq!(is_silent, [false, false, false, false, true]);
 }
