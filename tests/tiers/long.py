@@ -14,6 +14,8 @@ FOLDER = TARGET / "long"
 # The areas that have passed since the last run that did not resume.
 PASSED = FOLDER / "passed.json"
 NEW_SEEDS = 2_000
+NEW_DRILLS = 300
+NEW_FLAPPING_DISKS = 8
 HOSTILE_FRAMES = "1000000"
 # Most tests wait for a broker or a client most of the time: three at once take half as long.
 BY_FILE = ("--numprocesses=3", "--dist=loadfile")
@@ -53,12 +55,19 @@ def lints(shell: Shell) -> None:
 
 def seeds(shell: Shell) -> None:
     """Seeds and hostile frames that never ran before. The commands that are printed repeat them."""
-    shell.run("cargo", "build", "--locked", "--profile=sim", "--bin=chronik-sim")
+    simulator = _simulator(shell)
     tools.dev_programs(shell, "chronik-hostile")
     first = int(time.time()) * NEW_SEEDS
-    simulate = (TARGET / "sim/chronik-sim", "run", "--seeds", f"{first}..{first + NEW_SEEDS}")
+    simulate = (simulator, "run", "--seeds", f"{first}..{first + NEW_SEEDS}")
     hostile = (TARGET / "debug/chronik-hostile", "--frames", HOSTILE_FRAMES, "--seed", str(first))
-    _run_all(shell, [simulate, (*simulate, "--brokers", "3..5"), hostile])
+    drills = (simulator, "drill", "--seeds", f"{first}..{first + NEW_DRILLS}")
+    flapping = (simulator, "drill", "--seeds", f"{first}..{first + NEW_FLAPPING_DISKS}", "--case", "flapping-disk")
+    _run_all(shell, [simulate, (*simulate, "--brokers", "3..5"), drills, flapping, hostile])
+
+
+def month(shell: Shell) -> None:
+    """A cluster for 30 days of virtual time, with a new seed."""
+    shell.run(_simulator(shell), "soak", "--seed", str(int(time.time())))
 
 
 def mutants(shell: Shell) -> None:
@@ -70,6 +79,7 @@ OF_RUST: dict[str, Callable[[Shell], None]] = {
     "lints": lints,
     "unit": gate.unit_tests,
     "seeds": seeds,
+    "month": month,
     "mutants": mutants,
 }
 # What an area needs beside the programs, Python's packages and Kafka's jars.
@@ -111,6 +121,11 @@ def run(chosen: Sequence[str], resume: bool, for_pytest: Sequence[str]) -> bool:
     if failed:
         print("tests/run --long --resume runs what has not passed")
     return not failed
+
+
+def _simulator(shell: Shell) -> Word:
+    shell.run("cargo", "build", "--locked", "--profile=sim", "--bin=chronik-sim")
+    return TARGET / "sim/chronik-sim"
 
 
 def _is_full() -> bool:

@@ -42,6 +42,12 @@ impl SimFile {
         &self.content
     }
 
+    /// About what it takes of the heap.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let before = self.before.values().map(|it| it.bytes.len());
+        size_of::<Self>() + self.content.capacity() + before.sum::<usize>()
+    }
+
     /// What a power cut leaves if it spares nothing.
     pub(crate) fn durable(&self) -> Cow<'_, [u8]> {
         if self.before.is_empty() && self.durable_bytes <= self.content.len() {

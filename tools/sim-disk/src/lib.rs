@@ -171,6 +171,12 @@ impl SimDisk {
         lengths.map(|content| content.len() as u64).sum()
     }
 
+    /// About what its files take of the heap, with those that are removed and not freed yet.
+    #[must_use]
+    pub fn heap_bytes(&self) -> usize {
+        self.files.iter().flatten().map(|it| it.heap_bytes()).sum()
+    }
+
     /// Turns one bit over in one of the files that `chosen` says yes to, as time does, and says where.
     pub fn rot(
         &mut self,

@@ -4,11 +4,13 @@
 //! something never happened; 2, the command line or a scenario makes no sense.
 
 mod check;
+mod drill;
 #[cfg(mutants)]
 mod hunt;
 mod one;
 mod range;
 mod scenarios;
+mod soak;
 mod tally;
 
 use std::num::NonZeroUsize;
@@ -44,6 +46,10 @@ enum Command {
     Shrink(ShrinkArgs),
     /// Runs the scenarios that are kept, or one of them
     Scenario(ScenarioArgs),
+    /// Gives a healthy cluster one known sickness, and checks latency and who is set aside
+    Drill(drill::DrillArgs),
+    /// Runs a cluster for 30 days, and checks that memory, files, sockets and latency are flat
+    Soak(soak::SoakArgs),
     /// Prints the trace hash of a seed
     Hash {
         #[command(flatten)]
@@ -72,6 +78,9 @@ struct DrawArgs {
     /// Which seeds have logins, ACLs, quotas, forwarding and a restore
     #[arg(long, value_enum, default_value = "sometimes")]
     access: Share,
+    /// Which seeds of clusters have lasting faults
+    #[arg(long, value_enum, default_value = "sometimes")]
+    sickness: Share,
     /// A deliberate bug to switch on
     #[cfg(mutants)]
     #[arg(long)]
@@ -155,6 +164,7 @@ impl DrawArgs {
             operations: self.operations.unwrap_or(defaults.operations),
             transactions: self.transactions,
             access: self.access,
+            sickness: self.sickness,
             ..defaults
         }
     }
@@ -194,6 +204,11 @@ impl DrawArgs {
             Share::Sometimes => "",
             Share::Always => " --access always",
         });
+        words.push_str(match self.sickness {
+            Share::Never => " --sickness never",
+            Share::Sometimes => "",
+            Share::Always => " --sickness always",
+        });
         #[cfg(mutants)]
         if let Some(mutant) = self.mutant {
             words.push_str(&format!(" --mutant {mutant}"));
@@ -227,6 +242,8 @@ pub(crate) fn run() -> ExitCode {
         },
         Command::Shrink(args) => one::shrink(&args),
         Command::Scenario(args) => scenarios::run(&args),
+        Command::Drill(args) => Ok(drill::run(&args)),
+        Command::Soak(args) => Ok(soak::run(&args)),
         Command::Hash { seed } => {
             seed.draw.arm();
             println!("{:016x}", seed.draw.launch(seed.seed).run().hash);
@@ -284,6 +301,7 @@ mod tests {
             "chronik-sim run --seed 7 --brokers 3..5",
             "chronik-sim run --seed 7 --transactions always",
             "chronik-sim run --seed 7 --access never",
+            "chronik-sim run --seed 7 --brokers 3 --sickness always",
         ] {
             let parsed = Cli::try_parse_from(line.split_whitespace()).unwrap();
             let Command::Run(args) = parsed.command else {

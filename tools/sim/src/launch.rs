@@ -50,6 +50,11 @@ impl Launch {
             } else {
                 Share::Never
             },
+            sickness: if scenario.has_sickness {
+                Share::Always
+            } else {
+                Share::Never
+            },
             ..Options::of_brokers(scenario.brokers..=scenario.brokers)
         };
         if let Faults::Drawn(kinds) = &scenario.faults {
@@ -104,6 +109,7 @@ impl Launch {
             brokers: setup.brokers,
             has_transactions: setup.transactions.is_some(),
             has_access: setup.has_access,
+            has_sickness: setup.has_sickness,
             duration_ns: Some(setup.duration_ns),
             idle: self.idle.clone(),
             faults: Faults::Listed(self.script.plan.clone()),

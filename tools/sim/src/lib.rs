@@ -20,6 +20,7 @@ pub mod run;
 pub mod scenario;
 pub mod schedule;
 pub mod shrink;
+mod sickness;
 pub mod story;
 pub mod workload;
 pub mod world;

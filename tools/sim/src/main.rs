@@ -6,12 +6,12 @@
 )]
 
 mod cli;
+mod heap;
 
 use std::process::ExitCode;
 
-/// A run allocates for every message.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: heap::Counting = heap::Counting;
 
 fn main() -> ExitCode {
     if cfg!(panic = "abort") {

@@ -59,11 +59,23 @@ pub enum FaultKind {
     Blackout,
     /// The disk is replaced by an older copy of itself.
     Rollback,
+    /// Each operation of the disk takes 10 to 400 ms longer. This and the following kinds are lasting.
+    SlowDisk,
+    /// Bytes take 10 to 400 ms longer between the broker and one or all others, in one direction or both.
+    SlowLink,
+    /// The process stands still again and again, such as for 400 ms of every 500.
+    Stutter,
+    /// The disk is full, and each process of the broker knows it.
+    FullDisk,
+    /// No byte reaches or leaves the host, while its process lives on.
+    Silence,
+    /// The disk is slow on and off.
+    FlappingDisk,
 }
 
 impl FaultKind {
     /// Every kind with its name.
-    pub const ALL: [(Self, &'static str); 23] = [
+    pub const ALL: [(Self, &'static str); 29] = [
         (Self::Crash, "crash"),
         (Self::Power, "power"),
         (Self::Torn, "torn"),
@@ -87,6 +99,12 @@ impl FaultKind {
         (Self::Hang, "hang"),
         (Self::Blackout, "blackout"),
         (Self::Rollback, "rollback"),
+        (Self::SlowDisk, "slow-disk"),
+        (Self::SlowLink, "slow-link"),
+        (Self::Stutter, "stutter"),
+        (Self::FullDisk, "full-disk"),
+        (Self::Silence, "silence"),
+        (Self::FlappingDisk, "flapping-disk"),
     ];
 
     /// Whether it happens in clusters only.
@@ -95,6 +113,20 @@ impl FaultKind {
         matches!(
             self,
             Self::Cut | Self::Stall | Self::Hang | Self::Blackout | Self::Rollback
+        ) || self.is_lasting()
+    }
+
+    /// Whether it is a sickness, which lasts for seconds and outlives the process.
+    #[must_use]
+    pub const fn is_lasting(self) -> bool {
+        matches!(
+            self,
+            Self::SlowDisk
+                | Self::SlowLink
+                | Self::Stutter
+                | Self::FullDisk
+                | Self::Silence
+                | Self::FlappingDisk
         )
     }
 

@@ -21,6 +21,8 @@ pub enum Purpose {
     Product,
     /// Whether a run has logins, ACLs, quotas, forwarding and a restore.
     Access,
+    /// Lasting faults, and drills.
+    Sickness,
 }
 
 /// The root of all chance in one run.

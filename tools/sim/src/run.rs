@@ -1,10 +1,13 @@
 //! One seed from beginning to end: a workload under faults, the end of all faults, what must come right
 //! then, and a last look at everything after one more crash.
 
+mod drill;
 mod panics;
 mod replicas;
 mod script;
 mod setup;
+mod soak;
+mod steady;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -17,8 +20,10 @@ use crate::host::Host;
 use crate::plan::{Fault, FaultKind};
 use crate::world::{Trace, Tracer, Watch, World};
 
+pub use drill::{Case, Drilled, drill};
 pub use script::{Options, Script, Share};
 pub use setup::{Pace, Setup, TransactionSetup};
+pub use soak::{GAUGES, Sample, Soaked, soak};
 
 /// Brokers without faults serve within this time.
 const START_NS: u64 = 30_000_000_000;

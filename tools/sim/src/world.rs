@@ -208,6 +208,9 @@ impl World {
             aims: BTreeMap::new(),
             steps: 0,
         };
+        if setup.has_sickness {
+            world.expect_sickness(setup);
+        }
         for host in &mut world.hosts {
             host.start(&mut world.stage);
         }
@@ -382,13 +385,23 @@ impl World {
         self.stage.network.has_clients()
     }
 
+    /// The sockets that brokers have open.
+    pub(crate) fn sockets(&self) -> usize {
+        self.stage.network.sockets()
+    }
+
+    /// See [`Network::sweep`].
+    pub(crate) fn sweep(&mut self) {
+        self.stage.on_network(Network::sweep);
+    }
+
     fn happen(&mut self, event: Event) {
         match event {
             Event::Host(broker, life, what) => {
                 let Some(host) = self.hosts.get_mut(usize::from(broker.0)) else {
                     return;
                 };
-                let until = host.paused_until(what.is_of_event_loop());
+                let until = host.paused_until(self.stage.now, what.is_of_event_loop());
                 if until > self.stage.now && host.life() == life {
                     self.stage.schedule.push(until, event);
                     return;
@@ -472,7 +485,7 @@ impl World {
                 matches!(stage.network.caller(wire), Some(Caller::Tunnel(..)))
             }
         };
-        let until = host.paused_until(is_for_frontend);
+        let until = host.paused_until(stage.now, is_for_frontend);
         if until > stage.now {
             return stage.on_network(|network, times| network.hold(times, event, until));
         }

@@ -62,6 +62,8 @@ const UNSAFE_FILES: &[&str] = &[
     "shell/broker/src/event_loop/receive.rs",
     // Wraps the system's allocator, to count what an input takes.
     "tools/hostile/src/allocator.rs",
+    // Wraps mimalloc, to count what a soak holds.
+    "tools/sim/src/heap.rs",
 ];
 
 /// Where generated request and response structs come from.

@@ -11,7 +11,7 @@ use chronik_storage::log::Mode;
 
 use super::cluster::ClusterChecker;
 use super::gaps::Gaps;
-use super::{Checker, Excuses, ReplicaChecker, ReplicaState, Rule, Violation};
+use super::{Calm, Checker, Excuses, ReplicaChecker, ReplicaState, Rule, Violation};
 use crate::actor::{ActorId, BrokerId};
 use crate::history::{Entry, Event, Happening};
 use crate::story::Chronicle;
@@ -30,6 +30,8 @@ pub struct Judge {
     /// Of a cluster; a broker that is alone has nobody to agree with.
     cluster: Option<ClusterChecker>,
     gaps: Gaps,
+    /// Of a drill.
+    calm: Option<Rc<RefCell<Calm>>>,
     steps: u64,
     chronicle: Option<Rc<RefCell<Chronicle>>>,
 }
@@ -46,6 +48,12 @@ impl Judge {
             cluster: Some(ClusterChecker::default()),
             ..self
         }
+    }
+
+    /// The same for a drill.
+    pub(crate) fn with_calm(self, calm: Rc<RefCell<Calm>>) -> Self {
+        let calm = Some(calm);
+        Self { calm, ..self }
     }
 
     /// One that also has the history told.
@@ -133,6 +141,9 @@ impl Watch for Judge {
         view: &Arc<ClusterView>,
     ) -> Result<(), Violation> {
         self.checker.access.published(view.image.offset().0);
+        if let Some(calm) = &self.calm {
+            calm.borrow_mut().published(at, view)?;
+        }
         self.in_cluster(at, |cluster| cluster.published(at, broker, view))
     }
 

@@ -24,6 +24,7 @@
 //! anything.
 
 mod access;
+mod calm;
 mod cluster;
 mod commits;
 mod copies;
@@ -48,6 +49,7 @@ mod stairs;
 mod tests;
 mod transactions;
 
+pub(crate) use calm::{Calm, Forgetful};
 pub use excuse::{Excuse, Excuses};
 pub use judge::Judge;
 pub(crate) use replay::Replay;

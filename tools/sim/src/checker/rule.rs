@@ -81,6 +81,20 @@ pub enum Rule {
     Metadata,
     /// What is below the high watermark is the same on all replicas in sync.
     Replicas,
+    /// One sick node slows nobody for long.
+    Latency,
+    /// Only a sick node is set aside.
+    WronglyAside,
+    /// Setting aside leaves enough replicas in sync.
+    TooFewCopies,
+    /// A sickness causes few changes.
+    Flapping,
+    /// A node that is well again returns.
+    NotBack,
+    /// Nothing grows with time.
+    Growth,
+    /// A drill or a soak meets what it is for.
+    Unexercised,
     /// The coordinator's state is what its records say.
     Coordinator,
     /// When all is healed, everything that waits is answered.
@@ -93,7 +107,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule.
-    pub const ALL: [Self; 41] = [
+    pub const ALL: [Self; 48] = [
         Self::Lost,
         Self::Withdrawn,
         Self::Unseen,
@@ -131,6 +145,13 @@ impl Rule {
         Self::NeedlessElection,
         Self::Metadata,
         Self::Replicas,
+        Self::Latency,
+        Self::WronglyAside,
+        Self::TooFewCopies,
+        Self::Flapping,
+        Self::NotBack,
+        Self::Growth,
+        Self::Unexercised,
         Self::Coordinator,
         Self::Stuck,
         Self::Panicked,
@@ -325,6 +346,37 @@ impl Rule {
                 "replicas differ",
                 "Every new leader and every running member of ISR and ELR has what a high watermark has \
                  passed, and nothing ever takes its place.",
+            ),
+            Self::Latency => (
+                "held back",
+                "A few seconds after one node has turned sick, records wait no longer than in a healthy \
+                 cluster.",
+            ),
+            Self::WronglyAside => (
+                "wrongly set aside",
+                "A node keeps its partitions and its places in ISRs unless it is sicker than the others, \
+                 and the cluster may set nodes aside.",
+            ),
+            Self::TooFewCopies => (
+                "too few copies",
+                "A node that is set aside leaves min ISR, two replicas and a majority of them in sync. \
+                 Otherwise one more failure takes acknowledged records.",
+            ),
+            Self::Flapping => (
+                "flapping",
+                "One sickness sets a node aside once, and an hour of a flapping disk a handful of times.",
+            ),
+            Self::NotBack => (
+                "not taken back",
+                "A node that is well again gets its places in ISRs and its partitions back by itself.",
+            ),
+            Self::Growth => (
+                "growth",
+                "Under the same load, memory, files, sockets and latency stay where they are.",
+            ),
+            Self::Unexercised => (
+                "not exercised",
+                "A run in which nothing happened proves nothing.",
             ),
             Self::Coordinator => (
                 "coordinator invariant",

@@ -76,6 +76,7 @@ pub(super) fn run(args: &HuntArgs) -> Outcome {
     let [single, cluster] = [1..=1, 3..=5].map(|brokers| Options {
         transactions,
         access,
+        sickness: chosen.map_or(Share::Sometimes, |_| Share::Never),
         ..Options::of_brokers(brokers)
     });
     let worlds = match chosen {

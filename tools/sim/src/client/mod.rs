@@ -3,6 +3,7 @@
 pub mod access;
 pub mod admin;
 pub mod catalog;
+pub(crate) mod chores;
 pub mod connection;
 pub mod consumer;
 pub mod desk;
@@ -16,6 +17,7 @@ pub mod producer;
 pub mod restore;
 pub mod scanner;
 mod script;
+pub(crate) mod steady;
 pub mod topics;
 pub mod transactions;
 pub mod values;

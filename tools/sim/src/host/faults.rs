@@ -9,6 +9,7 @@ use chronik_storage::disk::DiskErrorKind;
 
 use super::node::From;
 use super::process::Ending;
+use super::sickness::Sickness;
 use super::{Ambush, Damaged, Host, State, Wanted};
 use crate::history::Happening;
 use crate::plan::{Fault, FaultKind};
@@ -76,6 +77,12 @@ impl Host {
                 self.disk = backup;
                 stage.lost(self.id, Loss::Disk);
             }
+            FaultKind::SlowDisk
+            | FaultKind::SlowLink
+            | FaultKind::Stutter
+            | FaultKind::FullDisk
+            | FaultKind::Silence
+            | FaultKind::FlappingDisk => self.sicken(stage, &fault, number),
         }
         true
     }
@@ -108,7 +115,8 @@ impl Host {
     pub(crate) fn relieve(&mut self, stage: &mut Stage, kind: FaultKind) {
         match kind {
             FaultKind::Slow => self.disk_factor = 1,
-            FaultKind::Full => {
+            FaultKind::Full | FaultKind::FullDisk if self.sickness.is_full(stage.now) => {}
+            FaultKind::Full | FaultKind::FullDisk => {
                 self.disk.faults().writes = None;
                 self.tell_of_space(stage, false);
             }
@@ -132,12 +140,18 @@ impl Host {
             | FaultKind::Hang
             | FaultKind::Blackout
             | FaultKind::Rollback
+            | FaultKind::SlowDisk
+            | FaultKind::SlowLink
+            | FaultKind::Stutter
+            | FaultKind::Silence
+            | FaultKind::FlappingDisk
             | FaultKind::Wipe => {}
         }
     }
 
     /// Nothing goes wrong any more. A broker that is of no use is replaced.
     pub(crate) fn heal(&mut self, stage: &mut Stage) {
+        self.sickness = Sickness::default();
         self.relieve(stage, FaultKind::Slow);
         self.relieve(stage, FaultKind::Full);
         self.disk.faults().once.clear();
@@ -158,7 +172,7 @@ impl Host {
         !faults.once.is_empty() || faults.writes.is_some()
     }
 
-    fn ends(&self, stage: &mut Stage, until: Mono, number: u32) {
+    pub(super) fn ends(&self, stage: &mut Stage, until: Mono, number: u32) {
         stage
             .schedule
             .push(until, Event::FaultEnds(self.id, number));
@@ -272,7 +286,7 @@ impl Host {
         self.ends(stage, until, number);
     }
 
-    fn tell_of_space(&mut self, stage: &mut Stage, full: bool) {
+    pub(super) fn tell_of_space(&mut self, stage: &mut Stage, full: bool) {
         let moment = self.moment(stage);
         if let State::Up(node) = &mut self.state {
             let input = || ShardInput::DiskFull(full);

@@ -117,6 +117,9 @@ impl Host {
                 node.arm(stage, &moment, Machine::Quorum, deadline);
             }
         }
+        if self.sickness.is_full(stage.now) {
+            self.tell_of_space(stage, true);
+        }
     }
 
     fn count_recovery(&self, stage: &mut Stage, report: &RecoveryReport) {
@@ -213,6 +216,9 @@ impl Host {
         } else {
             "crashes-process"
         });
+        if self.is_sick(stage.now) {
+            stage.count("sick-and-dies");
+        }
         stage.note(Note::Died(self.id, power));
         stage.happened(Happening::Died { power });
         stage.lost(self.id, if power { Loss::Cache } else { Loss::Process });

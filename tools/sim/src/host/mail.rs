@@ -109,6 +109,8 @@ pub(super) struct Delays {
     rng: Rng,
     /// Everything on the disk takes this many times as long.
     pub(super) disk_factor: u64,
+    /// And this much longer.
+    pub(super) disk_delay_ns: u64,
 }
 
 impl Delays {
@@ -117,6 +119,7 @@ impl Delays {
             pace,
             rng,
             disk_factor: 1,
+            disk_delay_ns: 0,
         }
     }
 
@@ -153,6 +156,6 @@ impl Delays {
         } else {
             most
         };
-        Mono(now.0 + 1 + self.rng.below(most) * self.disk_factor)
+        Mono(now.0 + 1 + self.rng.below(most) * self.disk_factor + self.disk_delay_ns)
     }
 }

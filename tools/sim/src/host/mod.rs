@@ -17,6 +17,7 @@ mod node;
 mod pool;
 mod process;
 mod rot;
+mod sickness;
 mod start;
 mod steps;
 mod tunnels;
@@ -42,6 +43,7 @@ use crate::world::Stage;
 use mail::Delays;
 use node::{Moment, Node};
 use process::Ending;
+use sickness::Sickness;
 
 /// What there is of a broker.
 #[derive(Debug)]
@@ -71,6 +73,7 @@ pub struct Host {
     stalled_until: Mono,
     /// No write of its journal returns before this time.
     hangs_until: Mono,
+    sickness: Sickness,
     /// An older copy of the disk, for a rollback.
     backup: Option<SimDisk>,
     /// The bits that have turned over on this disk.
@@ -130,6 +133,7 @@ impl Host {
             paused_until: Mono(0),
             stalled_until: Mono(0),
             hangs_until: Mono(0),
+            sickness: Sickness::default(),
             backup: None,
             rotten: Vec::new(),
             disk_factor: 1,
@@ -164,11 +168,12 @@ impl Host {
     }
 
     /// Until when it stands still: an event loop that serves clients, or the rest of the process.
-    pub(crate) fn paused_until(&self, is_event_loop: bool) -> Mono {
+    pub(crate) fn paused_until(&self, now: Mono, is_event_loop: bool) -> Mono {
+        let until = self.paused_until.max(self.sickness.still_until(now));
         if is_event_loop {
-            self.paused_until.max(self.stalled_until)
+            until.max(self.stalled_until)
         } else {
-            self.paused_until
+            until
         }
     }
 
@@ -259,6 +264,7 @@ impl Host {
             return;
         };
         node.delays.disk_factor = self.disk_factor;
+        node.delays.disk_delay_ns = self.sickness.disk_delay_ns(stage.now);
         match event {
             HostEvent::Shard(line) if node.is_trim_early(line) => {
                 moment.at(stage, stage.now.plus_ms(1), event);

@@ -6,6 +6,8 @@ use chronik_protocol::ApiKey;
 
 use super::{Caller, Network, Piece, Port, Times, Way, Wire, WireId, index};
 use crate::actor::BrokerId;
+use crate::plan::Fault;
+use crate::sickness::delay_ns;
 
 impl Network {
     /// Resets some connections of a broker: any part of what is under way arrives, then the end on
@@ -69,6 +71,27 @@ impl Network {
         *cut = until.max(*cut);
     }
 
+    /// No byte reaches or leaves a broker until a time.
+    pub(crate) fn silence(&mut self, broker: BrokerId, until: Mono) {
+        if let Some(ways) = self.clogged.get_mut(usize::from(broker.0)) {
+            *ways = ways.map(|it| it.max(until));
+        }
+    }
+
+    /// Bytes take longer until a time between the fault's broker and all others. With bit 4 of its chance that holds for the
+    /// next broker only. Bits 2 and 3 may spare one direction.
+    pub(crate) fn slow_down(&mut self, fault: &Fault, until: Mono) {
+        let (broker, brokers) = (fault.broker, self.brokers());
+        let (spared, is_one) = (fault.seed >> 2 & 3, fault.seed & 1 << 4 > 0);
+        for distance in 1..if is_one { 2 } else { brokers } {
+            let other = BrokerId((broker.0 + distance) % brokers);
+            let ways = [(0, (broker, other)), (1, (other, broker))];
+            for (_, pair) in ways.into_iter().filter(|(way, _)| *way != spared) {
+                self.slow_links.insert(pair, (until, delay_ns(fault)));
+            }
+        }
+    }
+
     /// Lets one connection between brokers stand still now and then, so that markers and the answers to a partition's
     /// questions overtake each other. Returns whether the caller loses the connection while its marker is on its way.
     pub(super) fn delay_call(&mut self, now: Mono, id: WireId, frame: &[u8]) -> bool {
@@ -98,6 +121,7 @@ impl Network {
     /// Bytes move again.
     pub(crate) fn unclog(&mut self, broker: BrokerId) {
         self.cuts.retain(|(from, _), _| *from != broker);
+        self.slow_links.retain(|(from, _), _| *from != broker);
         if let Some(ways) = self.clogged.get_mut(usize::from(broker.0)) {
             *ways = [Mono(0); 2];
         }

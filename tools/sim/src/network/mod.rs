@@ -2,6 +2,7 @@
 
 mod faults;
 mod pipe;
+mod sweep;
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ use pipe::{Pipe, Way};
 /// What a machine that hears nothing waits before it sends again.
 const RETRANSMIT_NS: u64 = 200_000_000;
 
-/// A connection, counted over the whole run.
+/// A connection. Only a sweep frees its number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WireId(pub u32);
 
@@ -119,11 +120,15 @@ pub struct Network {
     pace: Pace,
     rng: Rng,
     wires: Vec<Wire>,
+    /// Numbers of connections that are gone.
+    free: Vec<WireId>,
     by_caller: BTreeMap<Caller, WireId>,
     /// By broker: until when bytes stand still on their way to it, and from it.
     clogged: Vec<[Mono; 2]>,
     /// Until when bytes stand still on their way from one broker to another.
     cuts: BTreeMap<(BrokerId, BrokerId), Mono>,
+    /// Until when bytes from one broker to another take longer, and by how many ns.
+    slow_links: BTreeMap<(BrokerId, BrokerId), (Mono, u64)>,
 }
 
 /// The time, and what is to happen at others.
@@ -139,7 +144,9 @@ impl Network {
             rng,
             wires: Vec::new(),
             by_caller: BTreeMap::new(),
+            free: Vec::new(),
             cuts: BTreeMap::new(),
+            slow_links: BTreeMap::new(),
             clogged: vec![[Mono(0); 2]; usize::from(brokers)],
         }
     }
@@ -165,8 +172,9 @@ impl Network {
         caller: Caller,
         (broker, port): (BrokerId, Port),
     ) {
-        let id = WireId(u32::try_from(self.wires.len()).unwrap_or(u32::MAX));
-        self.wires.push(Wire {
+        let next = WireId(u32::try_from(self.wires.len()).unwrap_or(u32::MAX));
+        let id = self.free.pop().unwrap_or(next);
+        let wire = Wire {
             caller,
             broker,
             port,
@@ -175,7 +183,11 @@ impl Network {
             heard: true,
             up: Pipe::default(),
             down: Pipe::default(),
-        });
+        };
+        match self.wires.get_mut(index(id)) {
+            Some(gone) => *gone = wire,
+            None => self.wires.push(wire),
+        }
         self.by_caller.insert(caller, id);
         self.put(times, id, Way::Up, Piece::Open);
     }
@@ -293,11 +305,7 @@ impl Network {
             return Mono(0);
         };
         let far = wire.caller.broker().map(|caller| {
-            let pair = match way {
-                Way::Up => (caller, wire.broker),
-                Way::Down => (wire.broker, caller),
-            };
-            let cut = self.cuts.get(&pair).copied();
+            let cut = self.cuts.get(&way.ends(caller, wire.broker)).copied();
             at(caller, way.back()).max(cut.unwrap_or(Mono(0)))
         });
         at(wire.broker, way).max(far.unwrap_or(Mono(0)))
@@ -355,6 +363,10 @@ impl Network {
         if way == Way::Down && !wire.heard {
             return;
         }
+        let link = wire.caller.broker().map(|it| way.ends(it, wire.broker));
+        let slow = link.and_then(|link| self.slow_links.get(&link));
+        let slow = slow.filter(|(until, _)| times.now < *until);
+        let takes = takes + slow.map_or(0, |(_, delay_ns)| *delay_ns);
         let Some(at) = wire.pipe(way).put(piece, Mono(times.now.0 + takes)) else {
             return;
         };

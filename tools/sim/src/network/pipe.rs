@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use chronik_model::Mono;
 
 use super::Piece;
+use crate::actor::BrokerId;
 
 /// Which direction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,6 +17,14 @@ pub(super) enum Way {
 }
 
 impl Way {
+    /// Who sends, and who receives.
+    pub(super) const fn ends(self, caller: BrokerId, called: BrokerId) -> (BrokerId, BrokerId) {
+        match self {
+            Self::Up => (caller, called),
+            Self::Down => (called, caller),
+        }
+    }
+
     /// The other direction.
     pub(super) const fn back(self) -> Self {
         match self {

@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use crate::plan::{FaultKind, Odds, Plan};
 use crate::random::{Purpose, Seed};
+use crate::sickness;
 use chronik_model::Mono;
 use chronik_model::rng::Rng;
 
@@ -24,6 +25,8 @@ pub struct Options {
     pub transactions: Share,
     /// Which seeds have logins, ACLs, quotas, forwarding and a restore.
     pub access: Share,
+    /// Which seeds of clusters have lasting faults, if `kinds` has any.
+    pub sickness: Share,
 }
 
 /// Which seeds have something.
@@ -72,6 +75,7 @@ impl Default for Options {
             brokers: 1..=1,
             transactions: Share::Sometimes,
             access: Share::Sometimes,
+            sickness: Share::Sometimes,
         }
     }
 }
@@ -102,8 +106,14 @@ impl Script {
         if options.access.has(seed.stream(Purpose::Access, 0)) {
             setup.guard();
         }
-        let mut rng = seed.stream(Purpose::Faults, 0);
         let kinds = options.kinds.iter().copied();
+        let (lasting, kinds): (Vec<_>, Vec<_>) = kinds.partition(|kind| kind.is_lasting());
+        let may_sicken = brokers > 1 && !lasting.is_empty();
+        if may_sicken && options.sickness.has(seed.stream(Purpose::Sickness, 0)) {
+            setup.sicken(seed);
+        }
+        let mut rng = seed.stream(Purpose::Faults, 0);
+        let kinds = kinds.into_iter();
         let kinds = kinds.filter(|kind| setup.survives(*kind));
         let mut kinds: Vec<_> = kinds
             .filter(|kind| is_in(&mut rng, *kind, brokers))
@@ -127,7 +137,18 @@ impl Script {
             until: Mono(setup.duration_ns),
             brokers: setup.brokers,
         };
-        let plan = Plan::draw(&mut rng, &odds);
+        let mut plan = Plan::draw(&mut rng, &odds);
+        if setup.has_sickness {
+            let mut rng = seed.stream(Purpose::Sickness, 2);
+            let (kinds, count) = (lasting, 1 + rng.below(2));
+            let odds = Odds {
+                kinds,
+                count,
+                ..odds
+            };
+            plan.faults.extend(sickness::draw(&mut rng, &odds));
+            plan.faults.sort_by_key(|fault| (fault.at, fault.seed));
+        }
         if chronik_model::mutant!(InputRepeated) {
             // Its transformers begin late.
             setup.duration_ns += 6_000_000_000;
@@ -174,6 +195,13 @@ fn is_in(rng: &mut Rng, kind: FaultKind, brokers: u16) -> bool {
         | FaultKind::Blackout
         | FaultKind::Rollback
         | FaultKind::Restart => 50,
+        // They are drawn apart.
+        FaultKind::SlowDisk
+        | FaultKind::SlowLink
+        | FaultKind::Stutter
+        | FaultKind::FullDisk
+        | FaultKind::Silence
+        | FaultKind::FlappingDisk => 0,
     };
     rng.below(100) < percent
 }

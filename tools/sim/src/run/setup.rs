@@ -52,6 +52,8 @@ pub struct Setup {
     pub transactions: Option<TransactionSetup>,
     /// Whether it has logins, ACLs, quotas, forwarding and a restore.
     pub has_access: bool,
+    /// Whether it has lasting faults.
+    pub has_sickness: bool,
 }
 
 /// What a run with transactional clients draws beside the rest.
@@ -106,6 +108,7 @@ impl Setup {
             ends_dark: true,
             transactions: None,
             has_access: false,
+            has_sickness: false,
             duration_ns: pick(&mut rng, &[30, 40, 50]) * 1_000_000_000,
             bulk_bytes: pick(&mut rng, &[1, 2 << 10, 16 << 10, 1 << 20]),
             journaled_batch_bytes: pick(&mut rng, &[200, 2 << 10, 32 << 10]),
@@ -199,6 +202,24 @@ impl Setup {
         self.settings.extend(settings);
     }
 
+    /// Makes room for lasting faults. Some clusters of three get two replicas; larger ones move partitions to three.
+    pub(super) fn sicken(&mut self, seed: Seed) {
+        self.has_sickness = true;
+        self.duration_ns += 4_000_000_000;
+        if self.brokers == 3 && seed.stream(Purpose::Sickness, 1).below(5) == 0 {
+            for (name, value) in &mut self.settings {
+                if name.ends_with("replication.factor") {
+                    "2".clone_into(value);
+                }
+            }
+        }
+    }
+
+    /// Adds a setting of all brokers.
+    pub(super) fn set(&mut self, name: &str, value: impl std::fmt::Display) {
+        self.settings.push((name.to_owned(), value.to_string()));
+    }
+
     /// Whether the promises hold under this fault. A replica that leads without a second one trusts its own disk.
     pub(super) const fn survives(&self, kind: FaultKind) -> bool {
         if self.brokers == 1 {
@@ -263,7 +284,7 @@ const MOST_REPLICAS: u16 = 3;
 const WEEK_MS: u32 = 604_800_000;
 
 /// One of several values, the same one being likelier where it is named twice.
-fn pick<T: Copy>(rng: &mut Rng, values: &[T]) -> T {
+pub(super) fn pick<T: Copy>(rng: &mut Rng, values: &[T]) -> T {
     let drawn = usize::try_from(rng.below(values.len() as u64)).unwrap_or(0);
     values[drawn]
 }

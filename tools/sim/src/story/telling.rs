@@ -91,6 +91,12 @@ fn fault(fault: &Fault) -> String {
         FaultKind::Hang => "its journal hangs",
         FaultKind::Blackout => "it is to die together with others",
         FaultKind::Rollback => "its disk is to be replaced by an older copy",
+        FaultKind::SlowDisk => "its disk turns slow",
+        FaultKind::SlowLink => "its links turn slow",
+        FaultKind::Stutter => "it begins to stutter",
+        FaultKind::FullDisk => "its disk fills up",
+        FaultKind::Silence => "its host falls silent",
+        FaultKind::FlappingDisk => "its disk begins to flap",
     };
     format!(
         "fault {}: broker {broker}, {what} (for {millis} ms)",

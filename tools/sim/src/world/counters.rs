@@ -52,10 +52,19 @@ impl Counters {
     #[must_use]
     pub fn new(brokers: u16) -> Self {
         let kinds = FaultKind::ALL.into_iter().map(|(kind, _)| kind);
-        let kinds = kinds.filter(|kind| brokers > 1 || !kind.needs_cluster());
+        let kinds =
+            kinds.filter(|kind| !kind.is_lasting() && (brokers > 1 || !kind.needs_cluster()));
         let names = NAMES.into_iter().chain(kinds.map(fault_name));
         Self {
             counts: names.map(|name| (name, 0)).collect(),
+        }
+    }
+
+    /// Zero for what can happen in a run with lasting faults.
+    pub(super) fn expect_sickness(&mut self) {
+        let kinds = FaultKind::ALL.into_iter().map(|(kind, _)| kind);
+        for name in kinds.filter(|kind| kind.is_lasting()).map(fault_name) {
+            self.add(name, 0);
         }
     }
 
@@ -102,5 +111,11 @@ const fn fault_name(kind: FaultKind) -> &'static str {
         FaultKind::Hang => "fault-hang",
         FaultKind::Blackout => "fault-blackout",
         FaultKind::Rollback => "fault-rollback",
+        FaultKind::SlowDisk => "fault-slow-disk",
+        FaultKind::SlowLink => "fault-slow-link",
+        FaultKind::Stutter => "fault-stutter",
+        FaultKind::FullDisk => "fault-full-disk",
+        FaultKind::Silence => "fault-silence",
+        FaultKind::FlappingDisk => "fault-flapping-disk",
     }
 }

@@ -14,6 +14,7 @@ use crate::actor::BrokerId;
 use crate::history::Happening;
 use crate::host::Host;
 use crate::plan::{Fault, FaultKind};
+use crate::run::Setup;
 
 /// A fault that has to wait is tried again after this time.
 const RETRY_NS: u64 = 100_000_000;
@@ -75,10 +76,39 @@ impl World {
         if self.hosts[index].afflict(&mut self.stage, fault, number) {
             self.stage.counters.fault(fault.kind);
         }
+        if fault.kind.is_lasting() {
+            self.count_sick();
+        }
         // A power cut is when disks fail, and the worst time for it: the bad replica is still eligible.
         let loses_disk = matches!(fault.kind, FaultKind::Wipe | FaultKind::Rollback);
         if fault.kind == FaultKind::Blackout || (loses_disk && fault.seed.is_multiple_of(2)) {
             self.black_out_others(fault);
+        }
+    }
+
+    /// Lets what has to happen in runs with lasting faults show as zero.
+    pub(super) fn expect_sickness(&mut self, setup: &Setup) {
+        let counters = &mut self.stage.counters;
+        counters.expect_sickness();
+        counters.add("sick-and-dies", 0);
+        if setup.brokers == 3 {
+            counters.add("sick-with-two-replicas", 0);
+        }
+        self.count_sick();
+    }
+
+    fn count_sick(&mut self) {
+        let now = self.stage.now;
+        let sick = self.hosts.iter().filter(|it| it.is_sick(now)).count();
+        let images = self.hosts.iter().filter_map(Host::view);
+        let mut partitions = images.flat_map(|view| view.image.partitions());
+        let counters = &mut self.stage.counters;
+        counters.add("sick-all-at-once", u64::from(sick == self.hosts.len()));
+        if self.hosts.len() == 5 {
+            counters.add("sick-two-of-five", u64::from(sick == 2));
+        }
+        if partitions.any(|(_, it)| it.replicas.len() == 2) {
+            counters.add("sick-with-two-replicas", 1);
         }
     }
 
