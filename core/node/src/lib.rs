@@ -32,9 +32,10 @@ mod wiring;
 
 pub use api::access::{AuditEvents, Permissions};
 pub use chronik_controller::{
-    Ballot, Cause, ConfigResource, ControllerConfig, ControllerRequest, Endpoint, IncarnationId,
-    LoginRequest, Logins, Losses, MAX_MEMBERS, MetadataDelta, MetadataImage, PartitionImage,
-    PeerAddress, Recovered as RecoveredMetadata, RegisterBroker, Roles, SnapshotPolicy,
+    Aside, Ballot, Cause, ConfigResource, ControllerConfig, ControllerRequest, Endpoint,
+    IncarnationId, LoginRequest, Logins, Losses, MAX_MEMBERS, MetadataDelta, MetadataImage,
+    PartitionImage, PeerAddress, Recovered as RecoveredMetadata, RegisterBroker, Roles, Sickness,
+    SnapshotPolicy,
 };
 pub use chronik_coordinator::{CommittedOffset, GroupStatus};
 pub use chronik_protocol::ApiKey;
@@ -62,7 +63,7 @@ pub use messages::{
 pub use metadata_snapshot::{MetadataTrim, SnapshotId, Snapshots};
 pub use obstacle::Obstacle;
 pub use peers::{LinkId, Peer, PeerTicket, Peers, PeersConfig, PeersInput, PeersOutput, Roster};
-pub use quorum::{Greeting, Quorum, QuorumInput, SnapshotWritten};
+pub use quorum::{Echo, Greeting, Quorum, QuorumInput, Sign, SnapshotWritten};
 pub use setbacks::Setback;
 pub use shard::{
     Ahead, GroupCursor, PartitionStatus, Shard, ShardConfig, ShardGauges, ShardInput, ShardOutputs,
