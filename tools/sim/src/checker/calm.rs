@@ -1,11 +1,12 @@
 //! Who may lose a place in an ISR or the lead of a partition, where the run knows which nodes are sick.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use chronik_model::{Mono, NodeId};
-use chronik_node::{ClusterView, MetadataImage, PartitionImage};
+use chronik_node::{ClusterView, MetadataImage, PartitionImage, Sickness};
 
 use super::rule::{Rule, Violation};
 use crate::actor::BrokerId;
@@ -17,8 +18,8 @@ use crate::world::{ShardStep, Watch};
 pub(crate) struct Calm {
     /// The nodes that may lose something.
     pub(crate) sick: Vec<NodeId>,
-    /// How often a cluster with full ISRs has ceased to have them.
-    pub(crate) shrinks: u64,
+    /// How often each node was set aside.
+    pub(crate) verdicts: BTreeMap<NodeId, u64>,
     newest: Option<Arc<ClusterView>>,
 }
 
@@ -33,8 +34,13 @@ impl Calm {
             return Ok(());
         };
         let (old, new) = (&*old.image, &*view.image);
-        if has_full_isrs(old) && !has_full_isrs(new) {
-            self.shrinks += 1;
+        for (node_id, aside) in new.asides().filter(|(it, _)| old.aside(*it).is_none()) {
+            *self.verdicts.entry(node_id).or_default() += 1;
+            // If all disks are full, the metadata says so of each, and nothing moves.
+            if !self.sick.contains(&node_id) && aside.sickness != Sickness::FullDisk {
+                let what = format!("node {}: {aside:?}; sick are {:?}", node_id.0, self.sick);
+                return Err(Violation::new(Rule::WronglyAside, at, what));
+            }
         }
         let is_live = |node| new.broker(node).is_some_and(|it| it.is_live());
         for topic in new.topics() {
@@ -98,20 +104,25 @@ fn judge(
     min_isr: usize,
     is_live: impl Fn(NodeId) -> bool,
 ) -> Option<Rule> {
-    let mut left = old.isr.iter().filter(|node| !new.isr.contains(node));
+    let left = old.isr.iter().filter(|node| !new.isr.contains(node));
     // A node that leads in the place of another may lose that lead.
     let preferred = old.replicas.first().copied();
     let deposed = preferred.filter(|_| old.leader == preferred && new.leader != preferred);
-    if left.clone().chain(&deposed).any(|it| !sick.contains(it)) {
+    if left.chain(&deposed).any(|it| !sick.contains(it)) {
         return Some(Rule::WronglyAside);
     }
-    let fewest = min_isr.max(2).max(new.replicas.len() / 2 + 1);
-    (new.isr.len() < fewest && left.any(|node| is_live(*node))).then_some(Rule::TooFewCopies)
+    leaves_too_few((old, new), min_isr, is_live).then_some(Rule::TooFewCopies)
 }
 
-fn has_full_isrs(image: &MetadataImage) -> bool {
-    let mut partitions = image.partitions();
-    partitions.all(|(_, it)| it.isr.len() == it.replicas.len())
+/// Whether such a node has left the ISR, and fewer are left than rule S3 asks for.
+pub(super) fn leaves_too_few(
+    (old, new): (&PartitionImage, &PartitionImage),
+    min_isr: usize,
+    is_such: impl Fn(NodeId) -> bool,
+) -> bool {
+    let mut left = old.isr.iter().filter(|node| !new.isr.contains(node));
+    let fewest = min_isr.max(2).max(new.original().len() / 2 + 1);
+    new.isr.len() < fewest && left.any(|node| is_such(*node))
 }
 
 #[cfg(test)]

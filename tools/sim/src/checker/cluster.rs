@@ -9,6 +9,7 @@ use chronik_node::{ClusterView, PartitionImage};
 use chronik_storage::log::{Mode, PartitionLog};
 use rustc_hash::FxHashMap;
 
+use super::asides;
 use super::elections::Elections;
 use super::excuse::{Excuse, Excuses};
 use super::partition::{Batch, Members, Partition, Replica};
@@ -99,6 +100,9 @@ impl ClusterChecker {
     /// A broker has lost its process, and maybe more.
     pub(super) fn lost(&mut self, broker: BrokerId, loss: Loss) {
         self.quorum.lost(broker, loss);
+        let newest = self.views.values().next_back();
+        let has_asides = newest.is_some_and(|it| it.image.has_asides());
+        self.elections.count("aside-while-one-dies", has_asides);
         let logs = self.registered.remove(&broker).unwrap_or_default();
         for (place, replica) in logs.into_values() {
             self.happenings.extend(resignation((place, replica)));
@@ -216,6 +220,7 @@ impl ClusterChecker {
 
     /// The metadata has gone further than any broker knew.
     fn advance(&mut self, at: Mono, old: &ClusterView, new: &ClusterView) -> Result<(), Violation> {
+        asides::advance(at, (&old.image, &new.image), &mut self.elections)?;
         self.partitions
             .retain(|place, _| new.image.topic(place.topic).is_some());
         let is_live = |node| new.image.broker(node).is_some_and(|it| it.is_live());

@@ -24,6 +24,7 @@
 //! anything.
 
 mod access;
+mod asides;
 mod calm;
 mod cluster;
 mod commits;
@@ -49,6 +50,7 @@ mod stairs;
 mod tests;
 mod transactions;
 
+pub(crate) use asides::COUNTERS as ASIDE_COUNTERS;
 pub(crate) use calm::{Calm, Forgetful};
 pub use excuse::{Excuse, Excuses};
 pub use judge::Judge;

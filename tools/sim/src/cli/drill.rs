@@ -28,7 +28,7 @@ pub(super) struct DrillArgs {
 /// Whether every promise was kept.
 pub(super) fn run(args: &DrillArgs) -> bool {
     println!(
-        "      seed  case               p99 well    p99 sick     longest  calm after  shrinks  back after  faults"
+        "      seed  case               p99 well    p99 sick     longest  calm after   asides  back after  faults"
     );
     let mut broken = 0;
     for seed in args.seeds.clone() {
@@ -70,7 +70,7 @@ fn figures(seen: &Drilled) -> String {
         ms(seen.sick_p99),
         ms(seen.longest),
         seconds(seen.calm_after),
-        seen.shrinks,
+        seen.verdicts,
         seconds(seen.back_after),
         faults.join(", ")
     )

@@ -54,6 +54,8 @@ pub(crate) struct Wait {
 pub(crate) struct Meter {
     /// The mean time between records. With `None` it writes none, and reads what is left.
     pub(crate) gap_ns: Option<u64>,
+    /// Lanes whose records it drops.
+    pub(crate) muted: Vec<u16>,
     pub(crate) waits: Vec<Wait>,
     pub(crate) acknowledged: u64,
     /// Records that a reader found taken by compaction.
@@ -148,7 +150,10 @@ impl Steady {
         }
         while let Some((gap_ns, at)) = self.next.filter(|(_, at)| *at <= now) {
             let lane = self.dice.index(self.lanes.len());
-            self.lanes[lane].waiting.push_back(at);
+            let lane = &mut self.lanes[lane];
+            if !self.meter.borrow().muted.contains(&lane.number) {
+                lane.waiting.push_back(at);
+            }
             self.next = Some((gap_ns, Mono(at.0 + self.dice.between(0, 2 * gap_ns))));
             self.records += 1;
             if self.records.is_multiple_of(READ_EVERY) {

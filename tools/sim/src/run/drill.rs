@@ -23,7 +23,7 @@ const BUSY_GAP_NS: u64 = SECOND / 300;
 const LIGHT_GAP_NS: u64 = SECOND / 20;
 const HEALTHY_NS: u64 = 3 * SECOND;
 /// A node that was sick once is back within this time, and one that has flapped within that.
-const RETURN_NS: u64 = 120 * SECOND;
+const RETURN_NS: u64 = 30 * SECOND;
 const RETURN_AFTER_FLAPPING_NS: u64 = 3_600 * SECOND;
 /// A disk that flaps for an hour is set aside this often at most.
 const MOST_RELAPSES: u64 = 8;
@@ -43,8 +43,8 @@ pub struct Drilled {
     pub longest: u64,
     /// From the onset until the last record there that waited twice as long as any healthy one.
     pub calm_after: u64,
-    /// How often full ISRs have shrunk.
-    pub shrinks: u64,
+    /// How often a node was set aside.
+    pub verdicts: u64,
     /// From the end of the faults until all ISRs were full, and the preferred leaders back.
     pub back_after: u64,
     /// Hash of everything that happened.
@@ -63,7 +63,7 @@ pub fn drill(seed: Seed, case: Case, tracer: Option<Tracer>) -> Drilled {
     });
     let mut drilled = Drilled::default();
     drilled.violation = stand.play(|stand| perform(stand, seed, case, &mut drilled));
-    drilled.shrinks = stand.calm.borrow().shrinks;
+    drilled.verdicts = stand.calm.borrow().verdicts.values().sum();
     drilled.hash = stand.world.trace().hash();
     drilled
 }
@@ -89,6 +89,13 @@ fn perform(stand: &mut Stand, seed: Seed, case: Case, seen: &mut Drilled) -> Res
     let latency = case.latency(seen.is_controller_sick);
     let lanes = promised_lanes(stand, &sick, latency);
     stand.calm.borrow_mut().sick = sick.iter().map(|it| NodeId(it.node_id())).collect();
+    if case == Case::TwoOfFive && !lanes.is_empty() {
+        // Replies keep their order, so the other partitions would hold these back on the same connection.
+        let others = (0..)
+            .take(PARTITIONS as usize)
+            .filter(|it| !lanes.contains(it));
+        stand.meter.borrow_mut().muted = others.collect();
+    }
     stand.world.suffer(Plan { faults });
     if case == Case::FlappingDisk {
         stand.pace(Some(LIGHT_GAP_NS));
@@ -172,14 +179,15 @@ fn judge_latency(
 
 /// A sickness that nobody has felt proves nothing, and neither does a flapping disk that was never set aside.
 fn judge_changes(stand: &Stand, case: Case, seen: &Drilled) -> Result<(), Violation> {
-    let shrinks = stand.calm.borrow().shrinks;
+    let times = stand.calm.borrow().verdicts.values().copied().max();
+    let times = times.unwrap_or(0);
     let flaps = case == Case::FlappingDisk;
     let most = if flaps { MOST_RELAPSES } else { 1 };
-    if shrinks > most {
-        let what = format!("full ISRs have shrunk {shrinks} times, and not {most} or fewer");
+    if times > most {
+        let what = format!("a node was set aside {times} times, and not {most} or fewer");
         return Err(stand.broken(Rule::Flapping, what));
     }
-    let is_felt = shrinks > 0 || (seen.calm_after > 0 && !flaps);
+    let is_felt = times > 0 || (seen.calm_after > 0 && !flaps);
     if is_felt || seen.faults.is_empty() {
         return Ok(());
     }

@@ -118,7 +118,10 @@ pub fn soak(
     let meter = stand.meter.borrow();
     let counts = vec![
         ("rounds with a fault", samples.len() as u64),
-        ("shrinks of full ISRs", stand.calm.borrow().shrinks),
+        (
+            "nodes set aside",
+            stand.calm.borrow().verdicts.values().sum(),
+        ),
         ("records acknowledged and read", meter.acknowledged),
         ("records found expired", meter.expired),
         ("records found compacted", meter.compacted),

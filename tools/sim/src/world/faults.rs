@@ -11,6 +11,7 @@ use chronik_node::MetadataImage;
 
 use super::{Event, Note, World};
 use crate::actor::BrokerId;
+use crate::checker::ASIDE_COUNTERS;
 use crate::history::Happening;
 use crate::host::Host;
 use crate::plan::{Fault, FaultKind};
@@ -90,7 +91,9 @@ impl World {
     pub(super) fn expect_sickness(&mut self, setup: &Setup) {
         let counters = &mut self.stage.counters;
         counters.expect_sickness();
-        counters.add("sick-and-dies", 0);
+        for name in ASIDE_COUNTERS.into_iter().chain(["sick-and-dies"]) {
+            counters.add(name, 0);
+        }
         if setup.brokers == 3 {
             counters.add("sick-with-two-replicas", 0);
         }

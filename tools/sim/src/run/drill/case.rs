@@ -44,6 +44,8 @@ pub enum Case {
     AllFull,
     /// One slow disk, and `chronik.slow.node.detection.enable` is false.
     KeyOff,
+    /// One slow disk, and `chronik.version` is 0.
+    LevelZero,
     /// One disk is slow on and off for an hour.
     FlappingDisk,
 }
@@ -86,6 +88,9 @@ impl Case {
         setup.set("leader.imbalance.check.interval.seconds", 5);
         if self == Self::KeyOff {
             setup.set("chronik.slow.node.detection.enable", false);
+        }
+        if self == Self::LevelZero {
+            setup.set("chronik.version.initial", 0);
         }
         setup
     }
@@ -147,7 +152,9 @@ impl Case {
                 (faults, Vec::new())
             }
             Self::AllFull => (each(FaultKind::FullDisk), Vec::new()),
-            Self::KeyOff => (vec![fault(victim, FaultKind::SlowDisk)], Vec::new()),
+            Self::KeyOff | Self::LevelZero => {
+                (vec![fault(victim, FaultKind::SlowDisk)], Vec::new())
+            }
         }
     }
 
@@ -167,6 +174,7 @@ impl Case {
             | Self::BusyMachine
             | Self::AllFull
             | Self::KeyOff
+            | Self::LevelZero
             | Self::FlappingDisk => Latency::Any,
         }
     }
