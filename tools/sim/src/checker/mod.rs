@@ -24,6 +24,8 @@
 //! anything.
 
 mod access;
+mod asides;
+mod calm;
 mod cluster;
 mod commits;
 mod copies;
@@ -48,6 +50,8 @@ mod stairs;
 mod tests;
 mod transactions;
 
+pub(crate) use asides::COUNTERS as ASIDE_COUNTERS;
+pub(crate) use calm::{Calm, Forgetful};
 pub use excuse::{Excuse, Excuses};
 pub use judge::Judge;
 pub(crate) use replay::Replay;
