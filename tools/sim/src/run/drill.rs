@@ -119,6 +119,7 @@ fn perform(stand: &mut Stand, seed: Seed, case: Case, seen: &mut Drilled) -> Res
     })?;
     seen.back_after = stand.world.now().0 - end.0;
     stand.calm.borrow_mut().sick.clear();
+    stand.meter.borrow_mut().muted.clear();
     stand.pace(Some(BUSY_GAP_NS));
     stand.pass(HEALTHY_NS)?;
     stand.drain()

@@ -55,7 +55,7 @@ pub enum Case {
 pub(super) enum Latency {
     /// From this time after the onset on, p99 is at most twice the healthy one. In ns.
     HealthyAfter(u64),
-    /// No record waits much longer than this, unless the sick node leads its partition. In ns.
+    /// No record waits longer than this, unless the sick node leads its partition. In ns.
     AtMost(u64),
     /// Nothing.
     Any,
@@ -165,7 +165,7 @@ impl Case {
             }
             Self::FullDisk => Latency::HealthyAfter(SECOND),
             // The others have to elect a controller first.
-            Self::Silence if is_controller_sick => Latency::AtMost(6 * SECOND),
+            Self::Silence if is_controller_sick => Latency::AtMost(SECOND),
             Self::Silence => Latency::AtMost(SECOND / 2),
             Self::OneSlowLink
             | Self::TwoReplicas
