@@ -7,6 +7,8 @@ use chronik_model::{
     TopicPartition,
 };
 
+use crate::aside::Aside;
+use crate::cause::Cause;
 use crate::delta::MetadataDelta;
 use crate::image::{BrokerImage, MetadataImage, TopicImage, collision_key};
 use crate::record::{BrokerRegistered, ConfigSet, ConfigTarget, MetadataRecord, PartitionRecord};
@@ -114,18 +116,10 @@ impl MetadataImage {
             } => self.reserve_producer_ids(*next_producer_id),
             MetadataRecord::PartitionChanged(partition) => self.change_partition(partition, delta),
             MetadataRecord::BrokerChanged { node_id, fenced } => {
-                let broker = self.brokers.get_mut(node_id);
-                Arc::make_mut(broker.ok_or(ReplayError::NoBroker(*node_id))?).fenced = *fenced;
-                self.asides.remove(node_id);
-                delta.brokers_changed.insert(*node_id);
-                Ok(())
+                self.fence(*node_id, *fenced, delta)
             }
             MetadataRecord::BrokerSetAside { node_id, aside } => {
-                let live = self.live_epoch(*node_id);
-                live.ok_or(ReplayError::NoBroker(*node_id))?;
-                self.asides.insert(*node_id, *aside);
-                delta.brokers_changed.insert(*node_id);
-                Ok(())
+                self.set_aside(*node_id, *aside, delta)
             }
             MetadataRecord::Login(record) => {
                 self.logins.replay(record);
@@ -171,6 +165,32 @@ impl MetadataImage {
         if broker.broker_epoch.is_none() {
             self.start_leader_epochs(broker.node_id, delta);
         }
+    }
+
+    fn fence(
+        &mut self,
+        node_id: NodeId,
+        fenced: Option<Cause>,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), ReplayError> {
+        let broker = self.brokers.get_mut(&node_id);
+        Arc::make_mut(broker.ok_or(ReplayError::NoBroker(node_id))?).fenced = fenced;
+        self.asides.remove(&node_id);
+        delta.brokers_changed.insert(node_id);
+        Ok(())
+    }
+
+    fn set_aside(
+        &mut self,
+        node_id: NodeId,
+        aside: Aside,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), ReplayError> {
+        let live = self.live_epoch(node_id);
+        live.ok_or(ReplayError::NoBroker(node_id))?;
+        self.asides.insert(node_id, aside);
+        delta.brokers_changed.insert(node_id);
+        Ok(())
     }
 
     /// A later node with this id begins without the overrides of this one.

@@ -20,7 +20,7 @@ use crate::messages::ShardId;
 use crate::shard::micros;
 use series::Series;
 
-const TICKS_PER_S: u64 = 10;
+const TICKS_PER_S: usize = 10;
 /// Measuring goes on for so many ticks after the last write.
 const BUSY_TICKS: u64 = 20;
 /// Readings leave every so many ticks, and with each while they are alarming.
@@ -118,7 +118,7 @@ impl Observer {
         }
         self.recent
             .push_front((late, lap.map_or(0, |(_, bytes)| bytes)));
-        self.recent.truncate(2 * TICKS_PER_S as usize);
+        self.recent.truncate(2 * TICKS_PER_S);
         // Producers that wait for a silent node write no more.
         if lap.is_some() || has_asides || self.peers.values().any(|it| it.holds_back) {
             self.busy_until = self.tick + BUSY_TICKS;

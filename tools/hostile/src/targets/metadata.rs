@@ -78,17 +78,7 @@ fn one_of_each() -> Vec<MetadataRecord> {
             node_id: NodeId(1),
             next_producer_id: ProducerId(1_000),
         },
-        MetadataRecord::BrokerSetAside {
-            node_id: NodeId(1),
-            aside: chronik_controller::Aside {
-                sickness: chronik_controller::Sickness::SlowDisk,
-                since_ms: 5,
-                until_ms: Some(6),
-                own_us: 100_000,
-                others_us: 1_000,
-                relapses: 1,
-            },
-        },
+        set_aside(),
         MetadataRecord::BrokerChanged {
             node_id: NodeId(1),
             fenced: Some(Cause::Silent),
@@ -130,6 +120,20 @@ fn changed_key() -> ChangedKey {
         topic_id: TopicId::ZERO,
         key: "num.partitions".to_owned(),
         values: Some((None, Some("3".to_owned()))),
+    }
+}
+
+const fn set_aside() -> MetadataRecord {
+    MetadataRecord::BrokerSetAside {
+        node_id: NodeId(1),
+        aside: chronik_controller::Aside {
+            sickness: chronik_controller::Sickness::SlowDisk,
+            since_ms: 5,
+            until_ms: Some(6),
+            own_us: 100_000,
+            others_us: 1_000,
+            relapses: 1,
+        },
     }
 }
 
