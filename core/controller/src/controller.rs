@@ -61,6 +61,8 @@ pub struct Controller {
     gone: BTreeMap<NodeId, Cause>,
     /// Set while Raft's leader is gone and has no successor.
     succession: Option<Succession>,
+    /// The last other node that this one knew as Raft's leader, and when that last spoke.
+    predecessor: Option<(NodeId, Mono)>,
     /// The time of this step.
     now: Mono,
     wall_ms: i64,
@@ -176,6 +178,7 @@ impl Controller {
             early_heartbeats: BTreeMap::new(),
             gone: BTreeMap::new(),
             succession: None,
+            predecessor: None,
             now: Mono::default(),
             wall_ms: 0,
             witness: Witness::default(),
@@ -209,7 +212,7 @@ impl Controller {
             }
             ControllerInput::Found(founders) => self.found(founders),
             ControllerInput::Introduced(node) => self.introduce(node),
-            ControllerInput::Peer(message) => self.consensus.step(message),
+            ControllerInput::Peer(message) => self.hear_voter(message),
             ControllerInput::Tick => self.consensus.tick(),
         }
         self.campaign_if_due();

@@ -94,6 +94,11 @@ impl Failover {
         }
     }
 
+    /// This node last heard from the former controller at this time.
+    pub(crate) fn succeed(&mut self, (node_id, heard): (NodeId, Mono)) {
+        self.sessions.succeed(node_id, heard);
+    }
+
     /// Takes new settings.
     pub(crate) fn configure(&mut self, now: Mono, settings: FailoverSettings, factors: Factors) {
         if settings.rebalance_interval != self.settings.rebalance_interval {

@@ -15,9 +15,11 @@ mod fetch;
 mod forwarding;
 mod io;
 mod logins;
+mod probes;
 mod produce;
 mod producer_ids;
 mod quotas;
+mod refusals;
 mod slots;
 mod suspects;
 mod timers;
@@ -43,6 +45,7 @@ use forwarding::Forwarding;
 pub use forwarding::{TunnelId, TunnelOrder, tunnel_listener};
 pub use io::{CloseReason, FrontendInput, FrontendOutput, Notice, Observation};
 use logins::Logins;
+use probes::Probes;
 use produce::{Familiar, Responses};
 pub(crate) use produce::{JOINING_VERSION, refuse_whole};
 pub use quotas::SharedLedger;
@@ -79,6 +82,7 @@ pub struct Frontend {
     served: Vec<ApiVersionRange>,
     connections: Vec<Option<Connection>>,
     timers: Timers,
+    probes: Probes,
     suspects: Option<Suspects>,
     farewell: Option<Farewell>,
     sessions: FetchSessions,
@@ -126,6 +130,7 @@ impl Frontend {
             served: crate::api::served_versions(),
             connections: Vec::new(),
             timers: Timers::default(),
+            probes: Probes::default(),
             suspects: None,
             farewell: None,
             sessions,
@@ -177,6 +182,7 @@ impl Frontend {
             FrontendInput::ProducerIds(ids) => self.take_producer_ids(ids, out),
             FrontendInput::View(view) => self.apply_view(now, view, out),
             FrontendInput::Suspect(node_id) => self.suspect(now, node_id),
+            FrontendInput::Probed(until) => self.probed(now, until, out),
             FrontendInput::Loggers(loggers) => self.config.loggers = loggers,
             FrontendInput::Keys(listener, keys) => self.logins.set_keys(listener, keys),
             FrontendInput::Linger => self.linger(now),
@@ -216,6 +222,7 @@ impl Frontend {
             .next()
             .into_iter()
             .chain(held)
+            .chain(self.probes.deadline())
             .chain(self.logins.timers.next())
             .chain(quiet)
             .chain(self.throttles.deadline())
@@ -467,6 +474,7 @@ impl Frontend {
         let (view, client) = (Arc::clone(&self.view), self.client(id));
         let context = Context {
             departed: &[],
+            refusals: &[],
             view: &view,
             identity: &self.config.identity,
             loggers: &self.config.loggers,

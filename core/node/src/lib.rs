@@ -62,7 +62,9 @@ pub use messages::{
 };
 pub use metadata_snapshot::{MetadataTrim, SnapshotId, Snapshots};
 pub use obstacle::Obstacle;
-pub use peers::{LinkId, Peer, PeerTicket, Peers, PeersConfig, PeersInput, PeersOutput, Roster};
+pub use peers::{
+    LinkId, Peer, PeerTicket, Peers, PeersConfig, PeersInput, PeersOutput, Pong, Roster,
+};
 pub use quorum::{Greeting, Quorum, QuorumInput, SnapshotWritten};
 pub use setbacks::Setback;
 pub use shard::{
@@ -70,5 +72,5 @@ pub use shard::{
     Traffic, TransactionGauges, TrimAnswer,
 };
 pub use start::{Start, StartError, Started, index_bytes, seed};
-pub use view::{ClusterView, Identity, ViewBuilder};
+pub use view::{ClusterView, Heirs, Identity, ViewBuilder};
 pub use wiring::{DirectoryWrite, Message, Order, Severity};

@@ -28,6 +28,7 @@ use envelope::{Envelope, Kind, encode_answer, encode_hello, encode_pong, envelop
 use greetings::Greetings;
 use lane::{Lane, answer};
 pub use roster::{Peer, Roster};
+pub use watch::Pong;
 use watch::Watch;
 
 /// A connection between brokers. None has the id of an earlier one.
@@ -52,6 +53,8 @@ pub struct PeerTicket {
 pub enum PeersInput {
     /// Keep a connection to every node from now on, and tell the quorum which nodes are gone.
     Watch,
+    /// Ping every node that is connected as soon as may be; a [`QuorumInput::Pong`] follows for each that answers.
+    PingAll,
     /// The cluster or its nodes have changed.
     Roster(Roster),
     /// Introduce this node at these addresses; [`Greeting::Answered`] or [`Greeting::Ignored`] follows for each.
@@ -216,6 +219,7 @@ impl Peers {
     pub fn step(&mut self, now: Now, input: PeersInput, out: &mut Vec<PeersOutput>) {
         match input {
             PeersInput::Watch => self.watch_all(now.mono),
+            PeersInput::PingAll => self.watches.values_mut().for_each(Watch::hurry),
             PeersInput::Roster(roster) => self.follow(now, roster, out),
             PeersInput::Greet(addresses, hello) => {
                 let frame = envelope(&self.config, Kind::Hello, (ANYBODY, 0), &hello.encode());
@@ -232,6 +236,10 @@ impl Peers {
             }
             PeersInput::Heartbeat(to, heartbeat) => {
                 self.notify((to, Lane::Votes), Kind::Heartbeat, &heartbeat.encode(), out);
+                let has_left = self.links.contains_key(&(to, Lane::Votes));
+                if let Some(watch) = self.watches.get_mut(&to).filter(|_| has_left) {
+                    watch.heartbeat_left(now.mono);
+                }
             }
             PeersInput::Status(to, note) => {
                 self.notify((to, Lane::Votes), Kind::Status, &note, out)
@@ -518,7 +526,9 @@ impl Peers {
         let waiting = waiting.ok_or("an answer to another question")?;
         out.extend(answer(key, &waiting, Some(frame.clone())));
         if key.1 == Lane::Votes {
-            self.watch(key.0).answered(now.mono);
+            let pong = self.watch(key.0).answered(now.mono, key.0);
+            let input = QuorumInput::Pong(pong);
+            out.push(PeersOutput::Message(Message::Quorum(input)));
         }
         Ok(())
     }

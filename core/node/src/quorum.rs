@@ -2,8 +2,10 @@
 //! and answers out.
 
 mod events;
+mod lease;
 mod member;
 mod membership;
+mod probes;
 mod publications;
 mod relay;
 mod report;
@@ -24,12 +26,12 @@ use chronik_model::{ErrorCode, Mono, NodeId, Now, Offset, mutant};
 use crate::directory::DirectoryInput;
 use crate::formation::Formation;
 use crate::frontend::FrontendInput;
-use crate::messages::{Asker, ShardId};
+use crate::messages::{Asker, FrontendId, ShardId};
 use crate::metadata_log::{Loaded, MetadataWrite};
 use crate::metadata_snapshot::{MetadataTrim, SnapshotId, Snapshots};
-use crate::peers::{PeerTicket, PeersInput};
+use crate::peers::{PeerTicket, PeersInput, Pong};
 use crate::shard::ShardInput;
-use crate::view::{ClusterView, ViewBuilder};
+use crate::view::{ClusterView, Heirs, ViewBuilder};
 use crate::wiring::{Message, Order};
 use member::Member;
 pub use membership::Greeting;
@@ -70,6 +72,12 @@ pub enum QuorumInput {
     Greeting(Box<Greeting>),
     /// Another broker's heartbeat.
     Heartbeat(Heartbeat),
+    /// A node has answered a ping.
+    Pong(Pong),
+    /// A frontend asks at this time whether the other brokers still run. [`FrontendInput::Probed`] may follow.
+    Probe(FrontendId, Mono),
+    /// A shard has resigned for these partitions, and for no others.
+    Resigned(ShardId, Heirs),
     /// A node is gone, or back.
     Presence {
         /// The node.
@@ -214,6 +222,7 @@ impl Quorum {
         if self.offline {
             return refuse(input, out);
         }
+        let is_tick = matches!(input, QuorumInput::Tick);
         match input {
             QuorumInput::Offline => return self.go_offline(out),
             QuorumInput::ViewTaken(_) => {}
@@ -227,13 +236,19 @@ impl Quorum {
             QuorumInput::Heartbeat(heartbeat) => {
                 self.tell(now, ControllerInput::Heartbeat(heartbeat))
             }
+            QuorumInput::Pong(pong) => self.member().lease.pong(pong),
+            QuorumInput::Resigned(shard, heirs) => self.take_heirs(shard, heirs, out),
             QuorumInput::Presence { node_id, gone } => {
                 let gone = gone.map(|cause| ControllerInput::Gone(node_id, cause));
                 self.tell(now, gone.unwrap_or(ControllerInput::Back(node_id)));
             }
             // Damaged metadata may give a lone broker a partition without a leader, or with other replicas.
-            QuorumInput::Reports(_) | QuorumInput::Stuck(..) | QuorumInput::Frozen(_)
+            QuorumInput::Reports(_)
+            | QuorumInput::Stuck(..)
+            | QuorumInput::Frozen(_)
+            | QuorumInput::Probe(..)
                 if self.member.is_none() => {}
+            QuorumInput::Probe(from, at) => self.probe(now, (from, at), out),
             QuorumInput::Reports(reports) => self.member().session.report(reports),
             QuorumInput::Stuck(shard, is_stuck) => self.member().session.set_stuck(shard, is_stuck),
             QuorumInput::Frozen(is_frozen) => self.member().session.set_frozen(is_frozen),
@@ -267,6 +282,8 @@ impl Quorum {
         if self.member.is_some() {
             self.release_held(now, out);
             self.keep_session(now, out);
+            self.keep_lease(now, is_tick, out);
+            self.answer_probes(now, out);
         }
         self.emit(out);
     }
@@ -290,8 +307,10 @@ impl Quorum {
                 before.is_none_or(|before| before.image.offset() < offset),
                 "views are published in order"
             );
+            let mut view = view;
             if let Some(member) = &mut self.member {
                 member.session.hurry();
+                view = member.lease.with_heirs(&view);
             }
             let is_live = view.is_live();
             out.push(Message::Published(view));
@@ -359,6 +378,9 @@ impl Quorum {
     ) {
         let asker = self.asked.remove(&number);
         let asker = asker.expect("the controller answers what it was asked, once");
+        if let Some(member) = &mut self.member {
+            member.lease.answered(number, &reply, offset);
+        }
         match (asker, &reply) {
             (Asker::Quorum, ControllerReply::RegisterBroker(Ok(_))) => {
                 self.registered = Some(offset);
@@ -460,6 +482,9 @@ fn refuse(input: QuorumInput, out: &mut Vec<Message>) {
         QuorumInput::Peer { .. }
         | QuorumInput::Greeting(_)
         | QuorumInput::Heartbeat(_)
+        | QuorumInput::Pong(_)
+        | QuorumInput::Probe(..)
+        | QuorumInput::Resigned(..)
         | QuorumInput::Presence { .. }
         | QuorumInput::Reports(_)
         | QuorumInput::Stuck(..)

@@ -20,6 +20,7 @@ mod partition;
 mod produce;
 mod pulse;
 mod report;
+mod resignation;
 mod restore;
 #[cfg(test)]
 mod tests;
@@ -72,6 +73,7 @@ use operations::Lookups;
 use partition::Partition;
 pub use partition::PartitionStatus;
 use pulse::Pulse;
+use resignation::Resignations;
 use throttle::Throttles;
 pub use traffic::Traffic;
 use transactions::TxnTraffic;
@@ -109,6 +111,8 @@ pub enum ShardInput {
     Disk(DiskDone),
     /// New metadata.
     View(Arc<ClusterView>, Arc<MetadataDelta>),
+    /// The controller fences this broker for its silence no sooner than this.
+    Lease(Mono),
     /// For the metadata log, which this shard hosts.
     Persist(MetadataWrite),
     /// The answer to a Fetch of this shard; nothing if the connection is lost.
@@ -225,6 +229,7 @@ pub struct Shard {
     txn_coordinators: TxnCoordinators,
     txn: TxnTraffic,
     leading: Leading,
+    resignations: Resignations,
     following: Following,
     /// News for the controller from this step.
     reports: Vec<PartitionReport>,
@@ -320,6 +325,7 @@ impl Shard {
             logs: BTreeMap::new(),
             txn: TxnTraffic::default(),
             leading: Leading::default(),
+            resignations: Resignations::default(),
             following: Following::default(),
             reports: Vec::new(),
             damage: Damage::default(),
@@ -343,7 +349,11 @@ impl Shard {
     /// Takes one input; what is to be done goes to `out`.
     pub fn step(&mut self, now: Now, input: ShardInput, out: &mut ShardOutputs) {
         let is_of_clients = matches!(input, ShardInput::Requests(_) | ShardInput::EndTurn);
+        if !matches!(input, ShardInput::Lease(_)) {
+            self.check_lease(now, out);
+        }
         match input {
+            ShardInput::Lease(until) => self.take_lease(now, until, out),
             ShardInput::Requests(requests) => {
                 self.asked += 1;
                 for request in requests {
@@ -437,6 +447,7 @@ impl Shard {
         let replication = [
             self.pulse.due,
             self.leading.check_at,
+            self.resignations.deadline(),
             self.throttles.due,
             self.following.deadline(),
         ];

@@ -61,7 +61,12 @@ pub struct ClusterView {
     pub voters: Arc<[NodeId]>,
     /// Raft's leader in the term of the image, if this node knew it.
     pub controller: Option<NodeId>,
+    /// The partitions that this node leads in the image, and has resigned for. Only the views of frontends have any.
+    pub heirs: Arc<Heirs>,
 }
+
+/// Partitions for which a leader without a lease has resigned, each with the replica that may lead it by now.
+pub type Heirs = BTreeMap<TopicPartition, NodeId>;
 
 /// What [`Layers`] borrow where nothing was set.
 static NO_OVERRIDES: BTreeMap<String, String> = BTreeMap::new();
@@ -191,6 +196,7 @@ impl ViewBuilder {
             is_current,
             voters: Arc::clone(&self.voters),
             controller: self.controller,
+            heirs: Arc::default(),
             topics_version: self.topics_version,
             broker: BrokerConfig::resolve(&Layers::of_static(&self.static_broker)),
             static_broker: Arc::clone(&self.static_broker),

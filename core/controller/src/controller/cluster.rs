@@ -10,6 +10,7 @@ use crate::heartbeat::Heartbeat;
 use crate::image::MetadataImage;
 use crate::members::{Member, Roles};
 use crate::moves::growth::Factors;
+use crate::peer_message::PeerMessage;
 use crate::record::{MetadataRecord, encode_batch};
 use crate::request::{RegisterBroker, RequestError};
 use crate::succession::Succession;
@@ -30,6 +31,15 @@ impl Controller {
             self.image.live_epoch(*voter).is_some() || self.seats().iter().any(has_no_session)
         });
         live.filter(|node| *node != self.config.node_id && !self.gone.contains_key(node))
+    }
+
+    pub(super) fn hear_voter(&mut self, message: PeerMessage) {
+        let is_from_leader = message.is_from_leader();
+        self.consensus.step(message);
+        let leader = self.consensus.leader().filter(|_| is_from_leader);
+        if let Some(leader) = leader.filter(|it| *it != self.config.node_id) {
+            self.predecessor = Some((leader, self.now));
+        }
     }
 
     pub(super) fn node_gone(&mut self, node_id: NodeId, cause: Cause) {

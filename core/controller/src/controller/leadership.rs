@@ -49,6 +49,9 @@ impl Controller {
             }),
             applicants: BTreeMap::new(),
         });
+        if let Some((predecessor, (failover, _))) = self.predecessor.take().zip(self.failover()) {
+            failover.succeed(predecessor);
+        }
         let mut records = Vec::from_iter(self.first_members());
         if self.image.cluster_id().is_none() {
             records.extend(self.founding_records());

@@ -1,16 +1,19 @@
-//! Which brokers run, as far as the active controller knows. Sessions are soft state: a new controller grants every broker a
-//! full one. A wrong verdict costs an election, never a record.
+//! Which brokers run, as far as the active controller knows. Sessions are soft state: a new controller grants every broker but
+//! its predecessor a full one. A wrong verdict costs an election, never a record.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_model::{Mono, NodeId, Offset};
+use chronik_model::{Mono, NodeId, Offset, mutant};
 
 use crate::cause::Cause;
 use crate::image::MetadataImage;
 
 /// A longer time between two looks at the clock means that the controller stood still.
 const LONGEST_PAUSE: Duration = Duration::from_millis(300);
+
+/// The former controller has at least this long to greet its successor.
+const LEAST_GRACE: Duration = Duration::from_secs(1);
 
 /// See the module.
 #[derive(Debug)]
@@ -21,6 +24,8 @@ pub(super) struct Sessions {
     /// How long this controller has been listening, without its own pauses.
     listened: Duration,
     sessions: BTreeMap<NodeId, Session>,
+    /// The former controller, and how long it had been silent when this one began.
+    predecessor: Option<(NodeId, Duration)>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -38,7 +43,24 @@ impl Sessions {
             now,
             listened: Duration::ZERO,
             sessions: BTreeMap::new(),
+            predecessor: None,
         }
+    }
+
+    /// This node last heard from the former controller at this time. Its session counts from then (rule M6).
+    pub(super) fn succeed(&mut self, node_id: NodeId, heard: Mono) {
+        if !mutant!(PredecessorGetsWholeSession) {
+            self.predecessor = Some((node_id, self.now.since(heard)));
+        }
+    }
+
+    /// Whether a broker that this controller has never heard of may still greet it.
+    fn is_awaited(&self, node_id: NodeId) -> bool {
+        let silent = self.predecessor.filter(|(former, _)| *former == node_id);
+        let left = self
+            .timeout
+            .saturating_sub(silent.map_or(Duration::ZERO, |it| it.1));
+        self.listened < left.max(LEAST_GRACE.min(self.timeout))
     }
 
     /// Time passes. A pause of the controller does not count against brokers: their heartbeats wait in its sockets.
@@ -89,11 +111,37 @@ impl Sessions {
             let cause = match (self.sessions.get(&node_id), gone.get(&node_id)) {
                 (Some(Session::Over(cause)), _) | (_, Some(cause)) => *cause,
                 (Some(Session::Heard { at, .. }), None) if !is_expired(*at) => continue,
-                (None, None) if !is_expired(Duration::ZERO) => return Vec::new(),
+                (None, None) if self.is_awaited(node_id) => return Vec::new(),
                 (Some(Session::Heard { .. }) | None, None) => Cause::Silent,
             };
             verdicts.push((node_id, cause));
         }
         verdicts
     }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_session_of_the_former_controller_counts_from_its_last_word() {
+        let at = |ms| Mono(0).plus_ms(ms);
+        let awaited_ms = |node, silent_ms: i64| {
+            let mut sessions = Sessions::new(at(9_000), Duration::from_secs(3));
+            sessions.succeed(NodeId(1), at(9_000 - silent_ms));
+            (0..).step_by(100).find(|ms| {
+                sessions.advance(at(9_000 + ms));
+                !sessions.is_awaited(NodeId(node))
+            })
+        };
+        assert_eq!(awaited_ms(1, 1_400), Some(1_600));
+        assert_eq!(awaited_ms(1, 8_000), Some(1_000));
+        assert_eq!(awaited_ms(2, 1_400), Some(3_000));
+    }
+
+    chronik_model::killed_by!(
+        PredecessorGetsWholeSession,
+        the_session_of_the_former_controller_counts_from_its_last_word
+    );
 }

@@ -65,6 +65,12 @@ impl<'a> Addresses<'a> {
         self.endpoint(leader).ok_or(ErrorCode::ListenerNotFound)
     }
 
+    /// The replica that may lead a partition for which this node has resigned, unless it is known to be fenced.
+    pub(crate) fn heir(self, partition: TopicPartition) -> Option<NodeEndpoint<'a>> {
+        let heir = self.view.heirs.get(&partition);
+        self.endpoint(*heir.filter(|heir| self.is_live(**heir))?)
+    }
+
     /// The leader that metadata shows. A topic that is being restored has none, so its clients wait.
     ///
     /// # Errors

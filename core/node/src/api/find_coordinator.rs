@@ -3,11 +3,12 @@
 //! - v0 knows groups only, v1 adds key types, v4 takes many keys (KIP-699), v6 share groups.
 //! - A group's coordinator is the leader of its partition of `__consumer_offsets`, and that of a transactional id the leader of
 //!   its partition of `__transaction_state`. The first request for either creates the topic and is answered once it is there.
+//! - A leader that has resigned names its heir (rule L3).
 //! - Share groups and unknown key types are INVALID_REQUEST.
 
-use chronik_model::ErrorCode;
 use chronik_model::batch::partition_for_group;
 use chronik_model::rights::Operation::{ClusterAction, Describe};
+use chronik_model::{ErrorCode, TopicPartition};
 use chronik_protocol::NodeEndpoint;
 use chronik_protocol::messages::find_coordinator_response::Coordinator;
 use chronik_protocol::messages::{
@@ -153,8 +154,17 @@ fn leader<'a>(
         let message = format!("the topic of {kind}s can not be created at the moment");
         return Err(unavailable(message));
     };
-    let partition = topic.partition(partition_for_group(key, topic.partitions.len()));
-    let leader = partition.and_then(|partition| context.addresses().leader(partition).ok());
+    let id = TopicPartition {
+        topic_id: topic.id,
+        partition: partition_for_group(key, topic.partitions.len()),
+    };
+    let addresses = context.addresses();
+    let leader = if context.view.heirs.contains_key(&id) {
+        addresses.heir(id)
+    } else {
+        let partition = topic.partition(id.partition);
+        partition.and_then(|partition| addresses.leader(partition).ok())
+    };
     let message = || format!("the {kind}'s partition has no leader at the moment");
     leader.ok_or_else(|| unavailable(message()))
 }

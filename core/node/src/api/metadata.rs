@@ -10,6 +10,7 @@
 //! - Fenced brokers are left out. A partition without a live leader is LEADER_NOT_AVAILABLE. One whose leader lacks
 //!   the client's listener is LISTENER_NOT_FOUND from v6.
 //! - A topic that is being restored has no leaders.
+//! - A leader that has resigned names its heir to the clients that it has refused (`frontend/refusals.rs`).
 //! - v5 lists offline replicas; v7 has leader epochs (KIP-320); v8 has
 //!   authorized operations on request (KIP-430), those of the cluster up to v10 only.
 //! - The controller is this broker: it hands requests on to the active one. A broker that stops names another.
@@ -21,7 +22,7 @@ use chronik_controller::{
     ControllerReply, ControllerRequest, CreateTopics, NewTopic, PartitionImage, TopicImage,
 };
 use chronik_model::rights::Operation::{Create, Describe};
-use chronik_model::{ErrorCode, TopicId, TopicName};
+use chronik_model::{ErrorCode, PartitionIndex, TopicId, TopicName, TopicPartition};
 use chronik_protocol::TopicRef;
 use chronik_protocol::messages::metadata_request::MetadataRequestTopic;
 use chronik_protocol::messages::metadata_response::{
@@ -325,8 +326,14 @@ fn describe_partition(
     partition: &PartitionImage,
 ) -> MetadataResponsePartition {
     let addresses = context.addresses();
+    let id = TopicPartition {
+        topic_id: topic.id,
+        partition: PartitionIndex(index),
+    };
+    let is_refused = context.refusals.binary_search(&id).is_ok();
+    let heir = is_refused.then(|| addresses.heir(id)).flatten();
     let (error, leader) = match addresses.shown_leader(topic, partition) {
-        Ok(leader) => (ErrorCode::None, BrokerId(leader.node_id.0)),
+        Ok(leader) => (ErrorCode::None, BrokerId(heir.unwrap_or(leader).node_id.0)),
         Err(error) if version >= FIRST_VERSION_WITH_LISTENER_NOT_FOUND => (error, NO_LEADER),
         Err(_) => (ErrorCode::LeaderNotAvailable, NO_LEADER),
     };

@@ -122,6 +122,7 @@ impl Frontend {
         let client = self.client(id);
         ask(&Context {
             departed: &[],
+            refusals: &[],
             view: &self.view,
             identity: &self.config.identity,
             loggers: &self.config.loggers,

@@ -10,6 +10,7 @@ use super::departed::Departed;
 use super::fetch::{FetchSlot, FollowerSession};
 use super::logins::Gate;
 use super::quotas::Meter;
+use super::refusals::Refusals;
 use super::slots::Slot;
 use crate::messages::{Client, ConnectionId, Pieces};
 
@@ -33,12 +34,16 @@ pub(crate) struct Connection {
     pub(super) forwards: bool,
     /// A request waits for the controller or for other nodes: later ones go to the backlog.
     pub(super) barrier: bool,
+    /// The first frame of the backlog was looked at before, and has waited for other brokers.
+    pub(super) has_waited: bool,
     /// Frames that arrived behind a barrier.
     pub(super) backlog: VecDeque<Bytes>,
     /// The timer for Produce requests: its deadline, and the number of the request that set it.
     pub(super) produce_timer: Option<(Mono, u64)>,
     /// The brokers that were last fenced while this connection was open.
     pub(super) departed: Option<Arc<Departed>>,
+    /// Set once a Produce or a Fetch has failed for a partition with followers that this node leads.
+    pub(super) refusals: Option<Box<Refusals>>,
     /// Set once a follower has opened a fetch session here.
     pub(super) follower: Option<Box<FollowerSession>>,
     /// Set once there were quotas while it asked.
@@ -63,9 +68,11 @@ impl Connection {
             is_introduced: false,
             forwards,
             barrier: false,
+            has_waited: false,
             backlog: VecDeque::new(),
             produce_timer: None,
             departed: None,
+            refusals: None,
             follower: None,
             meter: None,
             slots: VecDeque::new(),
@@ -80,6 +87,12 @@ impl Connection {
     pub(super) fn find(table: &mut [Option<Self>], id: ConnectionId) -> Option<&mut Self> {
         let place = table.get_mut(id.index as usize)?;
         place.as_mut().filter(|connection| connection.id == id)
+    }
+
+    /// Puts a Metadata or FindCoordinator request back, as a barrier.
+    pub(super) fn hold(&mut self, frame: &Bytes) {
+        (self.barrier, self.has_waited) = (true, true);
+        self.backlog.push_front(frame.clone());
     }
 
     /// Takes the next slot and returns its number.

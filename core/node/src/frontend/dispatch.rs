@@ -29,7 +29,7 @@ impl Frontend {
             connection.backlog.push_back(frame);
             return;
         }
-        let forwards = connection.forwards;
+        let (forwards, has_waited) = (connection.forwards, connection.has_waited);
         if let Some(gate) = &connection.gate
             && !gate.door.lets_pass(now.mono, &frame)
             && !self.knock(now, (id, &frame), out)
@@ -39,7 +39,7 @@ impl Frontend {
         if forwards && self.hold_produce(id, &frame) {
             return;
         }
-        if self.throttles.is_on {
+        if self.throttles.is_on && !has_waited {
             self.count_request(now, id, &frame);
         }
         if let Err(reason) = self.request(now, id, &frame, out) {
@@ -69,7 +69,7 @@ impl Frontend {
             return self.refuse_version(id, &header);
         };
         if matches!(row.key, ApiKey::Metadata | ApiKey::FindCoordinator)
-            && self.hold_metadata(id, frame)
+            && (self.probe_first(now, (id, frame), out) || self.hold_metadata(id, frame))
         {
             return Ok(());
         }
@@ -102,7 +102,9 @@ impl Frontend {
                 let call = self.note_call(id, &header);
                 let (view, client) = (Arc::clone(&self.view), self.client(id));
                 let departed = self.departed(now, id);
+                let refusals = self.refusals(now, id);
                 let context = Context {
+                    refusals: &refusals,
                     departed: departed.as_ref().map_or(&[], |it| it.brokers.as_slice()),
                     view: &view,
                     identity: &self.config.identity,

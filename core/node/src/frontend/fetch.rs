@@ -436,6 +436,12 @@ impl Frontend {
                 failed,
             });
         }
+        if failed && slot.replica.is_none() {
+            let parts = slot.wanted.iter().zip(slot.found.iter().flatten());
+            let refused = parts.filter(|(_, found)| found.error == ErrorCode::NotLeaderOrFollower);
+            let refused: Vec<_> = refused.filter_map(|(it, _)| it.partition).collect();
+            self.note_refusals(now, ticket.connection, &refused);
+        }
         let reply = self.encode_fetch(ticket.connection, *slot);
         self.fill(ticket, reply, out);
     }

@@ -171,6 +171,7 @@ impl Frontend {
         let (client, allowance) = (self.client(id), self.fetch_allowance(id));
         let context = Context {
             departed: &[],
+            refusals: &[],
             view: &self.view,
             identity: &self.config.identity,
             loggers: &self.config.loggers,

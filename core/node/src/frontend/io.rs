@@ -36,6 +36,8 @@ pub enum FrontendInput {
     View(Arc<ClusterView>),
     /// The link to another node has just ended.
     Suspect(NodeId),
+    /// The answer to the [`QuorumInput::Probe`] with this time: the other brokers ran after it.
+    Probed(chronik_model::Mono),
     /// New levels of the log.
     Loggers(Arc<Loggers>),
     /// The newest keys of the issuer of bearer tokens, for the listener with this index.

@@ -316,6 +316,9 @@ impl Frontend {
             Err(error) => Some(Err(error)),
         };
         self.observe(observed);
+        if !refused.is_empty() {
+            self.note_refusals(now, ticket.connection, &refused);
+        }
         self.count_refused(refused, out);
         if let Some(reply) = untold {
             self.fill(ticket, reply, out);

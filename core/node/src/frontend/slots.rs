@@ -193,6 +193,7 @@ impl Frontend {
         let client = self.client(ticket.connection);
         let context = Context {
             departed: &[],
+            refusals: &[],
             view: &view,
             identity: &self.config.identity,
             loggers: &self.config.loggers,

@@ -46,8 +46,7 @@ impl Frontend {
         };
         suspects.held.push(id);
         let connection = self.connection(id).expect("a request has a connection");
-        connection.barrier = true;
-        connection.backlog.push_front(frame.clone());
+        connection.hold(frame);
         true
     }
 

@@ -36,6 +36,7 @@ impl Timers {
 
 impl Frontend {
     pub(super) fn tick(&mut self, now: Now, out: &mut Vec<FrontendOutput>) {
+        self.expire_probes(now, out);
         self.review_suspects(now, out);
         self.expire_forwarded(now, out);
         self.expire_logins(now, out);

@@ -9,7 +9,7 @@
 //! paused process keeps its connections: sessions and Raft's timeout deal with that.
 
 use chronik_controller::Cause;
-use chronik_model::Mono;
+use chronik_model::{Mono, NodeId};
 
 use super::LinkId;
 
@@ -21,11 +21,28 @@ const LAST_BACKOFF_MS: i64 = 1_000;
 const ENDED_MS: i64 = 500;
 const REFUSALS: u32 = 2;
 
+/// What the answer to a ping proves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Pong {
+    /// Who has answered.
+    pub node_id: NodeId,
+    /// When the ping left.
+    pub ping: Mono,
+    /// When the last heartbeat left that it has followed on its connection, unless an earlier ping did.
+    pub heartbeat: Option<Mono>,
+}
+
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Watch {
     /// When the next ping leaves, on a new connection if need be; `None` while one is unanswered.
     ping_at: Option<Mono>,
+    /// When the last ping left, and the heartbeat before it.
+    pinged: (Mono, Option<Mono>),
+    /// When the last heartbeat left on this node's connection, if no ping has followed it yet.
+    heartbeat: Option<Mono>,
+    /// The next ping does not wait for its time.
+    is_urgent: bool,
     backoff_ms: i64,
     /// Connects in a row that were refused.
     refusals: u32,
@@ -42,6 +59,9 @@ impl Watch {
     pub(super) const fn new(now: Mono) -> Self {
         Self {
             ping_at: Some(now),
+            pinged: (now, None),
+            heartbeat: None,
+            is_urgent: false,
             backoff_ms: 0,
             refusals: 0,
             answers: false,
@@ -62,18 +82,38 @@ impl Watch {
 
     /// Whether a ping is to leave now.
     pub(super) fn take_ping(&mut self, now: Mono) -> bool {
-        self.ping_at.take_if(|due| *due <= now).is_some()
+        let is_due = self.ping_at.take_if(|due| *due <= now || self.is_urgent);
+        if is_due.is_some() {
+            (self.pinged, self.is_urgent) = ((now, self.heartbeat.take()), false);
+        }
+        is_due.is_some()
     }
 
-    pub(super) fn answered(&mut self, now: Mono) {
+    /// A heartbeat has left on this node's connection. A ping follows as soon as it may.
+    pub(super) const fn heartbeat_left(&mut self, now: Mono) {
+        (self.heartbeat, self.is_urgent) = (Some(now), true);
+    }
+
+    /// Somebody wants to know whether the node still runs. Without a connection the back-off holds.
+    pub(super) const fn hurry(&mut self) {
+        self.is_urgent |= self.answers;
+    }
+
+    pub(super) fn answered(&mut self, now: Mono, node_id: NodeId) -> Pong {
         assert!(self.ping_at.is_none(), "one ping is on its way at a time");
         (self.answers, self.refusals, self.backoff_ms) = (true, 0, 0);
         self.ping_at = Some(now.plus_ms(PING_MS));
+        let (ping, heartbeat) = self.pinged;
+        Pong {
+            node_id,
+            ping,
+            heartbeat,
+        }
     }
 
     /// This node's connection has ended, or did not come about.
     pub(super) fn outbound_lost(&mut self, now: Mono, is_refused: bool) {
-        self.answers = false;
+        (self.answers, self.heartbeat, self.is_urgent) = (false, None, false);
         self.refusals = if is_refused {
             self.refusals.saturating_add(1)
         } else {

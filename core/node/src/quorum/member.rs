@@ -6,7 +6,9 @@ use chronik_controller::{Cause, ControllerInput, DirectoryId, PartitionReport, P
 use chronik_model::{Mono, NodeId, Now};
 
 use super::Quorum;
+use super::lease::Lease;
 use super::membership::Membership;
+use super::probes::Probes;
 use super::session::Session;
 use crate::directory::DirectoryInput;
 use crate::formation::Formation;
@@ -22,6 +24,8 @@ const HAND_OVER_MS: i64 = 3_000;
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) session: Session,
+    pub(super) lease: Lease,
+    pub(super) probes: Probes,
     pub(super) membership: Membership,
     /// When Raft is told that time has passed.
     pub(super) next_tick: Mono,
@@ -39,6 +43,8 @@ impl Member {
     pub(super) fn new(now: Mono, formation: Formation) -> Self {
         Self {
             session: Session::default(),
+            lease: Lease::default(),
+            probes: Probes::default(),
             membership: Membership::new(formation),
             next_tick: now.plus_ms(TICK_MS),
             hand_over_by: None,
@@ -135,6 +141,10 @@ impl Quorum {
                 .session
                 .heartbeat(now.mono, controller, view, is_outdated)
         });
+        if heartbeat.is_some() {
+            let is_own = controller.0 == self.node_id;
+            self.member().lease.heartbeat_left(now.mono, is_own);
+        }
         match (heartbeat, controller.0) {
             (Some(heartbeat), to) if to == self.node_id => {
                 self.tell(now, ControllerInput::Heartbeat(heartbeat))

@@ -31,6 +31,10 @@ impl Publications {
         self.views.back()
     }
 
+    pub(super) fn shards(&self) -> impl Iterator<Item = ShardId> {
+        (0..).map(ShardId).take(self.taken.len())
+    }
+
     pub(super) fn begin(
         &mut self,
         view: &Arc<ClusterView>,
@@ -38,7 +42,7 @@ impl Publications {
         out: &mut Vec<Message>,
     ) {
         self.views.push_back(Arc::clone(view));
-        for shard in (0..).map(ShardId).take(self.taken.len()) {
+        for shard in self.shards() {
             let input = ShardInput::View(Arc::clone(view), Arc::clone(delta));
             out.push(Message::Shard(shard, input));
         }

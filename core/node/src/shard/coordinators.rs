@@ -145,6 +145,11 @@ impl<C: Coordinator> Coordinators<C> {
         self.hosted.values().flat_map(deadlines).min()
     }
 
+    #[cfg(test)]
+    pub(super) fn hosts(&self, slot: LogSlot) -> bool {
+        self.hosted.contains_key(&slot)
+    }
+
     fn get_mut(&mut self, slot: LogSlot) -> &mut Hosted<C> {
         let hosted = self.hosted.get_mut(&slot);
         hosted.expect("only coordinators that are hosted do anything")

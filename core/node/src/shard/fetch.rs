@@ -108,6 +108,9 @@ struct ColdFetch {
 
 impl Shard {
     pub(super) fn fetch(&mut self, now: Now, mut fetch: FetchParts, out: &mut ShardOutputs) {
+        if let Some(follower) = fetch.replica {
+            self.note_attendance(now, follower, fetch.ticket);
+        }
         let fed = self.feeds.begin_round(&mut fetch);
         let fetch_id = self.cold.ticket();
         let mut parts = Vec::with_capacity(fetch.parts.len());
@@ -264,7 +267,13 @@ impl Shard {
             // A new log start is news, too.
             fetched.more = part.log_start < fetched.log_start;
         }
-        isolated(fetch, fetched, bound)
+        let (mut fetched, bound) = isolated(fetch, fetched, bound);
+        let has_read_all = fetched.error.is_none() && part.offset >= bound;
+        if self.led(slot).has_resigned && follower.is_none() && has_read_all {
+            // If there is more, another replica has it (rule L3).
+            (fetched.error, fetched.diverging) = (ErrorCode::NotLeaderOrFollower, None);
+        }
+        (fetched, bound)
     }
 
     /// Where reading ends: consumers see what is committed, followers what the leader has begun to write.

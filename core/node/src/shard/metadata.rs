@@ -89,6 +89,7 @@ impl Shard {
             self.follow_settings(now.mono, &view);
         }
         self.review_throttles(now.mono, &view);
+        self.review_lease(now, true, out);
         self.redirect_transactions();
         self.coordinators_see(now, &view, delta, out);
         let taken = QuorumInput::ViewTaken(self.config.id);

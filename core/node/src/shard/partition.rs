@@ -34,6 +34,8 @@ pub(super) struct Partition {
     pub(super) traffic: Traffic,
     /// A restore is filling the log. Clients with old metadata are refused as by a follower.
     pub(super) is_restoring: bool,
+    /// The lease is over, and another replica may lead by now (rule L2).
+    pub(super) has_resigned: bool,
 }
 
 /// A lookup of the newest record, which may not be durable yet.
@@ -69,7 +71,13 @@ impl Partition {
             beginnings: Beginnings::default(),
             traffic: Traffic::default(),
             is_restoring: false,
+            has_resigned: false,
         }
+    }
+
+    /// Whether producers and coordinators of transactions may append.
+    pub(super) const fn is_open(&self) -> bool {
+        !self.is_restoring && !self.has_resigned
     }
 
     /// Answers all that waits for records to become durable: that is not to be expected any more.

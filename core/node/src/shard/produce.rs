@@ -76,7 +76,7 @@ impl Shard {
             .get(&part.partition)
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
         let led = self.led(slot);
-        if led.is_restoring {
+        if !led.is_open() {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         let replica = &led.replica;

@@ -39,6 +39,9 @@ impl Shard {
         if !led.is_restoring {
             return Err(ErrorCode::InvalidRequest);
         }
+        if led.has_resigned {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
         if !led.replica.has_min_isr() {
             return Err(ErrorCode::NotEnoughReplicas);
         }

@@ -13,6 +13,7 @@ use super::elections::Elections;
 use super::excuse::{Excuse, Excuses};
 use super::partition::{Batch, Members, Partition, Replica};
 use super::quorum::{EntryId, QuorumChecker};
+use super::resignations::Resignations;
 use super::rule::{Rule, Violation};
 use crate::actor::BrokerId;
 use crate::history::{Happening, Place};
@@ -32,6 +33,7 @@ pub(super) struct ClusterChecker {
     pub(super) elections: Elections,
     pub(super) excuses: Excuses,
     pub(super) quorum: QuorumChecker,
+    pub(super) resignations: Resignations,
     /// Those of the newest metadata.
     partitions: BTreeMap<Place, Partition>,
     /// Brokers whose process is registered. Of others, the controller may not know that they have died.
@@ -122,6 +124,8 @@ impl ClusterChecker {
 
     /// Looks at the logs that a step has changed.
     pub(super) fn stepped(&mut self, step: &ShardStep<'_>) -> Result<(), Violation> {
+        let resigns = (self.resignations).stepped(step, self.elections.has_seen_fault)?;
+        self.elections.count("resignations", resigns);
         let Some(seen) = self.registered.get_mut(&step.broker) else {
             return Ok(());
         };
@@ -144,6 +148,8 @@ impl ClusterChecker {
             }
         }
         changed.into_iter().try_for_each(|(log, before, now)| {
+            let (who, place) = ((step.now, step.broker), log.partition.into());
+            self.resignations.changed(who, place, (before, now))?;
             let verdict = self.changed(step.broker, log, before, now);
             verdict.map_err(|what| broken(step.now, log.partition.into(), &what))
         })

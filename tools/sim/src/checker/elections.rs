@@ -12,6 +12,7 @@ const NAMES: &[&str] = &[
     "isr-shrinks",
     "isr-shrinks-by-leader",
     "partitions-without-leader",
+    "resignations",
     "rollbacks-of-unspread-entries",
     "truncations",
     "unsynced-records-lost",

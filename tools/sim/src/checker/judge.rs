@@ -149,6 +149,12 @@ impl Watch for Judge {
         })
     }
 
+    fn out_of_touch(&mut self, at: Mono, broker: BrokerId, until: Mono) {
+        if let Some(cluster) = &mut self.cluster {
+            cluster.resignations.out_of_touch(at, broker, until);
+        }
+    }
+
     fn answers(&mut self, at: Mono, broker: BrokerId, actor: ActorId) {
         if self.cluster.is_some() {
             self.checker.answers(at, broker, actor);
@@ -188,6 +194,9 @@ impl Watch for Judge {
                 cluster.elections.has_seen_fault = true;
                 self.gaps
                     .fault(entry.at, fault, cluster.led_by(fault.broker));
+            }
+            (Some(cluster), Event::World(Happening::Healed), _) => {
+                cluster.resignations.healed(entry.at);
             }
             (Some(_), Event::Fact(fact), Some(actor)) => self.gaps.fact(entry.at, actor, fact),
             _ => {}

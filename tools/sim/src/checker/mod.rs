@@ -17,6 +17,7 @@
 //! | `partition` | what the replicas of one partition have of its committed records |
 //! | `quorum` | whether the leader of the quorum has every committed entry |
 //! | `leaders` | who leads a partition in which epoch |
+//! | `resignations` | whether a leader that is out of touch stops writing |
 //! | `elections` | changes of leaders and ISRs, which are also counted |
 //!
 //! Two things decide what is binding. *When it was asked*: an answer has to know of everything that
@@ -39,6 +40,7 @@ mod quorum;
 mod records;
 mod replay;
 mod replica;
+mod resignations;
 mod restore;
 mod rule;
 mod scan;

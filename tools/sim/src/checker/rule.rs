@@ -77,6 +77,8 @@ pub enum Rule {
     Leaders,
     /// Without a fault nobody is elected or leaves an ISR.
     NeedlessElection,
+    /// A leader that is out of touch stops writing.
+    Resignation,
     /// One offset of the metadata log, one state of the cluster.
     Metadata,
     /// What is below the high watermark is the same on all replicas in sync.
@@ -93,7 +95,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule.
-    pub const ALL: [Self; 41] = [
+    pub const ALL: [Self; 42] = [
         Self::Lost,
         Self::Withdrawn,
         Self::Unseen,
@@ -129,6 +131,7 @@ impl Rule {
         Self::Controllers,
         Self::Leaders,
         Self::NeedlessElection,
+        Self::Resignation,
         Self::Metadata,
         Self::Replicas,
         Self::Coordinator,
@@ -315,7 +318,12 @@ impl Rule {
             ),
             Self::NeedlessElection => (
                 "needless election",
-                "Before the first fault no leader changes and no replica leaves an ISR.",
+                "Before the first fault no leader changes or resigns, and no replica leaves an ISR.",
+            ),
+            Self::Resignation => (
+                "deposed leader writes",
+                "A leader that was paused or cut off from all other brokers for a session timeout, and has a successor, \
+                 appends nothing more.",
             ),
             Self::Metadata => (
                 "metadata differ",

@@ -53,11 +53,18 @@ impl Host {
                 return stage.on_network(|network, times| network.halve(times, id, &mut rng)) > 0;
             }
             FaultKind::Clog => stage.network.clog(self.id, until, &mut rng),
-            FaultKind::Pause if self.is_up() => self.paused_until = until,
+            FaultKind::Pause if self.is_up() => {
+                self.paused_until = until;
+                stage.watch.out_of_touch(stage.now, self.id, until);
+            }
             FaultKind::Stall if self.is_up() => self.stalled_until = until,
             FaultKind::Hang if self.is_up() => self.hangs_until = until,
             FaultKind::Hang | FaultKind::Pause | FaultKind::Stall => return false,
-            FaultKind::Cut => stage.network.cut(self.id, until, &mut rng),
+            FaultKind::Cut => {
+                if stage.network.cut(self.id, until, &mut rng) {
+                    stage.watch.out_of_touch(stage.now, self.id, until);
+                }
+            }
             FaultKind::Clock => {
                 let most = u64::try_from(2 * HOUR_MS).unwrap_or(0);
                 let leap = i64::try_from(rng.below(most)).unwrap_or(0) - HOUR_MS;

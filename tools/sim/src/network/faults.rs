@@ -46,8 +46,9 @@ impl Network {
         }
     }
 
-    /// Bytes stand still until a time between a broker and one or all others, in one direction or both.
-    pub(crate) fn cut(&mut self, broker: BrokerId, until: Mono, rng: &mut Rng) {
+    /// Bytes stand still until a time between a broker and one or all others, in one direction or both. Returns
+    /// whether it is all.
+    pub(crate) fn cut(&mut self, broker: BrokerId, until: Mono, rng: &mut Rng) -> bool {
         let one = rng.below(u64::from(self.brokers().max(2)) - 1);
         let is_alone = rng.below(2) == 0;
         let ways = rng.below(4);
@@ -61,6 +62,7 @@ impl Network {
                 self.cut_one_way(pair, until);
             }
         }
+        is_alone
     }
 
     /// Bytes from the first broker to the second stand still until a time.

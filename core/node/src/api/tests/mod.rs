@@ -9,6 +9,7 @@ mod farewell;
 mod features;
 mod forwarding;
 mod groups;
+mod heirs;
 mod listeners;
 mod logins;
 mod markers;
@@ -338,6 +339,7 @@ fn context<'a>(view: &'a ClusterView, identity: &'a Identity) -> Context<'a> {
         client: &NOBODY,
         trail: Trail::default(),
         departed: &[],
+        refusals: &[],
         now: Now::default(),
     }
 }

@@ -55,6 +55,12 @@ impl Shard {
         self.load_coordinators::<TransactionCoordinator>(now, out);
     }
 
+    /// Begins to load those that are new.
+    pub(in crate::shard) fn load_all_coordinators(&mut self, now: Now, out: &mut ShardOutputs) {
+        self.load_coordinators::<GroupCoordinator>(now, out);
+        self.load_coordinators::<TransactionCoordinator>(now, out);
+    }
+
     pub(in crate::shard) fn tick_all_coordinators(&mut self, now: Now, out: &mut ShardOutputs) {
         self.tick_coordinators::<GroupCoordinator>(now, out);
         self.tick_coordinators::<TransactionCoordinator>(now, out);

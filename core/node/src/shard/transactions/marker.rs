@@ -95,7 +95,7 @@ impl Shard {
         SentMarker { marker, dispatch }: &SentMarker,
     ) -> Result<(LogSlot, Offset), ErrorCode> {
         let slot = self.slots.get(&partition).copied();
-        let slot = slot.filter(|slot| !self.led(*slot).is_restoring);
+        let slot = slot.filter(|slot| self.led(*slot).is_open());
         let slot = slot.ok_or(ErrorCode::NotLeaderOrFollower)?;
         let led = self.led(slot);
         let leader_epoch = led.replica.leader_epoch();

@@ -297,6 +297,7 @@ impl Shard {
     fn has_to_wait(&self, place: Place, write: &Write) -> Result<bool, ErrorCode> {
         let (partition, producer_id) = place;
         let slot = self.slots.get(&partition);
+        let slot = slot.filter(|slot| !self.led(**slot).has_resigned);
         let log = self.held_log(*slot.ok_or(ErrorCode::NotLeaderOrFollower)?);
         let found = log.check_transaction(producer_id, write.epoch);
         let found = found.map_err(|error| error_code::of_sequence(&error))?;
