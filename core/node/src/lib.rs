@@ -65,7 +65,7 @@ pub use obstacle::Obstacle;
 pub use peers::{
     LinkId, Peer, PeerTicket, Peers, PeersConfig, PeersInput, PeersOutput, Pong, Roster,
 };
-pub use quorum::{Greeting, Quorum, QuorumInput, SnapshotWritten};
+pub use quorum::{Echo, Greeting, Quorum, QuorumInput, Sign, SnapshotWritten};
 pub use setbacks::Setback;
 pub use shard::{
     Ahead, GroupCursor, PartitionStatus, Shard, ShardConfig, ShardGauges, ShardInput, ShardOutputs,

@@ -22,7 +22,7 @@ use chronik_model::{Mono, NodeId, Now, Offset};
 
 use crate::errands::CallKind;
 use crate::messages::ShardId;
-use crate::quorum::{Greeting, QuorumInput};
+use crate::quorum::{Greeting, QuorumInput, Sign};
 use crate::wiring::Message;
 use envelope::{Envelope, Kind, encode_answer, encode_hello, encode_pong, envelope, read_envelope};
 use greetings::Greetings;
@@ -55,6 +55,8 @@ pub enum PeersInput {
     Watch,
     /// Ping every node that is connected as soon as may be; a [`QuorumInput::Pong`] follows for each that answers.
     PingAll,
+    /// Ping every node that has answered the last one; [`Sign::Echoes`] follows at once.
+    Probe,
     /// The cluster or its nodes have changed.
     Roster(Roster),
     /// Introduce this node at these addresses; [`Greeting::Answered`] or [`Greeting::Ignored`] follows for each.
@@ -220,6 +222,7 @@ impl Peers {
         match input {
             PeersInput::Watch => self.watch_all(now.mono),
             PeersInput::PingAll => self.watches.values_mut().for_each(Watch::hurry),
+            PeersInput::Probe => self.probe(now.mono, out),
             PeersInput::Roster(roster) => self.follow(now, roster, out),
             PeersInput::Greet(addresses, hello) => {
                 let frame = envelope(&self.config, Kind::Hello, (ANYBODY, 0), &hello.encode());
@@ -289,6 +292,13 @@ impl Peers {
         let id = i32::try_from(number % (1 << 31)).expect("31 bits fit");
         let frame = envelope(&self.config, Kind::Request, (to, id), &request.encode());
         self.request(now, (to, Lane::Controller), (number, id), frame, out);
+    }
+
+    fn probe(&mut self, now: Mono, out: &mut Vec<PeersOutput>) {
+        let watches = self.watches.iter_mut();
+        let echoes = watches.filter_map(|(node_id, watch)| Some((*node_id, watch.probe(now)?)));
+        let input = QuorumInput::Sign(Sign::Echoes(echoes.collect()));
+        out.push(PeersOutput::Message(Message::Quorum(input)));
     }
 
     /// Sends the pings that are due, and tells the quorum of nodes that came or went.

@@ -8,10 +8,13 @@
 //! A proxy may refuse connections for a node that runs, but the node's own connection then stands or is back at once. A
 //! paused process keeps its connections: sessions and Raft's timeout deal with that.
 
+use std::time::Duration;
+
 use chronik_controller::Cause;
 use chronik_model::{Mono, NodeId};
 
 use super::LinkId;
+use crate::quorum::Echo;
 
 /// A ping finds a connection that died without a word, and tells the other node whose connection it is.
 const PING_MS: i64 = 500;
@@ -43,6 +46,8 @@ pub(super) struct Watch {
     heartbeat: Option<Mono>,
     /// The next ping does not wait for its time.
     is_urgent: bool,
+    /// How long the slowest answer since the last probe took, if there was one.
+    round_trip: Option<Duration>,
     backoff_ms: i64,
     /// Connects in a row that were refused.
     refusals: u32,
@@ -62,6 +67,7 @@ impl Watch {
             pinged: (now, None),
             heartbeat: None,
             is_urgent: false,
+            round_trip: None,
             backoff_ms: 0,
             refusals: 0,
             answers: false,
@@ -89,6 +95,16 @@ impl Watch {
         is_due.is_some()
     }
 
+    /// What came of the pings since the last probe, if the connection stands. After an answer the next one is due.
+    pub(super) fn probe(&mut self, now: Mono) -> Option<Echo> {
+        let answered = self.round_trip.take().map(Echo::Answered);
+        if let Some(due) = self.ping_at.as_mut().filter(|_| self.answers) {
+            *due = now;
+        }
+        let awaited = Echo::Awaited(now.since(self.pinged.0));
+        self.answers.then_some(answered.unwrap_or(awaited))
+    }
+
     /// A heartbeat has left on this node's connection. A ping follows as soon as it may.
     pub(super) const fn heartbeat_left(&mut self, now: Mono) {
         (self.heartbeat, self.is_urgent) = (Some(now), true);
@@ -101,6 +117,7 @@ impl Watch {
 
     pub(super) fn answered(&mut self, now: Mono, node_id: NodeId) -> Pong {
         assert!(self.ping_at.is_none(), "one ping is on its way at a time");
+        self.round_trip = self.round_trip.max(Some(now.since(self.pinged.0)));
         (self.answers, self.refusals, self.backoff_ms) = (true, 0, 0);
         self.ping_at = Some(now.plus_ms(PING_MS));
         let (ping, heartbeat) = self.pinged;

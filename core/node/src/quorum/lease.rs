@@ -65,9 +65,11 @@ impl Lease {
         }
     }
 
-    pub(super) fn pong(&mut self, pong: Pong) {
+    fn pong(&mut self, pong: Pong, controller: Option<NodeId>) {
         self.pings.insert(pong.node_id, pong.ping);
-        self.heartbeat = self.heartbeat.max(pong.heartbeat.unwrap_or_default());
+        // Other nodes get heartbeats with complaints, or have been the controller.
+        let heartbeat = pong.heartbeat.filter(|_| controller == Some(pong.node_id));
+        self.heartbeat = self.heartbeat.max(heartbeat.unwrap_or_default());
     }
 
     /// When the newest ping left that a node has answered.
@@ -137,6 +139,11 @@ impl Lease {
 }
 
 impl Quorum {
+    pub(super) fn take_pong(&mut self, pong: Pong) {
+        let controller = self.leader();
+        self.member().lease.pong(pong, controller);
+    }
+
     /// What follows from any input in a cluster. Only a tick asks the controller, so a refusal is not repeated at once.
     pub(super) fn keep_lease(&mut self, now: Now, may_ask: bool, out: &mut Vec<Message>) {
         let (term, has_controller) = (self.term(), self.leader().is_some());

@@ -16,13 +16,14 @@ fn lease() -> Lease {
     lease
 }
 
-/// A node answers a ping that left at this time. That to node 2, the controller, followed a heartbeat.
+/// A node answers a ping that left at this time, behind a heartbeat. Node 2 is the controller.
 fn pong(lease: &mut Lease, node: i32, ms: i64) {
-    lease.pong(Pong {
+    let pong = Pong {
         node_id: NodeId(node),
         ping: at(ms),
-        heartbeat: (node == 2).then_some(at(ms)),
-    });
+        heartbeat: Some(at(ms)),
+    };
+    lease.pong(pong, Some(NodeId(2)));
 }
 
 fn end(lease: &Lease, voters: &[i32]) -> Mono {
