@@ -42,6 +42,21 @@ groups:
           summary: "{{ $value }} partitions of {{ $labels.job }} have a replica out of sync"
           description: Stop no other node. Check the node that is away or lags.
 
+      - alert: ChronikNodeSetAside
+        expr: max by (job, node_id, sickness) (chronik_set_aside) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.node_id }} of {{ $labels.job }} is set aside: {{ $labels.sickness }}"
+          description: >-
+            {{ if ne $labels.sickness "full-disk" }}It took
+            {{ with printf "max(chronik_set_aside_measured_seconds{job='%s',node_id='%s',of='own'})" $labels.job $labels.node_id | query }}{{ . | first | value | humanizeDuration }}{{ end }},
+            and the others
+            {{ with printf "max(chronik_set_aside_measured_seconds{job='%s',node_id='%s',of='others'})" $labels.job $labels.node_id | query }}{{ . | first | value | humanizeDuration }}{{ end }}.{{ end }}
+            Records of
+            {{ with printf "max(chronik_set_aside_partitions{job='%s',node_id='%s'})" $labels.job $labels.node_id | query }}{{ . | first | value }}{{ end }}
+            partitions have one copy less. Stop no other node, and check this one's disk, CPU and network.
+
       - alert: ChronikFollowerLags
         expr: max by (job, follower) (chronik_follower_lag_seconds) > 5
         for: 5m

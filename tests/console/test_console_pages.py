@@ -19,11 +19,13 @@ from browsing import Person
 from clusters import Cluster
 from confluent_kafka import Consumer, Producer
 from consoles import FROM_NETWORK, MARKUP, PATIENCE_S, SMALL_JOURNAL, Api, commit, escaped, write
+from injecting import SYNCS, WRITES, SlowCalls
 from logins import ADMIN as ADMIN_LOGIN
 from logins import PLAIN, Session, bootstrap, plain_users, round_trip, sasl_listener
 from nodes import make_nodes
 from playwright.sync_api import expect
 from shop import Shop
+from writer import Writer
 
 from clients.deadline import wait_until
 from clients.harness import REPOSITORY, ChronikBroker
@@ -380,6 +382,20 @@ def test_three_nodes_of_which_one_dies(cluster: Cluster, visit, tmp_path: Path):
     cluster.start()
     expect(other.page.get_by_role("alert")).to_have_count(0)
     other.sees("Healthy", other.page.get_by_role("banner"))
+
+
+@pytest.mark.alone
+def test_a_node_that_is_set_aside(cluster: Cluster, visit):
+    one, _, three = cluster.nodes
+    cluster.create_topic("t")
+    person = visit(one, "nodes")
+    with Writer(cluster, "t", rate=300), SlowCalls(three, [], f"{WRITES},{SYNCS}", "enter", 0.1):
+        person.sees("alive, set aside (slow-disk)", person.rows("Nodes").last)
+        person.sees("was set aside as slow", person.page.get_by_role("table", name="Elections"))
+        person.check_page()
+        person.follow("Overview")
+        blockers = person.page.get_by_role("list", name="What blocks")
+        expect(blockers).to_contain_text(re.compile(r"ode 3 is set aside: its disk took \d+.* have one copy less"))
 
 
 def test_a_failed_partition_hides_no_gap_of_the_tail(cluster: Cluster):

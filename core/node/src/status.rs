@@ -1,10 +1,10 @@
 //! Translates the metadata for the status.
 
 use chronik_controller::{
-    BrokerImage, Cause, Member, Members, MetadataImage, Office, Roles, TopicImage,
+    Aside, BrokerImage, Cause, Member, Members, MetadataImage, Office, Roles, TopicImage,
 };
 use chronik_model::NodeId;
-use chronik_status::{Election, Layout, NodeLayout, PartitionLayout, Partitions};
+use chronik_status::{Election, Layout, NodeLayout, PartitionLayout, Partitions, SetAside};
 
 use crate::view::ClusterView;
 
@@ -53,6 +53,18 @@ fn node(image: &MetadataImage, broker: &BrokerImage) -> NodeLayout {
         fenced: broker.fenced.map(Cause::name),
         since_ms: image.history().since_ms(broker.node_id),
         cordoned: image.is_cordoned(broker.node_id),
+        set_aside: image.aside(broker.node_id).map(set_aside),
+    }
+}
+
+fn set_aside(aside: &Aside) -> SetAside {
+    SetAside {
+        sickness: aside.sickness.name().to_owned(),
+        since_ms: aside.since_ms,
+        own_us: aside.own_us.into(),
+        others_us: aside.others_us.into(),
+        probation_ms: aside.probation().as_secs() * 1_000,
+        one_copy_less: Partitions::default(),
     }
 }
 

@@ -145,6 +145,10 @@ fn of_blocker(blocker: &Blocker) -> Finding {
             "nodes",
             "Check the node's disk; if that works, restart the node.",
         ),
+        Reason::SetAside => (
+            "nodes",
+            "Stop no other node. Check this one's disk, CPU and network; a restart ends its wait.",
+        ),
         Reason::Offline => (
             "disk",
             "Read the node's log, repair or replace its disk, and restart it.",

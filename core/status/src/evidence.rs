@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::mutant;
+
 use crate::layout::Layout;
 use crate::report::{Backlog, Frozen, Report, ShardsReport};
 use crate::status::{Blocker, Node, QuorumMember, QuorumStatus, Reason, list};
@@ -114,6 +116,9 @@ impl Evidence<'_> {
     /// Why the replicas of a node can not be counted on, whatever the ISR says. The ISR learns of trouble late.
     pub(crate) fn unsound(&self, id: Node) -> Vec<Blocker> {
         let mut blockers = self.unready(id);
+        let aside = self.layout.set_aside(id);
+        let aside = aside.filter(|_| !mutant!(AsideCountsAsHealed));
+        blockers.extend(aside.map(|it| it.blocker(id)));
         let Some(report) = self.reports.get(&id) else {
             return blockers;
         };

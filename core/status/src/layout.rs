@@ -5,7 +5,8 @@ use std::fmt;
 
 use chronik_model::TopicName;
 
-use crate::status::{Election, Node};
+use crate::aside::SetAside;
+use crate::status::{Election, Node, Partitions};
 
 /// The cluster at one offset of the metadata log.
 #[derive(Debug, Clone, Default)]
@@ -34,6 +35,16 @@ impl Layout {
         let partitions = self.partitions.iter();
         partitions.filter(move |partition| partition.replicas.contains(&id))
     }
+
+    /// Why a node is set aside, and which partitions go without it.
+    pub(crate) fn set_aside(&self, id: Node) -> Option<SetAside> {
+        let aside = self.nodes.get(&id)?.set_aside.clone()?;
+        let left = self.hosted_by(id).filter(|it| it.misses(id));
+        Some(SetAside {
+            one_copy_less: Partitions::of(left).unwrap_or_default(),
+            ..aside
+        })
+    }
 }
 
 /// A member. The fields are those of [`crate::NodeStatus`].
@@ -53,6 +64,8 @@ pub struct NodeLayout {
     pub since_ms: Option<i64>,
     /// It gets no new replicas.
     pub cordoned: bool,
+    /// Why it is set aside, if it is. The partitions are left out.
+    pub set_aside: Option<SetAside>,
 }
 
 /// A partition. It prints as `topic-0`.

@@ -4,6 +4,7 @@
 //!
 //! **Invariant:** a verdict is "yes" only on reports that were made after the question. What is not known counts as "no".
 
+mod aside;
 pub mod config;
 mod doctor;
 mod evidence;
@@ -19,6 +20,7 @@ mod work;
 #[cfg(test)]
 mod tests;
 
+pub use aside::SetAside;
 pub use doctor::{Finding, Level, examine};
 pub use freeze::{LOOK_INTERVAL, Stillness};
 pub use hanging::{Hanging, HangingTransaction, MOST_HANGING};

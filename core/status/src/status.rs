@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::aside::SetAside;
 use crate::hanging::Hanging;
 use crate::report::Report;
 
@@ -108,6 +109,9 @@ pub struct NodeStatus {
     pub cause: Option<String>,
     /// It gets no new replicas.
     pub cordoned: bool,
+    /// Set while it is too slow or too full to lead.
+    #[serde(default)]
+    pub set_aside: Option<SetAside>,
     /// Partitions of which it has a replica.
     pub replicas: u64,
     /// Partitions that it leads.
@@ -202,6 +206,8 @@ pub enum Reason {
     Offline,
     /// A disk is full.
     DiskFull,
+    /// A node is set aside as slow, silent or full.
+    SetAside,
     /// A thread stands still.
     Frozen,
     /// A node could not look at all of its partitions in time.

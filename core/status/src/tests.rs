@@ -115,6 +115,37 @@ fn check(change: impl FnOnce(&mut World), unsafe_for: &[Reason], unhealed_for: &
 }
 
 #[test]
+fn a_node_that_is_set_aside_is_not_healed_and_stands_in_for_nobody() {
+    let set_aside = |world: &mut World, isr: &[Node]| {
+        world.layout.partitions[0].isr = isr.to_vec();
+        world.layout.nodes.get_mut(&3).unwrap().set_aside = Some(SetAside {
+            sickness: "slow-disk".to_owned(),
+            own_us: 101_250,
+            others_us: 400,
+            probation_ms: 20_000,
+            ..SetAside::default()
+        });
+    };
+    let aside = Reason::SetAside;
+    for isr in [&[1, 2][..], &[1, 2, 3]] {
+        check(|it| set_aside(it, isr), &[TooFewInSync, aside], &[aside]);
+    }
+    let mut world = World::of(3);
+    set_aside(&mut world, &[1, 2]);
+    let status = world.status(0);
+    assert!(status.nodes[2].ready.ok && status.nodes[2].safe_to_stop.ok);
+    assert_eq!(
+        examine(&status)[0].message,
+        "node 3 is set aside: its disk took 101.2 ms, and those of the others 0.4 ms. Records of t-0 have one copy less. It returns when it has been well for 20 s"
+    );
+}
+
+chronik_model::killed_by!(
+    AsideCountsAsHealed,
+    a_node_that_is_set_aside_is_not_healed_and_stands_in_for_nobody
+);
+
+#[test]
 fn a_node_in_trouble_does_not_count_although_the_isr_has_it() {
     check(|_| (), &[], &[]);
     check(

@@ -70,6 +70,7 @@ impl Judge<'_> {
             since_ms: node.since_ms,
             cause: node.fenced.map(str::to_owned),
             cordoned: node.cordoned,
+            set_aside: evidence.layout.set_aside(id),
             replicas: hosted().count() as u64,
             leaderships: hosted().filter(|it| it.leader == Some(id)).count() as u64,
             leaderships_away: hosted().filter(is_away).count() as u64,
@@ -84,7 +85,9 @@ impl Judge<'_> {
     fn healed(&self, id: Node) -> Verdict {
         let hosted = || self.evidence.layout.hosted_by(id);
         let mut blockers = self.evidence.unsound(id);
-        if let Some(lagging) = Partitions::of(hosted().filter(|it| it.misses(id))) {
+        // That reason names these partitions.
+        let is_aside = blockers.iter().any(|it| it.reason == Reason::SetAside);
+        if let Some(lagging) = Partitions::of(hosted().filter(|it| it.misses(id) && !is_aside)) {
             blockers.push(Reason::Lagging.says(format!("node {id} is not in sync for {lagging}")));
         }
         if let Some(vacant) = Partitions::of(hosted().filter(|it| it.leader.is_none())) {

@@ -33,9 +33,9 @@ impl Frontend {
         (id, frame): (ConnectionId, &Bytes),
         out: &mut Vec<FrontendOutput>,
     ) -> bool {
-        let is_alone = self.view.listed_brokers() <= Some(1) || mutant!(DeadLeaderNamed);
+        let is_alone = self.view.voters.len() == 1 && self.view.listed_brokers() <= Some(1);
         let connection = self.connection(id).expect("a request has a connection");
-        if std::mem::take(&mut connection.has_waited) || is_alone {
+        if std::mem::take(&mut connection.has_waited) || is_alone || mutant!(DeadLeaderNamed) {
             return false;
         }
         connection.hold(frame);

@@ -189,8 +189,40 @@ fn watching() -> (Peers, LinkId) {
     let ((link, of_one), (_, of_two)) = (ping(&mut one), ping(&mut two));
     step(&mut one, 0, of_two);
     let pong = sent(&step(&mut two, 0, of_one));
-    assert!(step(&mut one, 0, PeersInput::Frame(link, pong)).is_empty());
+    let answered = step(&mut one, 0, PeersInput::Frame(link, pong));
+    assert_eq!(times(&answered), (0, None));
     (one, link)
+}
+
+/// Of the first output, which is a pong: when its ping left, and the heartbeat before that, in ms.
+fn times(out: &[PeersOutput]) -> (u64, Option<u64>) {
+    let Some(PeersOutput::Message(Message::Quorum(QuorumInput::Pong(pong)))) = out.first() else {
+        panic!("{out:?}");
+    };
+    let ms = |at: Mono| at.0 / 1_000_000;
+    (ms(pong.ping), pong.heartbeat.map(ms))
+}
+
+#[test]
+fn a_pong_vouches_only_for_a_heartbeat_that_left_before_its_ping() {
+    let (mut one, link) = watching();
+    let heartbeat = Heartbeat {
+        node_id: ONE,
+        broker_epoch: chronik_model::BrokerEpoch(1),
+        applied: Offset::ZERO,
+        wish: chronik_controller::BrokerWish::Stay,
+        reports: Vec::new(),
+        readings: chronik_controller::Readings::default(),
+    };
+    let pong = || PeersInput::Frame(link, encode_pong(0).slice(4..));
+    sent(&step(&mut one, 10, PeersInput::PingAll));
+    sent(&step(&mut one, 11, PeersInput::Heartbeat(TWO, heartbeat)));
+    assert_eq!(times(&step(&mut one, 40, pong())), (10, None));
+    assert_eq!(times(&step(&mut one, 41, pong())), (40, Some(11)));
+    // Pings that follow each other closely hide no slow answer, and are no silence.
+    sent(&step(&mut one, 99, PeersInput::PingAll));
+    let probed = format!("{:?}", step(&mut one, 100, PeersInput::Probe));
+    assert!(probed.contains("Answered(30ms)"), "{probed}");
 }
 
 /// Ends the connection, and fails every connect of the next two seconds. Returns the verdicts with their times in ms.

@@ -27,10 +27,6 @@ impl Publications {
         }
     }
 
-    pub(super) const fn shard_count(&self) -> usize {
-        self.taken.len()
-    }
-
     pub(super) fn newest(&self) -> Option<&Arc<ClusterView>> {
         self.views.back()
     }

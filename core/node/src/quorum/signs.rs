@@ -4,7 +4,6 @@ use chronik_controller::{ControllerInput, Heartbeat};
 use chronik_model::{NodeId, Now};
 
 use super::{Quorum, Sign};
-use crate::messages::ShardId;
 use crate::peers::PeersInput;
 use crate::shard::ShardInput;
 use crate::wiring::Message;
@@ -38,7 +37,7 @@ impl Quorum {
                 let live = echoes.into_iter();
                 let doubtful = observer.hear(live.filter(|it| image.live_epoch(it.0).is_some()));
                 for node_id in doubtful.into_iter().filter(|it| image.aside(*it).is_none()) {
-                    let shards = (0..).map(ShardId).take(self.publications.shard_count());
+                    let shards = self.publications.shards();
                     out.extend(shards.map(|it| Message::Shard(it, ShardInput::Awaits(node_id))));
                 }
                 observer.has_news()

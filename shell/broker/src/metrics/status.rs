@@ -1,6 +1,8 @@
 //! The status as metrics, and what the status takes from counters.
 
-use chronik_status::{ClusterStatus, Frozen, NodeStatus, Verdict, Vitals};
+use std::time::Duration;
+
+use chronik_status::{ClusterStatus, Frozen, NodeStatus, SetAside, Verdict, Vitals};
 
 use super::JournalCounters;
 use super::family::{Family, of_status};
@@ -48,6 +50,41 @@ pub(super) const STATUS: &[Family] = &[
         },
     ),
     of_status(
+        "chronik_set_aside",
+        "Whether a node is set aside; the sickness is empty while it is not",
+        &["node_id", "sickness"],
+        |s, out| {
+            for (id, aside) in asides(s) {
+                let sickness = aside.map_or("", |it| &it.sickness);
+                out.put(&[id.into(), sickness.into()], u64::from(aside.is_some()));
+            }
+        },
+    ),
+    of_status(
+        "chronik_set_aside_measured_seconds",
+        "The times for which it was set aside: its `own`, and that of the `others`; 0 while it is not",
+        &["node_id", "of"],
+        |s, out| {
+            for (id, aside) in asides(s) {
+                let (own, others) = aside.map_or((0, 0), |it| (it.own_us, it.others_us));
+                for (of, us) in [("own", own), ("others", others)] {
+                    let seconds = Duration::from_micros(us).as_secs_f64();
+                    out.put(&[id.into(), of.into()], seconds);
+                }
+            }
+        },
+    ),
+    of_status(
+        "chronik_set_aside_partitions",
+        "Partitions whose records have one copy less because it is set aside",
+        &["node_id"],
+        |s, out| {
+            for (id, aside) in asides(s) {
+                out.put(&[id.into()], aside.map_or(0, |it| it.one_copy_less.count));
+            }
+        },
+    ),
+    of_status(
         "chronik_frozen_threads",
         "Threads that have work and stand still",
         &[],
@@ -86,6 +123,11 @@ pub(crate) fn vitals(journal: &JournalCounters) -> Vitals {
 
 fn holds(status: &ClusterStatus, verdict: fn(&NodeStatus) -> &Verdict) -> u64 {
     status.own().is_some_and(|own| verdict(own).ok).into()
+}
+
+/// Of every node, as one that is set aside may not answer a scrape.
+fn asides(status: &ClusterStatus) -> impl Iterator<Item = (i32, Option<&SetAside>)> {
+    status.nodes.iter().map(|it| (it.id, it.set_aside.as_ref()))
 }
 
 fn frozen(status: &ClusterStatus) -> &[Frozen] {

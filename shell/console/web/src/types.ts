@@ -31,6 +31,7 @@ export interface NodeStatus {
   state: string;
   cause: string | null;
   cordoned: boolean;
+  set_aside: { sickness: string } | null;
   replicas: number;
   leaderships: number;
   leaderships_away: number;

@@ -32,8 +32,7 @@ pub(super) fn metadata() -> FrontendInput {
     )
 }
 
-/// A frontend that suspects broker 2, and holds two requests.
-pub(super) fn holding(cluster: &Cluster) -> Frontend {
+fn connected(cluster: &Cluster) -> Frontend {
     let config = FrontendConfig {
         id: FrontendId(0),
         shard_count: 1,
@@ -44,12 +43,14 @@ pub(super) fn holding(cluster: &Cluster) -> Frontend {
     };
     let mut frontend = Frontend::new(config, Arc::clone(&cluster.view));
     let connected = FrontendInput::Connected(CONNECTION, Client::anonymous(CLIENTS, "client"));
-    for input in [
-        connected,
-        FrontendInput::Suspect(NodeId(2)),
-        metadata(),
-        metadata(),
-    ] {
+    assert_eq!(replies(&mut frontend, 0, connected), 0);
+    frontend
+}
+
+/// A frontend that suspects broker 2, and holds two requests.
+pub(super) fn holding(cluster: &Cluster) -> Frontend {
+    let mut frontend = connected(cluster);
+    for input in [FrontendInput::Suspect(NodeId(2)), metadata(), metadata()] {
         assert_eq!(replies(&mut frontend, 0, input), 0);
     }
     frontend
@@ -106,3 +107,29 @@ fn check_listed(cause: Cause, for_ms: i64) {
         );
     }
 }
+
+#[test]
+fn metadata_waits_for_a_sign_of_life_of_the_other_brokers() {
+    let mut cluster = Cluster::new(&[]);
+    Arc::make_mut(&mut cluster.view).voters = [NodeId(1), NodeId(2)].into();
+    let frontend = &mut connected(&cluster);
+    let probed = |ms| FrontendInput::Probed(Mono(0).plus_ms(ms));
+    assert_eq!(replies(frontend, 0, metadata()), 0);
+    assert_eq!(replies(frontend, 1, probed(0)), 1);
+    // A broker is silent, and then its answer comes too late for the next request.
+    assert_eq!(replies(frontend, 10, metadata()), 0);
+    assert_eq!(frontend.deadline(), Some(Mono(0).plus_ms(60)));
+    assert_eq!(replies(frontend, 60, FrontendInput::Tick), 1);
+    assert_eq!(replies(frontend, 100, metadata()), 0);
+    assert_eq!(replies(frontend, 101, probed(10)), 0);
+    // The client has known of its death first.
+    assert_eq!(replies(frontend, 105, FrontendInput::Suspect(NodeId(2))), 0);
+    assert_eq!(replies(frontend, 150, FrontendInput::Tick), 0);
+    cluster.register(2, "moved.test");
+    assert_eq!(replies(frontend, 160, FrontendInput::View(cluster.view)), 1);
+}
+
+chronik_model::killed_by!(
+    DeadLeaderNamed,
+    metadata_waits_for_a_sign_of_life_of_the_other_brokers
+);

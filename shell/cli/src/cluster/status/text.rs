@@ -86,6 +86,7 @@ fn nodes(status: &ClusterStatus) -> Table {
             Some(_) => "voter",
             None => "learner",
         };
+        let aside_since = node.set_aside.as_ref().map(|it| it.since_ms);
         table.push(vec![
             json!(node.id),
             json!(node.report.as_ref().map(|it| &it.process)),
@@ -93,7 +94,7 @@ fn nodes(status: &ClusterStatus) -> Table {
             json!(voter.or(learner).and_then(|it| it.lag)),
             json!(node.address),
             json!(state(node)),
-            json!(age(status, node.since_ms)),
+            json!(age(status, aside_since.or(node.since_ms))),
             json!(node.replicas),
             json!(node.leaderships),
             json!(node.leaderships_away),
@@ -108,6 +109,8 @@ fn nodes(status: &ClusterStatus) -> Table {
 fn state(node: &NodeStatus) -> String {
     let mut text = json!(node.state).as_str().unwrap_or_default().to_owned();
     text.extend(node.cause.iter().map(|cause| format!(" ({cause})")));
+    let aside = node.set_aside.as_ref();
+    text.extend(aside.map(|it| format!(", set aside ({})", it.sickness)));
     text.extend(node.cordoned.then_some(", cordoned"));
     text
 }

@@ -18,14 +18,17 @@ const CAUSES: Record<string, string> = {
   silent: "the former leader fell silent",
   restarted: "the former leader was started again",
   stuck: "a disk or a thread of the former leader hung",
+  slow: "the former leader was set aside as slow or silent",
+  full: "the former leader's disk was full",
   damaged: "the former leader's log was damaged",
   "best-log": "all replicas had crashed, and this one had most",
 };
 
 export const State = ({ node }: { node: NodeStatus }) => (
-  <Badge tone={node.state === "alive" ? "good" : node.state === "joining" ? "warn" : "bad"}>
+  <Badge tone={node.state !== "alive" && node.state !== "joining" ? "bad" : node.state === "joining" || node.set_aside ? "warn" : "good"}>
     {node.state}
     {node.cause && ` (${node.cause})`}
+    {node.set_aside && `, set aside (${node.set_aside.sickness})`}
     {node.cordoned && ", cordoned"}
   </Badge>
 );
