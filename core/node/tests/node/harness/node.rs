@@ -230,6 +230,7 @@ impl Node {
     pub(crate) fn view_of_another(&self) -> ClusterView {
         let view = self.view.as_ref().expect("registration publishes a view");
         ClusterView {
+            heirs: Arc::default(),
             image: Arc::clone(&view.image),
             broker: view.broker.clone(),
             static_broker: Arc::clone(&view.static_broker),
