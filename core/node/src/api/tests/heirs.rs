@@ -33,7 +33,8 @@ fn leaders(frontend: &mut Frontend, at_ms: i64) -> Vec<i32> {
     let Some(FrontendOutput::Send(_, pieces)) = out.last() else {
         panic!("{out:?}")
     };
-    let reply: MetadataResponse = read_reply(&pieces.clone().joined().unwrap(), ApiKey::Metadata, 12);
+    let reply: MetadataResponse =
+        read_reply(&pieces.clone().joined().unwrap(), ApiKey::Metadata, 12);
     let partitions = reply.topics[0].partitions.iter();
     partitions.map(|it| it.leader_id.0).collect()
 }

@@ -132,11 +132,12 @@ impl Leader {
     }
 
     fn fetch(&mut self, at_ms: i64, follower: Option<NodeId>, offset: i64) -> Vec<ErrorCode> {
+        let partition = self.partition("t");
         let part = FetchPart {
             part: 0,
-            partition: self.partition("t"),
+            partition,
             offset: Offset(offset),
-            current_leader_epoch: LeaderEpoch(0),
+            current_leader_epoch: self.view.image.partition(partition).unwrap().leader_epoch,
             last_fetched_epoch: LeaderEpoch::NONE,
             log_start: Offset::ZERO,
             max_bytes: 1,
