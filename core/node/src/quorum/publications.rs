@@ -27,12 +27,12 @@ impl Publications {
         }
     }
 
-    pub(super) const fn shard_count(&self) -> usize {
-        self.taken.len()
-    }
-
     pub(super) fn newest(&self) -> Option<&Arc<ClusterView>> {
         self.views.back()
+    }
+
+    pub(super) fn shards(&self) -> impl Iterator<Item = ShardId> {
+        (0..).map(ShardId).take(self.taken.len())
     }
 
     pub(super) fn begin(
@@ -42,7 +42,7 @@ impl Publications {
         out: &mut Vec<Message>,
     ) {
         self.views.push_back(Arc::clone(view));
-        for shard in (0..).map(ShardId).take(self.taken.len()) {
+        for shard in self.shards() {
             let input = ShardInput::View(Arc::clone(view), Arc::clone(delta));
             out.push(Message::Shard(shard, input));
         }

@@ -90,6 +90,7 @@ impl Shard {
         }
         self.set_stopwatch(view.sets_nodes_aside());
         self.review_throttles(now.mono, &view);
+        self.review_lease(now, true, out);
         self.redirect_transactions();
         self.coordinators_see(now, &view, delta, out);
         let taken = QuorumInput::ViewTaken(self.config.id);
