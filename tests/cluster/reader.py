@@ -15,9 +15,9 @@ from clients.deadline import wait_until
 class Reader:
     """While entered, reads the topic from its start. Any error that the library reports fails the test."""
 
-    def __init__(self, cluster: Cluster, topic: str):
+    def __init__(self, cluster: Cluster, topic: str, own: dict[str, str] | None = None):
         config = {"bootstrap.servers": cluster.bootstrap, "group.id": "g", "auto.offset.reset": "earliest"}
-        self._config = config | {"logger": UNHEARD, "auto.commit.interval.ms": 200}
+        self._config = config | {"logger": UNHEARD, "auto.commit.interval.ms": 200} | (own or {})
         self._topic = topic
         self._seen: set[int] = set()
         self._done = threading.Event()

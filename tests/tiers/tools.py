@@ -1,10 +1,12 @@
 """What the tests run and run with. Each function does nothing if its result is there and current."""
 
 import filecmp
+import os
 import shutil
+import tempfile
 from pathlib import Path
 
-from tiers.commands import REPOSITORY, TARGET, Shell, Word
+from tiers.commands import REPOSITORY, TARGET, Failed, Shell, Word
 
 VENV = TARGET / "venv"
 PYTHON = VENV / "bin/python"
@@ -72,3 +74,33 @@ def release_programs(shell: Shell) -> None:
     """The server as `cargo run --release` builds it, the reference server and the load generator."""
     shell.run("cargo", "build", "--locked", "--release", "--bin=chronik-server", "--bin=chronik-reference")
     shell.run("cargo", "build", "--locked", "--release", *BENCH)
+
+
+def released_server_path() -> Path:
+    """Where the server of the last release is kept, unless CHRONIK_OLD_SERVER names a built one."""
+    return Path(os.environ.get("CHRONIK_OLD_SERVER") or TARGET / "released" / _last_release() / "chronik-server")
+
+
+def released_server(shell: Shell) -> None:
+    """The server of the last release, built once from the history. Only the program is kept."""
+    path, commit = released_server_path(), _last_release()
+    if path.is_file():
+        return
+    if os.environ.get("CHRONIK_OLD_SERVER"):
+        raise Failed(f"CHRONIK_OLD_SERVER names {path}, which is no file")
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=path.parent) as name:
+        source = Path(name)
+        try:
+            shell.run("git", "archive", f"--output={source}/source.tar", commit)
+        except Failed as error:
+            raise Failed(f"the history lacks {commit}: run `git fetch --unshallow`, or set CHRONIK_OLD_SERVER") from error
+        shell.run("tar", "-xf", source / "source.tar", "-C", source)
+        places = (f"--manifest-path={source}/Cargo.toml", f"--target-dir={source}/target")
+        settings = ("CARGO_PROFILE_DEV_DEBUG=0", "CARGO_INCREMENTAL=0", f"SOURCE_COMMIT={commit[:12]}")
+        shell.run("env", *settings, "cargo", "build", "--locked", "--bin=chronik-server", *places)
+        (source / "target/debug/chronik-server").rename(path)
+
+
+def _last_release() -> str:
+    return (REPOSITORY / "tests/released.txt").read_text().splitlines()[-1].split()[0]

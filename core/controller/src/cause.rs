@@ -2,7 +2,9 @@
 
 use std::fmt;
 
-use crate::codec::DecodeError;
+use chronik_model::Form;
+
+use crate::codec::{DecodeError, Writer};
 
 /// See the module. The numbers are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -76,6 +78,11 @@ impl Cause {
             Self::Operator => "operator",
             Self::Moved => "moved",
         }
+    }
+
+    pub(crate) fn encode(self, out: &mut Writer) {
+        out.uses(Form::Cause(self as u8));
+        out.u8(self as u8);
     }
 
     pub(crate) fn decode(code: u8) -> Result<Self, DecodeError> {

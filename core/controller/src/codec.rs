@@ -1,8 +1,8 @@
 //! Little-endian reading and writing of our own formats. Reading never panics and never reserves
 //! more than the bytes present could fill.
 
-use chronik_model::NodeId;
 use chronik_model::codec::little_endian::{self, Dialect, Malformed};
+use chronik_model::{Form, Level, NodeId};
 
 /// Why bytes are no metadata.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -28,6 +28,9 @@ pub enum DecodeError {
     /// A record that may not be skipped has a kind that this version does not know.
     #[error("record kind {0} is not known to this version and may not be skipped")]
     UnknownKind(u8),
+    /// The cluster is at a level that this version does not know.
+    #[error("chronik.version {0} is not known to this version")]
+    UnknownLevel(Level),
     /// A known record has a version that this version does not know.
     #[error("version {version} of record kind {kind} is not known to this version")]
     UnknownVersion {
@@ -53,9 +56,20 @@ impl From<Malformed> for DecodeError {
 #[derive(Debug, Default)]
 pub(crate) struct Writer {
     bytes: Vec<u8>,
+    level: Level,
 }
 
 impl Writer {
+    /// Notes that the bytes have this form.
+    pub(crate) fn uses(&mut self, form: Form<'_>) {
+        self.level = self.level.max(form.level());
+    }
+
+    /// The level that a reader of the bytes must know.
+    pub(crate) const fn level(&self) -> Level {
+        self.level
+    }
+
     pub(crate) fn into_bytes(self) -> Vec<u8> {
         self.bytes
     }

@@ -237,6 +237,9 @@ fn apply(
         ConfigOp::Append => append(list(), elements(operand()?)),
         ConfigOp::Subtract => subtract(list(), &elements(operand()?)),
     };
+    if current.get(key) != Some(&value) {
+        context.image.allows_key(key)?;
+    }
     // Kafka has another code for brokers, which its clients have come to expect.
     let (valid, code) = match target {
         ConfigTarget::Topic(_) => (

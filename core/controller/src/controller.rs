@@ -6,6 +6,7 @@
 
 mod cluster;
 mod leadership;
+mod levels;
 mod live_settings;
 mod membership;
 mod requests;
@@ -18,7 +19,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_model::rng::Rng;
-use chronik_model::{Mono, NodeId, Now, Offset};
+use chronik_model::{Level, Mono, NodeId, Now, Offset};
 
 use crate::cause::Cause;
 use crate::codec::DecodeError;
@@ -32,7 +33,7 @@ use crate::heartbeat::Heartbeat;
 use crate::image::MetadataImage;
 use crate::members::Member;
 use crate::raft_consensus::RaftConsensus;
-use crate::record::{MetadataRecord, decode_batch, encode_batch, members_of_entry};
+use crate::record::{MetadataRecord, decode_batch, encode_batch, level_of, members_of_entry};
 use crate::replay::ReplayError;
 use crate::request::{ConfigValidator, ControllerReply, ControllerRequest, ControllerSettings};
 use crate::snapshot::decode_with_delta;
@@ -59,6 +60,10 @@ pub struct Controller {
     early_heartbeats: BTreeMap<NodeId, Heartbeat>,
     /// The nodes whose connections have ended.
     gone: BTreeMap<NodeId, Cause>,
+    /// The highest level that each connected node knows.
+    claims: BTreeMap<NodeId, Level>,
+    /// The highest level that all founders know.
+    founders_level: Level,
     /// Set while Raft's leader is gone and has no successor.
     succession: Option<Succession>,
     /// The time of this step.
@@ -80,8 +85,8 @@ struct Active {
     waiting: VecDeque<Waiting>,
     /// `None` for a broker that is alone.
     failover: Option<Failover>,
-    /// Nodes that introduced themselves while a change of the members was under way.
-    applicants: BTreeMap<NodeId, Member>,
+    /// Nodes that introduced themselves while a change of the members was under way, with the highest level that each knows.
+    applicants: BTreeMap<NodeId, (Member, Level)>,
 }
 
 #[derive(Debug, Default)]
@@ -175,6 +180,8 @@ impl Controller {
             early: VecDeque::new(),
             early_heartbeats: BTreeMap::new(),
             gone: BTreeMap::new(),
+            claims: BTreeMap::new(),
+            founders_level: Level::NEWEST,
             succession: None,
             now: Mono::default(),
             wall_ms: 0,
@@ -207,8 +214,9 @@ impl Controller {
                 let successors: Vec<NodeId> = self.successors().collect();
                 self.consensus.hand_over(&successors);
             }
-            ControllerInput::Found(founders) => self.found(founders),
-            ControllerInput::Introduced(node) => self.introduce(node),
+            ControllerInput::Found(founders, level) => self.found(founders, level),
+            ControllerInput::Introduced(node, level) => self.introduce(node, level),
+            ControllerInput::Claim(node_id, level) => self.note_claim(node_id, level),
             ControllerInput::Peer(message) => self.consensus.step(message),
             ControllerInput::Tick => self.consensus.tick(),
         }
@@ -309,8 +317,13 @@ impl Controller {
             &mut MetadataDelta::default(),
         );
         if let Err(error) = replayed {
-            self.halt(proposal.index, &error.to_string(), out);
+            return self.halt(proposal.index, &error.to_string(), out);
         }
+        let level = active.pending.level();
+        assert!(
+            level == Level::NEWEST || level_of(&records) <= level,
+            "records are written above level {level} (rule V1)"
+        );
     }
 
     /// Does what consensus wants until it wants no more.

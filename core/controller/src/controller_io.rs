@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronik_model::{NodeId, Offset};
+use chronik_model::{Level, NodeId, Offset};
 
 use crate::cause::Cause;
 use crate::codec::DecodeError;
@@ -95,10 +95,12 @@ pub enum ControllerInput {
     Back(NodeId),
     /// Another voter is to lead, if this one does.
     HandOver,
-    /// These nodes, by id, elect the first leader. With none, this node waits for a leader of others.
-    Found(Vec<Member>),
-    /// A node of this cluster has introduced itself. Only the active controller acts on it.
-    Introduced(Member),
+    /// These nodes, by id, elect the first leader. With none, this node waits for a leader of others. All of them know this level.
+    Found(Vec<Member>, Level),
+    /// A node of this cluster has introduced itself, with the highest level that it knows. Only the active controller acts on it.
+    Introduced(Member, Level),
+    /// The highest level that the process of a node knows; `None` once it is not connected.
+    Claim(NodeId, Option<Level>),
     /// A voter's message.
     Peer(PeerMessage),
     /// Time passes, at a constant rate. Only while

@@ -1,9 +1,7 @@
-//! The level of `transaction.version` (KIP-584, KIP-890), the only feature whose level a cluster chooses.
+//! The level of `transaction.version` (KIP-584, KIP-890).
 //!
 //! Every node serves both transaction protocols at every level. The level tells clients which one to speak. So its record
 //! may be skipped: a node that is not upgraded yet goes on, and takes the level for 0.
-
-use chronik_model::Level;
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::controller::Outcome;
@@ -54,12 +52,6 @@ impl TransactionVersion {
 }
 
 impl MetadataImage {
-    /// The level of `chronik.version`.
-    #[must_use]
-    pub const fn level(&self) -> Level {
-        Level::NEWEST
-    }
-
     /// The level of `transaction.version`.
     #[must_use]
     pub const fn transaction_version(&self) -> TransactionVersion {

@@ -6,7 +6,9 @@
 //! The bytes are the format of requests, then the fields in the order of the structs.
 
 use bytes::Bytes;
-use chronik_model::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicPartition};
+use chronik_model::{
+    BrokerEpoch, Form, LeaderEpoch, Level, NodeId, Offset, PartitionIndex, TopicPartition,
+};
 
 use crate::cause::Cause;
 use crate::codec::{DecodeError, Reader, Writer};
@@ -78,7 +80,18 @@ impl Heartbeat {
     /// The bytes from which [`Heartbeat::decode`] makes an equal heartbeat.
     #[must_use]
     pub fn encode(&self) -> Bytes {
+        self.write().into_bytes().into()
+    }
+
+    /// The level that its receiver must know.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        self.write().level()
+    }
+
+    fn write(&self) -> Writer {
         let mut out = Writer::default();
+        out.uses(Form::Heartbeat(REQUEST_FORMAT));
         out.u8(REQUEST_FORMAT);
         out.i32(self.node_id.0);
         out.i64(self.broker_epoch.0);
@@ -86,10 +99,13 @@ impl Heartbeat {
         match self.wish {
             BrokerWish::Stay => out.u8(STAY),
             BrokerWish::Unfence => out.u8(UNFENCE),
-            BrokerWish::Fence(cause) => out.raw(&[FENCE, cause as u8]),
+            BrokerWish::Fence(cause) => {
+                out.u8(FENCE);
+                cause.encode(&mut out);
+            }
         }
         out.list(&self.reports, encode_report);
-        out.into_bytes().into()
+        out
     }
 
     /// The heartbeat that was encoded.

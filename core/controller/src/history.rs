@@ -139,7 +139,7 @@ impl Event {
         for node in [election.from, election.to] {
             out.i32(node.map_or(NOBODY, |node| node.0));
         }
-        out.u8(election.cause as u8);
+        election.cause.encode(out);
     }
 
     pub(crate) fn decode(body: &mut Reader<'_>) -> Result<Self, DecodeError> {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_model::{
-    BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, TopicId, TopicName,
-    TopicPartition,
+    BrokerEpoch, LeaderEpoch, Level, NodeId, Offset, PartitionIndex, ProducerId, TopicId,
+    TopicName, TopicPartition,
 };
 use chronik_security::acl::Acls;
 use chronik_security::quotas::Quotas;
@@ -34,6 +34,7 @@ pub struct MetadataImage {
     pub(crate) offset: Offset,
     pub(crate) term: u64,
     pub(crate) cluster_id: Option<Arc<str>>,
+    pub(crate) level: Level,
     pub(crate) acls: Acls,
     pub(crate) members: Option<Arc<Members>>,
     pub(crate) brokers: OrdMap<NodeId, Arc<BrokerImage>>,
@@ -200,6 +201,7 @@ impl Default for MetadataImage {
             offset: Offset::ZERO,
             term: 0,
             cluster_id: None,
+            level: Level::ZERO,
             transaction_version: TransactionVersion::default(),
             acls: Acls::default(),
             members: None,

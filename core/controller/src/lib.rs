@@ -22,6 +22,7 @@ mod features;
 mod heartbeat;
 mod history;
 mod image;
+mod level;
 mod logins;
 mod members;
 mod moves;
@@ -65,6 +66,7 @@ pub use history::{Election, Event, History, Office};
 pub use image::{
     BrokerImage, ConfigMap, MetadataImage, PartitionEpoch, PartitionImage, TopicImage,
 };
+pub use level::{DormantSetting, RaiseLevel};
 pub use logins::requests::LoginRequest;
 pub use logins::{DelegationToken, LoginRecord, Logins, Origin, UserChange};
 pub use members::founding::{Heritage, Losses};

@@ -13,7 +13,7 @@ mod partition;
 
 use bytes::Bytes;
 use chronik_model::{
-    BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicId, TopicName,
+    BrokerEpoch, Form, LeaderEpoch, Level, NodeId, PartitionIndex, ProducerId, TopicId, TopicName,
 };
 use chronik_security::acl::Acl;
 use chronik_security::quotas;
@@ -39,6 +39,8 @@ pub enum MetadataRecord {
         /// Kafka's cluster id, as clients see it.
         cluster_id: String,
     },
+    /// The level of `chronik.version` from here on. A version without levels stops at it.
+    LevelRaised(Level),
     /// A broker process begins its life (KIP-631).
     BrokerRegistered(BrokerRegistered),
     /// A topic begins to exist; its partitions follow in the same entry.
@@ -187,6 +189,15 @@ pub fn encode_batch(records: &[MetadataRecord]) -> Bytes {
     out.into_bytes().into()
 }
 
+/// The level that a reader of these records must know.
+pub(crate) fn level_of(records: &[MetadataRecord]) -> Level {
+    let mut out = Writer::default();
+    for record in records {
+        encode_record(record, &mut out);
+    }
+    out.level()
+}
+
 /// The records of one log entry; an empty entry has none.
 ///
 /// # Errors
@@ -223,8 +234,9 @@ pub(crate) fn decode_records(mut reader: Reader<'_>) -> Result<Vec<MetadataRecor
 }
 
 pub(crate) fn encode_record(record: &MetadataRecord, out: &mut Writer) {
-    out.u8(kind_of(record));
-    out.u8(version_of(record));
+    let (kind, version) = (kind_of(record), version_of(record));
+    out.uses(Form::Record(kind, version));
+    out.raw(&[kind, version]);
     out.framed(|out| encode_body(record, out));
 }
 
@@ -253,6 +265,7 @@ const fn newest_version(kind: u8) -> Option<u8> {
         BROKER_REGISTERED => Some(CLUSTER_VERSION),
         PARTITION_CREATED | PARTITION_CHANGED => Some(MOVE_VERSION),
         CLUSTER_CREATED
+        | LEVEL_RAISED
         | TOPIC_CREATED
         | ACL_CREATED
         | ACL_DELETED
@@ -277,6 +290,7 @@ const fn newest_version(kind: u8) -> Option<u8> {
 const fn kind_of(record: &MetadataRecord) -> u8 {
     match record {
         MetadataRecord::ClusterCreated { .. } => CLUSTER_CREATED,
+        MetadataRecord::LevelRaised(_) => LEVEL_RAISED,
         MetadataRecord::BrokerRegistered(_) => BROKER_REGISTERED,
         MetadataRecord::TopicCreated { .. } => TOPIC_CREATED,
         MetadataRecord::PartitionCreated(_) => PARTITION_CREATED,
@@ -305,6 +319,7 @@ const fn kind_of(record: &MetadataRecord) -> u8 {
 fn encode_body(record: &MetadataRecord, out: &mut Writer) {
     match record {
         MetadataRecord::ClusterCreated { cluster_id } => out.string(cluster_id),
+        MetadataRecord::LevelRaised(level) => out.u8(level.0),
         MetadataRecord::BrokerRegistered(broker) => encode_broker(broker, out),
         MetadataRecord::Members(members) => members.encode(out),
         MetadataRecord::BrokerUnregistered { node_id } => out.i32(node_id.0),
@@ -341,7 +356,7 @@ fn encode_body(record: &MetadataRecord, out: &mut Writer) {
             out.i32(node_id.0);
             out.bool(fenced.is_some());
             if let Some(cause) = fenced {
-                out.u8(*cause as u8);
+                cause.encode(out);
             }
         }
         MetadataRecord::Login(record) => record.encode(out),
@@ -409,6 +424,10 @@ fn decode_body(
     Ok(match kind {
         CLUSTER_CREATED => MetadataRecord::ClusterCreated {
             cluster_id: body.string()?.into(),
+        },
+        LEVEL_RAISED => match Level(body.u8()?) {
+            level if level > Level::NEWEST => return Err(DecodeError::UnknownLevel(level)),
+            level => MetadataRecord::LevelRaised(level),
         },
         BROKER_REGISTERED => MetadataRecord::BrokerRegistered(decode_broker(version, body)?),
         MEMBERS => MetadataRecord::Members(Members::decode(body)?),
@@ -531,6 +550,8 @@ const BROKER_UNREGISTERED: u8 = 11;
 const TOPIC_RESTORED: u8 = 12;
 const ACL_CREATED: u8 = 13;
 const ACL_DELETED: u8 = 14;
+// 15 to 18 are those of logins.
+const LEVEL_RAISED: u8 = 32;
 const GROUP_CONFIG_SET: u8 = IGNORABLE | 1;
 const EPOCH_RETIRED: u8 = IGNORABLE | 2;
 const CONFIG_CHANGED: u8 = IGNORABLE | 3;

@@ -65,6 +65,10 @@ impl MetadataImage {
     ) -> Result<(), ReplayError> {
         match record {
             MetadataRecord::ClusterCreated { cluster_id } => self.create_cluster(cluster_id),
+            MetadataRecord::LevelRaised(level) => {
+                self.level = self.level.max(*level);
+                Ok(())
+            }
             MetadataRecord::BrokerRegistered(broker) => {
                 self.register_broker(offset, broker, delta);
                 Ok(())

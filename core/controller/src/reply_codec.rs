@@ -8,7 +8,7 @@
 //! The rest is as in requests.
 
 use bytes::Bytes;
-use chronik_model::{BrokerEpoch, ErrorCode, NodeId, ProducerId};
+use chronik_model::{BrokerEpoch, ErrorCode, Form, Level, NodeId, ProducerId};
 
 use crate::acls::{decode_acl, encode_acl};
 use crate::codec::{DecodeError, Reader, Writer};
@@ -24,7 +24,18 @@ impl ControllerReply {
     /// The bytes from which [`ControllerReply::decode`] makes an equal reply.
     #[must_use]
     pub fn encode(&self) -> Bytes {
+        self.write().into_bytes().into()
+    }
+
+    /// The level that its receiver must know.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        self.write().level()
+    }
+
+    fn write(&self) -> Writer {
         let mut out = Writer::default();
+        out.uses(Form::Answer(kind_of(self)));
         out.u8(REQUEST_FORMAT);
         out.u8(kind_of(self));
         match self {
@@ -66,7 +77,7 @@ impl ControllerReply {
             }
             Self::Overloaded | Self::TooLarge => {}
         }
-        out.into_bytes().into()
+        out
     }
 
     /// The reply that was encoded.

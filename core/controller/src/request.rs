@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use chronik_model::{BrokerEpoch, ErrorCode, NodeId, PartitionIndex, ProducerId, TopicId};
+use chronik_model::{BrokerEpoch, ErrorCode, Level, NodeId, PartitionIndex, ProducerId, TopicId};
 use chronik_security::acl::Acl;
 
 use crate::acls::AlterAcls;
@@ -11,6 +11,7 @@ use crate::controller_io::SnapshotPolicy;
 use crate::failover::FailoverSettings;
 use crate::features::TransactionVersion;
 use crate::image::{ConfigMap, MetadataImage};
+use crate::level::RaiseLevel;
 use crate::logins::requests::LoginRequest;
 use crate::moves::requests::{ElectLeaders, Reassign};
 use crate::record::{DirectoryId, Endpoint, IncarnationId};
@@ -41,6 +42,8 @@ pub enum ControllerRequest {
     AlterQuotas(Vec<chronik_security::quotas::Change>),
     /// UpdateFeatures; the reply is `Partitions`, with one result.
     SetTransactionVersion(TransactionVersion),
+    /// UpdateFeatures of `chronik.version`; the reply is `Partitions`, with one result.
+    RaiseLevel(RaiseLevel),
     /// AlterPartitionReassignments.
     Reassign(Reassign),
     /// ElectLeaders.
@@ -305,6 +308,8 @@ pub struct ControllerSettings {
     pub transactions_replication_factor: i16,
     /// `delete.topic.enable`.
     pub delete_topic_enable: bool,
+    /// `chronik.version.initial`.
+    pub initial_level: Level,
     /// Bytes of an entry, at most: it has to fit in one frame of the journal.
     pub max_entry_bytes: usize,
     /// `None` for a broker that is alone: it has no sessions and no elections.
@@ -319,6 +324,7 @@ impl Default for ControllerSettings {
             offsets_replication_factor: 3,
             transactions_replication_factor: 3,
             delete_topic_enable: true,
+            initial_level: Level::NEWEST,
             max_entry_bytes: MAX_ENTRY_BYTES,
             failover: None,
         }

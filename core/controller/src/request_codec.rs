@@ -10,11 +10,12 @@
 //! Everything is little-endian. An enum begins with its kind, a u8.
 
 use bytes::Bytes;
-use chronik_model::{BrokerEpoch, NodeId, PartitionIndex};
+use chronik_model::{BrokerEpoch, Form, Level, NodeId, PartitionIndex};
 
 use crate::acls::AlterAcls;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::features::TransactionVersion;
+use crate::level::RaiseLevel;
 use crate::logins::codec::{FIRST_LOGIN_REQUEST, LAST_LOGIN_REQUEST};
 use crate::logins::requests::LoginRequest;
 use crate::moves::requests::{ElectLeaders, Reassign};
@@ -30,6 +31,19 @@ impl ControllerRequest {
     /// The bytes from which [`ControllerRequest::decode`] makes an equal request.
     #[must_use]
     pub fn encode(&self) -> Bytes {
+        self.write().into_bytes().into()
+    }
+
+    /// The level that its receiver must know.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        let out = self.write();
+        let level = out.level();
+        let kind = out.into_bytes().get(1).copied();
+        level.max(Form::Question(kind.expect("the kind follows the format")).level())
+    }
+
+    fn write(&self) -> Writer {
         let mut out = Writer::default();
         out.u8(REQUEST_FORMAT);
         match self {
@@ -76,6 +90,7 @@ impl ControllerRequest {
                 out.u8(SET_TRANSACTION_VERSION);
                 version.encode(&mut out);
             }
+            Self::RaiseLevel(request) => request.encode(&mut out),
             Self::Reassign(request) => {
                 out.u8(REASSIGN);
                 request.encode(&mut out);
@@ -94,7 +109,7 @@ impl ControllerRequest {
                 out.i32(request.count);
             }
         }
-        out.into_bytes().into()
+        out
     }
 
     /// The request that was encoded. Its names and numbers are not checked: handlers do that.
@@ -140,6 +155,7 @@ fn decode_request(reader: &mut Reader<'_>) -> Result<ControllerRequest, DecodeEr
         SET_TRANSACTION_VERSION => {
             ControllerRequest::SetTransactionVersion(TransactionVersion::decode(reader)?)
         }
+        RAISE_LEVEL => ControllerRequest::RaiseLevel(RaiseLevel::decode(reader)?),
         REASSIGN => ControllerRequest::Reassign(Reassign::decode(reader)?),
         ELECT_LEADERS => ControllerRequest::ElectLeaders(ElectLeaders::decode(reader)?),
         kind @ FIRST_LOGIN_REQUEST..=LAST_LOGIN_REQUEST => {
@@ -384,6 +400,7 @@ const ALTER_CONFIGS_FROM: u8 = 30;
 pub(crate) const ACLS: u8 = 40;
 const ALTER_QUOTAS: u8 = 53;
 const SET_TRANSACTION_VERSION: u8 = 57;
+pub(crate) const RAISE_LEVEL: u8 = 58;
 const REASSIGN: u8 = 15;
 const ELECT_LEADERS: u8 = 16;
 const BEGIN_RESTORE: u8 = 20;

@@ -3,7 +3,7 @@
 //! `docs/formats/metadata-snapshot.md` draws them.
 
 use bytes::Bytes;
-use chronik_model::{NodeId, Offset, PartitionIndex, ProducerId, mutant};
+use chronik_model::{Level, NodeId, Offset, PartitionIndex, ProducerId, mutant};
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::delta::MetadataDelta;
@@ -42,6 +42,10 @@ pub fn encode_snapshot(image: &MetadataImage) -> Bytes {
     content.u64(u64::try_from(image.offset().0).unwrap_or(0));
     content.u64(image.term());
     write_records(image, |record| encode_record(&record, &mut content));
+    assert!(
+        content.level() <= image.level(),
+        "a snapshot is above its level"
+    );
     let content = content.into_bytes();
     let mut out = Writer::default();
     out.raw(MAGIC);
@@ -90,6 +94,9 @@ pub(crate) fn decode_with_delta(
 fn write_records(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
     if let Some(members) = image.members() {
         write(MetadataRecord::Members(members.clone()));
+    }
+    if image.level() > Level::ZERO && !mutant!(SnapshotForgetsLevel) {
+        write(MetadataRecord::LevelRaised(image.level()));
     }
     if let Some(cluster_id) = image.cluster_id() {
         write(MetadataRecord::ClusterCreated {

@@ -264,6 +264,7 @@ fn check_configs(context: &Context<'_>, topic: &NewTopic) -> Result<ConfigMap, R
         let value = value
             .as_ref()
             .ok_or_else(|| invalid(format!("{key} has no value")))?;
+        context.image.allows_key(key)?;
         context.validator.topic(key, value).map_err(invalid)?;
         configs.insert(key.clone(), value.clone());
     }

@@ -2,7 +2,11 @@
 //!
 //! A node reads everything that it knows, and writes only what the level of its cluster allows.
 
+mod form;
+
 use std::fmt;
+
+pub use form::Form;
 
 /// A level of `chronik.version`. Each release that changes bytes has one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -17,6 +21,20 @@ impl Level {
     pub const ONE: Self = Self(1);
     /// The highest level that this program knows.
     pub const NEWEST: Self = Self::ONE;
+
+    /// Whether a cluster at this level may use `what`, which came with the level `needed`.
+    ///
+    /// # Errors
+    /// The refusal for the user, with the command that raises the level.
+    pub fn allows(self, what: &str, needed: Self) -> Result<(), String> {
+        if needed <= self {
+            return Ok(());
+        }
+        Err(format!(
+            "{what} needs {} {needed}, and the cluster is at {self}: upgrade all nodes, then run `chronik cluster upgrade --finalize`",
+            Self::FEATURE
+        ))
+    }
 }
 
 impl fmt::Display for Level {

@@ -21,7 +21,7 @@ pub use ids::{
     BrokerEpoch, LeaderEpoch, LogId, NodeId, PartitionIndex, ProducerEpoch, ProducerId, TopicId,
     TopicName, TopicPartition,
 };
-pub use level::Level;
+pub use level::{Form, Level};
 pub use offset::Offset;
 pub use principal::Principal;
 pub use time::{Mono, Now};

@@ -6,12 +6,12 @@ use chronik_controller::{
     ConfigMap, ConfigScope, ConfigValidator, ControllerSettings, FailoverSettings, MetadataImage,
     SnapshotPolicy,
 };
-use chronik_model::NodeId;
 use chronik_model::config::{
     BrokerConfig, ConfigKey, ConfigType, Layers, TopicConfig, UpdateScope, broker_key,
     check_dynamic_update, check_live_values, check_topic_update, group_key, is_one_for_a_cluster,
     max_request_bytes, topic_key, validate_group, validate_topic,
 };
+use chronik_model::{Level, NodeId};
 
 /// Knows every key of [`chronik_model::config`].
 #[derive(Debug, Clone)]
@@ -241,7 +241,10 @@ pub fn snapshot_policy(static_broker: &BTreeMap<String, String>) -> SnapshotPoli
 pub fn controller_settings(static_broker: &BTreeMap<String, String>) -> ControllerSettings {
     let layers = Layers::of_static(static_broker);
     let broker = BrokerConfig::resolve(&layers);
+    let initial = static_broker.get("chronik.version.initial");
+    let initial = initial.and_then(|level| level.trim().parse().ok());
     ControllerSettings {
+        initial_level: initial.map_or(Level::NEWEST, Level).min(Level::NEWEST),
         num_partitions: broker.num_partitions,
         default_replication_factor: broker.default_replication_factor,
         offsets_replication_factor: broker.groups.offsets_topic_replication_factor,

@@ -34,7 +34,7 @@ pub use api::access::{AuditEvents, Permissions};
 pub use chronik_controller::{
     Ballot, Cause, ConfigResource, ControllerConfig, ControllerRequest, Endpoint, IncarnationId,
     LoginRequest, Logins, Losses, MAX_MEMBERS, MetadataDelta, MetadataImage, PartitionImage,
-    PeerAddress, Recovered as RecoveredMetadata, RegisterBroker, Roles, SnapshotPolicy,
+    PeerAddress, RaiseLevel, Recovered as RecoveredMetadata, RegisterBroker, Roles, SnapshotPolicy,
 };
 pub use chronik_coordinator::{CommittedOffset, GroupStatus};
 pub use chronik_protocol::ApiKey;
@@ -61,7 +61,9 @@ pub use messages::{
 };
 pub use metadata_snapshot::{MetadataTrim, SnapshotId, Snapshots};
 pub use obstacle::Obstacle;
-pub use peers::{LinkId, Peer, PeerTicket, Peers, PeersConfig, PeersInput, PeersOutput, Roster};
+pub use peers::{
+    Levels, LinkId, Peer, PeerTicket, Peers, PeersConfig, PeersInput, PeersOutput, Roster,
+};
 pub use quorum::{Greeting, Quorum, QuorumInput, SnapshotWritten};
 pub use setbacks::Setback;
 pub use shard::{

@@ -37,6 +37,7 @@ impl Obstacle {
             DecodeError::UnknownFormat(_)
             | DecodeError::UnknownRequestFormat(_)
             | DecodeError::UnknownKind(_)
+            | DecodeError::UnknownLevel(_)
             | DecodeError::UnknownVersion { .. } => Self::LaterVersion,
             DecodeError::Truncated
             | DecodeError::TrailingBytes(_)

@@ -18,7 +18,7 @@ use chronik_controller::{
     ControllerReply, ControllerRequest, DirectoryId, Heartbeat, Hello, PeerAddress, PeerMessage,
     Standing,
 };
-use chronik_model::{Mono, NodeId, Now, Offset};
+use chronik_model::{Level, Mono, NodeId, Now, Offset};
 
 use crate::errands::CallKind;
 use crate::messages::ShardId;
@@ -27,7 +27,8 @@ use crate::wiring::Message;
 use envelope::{Envelope, Kind, encode_answer, encode_hello, encode_pong, envelope, read_envelope};
 use greetings::Greetings;
 use lane::{Lane, answer};
-pub use roster::{Peer, Roster};
+pub(crate) use roster::below_level;
+pub use roster::{Levels, Peer, Roster};
 use watch::Watch;
 
 /// A connection between brokers. None has the id of an earlier one.
@@ -111,6 +112,24 @@ pub enum PeersInput {
     Tick,
 }
 
+impl PeersInput {
+    /// The level that the cluster needs for what the quorum sends. The controller answers for its entries, and a shard for
+    /// its frames. A raise goes only to a node that has claimed the level.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the others have no forms")]
+    fn level(&self) -> Level {
+        match self {
+            Self::Ask {
+                request: ControllerRequest::RaiseLevel(_),
+                ..
+            } => Level::ZERO,
+            Self::Ask { request, .. } => request.level(),
+            Self::Answer(_, reply, _) => reply.level(),
+            Self::Heartbeat(_, heartbeat) => heartbeat.level(),
+            _ => Level::ZERO,
+        }
+    }
+}
+
 /// What this machine wants done.
 #[derive(Debug)]
 pub enum PeersOutput {
@@ -135,6 +154,8 @@ pub struct PeersConfig {
     pub cluster_id: String,
     /// Whether the node has a cluster yet.
     pub standing: Standing,
+    /// What it says of levels in every envelope.
+    pub levels: Levels,
     /// All other nodes.
     pub peers: Vec<Peer>,
 }
@@ -214,6 +235,11 @@ impl Peers {
 
     /// Takes one input; what is to be done goes to `out`.
     pub fn step(&mut self, now: Now, input: PeersInput, out: &mut Vec<PeersOutput>) {
+        let level = self.config.levels.in_force;
+        assert!(
+            level == Level::NEWEST || input.level() <= level,
+            "a message is sent above level {level} (rule V1)"
+        );
         match input {
             PeersInput::Watch => self.watch_all(now.mono),
             PeersInput::Roster(roster) => self.follow(now, roster, out),
@@ -223,7 +249,7 @@ impl Peers {
                     .greet(now.mono, addresses, &frame, &mut self.opened, out);
             }
             PeersInput::GreetBack(ticket, hello) => {
-                let answer = encode_hello(ticket.correlation_id, &hello);
+                let answer = encode_hello(ticket.correlation_id, &hello, self.config.levels);
                 out.push(PeersOutput::Send(ticket.link, answer));
             }
             PeersInput::Vote(message) => {
@@ -294,6 +320,10 @@ impl Peers {
                 };
                 out.push(PeersOutput::Message(Message::Quorum(input)));
             }
+            let claim = watch
+                .take_claim()
+                .map(|it| QuorumInput::Claim(*node_id, it));
+            out.extend(claim.map(Message::Quorum).map(PeersOutput::Message));
             due.extend(watch.take_ping(now.mono).then_some(*node_id));
         }
         for to in due {
@@ -455,6 +485,7 @@ impl Peers {
             from,
             directory,
             content,
+            levels,
             ..
         } = envelope;
         let ticket = PeerTicket {
@@ -465,13 +496,14 @@ impl Peers {
         let input = match kind {
             Kind::Ping => {
                 if let Some(watch) = self.watches.get_mut(&from) {
-                    watch.pinged(now.mono, link);
+                    watch.pinged(now.mono, link, levels.known);
                 }
                 out.push(PeersOutput::Send(link, encode_pong(correlation_id)));
                 return Ok(());
             }
-            Kind::Hello => Hello::decode(&content)
-                .map(|hello| QuorumInput::Greeting(Box::new(Greeting::Asked(ticket, hello)))),
+            Kind::Hello => Hello::decode(&content).map(|hello| {
+                QuorumInput::Greeting(Box::new(Greeting::Asked(ticket, hello, levels)))
+            }),
             Kind::Raft if self.config.standing == Standing::Undecided => return Ok(()),
             Kind::Status => {
                 out.push(PeersOutput::Message(Message::Status(from, content)));

@@ -2,6 +2,7 @@
 //! and answers out.
 
 mod events;
+mod level;
 mod member;
 mod membership;
 mod publications;
@@ -19,7 +20,7 @@ use chronik_controller::{
     ControllerReply, ControllerRequest, DirectoryId, Heartbeat, MetadataDelta, MetadataImage,
     OpenError, PartitionReport, PeerMessage, RegisterBroker,
 };
-use chronik_model::{ErrorCode, Mono, NodeId, Now, Offset, mutant};
+use chronik_model::{ErrorCode, Level, Mono, NodeId, Now, Offset, mutant};
 
 use crate::directory::DirectoryInput;
 use crate::formation::Formation;
@@ -31,6 +32,7 @@ use crate::peers::{PeerTicket, PeersInput};
 use crate::shard::ShardInput;
 use crate::view::{ClusterView, ViewBuilder};
 use crate::wiring::{Message, Order};
+use level::Mark;
 use member::Member;
 pub use membership::Greeting;
 use publications::Publications;
@@ -77,6 +79,10 @@ pub enum QuorumInput {
         /// Why it counts as gone, if it does.
         gone: Option<Cause>,
     },
+    /// The highest level that a node knows; `None` once it is not connected.
+    Claim(NodeId, Option<Level>),
+    /// [`Order::Mark`] was carried out, or failed for this reason.
+    Marked(Result<(), String>),
     /// A shard has news of its partitions for the controller.
     Reports(Vec<PartitionReport>),
     /// The journal of a shard has stopped moving, or moves again.
@@ -121,6 +127,7 @@ pub struct Quorum {
     /// `None` for a broker that is alone.
     member: Option<Member>,
     outputs: Vec<ControllerOutput>,
+    mark: Mark,
     publications: Publications,
     /// The newest view that every shard has acted on.
     published: Option<Arc<ClusterView>>,
@@ -137,7 +144,7 @@ impl Quorum {
     /// What is on disk is damaged or of a later version.
     pub(crate) fn open(
         config: ControllerConfig,
-        loaded: Loaded,
+        (loaded, marked): (Loaded, Level),
         (registration, formation): (RegisterBroker, Option<Formation>),
         (views, shard_count): (ViewBuilder, u16),
         now: Now,
@@ -159,6 +166,7 @@ impl Quorum {
             member: None,
             serves: false,
             outputs,
+            mark: Mark::of(marked),
             publications: Publications::new(shard_count),
             published: None,
             registered: None,
@@ -178,7 +186,10 @@ impl Quorum {
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {
         let tick = self.member.iter().map(|member| member.next_tick);
-        let deadline = tick.chain(self.controller.deadline()).min();
+        let deadline = tick
+            .chain(self.controller.deadline())
+            .chain(self.mark.retry_at)
+            .min();
         deadline.filter(|_| !self.offline)
     }
 
@@ -231,6 +242,10 @@ impl Quorum {
                 let gone = gone.map(|cause| ControllerInput::Gone(node_id, cause));
                 self.tell(now, gone.unwrap_or(ControllerInput::Back(node_id)));
             }
+            QuorumInput::Claim(node_id, level) => {
+                self.tell(now, ControllerInput::Claim(node_id, level))
+            }
+            QuorumInput::Marked(result) => self.marked(now, result, out),
             // Damaged metadata may give a lone broker a partition without a leader, or with other replicas.
             QuorumInput::Reports(_) | QuorumInput::Stuck(..) | QuorumInput::Frozen(_)
                 if self.member.is_none() => {}
@@ -261,6 +276,7 @@ impl Quorum {
             }
             QuorumInput::Tick => {
                 self.tell(now, ControllerInput::Due);
+                self.retry_mark(now, out);
                 self.tick_raft(now, out);
             }
         }
@@ -328,6 +344,9 @@ impl Quorum {
         let Some(to) = leader.filter(|leader| *leader != self.node_id) else {
             return self.ask_here(now, asker, request);
         };
+        if let Some(reply) = self.refuse_raise(to, &request) {
+            return out.extend(answer(asker, reply, Offset::ZERO));
+        }
         let number = self.note(asker);
         out.push(Message::Peers(PeersInput::Ask {
             to,
@@ -410,7 +429,9 @@ impl Quorum {
                         entries,
                     })));
                 }
-                ControllerOutput::Publish { image, delta } => self.publish(image, &delta, out),
+                ControllerOutput::Publish { image, delta } => {
+                    self.publish_when_marked(image, delta, out)
+                }
                 ControllerOutput::Reply {
                     ticket,
                     reply,
@@ -461,6 +482,8 @@ fn refuse(input: QuorumInput, out: &mut Vec<Message>) {
         | QuorumInput::Greeting(_)
         | QuorumInput::Heartbeat(_)
         | QuorumInput::Presence { .. }
+        | QuorumInput::Claim(..)
+        | QuorumInput::Marked(_)
         | QuorumInput::Reports(_)
         | QuorumInput::Stuck(..)
         | QuorumInput::Frozen(_)

@@ -25,7 +25,7 @@ use crate::formation::{ClusterStart, Formation};
 use crate::founding::begin_generation;
 use crate::messages::ShardId;
 use crate::metadata_log;
-use crate::peers::{Peers, PeersConfig};
+use crate::peers::{Levels, Peers, PeersConfig};
 use crate::quorum::Quorum;
 use crate::shard::{Shard, ShardConfig};
 use crate::view::{Identity, ViewBuilder};
@@ -147,6 +147,7 @@ impl Start {
             directory: DirectoryId(self.meta.directory_id),
             cluster_id: self.identity.cluster_id.clone(),
             standing: Standing::Undecided,
+            levels: Levels::AT_START,
             peers: Vec::new(),
         });
         let quorum = self.quorum(metadata, report.stopped_epoch, now, &mut messages)?;
@@ -290,7 +291,7 @@ impl Start {
         let views = (views, self.shard_count);
         Quorum::open(
             controller,
-            metadata,
+            (metadata, self.meta.level),
             (registration, formation),
             views,
             now,

@@ -3,7 +3,7 @@
 use chronik_controller::{
     BrokerImage, Cause, Member, Members, MetadataImage, Office, Roles, TopicImage,
 };
-use chronik_model::NodeId;
+use chronik_model::{Level, NodeId};
 use chronik_status::{Election, Layout, NodeLayout, PartitionLayout, Partitions};
 
 use crate::view::ClusterView;
@@ -19,6 +19,10 @@ impl ClusterView {
         Layout {
             cluster_id: image.cluster_id().map(str::to_owned),
             offset: image.offset().0.unsigned_abs(),
+            level: image.level().0,
+            dormant_settings: (image.dormant_settings(Level::NEWEST).iter())
+                .map(ToString::to_string)
+                .collect(),
             nodes: members.chain(registered).collect(),
             voters: ids(&self.voters),
             voters_wanted: image.members().map_or(1, Members::voters_wanted),

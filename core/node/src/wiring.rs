@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_model::NodeId;
+use chronik_model::{Level, NodeId};
 use chronik_storage::checkpoint::Checkpoint;
 use chronik_storage::disk::{Disk, DiskError, replace_file};
 use chronik_storage::journal::JournalStart;
@@ -57,6 +57,8 @@ pub enum Order {
     Tell(Severity, String),
     /// Write a checkpoint; [`DirectoryInput::Written`] follows.
     Write(DirectoryWrite),
+    /// Carry out [`chronik_storage::meta_properties::mark_level`]; [`QuorumInput::Marked`] follows.
+    Mark(Level),
     /// The journal may use the files before this point again.
     TrimJournal(JournalStart),
     /// The directory is offline, for this reason: the journal is never trimmed again, and nobody is to wait for that.

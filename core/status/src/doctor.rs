@@ -78,7 +78,7 @@ impl Finding {
     }
 }
 
-/// The findings about peers, quorum, replicas, transactions, disks, clocks and open files.
+/// The findings about peers, versions, quorum, replicas, transactions, disks, clocks and open files.
 #[must_use]
 pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings: Vec<Finding> = status.healed.blocked_by.iter().map(of_blocker).collect();
@@ -104,10 +104,12 @@ pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
                 .flat_map(|it| machine(node.id, it.vitals)),
         );
     }
+    findings.extend(crate::versions::finding(status));
     findings.extend(clocks(status));
     let order = [
         "nodes",
         "peers",
+        "version",
         "quorum",
         "replicas",
         "transactions",
@@ -166,7 +168,7 @@ fn of_blocker(blocker: &Blocker) -> Finding {
     Finding::problem(check, &blocker.message, advice)
 }
 
-/// Nodes that run and can not reach each other, and mixed versions.
+/// Nodes that run and can not reach each other.
 fn peers(status: &ClusterStatus) -> Vec<Finding> {
     let reports = || (status.nodes.iter()).filter_map(|it| Some((it.id, it.report.as_ref()?)));
     let mut findings = Vec::new();
@@ -186,14 +188,6 @@ fn peers(status: &ClusterStatus) -> Vec<Finding> {
             "peers",
             format!("nodes {nodes} reach each other"),
         ));
-    }
-    let versions: BTreeSet<&str> = reports().map(|(_, it)| &*it.version).collect();
-    if versions.len() > 1 {
-        let message = format!(
-            "the nodes run versions {}",
-            Vec::from_iter(versions).join(", ")
-        );
-        findings.push(Finding::warning("peers", message, "Finish the upgrade."));
     }
     findings
 }

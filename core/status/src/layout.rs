@@ -14,6 +14,10 @@ pub struct Layout {
     pub cluster_id: Option<String>,
     /// Of the last entry.
     pub offset: u64,
+    /// The level of `chronik.version`.
+    pub level: u8,
+    /// See [`crate::ClusterStatus::dormant_settings`].
+    pub dormant_settings: Vec<String>,
     /// All members, registered or not.
     pub nodes: BTreeMap<Node, NodeLayout>,
     /// The nodes that vote.

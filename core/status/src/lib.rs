@@ -14,6 +14,7 @@ mod report;
 mod status;
 mod survey;
 mod verdicts;
+mod versions;
 mod work;
 
 #[cfg(test)]
@@ -29,6 +30,7 @@ pub use status::{
     QuorumMember, QuorumStatus, Reason, Verdict, Work,
 };
 pub use survey::{Note, Survey, Want};
+pub use versions::Build;
 
 /// The tagged field of DescribeCluster that asks for the status, and that holds its JSON in the answer.
 pub const STATUS_TAG: i32 = 10_004;

@@ -14,6 +14,15 @@ use crate::status::Node;
 pub struct Report {
     /// Of the program.
     pub version: String,
+    /// The commit that it was built from; `None` from a version without levels.
+    #[serde(default)]
+    pub commit: Option<String>,
+    /// The highest level of `chronik.version` that it knows.
+    #[serde(default)]
+    pub highest_level: u8,
+    /// The level that the node acts on.
+    #[serde(default)]
+    pub level: u8,
     /// The node's wall clock, in ms since 1970.
     pub at_ms: i64,
     /// How long the process has been running.

@@ -23,6 +23,12 @@ pub struct ClusterStatus {
     pub current: Verdict,
     /// Whether every node is healed.
     pub healed: Verdict,
+    /// The level of `chronik.version`; `None` if the answering node knows no levels.
+    #[serde(default)]
+    pub level: Option<u8>,
+    /// Stored settings that begin to act with a raise, each as `key of topic orders`.
+    #[serde(default)]
+    pub dormant_settings: Vec<String>,
     /// By id.
     pub nodes: Vec<NodeStatus>,
     /// The Raft group of the metadata.

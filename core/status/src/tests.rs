@@ -313,3 +313,27 @@ fn only_a_thread_that_stays_at_one_task_is_frozen() {
     assert_eq!(after(10, |_| Some(1)), Some(10));
     assert_eq!(after(20, |look| Some(look / 20)), None);
 }
+
+#[test]
+fn doctor_warns_after_a_week_of_mixed_versions_or_of_an_open_raise() {
+    let check = |level, nodes: [(u8, u64); 3], expected| {
+        let mut world = World::of(3);
+        world.layout.level = level;
+        for (id, (highest_level, days)) in (1..).zip(nodes) {
+            let report = world.node(id);
+            (report.highest_level, report.uptime_ms) = (highest_level, days * 86_400_000);
+        }
+        let findings = crate::examine(&world.status(0));
+        let finding = findings.iter().find(|it| it.check == "version").unwrap();
+        assert_eq!(
+            finding.level == crate::Level::Warning,
+            expected,
+            "{finding:?}"
+        );
+    };
+    check(0, [(1, 6), (0, 30), (0, 30)], false);
+    check(0, [(1, 7), (1, 0), (0, 30)], true);
+    check(0, [(1, 6), (1, 6), (1, 6)], false);
+    check(0, [(1, 7), (1, 7), (1, 0)], true);
+    check(1, [(1, 30), (1, 30), (1, 30)], false);
+}

@@ -24,6 +24,8 @@ pub(crate) fn judge(evidence: &Evidence<'_>, at_ms: i64) -> ClusterStatus {
     ClusterStatus {
         cluster_id: layout.cluster_id.clone(),
         answered_by: evidence.own,
+        level: Some(layout.level),
+        dormant_settings: layout.dormant_settings.clone(),
         at_ms,
         current: judge.verdict([]),
         healed: judge.verdict(nodes.iter().flat_map(|it| it.healed.blocked_by.clone())),

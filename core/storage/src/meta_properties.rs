@@ -4,12 +4,14 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::Level;
 use chronik_model::ids::{base_url_decode_16, base64_url};
 
+use crate::disk::{Disk, DiskError, replace_file};
 use crate::journal::format::FRAME_ALIGNMENT;
 
 /// Version of the directory as a whole; a directory of a later version is refused, one of an earlier
-/// version is read.
+/// version is read. It stays at 4: a level says what is newer, so that no start ends the way back.
 pub const DIRECTORY_FORMAT_VERSION: u32 = 4;
 /// Name of the file.
 pub const META_PROPERTIES_PATH: &str = "meta.properties";
@@ -32,6 +34,8 @@ pub struct MetaProperties {
     pub journal_files: usize,
     /// Bytes of each.
     pub journal_file_bytes: u64,
+    /// The directory may hold bytes of this level of `chronik.version`. Versions that do not know it refuse the directory.
+    pub level: Level,
 }
 
 /// Why a directory is not opened.
@@ -62,12 +66,13 @@ impl MetaProperties {
     pub fn encode(&self) -> String {
         format!(
             "version=1\ncluster.id={}\nnode.id={}\ndirectory.id={}\nchronik.format.version={}\n\
-             chronik.format.compatible=\nchronik.format.incompatible=\nchronik.journal.files={}\n\
+             chronik.format.compatible=\nchronik.format.incompatible={}\nchronik.journal.files={}\n\
              chronik.journal.file.bytes={}\n",
             self.cluster_id,
             self.node_id,
             base64_url(&self.directory_id),
             DIRECTORY_FORMAT_VERSION,
+            feature_of(self.level),
             self.journal_files,
             self.journal_file_bytes
         )
@@ -92,12 +97,10 @@ impl MetaProperties {
         if found > DIRECTORY_FORMAT_VERSION {
             return Err(MetaPropertiesError::TooNew { found });
         }
-        if let Some(features) = pairs
-            .get("chronik.format.incompatible")
-            .filter(|set| !set.is_empty())
-        {
-            return Err(MetaPropertiesError::Incompatible((*features).to_owned()));
-        }
+        let needed = pairs.get(INCOMPATIBLE).copied().unwrap_or_default();
+        let mut known = (0..=Level::NEWEST.0).map(Level);
+        let level = known.find(|level| feature_of(*level) == needed);
+        let level = level.ok_or_else(|| MetaPropertiesError::Incompatible(needed.to_owned()))?;
         let directory_id = pairs
             .get("directory.id")
             .and_then(|id| base_url_decode_16(id));
@@ -116,7 +119,39 @@ impl MetaProperties {
             directory_id: directory_id.ok_or(MetaPropertiesError::Invalid("directory.id"))?,
             journal_files,
             journal_file_bytes,
+            level,
         })
+    }
+}
+
+/// Notes durably that the directory may hold bytes of `level`. All other lines stay as they are.
+///
+/// # Errors
+/// The disk fails or is full. The file is as it was then.
+pub fn mark_level(disk: &mut dyn Disk, level: Level) -> Result<(), DiskError> {
+    const MAX_BYTES: usize = 64 << 10;
+    let found = disk.read(META_PROPERTIES_PATH, 0, MAX_BYTES)?;
+    let text = marked(&String::from_utf8_lossy(&found), level);
+    replace_file(disk, META_PROPERTIES_PATH, text.as_bytes())
+}
+
+fn marked(text: &str, level: Level) -> String {
+    let is_mark = |line: &&str| {
+        line.split_once('=')
+            .is_some_and(|(key, _)| key.trim() == INCOMPATIBLE)
+    };
+    let mark = format!("{INCOMPATIBLE}={}", feature_of(level));
+    let lines = text.lines().filter(|line| !is_mark(line)).chain([&*mark]);
+    lines.flat_map(|line| [line, "\n"]).collect()
+}
+
+const INCOMPATIBLE: &str = "chronik.format.incompatible";
+
+/// The value of [`INCOMPATIBLE`].
+fn feature_of(level: Level) -> String {
+    match level {
+        Level::ZERO => String::new(),
+        level => format!("level-{level}"),
     }
 }
 
@@ -153,7 +188,25 @@ mod tests {
             directory_id: [0xE7; 16],
             journal_files: 8,
             journal_file_bytes: 1 << 26,
+            level: Level::ZERO,
         }
+    }
+
+    #[test]
+    fn a_marked_directory_names_its_level_and_keeps_its_other_lines() {
+        let text = marked(&format!("# note\n{}", sample().encode()), Level::ONE);
+        assert!(text.starts_with("# note\n") && text.ends_with("incompatible=level-1\n"));
+        let (level, later) = (Level::ONE, feature_of(Level(Level::NEWEST.0 + 1)));
+        let expected = MetaProperties { level, ..sample() };
+        assert_eq!(
+            MetaProperties::decode(&expected.encode()),
+            Ok(expected.clone())
+        );
+        assert_eq!(MetaProperties::decode(&text), Ok(expected));
+        assert_eq!(
+            MetaProperties::decode(&text.replace("level-1", &later)),
+            Err(MetaPropertiesError::Incompatible(later))
+        );
     }
 
     #[test]

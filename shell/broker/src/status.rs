@@ -220,6 +220,9 @@ impl StatusThread {
             });
         Report {
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            commit: Some(crate::args::COMMIT.to_owned()),
+            highest_level: chronik_model::Level::NEWEST.0,
+            level: view.as_ref().map_or(0, |view| view.image.level().0),
             at_ms: now.wall_ms,
             uptime_ms: now.mono.0 / 1_000_000,
             epoch: view.and_then(|view| Some(view.broker_epoch()?.0)),

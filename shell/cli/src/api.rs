@@ -22,7 +22,8 @@ use chronik_protocol::messages::{
     OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, OffsetForLeaderEpochRequest,
     OffsetForLeaderEpochResponse, ProduceRequest, ProduceResponse, SaslAuthenticateRequest,
     SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse, SyncGroupRequest,
-    SyncGroupResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
+    SyncGroupResponse, UnregisterBrokerRequest, UnregisterBrokerResponse, UpdateFeaturesRequest,
+    UpdateFeaturesResponse,
 };
 use chronik_protocol::own::{OwnRequest, OwnResponse};
 
@@ -98,6 +99,7 @@ apis! {
     DescribeQuorumRequest => DescribeQuorumResponse, reads DescribeQuorum 0..=2;
     ElectLeadersRequest => ElectLeadersResponse, changes ElectLeaders 1..=2;
     UnregisterBrokerRequest => UnregisterBrokerResponse, changes UnregisterBroker 0..=0;
+    UpdateFeaturesRequest => UpdateFeaturesResponse, changes UpdateFeatures 1..=2;
     FindCoordinatorRequest => FindCoordinatorResponse, reads FindCoordinator 0..=3;
     ListGroupsRequest => ListGroupsResponse, reads ListGroups 0..=5;
     DescribeGroupsRequest => DescribeGroupsResponse, reads DescribeGroups 0..=6;

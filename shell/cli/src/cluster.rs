@@ -2,6 +2,7 @@
 
 mod placement;
 pub(crate) mod status;
+mod upgrade;
 
 use std::io::Write;
 
@@ -16,6 +17,8 @@ use crate::error::CliError;
 pub enum ClusterCommand {
     /// Show nodes, quorum, running work and elections, or say whether a node may be stopped.
     Status(status::StatusArgs),
+    /// Show how far an upgrade has come, or finish it.
+    Upgrade(upgrade::UpgradeArgs),
     /// Moves replicas and leaders between nodes.
     #[command(flatten)]
     Placement(placement::PlacementCommand),
@@ -29,6 +32,7 @@ pub(crate) fn run(
 ) -> Result<(), CliError> {
     match command {
         ClusterCommand::Placement(command) => placement::run(command, client, globals, out),
+        ClusterCommand::Upgrade(args) => upgrade::run(*args, client, globals, out),
         ClusterCommand::Status(args) => status::run(args, globals, client.login(), out),
     }
 }

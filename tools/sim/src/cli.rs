@@ -72,6 +72,9 @@ struct DrawArgs {
     /// Which seeds have logins, ACLs, quotas, forwarding and a restore
     #[arg(long, value_enum, default_value = "sometimes")]
     access: Share,
+    /// Which seeds begin at level 0 of chronik.version, and are raised
+    #[arg(long, value_enum, default_value = "sometimes")]
+    upgrade: Share,
     /// A deliberate bug to switch on
     #[cfg(mutants)]
     #[arg(long)]
@@ -155,6 +158,7 @@ impl DrawArgs {
             operations: self.operations.unwrap_or(defaults.operations),
             transactions: self.transactions,
             access: self.access,
+            upgrade: self.upgrade,
             ..defaults
         }
     }
@@ -193,6 +197,11 @@ impl DrawArgs {
             Share::Never => " --access never",
             Share::Sometimes => "",
             Share::Always => " --access always",
+        });
+        words.push_str(match self.upgrade {
+            Share::Never => " --upgrade never",
+            Share::Sometimes => "",
+            Share::Always => " --upgrade always",
         });
         #[cfg(mutants)]
         if let Some(mutant) = self.mutant {

@@ -50,6 +50,11 @@ impl Launch {
             } else {
                 Share::Never
             },
+            upgrade: if scenario.has_upgrade {
+                Share::Always
+            } else {
+                Share::Never
+            },
             ..Options::of_brokers(scenario.brokers..=scenario.brokers)
         };
         if let Faults::Drawn(kinds) = &scenario.faults {
@@ -104,6 +109,7 @@ impl Launch {
             brokers: setup.brokers,
             has_transactions: setup.transactions.is_some(),
             has_access: setup.has_access,
+            has_upgrade: setup.raise_at.is_some(),
             duration_ns: Some(setup.duration_ns),
             idle: self.idle.clone(),
             faults: Faults::Listed(self.script.plan.clone()),

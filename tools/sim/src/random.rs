@@ -21,6 +21,8 @@ pub enum Purpose {
     Product,
     /// Whether a run has logins, ACLs, quotas, forwarding and a restore.
     Access,
+    /// Whether and when the level is raised.
+    Upgrade = 32,
 }
 
 /// The root of all chance in one run.

@@ -5,6 +5,7 @@ mod panics;
 mod replicas;
 mod script;
 mod setup;
+mod upgrade;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -132,6 +133,9 @@ fn perform(
         within(world, "after the faults", |world| {
             all_serve(world) && all_done(world) && replicas::converge(world)
         })?;
+        within(world, "the raise", |world| {
+            upgrade::finish(world, &script.setup)
+        })?;
         world.audit_transactions();
         within(world, "the last look", |world| {
             look(world, &script.setup, scanners)
@@ -168,6 +172,9 @@ fn all_serve(world: &mut World) -> bool {
 
 fn work(world: &mut World, script: &Script, actors: Vec<Box<dyn Actor>>) {
     world.suffer(script.plan.clone());
+    if let Some(at) = script.setup.raise_at {
+        world.raise_at(at);
+    }
     for actor in actors {
         world.enter(actor);
     }

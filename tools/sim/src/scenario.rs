@@ -15,7 +15,7 @@
 //!
 //! Only `seed` and `operations` have to be there. `idle` are the clients that do nothing. There is one
 //! broker where `brokers` does not say otherwise, and no transactional client without `transactions`. `access` adds logins, ACLs,
-//! quotas, forwarding and a restore. A file without
+//! quotas, forwarding and a restore. With `upgrade` the run begins at level 0, and is raised. A file without
 //! `fault` lines and without `faults none` has the faults that its seed draws;
 //! `faults crash,torn` has those of some kinds drawn. Each `test` names a test that fails without the fix;
 //! `cargo xtask tidy` wants one in every scenario that is kept.
@@ -46,6 +46,8 @@ pub struct Scenario {
     pub has_transactions: bool,
     /// Whether there are logins, ACLs, quotas, forwarding and a restore.
     pub has_access: bool,
+    /// Whether it begins at level 0 of `chronik.version`.
+    pub has_upgrade: bool,
     /// How long clients work, in ns; as long as the seed says for `None`.
     pub duration_ns: Option<u64>,
     /// Clients that do nothing, by number.
@@ -108,6 +110,9 @@ impl fmt::Display for Scenario {
         if self.has_access {
             writeln!(f, "access")?;
         }
+        if self.has_upgrade {
+            writeln!(f, "upgrade")?;
+        }
         if let Some(duration) = self.duration_ns {
             writeln!(f, "duration    {duration}ns")?;
         }
@@ -164,6 +169,7 @@ struct Draft {
     brokers: Option<u16>,
     transactions: Option<()>,
     access: Option<()>,
+    upgrade: Option<()>,
     duration_ns: Option<u64>,
     idle: BTreeSet<u16>,
     kinds: Option<Vec<FaultKind>>,
@@ -197,6 +203,7 @@ impl Draft {
             }
             "transactions" if value.is_empty() => once(&mut self.transactions, key, ()),
             "access" if value.is_empty() => once(&mut self.access, key, ()),
+            "upgrade" if value.is_empty() => once(&mut self.upgrade, key, ()),
             "duration" => once(&mut self.duration_ns, key, parse_time(value)?),
             "idle" => {
                 let numbers = value.split_whitespace().map(str::parse::<u16>);
@@ -211,7 +218,7 @@ impl Draft {
                 Ok(())
             }
             other => Err(format!(
-                "{other:?} is none of test, seed, operations, brokers, transactions, access, duration, idle, faults and fault"
+                "{other:?} is none of test, seed, operations, brokers, transactions, access, upgrade, duration, idle, faults and fault"
             )),
         }
     }
@@ -242,6 +249,7 @@ impl Draft {
             brokers: self.brokers.unwrap_or(1),
             has_transactions: self.transactions.is_some(),
             has_access: self.access.is_some(),
+            has_upgrade: self.upgrade.is_some(),
             duration_ns: self.duration_ns,
             idle: self.idle,
             faults,

@@ -4,6 +4,7 @@
 mod counters;
 mod event;
 mod faults;
+mod raise;
 mod stage;
 mod trace;
 
@@ -411,6 +412,7 @@ impl World {
                     host.relieve(&mut self.stage, fault.kind);
                 }
             }
+            Event::Raise => self.raise(),
             Event::Start(broker, life) => {
                 let host = self.hosts.get_mut(usize::from(broker.0));
                 if let Some(host) = host.filter(|host| host.life() == life) {

@@ -1,6 +1,6 @@
 //! The controller admits nodes, and gives and takes votes.
 
-use chronik_model::NodeId;
+use chronik_model::{Level, NodeId, mutant};
 
 use super::{Controller, index_of};
 use crate::consensus::LogPosition;
@@ -50,7 +50,8 @@ impl Controller {
             .chain(self.config.voters.iter().copied())
     }
 
-    pub(super) fn found(&mut self, founders: Vec<Member>) {
+    pub(super) fn found(&mut self, founders: Vec<Member>, level: Level) {
+        self.founders_level = level;
         self.consensus.found(founders);
         if self.consensus.leader().is_none() {
             self.begin_succession();
@@ -70,10 +71,14 @@ impl Controller {
     /// The records with which a cluster begins to exist.
     pub(super) fn founding_records(&self) -> Vec<MetadataRecord> {
         let cluster_id = self.config.cluster_id.clone();
-        let mut records = vec![
+        // Rule V5.
+        let level = self.config.settings.initial_level.min(self.founders_level);
+        let mut records =
+            Vec::from_iter((level > Level::ZERO).then_some(MetadataRecord::LevelRaised(level)));
+        records.extend([
             MetadataRecord::ClusterCreated { cluster_id },
             MetadataRecord::TransactionVersion(TransactionVersion::NEWEST),
-        ];
+        ]);
         records.extend(self.config.settings.failover.map(|settings| {
             MetadataRecord::ConfigSet(ConfigSet {
                 target: ConfigTarget::Broker(None),
@@ -84,13 +89,13 @@ impl Controller {
         records
     }
 
-    pub(super) fn introduce(&mut self, node: Member) {
+    pub(super) fn introduce(&mut self, node: Member, level: Level) {
         if let Some(active) = self
             .active
             .as_mut()
             .filter(|it| it.applicants.len() < MAX_MEMBERS)
         {
-            active.applicants.insert(node.node_id, node);
+            active.applicants.insert(node.node_id, (node, level));
         }
     }
 
@@ -131,8 +136,12 @@ impl Controller {
     /// A node that is not admitted now introduces itself again.
     fn next_admission(&mut self, members: &Members) -> Option<Members> {
         loop {
-            let (_, node) = self.active.as_mut()?.applicants.pop_first()?;
-            if let Some(next) = admit(members, &node, |it| self.health(it)) {
+            let active = self.active.as_mut()?;
+            let (_, (node, level)) = active.applicants.pop_first()?;
+            // Rule V4. The raise may not be committed yet.
+            if (level >= active.pending.level() || mutant!(LowerLevelAdmitted))
+                && let Some(next) = admit(members, &node, |it| self.health(it))
+            {
                 return Some(next);
             }
         }

@@ -80,6 +80,11 @@ impl Controller {
         {
             return out.push(refused(ControllerReply::RegisterBroker(Err(error))));
         }
+        if let ControllerRequest::RaiseLevel(request) = request
+            && let Some(error) = self.objection_to(request.level)
+        {
+            return out.push(refused(ControllerReply::Partitions(vec![Err(error)])));
+        }
         let Some(active) = &mut self.active else {
             return self.reply_not_controller(ticket, out);
         };
@@ -238,6 +243,7 @@ fn handle(
         ControllerRequest::FinishRestore(topics) => crate::restore::finish(context, topics),
         ControllerRequest::AlterQuotas(changes) => crate::quotas::alter(context, changes),
         ControllerRequest::SetTransactionVersion(version) => crate::features::set(*version),
+        ControllerRequest::RaiseLevel(request) => crate::level::raise(context, *request),
         ControllerRequest::Reassign(request) => reassign(context, request),
         ControllerRequest::Login(request) => crate::logins::requests::decide(context, request),
         ControllerRequest::ElectLeaders(request) => elect_leaders(context, request),

@@ -28,7 +28,7 @@ pub(super) fn encode_partition(partition: &PartitionRecord, out: &mut Writer) {
     if has_failover_fields(state) || has_move_fields(state) {
         out.node_ids(&state.elr);
         out.node_ids(&state.crashed);
-        out.u8(state.cause as u8);
+        state.cause.encode(out);
     }
     if has_move_fields(state) {
         out.bool(state.is_short);

@@ -5,6 +5,7 @@ mod cluster;
 mod configs;
 mod failover;
 mod formats;
+mod levels;
 mod logins;
 mod ordering;
 mod peers;

@@ -4,8 +4,9 @@
 //!   is told of Chronik's own requests.
 //! - v3 brings the client's software name and version (KIP-511), which must look like such, and the
 //!   levels of features (KIP-584). `metadata.version` is that of Kafka 4.3, which clients and tools
-//!   ask for, and `group.version` says that there are consumer groups of KIP-848. `transaction.version` is the
-//!   cluster's choice. A feature at level 0 is not among the finalized ones.
+//!   ask for, and `group.version` says that there are consumer groups of KIP-848. `transaction.version` and
+//!   `chronik.version` are the cluster's choice. A feature at level 0 is not among the finalized ones.
+//! - A forwarding listener names only versions of the cluster's level, as another node may have to serve them.
 //! - Before v4, features whose lowest level is 0 are not among those that are supported: clients could not read them.
 //! - v5 may name the cluster and the node that the client means to reach (KIP-1242): both or neither. Any other cluster
 //!   or node answers REBOOTSTRAP_REQUIRED.
@@ -15,7 +16,7 @@
 use std::ops::RangeInclusive;
 
 use chronik_controller::TransactionVersion;
-use chronik_model::ErrorCode;
+use chronik_model::{ErrorCode, Form, Level};
 use chronik_protocol::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
@@ -32,7 +33,7 @@ const OLDEST_METADATA_VERSION: i16 = 7;
 /// 4.3-IV0.
 const CURRENT_METADATA_VERSION: i16 = 30;
 
-/// The feature whose level UpdateFeatures changes.
+/// A feature whose level UpdateFeatures changes.
 pub(super) const TRANSACTION_VERSION: &str = "transaction.version";
 
 /// A feature with the levels that are supported, and the one that is in use.
@@ -43,7 +44,7 @@ pub(super) struct Feature {
 }
 
 /// All features that are reported.
-pub(super) fn features(view: &ClusterView) -> [Feature; 3] {
+pub(super) fn features(view: &ClusterView) -> [Feature; 4] {
     [
         Feature {
             name: "metadata.version",
@@ -59,6 +60,11 @@ pub(super) fn features(view: &ClusterView) -> [Feature; 3] {
             name: TRANSACTION_VERSION,
             supported: 0..=TransactionVersion::NEWEST.level(),
             level: view.transaction_version().level(),
+        },
+        Feature {
+            name: Level::FEATURE,
+            supported: 0..=Level::NEWEST.0.into(),
+            level: view.image.level().0.into(),
         },
     ]
 }
@@ -80,12 +86,22 @@ pub(super) fn handle(
 
 fn response(context: &Context<'_>, version: i16, is_own_client: bool) -> ApiVersionsResponse {
     let told = all_versions().filter(|range| is_own_client || !range.api_key.is_own());
-    let ranges = told.map(|range| {
+    let level = match context.addresses().forwards() {
+        true => context.view.image.level(),
+        false => Level::NEWEST,
+    };
+    let ranges = told.filter_map(|range| {
         let opted = super::init_producer_id::opted_version(context.view, range.api_key);
-        ApiVersion::default()
-            .with_api_key(range.api_key.code())
-            .with_min_version(range.min_version)
-            .with_max_version(opted.unwrap_or(range.max_version))
+        let (key, mut versions) = (
+            range.api_key.code(),
+            range.min_version..=opted.unwrap_or(range.max_version),
+        );
+        let newest = versions.rfind(|version| Form::Request(key, *version).level() <= level)?;
+        let told = ApiVersion::default().with_api_key(key);
+        Some(
+            told.with_min_version(range.min_version)
+                .with_max_version(newest),
+        )
     });
     with_features(context.view, version, ranges.collect())
 }

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use chronik_controller::{ControllerReply, ControllerRequest, CreateTopics, NewTopic};
+use chronik_model::Form;
 
 use super::support::results;
 use super::{Context, HandlerError, Outcome};
@@ -22,7 +23,7 @@ pub(super) fn of_groups(context: &Context<'_>) -> NewTopic {
         ("segment.bytes", &segment_bytes),
     ];
     let brokers = context.view.nodes(context.identity);
-    compacted(brokers, OFFSETS_TOPIC, layout, &configs)
+    compacted(context.view, brokers, OFFSETS_TOPIC, layout, &configs)
 }
 
 /// `__transaction_state`. An unclean election could take a decision back, whatever the broker's default allows.
@@ -40,7 +41,7 @@ pub(crate) fn of_transactions(view: &ClusterView, brokers: usize) -> NewTopic {
         ("segment.bytes", &segment_bytes),
         ("unclean.leader.election.enable", "false"),
     ];
-    compacted(brokers, TRANSACTIONS_TOPIC, layout, &configs)
+    compacted(view, brokers, TRANSACTIONS_TOPIC, layout, &configs)
 }
 
 /// Has the topic created. `finish` sees in the view whether it was created now, by somebody else, or not at all.
@@ -67,11 +68,13 @@ pub(super) fn create(
 }
 
 fn compacted(
+    view: &ClusterView,
     brokers: usize,
     name: &str,
     (partitions, replicas): (i32, i16),
     configs: &[(&str, &str)],
 ) -> NewTopic {
+    Form::InternalTopic(name).assert_allowed(view.image.level());
     let brokers = i16::try_from(brokers).unwrap_or(i16::MAX);
     let configs = [("cleanup.policy", "compact")].iter().chain(configs);
     let owned = configs.map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned())));

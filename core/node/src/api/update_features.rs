@@ -1,13 +1,14 @@
-//! UpdateFeatures (API 57), v0 to v2 (KIP-584): changes the level of `transaction.version`.
+//! UpdateFeatures (API 57), v0 to v2 (KIP-584): changes the level of `transaction.version`, and raises that of `chronik.version`.
 //!
+//! - The controller decides on `chronik.version`, also where the request validates only. That level never falls.
 //! - The other features have one level each. Asking for that level succeeds and changes nothing.
 //! - One refused feature refuses the whole request, with INVALID_UPDATE_VERSION at the top of the answer.
 //! - v1 replaces `allow_downgrade` by a type of upgrade, and can validate only. v2 has no results per feature.
 
 use std::cmp::Ordering;
 
-use chronik_controller::{ControllerRequest, RequestError, TransactionVersion};
-use chronik_model::ErrorCode;
+use chronik_controller::{ControllerRequest, RaiseLevel, RequestError, TransactionVersion};
+use chronik_model::{ErrorCode, Level};
 use chronik_protocol::messages::update_features_request::FeatureUpdateKey;
 use chronik_protocol::messages::update_features_response::UpdatableFeatureResult;
 use chronik_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -23,27 +24,52 @@ pub(super) fn handle(
 ) -> Result<Outcome, HandlerError> {
     let body: UpdateFeaturesRequest = decode(request)?;
     let (reply_to, updates) = (ReplyTo::new(request), body.feature_updates);
-    let decided = updates.iter().try_fold(None, |earlier, update| {
-        let version = check(context, update, reply_to.version).map_err(|it| invalid(update, &it));
-        version.map(|version| version.or(earlier))
+    let mut wanted = Wanted::default();
+    let checked = updates.iter().try_for_each(|update| {
+        check(context, update, reply_to.version, &mut wanted).map_err(|it| invalid(update, &it))
     });
     let respond = move |result| reply_to.encode(&response(reply_to.version, updates, &result));
-    match decided {
-        Ok(Some(version)) if !body.validate_only => Ok(Outcome::Controller(
-            ControllerRequest::SetTransactionVersion(version),
-            Box::new(move |_context, reply| respond(partition_results(reply, 1)?.map(drop))),
+    match checked.map(|()| wanted.request(body.validate_only)) {
+        Ok(Some(request)) => Ok(Outcome::Controller(
+            request,
+            Box::new(move |_context, reply| {
+                let results = partition_results(reply, 1)?;
+                respond(results.and_then(|results| results.into_iter().collect()))
+            }),
         )),
-        Ok(_) => respond(Ok(())).map(Outcome::Reply),
+        Ok(None) => respond(Ok(())).map(Outcome::Reply),
         Err(error) => respond(Err(error)).map(Outcome::Reply),
     }
 }
 
-/// The new transaction version, if the update is about it. The error says why the update is refused.
+/// What a request changes.
+#[derive(Debug, Clone, Copy, Default)]
+struct Wanted {
+    level: Option<Level>,
+    transaction_version: Option<TransactionVersion>,
+}
+
+impl Wanted {
+    fn request(self, validate_only: bool) -> Option<ControllerRequest> {
+        let transaction_version = self.transaction_version;
+        let raise = self.level.map(|level| RaiseLevel {
+            level,
+            transaction_version,
+            validate_only,
+        });
+        let alone = transaction_version.filter(|_| !validate_only);
+        let alone = alone.map(ControllerRequest::SetTransactionVersion);
+        raise.map(ControllerRequest::RaiseLevel).or(alone)
+    }
+}
+
+/// Adds an update to `wanted`. The error says why it is refused.
 fn check(
     context: &Context<'_>,
     update: &FeatureUpdateKey,
     api_version: i16,
-) -> Result<Option<TransactionVersion>, String> {
+    wanted: &mut Wanted,
+) -> Result<(), String> {
     let (name, level) = (update.feature.as_str(), update.max_version_level);
     let is_downgrade = match update.upgrade_type {
         _ if api_version == 0 => update.allow_downgrade,
@@ -59,17 +85,37 @@ fn check(
         None if ABSENT.contains(&name) => 0,
         None => return Err("There is no such feature.".to_owned()),
     };
-    if name != TRANSACTION_VERSION {
-        return (level == current).then_some(None).ok_or_else(|| {
-            format!("It stays at level {current}: only {TRANSACTION_VERSION} can be changed.")
-        });
+    match name {
+        TRANSACTION_VERSION => {
+            let levels = || format!("Its levels are 0-{}.", TransactionVersion::NEWEST.level());
+            wanted.transaction_version =
+                Some(TransactionVersion::of_level(level).ok_or_else(levels)?);
+        }
+        _ if level == current => {}
+        Level::FEATURE if level < current => {
+            return Err(format!(
+                "The level is {current}, and never falls: the nodes have written what earlier versions can not read."
+            ));
+        }
+        Level::FEATURE => {
+            let known = u8::try_from(level)
+                .ok()
+                .map(Level)
+                .filter(|it| *it <= Level::NEWEST);
+            wanted.level =
+                Some(known.ok_or_else(|| format!("Its levels are 0-{}.", Level::NEWEST))?);
+        }
+        _ => {
+            return Err(format!(
+                "It stays at level {current}: only {TRANSACTION_VERSION} and {} can be changed.",
+                Level::FEATURE
+            ));
+        }
     }
-    let version = TransactionVersion::of_level(level)
-        .ok_or_else(|| format!("Its levels are 0-{}.", TransactionVersion::NEWEST.level()))?;
     match (level.cmp(&current), is_downgrade) {
         (Ordering::Less, false) => Err(format!("The level is {current}: ask for a downgrade.")),
         (Ordering::Greater, true) => Err(format!("The level is {current}: ask for an upgrade.")),
-        _ => Ok(Some(version)),
+        _ => Ok(()),
     }
 }
 

@@ -2,11 +2,16 @@
 
 use bytes::Bytes;
 use chronik_controller::{ControllerReply, DirectoryId, Hello, Standing};
-use chronik_model::{NodeId, Offset};
+use chronik_model::{Form, Level, NodeId, Offset};
 use chronik_protocol::frame::{seal_frame, start_frame};
 use chronik_protocol::{Reader, RequestHeader, WireError, Writer};
 
-use super::PeersConfig;
+use super::{Levels, PeersConfig};
+
+/// The tagged field with the highest level that the sender knows (u8). A version without levels sends none, and skips it.
+const KNOWN_TAG: u32 = 0;
+/// The one with the level of its cluster, as far as it knows (u8).
+const IN_FORCE_TAG: u32 = 1;
 
 /// What an envelope holds, by its API key. Kafka's numbers end far below.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +37,7 @@ pub(super) struct Envelope {
     pub(super) directory: DirectoryId,
     pub(super) to: i32,
     pub(super) content: Bytes,
+    pub(super) levels: Levels,
 }
 
 pub(super) fn envelope(
@@ -47,6 +53,7 @@ pub(super) fn envelope(
         correlation_id,
         client_id: None,
     };
+    Form::Envelope(header.api_key, header.api_version).assert_allowed(config.levels.in_force);
     header.write(&mut frame);
     let mut writer = Writer::new(&mut frame, true);
     writer.string(&config.cluster_id);
@@ -57,7 +64,7 @@ pub(super) fn envelope(
     writer.uuid(config.directory.0);
     writer.i32(to.0);
     writer.bytes(content);
-    writer.tag_count(0);
+    write_levels(&mut writer, config.levels);
     seal_frame(&mut frame, 0).expect("metadata is far below 2 GiB");
     frame.freeze()
 }
@@ -81,7 +88,7 @@ pub(super) fn read_envelope(frame: &Bytes) -> Result<Envelope, String> {
     };
     let read = || -> Result<Envelope, WireError> {
         let mut reader = Reader::new(&body, true);
-        let envelope = Envelope {
+        Ok(Envelope {
             kind,
             correlation_id: header.correlation_id,
             cluster_id: reader.string()?.to_owned(),
@@ -93,9 +100,8 @@ pub(super) fn read_envelope(frame: &Bytes) -> Result<Envelope, String> {
             directory: DirectoryId(reader.uuid()?),
             to: reader.i32()?,
             content: reader.bytes()?,
-        };
-        reader.skip_tags()?;
-        Ok(envelope)
+            levels: read_levels(&mut reader)?,
+        })
     };
     read().map_err(|error| error.to_string())
 }
@@ -127,19 +133,41 @@ pub(super) fn encode_pong(correlation_id: i32) -> Bytes {
     frame.freeze()
 }
 
-/// The answer to a greeting.
-pub(super) fn encode_hello(correlation_id: i32, hello: &Hello) -> Bytes {
+/// The answer to a greeting. A version without levels neither sends nor reads what follows the greeting.
+pub(super) fn encode_hello(correlation_id: i32, hello: &Hello, levels: Levels) -> Bytes {
     let hello = hello.encode();
     let mut frame = start_frame(hello.len() + 16);
     let mut writer = Writer::new(&mut frame, true);
     writer.i32(correlation_id);
     writer.bytes(&hello);
+    write_levels(&mut writer, levels);
     seal_frame(&mut frame, 0).expect("a list of members is far below 2 GiB");
     frame.freeze()
 }
 
-pub(super) fn read_hello(frame: &Bytes) -> Option<Hello> {
+pub(super) fn read_hello(frame: &Bytes) -> Option<(Hello, Levels)> {
     let mut reader = Reader::new(frame, true);
     reader.i32().ok()?;
-    Hello::decode(&reader.bytes().ok()?).ok()
+    let hello = Hello::decode(&reader.bytes().ok()?).ok()?;
+    Some((hello, read_levels(&mut reader).unwrap_or_default()))
+}
+
+fn write_levels(writer: &mut Writer<'_>, levels: Levels) {
+    writer.tag_count(2);
+    for (tag, level) in [(KNOWN_TAG, levels.known), (IN_FORCE_TAG, levels.in_force)] {
+        writer.tag(tag, |value| value.i8(level.0.cast_signed()));
+    }
+}
+
+fn read_levels(reader: &mut Reader<'_>) -> Result<Levels, WireError> {
+    let mut levels = Levels::default();
+    reader.visit_tags(|tag, mut value| {
+        match tag {
+            KNOWN_TAG => levels.known = Level(value.i8()?.cast_unsigned()),
+            IN_FORCE_TAG => levels.in_force = Level(value.i8()?.cast_unsigned()),
+            _ => {}
+        }
+        Ok(())
+    })?;
+    Ok(levels)
 }

@@ -1,7 +1,7 @@
 //! Whom the peers talk to, and whom they listen to.
 
 use chronik_controller::{PeerAddress, Standing};
-use chronik_model::{Mono, NodeId, Now};
+use chronik_model::{Level, Mono, NodeId, Now, mutant};
 
 use super::envelope::Envelope;
 use super::watch::Watch;
@@ -16,8 +16,27 @@ pub struct Roster {
     pub cluster_id: String,
     /// Whether the node has a cluster.
     pub standing: Standing,
+    /// The cluster's level.
+    pub level: Level,
     /// All other nodes.
     pub peers: Vec<Peer>,
+}
+
+/// What a node says of `chronik.version`. A version without levels says nothing, which is the default.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Levels {
+    /// The highest level that its program knows.
+    pub known: Level,
+    /// The level of its cluster, as far as it has the metadata.
+    pub in_force: Level,
+}
+
+impl Levels {
+    /// Those of this program before it has metadata.
+    pub const AT_START: Self = Self {
+        known: Level::NEWEST,
+        in_force: Level::ZERO,
+    };
 }
 
 /// Another node.
@@ -40,7 +59,7 @@ impl Peers {
         for id in outdated.map(|(_, link)| link.id).collect::<Vec<LinkId>>() {
             self.close(now, id, "the node has left, or moved".to_owned(), out);
         }
-        self.watches.retain(|node_id, _| {
+        self.watches.retain(|node_id, watch| {
             let stays = roster.peers.iter().any(|peer| peer.node_id == *node_id);
             // A later node with this id begins without a verdict.
             let forgotten = QuorumInput::Presence {
@@ -48,10 +67,16 @@ impl Peers {
                 gone: None,
             };
             out.extend((!stays).then_some(PeersOutput::Message(Message::Quorum(forgotten))));
+            let unclaimed = QuorumInput::Claim(*node_id, None);
+            out.extend(
+                (!stays && watch.has_claim())
+                    .then_some(PeersOutput::Message(Message::Quorum(unclaimed))),
+            );
             stays
         });
         self.config.cluster_id = roster.cluster_id;
         self.config.standing = roster.standing;
+        self.config.levels.in_force = roster.level;
         self.config.peers = roster.peers;
         if self.is_watching {
             self.watch_all(now.mono);
@@ -67,7 +92,7 @@ impl Peers {
         }
     }
 
-    /// Refuses nodes of other clusters. A sender need not be on the roster: this node may not have heard of it yet.
+    /// Refuses nodes of other clusters, and those below the level (rule V4). A sender need not be on the roster: this node may not have heard of it yet.
     pub(super) fn check_sender(&self, envelope: &Envelope) -> Result<(), String> {
         let Envelope {
             cluster_id,
@@ -95,6 +120,20 @@ impl Peers {
                 own.node_id.0
             ));
         }
+        if envelope.levels.known < own.levels.in_force && !mutant!(LowerLevelHeard) {
+            return Err(below_level(
+                NodeId(*from),
+                envelope.levels.known,
+                own.levels.in_force,
+            ));
+        }
         Ok(())
     }
+}
+
+/// Why a node that knows only the level `known` takes no part in a cluster at `level`.
+pub(crate) fn below_level(NodeId(id): NodeId, known: Level, level: Level) -> String {
+    format!(
+        "node {id} runs a version that knows chronik.version {known}, and the cluster is at {level}: start a later version there, on the same data directory"
+    )
 }

@@ -30,6 +30,7 @@ fn peers(node_id: NodeId, cluster_id: &str) -> Peers {
         directory: DirectoryId([7; 16]),
         cluster_id: cluster_id.to_owned(),
         standing: Standing::Founding(1),
+        levels: Levels::AT_START,
         peers: others.map(peer).collect(),
     })
 }
@@ -189,8 +190,35 @@ fn watching() -> (Peers, LinkId) {
     let ((link, of_one), (_, of_two)) = (ping(&mut one), ping(&mut two));
     step(&mut one, 0, of_two);
     let pong = sent(&step(&mut two, 0, of_one));
-    assert!(step(&mut one, 0, PeersInput::Frame(link, pong)).is_empty());
+    let out = step(&mut one, 0, PeersInput::Frame(link, pong));
+    assert_eq!((out.len(), claims(&out)), (1, vec![Some(Level::NEWEST)]));
     (one, link)
+}
+
+/// What the quorum is told of the level of node 2.
+fn claims(out: &[PeersOutput]) -> Vec<Option<Level>> {
+    let claim = |output: &PeersOutput| {
+        let PeersOutput::Message(Message::Quorum(QuorumInput::Claim(TWO, level))) = output else {
+            return None;
+        };
+        Some(*level)
+    };
+    out.iter().filter_map(claim).collect()
+}
+
+#[test]
+fn a_claim_ends_with_either_connection_and_a_ping_without_tags_claims_level_0() {
+    let (mut one, link) = watching();
+    assert_eq!(claims(&step(&mut one, 0, PeersInput::Lost(link))), [None]);
+    let (mut one, _) = watching();
+    let lost = PeersInput::Lost(LinkId::Accepted(1));
+    assert_eq!(claims(&step(&mut one, 0, lost)), [None]);
+
+    let ping = envelope(peers(TWO, "c").config(), Kind::Ping, (ONE, 0), &[]);
+    let tags = [2, 0, 1, Level::NEWEST.0, 1, 1, 0];
+    let released = [&ping.strip_suffix(&tags).unwrap()[4..], &[0]].concat();
+    let ping = PeersInput::Frame(LinkId::Accepted(2), released.into());
+    assert_eq!(claims(&step(&mut one, 0, ping)), [Some(Level::ZERO)]);
 }
 
 /// Ends the connection, and fails every connect of the next two seconds. Returns the verdicts with their times in ms.

@@ -9,7 +9,7 @@
 //! paused process keeps its connections: sessions and Raft's timeout deal with that.
 
 use chronik_controller::Cause;
-use chronik_model::Mono;
+use chronik_model::{Level, Mono};
 
 use super::LinkId;
 
@@ -33,6 +33,10 @@ pub(super) struct Watch {
     answers: bool,
     /// The connection on which the node last pinged, while it stands.
     inbound: Option<LinkId>,
+    /// The highest level that the process knows which pinged there.
+    known: Level,
+    /// What the quorum was last told of that.
+    claim: Option<Level>,
     /// Since when neither connection stands.
     apart_since: Option<Mono>,
     verdict: Option<Cause>,
@@ -46,6 +50,8 @@ impl Watch {
             refusals: 0,
             answers: false,
             inbound: None,
+            known: Level::ZERO,
+            claim: None,
             apart_since: None,
             verdict: None,
         }
@@ -83,7 +89,8 @@ impl Watch {
         self.backoff_ms = (self.backoff_ms * 2).clamp(FIRST_BACKOFF_MS, LAST_BACKOFF_MS);
     }
 
-    pub(super) fn pinged(&mut self, now: Mono, link: LinkId) {
+    pub(super) fn pinged(&mut self, now: Mono, link: LinkId, known: Level) {
+        self.known = known;
         if self.inbound.replace(link) != Some(link) {
             // The node has just started, or the network has healed.
             self.refusals = 0;
@@ -98,6 +105,16 @@ impl Watch {
 
     pub(super) fn inbound_lost(&mut self, link: LinkId) {
         self.inbound.take_if(|inbound| *inbound == link);
+    }
+
+    /// The new claim, if it has changed. A node's level counts while both connections stand (rule V3).
+    pub(super) fn take_claim(&mut self) -> Option<Option<Level>> {
+        let claim = (self.answers && self.inbound.is_some()).then_some(self.known);
+        (std::mem::replace(&mut self.claim, claim) != claim).then_some(claim)
+    }
+
+    pub(super) const fn has_claim(&self) -> bool {
+        self.claim.is_some()
     }
 
     /// Why the node counts as gone, if it does.

@@ -36,6 +36,13 @@ pub(super) fn lines(
             .into_iter()
             .map(|line| (Severity::Info, line)),
     );
+    if before.level() < image.level() {
+        let line = format!(
+            "chronik.version is {} from now on: earlier versions refuse this data directory",
+            image.level()
+        );
+        lines.push((Severity::Info, line));
+    }
     let mut events = BTreeMap::new();
     for partition in &delta.partitions_changed {
         let states = before

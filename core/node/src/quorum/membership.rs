@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_controller::{
     ControllerInput, Hello, MAX_MEMBERS, Member, Members, PeerAddress, Standing,
 };
-use chronik_model::{Mono, NodeId, Now};
+use chronik_model::{Level, Mono, NodeId, Now, mutant};
 
 use super::Quorum;
 use crate::formation::Formation;
-use crate::peers::{Peer, PeerTicket, PeersInput, Roster};
+use crate::peers::{Levels, Peer, PeerTicket, PeersInput, Roster, below_level};
 use crate::wiring::{Message, Order, Severity};
 
 /// Between greetings of a node that has no controller, or is not admitted.
@@ -21,9 +21,9 @@ const SETTLED_MS: i64 = 5_000;
 #[derive(Debug)]
 pub enum Greeting {
     /// Another node introduces itself, and waits for [`PeersInput::GreetBack`].
-    Asked(PeerTicket, Hello),
+    Asked(PeerTicket, Hello, Levels),
     /// The node at this address has answered, or no connection came about.
-    Answered(PeerAddress, Option<Hello>),
+    Answered(PeerAddress, Option<(Hello, Levels)>),
     /// A connection to this address stood, and has ended without an answer.
     Ignored(PeerAddress),
 }
@@ -40,6 +40,8 @@ pub(super) struct Membership {
     seats: Vec<Member>,
     /// What the controller was told last.
     founders: Vec<Member>,
+    /// The highest level that each node knew which has answered while this one had no cluster.
+    known: BTreeMap<NodeId, Level>,
     greeted_at: Option<Mono>,
     /// Warnings that were given.
     warned: BTreeSet<String>,
@@ -55,6 +57,7 @@ impl Membership {
             roster: None,
             seats: Vec::new(),
             founders: Vec::new(),
+            known: BTreeMap::new(),
             greeted_at: None,
             warned: BTreeSet::new(),
             is_over: false,
@@ -217,8 +220,39 @@ impl Membership {
         }
     }
 
+    /// Ends this process if its cluster has a level that it does not know. Warns of a node that does not know `level`.
+    fn compare_levels(
+        &mut self,
+        (other, levels): (NodeId, Levels),
+        level: Level,
+        out: &mut Vec<Message>,
+    ) {
+        if levels.in_force > Level::NEWEST {
+            let own = self.hello().node.node_id;
+            self.end(
+                Order::Halt(below_level(own, Level::NEWEST, levels.in_force)),
+                out,
+            );
+        } else if levels.known < level && self.warned.len() < MAX_MEMBERS {
+            let line = below_level(other, levels.known, level);
+            if self.warned.insert(line.clone()) {
+                out.push(Message::Process(Order::Tell(Severity::Warning, line)));
+            }
+        }
+    }
+
+    /// The highest level that all founders know which have answered (rule V5).
+    fn founders_level(&self) -> Level {
+        let known = self
+            .founders
+            .iter()
+            .filter_map(|it| self.known.get(&it.node_id));
+        let known = known.filter(|_| !mutant!(FoundedAboveFounder));
+        known.copied().fold(Level::NEWEST, Level::min)
+    }
+
     /// Tells the peers and the operator what has changed.
-    fn announce(&mut self, out: &mut Vec<Message>) {
+    fn announce(&mut self, level: Level, out: &mut Vec<Message>) {
         let Hello {
             cluster_id,
             standing,
@@ -227,6 +261,7 @@ impl Membership {
         let roster = Roster {
             cluster_id: cluster_id.clone(),
             standing: *standing,
+            level,
             peers: self.peers(),
         };
         if self
@@ -282,25 +317,34 @@ impl Quorum {
     }
 
     pub(super) fn greeting(&mut self, now: Now, greeting: Greeting, out: &mut Vec<Message>) {
-        let topics = self.controller.image().topic_count();
+        let image = self.controller.image();
+        let (topics, level) = (image.topic_count(), image.level());
         let membership = &mut self.member().membership;
         match greeting {
-            Greeting::Asked(ticket, hello) => {
+            Greeting::Asked(ticket, hello, levels) => {
                 let own = Box::new(membership.hello().clone());
                 out.push(Message::Peers(PeersInput::GreetBack(ticket, own)));
                 membership.formation.called(&hello);
                 if membership.hear(&hello, topics, out) {
-                    self.tell(now, ControllerInput::Introduced(hello.node));
+                    membership.compare_levels((hello.node.node_id, levels), level, out);
+                    self.tell(now, ControllerInput::Introduced(hello.node, levels.known));
                 }
             }
             Greeting::Answered(address, answer) => {
-                if let Some(hello) = answer
-                    .as_ref()
-                    .filter(|it| membership.hear(it, topics, out))
-                {
-                    membership.yield_to(&hello.node, out);
+                if let Some((hello, levels)) = &answer {
+                    let other = hello.node.node_id;
+                    if membership.hear(hello, topics, out) {
+                        membership.yield_to(&hello.node, out);
+                        membership.compare_levels((other, *levels), level, out);
+                    } else if membership.hello().members.is_none()
+                        && membership.known.len() < MAX_MEMBERS
+                    {
+                        membership.known.insert(other, levels.known);
+                    }
                 }
-                membership.formation.answered(address, answer);
+                membership
+                    .formation
+                    .answered(address, answer.map(|(hello, _)| hello));
             }
             Greeting::Ignored(address) => membership.formation.ignored(address),
         }
@@ -312,6 +356,7 @@ impl Quorum {
         let committed = self.controller.image().members().map(|it| it.version);
         let is_outdated = |it: &Membership| {
             it.seats != self.controller.seats()
+                || it.roster.as_ref().map(|it| it.level) != Some(self.controller.image().level())
                 || it.hello().members.as_ref().map(|it| it.version) < committed
         };
         if self
@@ -342,7 +387,7 @@ impl Quorum {
             membership.founders = membership.formation.founders().to_vec();
             controller.step(
                 now,
-                ControllerInput::Found(membership.founders.clone()),
+                ControllerInput::Found(membership.founders.clone(), membership.founders_level()),
                 &mut self.outputs,
             );
         }
@@ -350,12 +395,12 @@ impl Quorum {
         if controller.is_active() && !membership.is_admitted() {
             controller.step(
                 now,
-                ControllerInput::Introduced(own.clone()),
+                ControllerInput::Introduced(own.clone(), Level::NEWEST),
                 &mut self.outputs,
             );
         }
         controller.seats().clone_into(&mut membership.seats);
-        membership.announce(out);
+        membership.announce(controller.image().level(), out);
 
         let is_settled = membership.is_admitted() && controller.leader().is_some();
         if is_settled

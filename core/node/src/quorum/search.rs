@@ -3,6 +3,7 @@
 //!
 //! A longer search: `MEMBERSHIP_SEEDS=5000 cargo xtask test node quorum::search`.
 
+mod levels;
 mod world;
 
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, BytesMut};
 use chronik_model::{
-    LeaderEpoch, LogId, Offset, PartitionIndex, ProducerId, TopicId, TopicPartition,
+    Form, LeaderEpoch, Level, LogId, Offset, PartitionIndex, ProducerId, TopicId, TopicPartition,
 };
 
 use crate::codec::{Reader, Truncated, put_count, put_string};
@@ -171,6 +171,8 @@ impl Operation<'_> {
 
     /// Appends the operation to a frame.
     pub fn write(&self, log_id: LogId, out: &mut BytesMut) {
+        // A store is not told the level, as no operation needs one.
+        Form::JournalOperation(self.kind()).assert_allowed(Level::ZERO);
         let start = out.len();
         out.put_u32_le(0);
         out.put_u8(self.kind());

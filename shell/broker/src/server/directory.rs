@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use chronik_model::Now;
 use chronik_model::ids::base64_url;
+use chronik_model::{Level, Now};
 use chronik_node::{Rescue, Start, Started, seed};
 use chronik_storage::checkpoint::CHECKPOINT_PATHS;
 use chronik_storage::disk::{Disk, DiskErrorKind, replace_file};
@@ -203,6 +203,7 @@ fn create_meta(
         directory_id: random()?,
         journal_files,
         journal_file_bytes,
+        level: Level::ZERO,
     };
     for file in 0..journal_files {
         disk.write(&ring_path(file), 0, &[])

@@ -5,8 +5,9 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
 
-use chronik_node::{Directory, DirectoryInput, Order, Severity};
+use chronik_node::{Directory, DirectoryInput, Order, QuorumInput, Severity};
 use chronik_storage::journal::JournalStart;
+use chronik_storage::meta_properties::mark_level;
 use signal_hook::low_level;
 
 use super::{Failure, disk_failure};
@@ -280,6 +281,10 @@ impl Process {
                     error.to_string()
                 });
                 self.step(DirectoryInput::Written(written));
+            }
+            Order::Mark(level) => {
+                let marked = mark_level(&mut self.disk, level).map_err(|error| error.to_string());
+                self.hub.step_quorum(QuorumInput::Marked(marked));
             }
             Order::TrimJournal(start) => self.hub.journal.trim(start),
             Order::AbandonJournal(_reason) => {

@@ -47,6 +47,8 @@ pub(crate) const STATUS: Route = Route {
         may "at_ms": Integer, "Its clock, in ms since 1970.";
         may "current": Object(&[VERDICT]), "Whether the quorum works, and that node has its metadata.";
         may "healed": Object(&[VERDICT]), "Whether every node is healed.";
+        may "level": Integer, "The level of chronik.version.";
+        may "dormant_settings": List(&Text), "Stored settings that begin to act when it is raised.";
         may "nodes": List(&Any), "Each node with its state, replicas, leaderships and verdicts.";
         may "quorum": Any, "The controller, its term, voters and learners.";
         may "work": List(&Any), "What is under way.";

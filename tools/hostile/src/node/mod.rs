@@ -195,6 +195,10 @@ impl Node {
                 let written = DirectoryInput::Written(written.map_err(|error| error.to_string()));
                 self.queue.push_back(Message::Directory(written));
             }
+            // This directory has no `meta.properties`.
+            Order::Mark(_) => self
+                .queue
+                .push_back(Message::Quorum(chronik_node::QuorumInput::Marked(Ok(())))),
             Order::TrimJournal(start) => self.journal.trim(start),
             Order::Tell(..) => {}
             Order::Halt(reason) | Order::Retire(reason) => {

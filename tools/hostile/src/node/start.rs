@@ -55,6 +55,7 @@ impl Node {
                 directory_id: DIRECTORY_ID,
                 journal_files: JOURNAL_FILES,
                 journal_file_bytes: JOURNAL_FILE_BYTES,
+                level: chronik_model::Level::ZERO,
             },
             identity: identity(),
             settings: settings.collect(),

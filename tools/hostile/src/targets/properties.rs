@@ -26,6 +26,7 @@ impl Target for Properties {
             directory_id: rng.bytes16(),
             journal_files: 4,
             journal_file_bytes: 1 << 20,
+            level: chronik_model::Level(u8::from(one_in(rng, 2))),
         };
         let mut text = written.encode().into_bytes();
         if !one_in(rng, 8) {

@@ -79,6 +79,8 @@ pub enum Rule {
     NeedlessElection,
     /// One offset of the metadata log, one state of the cluster.
     Metadata,
+    /// Nothing is written or sent above the level of `chronik.version`.
+    Level,
     /// What is below the high watermark is the same on all replicas in sync.
     Replicas,
     /// The coordinator's state is what its records say.
@@ -93,7 +95,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule.
-    pub const ALL: [Self; 41] = [
+    pub const ALL: [Self; 42] = [
         Self::Lost,
         Self::Withdrawn,
         Self::Unseen,
@@ -130,6 +132,7 @@ impl Rule {
         Self::Leaders,
         Self::NeedlessElection,
         Self::Metadata,
+        Self::Level,
         Self::Replicas,
         Self::Coordinator,
         Self::Stuck,
@@ -316,6 +319,11 @@ impl Rule {
             Self::NeedlessElection => (
                 "needless election",
                 "Before the first fault no leader changes and no replica leaves an ISR.",
+            ),
+            Self::Level => (
+                "above the level",
+                "A broker writes and sends only what the level of its cluster allows, and only after its \
+                 data directory names that level. An earlier version would misread it.",
             ),
             Self::Metadata => (
                 "metadata differ",

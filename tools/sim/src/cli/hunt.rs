@@ -73,9 +73,15 @@ pub(super) fn run(args: &HuntArgs) -> Outcome {
         Some(mutant) if mutant >= FIRST_OF_ACCESS => Share::Always,
         Some(_) => Share::Never,
     };
+    let upgrade = match chosen {
+        None => Share::Sometimes,
+        Some(Mutant::LevelUsedBeforeMark | Mutant::SnapshotForgetsLevel) => Share::Always,
+        Some(_) => Share::Never,
+    };
     let [single, cluster] = [1..=1, 3..=5].map(|brokers| Options {
         transactions,
         access,
+        upgrade,
         ..Options::of_brokers(brokers)
     });
     let worlds = match chosen {

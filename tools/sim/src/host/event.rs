@@ -45,6 +45,8 @@ pub enum HostEvent {
     Directory(u16),
     /// The checkpoint is written.
     CheckpointEnd,
+    /// The level is written to `meta.properties`.
+    MarkEnd,
     /// The machine of connections to other brokers takes what is first in this line.
     Peers(u16),
     /// The process, or with it the machine, dies.
@@ -88,6 +90,7 @@ impl HostEvent {
             Self::Tunnel(frontend) => 18 << 32 | frontend as u64,
             Self::Directory(line) => 13 << 32 | line as u64,
             Self::CheckpointEnd => 14 << 32,
+            Self::MarkEnd => 32 << 32,
             Self::Die { power } => 15 << 32 | power as u64,
         }
     }

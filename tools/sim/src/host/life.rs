@@ -1,7 +1,7 @@
 //! How a broker's processes begin and end.
 
-use chronik_model::Mono;
 use chronik_model::rng::Rng;
+use chronik_model::{Level, Mono};
 use chronik_node::{Shard, Started};
 use chronik_sim_disk::Crash;
 use chronik_storage::recovery::RecoveryReport;
@@ -91,7 +91,7 @@ impl Host {
         stage.judge(Err(Violation::new(Rule::Stuck, stage.now, what)));
     }
 
-    fn live(&mut self, stage: &mut Stage, started: Started) {
+    fn live(&mut self, stage: &mut Stage, (started, level): (Started, Level)) {
         self.count_recovery(stage, &started.report);
         for line in &started.report.warnings {
             stage.note(Note::Says(self.id, line.as_str().into()));
@@ -105,7 +105,8 @@ impl Host {
             stage.happened(Happening::Offline(log.partition.into(), log.log_end.0));
         }
         let delays = self.delays();
-        let (node, wanted) = Node::new(started, &self.setup, delays);
+        let (mut node, wanted) = Node::new(started, &self.setup, delays);
+        node.marks.durable = level;
         self.state = State::Up(Box::new(node));
         self.audit_transactions(stage);
         let moment = self.moment(stage);
@@ -198,6 +199,9 @@ impl Host {
         if let State::Up(node) = &self.state {
             if let Some(write) = &node.writing {
                 process::tear(write, &mut self.disk, rng);
+            }
+            if node.marks.writing.is_some() && node.marks.began_low {
+                stage.count("crashes-between-raise-and-mark");
             }
             if node.journal.die(&mut self.disk, rng) {
                 stage.count("crashes-journal-write-underway");

@@ -8,6 +8,7 @@ mod event;
 mod faults;
 mod io;
 mod journal;
+mod levels;
 mod life;
 mod links;
 mod listeners;
@@ -301,6 +302,7 @@ impl Host {
                 }
             }
             HostEvent::CheckpointEnd => node.checkpoint_end(stage, &moment, &mut self.disk),
+            HostEvent::MarkEnd => node.mark_end(stage, &moment, &mut self.disk),
             HostEvent::Die { .. } => {}
         }
         self.after_step(stage, &moment);

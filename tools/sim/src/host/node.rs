@@ -11,6 +11,7 @@ use chronik_node::{
 
 use super::doors::Doors;
 use super::journal::Journal;
+use super::levels::Marks;
 use super::links::Links;
 use super::mail::{Class, Delays, Mail};
 use super::pool::Pool;
@@ -74,6 +75,7 @@ pub(super) struct Node {
     pub(super) ending: Ending,
     /// The checkpoint that is on its way to the disk.
     pub(super) writing: Option<DirectoryWrite>,
+    pub(super) marks: Marks,
     to_shard: Mail<ShardInput>,
     to_frontend: Mail<FrontendInput>,
     to_quorum: Mail<QuorumInput>,
@@ -117,6 +119,10 @@ impl Node {
             delays,
             ending: Ending::No,
             writing: None,
+            marks: Marks {
+                began_low: setup.raise_at.is_some(),
+                ..Marks::default()
+            },
             to_shard: Mail::new(shards, senders),
             to_frontend: Mail::new(frontends, senders),
             to_quorum: Mail::new(1, senders),

@@ -58,6 +58,7 @@ impl Node {
                 let at = self.delays.segment(stage.now);
                 moment.at(stage, at, HostEvent::CheckpointEnd);
             }
+            Order::Mark(level) => self.begin_mark(stage, moment, level),
             Order::TrimJournal(start) => {
                 self.journal.trim(start);
                 self.go_on(stage, moment);

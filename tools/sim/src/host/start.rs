@@ -2,7 +2,7 @@
 
 use chronik_model::ids::base64_url;
 use chronik_model::rng::Rng;
-use chronik_model::{NodeId, Now};
+use chronik_model::{Level, NodeId, Now};
 use chronik_node::{
     ClusterStart, Endpoint, FORMATION_TIMEOUT, Identity, Listed, PeerAddress, Roles, Start, Started,
 };
@@ -23,7 +23,7 @@ const QUORUM_PORT: u16 = 9093;
 /// `meta.properties` is a few lines.
 const MAX_META_BYTES: usize = 64 << 10;
 
-/// Brings what is on the disk back to life, as a server does that starts.
+/// Brings what is on the disk back to life, as a server does that starts. Also returns the level of `meta.properties`.
 ///
 /// # Errors
 /// Why the server would end right away.
@@ -33,12 +33,13 @@ pub(super) fn start(
     broker: BrokerId,
     now: Now,
     chance: &mut Rng,
-) -> Result<Started, String> {
+) -> Result<(Started, Level), String> {
     let meta = match read_meta(disk)? {
         Some(meta) => meta,
         None => create_meta(disk, setup, broker, chance)?,
     };
     check_ring(disk, &meta)?;
+    let level = meta.level;
     let half_a_file = usize::try_from(setup.journal_file_bytes / 2).unwrap_or(usize::MAX);
     let start = Start {
         meta,
@@ -59,7 +60,8 @@ pub(super) fn start(
         snapshots: None,
         cluster: (setup.brokers > 1).then(|| cluster(setup, broker)),
     };
-    start.run(disk, now).map_err(|error| error.to_string())
+    let started = start.run(disk, now).map_err(|error| error.to_string())?;
+    Ok((started, level))
 }
 
 /// Who a broker is.
@@ -150,6 +152,7 @@ fn create_meta(
         directory_id: chance.bytes16(),
         journal_files: setup.journal_files,
         journal_file_bytes: setup.journal_file_bytes,
+        level: Level::ZERO,
     };
     let mut create = || {
         for file in 0..setup.journal_files {

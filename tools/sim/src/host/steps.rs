@@ -71,6 +71,7 @@ impl Node {
         messages: Vec<Message>,
     ) {
         for message in messages {
+            self.check_level(stage, moment, &message);
             match message {
                 Message::Shard(shard, input) => {
                     if let (0, ShardInput::View(view, _)) = (shard.0, &input) {

@@ -24,6 +24,8 @@ pub struct Options {
     pub transactions: Share,
     /// Which seeds have logins, ACLs, quotas, forwarding and a restore.
     pub access: Share,
+    /// Which seeds begin at level 0 of `chronik.version`, and are raised.
+    pub upgrade: Share,
 }
 
 /// Which seeds have something.
@@ -72,6 +74,7 @@ impl Default for Options {
             brokers: 1..=1,
             transactions: Share::Sometimes,
             access: Share::Sometimes,
+            upgrade: Share::Sometimes,
         }
     }
 }
@@ -127,7 +130,10 @@ impl Script {
             until: Mono(setup.duration_ns),
             brokers: setup.brokers,
         };
-        let plan = Plan::draw(&mut rng, &odds);
+        let mut plan = Plan::draw(&mut rng, &odds);
+        if options.upgrade.has(seed.stream(Purpose::Upgrade, 0)) {
+            super::upgrade::draw(seed, &odds, &mut setup, &mut plan);
+        }
         if chronik_model::mutant!(InputRepeated) {
             // Its transformers begin late.
             setup.duration_ns += 6_000_000_000;

@@ -1,5 +1,6 @@
 //! How one run is set up. What a seed does not vary can not be what a bug waits for.
 
+use chronik_model::Mono;
 use chronik_model::rng::Rng;
 use chronik_security::authorizer::AUTHORIZER_CLASSES;
 
@@ -52,6 +53,8 @@ pub struct Setup {
     pub transactions: Option<TransactionSetup>,
     /// Whether it has logins, ACLs, quotas, forwarding and a restore.
     pub has_access: bool,
+    /// Set if it begins at level 0 of `chronik.version`: when the operator first asks for the raise.
+    pub raise_at: Option<Mono>,
 }
 
 /// What a run with transactional clients draws beside the rest.
@@ -106,6 +109,7 @@ impl Setup {
             ends_dark: true,
             transactions: None,
             has_access: false,
+            raise_at: None,
             duration_ns: pick(&mut rng, &[30, 40, 50]) * 1_000_000_000,
             bulk_bytes: pick(&mut rng, &[1, 2 << 10, 16 << 10, 1 << 20]),
             journaled_batch_bytes: pick(&mut rng, &[200, 2 << 10, 32 << 10]),

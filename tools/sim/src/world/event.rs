@@ -19,6 +19,8 @@ pub enum Event {
     Fault(u32),
     /// What a fault did to the disk or the links of a broker ends.
     FaultEnds(BrokerId, u32),
+    /// The operator asks for the newest level of `chronik.version`.
+    Raise,
     /// A broker is started, if it still waits for this start.
     Start(BrokerId, u32),
     /// The operator gives a broker that is of no use any more a new life.
@@ -34,6 +36,7 @@ impl Event {
             Self::Actor(actor) => 2 << 56 | actor.0 as u64,
             Self::Fault(index) => 3 << 56 | index as u64,
             Self::FaultEnds(_, index) => 4 << 56 | index as u64,
+            Self::Raise => 32 << 56,
             Self::Start(_, life) => 5 << 56 | life as u64,
             Self::Replace(_, life) => 6 << 56 | life as u64,
         }
@@ -52,6 +55,7 @@ impl fmt::Display for Event {
             Self::FaultEnds(broker, index) => {
                 write!(f, "broker {}: fault {index} ends", broker.0)
             }
+            Self::Raise => f.write_str("the operator asks for the raise"),
             Self::Start(broker, _) => write!(f, "broker {}: start", broker.0),
             Self::Replace(broker, _) => write!(f, "broker {}: replaced", broker.0),
         }

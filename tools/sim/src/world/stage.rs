@@ -23,6 +23,8 @@ pub struct Stage {
     pub(crate) excuses: Excuses,
     pub(crate) watch: Box<dyn Watch>,
     pub(crate) violation: Option<Violation>,
+    /// Whether the operator has asked for a raise of `chronik.version`.
+    pub(crate) is_raise_asked: bool,
 }
 
 impl Stage {
@@ -36,6 +38,7 @@ impl Stage {
             trace,
             watch,
             violation: None,
+            is_raise_asked: false,
         }
     }
 

@@ -1,8 +1,9 @@
 //! Data directories, and the broker-wide defaults of topic keys.
 
+use crate::Level;
 use crate::config::key::{
     ANY, CLEANUP_POLICIES, COMPRESSION_TYPES, GZIP_LEVELS, LZ4_LEVELS, MIN_SEGMENT_BYTES,
-    TIMESTAMP_TYPES, Validator, ZSTD_LEVELS, at_least, config_keys,
+    TIMESTAMP_TYPES, Validator, ZSTD_LEVELS, at_least, between, config_keys,
 };
 
 config_keys! { STORAGE:
@@ -14,6 +15,8 @@ config_keys! { STORAGE:
         "Size in bytes of the journal ring of a data directory; 0 chooses by the size of the disk.";
     "chronik.search.enable" Boolean ["false"] ANY, ClusterWide Honoured
         "Keeps a search index of every topic that does not say otherwise.";
+    "chronik.version.initial" Int [] between(0, Level::NEWEST.0 as i64), ReadOnly Honoured
+        "Highest level of chronik.version at which a new cluster or server begins.";
     "compression.gzip.level" Int ["-1"] GZIP_LEVELS, ClusterWide Honoured(NewRecords)
         "Effort of gzip where compression.type is gzip; -1 leaves it to the library.";
     "compression.lz4.level" Int ["9"] LZ4_LEVELS, ClusterWide AcceptedNoEffect

@@ -1,6 +1,6 @@
 //! UpdateFeatures.
 
-use chronik_model::ErrorCode;
+use chronik_model::{ErrorCode, Level};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::update_features_request::FeatureUpdateKey;
 use chronik_protocol::messages::{StrBytes, UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -59,4 +59,33 @@ fn a_refused_or_validated_update_changes_nothing() {
     check(validated, ErrorCode::None);
     let same = [("metadata.version", 30, UP), ("share.version", 0, DOWN)];
     check(request(2, &same), ErrorCode::None);
+}
+
+#[test]
+fn chronik_version_rises_with_the_rest_of_its_request_and_never_falls() {
+    const LEVEL: &str = Level::FEATURE;
+    const REFUSED: ErrorCode = ErrorCode::InvalidUpdateVersion;
+    let mut cluster = Cluster::new(&[("chronik.version.initial", "0")]);
+    let mut check = |request: UpdateFeaturesRequest, code: ErrorCode, levels| {
+        let response: UpdateFeaturesResponse = cluster.call(ApiKey::UpdateFeatures, 2, &request);
+        assert_eq!(response.error_code, code.code(), "{request:?}");
+        let view = &cluster.view;
+        assert_eq!(
+            (view.image.level().0, view.transaction_version().level()),
+            levels
+        );
+    };
+    let both = || request(2, &[(LEVEL, 1, UP), (NAME, 1, DOWN)]);
+    check(request(2, &[(LEVEL, 0, UP)]), ErrorCode::None, (0, 2));
+    check(request(2, &[(LEVEL, 1, DOWN)]), REFUSED, (0, 2));
+    check(request(2, &[(LEVEL, 257, UP)]), REFUSED, (0, 2));
+    check(
+        request(2, &[(LEVEL, 1, UP), (NAME, 3, UP)]),
+        REFUSED,
+        (0, 2),
+    );
+    check(both().with_validate_only(true), ErrorCode::None, (0, 2));
+    check(both(), ErrorCode::None, (1, 1));
+    check(request(2, &[(LEVEL, 1, UP)]), ErrorCode::None, (1, 1));
+    check(request(2, &[(LEVEL, 0, DOWN)]), REFUSED, (1, 1));
 }

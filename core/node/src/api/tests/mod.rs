@@ -98,6 +98,9 @@ impl Cluster {
 
     fn with(settings: &[(&str, &str)], failover: Option<FailoverSettings>) -> Self {
         let node_id = NodeId(1);
+        let pair = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
+        let settings = Arc::new(settings.iter().map(pair).collect());
+        let initial_level = crate::controller_settings(&settings).initial_level;
         let config = ControllerConfig {
             node_id,
             voters: vec![node_id],
@@ -106,6 +109,7 @@ impl Cluster {
             seed: 7,
             settings: ControllerSettings {
                 num_partitions: 2,
+                initial_level,
                 failover,
                 ..ControllerSettings::default()
             },
@@ -114,8 +118,6 @@ impl Cluster {
         };
         let mut out = Vec::new();
         let controller = Controller::open(config, Recovered::default(), &mut out).unwrap();
-        let pair = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
-        let settings = Arc::new(settings.iter().map(pair).collect());
         let mut views = ViewBuilder::new(node_id, INCARNATION, settings);
         let view = views.build(Arc::clone(controller.image()), &MetadataDelta::default());
         let identity = Identity {

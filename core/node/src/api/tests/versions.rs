@@ -216,6 +216,7 @@ fn api_versions(cluster: &mut Cluster, version: i16) {
             ("metadata.version", 30),
             ("group.version", 1),
             ("transaction.version", 2),
+            ("chronik.version", 1),
         ];
         assert_eq!(
             levels,
@@ -224,7 +225,14 @@ fn api_versions(cluster: &mut Cluster, version: i16) {
         let supported = response.supported_features.iter();
         let lowest: Vec<i16> = supported.map(|feature| feature.min_version).collect();
         // Clients of v3 do not read a 0.
-        assert_eq!(lowest, if version == 3 { vec![7] } else { vec![7, 0, 0] });
+        assert_eq!(
+            lowest,
+            if version == 3 {
+                vec![7]
+            } else {
+                vec![7, 0, 0, 0]
+            }
+        );
         assert_eq!(
             response.finalized_features_epoch,
             cluster.view.image.offset().0

@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_controller::{
-    ConsensusSnapshot, DirectoryId, Members, MetadataImage, PeerAddress, Recovered, Roles,
-    SnapshotPolicy, Standing,
+    ConsensusSnapshot, ControllerReply, DirectoryId, Members, MetadataImage, PeerAddress,
+    Recovered, Roles, SnapshotPolicy, Standing,
 };
 use chronik_model::rng::Rng;
-use chronik_model::{Mono, NodeId, Now, Offset};
+use chronik_model::{Level, Mono, NodeId, Now, Offset};
 use chronik_storage::meta_properties::MetaProperties;
 use chronik_storage::store::StoreLimits;
 
 use crate::metadata_log::Loaded;
 use crate::{
-    ClusterStart, FrontendInput, Identity, LinkId, Listed, Message, Order, Peers, PeersConfig,
-    PeersInput, PeersOutput, Quorum, QuorumInput, ShardInput, SnapshotWritten, Start,
+    ClusterStart, FrontendInput, Identity, Levels, LinkId, Listed, Message, Order, Peers,
+    PeersConfig, PeersInput, PeersOutput, Quorum, QuorumInput, ShardInput, SnapshotWritten, Start,
 };
 
 const STEP_MS: i64 = 20;
@@ -33,6 +33,10 @@ pub(super) struct World {
     pub(super) trouble: u64,
     /// The end of each acknowledged block of producer ids, by its first id.
     pub(super) acknowledged: BTreeMap<i64, i64>,
+    /// Nodes whose next process claims level 0, and founds at it.
+    pub(super) old: BTreeSet<i32>,
+    /// What the controller has told requests of frontends.
+    pub(super) replies: Vec<ControllerReply>,
     /// What happened, for the report of a failure.
     story: Vec<String>,
     now: Now,
@@ -64,6 +68,8 @@ impl World {
             island: BTreeSet::new(),
             trouble: 0,
             acknowledged: BTreeMap::new(),
+            old: BTreeSet::new(),
+            replies: Vec::new(),
             story: Vec::new(),
             now: Now::default(),
             ends: BTreeMap::new(),
@@ -130,6 +136,11 @@ impl World {
             return;
         };
         let (node_id, directory, cluster_id) = (NodeId(id), node.directory, "c".to_owned());
+        let known = if self.old.contains(&id) {
+            Level::ZERO
+        } else {
+            Level::NEWEST
+        };
         let start = Start {
             meta: MetaProperties {
                 cluster_id: cluster_id.clone(),
@@ -137,6 +148,7 @@ impl World {
                 directory_id: directory.0,
                 journal_files: 3,
                 journal_file_bytes: 1 << 20,
+                level: Level::ZERO,
             },
             identity: Identity {
                 node_id,
@@ -148,6 +160,7 @@ impl World {
             settings: [
                 ("broker.session.timeout.ms", "2000"),
                 ("broker.heartbeat.interval.ms", "500"),
+                ("chronik.version.initial", &*known.to_string()),
             ]
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
             .into(),
@@ -173,6 +186,10 @@ impl World {
                 directory,
                 cluster_id,
                 standing: Standing::Undecided,
+                levels: Levels {
+                    known,
+                    ..Levels::AT_START
+                },
                 peers: Vec::new(),
             }),
             arriving: Vec::new(),
@@ -303,6 +320,12 @@ impl World {
                     self.note(id, &line);
                     self.crash(id);
                     self.nodes.remove(&id);
+                }
+                Message::Frontend(_, FrontendInput::Controller(_, reply, _)) => {
+                    self.replies.push(reply)
+                }
+                Message::Process(Order::Mark(_)) => {
+                    queue.push_back(Message::Quorum(QuorumInput::Marked(Ok(()))))
                 }
                 Message::Process(Order::Tell(_, line)) => self.note(id, &line),
                 _ => {}

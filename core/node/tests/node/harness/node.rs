@@ -218,6 +218,8 @@ impl Node {
                 write.carry_out(disk).unwrap();
                 self.step_directory(DirectoryInput::Written(Ok(())), now, disk);
             }
+            // This directory has no `meta.properties`.
+            Order::Mark(_) => self.push_to_quorum(From::Journal, QuorumInput::Marked(Ok(()))),
             Order::TrimJournal(start) => self.journal.trim(start),
             Order::AbandonJournal(_) => self.offline = true,
             Order::Drain | Order::EndFrontends | Order::EndJournal | Order::End { .. } => {
@@ -277,6 +279,7 @@ fn start(options: &Options, life: u8) -> Start {
             directory_id: DIRECTORY_ID,
             journal_files: options.journal_files,
             journal_file_bytes: options.journal_file_bytes,
+            level: chronik_model::Level::ZERO,
         },
         identity,
         settings: settings.collect(),

@@ -39,6 +39,9 @@ pub(super) fn write(
         ". Voters: {voters}, wanted: {}, missing: {missing}.",
         quorum.voters_wanted
     )?;
+    if let Some(versions) = status.versions() {
+        writeln!(out, "{}.", plain(&versions))?;
+    }
     for table in [
         nodes(status),
         blockers(status),

@@ -1,0 +1,172 @@
+//! The level of `chronik.version` in the metadata, and when it may rise (rule V3).
+
+use chronik_model::{ErrorCode, Form, Level, NodeId};
+
+use crate::codec::{DecodeError, Reader, Writer};
+use crate::controller::{Context, Outcome};
+use crate::features::TransactionVersion;
+use crate::image::{ConfigMap, MetadataImage};
+use crate::record::MetadataRecord;
+use crate::request::{ConfigResource, ControllerReply, RequestError};
+use crate::request_codec::RAISE_LEVEL;
+
+/// Asks for a level. One that the cluster has reached is granted, and changes nothing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RaiseLevel {
+    /// The level.
+    pub level: Level,
+    /// Is set too, unless the level is refused.
+    pub transaction_version: Option<TransactionVersion>,
+    /// Answer only.
+    pub validate_only: bool,
+}
+
+/// A stored setting that has no effect at the cluster's level, and has one at a later level. An earlier version took its key
+/// for that of a plug-in, and did not check the value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DormantSetting<'a> {
+    /// Whose it is.
+    pub resource: ConfigResource,
+    /// Its key.
+    pub key: &'a str,
+    /// Its value.
+    pub value: &'a str,
+}
+
+impl std::fmt::Display for DormantSetting<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} of ", self.key)?;
+        match &self.resource {
+            ConfigResource::Topic(name) => write!(f, "topic {name}"),
+            ConfigResource::Broker(Some(node_id)) => write!(f, "broker {}", node_id.0),
+            ConfigResource::Broker(None) => f.write_str("all brokers"),
+            ConfigResource::Group(group_id) => write!(f, "group {group_id}"),
+        }
+    }
+}
+
+impl MetadataImage {
+    /// The level of `chronik.version`.
+    #[must_use]
+    pub const fn level(&self) -> Level {
+        self.level
+    }
+
+    /// The settings that begin to act with a raise to `level`.
+    #[must_use]
+    pub fn dormant_settings(&self, level: Level) -> Vec<DormantSetting<'_>> {
+        if level <= self.level {
+            return Vec::new();
+        }
+        let brokers = self.broker_configs.iter();
+        let brokers = brokers.map(|(node_id, configs)| (ConfigResource::Broker(*node_id), configs));
+        let groups = self.group_configs.iter();
+        let groups = groups.map(|(id, configs)| (ConfigResource::Group(id.clone()), configs));
+        let topics = self
+            .topics()
+            .map(|it| (ConfigResource::Topic(it.name.to_string()), &it.configs));
+        let mut found = Vec::new();
+        for (resource, configs) in brokers.chain(groups).chain(topics) {
+            let wakes = |key: &str| {
+                let needed = Form::Key(key).level();
+                self.level < needed && needed <= level
+            };
+            let waking = configs.iter().filter(|(key, _)| wakes(key));
+            found.extend(waking.map(|(key, value)| DormantSetting {
+                resource: resource.clone(),
+                key,
+                value,
+            }));
+        }
+        found
+    }
+
+    /// Refuses a key of a later level than the cluster's.
+    pub(crate) fn allows_key(&self, key: &str) -> Result<(), RequestError> {
+        let allowed = self.level.allows(key, Form::Key(key).level());
+        allowed.map_err(|message| RequestError::new(ErrorCode::InvalidConfig, message))
+    }
+}
+
+impl RaiseLevel {
+    pub(crate) fn encode(self, out: &mut Writer) {
+        out.raw(&[RAISE_LEVEL, self.level.0]);
+        out.bool(self.transaction_version.is_some());
+        if let Some(version) = self.transaction_version {
+            version.encode(out);
+        }
+        out.bool(self.validate_only);
+    }
+
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            level: Level(reader.u8()?),
+            transaction_version: reader
+                .bool("transaction version")?
+                .then(|| TransactionVersion::decode(reader))
+                .transpose()?,
+            validate_only: reader.bool("validate only")?,
+        })
+    }
+}
+
+/// Why these members stand in the way of `level`, if any does. Each comes with the highest level that it knows, or with
+/// `None` if it is not connected.
+pub(crate) fn refusal(
+    level: Level,
+    members: impl Iterator<Item = (NodeId, Option<Level>)>,
+) -> Option<RequestError> {
+    let behind = members.filter(|(_, known)| *known < Some(level));
+    let reasons = behind.map(|(NodeId(id), known)| match known {
+        Some(known) => format!("node {id} runs a version that knows only level {known}"),
+        None => format!("node {id} is not connected"),
+    });
+    let reasons = reasons.collect::<Vec<_>>().join(", ");
+    (!reasons.is_empty()).then(|| {
+        refused(level, &format!("{reasons}. Run the new version on every node, or take nodes out with `cluster remove`"))
+    })
+}
+
+/// The members have no objection.
+pub(crate) fn raise(context: &Context<'_>, request: RaiseLevel) -> Outcome {
+    let dormant = context.image.dormant_settings(request.level);
+    let result = dormant.iter().try_for_each(|setting| {
+        check(context, setting).map_err(|why| {
+            let reason = format!("the stored setting {setting} would be refused ({why}). Remove it with `config delete`");
+            refused(request.level, &reason)
+        })
+    });
+    let mut records = Vec::new();
+    if result.is_ok() && !request.validate_only {
+        let rises = request.level > context.image.level();
+        records.extend(rises.then_some(MetadataRecord::LevelRaised(request.level)));
+        records.extend(
+            request
+                .transaction_version
+                .map(MetadataRecord::TransactionVersion),
+        );
+    }
+    let reply = ControllerReply::Partitions(vec![result]);
+    Outcome { records, reply }
+}
+
+fn check(context: &Context<'_>, setting: &DormantSetting<'_>) -> Result<(), String> {
+    let DormantSetting {
+        resource,
+        key,
+        value,
+    } = setting;
+    match resource {
+        ConfigResource::Topic(_) => context.validator.topic(key, value),
+        ConfigResource::Broker(node_id) => context.validator.broker(*node_id, key, value),
+        ConfigResource::Group(_) => {
+            let alone = ConfigMap::from([((*key).to_owned(), (*value).to_owned())]);
+            context.validator.group(&alone)
+        }
+    }
+}
+
+fn refused(level: Level, reason: &str) -> RequestError {
+    let message = format!("{} can not be raised to {level}: {reason}.", Level::FEATURE);
+    RequestError::new(ErrorCode::InvalidUpdateVersion, message)
+}

@@ -1,0 +1,187 @@
+//! The table: what a node writes or sends, and from which level on.
+//!
+//! To add a form, give it a row under the newest level, and write it only where the image has that level. An encoder that
+//! meets a form without a row panics. The rows of a released level are frozen in `testdata/level-N.txt`.
+
+use super::Level;
+
+/// A kind of bytes that another version may have to read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Form<'a> {
+    /// A metadata record, by kind and version.
+    Record(u8, u8),
+    /// Why a broker is fenced or a leader elected, in records and heartbeats.
+    Cause(u8),
+    /// A request to the controller, by kind.
+    Question(u8),
+    /// A reply of the controller, by kind.
+    Answer(u8),
+    /// A heartbeat, by format.
+    Heartbeat(u8),
+    /// An optional part of one of the above, by a name.
+    Field(&'a str),
+    /// A frame on the listener of the quorum, by API key and version.
+    Envelope(i16, i16),
+    /// A request that a node sends or forwards to a broker, by API key and version.
+    Request(i16, i16),
+    /// A tagged field of Chronik's own in a request that a node makes, by API key and tag.
+    Tag(i16, i32),
+    /// An operation of the journal, by kind.
+    JournalOperation(u8),
+    /// A file of the data directory, by the name and the version of its format.
+    File(&'a str, u32),
+    /// A topic that nodes create for themselves.
+    InternalTopic(&'a str),
+    /// A key of the settings of brokers, topics or groups, with its effect.
+    Key(&'a str),
+}
+
+impl Form<'_> {
+    /// The level that brought this form; `None` if it has no row.
+    #[must_use]
+    #[inline]
+    #[rustfmt::skip] // A table has one line for each row.
+    pub fn since(self) -> Option<Level> {
+        const ZERO: Option<Level> = Some(Level::ZERO);
+        const ONE: Option<Level> = Some(Level::ONE);
+        match self {
+            // Level 1.
+            Self::Record(32, 0) => ONE,
+            Self::Question(58) => ONE,
+            Self::Key("chronik.slow.node.detection.enable") => ONE,
+            Self::Key("chronik.version.initial") => ONE,
+
+            // Level 0, which is released.
+            Self::Record(1..=18 | 0x81..=0x83 | 0x93 | 0x94 | 0x99, 0) => ZERO,
+            Self::Record(2, 1) | Self::Record(4 | 8, 1 | 2) => ZERO,
+            Self::Cause(0..=13) => ZERO,
+            Self::Question(1..=6 | 10 | 11 | 15 | 16 | 20 | 21 | 30 | 40 | 45..=48 | 53 | 57) => ZERO,
+            Self::Answer(1..=6 | 10 | 11 | 15 | 40 | 0x80..=0x82) => ZERO,
+            Self::Heartbeat(1) => ZERO,
+            Self::Envelope(10_000..=10_004 | 10_010, 0) => ZERO,
+            Self::Request(46 | 47 | 50 | 51 | 61 | 64 | 65 | 75 | 10_005 | 10_006, 0) => ZERO,
+            Self::Request(17 | 44 | 45 | 48 | 49 | 68 | 69 | 74, 0..=1) => ZERO,
+            Self::Request(21 | 27 | 33 | 34 | 36 | 39 | 40 | 42 | 43 | 55 | 57 | 60 | 66, 0..=2) => ZERO,
+            Self::Request(29 | 30 | 31 | 37 | 38 | 41, 0..=3) => ZERO,
+            Self::Request(12 | 23 | 25 | 32, 0..=4) => ZERO,
+            Self::Request(13 | 14 | 16 | 18 | 24 | 26 | 28 | 35, 0..=5) => ZERO,
+            Self::Request(10 | 15 | 20 | 22, 0..=6) => ZERO,
+            Self::Request(19, 0..=7) => ZERO,
+            Self::Request(11, 0..=9) => ZERO,
+            Self::Request(8 | 9, 0..=10) => ZERO,
+            Self::Request(2, 0..=11) => ZERO,
+            Self::Request(0 | 3, 0..=13) => ZERO,
+            Self::Request(1, 0..=18) => ZERO,
+            Self::Tag(27, 10_000) => ZERO,
+            Self::JournalOperation(1..=13) => ZERO,
+            Self::File("aborted" | "index" | "snapshot", 1) | Self::File("clean-shutdown", 2) => ZERO,
+            Self::File("checkpoint" | "directory" | "journal", 4) => ZERO,
+            Self::InternalTopic("__consumer_offsets" | "__transaction_state") => ZERO,
+            // Plug-ins have keys of any name. The frozen file has those that are known.
+            Self::Key(_) => ZERO,
+
+            Self::Record(..) | Self::Cause(_) | Self::Question(_) | Self::Answer(_) | Self::Heartbeat(_)
+            | Self::Field(_) | Self::Envelope(..) | Self::Request(..) | Self::Tag(..)
+            | Self::JournalOperation(_) | Self::File(..) | Self::InternalTopic(_) => None,
+        }
+    }
+
+    /// The level of a form that this program writes.
+    ///
+    /// # Panics
+    /// It has no row.
+    #[must_use]
+    #[inline]
+    #[track_caller]
+    pub fn level(self) -> Level {
+        match self.since() {
+            Some(level) => level,
+            None => panic!("{self:?} has no row in core/model/src/level/form.rs"),
+        }
+    }
+
+    /// For encoders.
+    ///
+    /// # Panics
+    /// A cluster at `level` may not write this form.
+    #[inline]
+    #[track_caller]
+    pub fn assert_allowed(self, level: Level) {
+        assert!(
+            self.level() <= level,
+            "{self:?} is written at level {level}"
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::config::{broker_keys, group_keys, topic_keys};
+
+    const FILES: [&str; 7] = [
+        "aborted",
+        "checkpoint",
+        "clean-shutdown",
+        "directory",
+        "index",
+        "journal",
+        "snapshot",
+    ];
+    const TOPICS: [&str; 3] = [
+        "__consumer_offsets",
+        "__share_group_state",
+        "__transaction_state",
+    ];
+
+    /// Far more forms than there are, without keys.
+    fn candidates() -> Vec<Form<'static>> {
+        let mut forms = Vec::from(TOPICS.map(Form::InternalTopic));
+        for number in 0..=u8::MAX {
+            let kinds = [
+                Form::Cause,
+                Form::Question,
+                Form::Answer,
+                Form::Heartbeat,
+                Form::JournalOperation,
+            ];
+            forms.extend(kinds.map(|kind| kind(number)));
+            forms.extend((0..8).map(|version| Form::Record(number, version)));
+            forms.extend(FILES.map(|name| Form::File(name, number.into())));
+        }
+        for key in (0..128).chain(10_000..10_064) {
+            for number in 0..32 {
+                forms.extend([Form::Envelope(key, number), Form::Request(key, number)]);
+                forms.extend([0, 10_000].map(|first| Form::Tag(key, first + i32::from(number))));
+            }
+        }
+        forms
+    }
+
+    #[test]
+    fn level_0_is_what_was_released() {
+        let is_released = |form: &Form<'_>| form.since() == Some(Level::ZERO);
+        let forms = candidates().into_iter().filter(is_released);
+        let keys = broker_keys().chain(topic_keys()).chain(group_keys());
+        let keys = keys.filter(|key| is_released(&Form::Key(key.name)));
+        let found: BTreeSet<String> = forms
+            .map(|form| format!("{form:?}"))
+            .chain(keys.map(|key| format!("{:?} {:?}", Form::Key(key.name), key.effect)))
+            .collect();
+        let frozen = include_str!("../../testdata/level-0.txt").lines().skip(1);
+        let frozen: BTreeSet<String> = frozen.map(str::to_owned).collect();
+        let changed: Vec<_> = found.symmetric_difference(&frozen).collect();
+        assert!(
+            changed.is_empty(),
+            "these need a row of the newest level: {changed:?}"
+        );
+    }
+
+    #[test]
+    #[should_panic = "is written at level 0"]
+    fn a_form_is_not_written_below_its_level() {
+        Form::Record(32, 0).assert_allowed(Level::ZERO);
+    }
+}

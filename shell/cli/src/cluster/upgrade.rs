@@ -1,0 +1,120 @@
+//! `cluster upgrade`: shows the versions of the nodes, and raises `chronik.version`.
+
+use std::io::Write;
+
+use chronik_model::{ErrorCode, Level, NodeId};
+use chronik_protocol::messages::update_features_request::FeatureUpdateKey;
+use chronik_protocol::messages::{StrBytes, UpdateFeaturesRequest};
+use chronik_status::ClusterStatus;
+use clap::Args;
+use serde_json::json;
+
+use crate::args::{GlobalArgs, OutputFormat};
+use crate::client::{Client, Target};
+use crate::connection::Connection;
+use crate::error::{CliError, is_transient};
+use crate::output::{plain, write_json};
+use crate::retry::Retry;
+
+/// Arguments of `cluster upgrade`.
+#[derive(Debug, Clone, Copy, Args)]
+pub struct UpgradeArgs {
+    /// Raise chronik.version to the newest level, once every node knows it. No node can go back afterwards.
+    #[arg(long)]
+    pub finalize: bool,
+    /// Check whether the level could be raised, and change nothing.
+    #[arg(long, requires = "finalize")]
+    pub dry_run: bool,
+}
+
+pub(crate) fn run(
+    args: UpgradeArgs,
+    client: &mut Client,
+    globals: &GlobalArgs,
+    out: &mut dyn Write,
+) -> Result<(), CliError> {
+    let (node, status, before) = survey(client)?;
+    let builds = status.builds();
+    let newest = builds
+        .iter()
+        .map(|it| it.highest_level)
+        .fold(before, u8::max);
+    if args.finalize && newest > before {
+        raise(client, node, Level(newest), args.dry_run)?;
+    }
+    let is_raised = args.finalize && !args.dry_run && newest > before;
+    if globals.output == OutputFormat::Json {
+        let report = json!({
+            "level": if is_raised { newest } else { before },
+            "newest_level": newest,
+            "raised": is_raised,
+            "builds": builds,
+            "dormant_settings": status.dormant_settings,
+        });
+        return Ok(write_json(&report, out)?);
+    }
+    writeln!(out, "{}.", plain(&status.versions().unwrap_or_default()))?;
+    for setting in &status.dormant_settings {
+        writeln!(
+            out,
+            "The stored setting {} acts from level {newest} on.",
+            plain(setting)
+        )?;
+    }
+    let outcome = if newest == before {
+        "That is the newest level that these nodes know.".to_owned()
+    } else if is_raised {
+        format!("Raised to {newest}. Earlier versions refuse the data directories from now on.")
+    } else if args.dry_run {
+        format!("It can be raised to {newest}. Nothing was changed.")
+    } else {
+        format!(
+            "Every node can still go back. When all know level {newest}, finish with `cluster upgrade --finalize`."
+        )
+    };
+    Ok(writeln!(out, "{outcome}")?)
+}
+
+/// The first node that knows levels, its status, and the level. Any other node drops what the reports say of them.
+fn survey(client: &mut Client) -> Result<(NodeId, ClusterStatus, u8), CliError> {
+    let mut failure = None;
+    for (node, address) in client.brokers()? {
+        let connection = Connection::open(&address, client.login(), client.timeout());
+        match connection.and_then(|mut it| super::status::ask(&mut it, &address, client.timeout()))
+        {
+            Ok(Some(status)) if let Some(level) = status.level => return Ok((node, status, level)),
+            Ok(_) => {}
+            Err(error) => failure = Some(error),
+        }
+    }
+    Err(failure.unwrap_or_else(|| {
+        CliError::Usage("no node knows chronik.version: restart the nodes in turn with the new version of Chronik first".to_owned())
+    }))
+}
+
+/// Asks again while the controller changes: a raise may be repeated.
+fn raise(client: &mut Client, node: NodeId, level: Level, dry_run: bool) -> Result<(), CliError> {
+    let update = FeatureUpdateKey::default()
+        .with_feature(StrBytes::from_static_str(Level::FEATURE))
+        .with_max_version_level(level.0.into());
+    let request = UpdateFeaturesRequest::default()
+        .with_feature_updates(vec![update])
+        .with_timeout_ms(client.broker_timeout_ms())
+        .with_validate_only(dry_run);
+    let mut retry = Retry::within(client.timeout());
+    loop {
+        let answer = client.call(Target::Broker(node), &request)?;
+        let code = answer.error_code;
+        if code == ErrorCode::None.code() {
+            return Ok(());
+        }
+        let may_pass = is_transient(code) || code == ErrorCode::NotController.code();
+        if !(may_pass && retry.again()) {
+            return Err(CliError::refused(
+                "finish the upgrade",
+                code,
+                answer.error_message.as_deref(),
+            ));
+        }
+    }
+}

@@ -1,0 +1,57 @@
+"""The level `chronik.version` among nodes of this version."""
+
+import pytest
+from clusters import Cluster
+from statuses import ask, command, wait_status
+from versions import FEATURES, LATER_KEY, level, mark, report, wait_marked, wait_raisable, wait_refusal
+
+from clients import kafka_tools
+
+pytestmark = pytest.mark.chronik_only
+
+LOW = {"chronik.version.initial": "0"}
+
+
+@pytest.mark.gate
+def test_the_level_rises_when_the_operator_asks_and_every_node_is_there(cluster: Cluster):
+    cluster.start(LOW)
+    first, _second, third = cluster.nodes
+    refused = command(first.bootstrap, "config", "set", "--broker-default", f"{LATER_KEY}=false")
+    assert "cluster upgrade --finalize" in refused.stderr, refused
+    third.kill9()
+    wait_refusal(first.bootstrap, "node 3 is not connected")
+    third.start()
+    wait_raisable(first.bootstrap)
+    assert (level(first.bootstrap), mark(first)) == (0, "")
+
+    assert report(first.bootstrap, "--finalize")["raised"]
+    wait_marked(cluster.nodes)
+    cluster.kill9()
+    cluster.start()
+    wait_status(first, "level 1 everywhere", lambda it: [(node["report"] or {}).get("level") for node in it["nodes"]] == [1] * 3)
+    assert "chronik.version is 1; running: " in ask(first.bootstrap)
+    assert not report(first.bootstrap, "--finalize")["raised"]
+    first.run("config", "set", "--broker-default", f"{LATER_KEY}=false")
+
+
+def test_a_new_cluster_has_the_newest_level_and_an_empty_node_takes_that_of_its_cluster(cluster: Cluster, add_node):
+    cluster.start()
+    add_node(4, cluster.nodes[0]).properties |= LOW
+    cluster.start()
+    assert [mark(node) for node in cluster.nodes] == ["level-1"] * 4
+    assert "chronik.version is 1" in command(cluster.bootstrap, "doctor").stdout
+
+
+@pytest.mark.kafka_tools
+def test_kafka_features_raises_the_level_and_does_not_lower_it(new_broker):
+    broker = new_broker(properties=LOW)
+    broker.start()
+    at, feature = ("--bootstrap-server", broker.bootstrap), ("--feature", "chronik.version=1")
+    kafka_tools.run_tool(FEATURES, *at, "upgrade", *feature, "--dry-run")
+    assert mark(broker) == ""
+    kafka_tools.run_tool(FEATURES, *at, "upgrade", *feature)
+    assert mark(broker) == "level-1"
+    (line,) = (one for one in kafka_tools.run_tool(FEATURES, *at, "describe").splitlines() if "chronik.version" in one)
+    assert "FinalizedVersionLevel: 1" in line
+    lowered = kafka_tools.try_tool(FEATURES, *at, "downgrade", "--feature", "chronik.version=0", "--unsafe")
+    assert lowered.returncode != 0 and "never falls" in lowered.stdout, lowered

@@ -1,0 +1,71 @@
+"""Which program a node runs, and what its cluster and its directory say of levels."""
+
+import json
+import re
+import subprocess
+from pathlib import Path
+from typing import Any
+
+from nodes import PATIENCE_S
+from statuses import command
+
+from clients.deadline import wait_until
+from clients.harness import ChronikBroker
+
+FEATURES = "org.apache.kafka.tools.FeatureCommand"
+# A key of level 1. The release takes it for that of a plug-in.
+LATER_KEY = "chronik.slow.node.detection.enable"
+
+
+def install(node: ChronikBroker, program: Path) -> None:
+    """The next process of the node is this program."""
+    node.command = lambda: [str(program), *type(node).command(node)[1:]]
+
+
+def runs(node: ChronikBroker, program: Path) -> bool:
+    return node.process.args[0] == str(program)
+
+
+def upgrade(brokers: str, *flags: str) -> subprocess.CompletedProcess:
+    return command(brokers, "cluster", "upgrade", *flags)
+
+
+def level(brokers: str) -> int:
+    return report(brokers)["level"]
+
+
+def report(brokers: str, *flags: str) -> dict[str, Any]:
+    """What `cluster upgrade` says, which has to succeed."""
+    done = upgrade(brokers, *flags, "--output", "json")
+    assert done.returncode == 0, done
+    return json.loads(done.stdout)
+
+
+def wait_raisable(brokers: str) -> None:
+    """A node that has just started counts once both connections with the controller stand."""
+    wait_until("a dry run to pass", PATIENCE_S, lambda: upgrade(brokers, "--finalize", "--dry-run").returncode == 0)
+
+
+def wait_refusal(brokers: str, words: str) -> None:
+    """Returns once a raise is refused with these words. Only then is it really asked for."""
+    wait_until(f"the refusal {words!r}", PATIENCE_S, lambda: words in upgrade(brokers, "--finalize", "--dry-run").stderr)
+    done = upgrade(brokers, "--finalize")
+    assert done.returncode == 1 and "INVALID_UPDATE_VERSION" in done.stderr, done
+
+
+def mark(node: ChronikBroker) -> str:
+    """What a version must know to open the node's directory."""
+    return re.search("chronik.format.incompatible=(.*)", (node.data_dir / "meta.properties").read_text())[1]
+
+
+def wait_marked(nodes: list[ChronikBroker]) -> None:
+    wait_until("every directory to name level 1", PATIENCE_S, lambda: all(mark(node) == "level-1" for node in nodes))
+
+
+def refused_start(node: ChronikBroker) -> str:
+    """The last words of a process that has to end by itself."""
+    node.spawn()
+    status = node.process.wait(PATIENCE_S)
+    node.process = None
+    assert status > 0, node.tail()
+    return node.tail(3)
