@@ -168,7 +168,7 @@ fn of_blocker(blocker: &Blocker) -> Finding {
     Finding::problem(check, &blocker.message, advice)
 }
 
-/// Nodes that run and can not reach each other.
+/// Nodes that run and can not reach each other, and mixed versions.
 fn peers(status: &ClusterStatus) -> Vec<Finding> {
     let reports = || (status.nodes.iter()).filter_map(|it| Some((it.id, it.report.as_ref()?)));
     let mut findings = Vec::new();
@@ -188,6 +188,14 @@ fn peers(status: &ClusterStatus) -> Vec<Finding> {
             "peers",
             format!("nodes {nodes} reach each other"),
         ));
+    }
+    let versions: BTreeSet<&str> = reports().map(|(_, it)| &*it.version).collect();
+    if versions.len() > 1 {
+        let message = format!(
+            "the nodes run versions {}",
+            Vec::from_iter(versions).join(", ")
+        );
+        findings.push(Finding::warning("peers", message, "Finish the upgrade."));
     }
     findings
 }

@@ -323,10 +323,10 @@ fn doctor_warns_after_a_week_of_mixed_versions_or_of_an_open_raise() {
             let report = world.node(id);
             (report.highest_level, report.uptime_ms) = (highest_level, days * 86_400_000);
         }
-        let findings = crate::examine(&world.status(0));
+        let findings = examine(&world.status(0));
         let finding = findings.iter().find(|it| it.check == "version").unwrap();
         assert_eq!(
-            finding.level == crate::Level::Warning,
+            finding.level == Level::Warning,
             expected,
             "{finding:?}"
         );

@@ -71,6 +71,8 @@ impl Node {
             stage
                 .counters
                 .add("levels-raised", self.marks.began_low.into());
+        } else {
+            stage.count("marks-failed");
         }
         self.tell_quorum(stage, moment, From::Process, QuorumInput::Marked(result));
     }
