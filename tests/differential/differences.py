@@ -90,7 +90,8 @@ LIVE = (
 MEANT: tuple[Difference, ...] = (
     Difference(
         "`flush.messages` and `log.flush.interval.messages` are 1 by default, not 9223372036854775807. Settings that "
-        "begin with `chronik.`, and the feature `chronik.version`, are about what Kafka does not have. ApiVersions has version 5, as in Kafka 4.4.",
+        "begin with `chronik.`, and the feature `chronik.version`, are about what Kafka does not have. "
+        "ApiVersions has version 5, as in Kafka 4.4.",
         "What is acknowledged is on disk. A topic or a broker can be set to Kafka's way.",
         (
             r"configs\[flush\.messages\]",

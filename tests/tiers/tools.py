@@ -94,7 +94,9 @@ def released_server(shell: Shell) -> None:
         try:
             shell.run("git", "archive", f"--output={source}/source.tar", commit)
         except Failed as error:
-            raise Failed(f"the history lacks {commit}: run `git fetch --unshallow`, or set CHRONIK_OLD_SERVER") from error
+            raise Failed(
+                f"the history lacks {commit}: run `git fetch --unshallow`, or set CHRONIK_OLD_SERVER"
+            ) from error
         shell.run("tar", "-xf", source / "source.tar", "-C", source)
         places = (f"--manifest-path={source}/Cargo.toml", f"--target-dir={source}/target")
         settings = ("CARGO_PROFILE_DEV_DEBUG=0", "CARGO_INCREMENTAL=0", f"SOURCE_COMMIT={commit[:12]}")

@@ -58,7 +58,9 @@ class Chores:
         *gone, last = self._names
         expected = (set(self._names), set(self._names), [last])
         for node in self._cluster.nodes:
-            wait_until(f"all changes at node {node.node_id}", PATIENCE_S, lambda node=node: self._seen(node) == expected)
+            wait_until(
+                f"all changes at node {node.node_id}", PATIENCE_S, lambda node=node: self._seen(node) == expected
+            )
             assert str(FIRST_RETENTION_MS + len(gone)) in node.run("config", "get", "--topic", last, "retention.ms")[-1]
 
     def _seen(self, node: Node) -> tuple[set[str], set[str], list[str]]:

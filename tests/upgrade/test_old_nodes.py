@@ -7,7 +7,18 @@ import pytest
 from clusters import Cluster, partitions_of
 from members import quorum
 from statuses import command
-from versions import LATER_KEY, install, level, mark, refused_start, report, upgrade, wait_marked, wait_raisable, wait_refusal
+from versions import (
+    LATER_KEY,
+    install,
+    level,
+    mark,
+    refused_start,
+    report,
+    upgrade,
+    wait_marked,
+    wait_raisable,
+    wait_refusal,
+)
 
 from clients.harness import server_binary
 

@@ -28,7 +28,9 @@ def test_the_level_rises_when_the_operator_asks_and_every_node_is_there(cluster:
     wait_marked(cluster.nodes)
     cluster.kill9()
     cluster.start()
-    wait_status(first, "level 1 everywhere", lambda it: [(node["report"] or {}).get("level") for node in it["nodes"]] == [1] * 3)
+    wait_status(
+        first, "level 1 everywhere", lambda it: [(node["report"] or {}).get("level") for node in it["nodes"]] == [1] * 3
+    )
     assert "chronik.version is 1; running: " in ask(first.bootstrap)
     assert not report(first.bootstrap, "--finalize")["raised"]
     first.run("config", "set", "--broker-default", f"{LATER_KEY}=false")

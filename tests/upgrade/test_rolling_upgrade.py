@@ -173,6 +173,8 @@ def test_a_cluster_is_upgraded_taken_back_upgraded_and_raised_under_load(cluster
     writer.check()
 
     usual, longest = statistics.median(pauses), max(plain)
-    figures = f"median {usual * 1_000:.0f} ms, at most {max(pauses) * 1_000:.0f} ms; plain restarts {longest * 1_000:.0f} ms"
+    figures = (
+        f"median {usual * 1_000:.0f} ms, at most {max(pauses) * 1_000:.0f} ms; plain restarts {longest * 1_000:.0f} ms"
+    )
     record_property("pauses of an upgrade", f"{len(writer.sent)} records, {copier.copied} copies; {figures}")
     assert usual <= 2 * max(longest, BACKOFF_S)

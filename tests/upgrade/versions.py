@@ -48,7 +48,9 @@ def wait_raisable(brokers: str) -> None:
 
 def wait_refusal(brokers: str, words: str) -> None:
     """Returns once a raise is refused with these words. Only then is it really asked for."""
-    wait_until(f"the refusal {words!r}", PATIENCE_S, lambda: words in upgrade(brokers, "--finalize", "--dry-run").stderr)
+    wait_until(
+        f"the refusal {words!r}", PATIENCE_S, lambda: words in upgrade(brokers, "--finalize", "--dry-run").stderr
+    )
     done = upgrade(brokers, "--finalize")
     assert done.returncode == 1 and "INVALID_UPDATE_VERSION" in done.stderr, done
 

@@ -57,6 +57,7 @@ impl MetadataImage {
         Ok(())
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each record")]
     pub(crate) fn replay(
         &mut self,
         offset: Offset,

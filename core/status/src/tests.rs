@@ -325,11 +325,7 @@ fn doctor_warns_after_a_week_of_mixed_versions_or_of_an_open_raise() {
         }
         let findings = examine(&world.status(0));
         let finding = findings.iter().find(|it| it.check == "version").unwrap();
-        assert_eq!(
-            finding.level == Level::Warning,
-            expected,
-            "{finding:?}"
-        );
+        assert_eq!(finding.level == Level::Warning, expected, "{finding:?}");
     };
     check(0, [(1, 6), (0, 30), (0, 30)], false);
     check(0, [(1, 7), (1, 0), (0, 30)], true);

@@ -198,7 +198,7 @@ impl Node {
             // This directory has no `meta.properties`.
             Order::Mark(_) => self
                 .queue
-                .push_back(Message::Quorum(chronik_node::QuorumInput::Marked(Ok(())))),
+                .push_back(Message::Quorum(QuorumInput::Marked(Ok(())))),
             Order::TrimJournal(start) => self.journal.trim(start),
             Order::Tell(..) => {}
             Order::Halt(reason) | Order::Retire(reason) => {
