@@ -2,7 +2,9 @@
 
 use std::fmt;
 
-use crate::codec::DecodeError;
+use chronik_model::Form;
+
+use crate::codec::{DecodeError, Writer};
 
 /// See the module. The numbers are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -84,6 +86,11 @@ impl Cause {
             Self::Slow => "slow",
             Self::Full => "full",
         }
+    }
+
+    pub(crate) fn encode(self, out: &mut Writer) {
+        out.uses(Form::Cause(self as u8));
+        out.u8(self as u8);
     }
 
     pub(crate) fn decode(code: u8) -> Result<Self, DecodeError> {

@@ -59,6 +59,7 @@ impl MetadataImage {
         Ok(())
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each record")]
     pub(crate) fn replay(
         &mut self,
         offset: Offset,
@@ -67,6 +68,10 @@ impl MetadataImage {
     ) -> Result<(), ReplayError> {
         match record {
             MetadataRecord::ClusterCreated { cluster_id } => self.create_cluster(cluster_id),
+            MetadataRecord::LevelRaised(level) => {
+                self.level = self.level.max(*level);
+                Ok(())
+            }
             MetadataRecord::BrokerRegistered(broker) => {
                 self.register_broker(offset, broker, delta);
                 Ok(())

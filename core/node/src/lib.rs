@@ -34,7 +34,7 @@ pub use api::access::{AuditEvents, Permissions};
 pub use chronik_controller::{
     Aside, Ballot, Cause, ConfigResource, ControllerConfig, ControllerRequest, Endpoint,
     IncarnationId, LoginRequest, Logins, Losses, MAX_MEMBERS, MetadataDelta, MetadataImage,
-    PartitionImage, PeerAddress, Recovered as RecoveredMetadata, RegisterBroker, Roles, Sickness,
+    PartitionImage, PeerAddress, RaiseLevel, Recovered as RecoveredMetadata, RegisterBroker, Roles, Sickness,
     SnapshotPolicy,
 };
 pub use chronik_coordinator::{CommittedOffset, GroupStatus};
@@ -63,7 +63,7 @@ pub use messages::{
 pub use metadata_snapshot::{MetadataTrim, SnapshotId, Snapshots};
 pub use obstacle::Obstacle;
 pub use peers::{
-    LinkId, Peer, PeerTicket, Peers, PeersConfig, PeersInput, PeersOutput, Pong, Roster,
+    Levels, LinkId, Peer, PeerTicket, Peers, PeersConfig, PeersInput, PeersOutput, Pong, Roster,
 };
 pub use quorum::{Echo, Greeting, Quorum, QuorumInput, Sign, SnapshotWritten};
 pub use setbacks::Setback;

@@ -78,7 +78,7 @@ impl Finding {
     }
 }
 
-/// The findings about peers, quorum, replicas, transactions, disks, clocks and open files.
+/// The findings about peers, versions, quorum, replicas, transactions, disks, clocks and open files.
 #[must_use]
 pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings: Vec<Finding> = status.healed.blocked_by.iter().map(of_blocker).collect();
@@ -104,10 +104,12 @@ pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
                 .flat_map(|it| machine(node.id, it.vitals)),
         );
     }
+    findings.extend(crate::versions::finding(status));
     findings.extend(clocks(status));
     let order = [
         "nodes",
         "peers",
+        "version",
         "quorum",
         "replicas",
         "transactions",

@@ -81,6 +81,9 @@ struct DrawArgs {
     /// Which seeds of clusters have lasting faults
     #[arg(long, value_enum, default_value = "sometimes")]
     sickness: Share,
+    /// Which seeds begin at level 0 of chronik.version, and are raised
+    #[arg(long, value_enum, default_value = "sometimes")]
+    upgrade: Share,
     /// A deliberate bug to switch on
     #[cfg(mutants)]
     #[arg(long)]
@@ -165,6 +168,7 @@ impl DrawArgs {
             transactions: self.transactions,
             access: self.access,
             sickness: self.sickness,
+            upgrade: self.upgrade,
             ..defaults
         }
     }
@@ -208,6 +212,11 @@ impl DrawArgs {
             Share::Never => " --sickness never",
             Share::Sometimes => "",
             Share::Always => " --sickness always",
+        });
+        words.push_str(match self.upgrade {
+            Share::Never => " --upgrade never",
+            Share::Sometimes => "",
+            Share::Always => " --upgrade always",
         });
         #[cfg(mutants)]
         if let Some(mutant) = self.mutant {

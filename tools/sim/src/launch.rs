@@ -51,6 +51,8 @@ impl Launch {
                 Share::Never
             },
             sickness: if scenario.has_sickness {
+Share::Always } else { Share::Never },
+            upgrade: if scenario.has_upgrade {
                 Share::Always
             } else {
                 Share::Never
@@ -110,6 +112,7 @@ impl Launch {
             has_transactions: setup.transactions.is_some(),
             has_access: setup.has_access,
             has_sickness: setup.has_sickness,
+            has_upgrade: setup.raise_at.is_some(),
             duration_ns: Some(setup.duration_ns),
             idle: self.idle.clone(),
             faults: Faults::Listed(self.script.plan.clone()),

@@ -23,6 +23,8 @@ pub enum Purpose {
     Access,
     /// Lasting faults, and drills.
     Sickness,
+    /// Whether and when the level is raised.
+    Upgrade = 32,
 }
 
 /// The root of all chance in one run.

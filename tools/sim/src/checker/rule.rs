@@ -81,6 +81,8 @@ pub enum Rule {
     Resignation,
     /// One offset of the metadata log, one state of the cluster.
     Metadata,
+    /// Nothing is written or sent above the level of `chronik.version`.
+    Level,
     /// What is below the high watermark is the same on all replicas in sync.
     Replicas,
     /// One sick node slows nobody for long.
@@ -109,7 +111,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule.
-    pub const ALL: [Self; 49] = [
+    pub const ALL: [Self; 50] = [
         Self::Lost,
         Self::Withdrawn,
         Self::Unseen,
@@ -147,6 +149,7 @@ impl Rule {
         Self::NeedlessElection,
         Self::Resignation,
         Self::Metadata,
+        Self::Level,
         Self::Replicas,
         Self::Latency,
         Self::WronglyAside,
@@ -345,6 +348,11 @@ impl Rule {
                 "deposed leader writes",
                 "A leader that was paused or cut off from all other brokers for a session timeout, and has a successor, \
                  appends nothing more.",
+            ),
+            Self::Level => (
+                "above the level",
+                "A broker writes and sends only what the level of its cluster allows, and only after its \
+                 data directory names that level. An earlier version would misread it.",
             ),
             Self::Metadata => (
                 "metadata differ",

@@ -27,6 +27,8 @@ pub struct Options {
     pub access: Share,
     /// Which seeds of clusters have lasting faults, if `kinds` has any.
     pub sickness: Share,
+    /// Which seeds begin at level 0 of `chronik.version`, and are raised.
+    pub upgrade: Share,
 }
 
 /// Which seeds have something.
@@ -76,6 +78,7 @@ impl Default for Options {
             transactions: Share::Sometimes,
             access: Share::Sometimes,
             sickness: Share::Sometimes,
+            upgrade: Share::Sometimes,
         }
     }
 }
@@ -148,6 +151,9 @@ impl Script {
             };
             plan.faults.extend(sickness::draw(&mut rng, &odds));
             plan.faults.sort_by_key(|fault| (fault.at, fault.seed));
+}
+        if options.upgrade.has(seed.stream(Purpose::Upgrade, 0)) {
+            super::upgrade::draw(seed, &odds, &mut setup, &mut plan);
         }
         if chronik_model::mutant!(InputRepeated) {
             // Its transformers begin late.

@@ -1,5 +1,6 @@
 //! How one run is set up. What a seed does not vary can not be what a bug waits for.
 
+use chronik_model::Mono;
 use chronik_model::rng::Rng;
 use chronik_security::authorizer::AUTHORIZER_CLASSES;
 
@@ -54,6 +55,8 @@ pub struct Setup {
     pub has_access: bool,
     /// Whether it has lasting faults.
     pub has_sickness: bool,
+    /// Set if it begins at level 0 of `chronik.version`: when the operator first asks for the raise.
+    pub raise_at: Option<Mono>,
 }
 
 /// What a run with transactional clients draws beside the rest.
@@ -109,6 +112,7 @@ impl Setup {
             transactions: None,
             has_access: false,
             has_sickness: false,
+            raise_at: None,
             duration_ns: pick(&mut rng, &[30, 40, 50]) * 1_000_000_000,
             bulk_bytes: pick(&mut rng, &[1, 2 << 10, 16 << 10, 1 << 20]),
             journaled_batch_bytes: pick(&mut rng, &[200, 2 << 10, 32 << 10]),
