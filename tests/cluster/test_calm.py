@@ -7,8 +7,8 @@ import time
 from contextlib import ExitStack
 
 import pytest
-from benching import bench_binary
 from clusters import Cluster
+from endurance import TOPIC, endure, median, retention
 from nodes import PATIENCE_S
 from writer import Writer
 
@@ -18,35 +18,29 @@ from clients.metrics import scrape
 
 pytestmark = pytest.mark.chronik_only
 
-LOAD_S = int(os.environ.get("CHRONIK_LOAD_SECONDS", "8"))
+LOAD_S = int(os.environ.get("CHRONIK_LOAD_SECONDS", "120"))
 SPINNERS_PER_CORE = 5
 # Longer than a session, and than the longest pause between two attempts to connect.
 QUIET_S = 4.0
-TERM = "kafka_server_raftmetrics_current_epoch"
-# Every election, fencing and change of an ISR is an entry of the metadata log.
-METADATA_END = "kafka_server_raftmetrics_high_watermark"
 COMMITS = "chronik_journal_commit_bytes_count"
 
 
 @pytest.mark.alone
-def test_a_busy_machine_causes_no_election(cluster: Cluster, record_property):
-    cluster.start({"log.retention.check.interval.ms": "5000"})
-    cluster.create_topic("t", 6, {"retention.bytes": str(64 << 20), "segment.bytes": str(16 << 20)})
-    cluster.wait_healed("t")
-    state = lambda: [max(scrape(node)[name] for node in cluster.nodes) for name in (TERM, METADATA_END)]
-    before = state()
+def test_a_busy_machine_causes_no_election_and_sets_no_node_aside(cluster: Cluster, tmp_path, capsys, record_property):
+    cluster.start(retention(128 << 20))
+    cluster.create_topic(TOPIC, 6)
+    cluster.wait_healed(TOPIC)
     spinners = SPINNERS_PER_CORE * len(os.sched_getaffinity(0))
 
     with ExitStack() as processes:
         for _ in range(spinners):
             spinner = subprocess.Popen([sys.executable, "-c", "while True: pass"], preexec_fn=die_with_parent)
             processes.callback(processes.enter_context(spinner).kill)
-        load = ["-b", cluster.bootstrap, "--topic", "t", "--acks", "all", "-c", "128", "-d", f"{LOAD_S}s"]
-        subprocess.run([bench_binary(), *load], check=True, timeout=LOAD_S + PATIENCE_S)
+        with capsys.disabled():
+            stretches, records = endure(cluster, tmp_path, "--acks all -c 128", LOAD_S, print)
 
-    assert state() == before
-    records = sum(scrape(node)["chronik_produced_records_total"] for node in cluster.nodes)
-    record_property(f"{LOAD_S} s beside {spinners} spinning processes", f"{records:.0f} records, no election")
+    summary = f"{records:,} records read back, no change of the metadata; {median(stretches)}"
+    record_property(f"{LOAD_S} s beside {spinners} spinning processes", summary)
 
 
 def test_an_idle_cluster_is_silent_also_while_a_node_is_absent(cluster: Cluster, record_property):

@@ -25,12 +25,12 @@ usage: cargo xtask <command>
     --quick           begin with the seeds in docs/simulation.md, and do not look far
     --write           put the table into docs/simulation.md
   race                Chronik beside Apache Kafka on this machine; an hour and more, which it wants for itself
-    --nodes 3         three nodes of each; --write takes it at any length
-    --without-kafka   only Chronik
+    --nodes 3         three nodes of each, with faults that take root; --write takes it at any length
+    --without-kafka   only Chronik and the reference
     --binaries DIR    take the programs from there, and build nothing
     --only NAME,...   these workloads: P1, or \"P2 8 x 64\"
     --rounds N        rounds, 5 without it
-    --seconds S       length of a measurement, 1.2 without it; 3 with --nodes 3
+    --seconds S       length of a measurement, 1.2 without it; 2 with --nodes 3
     --quick           one round of 2 s each, to try it
     --dir DIR         where the servers' data is, on the disk to be measured; target/ without it
     --json FILE       write every single value

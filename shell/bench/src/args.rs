@@ -112,6 +112,10 @@ pub(crate) struct Args {
     /// After the run read everything back: nothing acknowledged may be lost, doubled or out of order.
     #[arg(long)]
     pub(crate) validate: bool,
+    /// With --validate: read during the run, so that retention may delete what was read. Memory does not
+    /// grow with the run. The reader is load too, and a record that is lost after it was read is not noticed.
+    #[arg(long, requires = "validate")]
+    pub(crate) read_along: bool,
     /// How long the cluster may take to get ready, and how long a run may go without an answer.
     #[arg(long, default_value = "30s", value_parser = parse_duration, value_name = "DURATION")]
     pub(crate) timeout: Duration,
@@ -127,6 +131,10 @@ pub(crate) struct Args {
     /// Write a line per second as CSV.
     #[arg(long, value_name = "FILE")]
     pub(crate) csv: Option<PathBuf>,
+    /// Write a line per answer as CSV: when it was sent, in seconds after `started_ms` of --json, its latency
+    /// and its records.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) answers: Option<PathBuf>,
     /// Write latencies as an HdrHistogram interval log.
     #[arg(long, value_name = "FILE")]
     pub(crate) hdr: Option<PathBuf>,
@@ -292,6 +300,10 @@ impl Args {
             (
                 self.mode == Mode::Consume && (self.max_p99.is_some() || self.hdr.is_some()),
                 "--mode consume has no latency: leave out --max-p99 and --hdr",
+            ),
+            (
+                self.mode == Mode::Consume && self.answers.is_some(),
+                "--mode consume has no latency: leave out --answers",
             ),
             (
                 self.validate && !produces,

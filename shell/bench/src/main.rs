@@ -23,9 +23,10 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::thread;
+use std::time::{SystemTime, UNIX_EPOCH};
 
-use chronik_cli::{Acks, EARLIEST, Isolation, LATEST, list_offset, list_offset_as};
+use chronik_cli::{EARLIEST, Isolation, LATEST, list_offset, list_offset_as};
 use chronik_model::rng::Rng;
 use clap::Parser;
 use serde_json::Value;
@@ -35,10 +36,10 @@ use crate::driver::{Range, Setup};
 use crate::failure::{Failure, Status};
 use crate::preflight::Cluster;
 use crate::progress::Progress;
-use crate::report::{Csv, Document, Figures, HdrLog, print_text, write_json};
+use crate::report::{AnswerLog, Csv, Document, Figures, HdrLog, print_text, write_json};
 use crate::run::{EndedBy, Outcome, Second, Watch};
 use crate::units::{count, grouped};
-use crate::validate::{Ledger, ReadBack, Verdict};
+use crate::validate::{ReadBack, Verdict};
 
 fn main() -> ExitCode {
     let status = match measure(Args::parse()) {
@@ -66,11 +67,20 @@ fn measure(args: Args) -> Result<Status, Failure> {
     };
     let jobs = driver::jobs(&setup)?;
     catch_interrupts(&interrupt)?;
-    let outcome = run::execute(&setup.plan, jobs, &interrupt, &mut files)?;
+    let mut reading = ReadBack::new(&setup);
+    let is_over = AtomicBool::new(false);
+    let outcome = thread::scope(|scope| {
+        if setup.plan.args.read_along {
+            scope.spawn(|| reading.read_along(&is_over));
+        }
+        let outcome = run::execute(&setup.plan, jobs, &interrupt, &mut files);
+        is_over.store(true, Ordering::Relaxed);
+        outcome
+    })?;
     files.progress.end();
     let figures = Figures::of(&outcome);
     // What was measured is told also when it can not be read back.
-    let (verdict, unread) = match validate(&setup, &outcome, &interrupt) {
+    let (verdict, unread) = match validate(&setup.plan, reading, &outcome, &interrupt) {
         Ok(verdict) => (verdict, None),
         Err(failure) => (None, Some(failure)),
     };
@@ -162,7 +172,8 @@ fn missed_bounds(plan: &Plan, figures: &Figures) -> Vec<String> {
 
 /// Reads back what was acknowledged, if that was asked for and the cluster still answers.
 fn validate(
-    setup: &Setup,
+    plan: &Plan,
+    reading: ReadBack<'_>,
     outcome: &Outcome,
     interrupt: &AtomicBool,
 ) -> Result<Option<Verdict>, Failure> {
@@ -170,7 +181,7 @@ fn validate(
         Some(EndedBy::Failure(Failure::File { .. }) | EndedBy::Interrupt) | None => false,
         Some(EndedBy::Failure(_) | EndedBy::Silence(_)) => true,
     };
-    if !setup.plan.args.validate {
+    if !plan.args.validate {
         return Ok(None);
     }
     if gone {
@@ -180,27 +191,7 @@ fn validate(
     complain("reading back");
     // The signal that has ended the run is not meant for this; another one is, and leaves the figures to be told.
     interrupt.store(false, Ordering::Relaxed);
-    let args = &setup.plan.args;
-    let mut client = setup.plan.client();
-    let mut ledger = Ledger::new(setup.run_id, &outcome.sent);
-    let begins: Vec<_> = setup
-        .ranges
-        .iter()
-        .map(|it| (it.partition, it.end))
-        .collect();
-    // The leader's word is given before consumers can see the record.
-    let patience = match args.acks {
-        Acks::Leader => args.timeout,
-        Acks::All | Acks::None => Duration::ZERO,
-    };
-    let reading = ReadBack {
-        client: &mut client,
-        topic: &args.topic,
-        patience,
-        interrupt,
-    };
-    reading.read(&begins, &mut ledger)?;
-    Ok(Some(ledger.verdict()))
+    reading.finish(&outcome.sent, interrupt).map(Some)
 }
 
 /// What there is to read, for those who read; others need not ask.
@@ -240,6 +231,7 @@ fn ranges(plan: &Plan, cluster: &Cluster) -> Result<Vec<Range>, Failure> {
 struct Files {
     progress: Progress,
     csv: Option<Csv>,
+    answers: Option<AnswerLog>,
     hdr: Option<HdrLog>,
     /// The document to compare with.
     old: Option<Value>,
@@ -261,6 +253,7 @@ impl Files {
         Ok(Self {
             progress: Progress::new(),
             csv: args.csv.as_deref().map(Csv::create).transpose()?,
+            answers: args.answers.as_deref().map(AnswerLog::create).transpose()?,
             hdr: args.hdr.as_deref().map(HdrLog::create).transpose()?,
             old,
         })
@@ -272,6 +265,9 @@ impl Watch for Files {
         self.progress.second(second)?;
         if let Some(csv) = &mut self.csv {
             csv.second(second)?;
+        }
+        if let Some(answers) = &mut self.answers {
+            answers.second(second)?;
         }
         if let Some(hdr) = &mut self.hdr {
             hdr.second(second)?;

@@ -209,7 +209,8 @@ pub(crate) fn execute(
     let mut recorders = Vec::with_capacity(jobs.len());
     for (index, job) in jobs.into_iter().enumerate() {
         let (run, done) = (Arc::clone(&run), done.clone());
-        let recorder = Arc::new(Recorder::new(run.measure_from_ns));
+        let recorder = Recorder::new(run.measure_from_ns);
+        let recorder = Arc::new(recorder.keeping_answers(plan.args.answers.is_some()));
         recorders.push(Arc::clone(&recorder));
         thread::Builder::new()
             .name(format!("worker-{index}"))
@@ -343,7 +344,9 @@ impl<'a> Supervisor<'a> {
     fn tell(&mut self, now_ns: u64) {
         let mut tally = Tally::default();
         for recorder in &self.recorders {
-            tally.add(&recorder.take());
+            let mut taken = recorder.take();
+            tally.add(&taken);
+            tally.answers.append(&mut taken.answers);
         }
         if !tally.is_silent() {
             self.last_progress_ns = now_ns;

@@ -13,6 +13,7 @@ use hdrhistogram::Histogram;
 pub(crate) struct Recorder {
     /// Records sent before this are warm-up.
     measure_from_ns: u64,
+    keeps_answers: bool,
     tally: Mutex<Tally>,
 }
 
@@ -21,14 +22,22 @@ impl Recorder {
     pub(crate) fn new(measure_from_ns: u64) -> Self {
         Self {
             measure_from_ns,
+            keeps_answers: false,
             tally: Mutex::new(Tally::default()),
         }
+    }
+
+    /// Says whether [`Tally::answers`] is filled.
+    pub(crate) const fn keeping_answers(mut self, keeps: bool) -> Self {
+        self.keeps_answers = keeps;
+        self
     }
 
     /// For entering a group of answers that came at `now_ns`.
     pub(crate) fn entry(&self, now_ns: u64) -> Entry<'_> {
         Entry {
             measure_from_ns: self.measure_from_ns,
+            keeps_answers: self.keeps_answers,
             now_ns,
             tally: self.lock(),
         }
@@ -50,6 +59,7 @@ impl Recorder {
 #[derive(Debug)]
 pub(crate) struct Entry<'a> {
     measure_from_ns: u64,
+    keeps_answers: bool,
     now_ns: u64,
     tally: MutexGuard<'a, Tally>,
 }
@@ -60,6 +70,13 @@ impl Entry<'_> {
         if sent_ns >= self.measure_from_ns {
             let latency = self.now_ns.saturating_sub(sent_ns).max(1);
             self.tally.latency.saturating_record_n(latency, records);
+            if self.keeps_answers {
+                self.tally.answers.push(Answer {
+                    sent_ns: sent_ns - self.measure_from_ns,
+                    latency_ns: latency,
+                    records,
+                });
+            }
             self.tally.records += records;
             self.tally.bytes += bytes;
         } else {
@@ -137,11 +154,24 @@ pub(crate) struct InTime {
     pub(crate) bytes: u64,
 }
 
+/// One good answer.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Answer {
+    /// When its records were sent, since the measurement began.
+    pub(crate) sent_ns: u64,
+    /// How long it took.
+    pub(crate) latency_ns: u64,
+    /// How many records it was for.
+    pub(crate) records: u64,
+}
+
 /// Sums over some time.
 #[derive(Debug, Clone)]
 pub(crate) struct Tally {
     /// In nanoseconds; empty where the mode has no latency.
     pub(crate) latency: Histogram<u64>,
+    /// Each single one, where they are kept. Sums leave them out.
+    pub(crate) answers: Vec<Answer>,
     /// Answered well, without those of the warm-up.
     pub(crate) records: u64,
     /// Bytes of their values.
@@ -170,6 +200,7 @@ impl Default for Tally {
         Self {
             latency: Histogram::new_with_bounds(1, MAX_LATENCY_NS, DIGITS)
                 .expect("the bounds are constants in their order"),
+            answers: Vec::new(),
             records: 0,
             bytes: 0,
             warm_up_records: 0,

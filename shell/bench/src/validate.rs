@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use chronik_cli::{CliError, Client, EARLIEST, LATEST, Target, list_offset, wire_name};
+use chronik_cli::{Acks, CliError, Client, EARLIEST, LATEST, Target, list_offset, wire_name};
 use chronik_model::batch::{BatchError, BatchView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
@@ -12,6 +12,8 @@ use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use chronik_protocol::messages::{BrokerId, FetchRequest, FetchResponse};
 use serde::Serialize;
 
+use crate::args::Plan;
+use crate::driver::Setup;
 use crate::failure::Failure;
 use crate::payload::Stamp;
 use crate::run::Sent;
@@ -79,24 +81,17 @@ pub(crate) struct Ledger {
 
 #[derive(Debug, Default)]
 struct Worker {
-    sent: u64,
-    unacknowledged: BTreeSet<u64>,
     seen: Sequences,
     /// The last sequence number in each partition.
     last: BTreeMap<PartitionIndex, u64>,
 }
 
 impl Ledger {
-    /// What the workers of a run sent.
-    pub(crate) fn new(run: u64, sent: &[Sent]) -> Self {
-        let worker = |sent: &Sent| Worker {
-            sent: sent.records,
-            unacknowledged: sent.unacknowledged.iter().copied().collect(),
-            ..Worker::default()
-        };
+    /// For a run with so many senders.
+    pub(crate) fn new(run: u64, senders: usize) -> Self {
         Self {
             run,
-            workers: sent.iter().map(worker).collect(),
+            workers: (0..senders).map(|_| Worker::default()).collect(),
             read: 0,
             doubled: 0,
             out_of_order: 0,
@@ -113,9 +108,6 @@ impl Ledger {
             return;
         };
         self.read += 1;
-        if stamp.sequence >= worker.sent {
-            return;
-        }
         if !worker.seen.insert(stamp.sequence) {
             self.doubled += 1;
             return;
@@ -126,28 +118,23 @@ impl Ledger {
     }
 
     /// What is wrong, once everything was read.
-    pub(crate) fn verdict(&self) -> Verdict {
+    pub(crate) fn verdict(&self, sent: &[Sent]) -> Verdict {
         let mut verdict = Verdict {
             read: self.read,
             doubled: self.doubled,
             out_of_order: self.out_of_order,
             ..Verdict::default()
         };
-        for (index, worker) in self.workers.iter().enumerate() {
-            verdict.acknowledged += worker.sent - worker.unacknowledged.len() as u64;
-            for sequence in 0..worker.sent {
-                match (
-                    worker.seen.contains(sequence),
-                    worker.unacknowledged.contains(&sequence),
-                ) {
-                    (true, true) => verdict.unacknowledged += 1,
-                    (false, false) => {
-                        verdict.lost += 1;
-                        if verdict.first_lost.len() < NAMED {
-                            verdict.first_lost.push(format!("{index}/{sequence}"));
-                        }
-                    }
-                    (true, false) | (false, true) => {}
+        for (index, (worker, sent)) in self.workers.iter().zip(sent).enumerate() {
+            let unacknowledged: BTreeSet<u64> = sent.unacknowledged.iter().copied().collect();
+            verdict.acknowledged += sent.records - unacknowledged.len() as u64;
+            let is_there = |sequence: &&u64| worker.seen.contains(**sequence);
+            verdict.unacknowledged += unacknowledged.iter().filter(is_there).count() as u64;
+            let missing = worker.seen.missing(sent.records);
+            for sequence in missing.filter(|it| !unacknowledged.contains(it)) {
+                verdict.lost += 1;
+                if verdict.first_lost.len() < NAMED {
+                    verdict.first_lost.push(format!("{index}/{sequence}"));
                 }
             }
         }
@@ -155,52 +142,82 @@ impl Ledger {
     }
 }
 
-/// Reads all partitions of a topic.
+/// Reads all partitions of a topic, each from where it ended before the run.
 pub(crate) struct ReadBack<'a> {
-    /// Connected to the cluster.
-    pub(crate) client: &'a mut Client,
-    /// What the run wrote to.
-    pub(crate) topic: &'a TopicName,
-    /// How long what is missing may still come.
-    pub(crate) patience: Duration,
-    /// Set when the person wants no more of it.
-    pub(crate) interrupt: &'a AtomicBool,
+    plan: &'a Plan,
+    /// How far each partition is read.
+    positions: Vec<(PartitionIndex, Offset)>,
+    ledger: Ledger,
 }
 
-impl ReadBack<'_> {
-    /// Reads into `ledger`, each partition from where it ended before the run.
+impl<'a> ReadBack<'a> {
+    /// Before the run.
+    pub(crate) fn new(setup: &'a Setup) -> Self {
+        let ends = setup.ranges.iter().map(|it| (it.partition, it.end));
+        Self {
+            plan: &setup.plan,
+            positions: ends.collect(),
+            ledger: Ledger::new(setup.run_id, setup.plan.args.connections()),
+        }
+    }
+
+    /// Keeps up with the run until `is_over` is set. What can not be read is tried again, also by [`Self::finish`].
+    pub(crate) fn read_along(&mut self, is_over: &AtomicBool) {
+        let mut client = self.plan.client();
+        while !is_over.load(Ordering::Relaxed) {
+            match self.catch_up(&mut client, is_over) {
+                Ok(()) | Err(Failure::Interrupted) => {}
+                Err(failure) => crate::complain(&format!("warning: reading along: {failure}")),
+            }
+            std::thread::sleep(LOOK_AGAIN);
+        }
+    }
+
+    /// Reads what is left, and compares everything with what was sent.
     ///
     /// # Errors
     /// A cluster that does not answer for the client's timeout, or says no; [`Failure::Interrupted`].
-    pub(crate) fn read(
-        self,
-        begins: &[(PartitionIndex, Offset)],
-        ledger: &mut Ledger,
-    ) -> Result<(), Failure> {
-        let mut begins = begins.to_vec();
-        let began = Instant::now();
+    pub(crate) fn finish(
+        mut self,
+        sent: &[Sent],
+        interrupt: &AtomicBool,
+    ) -> Result<Verdict, Failure> {
+        // The leader's word is given before consumers can see the record.
+        let patience = match self.plan.args.acks {
+            Acks::Leader => self.plan.args.timeout,
+            Acks::All | Acks::None => Duration::ZERO,
+        };
+        let (mut client, began) = (self.plan.client(), Instant::now());
         loop {
-            for (index, next) in &mut begins {
-                let mut reader = PartitionReader {
-                    client: self.client,
-                    topic: self.topic,
-                    interrupt: self.interrupt,
-                    index: *index,
-                    next: *next,
-                    end: Offset(0),
-                    scratch: Decompressor::new(),
-                };
-                reader.read(ledger)?;
-                *next = reader.next;
+            self.catch_up(&mut client, interrupt)?;
+            let verdict = self.ledger.verdict(sent);
+            if began.elapsed() >= patience || verdict.lost == 0 {
+                return Ok(verdict);
             }
-            if began.elapsed() >= self.patience || ledger.verdict().lost == 0 {
-                return Ok(());
-            }
-            if self.interrupt.load(Ordering::Relaxed) {
+            if interrupt.load(Ordering::Relaxed) {
                 return Err(Failure::Interrupted);
             }
             std::thread::sleep(LOOK_AGAIN);
         }
+    }
+
+    /// Reads each partition to the end that it has now.
+    fn catch_up(&mut self, client: &mut Client, interrupt: &AtomicBool) -> Result<(), Failure> {
+        for (index, next) in &mut self.positions {
+            let mut reader = PartitionReader {
+                client,
+                topic: &self.plan.args.topic,
+                interrupt,
+                index: *index,
+                next: *next,
+                end: Offset(0),
+                scratch: Decompressor::new(),
+            };
+            let read = reader.read(&mut self.ledger);
+            *next = reader.next;
+            read?;
+        }
+        Ok(())
     }
 }
 
@@ -330,7 +347,7 @@ const FETCH_BYTES: i32 = 8 << 20;
 const WAIT_MS: i32 = 500;
 const NO_SESSION: i32 = -1;
 const PAUSE: Duration = Duration::from_millis(50);
-/// Between two looks for records that followers may not have yet.
+/// Between two looks for new records.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 const LIMITS: DecompressLimits = DecompressLimits {
     max_bytes: 256 << 20,
@@ -357,7 +374,7 @@ mod tests {
             })
             .collect();
         sent[0].unacknowledged = unacknowledged.to_vec();
-        let mut ledger = Ledger::new(RUN, &sent);
+        let mut ledger = Ledger::new(RUN, sent.len());
         for (partition, worker, sequence) in read {
             let mut value = [0; STAMP_BYTES];
             let stamp = Stamp {
@@ -369,7 +386,7 @@ mod tests {
             stamp.write(&mut value);
             ledger.read(PartitionIndex(*partition), &value);
         }
-        ledger.verdict()
+        ledger.verdict(&sent)
     }
 
     #[test]
@@ -405,9 +422,9 @@ mod tests {
 
     #[test]
     fn other_records_are_passed_over() {
-        let mut ledger = Ledger::new(RUN, &[]);
+        let mut ledger = Ledger::new(RUN, 0);
         ledger.read(PartitionIndex(0), b"somebody else's");
-        assert_eq!(ledger.verdict(), Verdict::default());
+        assert_eq!(ledger.verdict(&[]), Verdict::default());
         assert_eq!(
             verdict(&[1], &[], &[(0, 0, 0), (0, 9, 0), (0, 0, 5)]).read,
             2

@@ -1,13 +1,15 @@
-//! What a producer needs to hear: versions, metadata, a producer id, offsets. `chronik-bench` looks for
+//! What a producer needs to hear: versions, a new topic, metadata, a producer id, offsets. `chronik-bench` looks for
 //! Fetch and asks for the ends of partitions before any run, so that both are there: nothing is to be read.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use bytes::{Bytes, BytesMut};
 use chronik_model::batch::verify;
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicId};
 use chronik_protocol::header::response_header_version;
 use chronik_protocol::messages::api_versions_response::ApiVersion;
+use chronik_protocol::messages::create_topics_response::CreatableTopicResult;
 use chronik_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
@@ -15,9 +17,10 @@ use chronik_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use chronik_protocol::messages::{
-    ApiVersionsResponse, BrokerId, Encodable, FetchResponse, FindCoordinatorResponse,
-    InitProducerIdResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest,
-    MetadataResponse, ProducerId, StrBytes, TopicName, decode_request, encode_response,
+    ApiVersionsResponse, BrokerId, CreateTopicsRequest, CreateTopicsResponse, Encodable,
+    FetchResponse, FindCoordinatorResponse, InitProducerIdResponse, ListOffsetsRequest,
+    ListOffsetsResponse, MetadataRequest, MetadataResponse, ProducerId, StrBytes, TopicName,
+    decode_request, encode_response,
 };
 use chronik_protocol::produce::{ProducePartitionResponse, ProduceRequest, ProduceResponseWriter};
 use chronik_protocol::{ApiKey, RequestHeader};
@@ -27,16 +30,18 @@ pub(crate) type Nonsense = Box<dyn std::error::Error>;
 
 /// APIs that are answered, with the highest version that names topics. librdkafka compresses with lz4 only
 /// for a broker that has `FindCoordinator`.
-const SERVED: [(ApiKey, i16, i16); 7] = [
+const SERVED: [(ApiKey, i16, i16); 8] = [
     (ApiKey::Produce, 3, 12),
     (ApiKey::Fetch, 4, 12),
     (ApiKey::ListOffsets, 1, 7),
     (ApiKey::Metadata, 1, 9),
     (ApiKey::FindCoordinator, 0, 3),
     (ApiKey::ApiVersions, 0, 3),
+    (ApiKey::CreateTopics, 2, 4),
     (ApiKey::InitProducerId, 0, 4),
 ];
 const THIS_BROKER: BrokerId = BrokerId(1);
+const MOST_PARTITIONS: i32 = 100_000;
 
 /// One reply, and what has to be written before it leaves.
 #[derive(Debug)]
@@ -44,21 +49,26 @@ pub(crate) struct Answer {
     pub(crate) batches: Vec<Bytes>,
     /// None for acks=0.
     pub(crate) frame: Option<Bytes>,
+    /// For acks=all: the followers have to write it too.
+    pub(crate) waits_for_all: bool,
 }
 
 #[derive(Debug)]
 pub(crate) struct Answers {
-    port: u16,
+    address: SocketAddr,
+    /// Of a topic that nobody has created.
     partitions: i32,
+    created: BTreeMap<TopicName, i32>,
     next_offsets: BTreeMap<String, BTreeMap<PartitionIndex, i64>>,
     next_producer: i64,
 }
 
 impl Answers {
-    pub(crate) const fn new(port: u16, partitions: i32) -> Self {
+    pub(crate) const fn new(address: SocketAddr, partitions: i32) -> Self {
         Self {
-            port,
+            address,
             partitions,
+            created: BTreeMap::new(),
             next_offsets: BTreeMap::new(),
             next_producer: 1,
         }
@@ -74,6 +84,9 @@ impl Answers {
         let frame = if *key == ApiKey::Metadata {
             let request = decode_request(&body, header.api_version)?;
             framed(&header, &self.metadata(&request))
+        } else if *key == ApiKey::CreateTopics {
+            let request = decode_request(&body, header.api_version)?;
+            framed(&header, &self.create(request))
         } else if *key == ApiKey::InitProducerId {
             let id = self.next_producer;
             self.next_producer += 1;
@@ -98,6 +111,7 @@ impl Answers {
         Ok(Answer {
             batches: Vec::new(),
             frame: Some(frame?),
+            waits_for_all: false,
         })
     }
 
@@ -129,6 +143,7 @@ impl Answers {
         Ok(Answer {
             batches,
             frame: (request.acks != 0).then(|| frame.freeze()),
+            waits_for_all: request.acks == -1,
         })
     }
 
@@ -162,14 +177,29 @@ impl Answers {
         ListOffsetsResponse::default().with_topics(topics.collect())
     }
 
+    /// All that is remembered of a topic is the number of its partitions.
+    fn create(&mut self, request: CreateTopicsRequest) -> CreateTopicsResponse {
+        let topics = request.topics.into_iter().map(|topic| {
+            let result = CreatableTopicResult::default().with_name(topic.name.clone());
+            if topic.num_partitions > MOST_PARTITIONS {
+                return result.with_error_code(ErrorCode::InvalidPartitions.code());
+            }
+            if topic.num_partitions > 0 {
+                self.created.insert(topic.name, topic.num_partitions);
+            }
+            result
+        });
+        CreateTopicsResponse::default().with_topics(topics.collect())
+    }
+
     /// Every topic that is asked for exists.
     fn metadata(&self, request: &MetadataRequest) -> MetadataResponse {
         let asked = request.topics.iter().flatten();
         let topics = asked.filter_map(|topic| Some(self.topic(topic.name.clone()?)));
         let broker = MetadataResponseBroker::default()
             .with_node_id(THIS_BROKER)
-            .with_host(StrBytes::from_static_str("127.0.0.1"))
-            .with_port(i32::from(self.port));
+            .with_host(StrBytes::from_string(self.address.ip().to_string()))
+            .with_port(i32::from(self.address.port()));
         MetadataResponse::default()
             .with_brokers(vec![broker])
             .with_controller_id(THIS_BROKER)
@@ -184,10 +214,11 @@ impl Answers {
                 .with_replica_nodes(vec![THIS_BROKER])
                 .with_isr_nodes(vec![THIS_BROKER])
         };
+        let partitions = *self.created.get(&name).unwrap_or(&self.partitions);
         MetadataResponseTopic::default()
             .with_name(Some(name))
             .with_topic_id(chronik_protocol::messages::uuid(TopicId::ZERO))
-            .with_partitions((0..self.partitions).map(partition).collect())
+            .with_partitions((0..partitions).map(partition).collect())
     }
 }
 

@@ -7,11 +7,20 @@ use bytes::{Buf, Bytes, BytesMut};
 use chronik_protocol::{FrameLimits, FrameReader};
 use mio::net::TcpStream;
 
-/// A reply, and the batch that has to be written before it leaves.
+/// How far the journal is written, in bytes since the start.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Written {
+    /// On this node.
+    pub(crate) here: u64,
+    /// On every follower.
+    pub(crate) by_followers: u64,
+}
+
+/// A reply, and what has to be written before it leaves.
 #[derive(Debug)]
 pub(crate) struct Reply {
-    /// Number of the batch; 0 for none.
-    pub(crate) behind: u64,
+    /// At least so much.
+    pub(crate) behind: Written,
     /// The frame.
     pub(crate) frame: Bytes,
 }
@@ -70,8 +79,11 @@ impl Connection {
     }
 
     /// Sends the replies whose batches are written.
-    pub(crate) fn send(&mut self, written: u64) -> io::Result<()> {
-        while let Some(reply) = self.waiting.pop_front_if(|reply| reply.behind <= written) {
+    pub(crate) fn send(&mut self, written: Written) -> io::Result<()> {
+        let is_due = |Reply { behind, .. }: &mut Reply| {
+            behind.here <= written.here && behind.by_followers <= written.by_followers
+        };
+        while let Some(reply) = self.waiting.pop_front_if(is_due) {
             self.unsent.extend_from_slice(&reply.frame);
         }
         while !self.unsent.is_empty() {

@@ -38,15 +38,15 @@ pub(crate) struct Journal {
 struct Shared {
     waiting: Mutex<Waiting>,
     wake: Condvar,
-    /// Batches that are as safe as they are to be.
+    /// Bytes that are as safe as they are to be.
     written: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct Waiting {
     bytes: Vec<u8>,
-    /// Batches so far, those in `bytes` included.
-    batches: u64,
+    /// Bytes so far, those in `bytes` included.
+    end: u64,
 }
 
 impl Journal {
@@ -57,13 +57,13 @@ impl Journal {
         mut kept: Option<KeptLog>,
         waker: Waker,
     ) -> io::Result<Self> {
-        let file = prepare(directory, safety)?;
+        let mut ring = Ring::prepare(directory, safety)?;
         let shared = Arc::new(Shared::default());
         let theirs = Arc::clone(&shared);
         thread::Builder::new()
             .name("journal".to_owned())
             .spawn(move || {
-                if let Err(error) = write_forever(&file, &theirs, kept.as_mut(), &waker) {
+                if let Err(error) = write_forever(&mut ring, &theirs, kept.as_mut(), &waker) {
                     // Clients wait for answers that can not come any more.
                     drop(writeln!(io::stderr(), "the journal failed: {error}"));
                     std::process::exit(1);
@@ -72,20 +72,20 @@ impl Journal {
         Ok(Self { shared })
     }
 
-    /// Hands over batches of one turn and returns the number of the last.
+    /// Hands over batches of one turn and returns their end, in bytes since the start.
     pub(crate) fn append(&self, batches: &[bytes::Bytes]) -> u64 {
         let mut waiting = lock(&self.shared);
         for batch in batches {
             waiting.bytes.extend_from_slice(batch);
-            waiting.batches += 1;
+            waiting.end += batch.len() as u64;
         }
-        let last = waiting.batches;
+        let end = waiting.end;
         drop(waiting);
         self.shared.wake.notify_one();
-        last
+        end
     }
 
-    /// Number of the last batch that is written.
+    /// The end of what is written.
     pub(crate) fn written(&self) -> u64 {
         self.shared.written.load(Ordering::Acquire)
     }
@@ -98,42 +98,63 @@ fn lock(shared: &Shared) -> MutexGuard<'_, Waiting> {
         .unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A file whose blocks all exist, so that a synchronous write has no metadata to sync.
-fn prepare(directory: &Path, safety: Safety) -> io::Result<File> {
-    std::fs::create_dir_all(directory)?;
-    let path = directory.join("journal");
-    let file = File::create(&path)?;
-    let zeros = vec![0; FILL_BYTES];
-    for position in (0..FILE_BYTES).step_by(FILL_BYTES) {
-        file.write_all_at(&zeros, position)?;
+/// The file of a journal.
+#[derive(Debug)]
+pub(crate) struct Ring {
+    file: File,
+    aligned: Aligned,
+    position: u64,
+}
+
+impl Ring {
+    /// A file whose blocks all exist, so that a synchronous write has no metadata to sync.
+    pub(crate) fn prepare(directory: &Path, safety: Safety) -> io::Result<Self> {
+        std::fs::create_dir_all(directory)?;
+        let path = directory.join("journal");
+        let file = File::create(&path)?;
+        let zeros = vec![0; FILL_BYTES];
+        for position in (0..FILE_BYTES).step_by(FILL_BYTES) {
+            file.write_all_at(&zeros, position)?;
+        }
+        file.sync_all()?;
+        let flags = match safety {
+            Safety::PageCache => 0,
+            Safety::Disk => libc::O_DIRECT | libc::O_DSYNC,
+        };
+        Ok(Self {
+            file: File::options()
+                .write(true)
+                .custom_flags(flags)
+                .open(&path)?,
+            aligned: Aligned::default(),
+            position: 0,
+        })
     }
-    file.sync_all()?;
-    let flags = match safety {
-        Safety::PageCache => 0,
-        Safety::Disk => libc::O_DIRECT | libc::O_DSYNC,
-    };
-    File::options().write(true).custom_flags(flags).open(&path)
+
+    /// One write, behind the last one.
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let block = self.aligned.fill(bytes);
+        let length = block.len() as u64;
+        if self.position + length > FILE_BYTES {
+            self.position = 0;
+        }
+        self.file.write_all_at(block, self.position)?;
+        self.position += length;
+        Ok(())
+    }
 }
 
 fn write_forever(
-    file: &File,
+    ring: &mut Ring,
     shared: &Shared,
     mut kept: Option<&mut KeptLog>,
     waker: &Waker,
 ) -> io::Result<()> {
     let mut taken = Vec::new();
-    let mut aligned = Aligned::default();
-    let mut position = 0;
     loop {
-        let batches = take(shared, &mut taken);
-        let block = aligned.fill(&taken);
-        let length = block.len() as u64;
-        if position + length > FILE_BYTES {
-            position = 0;
-        }
-        file.write_all_at(block, position)?;
-        position += length;
-        shared.written.store(batches, Ordering::Release);
+        let end = take(shared, &mut taken);
+        ring.write(&taken)?;
+        shared.written.store(end, Ordering::Release);
         waker.wake()?;
         if let Some(kept) = &mut kept {
             kept.append(&taken);
@@ -152,7 +173,7 @@ fn take(shared: &Shared, taken: &mut Vec<u8>) -> u64 {
             .unwrap_or_else(PoisonError::into_inner);
     }
     std::mem::swap(taken, &mut waiting.bytes);
-    waiting.batches
+    waiting.end
 }
 
 /// A buffer that begins at a block's boundary in memory, as direct writes want it.

@@ -7,27 +7,34 @@
 //!
 //! A journal keeps nothing for readers. `--keep` adds the least that does: a file that grows beside it. What that takes
 //! from the speed is the disk's part in the difference.
+//!
+//! Three nodes are one with `--followers` and two with `--follow`. The first leads every partition, and nobody takes over.
 
 mod answers;
 mod connection;
 mod journal;
 mod kept_log;
+mod replication;
 mod server;
 
 use std::io::{self, Write};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
 
-use crate::journal::{Journal, Safety};
+use crate::journal::{Journal, Ring, Safety};
 use crate::kept_log::KeptLog;
 
 /// The least that a durable Kafka server can do: receives, journals, answers.
 #[derive(Debug, Parser)]
 #[command(name = "chronik-reference")]
 struct Args {
-    /// Port to listen on at 127.0.0.1; 0 takes a free one, which is printed.
+    /// Address to listen on, which clients are told too.
+    #[arg(long, default_value = "127.0.0.1")]
+    host: IpAddr,
+    /// Port to listen on; 0 takes a free one, which is printed.
     #[arg(long, default_value_t = 0)]
     port: u16,
     /// Directory of the journal; without one, batches are answered and forgotten.
@@ -39,9 +46,20 @@ struct Args {
     /// Also write all batches to a file that grows, as who wants to read them later has to.
     #[arg(long, requires = "journal")]
     keep: bool,
-    /// Partitions that every topic has.
+    /// Partitions of a topic that nobody has created.
     #[arg(long, default_value_t = 1)]
     partitions: i32,
+    /// Send every batch to these nodes too; acks=all waits until all have written it.
+    #[arg(
+        long,
+        value_delimiter = ',',
+        value_name = "IP:PORT",
+        requires = "journal"
+    )]
+    followers: Vec<SocketAddr>,
+    /// Serve no clients: journal what one leader sends, and end with it.
+    #[arg(long, requires = "journal", conflicts_with_all = ["followers", "keep"])]
+    follow: bool,
 }
 
 fn main() -> ExitCode {
@@ -61,7 +79,14 @@ fn run(args: &Args) -> io::Result<()> {
     } else {
         Safety::Disk
     };
-    let mut server = server::Server::bind(args.port, args.partitions)?;
+    let address = SocketAddr::new(args.host, args.port);
+    if let (true, Some(directory)) = (args.follow, &args.journal) {
+        let ring = Ring::prepare(directory, safety)?;
+        let listener = TcpListener::bind(address)?;
+        writeln!(io::stdout(), "listening on {}", listener.local_addr()?)?;
+        return replication::follow(listener.accept()?.0, ring);
+    }
+    let mut server = server::Server::bind(address, args.partitions)?;
     let journal = match &args.journal {
         Some(directory) => {
             let kept = args.keep.then(|| KeptLog::start(directory)).transpose()?;
@@ -69,6 +94,9 @@ fn run(args: &Args) -> io::Result<()> {
         }
         None => None,
     };
+    for follower in &args.followers {
+        server.lead(*follower)?;
+    }
     writeln!(io::stdout(), "listening on {}", server.address()?)?;
     server.run(journal.as_ref())
 }

@@ -1,19 +1,21 @@
 //! The event loop.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 
 use bytes::Bytes;
 use mio::net::TcpListener;
 use mio::{Events, Interest, Poll, Token, Waker};
 
 use crate::answers::{Answer, Answers};
-use crate::connection::{Connection, Reply};
+use crate::connection::{Connection, Reply, Written};
 use crate::journal::Journal;
+use crate::replication::Follower;
 
 const LISTENER: Token = Token(0);
 const WRITTEN: Token = Token(1);
-const FIRST_CONNECTION: usize = 2;
+const CONFIRMED: Token = Token(2);
+const FIRST_CONNECTION: usize = 3;
 const SCRATCH_BYTES: usize = 256 << 10;
 
 #[derive(Debug)]
@@ -21,19 +23,21 @@ pub(crate) struct Server {
     poll: Poll,
     listener: TcpListener,
     connections: Vec<Option<Connection>>,
+    followers: Vec<Follower>,
     partitions: i32,
 }
 
 impl Server {
-    pub(crate) fn bind(port: u16, partitions: i32) -> io::Result<Self> {
+    pub(crate) fn bind(address: SocketAddr, partitions: i32) -> io::Result<Self> {
         let poll = Poll::new()?;
-        let mut listener = TcpListener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))?;
+        let mut listener = TcpListener::bind(address)?;
         poll.registry()
             .register(&mut listener, LISTENER, Interest::READABLE)?;
         Ok(Self {
             poll,
             listener,
             connections: Vec::new(),
+            followers: Vec::new(),
             partitions,
         })
     }
@@ -46,9 +50,16 @@ impl Server {
         self.listener.local_addr()
     }
 
+    /// From now on every batch also goes to the node at this address.
+    pub(crate) fn lead(&mut self, address: SocketAddr) -> io::Result<()> {
+        let follower = Follower::connect(address, self.poll.registry(), CONFIRMED)?;
+        self.followers.push(follower);
+        Ok(())
+    }
+
     /// Serves until the process is ended.
     pub(crate) fn run(&mut self, journal: Option<&Journal>) -> io::Result<()> {
-        let mut answers = Answers::new(self.address()?.port(), self.partitions);
+        let mut answers = Answers::new(self.address()?, self.partitions);
         let mut events = Events::with_capacity(1024);
         let mut scratch = vec![0; SCRATCH_BYTES];
         loop {
@@ -62,6 +73,7 @@ impl Server {
                 match event.token() {
                     LISTENER => self.accept()?,
                     WRITTEN => {}
+                    CONFIRMED => self.followers.iter_mut().try_for_each(Follower::listen)?,
                     Token(token) => {
                         let index = token - FIRST_CONNECTION;
                         self.receive(index, &mut scratch, &mut answers, &mut turn);
@@ -105,9 +117,9 @@ impl Server {
         let stays = connection.receive(scratch, &mut frames).unwrap_or(false);
         for frame in &frames {
             match answers.answer(frame) {
-                Ok(Answer { batches, frame }) => {
-                    turn.batches.extend(batches);
-                    turn.replies.extend(frame.map(|frame| (index, frame)));
+                Ok(mut answer) => {
+                    turn.batches.append(&mut answer.batches);
+                    turn.answers.push((index, answer));
                 }
                 Err(_nonsense) => {
                     *slot = None;
@@ -120,15 +132,28 @@ impl Server {
         }
     }
 
-    /// Everything of this turn goes to the journal at once; replies leave whose batches are written.
+    /// Everything of this turn goes to the journal and the followers at once; replies leave whose batches are written.
     fn end_turn(&mut self, turn: Turn, journal: Option<&Journal>) -> io::Result<()> {
-        let behind = match journal {
+        let end = match journal {
             Some(journal) if !turn.batches.is_empty() => journal.append(&turn.batches),
             Some(_) | None => 0,
         };
-        let written = journal.map_or(u64::MAX, Journal::written);
-        for (index, frame) in turn.replies {
-            if let Some(Some(connection)) = self.connections.get_mut(index) {
+        for follower in &mut self.followers {
+            follower.send(&turn.batches)?;
+        }
+        let confirmed = self.followers.iter().map(Follower::written).min();
+        let written = Written {
+            here: journal.map_or(u64::MAX, Journal::written),
+            by_followers: confirmed.unwrap_or(u64::MAX),
+        };
+        for (index, answer) in turn.answers {
+            if let (Some(Some(connection)), Some(frame)) =
+                (self.connections.get_mut(index), answer.frame)
+            {
+                let behind = Written {
+                    here: end,
+                    by_followers: if answer.waits_for_all { end } else { 0 },
+                };
                 connection.reply(Reply { behind, frame });
             }
         }
@@ -148,5 +173,5 @@ impl Server {
 #[derive(Debug, Default)]
 struct Turn {
     batches: Vec<Bytes>,
-    replies: Vec<(usize, Bytes)>,
+    answers: Vec<(usize, Answer)>,
 }

@@ -11,10 +11,11 @@ use super::programs::Programs;
 use super::samples::Metric;
 
 /// The load generator, and the server it is pointed at.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(super) struct Bench<'a> {
     pub(super) programs: &'a Programs,
-    pub(super) port: u16,
+    /// Addresses with commas between them.
+    pub(super) servers: String,
     /// For its files.
     pub(super) folder: &'a Path,
 }
@@ -25,8 +26,8 @@ pub(super) struct Figures {
     /// Those of the warm-up too: the server had work with them.
     pub(super) records: f64,
     pub(super) bytes_per_s: f64,
-    /// The latency of the slowest record.
-    pub(super) longest_ms: Option<f64>,
+    /// When the measurement began, in seconds since 1970.
+    pub(super) started_s: f64,
     pub(super) metrics: Vec<(Metric, f64)>,
 }
 
@@ -38,8 +39,7 @@ impl Bench<'_> {
         args: &str,
         deadline: Duration,
     ) -> Result<Figures, String> {
-        let running = self.start(topic, args)?;
-        running.finish(deadline)
+        self.start(topic, args)?.finish(deadline)
     }
 
     /// A run beside which something else happens.
@@ -54,7 +54,7 @@ impl Bench<'_> {
             &["--warmup", "0"]
         };
         let mut command = words([&self.programs.bench]);
-        command.extend(["-b".to_owned(), format!("127.0.0.1:{}", self.port)]);
+        command.extend(["-b".to_owned(), self.servers.clone()]);
         command.extend(words(["--topic", topic, "--timeout", TIMEOUT]));
         command.extend(words(warm_up.iter().copied()));
         command.extend(["--json".to_owned(), json.display().to_string()]);
@@ -78,7 +78,11 @@ pub(super) struct Running {
 }
 
 impl Running {
-    pub(super) fn finish(mut self, deadline: Duration) -> Result<Figures, String> {
+    pub(super) fn pid(&self) -> u32 {
+        self.process.pid()
+    }
+
+    pub(super) fn finish(&mut self, deadline: Duration) -> Result<Figures, String> {
         let status = self.process.wait(deadline)?;
         if !status.success() {
             let words = self.process.last_words();
@@ -118,7 +122,7 @@ fn figures(text: &str) -> Option<Figures> {
         records: number(results.get("records"))?
             + number(results.get("warm_up_records")).unwrap_or(0.0),
         bytes_per_s: number(results.get("bytes_per_s")).unwrap_or(0.0),
-        longest_ms: number(results.pointer("/latency/max_ms")),
+        started_s: number(document.get("started_ms")).unwrap_or(0.0) / 1e3,
         metrics,
     })
 }

@@ -133,7 +133,7 @@ fn number<T: std::str::FromStr>(option: &str, text: &str) -> Result<T, String> {
 
 pub(super) const ROUNDS: usize = 5;
 const SECONDS: f64 = 1.2;
-const SECONDS_OF_THREE: f64 = 3.0;
+const SECONDS_OF_THREE: f64 = 2.0;
 const QUICK_SECONDS: f64 = 2.0;
 const SETTLE_SECONDS: f64 = 0.6;
 const WARM_UP_SECONDS: f64 = 4.5;

@@ -50,7 +50,6 @@ impl Programs {
             ),
             log4j: tidy::root().join("tests/kafka-tools/log4j2.xml"),
         };
-        missing.retain(|package| options.nodes == 1 || *package != "chronik-reference");
         if options.binaries.is_none() {
             build(&missing)?;
         }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::stats::Spread;
+use super::stats::{Spread, quantile};
 
 /// Who is measured, with what it promises.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -125,10 +125,20 @@ pub(super) enum Metric {
     DeviceSyncUs,
     /// Values of records, by the cores of the machine.
     MbPerSPerCore,
+    /// Before a node becomes sick.
+    HealthyP99Ms,
+    /// Of the records that are sent when a node has been sick for 3 s.
+    SickP99Ms,
+    SickByHealthy,
+    /// Of the kills of all rounds together.
+    GapP99S,
+    /// In times by which a slow disk holds a write up.
+    P50Writes,
+    P99Writes,
 }
 
 impl Metric {
-    pub(super) const ALL: [Self; 18] = [
+    pub(super) const ALL: [Self; 24] = [
         Self::RecordsPerS,
         Self::P50Ms,
         Self::P99Ms,
@@ -147,6 +157,12 @@ impl Metric {
         Self::ColdMbPerS,
         Self::DeviceSyncUs,
         Self::MbPerSPerCore,
+        Self::HealthyP99Ms,
+        Self::SickP99Ms,
+        Self::SickByHealthy,
+        Self::GapP99S,
+        Self::P50Writes,
+        Self::P99Writes,
     ];
 
     /// For files.
@@ -170,6 +186,12 @@ impl Metric {
             Self::ColdMbPerS => "cold_mb_per_s",
             Self::DeviceSyncUs => "device_sync_us",
             Self::MbPerSPerCore => "mb_per_s_per_core",
+            Self::HealthyP99Ms => "healthy_p99_ms",
+            Self::SickP99Ms => "sick_p99_ms",
+            Self::SickByHealthy => "sick_by_healthy_p99",
+            Self::GapP99S => "gap_p99_s",
+            Self::P50Writes => "p50_writes",
+            Self::P99Writes => "p99_writes",
         }
     }
 
@@ -194,6 +216,12 @@ impl Metric {
             Self::ColdMbPerS => "cold read, MB/s",
             Self::DeviceSyncUs => "bare synced write of 4 KiB, us",
             Self::MbPerSPerCore => "MB/s per core",
+            Self::HealthyP99Ms => "healthy p99, ms",
+            Self::SickP99Ms => "p99 from 3 s on, ms",
+            Self::SickByHealthy => "p99 from 3 s on / healthy p99",
+            Self::GapP99S => "p99 of all gaps, s",
+            Self::P50Writes => "p50, writes",
+            Self::P99Writes => "p99, writes",
         }
     }
 }
@@ -219,6 +247,23 @@ pub(super) struct Samples {
 impl Samples {
     pub(super) fn add(&mut self, sample: Sample) {
         self.all.push(sample);
+    }
+
+    /// Notes the p99 of all gaps so far, in the place of an older one.
+    pub(super) fn sum_up_gaps(&mut self, workload: &str, system: System) {
+        let gaps = self.values(workload, system, Metric::GapS);
+        let gaps: Vec<_> = gaps.map(|it| it.value).collect();
+        let metric = Metric::GapP99S;
+        self.all.retain(|it| {
+            (it.workload.as_str(), it.system, it.metric) != (workload, system, metric)
+        });
+        self.all.extend(quantile(&gaps, 0.99).map(|value| Sample {
+            workload: workload.to_owned(),
+            system,
+            metric,
+            turn: 0,
+            value,
+        }));
     }
 
     pub(super) const fn is_empty(&self) -> bool {
@@ -332,6 +377,17 @@ pub(super) mod tests {
         assert_eq!(ratio(0).map(|it| (it.median, it.count)), Some((2.5, 2)));
         assert_eq!(ratio(1).map(|it| it.median), Some(0.5));
         assert_eq!(ratio(2), None);
+    }
+
+    #[test]
+    fn the_p99_of_gaps_is_of_all_rounds() {
+        let mut all = Samples::default();
+        for turn in 0..=100 {
+            all.add(sample(System::Chronik, Metric::GapS, turn, turn as f64));
+            all.sum_up_gaps("P1 c=1", System::Chronik);
+        }
+        let p99 = all.spread("P1 c=1", System::Chronik, Metric::GapP99S);
+        assert_eq!(p99.map(|it| (it.median, it.count)), Some((99.0, 1)));
     }
 
     #[test]

@@ -24,7 +24,7 @@ impl Stage<'_> {
         let tail = self.topic_for(1, system)?;
         let millis = self.lengths.measure.as_millis();
         let args = format!("--mode round-trip --rate {rate} -c 1000 -d {millis}ms");
-        let tailing = self.bench().start(&tail, &args)?;
+        let mut tailing = self.bench().start(&tail, &args)?;
         let reading = self
             .bench()
             .run(&cold, "--mode consume -s 1024", RUN_DEADLINE)?;

@@ -199,10 +199,17 @@ impl Brand {
 
     /// The beginning of a command line that makes a disk slow: `strace` holds up every call that flushes. It stands
     /// aside (`-D`), so that the process that is started is the server.
-    fn slow_flushes(self, data: &Path, delay: Duration) -> Vec<String> {
+    pub(super) fn slow_flushes(self, data: &Path, delay: Duration) -> Vec<String> {
         if delay.is_zero() {
             return Vec::new();
         }
+        let mut command = words(["strace", "-D", "--seccomp-bpf"]);
+        command.extend(self.held_flushes(data, delay));
+        command
+    }
+
+    /// The options of `strace` for that.
+    pub(super) fn held_flushes(self, data: &Path, delay: Duration) -> Vec<String> {
         // Kafka syncs its segments. The others write to a journal, and what is written there is flushed.
         let (calls, files) = match self {
             Self::Kafka { .. } => ("fsync,fdatasync", Vec::new()),
@@ -212,7 +219,7 @@ impl Brand {
                 ("pwritev,fdatasync", (0..RING_FILES).map(ring).collect())
             }
         };
-        let mut command = words(["strace", "-D", "-f", "-qq", "--seccomp-bpf"]);
+        let mut command = words(["-f", "-qq"]);
         command.extend(words(["-e", "signal=none", "-o", "/dev/null", "-e"]));
         command.push(format!("trace={calls},{THREAD_START}"));
         let micros = delay.as_micros();

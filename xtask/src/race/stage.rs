@@ -130,7 +130,7 @@ impl<'a> Stage<'a> {
     pub(super) fn bench(&self) -> Bench<'_> {
         Bench {
             programs: self.programs,
-            port: self.server.port(),
+            servers: format!("127.0.0.1:{}", self.server.port()),
             folder: self.server.folder(),
         }
     }

@@ -1,10 +1,16 @@
-//! `race --nodes 3`: three nodes of Chronik beside three of Apache Kafka.
+//! `race --nodes 3`: three nodes of Chronik beside three of Apache Kafka and three of the reference.
 //!
-//! One cluster runs at a time, A B A B. Each life has all workloads, and the kills at its end.
+//! One cluster runs at a time, A B C A B C. Workloads that need the same rig share the life of a cluster.
 
 mod cluster;
+mod commands;
+mod delay;
+mod faults;
 mod life;
+mod network;
+mod nodes;
 pub(super) mod page;
+mod troubles;
 pub(super) mod workloads;
 
 use std::time::Instant;
@@ -17,8 +23,9 @@ use super::report::Report;
 use super::samples::Samples;
 use super::track::{DataFolder, save_so_far};
 use super::{machine, process};
-use cluster::Product;
 use life::Life;
+use network::Network;
+use workloads::Rig;
 
 pub(super) const NODES: u16 = 3;
 
@@ -26,12 +33,16 @@ pub(super) const NODES: u16 = 3;
 pub(super) fn run(options: &Options) -> Result<Report, String> {
     let chosen = workloads::choose(&options.only)?;
     let programs = Programs::prepare(options)?;
+    let is_apart = chosen.iter().any(|it| it.rig == Rig::Apart) && network::enter()?;
     process::allow_open_files();
     let folder = DataFolder::new(options)?;
+    let network = is_apart.then(|| Network::new(&folder.0)).transpose()?;
     let mut filler = Filler::new(&folder.0)?;
     let started = Instant::now();
-    eprintln!("filling the page cache, as on a machine that has run for a while");
-    filler.fill()?;
+    if chosen.iter().any(|it| it.rig == Rig::Plain) {
+        eprintln!("filling the page cache, as on a machine that has run for a while");
+        filler.fill()?;
+    }
     let mut report = Report {
         nodes: NODES,
         machine: machine::facts(&folder.0),
@@ -46,11 +57,10 @@ pub(super) fn run(options: &Options) -> Result<Report, String> {
         renewed: Vec::new(),
     };
     for round in 1..=options.rounds {
-        let kafka = options.has_kafka.then_some(Product::Kafka);
-        for product in [Product::Chronik].into_iter().chain(kafka) {
-            let (minutes, rounds) = (report.minutes, options.rounds);
+        for (product, workloads) in workloads::lives(&chosen, options.has_kafka) {
+            let (minutes, rounds, first) = (report.minutes, options.rounds, workloads[0].id);
             eprintln!(
-                "{minutes:5.1} min, round {round} of {rounds}, starting three nodes of {product:?}"
+                "{minutes:5.1} min, round {round} of {rounds}, starting three nodes of {product:?} for {first}"
             );
             let mut life = Life {
                 product,
@@ -58,11 +68,14 @@ pub(super) fn run(options: &Options) -> Result<Report, String> {
                 options,
                 programs: &programs,
                 folder: &folder.0,
+                network: network.as_ref(),
                 filler: &mut filler,
                 report: &mut report,
             };
-            if let Err(problem) = life.run(&chosen) {
-                life.note(format!("round {round}, {product:?}: {problem}"));
+            if let Err(problem) = life.run(&workloads) {
+                life.note(format!(
+                    "round {round}, {product:?}, from {first} on: {problem}"
+                ));
             }
             report.minutes = started.elapsed().as_secs_f64() / 60.0;
         }

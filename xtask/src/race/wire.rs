@@ -54,7 +54,11 @@ pub(super) struct Connection {
 impl Connection {
     /// Every step of it has `timeout`.
     pub(super) fn open(port: u16, timeout: Duration) -> io::Result<Self> {
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        Self::to((Ipv4Addr::LOCALHOST, port).into(), timeout)
+    }
+
+    /// The same for a node that has an address of its own.
+    pub(super) fn to(address: SocketAddr, timeout: Duration) -> io::Result<Self> {
         let stream = TcpStream::connect_timeout(&address, timeout)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(timeout))?;

@@ -62,6 +62,8 @@ const UNSAFE_FILES: &[&str] = &[
     "shell/broker/src/event_loop/receive.rs",
     // Wraps the system's allocator, to count what an input takes.
     "tools/hostile/src/allocator.rs",
+    // Makes a network device.
+    "xtask/src/race/three/delay.rs",
 ];
 
 /// Where generated request and response structs come from.

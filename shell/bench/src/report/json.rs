@@ -110,6 +110,7 @@ fn settings(plan: &Plan, cluster: &Cluster) -> Value {
     for (key, value) in [
         ("transaction_records", records),
         ("isolation_level", isolation),
+        ("read_along", args.read_along.then_some(Value::Bool(true))),
     ] {
         if let Some((settings, value)) = settings.as_object_mut().zip(value) {
             settings.insert(key.to_owned(), value);

@@ -1,5 +1,6 @@
 //! What a run found, for people and for programs.
 
+mod answers;
 mod csv;
 mod hdr;
 mod json;
@@ -9,6 +10,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+pub(crate) use self::answers::AnswerLog;
 pub(crate) use self::csv::Csv;
 pub(crate) use self::hdr::HdrLog;
 pub(crate) use self::json::{Document, write as write_json};

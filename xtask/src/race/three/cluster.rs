@@ -1,16 +1,22 @@
 //! Three server processes on this machine that form a cluster.
 
 use std::fs;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use super::NODES;
-use crate::race::process::{Process, words};
+use super::commands::{Undo, run_on};
+use super::network::Network;
+use super::nodes::{Address, Node};
+use crate::race::process::Process;
 use crate::race::programs::Programs;
-use crate::race::server::{HEAP_GB, format_kafka, free_port, kafka_command, remove};
+use crate::race::server::{Brand, HEAP_GB, remove};
 use crate::race::wire::{Connection, Placed, Topic};
 
+/// Of the disk that is to be filled.
+pub(super) const OWN_DISK_BYTES: u64 = 4 << 30;
 const READY_DEADLINE: Duration = Duration::from_secs(300);
 const ANSWER_DEADLINE: Duration = Duration::from_secs(30);
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
@@ -19,76 +25,110 @@ const LOOK_AGAIN: Duration = Duration::from_millis(20);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Product {
     Chronik,
+    Reference,
     Kafka,
+}
+
+/// What a cluster is made of.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Layout<'a> {
+    pub(super) product: Product,
+    /// Without it, all nodes are on the loopback device.
+    pub(super) network: Option<&'a Network>,
+    /// By so much every flush takes longer, on all nodes.
+    pub(super) flush_delay: Duration,
+    /// The node that has a file system of its own.
+    pub(super) own_disk: Option<u32>,
 }
 
 /// Dropped, its nodes are killed and its folder is removed.
 #[derive(Debug)]
-pub(super) struct Cluster {
+pub(super) struct Cluster<'a> {
+    layout: Layout<'a>,
     folder: PathBuf,
     nodes: Vec<Node>,
+    mount: Option<Undo>,
     /// How long the creation of each topic took.
     pub(super) creations: Vec<Duration>,
 }
 
-#[derive(Debug)]
-struct Node {
-    address: Address,
-    folder: PathBuf,
-    command: Vec<String>,
-    /// `None` while it is killed.
-    process: Option<Process>,
-}
-
-/// A node's id and its ports.
-#[derive(Debug, Clone, Copy)]
-struct Address {
-    id: u32,
-    clients: u16,
-    followers: u16,
-    quorum: u16,
-}
-
-impl Cluster {
-    /// Starts all nodes in an empty folder, and waits until each knows the others.
+impl<'a> Cluster<'a> {
+    /// Starts all nodes in a new folder within that of the race, and waits until each knows the others.
     pub(super) fn start(
-        product: Product,
+        layout: Layout<'a>,
         programs: &Programs,
-        folder: PathBuf,
+        race: &Path,
     ) -> Result<Self, String> {
-        let address = |id| {
-            Ok(Address {
-                id,
-                clients: free_port()?,
-                followers: free_port()?,
-                quorum: free_port()?,
-            })
+        let host = |id| {
+            layout
+                .network
+                .map_or(Ipv4Addr::LOCALHOST, |_| Network::host(id))
         };
-        let all = (1..=NODES.into())
-            .map(address)
-            .collect::<Result<Vec<_>, String>>()?;
+        let all = (1..=NODES.into()).map(|id| Address::new(id, host(id)));
+        let all = all.collect::<Result<Vec<_>, String>>()?;
         let mut cluster = Self {
-            folder,
+            layout,
+            folder: race.join("cluster"),
             nodes: Vec::new(),
+            mount: None,
             creations: Vec::new(),
         };
         for address in &all {
-            let folder = cluster.folder.join(address.id.to_string());
-            fs::create_dir_all(&folder)
-                .map_err(|error| format!("{}: {error}", folder.display()))?;
-            let command = match product {
-                Product::Chronik => prepare_chronik(programs, &folder, *address, &all)?,
-                Product::Kafka => prepare_kafka(programs, &folder, *address, &all)?,
-            };
-            cluster.nodes.push(Node {
+            let mut node = Node {
                 address: *address,
-                folder,
-                command,
+                folder: cluster.folder.join(address.id.to_string()),
+                has_own_disk: layout.own_disk == Some(address.id),
+                command: layout
+                    .network
+                    .map_or_else(Vec::new, |it| it.inside(address.id)),
                 process: None,
-            });
+            };
+            let disk = node.disk();
+            fs::create_dir_all(&disk).map_err(|error| format!("{}: {error}", disk.display()))?;
+            if node.has_own_disk {
+                cluster.mount = Some(mount(&node.folder.join("disk.img"), &disk)?);
+            }
+            let slowed = cluster
+                .brand()
+                .slow_flushes(&node.data(), layout.flush_delay);
+            let server = match layout.product {
+                Product::Chronik => node.chronik(programs, &all)?,
+                Product::Reference => node.reference(programs, &all),
+                Product::Kafka => node.kafka(programs, &all, race)?,
+            };
+            node.command.extend([slowed, server].concat());
+            cluster.nodes.push(node);
         }
         cluster.revive()?;
         Ok(cluster)
+    }
+
+    pub(super) const fn brand(&self) -> Brand {
+        match self.layout.product {
+            Product::Chronik => Brand::Chronik,
+            Product::Reference => Brand::Reference {
+                partitions: 1,
+                keeps_log: false,
+            },
+            Product::Kafka => Brand::Kafka { heap_gb: HEAP_GB },
+        }
+    }
+
+    pub(super) fn network(&self) -> Result<&'a Network, String> {
+        let missing = || "network namespaces take root, unshare and ip".to_owned();
+        self.layout.network.ok_or_else(missing)
+    }
+
+    pub(super) fn node(&self, id: u32) -> &Node {
+        &self.nodes[id as usize - 1]
+    }
+
+    /// The nodes that clients know. The reference hides its followers.
+    fn brokers(&self) -> &[Node] {
+        match self.layout.product {
+            Product::Reference => &self.nodes[..1],
+            Product::Chronik | Product::Kafka => &self.nodes,
+        }
     }
 
     /// Starts the nodes that do not run.
@@ -97,8 +137,9 @@ impl Cluster {
             let log = node.folder.join("server.log");
             node.process = Some(Process::spawn(&node.command, &node.folder, &log)?);
         }
+        let brokers = self.brokers().len();
         self.wait_for("three brokers", None, |seen| {
-            seen.brokers == u32::from(NODES)
+            seen.brokers as usize == brokers
         })
         .map(drop)
     }
@@ -110,36 +151,23 @@ impl Cluster {
         }
     }
 
-    /// Where clients begin.
-    pub(super) fn port(&self) -> u16 {
-        self.nodes
-            .first()
-            .expect("there are three nodes")
-            .address
-            .clients
-    }
-
     /// The addresses of all nodes, for clients that outlive one of them.
     pub(super) fn bootstrap(&self) -> String {
         let all = self
-            .nodes
+            .brokers()
             .iter()
-            .map(|it| format!("127.0.0.1:{}", it.address.clients));
+            .map(|it| it.address.clients.to_string());
         all.collect::<Vec<_>>().join(",")
     }
 
     pub(super) fn pids(&self) -> Vec<u32> {
-        self.nodes
-            .iter()
-            .filter_map(|it| it.process.as_ref())
-            .map(Process::pid)
-            .collect()
+        self.nodes.iter().filter_map(Node::pid).collect()
     }
 
     /// Creates a topic with a replica on each node. Returns the leader of a partition of it.
     pub(super) fn create(&mut self, topic: &Topic<'_>) -> Result<u32, String> {
         let began = Instant::now();
-        let connection = Connection::open(self.port(), ANSWER_DEADLINE);
+        let connection = Connection::to(self.node(1).address.clients, ANSWER_DEADLINE);
         match connection.and_then(|mut it| it.create_topics(std::slice::from_ref(topic))) {
             Ok(0) => self.creations.push(began.elapsed()),
             Ok(code) => return Err(format!("no topic can be created: error code {code}")),
@@ -150,7 +178,8 @@ impl Cluster {
 
     /// Waits until every node says that all replicas of a topic are in sync. Returns the leader of a partition of it.
     pub(super) fn wait_in_sync(&mut self, topic: &str) -> Result<u32, String> {
-        let is_whole = |seen: &Placed| seen.least_in_sync == Some(NODES.into());
+        let replicas = u32::try_from(self.brokers().len()).ok();
+        let is_whole = |seen: &Placed| seen.least_in_sync == replicas;
         Ok(self
             .wait_for("three replicas in sync", Some(topic), is_whole)?
             .leader)
@@ -164,11 +193,11 @@ impl Cluster {
     ) -> Result<Placed, String> {
         let began = Instant::now();
         let ask = |node: &Node| {
-            let mut connection = Connection::open(node.address.clients, ANSWER_DEADLINE).ok()?;
+            let mut connection = Connection::to(node.address.clients, ANSWER_DEADLINE).ok()?;
             connection.metadata(topic).ok().filter(&holds)
         };
         while began.elapsed() < READY_DEADLINE {
-            let answers: Option<Vec<_>> = self.nodes.iter().map(ask).collect();
+            let answers: Option<Vec<_>> = self.brokers().iter().map(ask).collect();
             if let Some(seen) = answers.and_then(|mut all| all.pop()) {
                 return Ok(seen);
             }
@@ -192,76 +221,21 @@ impl Cluster {
     }
 }
 
-impl Drop for Cluster {
+impl Drop for Cluster<'_> {
     fn drop(&mut self) {
         self.nodes.clear();
+        self.mount = None;
         if let Err(problem) = remove(&self.folder) {
             eprintln!("{problem}");
         }
     }
 }
 
-/// Writes a cluster file, and returns the command line.
-fn prepare_chronik(
-    programs: &Programs,
-    folder: &Path,
-    own: Address,
-    all: &[Address],
-) -> Result<Vec<String>, String> {
-    let lines = |it: &Address| {
-        format!(
-            "kafka = \"127.0.0.1:{}\"\nwal = \"127.0.0.1:{}\"\nraft = \"127.0.0.1:{}\"\n",
-            it.clients, it.followers, it.quorum
-        )
-    };
-    let peers: Vec<_> = all
-        .iter()
-        .map(|it| format!("[[peers]]\nid = {}\n{}", it.id, lines(it)))
-        .collect();
-    let (id, own, metrics, peers) = (own.id, lines(&own), free_port()?, peers.concat());
-    let text = format!(
-        "node_id = {id}\n\
-         data_dir = \"data\"\n\
-         replication_factor = 3\n\
-         min_insync_replicas = 2\n\
-         [bind]\n{own}\
-         metrics = \"127.0.0.1:{metrics}\"\n\
-         [advertise]\n{own}{peers}"
-    );
-    crate::race::write(&folder.join("node.toml"), &text)?;
-    let mut command = words([&programs.server]);
-    command.extend(words(["start", "--config", "node.toml"]));
-    Ok(command)
-}
-
-/// Formats a broker and controller with Kafka's default timeouts, and returns the command line.
-fn prepare_kafka(
-    programs: &Programs,
-    folder: &Path,
-    own: Address,
-    all: &[Address],
-) -> Result<Vec<String>, String> {
-    let voters: Vec<_> = all
-        .iter()
-        .map(|it| format!("{}@127.0.0.1:{}", it.id, it.quorum))
-        .collect();
-    let text = format!(
-        "process.roles=broker,controller\n\
-         node.id={}\n\
-         listeners=PLAINTEXT://127.0.0.1:{},CONTROLLER://127.0.0.1:{}\n\
-         controller.listener.names=CONTROLLER\n\
-         controller.quorum.voters={}\n\
-         log.dirs={}\n\
-         default.replication.factor=3\n\
-         min.insync.replicas=2\n",
-        own.id,
-        own.clients,
-        own.quorum,
-        voters.join(","),
-        folder.join("data").display()
-    );
-    let config = folder.join("server.properties");
-    crate::race::write(&config, &text)?;
-    format_kafka(programs, folder, &[])?;
-    Ok(kafka_command(programs, HEAP_GB, &config))
+/// A file system in a file. Only mounts of the race's own see it.
+fn mount(image: &Path, at: &Path) -> Result<Undo, String> {
+    run_on(&format!("truncate -s {OWN_DISK_BYTES}"), &[image])?;
+    // No blocks for root alone, and nothing left to write in the background.
+    run_on("mkfs.ext4 -q -m 0 -E lazy_itable_init=0", &[image])?;
+    run_on("mount -o loop", &[image, at])?;
+    Ok(Undo::on("umount", at))
 }

@@ -1,12 +1,14 @@
-//! One cluster from its start to its end: warmed up, measured, and its nodes killed.
+//! One cluster from its start to its end: warmed up, and measured.
 
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::NODES;
-use super::cluster::{Cluster, Product};
-use super::workloads::{ALL_LOADS, Kind, Victim, Workload};
+use super::cluster::{Cluster, Layout, Product};
+use super::faults::Fault;
+use super::network::{Network, ROUND_TRIP};
+use super::workloads::{ALL_LOADS, Kind, Rig, Victim, Workload};
+use super::{NODES, troubles};
 use crate::race::bench::Bench;
 use crate::race::filler::Filler;
 use crate::race::machine;
@@ -28,23 +30,24 @@ const WARM_UP: [(&str, f64); 4] = [
     ("-c 16 --acks 1", 5.5),
     ("-c 100000 --linger-ms 5 --batch-size 1000000", 0.5),
 ];
+/// Before the light loads of the other rigs, once.
+const SHORT_WARM_UP: [(&str, f64); 2] = [("-c 128 --acks all", 3.0), ("-c 4 --acks all", 3.0)];
 /// The warm-up is repeated until the compilers of all nodes together take less than this.
 const QUIET_COMPILER_CORES: f64 = 0.15;
 /// Most passes of the warm-up.
-const WARM_UP_PASSES: usize = 5;
-/// Chronik compiles nothing, and only prepares its journal.
-const CHRONIK_WARM_UP_SHARE: f64 = 0.2;
+const WARM_UP_PASSES: usize = 3;
+/// The others compile nothing, and only prepare their journals.
+const NATIVE_WARM_UP_SHARE: f64 = 0.15;
 /// A run at a fixed rate is so many measurements long.
 const STEADY_LENGTHS: u32 = 4;
 /// Its segments have this size, all partitions together: they roll every 3.4 s.
 const STEADY_SEGMENT_BYTES: u32 = 16 << 20;
-/// Four seconds of records, which are read back afterwards.
-const KILL_LOAD: &str = "--rate 1000 --message-count 4000 -c 4000 --acks all --idempotent --validate \
-                         -X reconnect.backoff.max.ms=100";
 const SECOND_TRY_AFTER: Duration = Duration::from_secs(2);
-const KILL_AFTER: Duration = Duration::from_secs(2);
+/// Of Chronik's leaders in a round: a hundred in five.
+const KILLS: u32 = 20;
+const QUICK_KILLS: u32 = 5;
 
-type Found = Vec<(Metric, f64)>;
+pub(super) type Found = Vec<(Metric, f64)>;
 
 /// See the module.
 pub(super) struct Life<'a> {
@@ -53,49 +56,43 @@ pub(super) struct Life<'a> {
     pub(super) options: &'a Options,
     pub(super) programs: &'a Programs,
     pub(super) folder: &'a Path,
+    pub(super) network: Option<&'a Network>,
     pub(super) filler: &'a mut Filler,
     pub(super) report: &'a mut Report,
 }
 
-impl Life<'_> {
+impl<'a> Life<'a> {
     /// Fails when the cluster is gone. A single workload that fails is noted.
     pub(super) fn run(&mut self, workloads: &[Workload]) -> Result<(), String> {
-        let own = match self.product {
-            Product::Chronik => System::Chronik,
-            Product::Kafka => System::Kafka,
-        };
+        let (own, rig) = (self.product.as_it_comes(), workloads[0].rig);
         calm_down(self.folder)?;
-        self.add(
-            "start",
-            own,
-            &[(Metric::DeviceSyncUs, machine::device_sync_us(self.folder)?)],
-        );
-        let mut cluster = Cluster::start(self.product, self.programs, self.folder.join("cluster"))?;
-        self.warm_up(&mut cluster, own)?;
+        let sync_us = machine::device_sync_us(self.folder)?;
+        self.add("start", own, &[(Metric::DeviceSyncUs, sync_us)]);
+        let mut cluster = Cluster::start(self.layout(workloads), self.programs, self.folder)?;
+        self.warm_up(&mut cluster, rig)?;
         let mut peaks = Vec::new();
         for workload in workloads {
-            let also_syncing = own == System::Kafka && matches!(workload.kind, Kind::Flat(_));
-            for system in also_syncing
-                .then_some(System::KafkaSync)
-                .into_iter()
-                .chain([own])
-            {
-                match self.measure(&mut cluster, workload, system) {
+            for &system in workload.systems(self.product) {
+                let began = Instant::now();
+                let found = self.measure(&mut cluster, workload, system);
+                match found.and_then(|found| slowed(found, workload)) {
                     Ok(found) => {
-                        peaks.extend(
-                            found
-                                .iter()
-                                .filter(|it| it.0 == Metric::PeakMb)
-                                .map(|it| it.1),
-                        );
+                        peaks.extend(value(&found, Metric::PeakMb));
                         self.add(workload.id, system, &found);
                     }
                     Err(problem) => {
                         self.note(format!("{}, {}: {problem}", workload.id, system.title()))
                     }
                 }
+                if let Kind::Kill(_) = workload.kind {
+                    self.report.samples.sum_up_gaps(workload.id, system);
+                }
+                eprintln!("    took {:.1} s", began.elapsed().as_secs_f64());
                 cluster.check()?;
             }
+        }
+        if rig != Rig::Plain {
+            return Ok(());
         }
         let creations: Vec<_> = cluster
             .creations
@@ -117,23 +114,41 @@ impl Life<'_> {
         self.report.problems.push(problem);
     }
 
-    fn warm_up(&self, cluster: &mut Cluster, system: System) -> Result<(), String> {
-        let share = if system == System::Chronik {
-            CHRONIK_WARM_UP_SHARE
-        } else {
+    fn layout(&self, workloads: &[Workload]) -> Layout<'a> {
+        let rig = workloads[0].rig;
+        let network = self.network.filter(|_| rig == Rig::Apart);
+        let fills = |it: &Workload| matches!(it.kind, Kind::Sick(Fault::FullDisk, _));
+        Layout {
+            product: self.product,
+            network,
+            flush_delay: rig.flush_delay(),
+            own_disk: (network.is_some() && workloads.iter().any(fills)).then(|| self.sick_node()),
+        }
+    }
+
+    /// Nodes take turns, so that the controller is among them.
+    fn sick_node(&self) -> u32 {
+        let turn = self.round % usize::from(NODES);
+        u32::try_from(turn).expect("it is less than three") + 1
+    }
+
+    fn warm_up(&self, cluster: &mut Cluster<'_>, rig: Rig) -> Result<(), String> {
+        let share = if self.product == Product::Kafka {
             1.0
+        } else {
+            NATIVE_WARM_UP_SHARE
         };
         // Every node leads a partition.
-        let (topic, _) = new_topic(cluster, system, NODES.into(), None)?;
-        let passes = if self.options.quick {
-            1
-        } else {
-            WARM_UP_PASSES
+        let (topic, _) = new_topic(cluster, self.product.as_it_comes(), NODES.into(), None)?;
+        let (loads, passes): (&[_], _) = match rig {
+            Rig::Plain if self.options.quick => (&WARM_UP, 1),
+            Rig::Plain => (&WARM_UP, WARM_UP_PASSES),
+            Rig::SlowDisks { .. } | Rig::Apart => (&SHORT_WARM_UP, 1),
         };
         for pass in 1..=passes {
             let (pids, began) = (cluster.pids(), Instant::now());
             let before: Vec<_> = pids.iter().copied().map(Counters::of_compilers).collect();
-            for (load, lengths) in WARM_UP {
+            for (load, lengths) in loads {
                 let ms = (self.options.seconds() * lengths * share).max(0.5) * 1e3;
                 let load = format!("{load} -d {ms:.0}ms");
                 self.bench(cluster).run(&topic, &load, RUN_DEADLINE)?;
@@ -152,7 +167,7 @@ impl Life<'_> {
 
     fn measure(
         &mut self,
-        cluster: &mut Cluster,
+        cluster: &mut Cluster<'_>,
         workload: &Workload,
         system: System,
     ) -> Result<Found, String> {
@@ -161,21 +176,45 @@ impl Life<'_> {
         let segment_bytes = is_steady.then_some(STEADY_SEGMENT_BYTES / workload.partitions);
         let (topic, leader) = new_topic(cluster, system, workload.partitions, segment_bytes)?;
         calm_down(self.folder)?;
-        self.filler.fill()?;
+        // The loads of the other rigs are too light to feel where their pages come from.
+        if workload.rig == Rig::Plain {
+            self.filler.fill()?;
+        }
         let length = self.options.lengths().measure;
         match workload.kind {
             Kind::Flat(args) => self.load(cluster, &topic, args, length),
             Kind::Steady(args) => self.load(cluster, &topic, args, length * STEADY_LENGTHS),
-            Kind::Kill(Victim::Leader) => self.kill(cluster, &topic, leader),
-            Kind::Kill(Victim::Follower) => {
-                self.kill(cluster, &topic, leader % u32::from(NODES) + 1)
+            Kind::Far(args) => {
+                let _far = cluster.network()?.set_far_apart()?;
+                self.load(cluster, &topic, args, length)
+            }
+            Kind::Sick(fault, victim) => {
+                let id = victim.map_or_else(|| self.sick_node(), |it| it.of(leader));
+                let found = troubles::sicken(cluster, (&self.bench(cluster), &topic), fault, id);
+                // Only Kafka has a next workload. Its broker ends when the disk is full.
+                match (self.product, fault) {
+                    (Product::Kafka, Fault::FullDisk) => cluster.kill(id),
+                    (Product::Kafka, _) => drop(cluster.wait_in_sync(&topic)?),
+                    _ => {}
+                }
+                found
+            }
+            Kind::Kill(victim) => {
+                // A kill takes Kafka half a minute.
+                let kills = match (self.product, victim) {
+                    (Product::Chronik, Victim::Leader) if self.options.quick => QUICK_KILLS,
+                    (Product::Chronik, Victim::Leader) => KILLS,
+                    _ => 1,
+                };
+                let bench = self.bench(cluster);
+                troubles::kill(cluster, (&bench, &topic), victim, kills)
             }
         }
     }
 
     fn load(
         &self,
-        cluster: &mut Cluster,
+        cluster: &mut Cluster<'_>,
         topic: &str,
         args: &str,
         length: Duration,
@@ -214,7 +253,7 @@ impl Life<'_> {
     }
 
     /// Writes a record with acks=all to each partition. Kafka may name a leader a moment before it takes records.
-    fn wait_for_followers(&self, cluster: &Cluster, topic: &str) -> Result<(), String> {
+    fn wait_for_followers(&self, cluster: &Cluster<'_>, topic: &str) -> Result<(), String> {
         let args = "--driver native -c 16 --message-count 16 --acks all";
         let write = || self.bench(cluster).run(topic, args, RUN_DEADLINE).map(drop);
         write().or_else(|_early| {
@@ -223,33 +262,17 @@ impl Life<'_> {
         })
     }
 
-    /// The load generator fails if an acknowledged record is lost, doubled or out of order.
-    fn kill(&self, cluster: &mut Cluster, topic: &str, victim: u32) -> Result<Found, String> {
-        let load = format!("{KILL_LOAD} -b {}", cluster.bootstrap());
-        let mut running = self.bench(cluster).start(topic, &load)?;
-        thread::sleep(KILL_AFTER);
-        if let Some(ending) = running.ended() {
-            return Err(format!("the load ended before the kill: {ending}"));
-        }
-        cluster.kill(victim);
-        let longest_ms = running.finish(RUN_DEADLINE)?.longest_ms;
-        Ok(vec![(
-            Metric::GapS,
-            longest_ms.ok_or("no record was acknowledged")? / 1e3,
-        )])
-    }
-
-    fn bench(&self, cluster: &Cluster) -> Bench<'_> {
+    fn bench(&self, cluster: &Cluster<'_>) -> Bench<'a> {
         Bench {
             programs: self.programs,
-            port: cluster.port(),
+            servers: cluster.bootstrap(),
             folder: self.folder,
         }
     }
 
     fn add(&mut self, workload: &str, system: System, found: &[(Metric, f64)]) {
         let mut words = Vec::new();
-        for &(metric, value) in found {
+        for (index, &(metric, value)) in found.iter().enumerate() {
             if !value.is_finite() || value <= 0.0 {
                 self.note(format!(
                     "{workload}, {}: {} is {value}",
@@ -259,11 +282,13 @@ impl Life<'_> {
                 continue;
             }
             words.push(format!("{} {}", metric.title(), short(value)));
+            // Of several kills in a round, the first is a pair with Kafka's.
+            let earlier = found[..index].iter().filter(|it| it.0 == metric).count();
             self.report.samples.add(Sample {
                 workload: workload.to_owned(),
                 system,
                 metric,
-                turn: self.round,
+                turn: self.round + earlier * self.options.rounds,
                 value,
             });
         }
@@ -271,9 +296,47 @@ impl Life<'_> {
     }
 }
 
+impl Product {
+    /// The system whose promise is the product's own default.
+    const fn as_it_comes(self) -> System {
+        match self {
+            Self::Chronik => System::Chronik,
+            Self::Reference => System::Reference,
+            Self::Kafka => System::Kafka,
+        }
+    }
+}
+
+/// Adds latencies in writes where disks are slow. Fails if records were quicker than slow disks or links allow.
+fn slowed(mut found: Found, workload: &Workload) -> Result<Found, String> {
+    let delay_ms = workload.rig.flush_delay().as_secs_f64() * 1e3;
+    let least_ms = match workload.kind {
+        Kind::Far(_) => ROUND_TRIP.as_secs_f64() * 1e3,
+        Kind::Flat(_) | Kind::Steady(_) | Kind::Sick(..) | Kind::Kill(_) => delay_ms,
+    };
+    if let Some(p50) = value(&found, Metric::P50Ms).filter(|p50| *p50 < least_ms) {
+        return Err(format!(
+            "a p50 of {p50} ms shows that nothing was held up for {least_ms} ms"
+        ));
+    }
+    if delay_ms > 0.0 {
+        for (ms, writes) in [
+            (Metric::P50Ms, Metric::P50Writes),
+            (Metric::P99Ms, Metric::P99Writes),
+        ] {
+            found.extend(value(&found, ms).map(|ms| (writes, ms / delay_ms)));
+        }
+    }
+    Ok(found)
+}
+
+fn value(found: &Found, metric: Metric) -> Option<f64> {
+    found.iter().find(|it| it.0 == metric).map(|it| it.1)
+}
+
 /// A topic for one run, and the leader of a partition of it. It stays: a deletion would keep the disk busy.
 fn new_topic(
-    cluster: &mut Cluster,
+    cluster: &mut Cluster<'_>,
     system: System,
     partitions: u32,
     segment_bytes: Option<u32>,

@@ -1,15 +1,20 @@
 //! The section of docs/benchmarks.md about three nodes.
 
-use super::workloads::{Kind, WORKLOADS};
+use super::workloads::{Kind, Rig, WORKLOADS, Workload};
 use crate::race::numbers::{ratio, spread};
 use crate::race::options::ROUNDS;
 use crate::race::page::{goals_table, made_of, problems, section};
 use crate::race::report::Report;
-use crate::race::samples::{Metric, PAIRINGS, System};
+use crate::race::samples::{Metric, PAIRINGS, SHARE, System};
 
 const BEGIN: &str = "<!-- race-of-three:begin -->";
 const END: &str = "<!-- race-of-three:end -->";
-const SYSTEMS: [System; 3] = [System::Chronik, System::Kafka, System::KafkaSync];
+const SYSTEMS: [System; 4] = [
+    System::Chronik,
+    System::Reference,
+    System::Kafka,
+    System::KafkaSync,
+];
 const SHOWN: [Metric; 6] = [
     Metric::RecordsPerS,
     Metric::MbPerSPerCore,
@@ -17,6 +22,12 @@ const SHOWN: [Metric; 6] = [
     Metric::P99Ms,
     Metric::CpuPerMillion,
     Metric::PeakMb,
+];
+const SICK: [Metric; 4] = [
+    Metric::HealthyP99Ms,
+    Metric::SickP99Ms,
+    Metric::SickByHealthy,
+    Metric::GapS,
 ];
 
 /// The page with this report in the place of an older one, or else at its end.
@@ -53,12 +64,19 @@ pub(in crate::race) fn render(report: &Report) -> String {
         "Throughput of three nodes, ours / theirs",
         &ratios(report),
     );
-    section(&mut out, "Figures of three nodes", &figures(report));
     section(
         &mut out,
-        "Longest wait after a kill, in seconds",
-        &kills(report),
+        "Three nodes / three of the reference",
+        &shares(report),
     );
+    let loads = figures(report, Workload::is_load, SHOWN);
+    section(&mut out, "Figures of three nodes", &loads);
+    let is_slow = |it: &Workload| matches!(it.rig, Rig::SlowDisks { .. });
+    let slow = figures(report, is_slow, [Metric::P50Writes, Metric::P99Writes]);
+    section(&mut out, "Latency on slow disks", &slow);
+    let sick = figures(report, |it| matches!(it.kind, Kind::Sick(..)), SICK);
+    section(&mut out, "One sick node", &sick);
+    section(&mut out, "Longest wait after a kill", &kills(report));
     section(
         &mut out,
         "What could not be measured on three nodes",
@@ -76,26 +94,51 @@ fn ratios(report: &Report) -> String {
     table("Workload", [syncing.title, default.title], rows)
 }
 
-fn figures(report: &Report) -> String {
-    let rows = WORKLOADS.iter().flat_map(|it| {
+fn shares(report: &Report) -> String {
+    let shown = [
+        Metric::RecordsPerS,
+        Metric::P50Ms,
+        Metric::P99Ms,
+        Metric::CpuPerMillion,
+    ];
+    let rows = WORKLOADS.iter().map(|it| {
+        let cell = |metric| ratio(report.figures.ratio(it.id, SHARE, metric));
+        ([it.id, it.shape], shown.map(cell))
+    });
+    table("Workload", shown.map(Metric::title), rows)
+}
+
+fn figures<const N: usize>(
+    report: &Report,
+    is_meant: fn(&Workload) -> bool,
+    shown: [Metric; N],
+) -> String {
+    let rows = WORKLOADS.iter().filter(|it| is_meant(it)).flat_map(|it| {
         SYSTEMS.map(|system| {
             let cell = |metric| spread(report.figures.spread(it.id, system, metric));
-            ([it.id, system.title()], SHOWN.map(cell))
+            ([it.id, system.title()], shown.map(cell))
         })
     });
-    table("System", SHOWN.map(Metric::title), rows)
+    table("System", shown.map(Metric::title), rows)
 }
 
 fn kills(report: &Report) -> String {
-    let systems = [System::Chronik, System::Kafka];
-    let rows = WORKLOADS
+    let kills = WORKLOADS
         .iter()
-        .filter(|it| matches!(it.kind, Kind::Kill(_)))
-        .map(|it| {
-            let cell = |system| spread(report.figures.spread(it.id, system, Metric::GapS));
-            ([it.id, it.shape], systems.map(cell))
-        });
-    table("Workload", systems.map(System::title), rows)
+        .filter(|it| matches!(it.kind, Kind::Kill(_)));
+    let rows = kills.flat_map(|it| {
+        SYSTEMS.map(|system| {
+            let [gaps, p99] = [Metric::GapS, Metric::GapP99S]
+                .map(|metric| report.figures.spread(it.id, system, metric));
+            let count = gaps.map(|it| it.count.to_string()).unwrap_or_default();
+            ([it.id, system.title()], [count, spread(gaps), spread(p99)])
+        })
+    });
+    table(
+        "System",
+        ["kills", Metric::GapS.title(), Metric::GapP99S.title()],
+        rows,
+    )
 }
 
 /// Two columns of words, then numbers. Rows without a number are left out, and so is a table without rows.

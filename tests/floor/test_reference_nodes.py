@@ -1,0 +1,43 @@
+"""Three nodes of `chronik-reference` promise what three of Chronik do, or a share of their speed would say nothing."""
+
+import signal
+import subprocess
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+from benching import OK, UNREACHABLE, bench
+
+from clients.harness import die_with_parent, program
+
+pytestmark = pytest.mark.chronik_only
+
+RECORD_BYTES = 1_000
+COMPARED_BYTES = 1 << 20
+
+
+def test_acks_all_waits_for_every_follower_and_acks_1_for_none(tmp_path: Path):
+    with ExitStack() as processes:
+
+        def start(name: str, *flags: str) -> tuple[subprocess.Popen[str], str]:
+            command = [str(program("chronik-reference")), "--journal", str(tmp_path / name), *flags]
+            process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, preexec_fn=die_with_parent)
+            processes.callback(processes.enter_context(process).kill)
+            return process, process.stdout.readline().split()[-1]
+
+        (_, second), (paused, third) = start("2", "--follow"), start("3", "--follow")
+        _, leader = start("1", "--followers", f"{second},{third}")
+        load = ["-b", leader, "--driver", "native", "--partitions", 3, "-s", RECORD_BYTES, "-c", 1]
+        write = lambda *more: bench(*load, "--message-count", 10, *more)
+
+        write("--acks", "all").expect(OK)
+        for name in "123":
+            with (tmp_path / name / "journal").open("rb") as journal:
+                # Every 16 bytes of a value have this word.
+                assert journal.read(COMPARED_BYTES).count(b"chronik-") == 10 * (RECORD_BYTES // 16)
+
+        paused.send_signal(signal.SIGSTOP)
+        write("--acks", 1).expect(OK)
+        write("--acks", "all", "--timeout", "2s").expect(UNREACHABLE)
+        paused.send_signal(signal.SIGCONT)
+        write("--acks", "all").expect(OK)
