@@ -20,7 +20,7 @@ from clients.metrics import scrape
 TOPIC = "chronik-bench"
 # A run is cut into so many stretches, each of which is a line of progress.
 STRETCHES = 24
-# Looks at the nodes in each stretch.
+# Looks at the nodes in each stretch, and no more than one a second: they are load too.
 LOOKS = 5
 MEMORY = "process_resident_memory_bytes"
 FILES = "process_open_fds"
@@ -72,19 +72,20 @@ def endure(
     lines, result, log = (folder / name for name in ("seconds.csv", "result.json", "bench.log"))
     command = [bench_binary(), "-b", cluster.bootstrap, "--duration", f"{seconds}s", *load.split()]
     command += ["--validate", "--read-along", "--csv", lines, "--json", result]
-    stretches = []
+    stretches, most_looks = [], max(1, min(LOOKS, seconds // STRETCHES))
+    look_at_nodes = lambda: [scrape(node) for node in cluster.nodes]
     with log.open("w") as out, subprocess.Popen(command, stdout=out, stderr=out, preexec_fn=die_with_parent) as bench:
         try:
             wait_for_records(lines)
             began, known = time.monotonic(), 0
-            placed, metadata = cluster.wait_healed(TOPIC), _metadata(cluster)
+            placed, metadata = cluster.wait_healed(TOPIC), _metadata(look_at_nodes())
             for number in range(STRETCHES):
                 looks = []
-                for look in range(1, LOOKS + 1):
-                    time.sleep(max(0, began + (number + look / LOOKS) * seconds / STRETCHES - time.monotonic()))
-                    looks.append([scrape(node) for node in cluster.nodes])
+                for look in range(1, most_looks + 1):
+                    time.sleep(max(0, began + (number + look / most_looks) * seconds / STRETCHES - time.monotonic()))
+                    looks.append(look_at_nodes())
                 assert bench.poll() in (None, 0), log.read_text()[-2_000:]
-                assert _metadata(cluster) == metadata, "\n".join(node.tail() for node in cluster.nodes)
+                assert _metadata(looks[-1]) == metadata, "\n".join(node.tail() for node in cluster.nodes)
                 answered = [row for row in csv.DictReader(lines.read_text().splitlines()) if row["max_ms"]]
                 # A stretch may be shorter than a second.
                 stretches.append(_stretch(answered[known:] or answered[-1:], looks))
@@ -93,12 +94,11 @@ def endure(
             assert bench.wait(PATIENCE_S) == 0, log.read_text()[-2_000:]
         finally:
             bench.kill()
-    assert (cluster.wait_healed(TOPIC), _metadata(cluster)) == (placed, metadata)
+    assert (cluster.wait_healed(TOPIC), _metadata(look_at_nodes())) == (placed, metadata)
     return stretches, json.loads(result.read_text())["validation"]["read"]
 
 
-def _metadata(cluster: Cluster) -> list[float]:
-    scrapes = [scrape(node) for node in cluster.nodes]
+def _metadata(scrapes: list[dict[str, float]]) -> list[float]:
     return [max(one[name] for one in scrapes) for name in (TERM, METADATA_END)]
 
 

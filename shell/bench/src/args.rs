@@ -211,6 +211,7 @@ impl Args {
         if let Some(problem) = self
             .contradiction()
             .or_else(|| self.misplaced_transactions())
+            .or_else(|| self.misplaced_answers())
             .or_else(|| self.impossible_size())
         {
             return Err(Failure::Usage(problem));
@@ -302,10 +303,6 @@ impl Args {
                 "--mode consume has no latency: leave out --max-p99 and --hdr",
             ),
             (
-                self.mode == Mode::Consume && self.answers.is_some(),
-                "--mode consume has no latency: leave out --answers",
-            ),
-            (
                 self.validate && !produces,
                 "--validate is for --mode produce: it reads back what was written",
             ),
@@ -341,6 +338,11 @@ impl Args {
             return None;
         };
         Some(problem.to_owned())
+    }
+
+    fn misplaced_answers(&self) -> Option<String> {
+        (self.mode == Mode::Consume && self.answers.is_some())
+            .then(|| "--mode consume has no latency: leave out --answers".to_owned())
     }
 
     fn impossible_size(&self) -> Option<String> {
