@@ -64,6 +64,8 @@ const UNSAFE_FILES: &[&str] = &[
     "tools/hostile/src/allocator.rs",
     // Wraps mimalloc, to count what a soak holds.
     "tools/sim/src/heap.rs",
+    // Makes a network device.
+    "xtask/src/race/three/delay.rs",
 ];
 
 /// Where generated request and response structs come from.
