@@ -142,6 +142,8 @@ mod chosen {
         StopForgetsLateWrites: "a stop ends the journal while clients still write",
         MetadataTrimmedEarly: "the metadata log lets go of entries before their snapshot is durable",
         PositionBeforeSync: "a follower's position counts before its disk has the records",
+        AskedEndCounts: "a leader counts the offset from which a follower asks, although that follower's disk is not so far",
+        LaterCommitVouches: "a commit counts as durable once one that began later is written",
         OldPositionCounts: "a follower's position counts although it is one of an earlier leader epoch",
         HighWatermarkOfLeaderAlone: "the high watermark is the leader's own durable end, whatever followers have",
         ProduceNotVerified: "the first batch of a transaction is appended without asking its coordinator",

@@ -139,6 +139,8 @@ pub enum ShardInput {
     Flush,
     /// Free space fell below the reserve, or is back.
     DiskFull(bool),
+    /// The journal has found its disk [slow](chronik_storage::journal::Underway::is_slow), or quick again.
+    DiskSlow(bool),
     /// What a segment had no space for is to be tried again.
     RetryWrites,
     /// A block of producer ids for transactions; empty if there is none to be had now.
@@ -385,6 +387,7 @@ impl Shard {
                 self.store.flush_all();
             }
             ShardInput::DiskFull(full) => self.store.set_disk_full(full),
+            ShardInput::DiskSlow(slow) => self.following.is_disk_slow = slow,
             ShardInput::RetryWrites => self.store.retry_writes(),
             ShardInput::ProducerIds(ids) => self.take_producer_ids(now, ids),
             ShardInput::Tick => {

@@ -40,8 +40,8 @@ pub(crate) struct Follower {
     pub(crate) position: Option<Position>,
     /// The follower has everything that the leader had at this time.
     pub(crate) caught_up_at: Mono,
-    /// The time of its last Fetch, and the leader's end then.
-    last_fetch: Option<(Mono, Offset)>,
+    /// The leader's end at a Fetch, with its time. It stays until the follower has reached it, which may take several more.
+    goal: Option<(Mono, Offset)>,
     /// It had the leader's whole log when the two were last compared.
     was_level: bool,
     /// It keeps pace outside the ISR. The high watermark waits for it, or it could never reach that under load.
@@ -55,21 +55,24 @@ impl Follower {
             member,
             position: None,
             caught_up_at: now,
-            last_fetch: None,
+            goal: None,
             was_level: false,
             is_joining: false,
         }
     }
 
-    /// Notes a Fetch. Returns whether the follower has all that the leader could give it the time before.
+    /// Notes a Fetch. Returns whether the follower has reached an end that the leader had at this Fetch or an earlier one.
     pub(crate) fn fetched(&mut self, now: Mono, position: Position, leader_end: Offset) -> bool {
         let this_fetch = (now, leader_end);
-        let fetches = [Some(this_fetch), self.last_fetch.replace(this_fetch)];
+        let fetches = [Some(this_fetch), self.goal];
         let reached = fetches
             .into_iter()
             .flatten()
             .find(|(_, end)| *end <= position.end);
         self.position = Some(position);
+        if reached.is_some() || self.goal.is_none() {
+            self.goal = Some(this_fetch);
+        }
         if let Some((at, _)) = reached {
             self.caught_up_at = self.caught_up_at.max(at);
         }

@@ -204,7 +204,7 @@ impl Replica {
             return false;
         };
         let keeps_pace = follower.fetched(now, position, leader_end);
-        follower.is_joining = keeps_pace
+        follower.is_joining = (keeps_pace || follower.is_joining)
             && !follower.member.is_in_sync
             && now.since(follower.caught_up_at) < JOINING_LAG;
         self.raise_high_watermark()

@@ -1,24 +1,28 @@
 //! The journal thread: takes what the shards have waiting, writes it with one synchronous write,
-//! tells them, and starts over. There is no timer: the commit interval is the disk's own latency.
+//! tells them, and starts over. The commit interval is the disk's own latency. On a slow disk the thread hands small
+//! commits to writers, and begins the next one when [`Underway`] says so.
 //!
 //! While the thread waits, an event loop may take its place: for a few records, waking the thread and
 //! being woken by it would take as long as the write.
 
+use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use chronik_model::{Mono, Now};
 use chronik_node::{DirectoryInput, ShardInput, ShardReply};
 use chronik_storage::disk::{DiskError, DiskErrorKind};
-use chronik_storage::journal::{Commit, JournalStart, Ring, RingError, Waiting};
+use chronik_storage::journal::{Commit, JournalStart, Ring, RingError, Underway, Waiting};
 
 use crate::disk::filesystem::free_bytes;
 use crate::disk::journal_files::JournalFiles;
+use crate::disk::journal_writers::{JournalWriters, Written};
 use crate::disk::spare::{FREE_SPACE_RESERVE_BYTES, Spare};
 use crate::freeze::{Beat, Role};
 use crate::hub::{Hub, lock};
-use crate::memory::Kind;
+use crate::memory::{Kind, Lease};
 use crate::metrics::JournalCounters;
 
 /// Free space is looked at whenever segments have taken this much. Another process may have taken most of it
@@ -33,11 +37,23 @@ const QUICK_COMMIT: Duration = Duration::from_micros(500);
 struct Wanted {
     /// Some shard has something to write.
     commit: bool,
+    /// What the writers have done.
+    written: Vec<Written>,
     /// A checkpoint is durable: files before this point are free.
     trim: Option<JournalStart>,
     /// The directory failed: nothing is trimmed any more.
     offline: bool,
     stop: bool,
+}
+
+/// What ends the rest of the journal thread, beside trims and ends of writes.
+#[derive(Debug, Clone, Copy, Default)]
+struct Rest {
+    /// No commit may begin, so marks do not.
+    is_held: bool,
+    /// A stop waits for the writes under way.
+    is_writing: bool,
+    longest: Option<Duration>,
 }
 
 /// How other threads talk to the journal thread.
@@ -85,25 +101,28 @@ impl JournalHandle {
         journal.is_some_and(Journal::commit_for_a_loop)
     }
 
-    /// Waits until there is something to do, or in trouble for a while.
-    fn wait(&self, in_trouble: bool) -> Wanted {
-        let mut wanted = lock(&self.shared.wanted);
-        while !wanted.commit && wanted.trim.is_none() && !wanted.stop {
-            let wake = &self.shared.wake;
-            if !in_trouble {
-                wanted = wake.wait(wanted).unwrap_or_else(|it| it.into_inner());
-                continue;
-            }
-            let waited = wake.wait_timeout(wanted, FREE_SPACE_RETRY);
-            let (guard, timeout) = waited.unwrap_or_else(|it| it.into_inner());
-            wanted = guard;
-            if timeout.timed_out() {
-                break;
-            }
+    /// Waits until there is something to do.
+    fn wait(&self, rest: Rest) -> Wanted {
+        let (wanted, wake) = (lock(&self.shared.wanted), &self.shared.wake);
+        if rest.is_held {
+            // The turn behind this rest looks at all shards.
+            self.shared.marked.store(true, Ordering::Release);
         }
+        let rests = |it: &mut Wanted| {
+            let is_called = (it.commit && !rest.is_held) || (it.stop && !rest.is_writing);
+            !is_called && it.trim.is_none() && it.written.is_empty()
+        };
+        let mut wanted = match rest.longest {
+            Some(longest) => {
+                let waited = wake.wait_timeout_while(wanted, longest, rests);
+                waited.unwrap_or_else(|it| it.into_inner()).0
+            }
+            None => (wake.wait_while(wanted, rests)).unwrap_or_else(|it| it.into_inner()),
+        };
         self.shared.marked.store(false, Ordering::Release);
         Wanted {
             commit: std::mem::take(&mut wanted.commit),
+            written: std::mem::take(&mut wanted.written),
             trim: wanted.trim.take(),
             offline: wanted.offline,
             stop: wanted.stop,
@@ -126,6 +145,12 @@ impl JournalHandle {
         }
         let reason = "no room, and nothing is trimmed any more";
         Err(DiskError::new("journal", DiskErrorKind::Failed, reason))
+    }
+
+    fn written(&self, written: Written) {
+        self.shared.beat.call();
+        lock(&self.shared.wanted).written.push(written);
+        self.shared.wake.notify_one();
     }
 
     fn has_work(&self) -> bool {
@@ -185,6 +210,10 @@ pub(crate) struct Journal {
     handle: JournalHandle,
     ring: Ring,
     files: JournalFiles,
+    underway: Underway,
+    /// The memory of each commit under way.
+    leases: VecDeque<Lease>,
+    writers: JournalWriters,
     counters: Arc<JournalCounters>,
     data_dir: PathBuf,
     spare: Spare,
@@ -193,6 +222,9 @@ pub(crate) struct Journal {
     /// Empty, with memory that is used again: what shards answer to a commit.
     replies: Vec<ShardReply>,
     trimming: bool,
+    /// Something waits for its turn behind the commits under way, or for room in the ring.
+    is_held: bool,
+    is_short_of_room: bool,
     disk_full: bool,
     /// A write failed: nothing is written any more.
     failed: bool,
@@ -216,12 +248,17 @@ impl Journal {
             handle,
             ring,
             files,
+            underway: Underway::default(),
+            leases: VecDeque::new(),
+            writers: JournalWriters::default(),
             counters,
             data_dir,
             spare,
             next: Waiting::default(),
             replies: Vec::new(),
             trimming: false,
+            is_held: false,
+            is_short_of_room: false,
             disk_full: false,
             failed: false,
         }
@@ -232,27 +269,50 @@ impl Journal {
         let handle = self.handle.clone();
         let place = &handle.shared.journal;
         *lock(place) = Some(self);
-        let mut in_trouble = false;
+        let mut rest = Rest::default();
         let beat = handle.shared.beat.watch(Role::Vital);
         loop {
             beat.rest();
-            let wanted = handle.wait(in_trouble);
+            let mut wanted = handle.wait(rest);
             beat.work();
             let mut place = lock(place);
             let Some(mut journal) = place.take() else {
                 continue;
             };
-            journal.turn(&wanted);
-            let is_done = journal.next.is_empty() && !handle.has_work();
+            journal.turn(&mut wanted);
+            rest = journal.rest();
+            let is_done = journal.next.is_empty() && !rest.is_writing && !handle.has_work();
             if journal.failed || (wanted.stop && is_done) {
                 return (!journal.failed).then(|| journal.ring.successor());
             }
-            in_trouble = journal.disk_full;
             *place = Some(journal);
         }
     }
 
-    fn turn(&mut self, wanted: &Wanted) {
+    fn rest(&self) -> Rest {
+        let is_writing = !self.underway.is_empty();
+        let wait = |from: Mono| from.since(self.hub.clock.mono());
+        let (is_held, longest) = match self.underway.next_begin() {
+            _ if !is_writing => (false, self.disk_full.then_some(FREE_SPACE_RETRY)),
+            // Frames that were left over wait for room, which only comes when nothing is under way.
+            Some(_) if self.is_short_of_room => (true, None),
+            from => (self.is_held, from.filter(|_| self.is_held).map(wait)),
+        };
+        Rest {
+            is_held,
+            is_writing,
+            longest,
+        }
+    }
+
+    fn turn(&mut self, wanted: &mut Wanted) {
+        for (number, result) in wanted.written.drain(..) {
+            match result {
+                _ if self.failed => {}
+                Ok(()) => self.written(number),
+                Err(error) => self.fail(&error),
+            }
+        }
         if let Some(start) = wanted.trim {
             self.ring.trim(start);
             self.trimming = false;
@@ -266,7 +326,8 @@ impl Journal {
     /// A commit in which nothing has to be waited for but the disk. Whatever else is due is left to the
     /// journal's own thread.
     fn commit_for_a_loop(&mut self) -> bool {
-        if self.failed || self.trimming || self.disk_full {
+        let is_slow = self.underway.is_slow() || !self.underway.is_empty();
+        if self.failed || self.trimming || self.disk_full || is_slow {
             return false;
         }
         if self.commit() {
@@ -287,29 +348,42 @@ impl Journal {
     }
 
     /// Writes everything that waits: as one commit, or as several where the ring has no room for it
-    /// at once.
+    /// at once. What may not begin yet goes on waiting.
     fn write_all(&mut self) -> Result<(), DiskError> {
+        let shards = self.hub.shard_numbers();
+        self.is_short_of_room = false;
+        self.is_held = !self.may_begin();
+        if self.is_held {
+            let wants = |shard| self.hub.wants_commit(usize::from(shard));
+            self.is_held = !self.next.is_empty() || shards.into_iter().any(wants);
+            return Ok(());
+        }
         let mut waiting = std::mem::take(&mut self.next);
-        for shard in self.hub.shard_numbers() {
-            if !waiting.has(shard) {
+        for shard in shards {
+            // On a slow disk the frames have waited for their turn, and there may be newer ones.
+            if !waiting.has(shard) || self.underway.is_slow() {
                 waiting.add(shard, self.hub.seal(usize::from(shard)));
             }
         }
         while !waiting.is_empty() {
-            let lease = self.hub.memory.take(Kind::Journal, waiting.bytes());
             self.counters.queued(waiting.batches());
-            let started = Instant::now();
-            let commit = self.place(&mut waiting)?;
+            let Some(commit) = self.place(&mut waiting)? else {
+                waiting.append(std::mem::take(&mut self.next));
+                (self.next, self.is_short_of_room) = (waiting, true);
+                return Ok(());
+            };
             self.show_to_followers(&commit);
-            self.write(&commit, started)?;
-            drop(lease);
-            self.tell_shards(commit);
+            self.write(commit)?;
         }
         if !self.next.is_empty() {
             self.handle.mark();
         }
-        self.counters.queued(0);
         Ok(())
+    }
+
+    fn may_begin(&self) -> bool {
+        let is_due = |from| from <= self.hub.clock.mono();
+        self.underway.is_empty() || self.underway.next_begin().is_some_and(is_due)
     }
 
     /// Lets followers fetch the frames during the write, so that their syncs overlap this one.
@@ -320,11 +394,31 @@ impl Journal {
         }
     }
 
-    fn write(&mut self, commit: &Commit, started: Instant) -> Result<(), DiskError> {
+    /// Writes a commit, or has it written.
+    fn write(&mut self, commit: Commit) -> Result<(), DiskError> {
+        let bytes = usize::try_from(commit.bytes()).unwrap_or(usize::MAX);
+        (self.leases).push_back(self.hub.memory.take(Kind::Journal, bytes));
+        let is_slow = self.underway.is_slow();
+        let commit = self.underway.begin(self.hub.clock.mono(), commit);
+        let done = || {
+            let handle = self.handle.clone();
+            move |written| handle.written(written)
+        };
+        if is_slow && self.writers.start(&mut self.files, commit, done)? {
+            return Ok(());
+        }
         for write in commit.writes() {
             self.files.write(write)?;
         }
-        let took = started.elapsed();
+        let number = commit.number();
+        self.written(number);
+        Ok(())
+    }
+
+    /// The writes of a commit have returned.
+    fn written(&mut self, number: u64) {
+        let (now, was_slow) = (self.hub.clock.now(), self.underway.is_slow());
+        let (commit, took) = self.underway.written(now.mono, number);
         let is_quick = took <= QUICK_COMMIT;
         self.handle.shared.quick.store(is_quick, Ordering::Relaxed);
         let bytes = commit.bytes();
@@ -332,17 +426,36 @@ impl Journal {
         // Segments are going to take as much.
         let grown = &self.handle.shared.grown_bytes;
         grown.fetch_add(bytes, Ordering::Relaxed);
-        Ok(())
+        if self.underway.is_slow() != was_slow {
+            self.tell_all(|| ShardInput::DiskSlow(!was_slow));
+        }
+        while let Some(commit) = self.underway.take_durable() {
+            drop(self.leases.pop_front());
+            self.tell_shards(now, commit);
+        }
+        if self.underway.is_empty() {
+            self.counters.queued(0);
+        }
     }
 
-    /// Places what there is room for; waits for a trim while there is none.
-    fn place(&mut self, waiting: &mut Waiting) -> Result<Commit, DiskError> {
+    fn tell_all(&self, input: impl Fn() -> ShardInput) {
+        for shard in self.hub.shard_numbers() {
+            self.hub.step_shard(usize::from(shard), input());
+        }
+    }
+
+    /// Places what there is room for; waits for a trim while there is none. `None` if commits under way have to end first.
+    fn place(&mut self, waiting: &mut Waiting) -> Result<Option<Commit>, DiskError> {
+        if !self.may_begin() {
+            return Ok(None);
+        }
         loop {
             // To wait for room on a full disk is not to stand still.
             self.handle.shared.beat.progress();
             let placed = waiting.place(&mut self.ring);
-            if let Some(commit) = placed.map_err(|error| misfit(&error))? {
-                return Ok(commit);
+            let placed = placed.map_err(|error| misfit(&error))?;
+            if placed.is_some() || !self.underway.is_empty() {
+                return Ok(placed);
             }
             self.ask_for_trim();
             match self.handle.wait_for_trim()? {
@@ -356,8 +469,7 @@ impl Journal {
     }
 
     /// Tells shards what is durable, and takes what they have next.
-    fn tell_shards(&mut self, commit: Commit) {
-        let now = self.hub.clock.now();
+    fn tell_shards(&mut self, now: Now, commit: Commit) {
         for (owner, mut frame) in commit.complete(&mut self.ring) {
             let lease = self.hub.memory.take(Kind::Batches, frame.bytes.len());
             frame.bytes = lease.keep(frame.bytes);
@@ -407,10 +519,7 @@ impl Journal {
         } else {
             tracing::info!(free_bytes = free, "space is back: produce is accepted");
         }
-        for shard in self.hub.shard_numbers() {
-            self.hub
-                .step_shard(usize::from(shard), ShardInput::DiskFull(full));
-        }
+        self.tell_all(|| ShardInput::DiskFull(full));
     }
 
     fn fail(&mut self, error: &DiskError) {

@@ -71,6 +71,8 @@ pub(crate) struct FetchSlot {
     replica: Option<(NodeId, BrokerEpoch)>,
     /// Set in a follower's session. Then `wanted` has the partitions that the shards answer with.
     changes: Option<follower::Changes>,
+    /// See [`FetchRequest::is_report`].
+    is_report: bool,
     /// Set once it has begun.
     deadline: Option<Mono>,
     shard_count: u16,
@@ -198,6 +200,7 @@ impl Frontend {
             max_wait_ms: fetch.max_wait_ms,
             replica,
             changes,
+            is_report: fetch.is_report,
             deadline: None,
             shard_count: self.config().shard_count,
             wanted,
@@ -267,6 +270,7 @@ impl Frontend {
 
     /// Starts a fetch: its reply would be the next of its connection.
     pub(crate) fn begin_fetch(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
+        let has_given = self.has_given_records(ticket.connection);
         let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
             return;
         };
@@ -276,6 +280,9 @@ impl Frontend {
         }
         let deadline = now.mono.plus_ms(i64::from(slot.max_wait_ms));
         slot.deadline = Some(deadline);
+        if slot.is_report && has_given {
+            slot.mute();
+        }
         if slot.watches {
             self.arm(deadline, ticket);
         }
@@ -435,6 +442,8 @@ impl Frontend {
                 bytes: slot.bytes() as u64,
                 failed,
             });
+        } else {
+            self.note_given(ticket.connection, &slot);
         }
         let reply = self.encode_fetch(ticket.connection, *slot);
         self.fill(ticket, reply, out);
@@ -514,6 +523,7 @@ fn part(number: u32, partition: TopicPartition, wanted: &Wanted) -> FetchPart {
         last_fetched_epoch: wanted.last_fetched_epoch,
         max_bytes: wanted.max_bytes,
         log_start: wanted.log_start,
+        durable_end: None,
     }
 }
 

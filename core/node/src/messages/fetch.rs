@@ -37,6 +37,8 @@ pub struct SessionChange {
     pub is_new: bool,
     /// Partitions that leave the session.
     pub forgotten: Vec<TopicPartition>,
+    /// The answer gets no records. The follower will find them in the answer before.
+    pub is_muted: bool,
 }
 
 /// One partition of a fetch.
@@ -54,6 +56,8 @@ pub struct FetchPart {
     pub last_fetched_epoch: LeaderEpoch,
     /// Where a follower's log begins.
     pub log_start: Offset,
+    /// How far a follower's log is on its disk, if that is before `offset`.
+    pub durable_end: Option<Offset>,
     /// Most bytes.
     pub max_bytes: usize,
 }

@@ -108,11 +108,12 @@ struct ColdFetch {
 
 impl Shard {
     pub(super) fn fetch(&mut self, now: Now, mut fetch: FetchParts, out: &mut ShardOutputs) {
+        let is_muted = fetch.session.as_ref().is_some_and(|it| it.is_muted);
         let fed = self.feeds.begin_round(&mut fetch);
         let fetch_id = self.cold.ticket();
         let mut parts = Vec::with_capacity(fetch.parts.len());
-        let (mut reads_left, mut budget) = (0, fetch.max_bytes);
-        let mut found_any = false;
+        let (mut reads_left, mut budget) = (0, if is_muted { 0 } else { fetch.max_bytes });
+        let mut found_any = is_muted;
         let mut watched = Vec::new();
         for part in &fetch.parts {
             let (mut fetched, bound) = self.prepare(now, part, &fetch, out);
@@ -254,9 +255,10 @@ impl Shard {
             return (fetched, part.offset);
         }
         if let Some(follower) = follower.filter(|_| bound.is_ok() && fetched.diverging.is_none()) {
+            let durable_end = part.durable_end.filter(|_| !mutant!(AskedEndCounts));
             let position = Position {
                 log_start: part.log_start,
-                end: part.offset,
+                end: durable_end.map_or(part.offset, |end| end.min(part.offset)),
             };
             self.follower_has(now, slot, follower, position, out);
             fetched.high_watermark = self.led(slot).replica.high_watermark();

@@ -1,12 +1,13 @@
 //! Replicas that this node does not lead. The shard fetches their records from their leaders.
 //!
 //! ```text
-//! Fetch from the end of the log - records, appended as they are - durable - the next Fetch
+//! quick disk   Fetch - records, appended as they are - durable - the next Fetch
+//! slow disk    Fetch - records, appended as they are - the next Fetch - durable - a report
 //! ```
 //!
-//! A Fetch says that everything before its offset is on this node's disk, and the leader counts on that. So the next Fetch
-//! waits until the last answer is durable. It goes on without a log that takes too long. The leader keeps a Fetch until it
-//! has more, or until a newer Fetch replaces it.
+//! A Fetch says how far each log is on this node's disk, and the leader counts on that. On a quick disk the next Fetch
+//! waits until the last answer is durable, which saves a message. It goes on without a log that takes too long. On a slow
+//! disk it runs ahead (rule T9). The leader keeps a Fetch until it has more, or until a newer Fetch replaces it.
 
 mod copy;
 mod fetcher;
@@ -16,7 +17,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use chronik_controller::LogEnd;
-use chronik_model::{ErrorCode, LeaderEpoch, Mono, NodeId, Now, Offset, TopicPartition, mutant};
+use chronik_model::{ErrorCode, LeaderEpoch, Level, Mono, NodeId, Now, Offset, TopicPartition, mutant};
 use chronik_protocol::fetch::replica::{self, ReplicaPosition, ReplicaRecords};
 use chronik_storage::log::{Mode, PartitionLog};
 use chronik_storage::{LogSlot, LogStore};
@@ -28,11 +29,14 @@ use fetcher::{Fetcher, Followed};
 
 /// Fetching pauses while this many bytes beyond the hot tail wait for their segments.
 const MAX_BACKLOG_BYTES: usize = 16 << 20;
+/// No Fetch runs ahead while this many bytes wait for the journal to take them.
+const MAX_AHEAD_BYTES: usize = 1 << 20;
 
 /// The fetchers of a shard, by leader.
 #[derive(Debug, Default)]
 pub(super) struct Following {
     fetchers: BTreeMap<NodeId, Fetcher>,
+    pub(super) is_disk_slow: bool,
 }
 
 impl Following {
@@ -67,7 +71,7 @@ impl Following {
     /// More of a log is durable.
     pub(super) fn note_progress(&mut self, store: &LogStore, partition: TopicPartition) {
         for fetcher in self.fetchers.values_mut() {
-            fetcher.note_progress(partition, |followed| durable(store, followed).is_some());
+            fetcher.note_progress(partition, |followed| position(store, followed));
         }
     }
 
@@ -95,12 +99,16 @@ impl Shard {
         let view = self.view.as_ref().expect("a view has named the leaders");
         let has_room =
             self.store.resident_bytes() <= self.config.limits.tail_bytes + MAX_BACKLOG_BYTES;
+        let runs_ahead = self.following.is_disk_slow
+            && view.image.level() >= Level::ONE
+            && self.store.open_bytes() < MAX_AHEAD_BYTES;
         for (to, fetcher) in &mut self.following.fetchers {
             fetcher.pass_time(now.mono);
             if !has_room || self.store.offline().is_some() {
                 continue;
             }
-            if let Some(fetch) = fetcher.next(now.mono, |followed| durable(&self.store, followed)) {
+            let position = |followed: &Followed| position(&self.store, followed);
+            if let Some(fetch) = fetcher.next(now.mono, runs_ahead, position) {
                 assert_ne!(*to, view.node_id, "a leader does not follow itself");
                 let epoch = view
                     .broker_epoch()
@@ -127,12 +135,13 @@ impl Shard {
         frame: Option<&Bytes>,
         out: &mut ShardOutputs,
     ) {
-        let is_replaced = !self.fetcher(leader).end(number);
         let found = frame.map_or(Ok(None), replica::decode).unwrap_or_else(|error| {
             let problem = format!("node {} answers a Fetch with something else ({error}): check its wal address in [[peers]]", leader.0);
             out.warnings.extend(self.fetcher(leader).first_warning(problem));
             None
         });
+        let has_records = found.iter().flatten().any(|it| !it.records.is_empty());
+        let is_replaced = !self.fetcher(leader).end(number, has_records);
         let Some(mut found) = found else {
             // A Fetch that replaces this one finds out for itself.
             if !is_replaced {
@@ -164,9 +173,9 @@ impl Shard {
         let Some(mut followed) = self.fetcher(leader).answered(number, records.partition) else {
             return;
         };
-        let before = durable(&self.store, &followed);
+        let before = position(&self.store, &followed);
         let taken = self.take_records(&mut followed, records, out);
-        let is_same = before.is_some() && before == durable(&self.store, &followed);
+        let is_same = before.is_some() && before == position(&self.store, &followed);
         let log_end = self.held_log(followed.slot).log_end;
         let fetcher = self.fetcher(leader);
         fetcher.uncommitted.note(records, log_end);
@@ -195,16 +204,19 @@ fn keep_unrepeated(found: &mut ReplicaRecords) -> bool {
     found.diverging.is_none() && found.error_code != ErrorCode::OffsetOutOfRange.code()
 }
 
-/// What a Fetch says of a log. `None` while something is on its way to the disk.
-fn durable(store: &LogStore, followed: &Followed) -> Option<ReplicaPosition> {
+/// What a Fetch says of a log. `None` while a new log start is on its way to the disk.
+fn position(store: &LogStore, followed: &Followed) -> Option<ReplicaPosition> {
     let log = store
         .log(followed.slot)
         .expect("a followed partition has a log");
-    let is_stable = log.stable_end() == log.log_end || mutant!(PositionBeforeSync);
-    (is_stable && followed.is_start_durable).then(|| ReplicaPosition {
+    followed.is_start_durable.then(|| ReplicaPosition {
         partition: log.partition,
         leader_epoch: followed.leader_epoch,
         end: log.log_end,
+        durable_end: match mutant!(PositionBeforeSync) {
+            true => log.log_end,
+            false => log.stable_end(),
+        },
         last_epoch: last_epoch(log),
         log_start: followed.log_start,
     })

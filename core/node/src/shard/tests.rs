@@ -142,6 +142,7 @@ impl Bench {
             offset: Offset(offset),
             current_leader_epoch,
             last_fetched_epoch: LeaderEpoch::NONE,
+            durable_end: None,
             log_start: Offset::ZERO,
             max_bytes: 1,
         };

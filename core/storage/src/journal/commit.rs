@@ -21,6 +21,12 @@ impl Waiting {
         self.frames.extend(frames);
     }
 
+    /// Adds frames that were sealed later.
+    pub fn append(&mut self, mut later: Self) {
+        self.frames.append(&mut later.frames);
+        self.owners.append(&mut later.owners);
+    }
+
     /// Whether nothing waits.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
@@ -86,6 +92,12 @@ pub struct Commit {
 }
 
 impl Commit {
+    /// The number of its first frame.
+    #[must_use]
+    pub const fn number(&self) -> u64 {
+        self.plan.first_sequence
+    }
+
     /// What is to be written, in this order. A commit is durable when all of it is.
     #[must_use]
     pub fn writes(&self) -> &[RingWrite] {
@@ -120,14 +132,9 @@ impl Commit {
             })
     }
 
-    /// All writes are durable. Returns the frames in order, each with the shard that is to be told.
+    /// All writes are durable, and so are all earlier commits. Returns the frames in order, each with the shard that is to be told.
     pub fn complete(self, ring: &mut Ring) -> impl Iterator<Item = (u16, CommittedFrame)> {
-        assert_eq!(
-            self.plan.first_sequence + self.frames.len() as u64,
-            ring.last_sequence() + 1,
-            "the journal writes one commit at a time"
-        );
-        ring.completed();
+        ring.completed_next(self.number()..self.number() + self.frames.len() as u64);
         let buffers = self.plan.writes.into_iter().flat_map(|write| write.buffers);
         let numbered = (self.plan.first_sequence..).zip(self.frames);
         let frames = numbered.zip(buffers).zip(self.owners);

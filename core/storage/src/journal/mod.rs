@@ -9,6 +9,7 @@ pub mod frame;
 pub mod operation;
 pub mod replay;
 pub mod ring;
+pub mod underway;
 
 pub use commit::{Commit, Waiting};
 pub use format::{ChainLink, FrameHeader};
@@ -16,3 +17,4 @@ pub use frame::{FrameEntry, OpenFrame, SealedFrame};
 pub use operation::{Operation, Replacement};
 pub use replay::{JournalEnd, ReplayError, Replayed};
 pub use ring::{CommitPlan, JournalStart, Ring, RingError};
+pub use underway::Underway;

@@ -1,6 +1,7 @@
 //! Numbers frames, places them in the ring of files, and says what may be overwritten.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use bytes::Bytes;
 use chronik_model::{LogId, mutant};
@@ -242,6 +243,17 @@ impl Ring {
     /// Everything planned so far is durable.
     pub const fn completed(&mut self) {
         self.completed_sequence = self.next.sequence - 1;
+    }
+
+    /// The frames with these numbers are durable, as are all before them.
+    pub fn completed_next(&mut self, frames: Range<u64>) {
+        assert_eq!(
+            frames.start,
+            self.completed_sequence + 1,
+            "commits are completed in order"
+        );
+        assert!(frames.end <= self.next.sequence, "they were planned");
+        self.completed_sequence = frames.end - 1;
     }
 
     /// Number of the last frame that was planned.

@@ -1,9 +1,10 @@
-//! The journal's ring of files: one write at a time, durable when it returns.
+//! The journal's ring of files: each write is durable when it returns.
 
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_storage::disk::{DiskError, DiskErrorKind};
@@ -31,9 +32,9 @@ pub(crate) struct JournalFiles {
 #[derive(Debug)]
 enum RingFile {
     /// Opened for [`DURABLE_WRITES`].
-    Direct(File),
+    Direct(Arc<File>),
     /// Through the page cache, synced behind each write.
-    Buffered(File),
+    Buffered(Arc<File>),
 }
 
 impl JournalFiles {
@@ -87,14 +88,7 @@ impl JournalFiles {
     /// must not be written again by this process.
     pub(crate) fn write(&mut self, write: &RingWrite) -> Result<(), DiskError> {
         let path = || ring_path(write.file);
-        let length: u64 = write.buffers.iter().map(|buffer| buffer.len() as u64).sum();
-        let end = write.position.saturating_add(length);
-        if write.file >= self.ring.file_count || end > self.ring.file_bytes {
-            let detail = format!("a write up to byte {end} is outside of the ring");
-            return Err(DiskError::new(&path(), DiskErrorKind::Failed, detail));
-        }
-        debug_assert!((write.position | length).is_multiple_of(DIRECT_ALIGNMENT as u64));
-        self.pre_writer.claim(write.file, write.position..end);
+        self.claim(write)?;
         let opened = opened(&mut self.files, &mut self.ring, write.file);
         let file = match opened.map_err(|error| disk_error(&path(), &error))? {
             RingFile::Direct(file) => {
@@ -109,6 +103,32 @@ impl JournalFiles {
             RingFile::Buffered(file) => file,
         };
         write_buffered(file, &path(), write.position, &write.buffers)
+    }
+
+    /// The file of a write that another thread is to make; `None` if it is written through the page cache. Of two syncs at
+    /// once only one would hear of an error.
+    ///
+    /// # Errors
+    /// The file can not be opened.
+    pub(super) fn lend(&mut self, write: &RingWrite) -> Result<Option<Arc<File>>, DiskError> {
+        self.claim(write)?;
+        let opened = opened(&mut self.files, &mut self.ring, write.file);
+        match opened.map_err(|error| disk_error(&ring_path(write.file), &error))? {
+            RingFile::Direct(file) => Ok(Some(Arc::clone(file))),
+            RingFile::Buffered(_) => Ok(None),
+        }
+    }
+
+    fn claim(&self, write: &RingWrite) -> Result<(), DiskError> {
+        let length: u64 = write.buffers.iter().map(|buffer| buffer.len() as u64).sum();
+        let end = write.position.saturating_add(length);
+        if write.file >= self.ring.file_count || end > self.ring.file_bytes {
+            let detail = format!("a write up to byte {end} is outside of the ring");
+            return Err(DiskError::new(&ring_path(write.file), DiskErrorKind::Failed, detail));
+        }
+        debug_assert!((write.position | length).is_multiple_of(DIRECT_ALIGNMENT as u64));
+        self.pre_writer.claim(write.file, write.position..end);
+        Ok(())
     }
 
     /// Goes on without direct writes, with the same file and all that are opened later.
@@ -146,10 +166,10 @@ fn open_file(ring: &mut RingFiles, index: usize) -> io::Result<RingFile> {
     if ring.direct {
         match open_with_flags(&path, DURABLE_WRITES, false) {
             Err(error) if is_refusal(&error) => ring.direct = false,
-            opened => return opened.map(RingFile::Direct),
+            opened => return opened.map(|file| RingFile::Direct(Arc::new(file))),
         }
     }
-    open_with_flags(&path, 0, false).map(RingFile::Buffered)
+    open_with_flags(&path, 0, false).map(|file| RingFile::Buffered(Arc::new(file)))
 }
 
 fn write_buffered(
@@ -259,7 +279,7 @@ mod tests {
         let refusing = File::options()
             .write(true)
             .open("/proc/self/coredump_filter");
-        files.files[0] = Some(RingFile::Direct(refusing.unwrap()));
+        files.files[0] = Some(RingFile::Direct(refusing.unwrap().into()));
         files.write(&write(0, 0, vec![buffer(7, 2)])).unwrap();
         assert!(!files.ring.direct);
         files

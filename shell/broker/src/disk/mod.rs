@@ -6,6 +6,7 @@ pub(crate) mod file_io;
 pub(crate) mod file_table;
 pub(crate) mod filesystem;
 pub(crate) mod journal_files;
+pub(crate) mod journal_writers;
 mod lease;
 pub(crate) mod lock;
 pub(crate) mod operations;

@@ -21,6 +21,7 @@ pub(super) struct Staging {
     memory: MmapMut,
     /// Where the area begins.
     start: usize,
+    bytes: usize,
 }
 
 impl Staging {
@@ -29,12 +30,17 @@ impl Staging {
     /// # Errors
     /// The process may have no more.
     pub(super) fn new() -> io::Result<Self> {
-        let memory = MmapMut::map_anon(2 * AREA_BYTES)?;
+        Self::of(AREA_BYTES)
+    }
+
+    /// The same with an area of `bytes`, a power of two.
+    pub(super) fn of(bytes: usize) -> io::Result<Self> {
+        let memory = MmapMut::map_anon(2 * bytes)?;
         if let Err(error) = memory.advise(Advice::HugePage) {
             tracing::debug!(%error, "the journal does without huge pages");
         }
-        let start = memory.as_ptr().align_offset(AREA_BYTES);
-        let mut staging = Self { memory, start };
+        let start = memory.as_ptr().align_offset(bytes);
+        let mut staging = Self { memory, start, bytes };
         // What was never written shares its page with everybody else's zeros.
         staging.area_mut().fill(0);
         Ok(staging)
@@ -43,12 +49,12 @@ impl Staging {
     /// All of it: zeros where nothing was written from here yet.
     pub(super) fn area(&self) -> &[u8] {
         let (_, aligned) = self.memory.split_at(self.start);
-        aligned.split_at(AREA_BYTES).0
+        aligned.split_at(self.bytes).0
     }
 
     fn area_mut(&mut self) -> &mut [u8] {
         let (_, aligned) = self.memory.split_at_mut(self.start);
-        aligned.split_at_mut(AREA_BYTES).0
+        aligned.split_at_mut(self.bytes).0
     }
 
     /// Writes buffers back to back at `position` of a file opened with `O_DIRECT`.
@@ -66,9 +72,9 @@ impl Staging {
         for buffer in buffers {
             let mut rest = buffer.as_ref();
             while !rest.is_empty() {
-                if filled == AREA_BYTES {
+                if filled == area.len() {
                     write_all_direct(file, position, &[&*area])?;
-                    position += AREA_BYTES as u64;
+                    position += area.len() as u64;
                     filled = 0;
                 }
                 let (_, free) = area.split_at_mut(filled);

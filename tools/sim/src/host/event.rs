@@ -37,8 +37,8 @@ pub enum HostEvent {
     Disk(u16, LogId),
     /// The journal looks for what waits.
     CommitBegin,
-    /// The journal's write is done.
-    CommitEnd,
+    /// The write of the commit with this number is done.
+    CommitEnd(u64),
     /// A machine's deadline may have passed.
     Tick(Machine),
     /// The machine of the data directory takes what is first in this line.
@@ -78,7 +78,7 @@ impl HostEvent {
             Self::Read(frontend, id) => 5 << 32 | (id.index as u64) << 16 | frontend as u64,
             Self::Disk(shard, log) => 6 << 32 | log.0 << 16 | shard as u64,
             Self::CommitBegin => 7 << 32,
-            Self::CommitEnd => 8 << 32,
+            Self::CommitEnd(_) => 8 << 32,
             Self::Tick(Machine::Frontend(frontend)) => 9 << 32 | frontend as u64,
             Self::Tick(Machine::Shard(shard)) => 10 << 32 | shard as u64,
             Self::Tick(Machine::Quorum) => 11 << 32,

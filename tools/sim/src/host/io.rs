@@ -128,49 +128,52 @@ impl Node {
 
     /// Something may wait for the journal.
     pub(super) fn wake_journal(&mut self, stage: &mut Stage, moment: &Moment) {
-        if self.journal.is_asleep() {
+        if let Some(from) = self.journal.may_be_woken() {
             self.journal.awake = true;
-            let at = self.delays.message(stage.now, Class::Committed);
+            let at = self.delays.message(stage.now, Class::Committed).max(from);
             moment.at(stage, at, HostEvent::CommitBegin);
         }
     }
 
     /// The journal takes what waits.
     pub(super) fn commit_begin(&mut self, stage: &mut Stage, moment: &Moment) {
-        let begun = self.journal.begin(&mut self.shards);
+        let begun = self.journal.begin(stage.now, &mut self.shards);
         self.begun(stage, moment, begun);
     }
 
     /// The journal has room again, or nothing to do.
     pub(super) fn go_on(&mut self, stage: &mut Stage, moment: &Moment) {
-        let begun = self.journal.go_on();
+        let begun = self.journal.go_on(stage.now);
         self.begun(stage, moment, begun);
-        if self.shards.iter().any(chronik_node::Shard::wants_commit) {
-            self.wake_journal(stage, moment);
-        }
     }
 
     fn begun(&mut self, stage: &mut Stage, moment: &Moment, begun: Begun) {
         match begun {
             Begun::Nothing => {}
-            Begun::Writing => {
+            Begun::Writing(number) => {
+                if self.journal.is_overlapping() {
+                    stage.count("commits-overlapping");
+                }
                 for (shard, input) in self.journal.writing(&self.shards) {
                     self.tell_shard(stage, moment, From::Journal, shard, input);
                 }
                 let at = self.delays.journal(stage.now);
-                moment.at(stage, at, HostEvent::CommitEnd);
+                moment.at(stage, at, HostEvent::CommitEnd(number));
             }
             Begun::Stuck => {
                 stage.count("journal-stuck");
                 self.ask_for_trim(stage, moment);
             }
         }
+        if self.shards.iter().any(chronik_node::Shard::wants_commit) {
+            self.wake_journal(stage, moment);
+        }
     }
 
-    /// The journal's write is done.
-    pub(super) fn commit_end(&mut self, stage: &mut Stage, moment: &Moment, disk: &mut SimDisk) {
+    /// The write of a commit is done.
+    pub(super) fn commit_end(&mut self, stage: &mut Stage, moment: &Moment, disk: &mut SimDisk, number: u64) {
         let mut bytes = 0;
-        let ended = self.journal.end(disk, |written| {
+        let ended = self.journal.end((stage.now, number), self.shards.len(), disk, |written| {
             bytes += written.len();
             stage.trace.bytes(written);
         });

@@ -133,7 +133,10 @@ impl Delays {
 
     /// When a write of the journal that begins now is done.
     pub(super) fn journal(&mut self, now: Mono) -> Mono {
-        self.on_disk(now, self.pace.journal_ns)
+        /// The slowest disks are far away: no write is quicker than the way there.
+        const FAR_NS: (u64, u64) = (10_000_000, 1_000_000);
+        let way = if self.pace.journal_ns >= FAR_NS.0 { FAR_NS.1 } else { 0 };
+        self.on_disk(Mono(now.0 + way), self.pace.journal_ns)
     }
 
     /// When an operation on a segment that begins now is done.

@@ -290,10 +290,10 @@ impl Host {
                 node.disk_operation(stage, &moment, &mut self.disk, (shard, log));
             }
             HostEvent::CommitBegin => node.commit_begin(stage, &moment),
-            HostEvent::CommitEnd if self.hangs_until > stage.now => {
+            HostEvent::CommitEnd(_) if self.hangs_until > stage.now => {
                 moment.at(stage, self.hangs_until, event)
             }
-            HostEvent::CommitEnd => node.commit_end(stage, &moment, &mut self.disk),
+            HostEvent::CommitEnd(number) => node.commit_end(stage, &moment, &mut self.disk, number),
             HostEvent::Tick(machine) => node.tick(stage, &moment, machine),
             HostEvent::Directory(line) => {
                 if let Some(input) = node.take_for_directory(line) {

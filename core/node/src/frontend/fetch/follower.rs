@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_model::{BrokerEpoch, ErrorCode, NodeId, Now, TopicPartition};
+use chronik_model::{BrokerEpoch, ErrorCode, NodeId, Now, Offset, TopicPartition};
 use chronik_protocol::TopicRef;
 use chronik_protocol::fetch::replica::{SESSION_ID, next_session_epoch};
 use chronik_protocol::fetch::{FetchPartition, FetchRequest};
@@ -27,6 +27,8 @@ pub(crate) struct FollowerSession {
     /// The follower, and the epoch that its next Fetch must carry.
     expected: Option<((NodeId, BrokerEpoch), i32)>,
     shards: BTreeSet<ShardId>,
+    /// The offsets that were last asked for have been answered with records.
+    has_given: bool,
 }
 
 impl FollowerSession {
@@ -88,6 +90,14 @@ impl FollowerSession {
 }
 
 impl FetchSlot {
+    /// A report has crossed the answer that it meant to replace. It is answered at once, without the same records again.
+    pub(super) fn mute(&mut self) {
+        self.watches = false;
+        for (_, change) in self.changes.iter_mut().flat_map(Changes::values_mut) {
+            change.is_muted = true;
+        }
+    }
+
     /// Asks every shard of a follower's session for the partitions with news. Returns whether there is such a session.
     pub(super) fn ask_feeds(&mut self, ticket: Ticket, out: &mut Vec<FrontendOutput>) -> bool {
         let Some(changes) = &mut self.changes else {
@@ -115,6 +125,19 @@ impl FetchSlot {
 }
 
 impl Frontend {
+    /// Whether the follower on this connection has been sent records from the offsets that it last asked for.
+    pub(super) fn has_given_records(&mut self, id: ConnectionId) -> bool {
+        let session = self.connection(id).and_then(|it| it.follower.as_ref());
+        session.is_some_and(|session| session.has_given)
+    }
+
+    /// A follower's Fetch is answered.
+    pub(super) fn note_given(&mut self, id: ConnectionId, slot: &FetchSlot) {
+        if let Some(session) = self.connection(id).and_then(|it| it.follower.as_mut()) {
+            session.has_given = slot.bytes() > 0 || (slot.is_report && session.has_given);
+        }
+    }
+
     /// Opens or continues the session of a Fetch, be it a follower's or a consumer's.
     ///
     /// # Errors
@@ -173,9 +196,9 @@ impl Frontend {
 }
 
 fn position(partition: TopicPartition, asked: &FetchPartition) -> FetchPart {
-    super::part(
-        0,
-        partition,
-        &Wanted::new(TopicKey::Id(partition.topic_id), asked),
-    )
+    let wanted = Wanted::new(TopicKey::Id(partition.topic_id), asked);
+    FetchPart {
+        durable_end: asked.durable_end.map(|end| end.max(Offset::ZERO)),
+        ..super::part(0, partition, &wanted)
+    }
 }

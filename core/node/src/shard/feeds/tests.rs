@@ -67,6 +67,7 @@ impl Leader {
             offset: Offset::ZERO,
             current_leader_epoch: self.shard.leader_epoch(LogSlot(0)).unwrap(),
             last_fetched_epoch: LeaderEpoch::NONE,
+            durable_end: None,
             log_start: Offset::ZERO,
             max_bytes: 1,
         };
@@ -91,6 +92,7 @@ impl Leader {
             is_committed: false,
             replica: Some((NodeId(2), epoch.unwrap())),
             session: Some(SessionChange {
+                is_muted: false,
                 is_new: false,
                 forgotten: forgotten.iter().map(|it| self.partition(*it)).collect(),
             }),

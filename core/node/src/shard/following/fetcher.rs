@@ -30,6 +30,8 @@ pub(super) struct Followed {
     pub(super) is_start_durable: bool,
     /// The number of the Fetch that last named it; `None` while it is not in the session.
     pub(super) named_in: Option<i32>,
+    /// The durable end that the leader was told, if the log was longer then.
+    told_behind: Option<Offset>,
 }
 
 impl Followed {
@@ -40,7 +42,17 @@ impl Followed {
             log_start: Offset::ZERO,
             is_start_durable: true,
             named_in: None,
+            told_behind: None,
         }
+    }
+
+    /// Whether a Fetch may name this position. Only a log that is all on disk enters the session: the leader may truncate it.
+    fn may_name(&self, position: &ReplicaPosition, runs_ahead: bool) -> bool {
+        position.durable_end == position.end || (runs_ahead && self.named_in.is_some())
+    }
+
+    fn tell(&mut self, position: &ReplicaPosition) {
+        self.told_behind = Some(position.durable_end).filter(|end| *end < position.end);
     }
 }
 
@@ -50,6 +62,8 @@ pub(super) struct Fetcher {
     pub(super) partitions: BTreeMap<TopicPartition, Followed>,
     /// The next Fetch names these.
     changed: BTreeSet<TopicPartition>,
+    /// More of these is durable than the leader was told.
+    advanced: BTreeSet<TopicPartition>,
     /// The next Fetch takes these out of the session.
     forgotten: BTreeSet<TopicPartition>,
     /// Out of the session until the back-off has passed.
@@ -65,7 +79,7 @@ pub(super) struct Fetcher {
     session_epoch: i32,
     /// Number of the last Fetch.
     number: i32,
-    /// The Fetch whose records count, if there is one.
+    /// The Fetch whose records count, if there is one. All later ones are reports, which ask for the same records.
     awaited: Option<i32>,
     /// No partition was paused when that Fetch left.
     is_complete: bool,
@@ -114,15 +128,20 @@ impl Fetcher {
         );
     }
 
-    /// The next Fetch, if one is due. `durable` gives the position of a log that is all on disk.
+    /// The next Fetch, if one is due. With `runs_ahead` it does not wait for the disk.
     pub(super) fn next(
         &mut self,
         now: Mono,
-        durable: impl Fn(&Followed) -> Option<ReplicaPosition>,
+        runs_ahead: bool,
+        position: impl Fn(&Followed) -> Option<ReplicaPosition>,
     ) -> Option<ReplicaFetch> {
-        if self.awaited.is_some() || self.paused.len() == self.partitions.len() {
+        if self.paused.len() == self.partitions.len() {
             return None;
         }
+        if self.awaited.is_some() {
+            return self.report(position);
+        }
+        let durable = |it: &Followed| position(it).filter(|at| it.may_name(at, runs_ahead));
         let is_done = |partition: &mut TopicPartition| {
             let followed = self.partitions.get(partition);
             self.patient_until <= now || followed.is_none_or(|it| durable(it).is_some())
@@ -137,19 +156,56 @@ impl Fetcher {
         self.is_complete = self.resume_at.is_none();
         self.changed.append(&mut self.late);
         let changed = std::mem::take(&mut self.changed).into_iter();
-        let positions = changed.filter_map(|it| self.name(it, &durable)).collect();
-        let session_epoch = self.session_epoch;
+        let mut positions: Vec<_> = changed.filter_map(|it| self.name(it, durable)).collect();
+        positions.extend(self.take_advanced(&position));
         assert!(
-            session_epoch != 0 || self.forgotten.is_empty(),
+            self.session_epoch != 0 || self.forgotten.is_empty(),
             "a new session has nothing to forget"
         );
-        self.session_epoch = next_session_epoch(session_epoch);
         Some(ReplicaFetch {
+            forgotten: std::mem::take(&mut self.forgotten).into_iter().collect(),
+            ..self.fetch_with(positions)
+        })
+    }
+
+    /// A Fetch that tells new durable ends while the last one waits at the leader.
+    fn report(
+        &mut self,
+        position: impl Fn(&Followed) -> Option<ReplicaPosition>,
+    ) -> Option<ReplicaFetch> {
+        let positions = self.take_advanced(position);
+        if positions.is_empty() {
+            return None;
+        }
+        self.number = self.number.wrapping_add(1);
+        Some(ReplicaFetch {
+            is_report: true,
+            ..self.fetch_with(positions)
+        })
+    }
+
+    fn fetch_with(&mut self, positions: Vec<ReplicaPosition>) -> ReplicaFetch {
+        let session_epoch = self.session_epoch;
+        self.session_epoch = next_session_epoch(session_epoch);
+        ReplicaFetch {
             number: self.number,
             session_epoch,
             positions,
-            forgotten: std::mem::take(&mut self.forgotten).into_iter().collect(),
-        })
+            forgotten: Vec::new(),
+            is_report: false,
+        }
+    }
+
+    fn take_advanced(
+        &mut self,
+        position: impl Fn(&Followed) -> Option<ReplicaPosition>,
+    ) -> Vec<ReplicaPosition> {
+        let told = std::iter::from_fn(|| self.advanced.pop_first()).filter_map(|partition| {
+            let followed = self.partitions.get_mut(&partition);
+            let followed = followed.expect("only a followed partition advances");
+            position(followed).inspect(|position| followed.tell(position))
+        });
+        told.collect()
     }
 
     /// A log that is not durable leaves the session. The leader would send the same records again.
@@ -161,8 +217,9 @@ impl Fetcher {
         let followed = self.partitions.get_mut(&partition);
         let followed = followed.expect("only a followed partition changes");
         let position = durable(followed);
-        if position.is_some() {
+        if let Some(position) = &position {
             followed.named_in = Some(self.number);
+            followed.tell(position);
             self.forgotten.remove(&partition);
         } else {
             self.leave_session(partition);
@@ -171,20 +228,28 @@ impl Fetcher {
         position
     }
 
-    /// A Fetch is over. Returns whether its records count: no newer Fetch replaces it.
-    pub(super) fn end(&mut self, number: i32) -> bool {
-        self.awaited.take_if(|awaited| *awaited == number).is_some()
+    /// A Fetch is over. Returns whether its records count: no newer Fetch replaces it. Of a Fetch and its reports, the first
+    /// answer with records counts, or else the last one.
+    pub(super) fn end(&mut self, number: i32, has_records: bool) -> bool {
+        let is_awaited = |first| self.age(number) <= self.age(first);
+        let counts = self.awaited.is_some_and(is_awaited) && (has_records || number == self.number);
+        self.awaited.take_if(|_| counts).is_some()
+    }
+
+    /// How many Fetches have followed this one.
+    const fn age(&self, number: i32) -> u32 {
+        self.number.wrapping_sub(number).cast_unsigned()
     }
 
     /// A partition in the answer to this Fetch, unless it has left the session or was named again since.
     pub(super) fn answered(&self, number: i32, partition: TopicPartition) -> Option<Followed> {
         let followed = self.partitions.get(&partition)?;
-        let age = |number: i32| self.number.wrapping_sub(number).cast_unsigned();
-        (age(followed.named_in?) >= age(number)).then_some(*followed)
+        (self.age(followed.named_in?) >= self.age(number)).then_some(*followed)
     }
 
     /// An answer has changed the log of a partition.
     pub(super) fn note_change(&mut self, now: Mono, partition: TopicPartition) {
+        self.advanced.remove(&partition);
         if self.changed.insert(partition) {
             self.syncing.push(partition);
         }
@@ -195,11 +260,18 @@ impl Fetcher {
     pub(super) fn note_progress(
         &mut self,
         partition: TopicPartition,
-        is_durable: impl Fn(&Followed) -> bool,
+        position: impl Fn(&Followed) -> Option<ReplicaPosition>,
     ) {
-        if self.late.contains(&partition) && self.partitions.get(&partition).is_some_and(is_durable)
-        {
+        let followed = self.partitions.get(&partition);
+        let Some((followed, at)) = followed.and_then(|it| Some((it, position(it)?))) else {
+            return;
+        };
+        if self.late.contains(&partition) && followed.may_name(&at, false) {
             self.awaited = None;
+        }
+        let is_news = followed.told_behind.is_some_and(|end| end < at.durable_end);
+        if is_news && !self.changed.contains(&partition) {
+            self.advanced.insert(partition);
         }
     }
 
@@ -249,7 +321,8 @@ impl Fetcher {
         let followed = followed.expect("only a followed partition is in the session");
         self.forgotten
             .extend(followed.named_in.take().map(|_| partition));
-        for set in [&mut self.changed, &mut self.paused, &mut self.late] {
+        followed.told_behind = None;
+        for set in [&mut self.changed, &mut self.advanced, &mut self.paused, &mut self.late] {
             set.remove(&partition);
         }
     }

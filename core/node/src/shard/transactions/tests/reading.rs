@@ -15,6 +15,7 @@ impl Bench {
             offset: Offset(offset),
             current_leader_epoch: LeaderEpoch::NONE,
             last_fetched_epoch: LeaderEpoch::NONE,
+            durable_end: None,
             log_start: Offset(-1),
             max_bytes: 1 << 20,
         };
