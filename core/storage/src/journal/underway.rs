@@ -28,7 +28,7 @@ const LEAST_SPACING: Duration = Duration::from_micros(500);
 /// A disk works off a queue if so many more of the overlapping writes were late than on time.
 const QUEUE_STRIKES: u32 = 16;
 /// Such a disk gets one commit at a time for this long.
-const QUEUE_PAUSE: Duration = Duration::from_secs(30);
+const QUEUE_PAUSE: Duration = Duration::from_secs(10);
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -130,7 +130,9 @@ impl Pace {
         } else if is_alone {
             self.alone += took.saturating_sub(self.alone).min(self.alone) / 8;
         }
-        self.is_slow = self.alone > if self.is_slow { SLOW.1 } else { SLOW.0 };
+        // Overlapping writes are compared with that time, so it has to be learnt first.
+        let is_learnt = took <= self.alone * 5 / 4;
+        self.is_slow = self.alone > SLOW.1 && (self.is_slow || (is_learnt && self.alone > SLOW.0));
         if is_alone {
             return;
         }
