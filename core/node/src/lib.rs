@@ -34,8 +34,8 @@ pub use api::access::{AuditEvents, Permissions};
 pub use chronik_controller::{
     Aside, Ballot, Cause, ConfigResource, ControllerConfig, ControllerRequest, Endpoint,
     IncarnationId, LoginRequest, Logins, Losses, MAX_MEMBERS, MetadataDelta, MetadataImage,
-    PartitionImage, PeerAddress, RaiseLevel, Recovered as RecoveredMetadata, RegisterBroker, Roles, Sickness,
-    SnapshotPolicy,
+    PartitionImage, PeerAddress, RaiseLevel, Recovered as RecoveredMetadata, RegisterBroker, Roles,
+    Sickness, SnapshotPolicy,
 };
 pub use chronik_coordinator::{CommittedOffset, GroupStatus};
 pub use chronik_protocol::ApiKey;

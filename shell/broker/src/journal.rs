@@ -14,7 +14,10 @@ use std::time::Duration;
 use chronik_model::{Mono, Now};
 use chronik_node::{DirectoryInput, ShardInput, ShardReply};
 use chronik_storage::disk::{DiskError, DiskErrorKind};
-use chronik_storage::journal::{Commit, JournalStart, Ring, RingError, Underway, Waiting};
+use chronik_storage::journal::underway::SMALL_COMMIT_BYTES;
+use chronik_storage::journal::{
+    Commit, Crossing, JournalStart, Ring, RingError, Traffic, Underway, Waiting,
+};
 
 use crate::disk::filesystem::free_bytes;
 use crate::disk::journal_files::JournalFiles;
@@ -69,6 +72,9 @@ struct Shared {
     beat: Beat,
     /// Mirrors `Wanted::commit`, so that most marks take no lock.
     marked: AtomicBool,
+    /// The [`Traffic`] since the last commit began.
+    has_own: AtomicBool,
+    has_copies: AtomicBool,
     used_files: AtomicU64,
     /// Bytes that were written since free space was looked at.
     grown_bytes: AtomicU64,
@@ -87,6 +93,30 @@ impl JournalHandle {
             lock(&self.shared.wanted).commit = true;
             self.shared.wake.notify_one();
         }
+    }
+
+    /// What a shard has to write is of clients, and followers may wait for it.
+    pub(crate) fn note_own(&self) {
+        self.shared.has_own.store(true, Ordering::Relaxed);
+    }
+
+    /// What a shard has to write is of other leaders.
+    pub(crate) fn note_copies(&self) {
+        self.shared.has_copies.store(true, Ordering::Relaxed);
+    }
+
+    fn take_traffic(&self, before: Traffic) -> Traffic {
+        Traffic {
+            has_own: self.shared.has_own.swap(false, Ordering::Relaxed) || before.has_own,
+            has_copies: self.shared.has_copies.swap(false, Ordering::Relaxed) || before.has_copies,
+        }
+    }
+
+    /// Sleeps. The caller looks at all shards afterwards, so nobody need wake it meanwhile.
+    fn pause(&self, time: Duration) {
+        self.shared.marked.store(true, Ordering::Release);
+        std::thread::sleep(time);
+        self.shared.marked.store(false, Ordering::Release);
     }
 
     /// Commits on the calling thread what the shards have waiting, if nobody else does and the disk is
@@ -216,6 +246,7 @@ pub(crate) struct Journal {
     ring: Ring,
     files: JournalFiles,
     underway: Underway,
+    crossing: Crossing,
     /// The memory of each commit under way.
     leases: VecDeque<Lease>,
     writers: JournalWriters,
@@ -254,6 +285,7 @@ impl Journal {
             ring,
             files,
             underway: Underway::default(),
+            crossing: Crossing::default(),
             leases: VecDeque::new(),
             writers: JournalWriters::default(),
             counters,
@@ -331,8 +363,9 @@ impl Journal {
     /// A commit in which nothing has to be waited for but the disk. Whatever else is due is left to the
     /// journal's own thread.
     fn commit_for_a_loop(&mut self) -> bool {
-        let is_slow = self.underway.is_slow() || !self.underway.is_empty();
-        if self.failed || self.trimming || self.disk_full || is_slow {
+        let may_wait =
+            self.underway.is_slow() || !self.underway.is_empty() || self.crossing.is_on();
+        if self.failed || self.trimming || self.disk_full || may_wait {
             return false;
         }
         if self.commit() {
@@ -365,24 +398,47 @@ impl Journal {
         }
         let mut waiting = std::mem::take(&mut self.next);
         for shard in shards {
-            // On a slow disk the frames have waited for their turn, and there may be newer ones.
-            if !waiting.has(shard) || self.underway.is_slow() {
+            // Frames that were taken at the end of the last commit may have waited, or are going to.
+            if !waiting.has(shard) || self.underway.is_slow() || self.crossing.is_on() {
                 waiting.add(shard, self.hub.seal(usize::from(shard)));
             }
         }
         while !waiting.is_empty() {
             self.counters.queued(waiting.batches());
-            let Some(commit) = self.place(&mut waiting)? else {
+            let Some(mut commit) = self.place(&mut waiting)? else {
                 waiting.append(std::mem::take(&mut self.next));
                 (self.next, self.is_short_of_room) = (waiting, true);
                 return Ok(());
             };
             self.show_to_followers(&commit);
+            if waiting.is_empty() {
+                self.gather(&mut commit, &mut waiting)?;
+            }
             self.write(commit)?;
         }
         if !self.next.is_empty() {
             self.handle.mark();
         }
+        Ok(())
+    }
+
+    /// Lets a small commit on a quick disk wait for copies, if [`Crossing`] expects some. What finds no room goes to `waiting`.
+    fn gather(&mut self, commit: &mut Commit, waiting: &mut Waiting) -> Result<(), DiskError> {
+        let mut traffic = self.handle.take_traffic(Traffic::default());
+        let may_wait = !self.underway.is_slow() && commit.bytes() <= SMALL_COMMIT_BYTES;
+        let pause = self.crossing.pause(traffic, self.underway.write_time());
+        if let Some(pause) = pause.filter(|_| may_wait) {
+            self.handle.pause(pause);
+            traffic = self.handle.take_traffic(traffic);
+            for shard in self.hub.shard_numbers() {
+                waiting.add(shard, self.hub.seal(usize::from(shard)));
+            }
+            if let Some(more) = waiting.place(&mut self.ring).map_err(|it| misfit(&it))? {
+                self.show_to_followers(&more);
+                commit.join(more);
+            }
+        }
+        self.crossing.note(traffic);
         Ok(())
     }
 

@@ -51,7 +51,10 @@ impl Launch {
                 Share::Never
             },
             sickness: if scenario.has_sickness {
-Share::Always } else { Share::Never },
+                Share::Always
+            } else {
+                Share::Never
+            },
             upgrade: if scenario.has_upgrade {
                 Share::Always
             } else {

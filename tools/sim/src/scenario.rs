@@ -115,7 +115,7 @@ impl fmt::Display for Scenario {
         }
         if self.has_sickness {
             writeln!(f, "sickness")?;
-}
+        }
         if self.has_upgrade {
             writeln!(f, "upgrade")?;
         }

@@ -17,7 +17,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use chronik_controller::LogEnd;
-use chronik_model::{ErrorCode, LeaderEpoch, Level, Mono, NodeId, Now, Offset, TopicPartition, mutant};
+use chronik_model::{
+    ErrorCode, LeaderEpoch, Level, Mono, NodeId, Now, Offset, TopicPartition, mutant,
+};
 use chronik_protocol::fetch::replica::{self, ReplicaPosition, ReplicaRecords};
 use chronik_storage::log::{Mode, PartitionLog};
 use chronik_storage::{LogSlot, LogStore};
@@ -104,7 +106,8 @@ impl Shard {
             && self.store.open_bytes() < MAX_AHEAD_BYTES;
         for (to, fetcher) in &mut self.following.fetchers {
             fetcher.pass_time(now.mono);
-            if !has_room || self.store.offline().is_some() {
+            // A store that goes on copying is never all written back.
+            if !has_room || self.flushing || self.store.offline().is_some() {
                 continue;
             }
             let position = |followed: &Followed| position(&self.store, followed);

@@ -4,6 +4,7 @@
 //! [`Ring`] numbers and places them, replay reads them back in order.
 
 pub mod commit;
+pub mod crossing;
 pub mod format;
 pub mod frame;
 pub mod operation;
@@ -12,6 +13,7 @@ pub mod ring;
 pub mod underway;
 
 pub use commit::{Commit, Waiting};
+pub use crossing::{Crossing, Traffic};
 pub use format::{ChainLink, FrameHeader};
 pub use frame::{FrameEntry, OpenFrame, SealedFrame};
 pub use operation::{Operation, Replacement};

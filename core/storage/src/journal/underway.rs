@@ -71,6 +71,12 @@ impl Underway {
         self.pace.is_slow
     }
 
+    /// What a small write takes by itself.
+    #[must_use]
+    pub const fn write_time(&self) -> Duration {
+        self.pace.alone
+    }
+
     /// From when the next commit may begin; `None` until one under way has ended.
     #[must_use]
     pub fn next_begin(&self) -> Option<Mono> {
@@ -115,7 +121,8 @@ impl Underway {
 
     /// The oldest commit, if it is written. A later one waits for it: replay ends at the first frame that is missing.
     pub fn take_durable(&mut self) -> Option<Commit> {
-        let is_overtaken = mutant!(LaterCommitVouches) && self.writes.iter().any(|it| it.is_written);
+        let is_overtaken =
+            mutant!(LaterCommitVouches) && self.writes.iter().any(|it| it.is_written);
         let write = self.writes.pop_front_if(|it| it.is_written || is_overtaken);
         write.map(|write| write.commit)
     }

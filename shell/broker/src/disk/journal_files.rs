@@ -124,7 +124,11 @@ impl JournalFiles {
         let end = write.position.saturating_add(length);
         if write.file >= self.ring.file_count || end > self.ring.file_bytes {
             let detail = format!("a write up to byte {end} is outside of the ring");
-            return Err(DiskError::new(&ring_path(write.file), DiskErrorKind::Failed, detail));
+            return Err(DiskError::new(
+                &ring_path(write.file),
+                DiskErrorKind::Failed,
+                detail,
+            ));
         }
         debug_assert!((write.position | length).is_multiple_of(DIRECT_ALIGNMENT as u64));
         self.pre_writer.claim(write.file, write.position..end);

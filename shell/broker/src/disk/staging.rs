@@ -40,7 +40,11 @@ impl Staging {
             tracing::debug!(%error, "the journal does without huge pages");
         }
         let start = memory.as_ptr().align_offset(bytes);
-        let mut staging = Self { memory, start, bytes };
+        let mut staging = Self {
+            memory,
+            start,
+            bytes,
+        };
         // What was never written shares its page with everybody else's zeros.
         staging.area_mut().fill(0);
         Ok(staging)

@@ -49,6 +49,10 @@ impl EventLoop {
         if let Some(touched) = self.touched.get_mut(index) {
             *touched = true;
         }
+        let is_produce = |ask| matches!(ask, &ShardRequest::Produce(_));
+        if self.hub.has_followers(index) && asks.iter().any(is_produce) {
+            self.hub.journal.note_own();
+        }
         let mut replies = std::mem::take(&mut self.replies);
         let requests = ShardInput::Requests(asks);
         self.hub

@@ -33,8 +33,11 @@ pub(crate) fn run(index: usize, mut links: Links) -> ! {
             }
         }
         links.flush();
-        if wants_commit && !(links.unread.is_empty() && hub.journal.commit_here()) {
-            hub.journal.mark();
+        if wants_commit {
+            hub.journal.note_copies();
+            if !(links.unread.is_empty() && hub.journal.commit_here()) {
+                hub.journal.mark();
+            }
         }
         links.take_messages();
         links.flush();

@@ -63,7 +63,9 @@ impl Startup<'_> {
         let (config, clock) = (self.config, self.clock);
         let open_files = OpenFiles::claim(data.meta.journal_files, DEFAULT_WORKERS, self.cores)?;
         let identity = identity(config, &data);
-        let start = start(config, &data, identity.clone(), self.cores);
+        // In a cluster one core is left to the fetchers and the journal. Each further shard has rounds of its own with every node.
+        let shards = (self.cores - usize::from(config.cluster.is_some())).max(1);
+        let start = start(config, &data, identity.clone(), shards);
         let (started, journal_files, spare) = recover(config, &mut data, start, clock)?;
         let memory = Memory::new(config.memory_bytes, started.shards.len());
         let journal = JournalHandle::default();
@@ -86,7 +88,7 @@ impl Startup<'_> {
         let directory = (started.directory, disk);
         let (events, timeout) = (self.events, config.shutdown_timeout);
         let mut process = Process::start(Arc::clone(&hub), directory, journal, events, timeout)?;
-        let counters: Vec<_> = (0..self.cores)
+        let counters: Vec<_> = (0..shards)
             .map(|_| Arc::new(LoopCounters::new(self.config.listeners.len())))
             .collect();
         health::start(&hub, config, &meta, &journal_counters, seed(incarnation))?;
@@ -134,15 +136,15 @@ impl Startup<'_> {
     }
 }
 
-fn start(config: &ServerConfig, data: &DataDirectory, identity: Identity, cores: usize) -> Start {
+fn start(config: &ServerConfig, data: &DataDirectory, identity: Identity, shards: usize) -> Start {
     Start {
         meta: data.meta.clone(),
         identity,
         settings: config.static_broker.clone(),
         incarnation: data.incarnation,
-        shard_count: u16::try_from(cores).unwrap_or(u16::MAX),
+        shard_count: u16::try_from(shards).unwrap_or(u16::MAX),
         limits: StoreLimits {
-            index_bytes: index_bytes(config.memory_bytes, cores),
+            index_bytes: index_bytes(config.memory_bytes, shards),
             journaled_batch_bytes: journaled_batch_bytes(data.meta.journal_file_bytes),
             ..StoreLimits::default()
         },

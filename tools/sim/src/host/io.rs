@@ -171,12 +171,20 @@ impl Node {
     }
 
     /// The write of a commit is done.
-    pub(super) fn commit_end(&mut self, stage: &mut Stage, moment: &Moment, disk: &mut SimDisk, number: u64) {
+    pub(super) fn commit_end(
+        &mut self,
+        stage: &mut Stage,
+        moment: &Moment,
+        disk: &mut SimDisk,
+        number: u64,
+    ) {
         let mut bytes = 0;
-        let ended = self.journal.end((stage.now, number), self.shards.len(), disk, |written| {
-            bytes += written.len();
-            stage.trace.bytes(written);
-        });
+        let ended = self
+            .journal
+            .end((stage.now, number), self.shards.len(), disk, |written| {
+                bytes += written.len();
+                stage.trace.bytes(written);
+            });
         match ended {
             Ok(told) => {
                 stage.count("commits");

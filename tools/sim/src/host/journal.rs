@@ -99,7 +99,9 @@ impl Journal {
                 .is_some_and(Shard::has_followers)
         };
         let newest = self.underway.writing().last();
-        let frames = newest.into_iter().flat_map(|commit| commit.writing(has_followers));
+        let frames = newest
+            .into_iter()
+            .flat_map(|commit| commit.writing(has_followers));
         frames
             .map(|(owner, frame)| (owner, ShardInput::Writing(frame)))
             .collect()
@@ -137,7 +139,9 @@ impl Journal {
             told.extend(shards.map(|shard| (shard, ShardInput::DiskSlow(!was_slow))));
         }
         // What is written behind a failure is never reached by a replay.
-        while !self.dead && let Some(commit) = self.underway.take_durable() {
+        while !self.dead
+            && let Some(commit) = self.underway.take_durable()
+        {
             let frames = commit.complete(&mut self.ring);
             told.extend(frames.map(|(owner, frame)| (owner, ShardInput::Committed(frame))));
         }

@@ -138,7 +138,11 @@ impl Delays {
     pub(super) fn journal(&mut self, now: Mono) -> Mono {
         /// The slowest disks are far away: no write is quicker than the way there.
         const FAR_NS: (u64, u64) = (10_000_000, 1_000_000);
-        let way = if self.pace.journal_ns >= FAR_NS.0 { FAR_NS.1 } else { 0 };
+        let way = if self.pace.journal_ns >= FAR_NS.0 {
+            FAR_NS.1
+        } else {
+            0
+        };
         self.on_disk(Mono(now.0 + way), self.pace.journal_ns)
     }
 

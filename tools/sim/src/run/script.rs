@@ -151,7 +151,7 @@ impl Script {
             };
             plan.faults.extend(sickness::draw(&mut rng, &odds));
             plan.faults.sort_by_key(|fault| (fault.at, fault.seed));
-}
+        }
         if options.upgrade.has(seed.stream(Purpose::Upgrade, 0)) {
             super::upgrade::draw(seed, &odds, &mut setup, &mut plan);
         }

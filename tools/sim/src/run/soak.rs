@@ -32,11 +32,10 @@ const CALM_GAP_NS: u64 = 5 * SECOND;
 const BUSY_NS: u64 = 15 * SECOND;
 const RETURN_NS: u64 = 2 * HOUR;
 /// Faults that a process survives.
-const SURVIVED: [FaultKind; 12] = [
+const SURVIVED: [FaultKind; 11] = [
     FaultKind::SlowDisk,
     FaultKind::SlowLink,
     FaultKind::Stutter,
-    FaultKind::FullDisk,
     FaultKind::Silence,
     FaultKind::FlappingDisk,
     FaultKind::Reset,
@@ -46,8 +45,9 @@ const SURVIVED: [FaultKind; 12] = [
     FaultKind::Pause,
     FaultKind::Stall,
 ];
-/// Faults that end it. Broker 0 is spared them.
-const DEADLY: [FaultKind; 6] = [
+/// Faults that may end it. Broker 0 is spared them.
+const DEADLY: [FaultKind; 7] = [
+    FaultKind::FullDisk,
     FaultKind::Crash,
     FaultKind::Power,
     FaultKind::Restart,

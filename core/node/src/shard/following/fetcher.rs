@@ -322,7 +322,12 @@ impl Fetcher {
         self.forgotten
             .extend(followed.named_in.take().map(|_| partition));
         followed.told_behind = None;
-        for set in [&mut self.changed, &mut self.advanced, &mut self.paused, &mut self.late] {
+        for set in [
+            &mut self.changed,
+            &mut self.advanced,
+            &mut self.paused,
+            &mut self.late,
+        ] {
             set.remove(&partition);
         }
     }

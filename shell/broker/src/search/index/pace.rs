@@ -31,6 +31,7 @@ pub(super) struct Pace {
     hub: Arc<Hub>,
     journal: Arc<JournalCounters>,
     data_dir: PathBuf,
+    cores: u32,
     /// When this stint began.
     began: Instant,
     /// What clients had written at the last look.
@@ -39,10 +40,12 @@ pub(super) struct Pace {
 
 impl Pace {
     pub(super) fn new(hub: Arc<Hub>, journal: Arc<JournalCounters>, data_dir: PathBuf) -> Self {
+        let cores = thread::available_parallelism().map_or(1, usize::from);
         Self {
             hub,
             journal,
             data_dir,
+            cores: u32::try_from(cores).unwrap_or(u32::MAX),
             began: Instant::now(),
             written_bytes: 0,
         }
@@ -59,7 +62,7 @@ impl Pace {
         if worked < STINT {
             return Ok(());
         }
-        let cores = u32::from(self.hub.shard_numbers().end).clamp(1, CPU_PARTS / 2);
+        let cores = self.cores.clamp(1, CPU_PARTS / 2);
         let mut rest = (worked * (CPU_PARTS - cores) / cores).min(LONGEST_REST);
         self.check_space(0)?;
         while !rest.is_zero() && self.take_writes() {
