@@ -169,6 +169,7 @@ mod chosen {
         FoundedAboveFounder: "a cluster begins at a level that one of its founders does not know",
         RollCallSkipped: "a voter that has just started is trusted to have all entries that it had confirmed",
         SlowByItself: "a node is set aside for a slow disk although the others are as slow",
+        SilentByItself: "a node counts as silent although the others are too",
         OneWitnessSuffices: "a node is set aside on the word of one other node",
         AsideBelowTwoCopies: "a node that is set aside leaves an ISR of two",
         AsideLeavesOneCopy: "with `min.insync.replicas=1`, a leader goes on alone while a slow replica is set aside",

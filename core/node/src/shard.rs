@@ -398,6 +398,7 @@ impl Shard {
             }
             ShardInput::Flush => {
                 self.flushing = true;
+                self.following.is_stopping = true;
                 self.stop_transactions();
                 self.stop_errands(out);
                 self.maintenance.stop_cleanup();

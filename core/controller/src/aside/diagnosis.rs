@@ -7,6 +7,8 @@ use super::readings::{ANSWER_FLOOR_US, DISK_FLOOR_US, PeerReading, Readings};
 
 /// A disk that takes this much, and twice as much as another, is not compared with that one: it is busy.
 const BUSY_BYTES_PER_S: u64 = 10 << 20;
+/// A slow node takes so many times as long as the others.
+const SLOWER_TIMES: u32 = 5;
 
 /// What is wrong with a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,48 +18,33 @@ pub(super) struct Finding {
     pub(super) others_us: u32,
 }
 
-/// What counts as slow.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Bar {
-    /// For a verdict.
-    High,
-    /// For a node that is aside. One that is nearly slow enough for a verdict would come and go.
-    Low,
-}
-
-impl Bar {
-    const fn is_slower(self, own_us: u32, other_us: u32, floor_us: u32) -> bool {
-        let (floor_us, times) = match self {
-            Self::High => (floor_us, 5),
-            Self::Low => (floor_us / 2, 3),
-        };
-        own_us >= floor_us && own_us / times >= other_us
-    }
+const fn is_slower(own_us: u32, other_us: u32, floor_us: u32) -> bool {
+    own_us >= floor_us && own_us / SLOWER_TIMES >= other_us
 }
 
 /// What the recent readings of the live brokers say of one of them.
-pub(super) fn diagnose(node_id: NodeId, all: &[(NodeId, &Readings)], bar: Bar) -> Option<Finding> {
+pub(super) fn diagnose(
+    node_id: NodeId,
+    all: &[(NodeId, &Readings)],
+    is_aside: bool,
+) -> Option<Finding> {
     let own = all.iter().find(|(id, _)| *id == node_id);
     let others = all.iter().filter(|(id, _)| *id != node_id).map(|it| it.1);
     let witnesses: Vec<_> = (others.clone())
         .filter_map(|it| Some((it, it.of(node_id)?)))
         .collect();
-    own.and_then(|(_, own)| slow_disk(own, others, bar))
-        .or_else(|| slow_answers(&witnesses, bar))
-        .or_else(|| silent(&witnesses, bar))
+    own.and_then(|(_, own)| slow_disk(own, others))
+        .or_else(|| slow_answers(&witnesses))
+        .or_else(|| silent(&witnesses, is_aside))
 }
 
 /// Most nodes that write must be much quicker. The slow one counts, so one other node is not enough.
-fn slow_disk<'a>(
-    own: &Readings,
-    others: impl Iterator<Item = &'a Readings>,
-    bar: Bar,
-) -> Option<Finding> {
+fn slow_disk<'a>(own: &Readings, others: impl Iterator<Item = &'a Readings>) -> Option<Finding> {
     let own_us = own.disk?.least_us;
     let is_quicker = |other_us, bytes_per_s| {
         let is_busier = own.bytes_per_s >= BUSY_BYTES_PER_S && own.bytes_per_s / 2 > bytes_per_s;
         let other_us = if mutant!(SlowByItself) { 0 } else { other_us };
-        !is_busier && bar.is_slower(own_us, other_us, DISK_FLOOR_US)
+        !is_busier && is_slower(own_us, other_us, DISK_FLOOR_US)
     };
     let compared = others.filter_map(|it| {
         let other_us = it.disk?.most_us;
@@ -71,13 +58,12 @@ fn slow_disk<'a>(
 }
 
 /// A witness counts itself among the quick. One that is slow itself finds all others slow, and accuses nobody.
-fn slow_answers(witnesses: &[(&Readings, &PeerReading)], bar: Bar) -> Option<Finding> {
+fn slow_answers(witnesses: &[(&Readings, &PeerReading)]) -> Option<Finding> {
     let accusations = witnesses.iter().map(|(readings, accused)| {
         let own_us = accused.answers.least_us;
         let compared = readings.peers.iter().map(|it| {
             let other_us = it.answers.most_us;
-            bar.is_slower(own_us, other_us, ANSWER_FLOOR_US)
-                .then_some(other_us)
+            is_slower(own_us, other_us, ANSWER_FLOOR_US).then_some(other_us)
         });
         let others_us = most_of(compared.chain([Some(0)]))?.into_iter().max()?;
         Some((own_us, others_us))
@@ -86,8 +72,8 @@ fn slow_answers(witnesses: &[(&Readings, &PeerReading)], bar: Bar) -> Option<Fin
 }
 
 /// A node that is aside holds nobody back, and is still not well.
-fn silent(witnesses: &[(&Readings, &PeerReading)], bar: Bar) -> Option<Finding> {
-    let does_harm = bar == Bar::Low || witnesses.iter().any(|(_, it)| it.holds_back);
+fn silent(witnesses: &[(&Readings, &PeerReading)], is_aside: bool) -> Option<Finding> {
+    let does_harm = is_aside || witnesses.iter().any(|(_, it)| it.holds_back);
     let accusations = witnesses.iter().map(|(readings, accused)| {
         let others = readings.peers.iter().filter(|it| !it.is_silent);
         let others_us = others.map(|it| it.answers.most_us).max();

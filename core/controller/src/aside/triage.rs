@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use chronik_model::{Level, Mono, NodeId, Now, mutant};
 
-use super::diagnosis::{Bar, Finding, diagnose};
+use super::diagnosis::{Finding, diagnose};
 use super::{Aside, Readings, Sickness};
 use crate::image::MetadataImage;
 
@@ -81,7 +81,7 @@ impl Triage {
             let found = match is_full {
                 true => is_settled.then_some(FULL),
                 false => is_alarm
-                    .then(|| diagnose(node_id, &fresh, Bar::High))
+                    .then(|| diagnose(node_id, &fresh, image.aside(node_id).is_some()))
                     .flatten(),
             };
             let Some(aside) = image.aside(node_id) else {
@@ -90,7 +90,7 @@ impl Triage {
                 continue;
             };
             let unwell_at = self.unwell_at.entry(node_id).or_insert(now.mono);
-            if is_full || diagnose(node_id, &fresh, Bar::Low).is_some() {
+            if is_full || found.is_some() {
                 *unwell_at = now.mono;
             }
             let news = found.filter(|it| corrects(it.sickness, aside.sickness));

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use chronik_controller::{PeerReading, Readings, Waits};
-use chronik_model::NodeId;
+use chronik_model::{NodeId, mutant};
 
 use crate::messages::ShardId;
 use crate::shard::micros;
@@ -32,8 +32,8 @@ const LASTING_ANSWERS: usize = 8;
 const TICKS_PER_ANSWER: u32 = 3;
 /// A node is silent once a ping is unanswered at so many ticks. Shards are asked about it one tick earlier.
 const SILENT_TICKS: u32 = 3;
-/// It must also have been silent for so many times this broker's own longest pause.
-const SILENT_PAUSES: u32 = 5;
+/// It must also have been silent for so many times this broker's own longest pause, and the longest answer of most others.
+const SILENT_TIMES: u32 = 5;
 /// Another broker's word that records wait for a node counts for so many ticks.
 const COMPLAINT_TICKS: u64 = 10;
 
@@ -147,14 +147,26 @@ impl Observer {
                     peer.holds_back = false;
                 }
             }
-            peer.is_silent = peer.awaited_ticks >= SILENT_TICKS
-                && peer.awaited >= self.longest_pause() * SILENT_PAUSES;
             self.peers.insert(node_id, peer);
         }
+        self.find_silent();
         let peers = self.peers.iter();
         let doubtful =
             peers.filter(|(_, it)| it.awaited_ticks >= SILENT_TICKS - 1 && !it.holds_back);
         doubtful.map(|(node_id, _)| *node_id).collect()
+    }
+
+    /// Silence is relative too: a broker that hears nobody, or everybody late, accuses nobody.
+    fn find_silent(&mut self) {
+        let (tick, pause) = (self.tick, self.longest_pause());
+        let longest = |it: &Peer| it.awaited.max(it.answers.longest(tick)).max(pause);
+        let all: Vec<Duration> = self.peers.values().map(longest).chain([pause]).collect();
+        for peer in self.peers.values_mut() {
+            let quick = all.iter().filter(|it| **it * SILENT_TIMES <= peer.awaited);
+            // Most of the others, of which this broker is one.
+            let stands_out = quick.count() * 2 >= all.len() || mutant!(SilentByItself);
+            peer.is_silent = peer.awaited_ticks >= SILENT_TICKS && stands_out;
+        }
     }
 
     /// Whether the readings of this tick are to leave at once.

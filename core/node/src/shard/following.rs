@@ -39,6 +39,8 @@ const MAX_AHEAD_BYTES: usize = 1 << 20;
 pub(super) struct Following {
     fetchers: BTreeMap<NodeId, Fetcher>,
     pub(super) is_disk_slow: bool,
+    /// Nothing more is fetched: a store that goes on copying is never all written back.
+    pub(super) is_stopping: bool,
 }
 
 impl Following {
@@ -106,8 +108,7 @@ impl Shard {
             && self.store.open_bytes() < MAX_AHEAD_BYTES;
         for (to, fetcher) in &mut self.following.fetchers {
             fetcher.pass_time(now.mono);
-            // A store that goes on copying is never all written back.
-            if !has_room || self.flushing || self.store.offline().is_some() {
+            if !has_room || self.following.is_stopping || self.store.offline().is_some() {
                 continue;
             }
             let position = |followed: &Followed| position(&self.store, followed);

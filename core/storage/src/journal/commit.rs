@@ -39,12 +39,6 @@ impl Waiting {
         self.owners.contains(&owner)
     }
 
-    /// Size of all frames.
-    #[must_use]
-    pub fn bytes(&self) -> usize {
-        self.frames.iter().map(|frame| frame.bytes.len()).sum()
-    }
-
     /// Record batches in all frames.
     #[must_use]
     pub fn batches(&self) -> u64 {

@@ -156,3 +156,6 @@ impl Pace {
         (self.is_slow && self.single_until <= now).then(|| (self.alone / shares).max(LEAST_SPACING))
     }
 }
+
+#[cfg(test)]
+mod tests;

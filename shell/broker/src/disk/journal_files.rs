@@ -106,7 +106,7 @@ impl JournalFiles {
     }
 
     /// The file of a write that another thread is to make; `None` if it is written through the page cache. Of two syncs at
-    /// once only one would hear of an error.
+    /// once only one would hear of an error. Also `None` for the first write of a file, which shows whether it takes direct ones.
     ///
     /// # Errors
     /// The file can not be opened.
@@ -114,8 +114,8 @@ impl JournalFiles {
         self.claim(write)?;
         let opened = opened(&mut self.files, &mut self.ring, write.file);
         match opened.map_err(|error| disk_error(&ring_path(write.file), &error))? {
-            RingFile::Direct(file) => Ok(Some(Arc::clone(file))),
-            RingFile::Buffered(_) => Ok(None),
+            RingFile::Direct(file) if write.position > 0 => Ok(Some(Arc::clone(file))),
+            RingFile::Direct(_) | RingFile::Buffered(_) => Ok(None),
         }
     }
 

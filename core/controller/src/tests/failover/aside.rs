@@ -291,11 +291,11 @@ fn nothing_moves_when_all_disks_fill_and_empty_together() {
 fn a_node_returns_after_its_probation_and_leads_once_it_is_in_sync() {
     let mut bench = Bench::new();
     bench.measures(1_000, &disks(&[100, 1, 1]));
-    // Not slow enough for a verdict, and not well.
-    bench.measures(20_000, &disks(&[20, 1, 1]));
-    bench.measures(9_500, &disks(&[1, 1, 1]));
+    bench.measures(20_000, &disks(&[30, 1, 1]));
+    // What would not have set it aside does not keep it there.
+    bench.measures(9_500, &disks(&[20, 1, 1]));
     assert!(bench.keeps_out(1));
-    bench.measures(8_000, &disks(&[1, 1, 1]));
+    bench.measures(8_000, &disks(&[20, 1, 1]));
     assert!(!bench.keeps_out(1));
     bench.reports(2, bench.isr(&[1, 3]));
     bench.measures(2_000, &disks(&[1, 1, 1]));

@@ -1,6 +1,7 @@
 //! The last samples of a time that varies, one for each tick that had any.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use chronik_controller::Waits;
 
@@ -24,6 +25,12 @@ impl Series {
     pub(super) fn add(&mut self, tick: u64, time_us: u32) {
         self.samples.truncate(KEPT - 1);
         self.samples.push_front((tick, time_us));
+    }
+
+    /// The longest time of the last two seconds.
+    pub(super) fn longest(&self, tick: u64) -> Duration {
+        let fresh = self.samples.iter().filter(|it| tick - it.0 < FRESH_TICKS);
+        Duration::from_micros(fresh.map(|it| it.1).max().unwrap_or(0).into())
     }
 
     /// What is known at this tick. A time has lasted if `lasting` samples reach it.

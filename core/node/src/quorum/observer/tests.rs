@@ -99,3 +99,25 @@ fn a_broker_that_stands_still_itself_finds_nobody_quick_or_silent() {
     });
     assert_eq!(is_silent, [false, false, false, false, true]);
 }
+
+#[test]
+fn a_node_is_silent_only_beside_one_that_answers_much_sooner() {
+    let observer = &mut Observer::default();
+    let mut silent = |waited, third| {
+        observer.tick(Duration::ZERO, true);
+        observer.hear([(OTHER, Echo::Awaited(ms(waited))), (NodeId(3), third)].into_iter());
+        let peers = observer.readings().peers;
+        peers.iter().filter(|it| it.is_silent).count()
+    };
+    for waited in [100, 200, 300, 400] {
+        assert_eq!(silent(waited, Echo::Awaited(ms(waited))), 0);
+    }
+    assert_eq!(silent(500, Echo::Answered(ms(450))), 0);
+    let later = [600, 700, 800, 900, 2_250].map(|waited| silent(waited, Echo::Answered(ms(1))));
+    assert_eq!(later, [0, 0, 0, 0, 1]);
+}
+
+chronik_model::killed_by!(
+    SilentByItself,
+    a_node_is_silent_only_beside_one_that_answers_much_sooner
+);

@@ -40,6 +40,8 @@ pub enum Case {
     AllSlow,
     /// All processes stutter, each at other times.
     BusyMachine,
+    /// No byte passes anywhere for 350 to 750 ms.
+    Hiccup,
     /// All disks are full.
     AllFull,
     /// One slow disk, and `chronik.slow.node.detection.enable` is false.
@@ -151,6 +153,13 @@ impl Case {
                 }
                 (faults, Vec::new())
             }
+            Self::Hiccup => {
+                let (mut faults, ms) = (each(FaultKind::Silence), 350 + rng.below(400));
+                for fault in &mut faults {
+                    fault.lasts_ns = ms * (SECOND / 1_000);
+                }
+                (faults, Vec::new())
+            }
             Self::AllFull => (each(FaultKind::FullDisk), Vec::new()),
             Self::KeyOff | Self::LevelZero => {
                 (vec![fault(victim, FaultKind::SlowDisk)], Vec::new())
@@ -172,6 +181,7 @@ impl Case {
             | Self::MinIsrOfThree
             | Self::AllSlow
             | Self::BusyMachine
+            | Self::Hiccup
             | Self::AllFull
             | Self::KeyOff
             | Self::LevelZero
