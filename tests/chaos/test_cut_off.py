@@ -29,7 +29,9 @@ def run_case(folder: Path, case: str) -> dict[str, dict[str, float]]:
     path = os.pathsep.join(str(REPOSITORY / "tests" / name) for name in (".", "cluster", "crash"))
     command = ["unshare", "--net", "--mount", sys.executable, "-m", "chaos.cut_off", str(folder), case]
     env = os.environ | {"PYTHONPATH": path, "CHRONIK_SERVER": str(server_binary())}
-    done = subprocess.run(command, capture_output=True, text=True, env=env, timeout=DEADLINE_S, preexec_fn=die_with_parent)
+    done = subprocess.run(
+        command, capture_output=True, text=True, env=env, timeout=DEADLINE_S, preexec_fn=die_with_parent
+    )
     assert done.returncode == 0, done.stdout + done.stderr
     print(done.stdout)
     return json.loads(done.stdout.splitlines()[-1])
