@@ -121,6 +121,17 @@ pub struct SnapshotWritten {
     pub durable: bool,
 }
 
+impl SnapshotWritten {
+    const fn input(&self) -> ControllerInput {
+        let index = self.id.index;
+        if self.durable {
+            ControllerInput::SnapshotPersisted { index }
+        } else {
+            ControllerInput::SnapshotFailed { index }
+        }
+    }
+}
+
 /// See the module.
 #[derive(Debug)]
 pub struct Quorum {
@@ -284,15 +295,7 @@ impl Quorum {
             QuorumInput::Persisted(sequence) => {
                 self.tell(now, ControllerInput::Persisted { sequence });
             }
-            QuorumInput::Snapshot(SnapshotWritten { id, durable }) => {
-                let index = id.index;
-                let written = if durable {
-                    ControllerInput::SnapshotPersisted { index }
-                } else {
-                    ControllerInput::SnapshotFailed { index }
-                };
-                self.tell(now, written);
-            }
+            QuorumInput::Snapshot(written) => self.tell(now, written.input()),
             QuorumInput::Tick => {
                 self.tell(now, ControllerInput::Due);
                 self.retry_mark(now, out);

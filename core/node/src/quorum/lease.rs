@@ -97,7 +97,7 @@ impl Lease {
         pings.sort_unstable();
         // The oldest so many are the smallest majority that could decide without this node.
         let in_touch = pings.get(voters.len() / 2);
-        let length = timeout - timeout / MARGIN_PARTS;
+        let length = timeout.saturating_sub(timeout / MARGIN_PARTS);
         Some(in_touch.map_or(Mono::MAX, |at| self.heartbeat.min(*at) + length))
     }
 

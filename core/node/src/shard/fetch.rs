@@ -108,9 +108,7 @@ struct ColdFetch {
 
 impl Shard {
     pub(super) fn fetch(&mut self, now: Now, mut fetch: FetchParts, out: &mut ShardOutputs) {
-        if let Some(follower) = fetch.replica {
-            self.note_attendance(now, follower, fetch.ticket);
-        }
+        self.note_attendance(now, &fetch);
         let is_muted = fetch.session.as_ref().is_some_and(|it| it.is_muted);
         let fed = self.feeds.begin_round(&mut fetch);
         let fetch_id = self.cold.ticket();

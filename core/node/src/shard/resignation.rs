@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Now, TopicPartition, mutant};
+use chronik_model::{ErrorCode, Mono, NodeId, Now, TopicPartition, mutant};
 use chronik_storage::LogSlot;
 
 use super::{Shard, ShardOutputs};
-use crate::messages::Ticket;
+use crate::messages::{FetchParts, Ticket};
 use crate::quorum::QuorumInput;
 use crate::view::{ClusterView, Heirs};
 use crate::wiring::Message;
@@ -123,16 +123,14 @@ impl Shard {
         self.review_lease(now, false, out);
     }
 
-    /// A follower's Fetch is read.
-    pub(super) fn note_attendance(
-        &mut self,
-        now: Now,
-        (node_id, epoch): (NodeId, BrokerEpoch),
-        ticket: Ticket,
-    ) {
+    /// A Fetch is read, which may be a follower's.
+    pub(super) fn note_attendance(&mut self, now: Now, fetch: &FetchParts) {
+        let Some((node_id, epoch)) = fetch.replica else {
+            return;
+        };
         let view = self.view.as_ref();
         if view.is_some_and(|view| view.image.live_epoch(node_id) == Some(epoch)) {
-            self.resignations.fetched(now.mono, node_id, ticket);
+            self.resignations.fetched(now.mono, node_id, fetch.ticket);
         }
     }
 

@@ -66,11 +66,7 @@ impl Host {
                     stage.watch.out_of_touch(stage.now, self.id, until);
                 }
             }
-            FaultKind::Clock => {
-                let most = u64::try_from(2 * HOUR_MS).unwrap_or(0);
-                let leap = i64::try_from(rng.below(most)).unwrap_or(0) - HOUR_MS;
-                self.clocks.leap(leap);
-            }
+            FaultKind::Clock => self.leap_clock(&mut rng),
             FaultKind::Restart => return self.stop(stage),
             FaultKind::Wipe => {
                 self.die(stage, true, fault.lasts_ns, &mut rng);
@@ -92,6 +88,13 @@ impl Host {
             | FaultKind::FlappingDisk => self.sicken(stage, &fault, number),
         }
         true
+    }
+
+    /// By up to an hour, in either direction.
+    fn leap_clock(&mut self, rng: &mut Rng) {
+        let most = u64::try_from(2 * HOUR_MS).unwrap_or(0);
+        let leap = i64::try_from(rng.below(most)).unwrap_or(0) - HOUR_MS;
+        self.clocks.leap(leap);
     }
 
     /// The broker gets an empty disk.
