@@ -137,7 +137,7 @@ impl Leader {
             part: 0,
             partition,
             offset: Offset(offset),
-            durable_end: Offset(offset),
+            durable_end: None,
             current_leader_epoch: self.view.image.partition(partition).unwrap().leader_epoch,
             last_fetched_epoch: LeaderEpoch::NONE,
             log_start: Offset::ZERO,
