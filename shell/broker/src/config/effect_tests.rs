@@ -109,6 +109,7 @@ fn names_in_code() -> BTreeSet<String> {
     for file in [
         "core/controller/src/image.rs",
         "core/node/src/api/tokens.rs",
+        "core/node/src/config_validator.rs",
         "core/security/src/tls/settings.rs",
         "core/node/src/shard/throttle.rs",
     ] {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::cluster::{Cluster, Layout, Product};
 use super::faults::Fault;
 use super::network::{Network, ROUND_TRIP};
-use super::workloads::{ALL_LOADS, Kind, Rig, Victim, Workload};
+use super::workloads::{ALL_LOADS, Kind, PACED, Rig, Victim, Workload};
 use super::{NODES, troubles};
 use crate::race::bench::Bench;
 use crate::race::filler::Filler;
@@ -223,7 +223,9 @@ impl<'a> Life<'a> {
         let pids = cluster.pids();
         pids.iter().copied().for_each(process::forget_peak);
         let before: Vec<_> = pids.iter().copied().map(Counters::of).collect();
-        let settle = self.options.lengths().settle.as_millis();
+        // A Kafka that waits for slow disks would spend the whole run on the records of the warm-up.
+        let is_behind = self.product == Product::Kafka && args == PACED;
+        let settle = self.options.lengths().settle.as_millis() * u128::from(!is_behind);
         let args = format!("{args} --warmup {settle}ms -d {}ms", length.as_millis());
         let figures = self.bench(cluster).run(topic, &args, RUN_DEADLINE)?;
         // With acks=1 the followers may still be copying. That work counts here, and must not disturb the next run.

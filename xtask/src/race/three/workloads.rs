@@ -170,7 +170,7 @@ const STEADY_WIDE: Kind = Steady("--rate 5000 -s 1000 -c 5000 --pipeline 30 --ac
 /// The command of the soak, without its length and its topic.
 const SOAK: &str = "--message-count 0 --acks -1 --concurrency 64";
 const ALONE: &str = "-c 1 --acks all";
-const PACED: &str = "--rate 2000 -c 256 --acks all";
+pub(super) const PACED: &str = "--rate 2000 -c 256 --acks all";
 
 /// Latencies come before large batches, which leave the disk busy. Topics stay, so the widest are the last of their
 /// rig. A JVM comes back cold, so what ends one is last too.

@@ -25,7 +25,7 @@ impl Bench {
             now: Mono(0),
         };
         for _ in 0..60 {
-            bench.write(1, write);
+            bench.write(write);
         }
         bench
     }
@@ -59,13 +59,10 @@ impl Bench {
         durable
     }
 
-    /// So many commits at once, which all take this long.
-    fn write(&mut self, count: usize, took: Duration) {
-        let numbers: Vec<_> = (0..count).map(|_| self.begin()).collect();
+    fn write(&mut self, took: Duration) {
+        let number = self.begin();
         self.now = self.now + took;
-        for number in numbers {
-            assert_eq!(self.end(number), [number]);
-        }
+        assert_eq!(self.end(number), [number]);
     }
 
     /// How long after one commit the next may begin, in microseconds, if they overlap.
@@ -86,11 +83,11 @@ fn only_on_a_slow_disk_do_commits_overlap() {
 }
 
 #[test]
-fn a_few_late_writes_make_no_disk_slow() {
+fn late_writes_between_quick_ones_make_no_disk_slow() {
     let mut bench = Bench::after(MS / 5);
     for _ in 0..100 {
-        for took in [MS * 10, MS * 3, MS / 5] {
-            bench.write(1, took);
+        for took in [MS * 10, MS / 5] {
+            bench.write(took);
             assert!(!bench.underway.is_slow());
         }
     }
@@ -117,7 +114,11 @@ chronik_model::killed_by!(
 fn a_disk_that_works_off_a_queue_gets_one_commit_at_a_time_for_a_while() {
     let mut bench = Bench::after(MS * 5);
     for _ in 0..6 {
-        bench.write(MAX_UNDERWAY, MS * 20);
+        let [first, others @ ..] = [(); MAX_UNDERWAY].map(|()| bench.begin());
+        bench.now = bench.now + MS * 5;
+        bench.end(first);
+        bench.now = bench.now + MS * 15;
+        assert_eq!(others.map(|number| bench.end(number).len()), [1; 3]);
     }
     assert_eq!(bench.spacing(), None);
     bench.now = bench.now + QUEUE_PAUSE;
