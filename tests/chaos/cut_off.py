@@ -1,9 +1,10 @@
 """Cuts nodes off from each other under real clients, and prints as JSON when each client went on. Needs root.
 
-    unshare --net --mount python -m chaos.cut_off FOLDER follower|controller|quorum
+    unshare --net --mount python -m chaos.cut_off FOLDER follower|controller|quorum|validation
 
 `follower` and `controller` say which role the cut-off leader has in the quorum. With `quorum` no node reaches the
-Raft port of another, and replication goes on. Clients reach every node throughout.
+Raft port of another, and replication goes on. With `validation` the only client is chronik-bench, which reads back
+while the old leader is still cut off. Clients reach every node throughout.
 """
 
 import functools
@@ -17,6 +18,7 @@ from collections import defaultdict
 from contextlib import ExitStack
 from pathlib import Path
 
+from benching import Bench, wait_for_records
 from clusters import Cluster
 from confluent_kafka.admin import NewTopic
 from nodes import PATIENCE_S
@@ -79,6 +81,17 @@ def judge(said: list[tuple[float, str]], cut: float, stored: set[str]) -> dict[s
     return {name: round(figure, 2) for name, figure in figures.items()}
 
 
+def validate(root: Path, leader: Machine, pairs: list[tuple[Machine, Machine]]) -> dict[str, int]:
+    """The verdict of a run that knows only the leader's address."""
+    lines, result = root / "seconds.csv", root / "result.json"
+    load = f"--topic {TOPIC} -d {CUT_S:g}s --rate 100 --acks all --idempotent --validate".split()
+    bench = Bench("-b", leader.bootstrap, *load, "--csv", lines, "--json", result)
+    wait_for_records(lines)
+    with dropping(pairs):
+        bench.wait().expect(0)
+    return json.loads(result.read_text())["validation"]
+
+
 def main(root: Path, case: str) -> None:
     machines, clients = make_machines(root), Clients()
     cluster = Cluster(list(machines))
@@ -95,11 +108,14 @@ def main(root: Path, case: str) -> None:
         others = [one for one in machines if one is not leader]
         cluster.create(NewTopic(TOPIC, 1, replica_assignment=[[one.node_id for one in (leader, *others)]]))
         cluster.wait_healed(TOPIC)
+        pairs = [pair for pair in itertools.permutations(machines, 2) if case == "quorum" or leader in pair]
+        if case == "validation":
+            print(json.dumps({"chronik-bench": validate(root, leader, pairs)}))
+            return
         with ExitStack() as running:
             for library in COMMANDS:
                 clients.start(running, library, [cluster.bootstrap, TOPIC, group_at(cluster, leader, library)])
             clients.wait_past(time.monotonic())
-            pairs = [pair for pair in itertools.permutations(machines, 2) if case == "quorum" or leader in pair]
             with dropping(pairs, "raft" if case == "quorum" else None):
                 cut = time.monotonic()
                 wait_until("the end of the cut", 2 * CUT_S, lambda: time.monotonic() > cut + CUT_S)

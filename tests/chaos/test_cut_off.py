@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from benching import bench_binary
 from disks import make_disk
 
 from clients.harness import REPOSITORY, die_with_parent, server_binary
@@ -26,9 +27,10 @@ def run_case(folder: Path, case: str) -> dict[str, dict[str, float]]:
     probe = "ip link add name one type veth peer name two && ip rule add from 10.77.1.2 blackhole"
     if subprocess.run(["unshare", "--net", "--mount", "sh", "-c", probe]).returncode:
         pytest.skip("NOT TESTED: chaos needs network namespaces with veth and routing rules")
-    path = os.pathsep.join(str(REPOSITORY / "tests" / name) for name in (".", "cluster", "crash"))
+    path = os.pathsep.join(str(REPOSITORY / "tests" / name) for name in (".", "bench_tool", "cluster", "crash"))
     command = ["unshare", "--net", "--mount", sys.executable, "-m", "chaos.cut_off", str(folder), case]
-    env = os.environ | {"PYTHONPATH": path, "CHRONIK_SERVER": str(server_binary())}
+    programs = {"CHRONIK_SERVER": str(server_binary()), "CHRONIK_BENCH": str(bench_binary())}
+    env = os.environ | programs | {"PYTHONPATH": path}
     done = subprocess.run(
         command, capture_output=True, text=True, env=env, timeout=DEADLINE_S, preexec_fn=die_with_parent
     )
@@ -49,3 +51,8 @@ def test_a_leader_without_a_controller_serves_while_its_followers_fetch(tmp_path
     for client, figures in run_case(tmp_path, "quorum").items():
         assert figures["lost"] == 0, client
         assert figures["stall"] < 1, client
+
+
+def test_validation_does_not_stop_at_the_end_that_a_leader_names_which_is_cut_off(tmp_path: Path):
+    verdict = run_case(tmp_path, "validation")["chronik-bench"]
+    assert verdict["read"] == verdict["acknowledged"] > 0

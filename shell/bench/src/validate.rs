@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use chronik_cli::{Acks, CliError, Client, EARLIEST, LATEST, Target, list_offset, wire_name};
+use chronik_cli::{Acks, CliError, Client, EARLIEST, LATEST, Target, fetch_request, list_offset};
 use chronik_model::batch::{BatchError, BatchView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
-use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use chronik_protocol::messages::{BrokerId, FetchRequest, FetchResponse};
+use chronik_protocol::messages::FetchResponse;
 use serde::Serialize;
 
 use crate::args::Plan;
@@ -191,14 +190,35 @@ impl<'a> ReadBack<'a> {
         loop {
             self.catch_up(&mut client, interrupt)?;
             let verdict = self.ledger.verdict(sent);
-            if began.elapsed() >= patience || verdict.lost == 0 {
+            if verdict.lost == 0 {
                 return Ok(verdict);
+            }
+            match self.ask_behind_the_ends(&mut client) {
+                Ok(()) if began.elapsed() >= patience => return Ok(verdict),
+                Err(failure) if began.elapsed() >= self.plan.args.timeout => return Err(failure),
+                Ok(()) => {}
+                Err(_) => client.forget_topic(&self.plan.args.topic),
             }
             if interrupt.load(Ordering::Relaxed) {
                 return Err(Failure::Interrupted);
             }
             std::thread::sleep(LOOK_AGAIN);
         }
+    }
+
+    /// A leader that is cut off names the end of its own log. Only a Fetch from there tells that another may lead.
+    fn ask_behind_the_ends(&self, client: &mut Client) -> Result<(), Failure> {
+        let topic = &self.plan.args.topic;
+        for &(index, next) in &self.positions {
+            let leader = client.leader(topic, index)?;
+            let request = fetch_request(topic, [(index, next)], 1, Duration::ZERO);
+            let code = error_of(&client.call(Target::Broker(leader), &request)?);
+            if chronik_cli::is_transient(code) {
+                let what = format!("confirm the end of {topic} [{}]", index.0);
+                return Err(CliError::refused(what, code, None).into());
+            }
+        }
+        Ok(())
     }
 
     /// Reads each partition to the end that it has now.
@@ -221,6 +241,12 @@ impl<'a> ReadBack<'a> {
     }
 }
 
+/// The error code of the one partition.
+fn error_of(answer: &FetchResponse) -> i16 {
+    let partition = answer.responses.iter().flat_map(|t| &t.partitions).next();
+    partition.map_or(answer.error_code, |partition| partition.error_code)
+}
+
 struct PartitionReader<'a> {
     interrupt: &'a AtomicBool,
     client: &'a mut Client,
@@ -240,7 +266,8 @@ impl PartitionReader<'_> {
                 return Err(Failure::Interrupted);
             }
             let leader = self.client.leader(self.topic, self.index)?;
-            let answer = self.client.call(Target::Broker(leader), &self.request());
+            let request = fetch_request(self.topic, [(self.index, self.next)], FETCH_BYTES, WAIT);
+            let answer = self.client.call(Target::Broker(leader), &request);
             let before = self.next;
             match answer {
                 Ok(answer) => self.take(&answer, ledger)?,
@@ -265,27 +292,9 @@ impl PartitionReader<'_> {
         std::thread::sleep(PAUSE);
     }
 
-    fn request(&self) -> FetchRequest {
-        let mut partition = FetchPartition::default();
-        partition.partition = self.index.0;
-        partition.fetch_offset = self.next.0;
-        partition.partition_max_bytes = FETCH_BYTES;
-        let mut topic = FetchTopic::default();
-        topic.topic = wire_name(self.topic);
-        topic.partitions = vec![partition];
-        let mut request = FetchRequest::default();
-        request.replica_id = BrokerId(-1);
-        request.max_wait_ms = WAIT_MS;
-        request.min_bytes = 1;
-        request.max_bytes = FETCH_BYTES;
-        request.session_epoch = NO_SESSION;
-        request.topics = vec![topic];
-        request
-    }
-
     fn take(&mut self, answer: &FetchResponse, ledger: &mut Ledger) -> Result<(), Failure> {
         let partition = answer.responses.iter().flat_map(|t| &t.partitions).next();
-        let code = partition.map_or(answer.error_code, |partition| partition.error_code);
+        let code = error_of(answer);
         match ErrorCode::from_code(code) {
             Some(ErrorCode::None) => {}
             Some(ErrorCode::OffsetOutOfRange) => return self.skip_deleted(),
@@ -344,8 +353,7 @@ impl PartitionReader<'_> {
 /// Lost records that are named.
 const NAMED: usize = 5;
 const FETCH_BYTES: i32 = 8 << 20;
-const WAIT_MS: i32 = 500;
-const NO_SESSION: i32 = -1;
+const WAIT: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(50);
 /// Between two looks for new records.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);

@@ -31,6 +31,10 @@ pub struct Client {
     brokers: BTreeMap<NodeId, BrokerAddress>,
     controller: Option<NodeId>,
     topics: BTreeMap<TopicName, Topic>,
+    /// The broker that has answered the last request, if that was meant for it alone.
+    answered_last: Option<NodeId>,
+    /// Who gets the next Metadata. A leader that is cut off names its heir only on a connection that it has refused.
+    refused_by: Option<NodeId>,
 }
 
 /// Who must answer a request.
@@ -101,6 +105,8 @@ impl Client {
             connections: BTreeMap::new(),
             brokers: BTreeMap::new(),
             controller: None,
+            answered_last: None,
+            refused_by: None,
             topics: BTreeMap::new(),
         }
     }
@@ -145,9 +151,12 @@ impl Client {
         request: &A,
         timeout: Duration,
     ) -> Result<A::Response, CliError> {
+        self.answered_last = None;
         let answer = self.connection(target)?.call(request, timeout);
         if answer.is_err() {
             self.disconnect(target);
+        } else if let Target::Broker(node) = target {
+            self.answered_last = Some(node);
         }
         answer
     }
@@ -281,6 +290,7 @@ impl Client {
     /// Makes the next look at this topic ask the cluster: its leaders have moved.
     pub fn forget_topic(&mut self, name: &TopicName) {
         self.topics.remove(name);
+        self.refused_by = self.answered_last;
     }
 
     /// Makes the next administrative request look for the controller.
@@ -300,7 +310,10 @@ impl Client {
             vec![topic]
         });
         request.allow_auto_topic_creation = if_missing == IfMissing::Create;
-        let answer = self.ask_any(&request)?;
+        let first = self.refused_by.take();
+        let told = first.and_then(|node| self.call(Target::Broker(node), &request).ok());
+        self.answered_last = None;
+        let answer = told.map_or_else(|| self.ask_any(&request), Ok)?;
         self.learn_brokers(&answer);
         Ok(answer)
     }
