@@ -76,7 +76,7 @@ def read_snapshot(place: Path, number: int) -> dict:
 
 
 def write_snapshot(place: Path, snapshot: dict) -> None:
-    """As docs/formats/backup.md describes it."""
+    """As docs/internals/formats/backup.md describes it."""
     body = json.dumps(snapshot)
     text = f'{{"sha256":"{hashlib.sha256(body.encode()).hexdigest()}","snapshot":{body}}}\n'
     snapshot_path(place, snapshot["number"]).write_text(text)

@@ -1,4 +1,4 @@
-"""Writes docs/compatibility.md from the suites' results: python -m clients.compatibility [--check | --rolling]
+"""Writes docs/reference/compatibility.md from the suites' results: python -m clients.compatibility [--check | --rolling]
 
 With --rolling only the part about three nodes is written, and otherwise only the rest.
 With --check nothing is written: it fails when the committed page does not speak of exactly the suites there are.
@@ -12,7 +12,7 @@ from clients import rolling_page, suites
 from clients.harness import REPOSITORY
 from clients.suites import CHECKS, FAIL, IN_DEPTH, PASS, SKIP, SUITES_IN_DEPTH, Outcome
 
-PAGE = REPOSITORY / "docs/compatibility.md"
+PAGE = REPOSITORY / "docs/reference/compatibility.md"
 MARKS = {PASS: "yes", FAIL: "**no**", SKIP: "-"}
 # A table of more columns than this is hard to read.
 COLUMNS = 6

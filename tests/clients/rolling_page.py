@@ -1,4 +1,4 @@
-"""The part of docs/compatibility.md about three nodes: the last column of the summary, and the last section."""
+"""The part of docs/reference/compatibility.md about three nodes: the last column of the summary, and the last section."""
 
 import re
 
@@ -14,7 +14,7 @@ SINGLE_COLUMNS = 6
 REASON_CHARACTERS = 200
 
 INTRODUCTION = """
-Each suite gets three nodes, which [stop gracefully](cluster.md#stopping-a-node) and start in turn while it runs. A node
+Each suite gets three nodes, which [stop gracefully](../operate/cluster.md#stopping-a-node) and start in turn while it runs. A node
 stays away for a second. The next one stops when all replicas are in sync and the preferred leaders are back.
 
 The checks differ from those of a single broker in this:

@@ -2,7 +2,7 @@
 
 import re
 
-# The checks that a client has no means for. Its suite says why, and docs/compatibility.md prints that.
+# The checks that a client has no means for. Its suite says why, and docs/reference/compatibility.md prints that.
 LACKS: dict[str, set[str]] = {
     "aiokafka": {"consumer-protocol", "admin-groups", "error-bad-version", "error-fenced-member"},
     "confluent_kafka_javascript": {"admin-configs"},

@@ -1,6 +1,6 @@
 """What a library leaves to the application when a leader moves or a node is away, whichever broker it talks to.
 
-Under a rolling restart a check that fails in one of these ways is repeated. docs/compatibility.md shows this table, and
+Under a rolling restart a check that fails in one of these ways is repeated. docs/reference/compatibility.md shows this table, and
 every repetition.
 """
 

@@ -331,7 +331,7 @@ def test_three_nodes_of_which_one_dies(cluster: Cluster, visit, tmp_path: Path):
     def take_picture() -> None:
         person.open("topics/orders")
         person.sees('"status": "paid"', person.records().first)
-        person.page.screenshot(path=REPOSITORY / "docs/console.png" if seconds else tmp_path / "console.png")
+        person.page.screenshot(path=REPOSITORY / "docs/use/console.png" if seconds else tmp_path / "console.png")
 
     shop.work(seconds, take_picture)
     person.follow("Overview")

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from clients.harness import REPOSITORY
 
-PAGE = REPOSITORY / "docs/differences.md"
+PAGE = REPOSITORY / "docs/reference/differences.md"
 # More would be another protocol.
 MOST = 10
 
@@ -107,13 +107,13 @@ MEANT: tuple[Difference, ...] = (
         "transaction alone. A request that meets the end of a transaction waits up to 100 ms before it gets "
         "CONCURRENT_TRANSACTIONS. WriteTxnMarkers has one result for each marker, and refuses negative producer ids. "
         "Version 0 of UpdateFeatures can lower a level.",
-        "Neither a late marker nor a fenced producer ends a [transaction](transactions.md) that is not its own, and a "
+        "Neither a late marker nor a fenced producer ends a [transaction](../use/transactions.md) that is not its own, and a "
         "client that waits need not ask again.",
         (r"UpdateFeatures v0, down: errorCode$",),
     ),
     Difference(
         "There are no logins by Kerberos, share groups, groups of the streams protocol, or metrics that clients send. "
-        "The keys of [logins](logins.md) are read at the start only.",
+        "The keys of [logins](../operate/logins.md) are read at the start only.",
         "They are not built yet. Kafka Streams works with the classic protocol.",
         (
             apis(*range(76, 80), *range(83, 93)),
@@ -140,7 +140,7 @@ MEANT: tuple[Difference, ...] = (
         "A topic that is made because somebody asks for it is in the answer. Kafka answers UNKNOWN_TOPIC_OR_PARTITION. "
         "A member whose consumer group is not there, or is a classic one, gets UNKNOWN_MEMBER_ID for its heartbeat. "
         "Kafka answers GROUP_ID_NOT_FOUND.",
-        "The client need not ask again. The member joins again instead of ending, as after a [restore](backup.md).",
+        "The client need not ask again. The member joins again instead of ending, as after a [restore](../operate/backup.md).",
         (
             r"^topics: describe: Metadata .*, made by asking: topics.*errorCode",
             r"ConsumerGroupHeartbeat v\d+, (a group that is not there|a stranger of the other protocol): errorCode$",
@@ -172,7 +172,7 @@ MEANT: tuple[Difference, ...] = (
         (r", the largest time of what is gone: ", r", the first again: .*logAppendTimeMs$"),
     ),
     Difference(
-        "Most broker settings that have an effect change [without a restart](configuration.md), and are not read-only "
+        "Most broker settings that have an effect change [without a restart](../operate/configuration.md), and are not read-only "
         "as in Kafka. Other values are held to the rule of their setting alone, not to other settings or to what the "
         "broker does just now; but a batch can not be allowed to be larger than a request. Settings of earlier "
         "versions are known. `listeners` are read once, and so is what config providers have: a value that is set "

@@ -22,8 +22,8 @@ usage: cargo xtask <command>
   tidy                the repository's own rules alone; a second or two
   fix                 format and apply the suggestions of clippy and ruff
   mutants [NAME...]   whether the simulator finds every deliberate bug; all of them takes a while
-    --quick           begin with the seeds in docs/simulation.md, and do not look far
-    --write           put the table into docs/simulation.md
+    --quick           begin with the seeds in tools/sim/mutants.md, and do not look far
+    --write           put the table into tools/sim/mutants.md
   race                Chronik beside Apache Kafka on this machine; an hour and more, which it wants for itself
     --nodes 3         three nodes of each, with faults that take root; --write takes it at any length
     --without-kafka   only Chronik and the reference
@@ -34,8 +34,8 @@ usage: cargo xtask <command>
     --quick           one round of 2 s each, to try it
     --dir DIR         where the servers' data is, on the disk to be measured; target/ without it
     --json FILE       write every single value
-    --from FILE       show what such a file has, or docs/benchmarks.json, and run nothing
-    --write           put it into docs/benchmarks.md, .json and .svg; whole races only";
+    --from FILE       show what such a file has, or docs/reference/benchmarks.json, and run nothing
+    --write           put it into docs/reference/benchmarks.md, .json and .svg; whole races only";
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();

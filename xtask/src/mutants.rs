@@ -26,7 +26,7 @@ const QUICK_SEEDS: u64 = 40;
 const QUICK_CANARY_SEEDS: u64 = 20;
 /// Simulators at a time.
 const WORKERS: usize = 2;
-const PAGE: &str = "docs/simulation.md";
+const PAGE: &str = "tools/sim/mutants.md";
 
 /// What to do, as the command line says.
 #[derive(Debug, Default)]

@@ -1,7 +1,7 @@
 //! `race`: Chronik beside Apache Kafka on this machine, in one run, under the same load.
 //!
 //! Servers take turns on the same disk, each alone, A B A B, with a fresh data directory for every
-//! life. What is compared are ratios of one turn; docs/benchmarks.md has what came of it. What runs is
+//! life. What is compared are ratios of one turn; docs/reference/benchmarks.md has what came of it. What runs is
 //! in `workloads.rs`, what it is meant to reach in `goals.rs`.
 
 mod bench;
@@ -37,10 +37,10 @@ use crate::tidy;
 use report::Report;
 use samples::Samples;
 
-const PAGE: &str = "docs/benchmarks.md";
-const FIGURES: &str = "docs/benchmarks.json";
-const FIGURES_OF_THREE: &str = "docs/benchmarks-three.json";
-const PLOT: &str = "docs/benchmarks.svg";
+const PAGE: &str = "docs/reference/benchmarks.md";
+const FIGURES: &str = "docs/reference/benchmarks.json";
+const FIGURES_OF_THREE: &str = "docs/reference/benchmarks-three.json";
+const PLOT: &str = "docs/reference/benchmarks.svg";
 
 /// Runs the race, or reads one that was run, and shows it; fails when something could not be measured.
 pub(crate) fn run(options: &Options) -> Result<(), String> {

@@ -1,7 +1,7 @@
 //! `chronik-server backup`: copies a cluster to a directory or to S3, and brings it back with its offsets.
 //!
 //! A backup is a set of snapshots. Each names the data files that it needs, and shares them with the others. Creating
-//! one takes Kafka's own requests only, so any Kafka can be the source. `docs/formats/backup.md` has the format.
+//! one takes Kafka's own requests only, so any Kafka can be the source. `docs/internals/formats/backup.md` has the format.
 
 mod args;
 mod backup;

@@ -2,7 +2,7 @@
 //! to where it belongs.
 //!
 //! A shard's lock is held for one step, or for the requests of one read, and is hardly ever contended;
-//! `docs/decisions.md` says why requests are not handed to an owning thread.
+//! `docs/internals/decisions.md` says why requests are not handed to an owning thread.
 //! Locks nest in one order only: the journal's, the controller's, then one shard's. Only a single server has its
 //! controller here; in a cluster the control thread owns it.
 

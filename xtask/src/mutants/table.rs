@@ -1,4 +1,4 @@
-//! The table of mutants on the page about the simulator.
+//! The table of mutants in `tools/sim/mutants.md`.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! The tables of docs/benchmarks.md.
+//! The tables of docs/reference/benchmarks.md.
 
 use std::fmt::Write as _;
 

@@ -13,7 +13,7 @@ const HOT_PATHS: [&str; 2] = [
     "core/node/src/frontend/fetch.rs",
     "core/node/src/frontend/produce.rs",
 ];
-const DECISIONS: &str = "docs/decisions.md";
+const DECISIONS: &str = "docs/internals/decisions.md";
 const DECISION_PARTS: [&str; 3] = ["**What:**", "**Why:**", "**Would change our mind:**"];
 
 /// Every file beside the API table is named by it, and every handler opens with the versions it
@@ -72,7 +72,7 @@ fn opens_with_versions(text: &str) -> bool {
 pub(super) fn formats(workspace: &Workspace) -> Vec<Problem> {
     let constants = constants(workspace);
     let mut problems = Vec::new();
-    for (file, text) in pages(workspace, "docs/formats/") {
+    for (file, text) in pages(workspace, "docs/internals/formats/") {
         let named: BTreeSet<&str> = version_names(text).collect();
         if named.is_empty() {
             problems.push(format!(
@@ -169,7 +169,10 @@ mod tests {
                 "core/storage/src/journal.rs",
                 "pub const FORMAT_VERSION: u16 = 1;",
             );
-            let problems = formats(&Workspace::of(&[code, ("docs/formats/journal.md", page)]));
+            let problems = formats(&Workspace::of(&[
+                code,
+                ("docs/internals/formats/journal.md", page),
+            ]));
             assert_eq!(problems.len(), expected, "{page}");
         };
         check("Version: `FORMAT_VERSION`.", 0);
@@ -177,13 +180,13 @@ mod tests {
         check("Version: `INDEX_VERSION`.", 1);
         check("Version: FORMAT_VERSION.", 1);
         check("", 1);
-        assert!(formats(&Workspace::of(&[("docs/formats/README.md", "")])).is_empty());
+        assert!(formats(&Workspace::of(&[("docs/internals/formats/README.md", "")])).is_empty());
     }
 
     #[test]
     fn decisions_say_what_would_change_them() {
         let check = |page: &str, expected: usize| {
-            let problems = decisions(&Workspace::of(&[("docs/decisions.md", page)]));
+            let problems = decisions(&Workspace::of(&[("docs/internals/decisions.md", page)]));
             assert_eq!(problems.len(), expected, "{problems:?}");
         };
         let whole = "\n## A\n- **What:** a\n- **Why:** b\n- **Would change our mind:** c\n";

@@ -1,4 +1,4 @@
-//! `docs/metrics.md`, made of the table.
+//! `docs/reference/metrics.md`, made of the table.
 
 use std::fmt::Write;
 
@@ -46,7 +46,7 @@ The coordinator of a group reports all of its offsets, but its lag only in parti
 With more nodes than replicas, subtract `kafka_consumergroup_current_offset` from `kafka_topic_partition_current_offset`,
 as the dashboard does.
 
-The dashboard and the alert rules are in [operating](operating.md#watch).
+The dashboard and the alert rules are in [operating](../operate/operating.md#watch).
 
 `metrics.kafka.names.enable=false` leaves Kafka's names out, `metrics.partition.level=false` the series of single
 partitions. With more than MOST_APART partitions, what says the same of nearly all of them is added up by topic.

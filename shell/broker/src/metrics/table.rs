@@ -1,5 +1,5 @@
 //! Every metric, by the question that it answers. To add one, count it where it happens, and add its row here:
-//! `docs/metrics.md` is made of this table.
+//! `docs/reference/metrics.md` is made of this table.
 
 mod logins;
 mod process;

@@ -394,13 +394,16 @@ fn ten_thousand_partitions_have_ten_series_each() {
 /// Reads the page in the repository, or writes it where somebody asks for that.
 #[test]
 fn the_manual_lists_every_metric() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md");
+    let path = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../docs/reference/metrics.md"
+    );
     let page = page::of_table();
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(path, &page).unwrap();
     }
     let found = std::fs::read_to_string(path).unwrap_or_default();
-    let advice = "docs/metrics.md is old: UPDATE_DOCS=1 cargo xtask test server manual";
+    let advice = "docs/reference/metrics.md is old: UPDATE_DOCS=1 cargo xtask test server manual";
     assert!(found == page, "{advice}");
 }
 

@@ -111,10 +111,13 @@ mod tests {
 
     #[test]
     fn the_manual_has_every_excuse_with_its_reason() {
-        let page = include_str!("../../../../docs/simulation.md");
+        let page = include_str!("../../../../docs/internals/simulation.md");
         let rows = Excuse::ALL.iter();
         let rows = rows.map(|(_, name, reason)| format!("| `{name}` | {reason} |\n"));
         let table: String = rows.collect();
-        assert!(page.contains(&table), "docs/simulation.md needs:\n{table}");
+        assert!(
+            page.contains(&table),
+            "docs/internals/simulation.md needs:\n{table}"
+        );
     }
 }

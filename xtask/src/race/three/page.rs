@@ -1,4 +1,4 @@
-//! The section of docs/benchmarks.md about three nodes.
+//! The section of docs/reference/benchmarks.md about three nodes.
 
 use super::workloads::{Kind, Rig, WORKLOADS, Workload};
 use crate::race::numbers::{ratio, spread};
