@@ -22,8 +22,8 @@ use crate::log::placement::NewBatch;
 use crate::log::segment::{Checked, IndexState};
 use crate::log::transactions::Transactions;
 use crate::log::{
-    IndexKind, LogConfig, Mode, PartitionLog, Progress, RecoveryPoint, Segment, SegmentCheckpoint,
-    SegmentId,
+    EpochHistory, IndexKind, LogConfig, Mode, PartitionLog, Progress, RecoveryPoint, Segment,
+    SegmentCheckpoint, SegmentId,
 };
 
 /// Bytes gathered per log before they are written.
@@ -49,6 +49,8 @@ pub(super) struct Recovering {
     has_high_watermark: bool,
     /// Lowest end of a truncation that the checkpoint's transactions may not reflect.
     lowest_cut: Offset,
+    /// The end has moved over deleted batches that nobody has read. Their epochs are not known.
+    has_skipped: bool,
     rebuilt: bool,
 }
 
@@ -93,6 +95,7 @@ impl Recovering {
             may_lack_batches: false,
             has_high_watermark: from.high_watermark.is_some(),
             lowest_cut: Offset(i64::MAX),
+            has_skipped: false,
             rebuilt,
         };
         this.set_end(from.recovery_point.offset);
@@ -282,6 +285,7 @@ impl Recovering {
             let Some(next) = next.or(end) else { return };
             log.segments.pop_front();
             if log.segments.is_empty() {
+                self.has_skipped |= next > log.log_end;
                 log.restart_at(next);
             }
         }
@@ -353,6 +357,7 @@ impl Recovering {
         self.scan(disk, files, end)?;
         if self.log.log_end < end && self.start >= end {
             // All of it lies before the log start and may be gone.
+            self.has_skipped = true;
             self.log.restart_at(end);
         } else if self.log.log_end < end {
             let (directory, found) = (&self.log.directory, self.log.log_end);
@@ -550,6 +555,11 @@ impl Recovering {
 
     fn apply_log_start(&mut self) {
         let log = &mut self.log;
+        if self.start > log.log_end || (self.start == log.log_end && self.has_skipped) {
+            // An empty log names no epoch rather than one that is too old: its leader would have it truncate (rule T3).
+            let later = log.epochs.pairs().filter(|(_, first)| *first >= self.start);
+            log.epochs = EpochHistory::from_pairs(later);
+        }
         if self.start > log.log_end {
             log.restart_at(self.start);
         } else {

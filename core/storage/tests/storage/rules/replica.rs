@@ -428,3 +428,26 @@ fn a_log_that_does_not_journal_is_truncated_while_the_journal_is_full_wherever_a
         }
     }
 }
+
+#[test]
+fn deleted_batches_that_no_journal_had_do_not_pass_for_those_of_an_earlier_epoch() {
+    for flush_messages in [DURABLE, LAZY] {
+        let mut story = Story::new();
+        let id = story.log(flush_messages);
+        story.copy(id, 0, 1, 100);
+        story.drain();
+        // The checkpoint of this start knows the first epoch.
+        story.crash(Crash::Kill);
+        story.copy(id, 0, 2, JOURNALED_BATCH_BYTES + 1);
+        story.drain();
+        story.model.delete_records(&mut story.shell, id, 4);
+        story.drain();
+        let slot = story.shell.slot_of(id).unwrap();
+        story.shell.store.remove_emptied(slot);
+        story.drain();
+        story.crash(Crash::Power);
+        assert_eq!(story.of(id).log_end, Offset(4));
+        // With the first epoch, a leader would have this follower truncate what was committed.
+        assert_eq!(story.epochs(id), [], "{flush_messages}");
+    }
+}
