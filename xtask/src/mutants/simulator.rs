@@ -125,10 +125,15 @@ impl Simulator {
     }
 }
 
+/// The packages that have a `killed_by!`. The mutant of one in another package is left to the seeds.
+const WITH_KILLING_TESTS: [&str; 5] = ["controller", "node", "server", "status", "storage"];
+
 /// Runs the tests that `killed_by!` makes, and returns the names of their mutants.
 pub(super) fn killed_by_tests() -> Result<Vec<String>, String> {
-    let node = ["-p", "chronik-node", "-p", "chronik-server", "--lib"];
-    let said = cargo_with_mutants(&[&["test", "--locked"], &node[..], &["::is_killed"]].concat())?;
+    let packages = WITH_KILLING_TESTS.map(|it| format!("--package=chronik-{it}"));
+    let packages = packages.each_ref().map(String::as_str);
+    let test = ["test", "--locked", "--lib", "::is_killed"];
+    let said = cargo_with_mutants(&[&test[..], &packages].concat())?;
     let paths = said
         .lines()
         .filter_map(|line| line.split_once("::is_killed"));

@@ -182,6 +182,11 @@ fn without_a_lease_nothing_is_acknowledged_that_another_leader_would_lose() {
     assert!(leader.shard.heirs().is_empty());
 }
 
+chronik_model::killed_by!(
+    CutOffLeaderWrites,
+    without_a_lease_nothing_is_acknowledged_that_another_leader_would_lose
+);
+
 #[test]
 fn a_consumer_is_sent_away_when_it_has_read_all() {
     let mut leader = Leader::new();
