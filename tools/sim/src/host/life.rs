@@ -100,6 +100,7 @@ impl Host {
         if started.report.rebuilt && damaged {
             stage.happened(Happening::Rebuilt);
         }
+        self.tell_damage_in_active_segments(stage);
         let logs = started.shards.iter().flat_map(Shard::unclaimed);
         for log in logs.filter(|log| log.failed.is_some()) {
             stage.happened(Happening::Offline(log.partition.into(), log.log_end.0));

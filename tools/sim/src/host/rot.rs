@@ -56,6 +56,23 @@ impl Host {
         true
     }
 
+    /// A start replays the journal into the segment of the recovery point. A damaged header there hides those batches too,
+    /// and what is appended to them.
+    pub(super) fn tell_damage_in_active_segments(&self, stage: &mut Stage) {
+        if self.rotten.is_empty() {
+            return;
+        }
+        let sealed = sealed_segments(&self.disk);
+        for rot in &self.rotten {
+            let content = self.disk.content(&rot.path).unwrap_or_default();
+            if content.starts_with(&rot.damaged) && sealed.iter().all(|it| it.0 != rot.path) {
+                let written = self.written(&self.disk, &rot.path);
+                let offsets = unreadable(&written, rot.damaged.len() - 1, i64::MAX);
+                stage.happened(Happening::Damaged(place_of(&rot.path), offsets));
+            }
+        }
+    }
+
     /// What was written to a file of `disk`: its content without the bits that have turned over.
     pub(super) fn written(&self, disk: &SimDisk, path: &str) -> Vec<u8> {
         let mut content = disk.content(path).unwrap_or_default().to_vec();
