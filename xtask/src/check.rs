@@ -60,7 +60,12 @@ const STEPS: &[Step] = &[
     },
 ];
 
-const MYPY: &[&str] = &["--strict", "--cache-dir=target/mypy", "tests/tiers"];
+const MYPY: &[&str] = &[
+    "--strict",
+    "--cache-dir=target/mypy",
+    "tests/tiers",
+    "tests/manual/terminal.py",
+];
 
 /// Runs the steps with these names, or all, and stops at the first that fails.
 pub(crate) fn check(names: &[&str]) -> Result<(), String> {
