@@ -91,7 +91,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} has failed"
-          description: Stop the node, mend or replace the disk, and start it again.
+          description: Stop the node, repair or replace the disk, and start it again.
 
       - alert: ChronikDiskFills
         expr: chronik_disk_free_bytes / chronik_disk_size_bytes < 0.1
@@ -153,7 +153,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A transaction hangs in {{ $value }} partitions of {{ $labels.job }}"
-          description: read_committed consumers and compaction stand still there. `chronik-server cluster status` prints the command that aborts it.
+          description: read_committed consumers and compaction stand still there. `chronik cluster status` prints the command that aborts it.
 
       - alert: ChronikGroupLags
         expr: max by (job, group, topic) (chronik_group_topic_lag_seconds) > 600

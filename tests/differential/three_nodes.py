@@ -38,7 +38,7 @@ SETTINGS = PROPERTIES | {"replica.fetch.wait.max.ms": "50"}
 # A follower has heard of a write by then.
 COPIED_S = 0.15
 FORWARDED = ("records", "groups", "new groups")
-# Patterns of "place, scenario: API vN, what is special: field". docs/operate/routing.md has the reasons.
+# Patterns of "place, scenario: API vN, what is special: field". docs/reference/differences.md has the reasons.
 KNOWN = (
     # Chance, and a setting of the benchmarks' Kafka.
     r"controllerId$|DescribeQuorum .*leaderId$|configs\[file\.delete\.delay\.ms\]",
