@@ -46,9 +46,10 @@ class Terminal:
         self._patience_s = patience_s
         self.home.mkdir()
         self._typed.mkdir()
-        # Bash is process 1 of its namespace. It ends with its input, also if the test is killed, and all else with it.
+        # Bash leads its session, as in a terminal, and is process 1 of its namespace. It ends with its input, also if
+        # the test is killed, and all else ends with it.
         self._bash = subprocess.Popen(
-            [*ISOLATED, "bash", "--norc"],
+            [*ISOLATED, "setsid", "bash", "--norc"],
             cwd=self.home,
             env={"HOME": str(self.home), "LANG": "C.UTF-8", **environment},
             stdin=subprocess.PIPE,
