@@ -35,7 +35,7 @@ usage: cargo xtask <command>
     --dir DIR         where the servers' data is, on the disk to be measured; target/ without it
     --json FILE       write every single value
     --from FILE       show what such a file has, or docs/reference/benchmarks.json, and run nothing
-    --write           put it into docs/reference/benchmarks.md, .json and .svg; whole races only";
+    --write           put it into docs/reference/benchmarks.md and its JSON file; with --only, just those rows";
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();

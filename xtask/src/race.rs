@@ -12,7 +12,6 @@ mod machine;
 mod numbers;
 mod options;
 mod page;
-mod plot;
 mod process;
 mod programs;
 mod report;
@@ -21,6 +20,7 @@ mod scenes;
 mod server;
 mod stage;
 mod stats;
+mod terminal;
 mod three;
 mod track;
 mod wire;
@@ -31,8 +31,6 @@ pub(crate) use options::Options;
 use std::fs;
 use std::path::Path;
 
-use serde_json::Value;
-
 use crate::tidy;
 use report::Report;
 use samples::Samples;
@@ -40,12 +38,11 @@ use samples::Samples;
 const PAGE: &str = "docs/reference/benchmarks.md";
 const FIGURES: &str = "docs/reference/benchmarks.json";
 const FIGURES_OF_THREE: &str = "docs/reference/benchmarks-three.json";
-const PLOT: &str = "docs/reference/benchmarks.svg";
 
 /// Runs the race, or reads one that was run, and shows it; fails when something could not be measured.
 pub(crate) fn run(options: &Options) -> Result<(), String> {
     let report = match &options.from {
-        Some(path) => Report::from_json(&read_json(path)?)?,
+        Some(path) => read(path)?,
         None if options.nodes == three::NODES => three::run(options)?,
         None => track::run(options)?,
     };
@@ -58,65 +55,46 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     if let Some(path) = &options.json {
         write(path, &report.to_text())?;
     }
-    let report = if report.nodes == three::NODES {
-        show_three(options, report)?
-    } else {
-        show_one(options, report)?
-    };
-    if report.problems.is_empty() {
+    print!("{}", terminal::render(&report));
+    let problems = report.problem_lines();
+    if options.write {
+        publish(report, options.from.is_some())?;
+    }
+    if problems.is_empty() {
         return Ok(());
     }
-    Err(format!("not measured:\n{}", report.problems.join("\n")))
+    Err(format!("not measured:\n{}", problems.join("\n")))
 }
 
-/// Prints the tables of one node, and writes them if that is wanted. Returns what they are made of.
-fn show_one(options: &Options, mut report: Report) -> Result<Report, String> {
-    println!("{}", page::render(&report));
-    if options.write {
-        let root = tidy::root();
-        if !report.whole {
-            if options.from.is_some() {
-                return Err(
-                    "a part of a race goes on the page as it is run, not from a file".to_owned(),
-                );
-            }
-            let mut page = Report::from_json(&read_json(&root.join(FIGURES))?)?;
-            page.renew(report)?;
-            report = page;
-        }
-        report.samples = Samples::default();
-        let old =
-            fs::read_to_string(root.join(PAGE)).map_err(|error| format!("{PAGE}: {error}"))?;
-        write(&root.join(PAGE), &page::put_in(&old, &report)?)?;
-        write(&root.join(FIGURES), &report.to_text())?;
-        write(&root.join(PLOT), &plot::render(&report.figures))?;
-    }
-    Ok(report)
-}
-
-/// The same for three nodes.
-fn show_three(options: &Options, mut report: Report) -> Result<Report, String> {
-    println!("{}", three::page::render(&report));
-    if options.write {
-        if !report.whole {
+/// Writes the table of the page and the file beside it. A part of a race replaces only its own workloads there.
+fn publish(mut report: Report, is_from_file: bool) -> Result<(), String> {
+    let root = tidy::root();
+    let file = root.join(match report.nodes {
+        1 => FIGURES,
+        _ => FIGURES_OF_THREE,
+    });
+    if !report.whole {
+        // The file does not say whether the run had the full length, which the table of one node requires.
+        if is_from_file && report.nodes == 1 {
             return Err(
-                "the page takes a race of three only with all workloads and with Kafka".to_owned(),
+                "a part of a race goes on the page as it is run, not from a file".to_owned(),
             );
         }
-        let root = tidy::root();
-        report.samples = Samples::default();
-        let old =
-            fs::read_to_string(root.join(PAGE)).map_err(|error| format!("{PAGE}: {error}"))?;
-        write(&root.join(PAGE), &three::page::put_in(&old, &report)?)?;
-        write(&root.join(FIGURES_OF_THREE), &report.to_text())?;
+        let mut whole = read(&file)?;
+        whole.renew(report)?;
+        report = whole;
     }
-    Ok(report)
+    report.samples = Samples::default();
+    let old = fs::read_to_string(root.join(PAGE)).map_err(|error| format!("{PAGE}: {error}"))?;
+    write(&root.join(PAGE), &page::put_in(&old, &report)?)?;
+    write(&file, &report.to_text())
 }
 
-fn read_json(path: &Path) -> Result<Value, String> {
+fn read(path: &Path) -> Result<Report, String> {
     let problem = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
     let text = fs::read_to_string(path).map_err(|error| problem(&error))?;
-    serde_json::from_str(&text).map_err(|error| problem(&error))
+    let document = serde_json::from_str(&text).map_err(|error| problem(&error))?;
+    Report::from_json(&document).map_err(|error| problem(&error))
 }
 
 fn write(path: &Path, text: &str) -> Result<(), String> {

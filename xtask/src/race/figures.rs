@@ -27,10 +27,19 @@ pub(super) struct Figures {
 }
 
 impl Of {
-    fn all() -> impl Iterator<Item = Self> {
+    /// Systems first, then pairings.
+    pub(super) fn all() -> impl Iterator<Item = Self> {
         let pairings = PAIRINGS.into_iter().chain([SHARE, SHARE_WITH_LOG]);
         let systems = System::ALL.into_iter().map(Self::Value);
         systems.chain(pairings.map(Self::Ratio))
+    }
+
+    /// For people.
+    pub(super) const fn title(self) -> &'static str {
+        match self {
+            Self::Value(system) => system.title(),
+            Self::Ratio(pairing) => pairing.title,
+        }
     }
 
     /// For files.
@@ -69,6 +78,12 @@ impl Figures {
         self.all.is_empty()
     }
 
+    /// Whether Kafka was measured, syncing or not.
+    pub(super) fn has_kafka(&self) -> bool {
+        let mut all = self.all.iter();
+        all.any(|it| matches!(it.of, Of::Value(System::Kafka | System::KafkaSync)))
+    }
+
     /// The names of everything measured, in order.
     pub(super) fn workloads(&self) -> Vec<&str> {
         let mut names: Vec<&str> = self.all.iter().map(|it| it.workload.as_str()).collect();
@@ -86,7 +101,8 @@ impl Figures {
         self.find(workload, Of::Ratio(pairing), metric)
     }
 
-    fn find(&self, workload: &str, of: Of, metric: Metric) -> Option<Spread> {
+    /// A figure or a ratio, if it was measured.
+    pub(super) fn find(&self, workload: &str, of: Of, metric: Metric) -> Option<Spread> {
         let mut all = self.all.iter();
         let found = all.find(|it| it.workload == workload && it.of == of && it.metric == metric);
         found.map(|it| it.spread)

@@ -62,23 +62,13 @@ impl fmt::Display for Bound {
 }
 
 impl Verdict {
-    /// For files.
+    /// For files and the terminal.
     pub(super) const fn key(self) -> &'static str {
         match self {
             Self::Met => "met",
             Self::AtTheCeiling => "at-the-ceiling",
             Self::Missed => "missed",
             Self::Unmeasured => "unmeasured",
-        }
-    }
-
-    /// For people.
-    pub(super) const fn title(self) -> &'static str {
-        match self {
-            Self::Met => "met",
-            Self::AtTheCeiling => "met: at least 80 % of the reference",
-            Self::Missed => "**missed**",
-            Self::Unmeasured => "not measured",
         }
     }
 }
@@ -92,10 +82,7 @@ pub(super) fn judge(figures: &Figures) -> Vec<Outcome> {
 }
 
 pub(super) fn outcome(goal: Goal, figures: &Figures) -> Outcome {
-    let found = match goal.of {
-        Of::Ratio(pairing) => figures.ratio(&goal.workload, pairing, goal.metric),
-        Of::Value(system) => figures.spread(&goal.workload, system, goal.metric),
-    };
+    let found = figures.find(&goal.workload, goal.of, goal.metric);
     let verdict = match found {
         None => Verdict::Unmeasured,
         Some(found) if goal.bound.holds(found.median) => Verdict::Met,
@@ -119,7 +106,7 @@ fn at_the_ceiling(goal: &Goal, figures: &Figures) -> bool {
 }
 
 /// All goals, workload by workload.
-pub(super) fn all() -> Vec<Goal> {
+fn all() -> Vec<Goal> {
     let mut goals = Vec::new();
     for (workload, metric, bounds) in RATIOS {
         for (pairing, bound) in PAIRINGS.into_iter().zip(bounds) {

@@ -85,12 +85,6 @@ impl Options {
                 "the page compares with Kafka: leave out --write or --without-kafka".to_owned(),
             );
         }
-        if self.write && self.nodes == three::NODES && !self.only.is_empty() {
-            return Err(
-                "the page takes all workloads of three nodes: leave out --write or --only"
-                    .to_owned(),
-            );
-        }
         if self.write && self.nodes == 1 && self.from.is_none() && !self.is_full_length(self.rounds)
         {
             return Err(format!(
@@ -131,7 +125,7 @@ fn number<T: std::str::FromStr>(option: &str, text: &str) -> Result<T, String> {
         .map_err(|_not_one| format!("{option} takes a number, not {text}"))
 }
 
-pub(super) const ROUNDS: usize = 5;
+const ROUNDS: usize = 5;
 const SECONDS: f64 = 1.2;
 const SECONDS_OF_THREE: f64 = 2.0;
 const QUICK_SECONDS: f64 = 2.0;
@@ -165,12 +159,12 @@ mod tests {
     }
 
     #[test]
-    fn three_nodes_go_on_the_page_with_all_workloads_and_with_kafka() {
+    fn three_nodes_go_on_the_page_only_with_kafka() {
         let works = |args: &str| Options::parse(&args.split(' ').collect::<Vec<_>>()).is_ok();
         assert!(works("--nodes 3 --quick --write"));
         assert!(works("--nodes 3 --without-kafka --only L1"));
         assert!(!works("--nodes 3 --without-kafka --write"));
-        assert!(!works("--nodes 3 --only L1 --write"));
+        assert!(works("--nodes 3 --only L1 --write"));
         assert!(!works("--nodes 2"));
     }
 

@@ -1,327 +1,196 @@
-//! The tables of docs/reference/benchmarks.md.
+//! The two tables of docs/reference/benchmarks.md: a choice of figures, and the runs that they come from.
 
 use std::fmt::Write as _;
 
-use serde_json::Value;
-
-use super::figures::{Figures, Of};
-use super::goals::{Outcome, Verdict};
-use super::numbers::{ratio, spread};
-use super::programs::KAFKA_VERSION;
+use super::numbers::spread;
 use super::report::Report;
-use super::samples::{Metric, PAIRINGS, Pairing, SHARE, SHARE_WITH_LOG, System};
-use super::workloads::{Kind, WORKLOADS};
+use super::samples::Metric::{
+    self, CpuPerMillion, CreateTopicMs, GapS, IdleCpuPercent, P50Ms, P99Ms, PeakMb, ReadyMs,
+    RecordsPerS, SickP99Ms,
+};
+use super::samples::System;
 
-const BEGIN: &str = "<!-- race:begin -->";
-const END: &str = "<!-- race:end -->";
+/// The id of a workload, what the page calls it, and the figures that it shows.
+type Row = (&'static str, &'static str, &'static [Metric]);
 
-const PROBLEM_CHARS: usize = 240;
-const PICTURE: &str = "![Throughput of Chronik as a multiple of Kafka's](benchmarks.svg)\n\n\
-                       [benchmarks.json](benchmarks.json) has the same figures for programs.";
-
-/// The page with the report between its markers.
+/// The page with the table of this report between its markers.
+///
+/// # Errors
+/// The page lacks a marker.
 pub(super) fn put_in(page: &str, report: &Report) -> Result<String, String> {
-    let missing = || format!("the page has no {BEGIN} ... {END}");
-    let (before, rest) = page.split_once(BEGIN).ok_or_else(missing)?;
-    let (_, after) = rest.split_once(END).ok_or_else(missing)?;
-    let tables = render(report);
-    Ok(format!(
-        "{before}{BEGIN}\n\n{PICTURE}\n\n{tables}\n{END}{after}"
-    ))
-}
-
-/// Everything that was found, as Markdown.
-pub(super) fn render(report: &Report) -> String {
-    let figures = &report.figures;
-    let outcomes = report.outcomes();
-    let mut out = made_of(report);
-    section(&mut out, "Goals", &goals_table(&outcomes, report));
-    let ratios = [
-        ("Throughput", Metric::RecordsPerS),
-        ("Latency: p99", Metric::P99Ms),
-        ("Server CPU per record", Metric::CpuPerMillion),
-        ("Peak memory", Metric::PeakMb),
-    ];
-    for (title, metric) in ratios {
-        section(
-            &mut out,
-            &format!("{title}, ours / theirs"),
-            &ratio_table(figures, metric),
-        );
-    }
-    section(&mut out, "Single measurements", &besides_table(figures));
-    section(&mut out, "Figures", &figures_table(figures));
-    section(&mut out, "What could not be measured", &problems(report));
-    out.trim_end().to_owned() + "\n"
-}
-
-/// A line for each thing that could not be measured.
-pub(super) fn problems(report: &Report) -> String {
-    let problems = report.problems.iter();
-    let mut problems: Vec<_> = problems.map(|it| format!("- {}\n", one_line(it))).collect();
-    // Each round has the same ones.
-    problems.dedup();
-    problems.concat()
-}
-
-pub(super) fn section(out: &mut String, title: &str, body: &str) {
-    if !body.is_empty() {
-        let _infallible = write!(out, "### {title}\n\n{}\n\n", body.trim_end());
-    }
-}
-
-/// The beginning of a problem; progress lines had all of it.
-fn one_line(text: &str) -> String {
-    let words: Vec<_> = text.split_whitespace().collect();
-    let line: String = words.join(" ").chars().take(PROBLEM_CHARS).collect();
-    line.replace('|', "/")
-}
-
-/// What the figures are of.
-pub(super) fn made_of(report: &Report) -> String {
-    let fact = |name: &str| match report.machine.get(name) {
-        Some(Value::String(text)) => text.clone(),
-        Some(value) if !value.is_null() => value.to_string(),
-        _ => "?".to_owned(),
+    let (name, rows) = match report.nodes {
+        1 => ("race", OF_ONE),
+        _ => ("race-of-three", OF_THREE),
     };
-    let sync = report
-        .figures
-        .spread("start", System::Chronik, Metric::DeviceSyncUs);
-    let out = format!(
-        "{} x {}, {} GB, Linux {}, TCP {}, {}; a bare synced write of 4 KiB takes {} us. Apache Kafka {KAFKA_VERSION} on {}.\n\
-         {}, commit {}: {} {} of {} s per measurement in {:.0} min. Load average before {}, after {}.\n\n",
-        fact("cpus"),
-        fact("cpu"),
-        fact("memory_gb"),
-        fact("kernel"),
-        fact("congestion_control"),
-        fact("disk"),
-        spread(sync),
-        fact("java"),
-        fact("date"),
-        fact("commit"),
-        report.rounds,
-        if report.rounds == 1 {
-            "round"
-        } else {
-            "rounds"
-        },
-        report.seconds,
-        report.minutes,
-        fact("load_average"),
-        report.load_after,
-    );
-    out + &of_other_runs(&report.renewed)
+    let [begin, end] = ["begin", "end"].map(|side| format!("<!-- {name}:{side} -->"));
+    let missing = || format!("the page has no {begin} ... {end}");
+    let (before, rest) = page.split_once(&begin).ok_or_else(missing)?;
+    let (_, after) = rest.split_once(&end).ok_or_else(missing)?;
+    let section = render(report, rows);
+    Ok(format!("{before}{begin}\n\n{section}\n{end}{after}"))
 }
 
-/// Which workloads were measured apart from the rest: a line for each run.
-fn of_other_runs(renewed: &[String]) -> String {
-    let mut runs: Vec<(&str, Vec<&str>)> = Vec::new();
-    for part in renewed {
-        let (workloads, run) = part.split_once(": ").unwrap_or((part, "?"));
-        match runs.iter_mut().find(|(known, _)| *known == run) {
-            Some((_, all)) => all.push(workloads),
-            None => runs.push((run, vec![workloads])),
+fn render(report: &Report, rows: &[Row]) -> String {
+    let titles = SYSTEMS.map(System::title).join(" | ");
+    let mut out = format!("| Name | Workload | Figure | {titles} |\n");
+    out += "| --- | --- | --- | ---: | ---: | ---: |\n";
+    for &(id, words, metrics) in rows {
+        let mut named = format!("`{id}` | {words}");
+        for &metric in metrics {
+            let cells = SYSTEMS.map(|system| spread(report.figures.spread(id, system, metric)));
+            let (figure, cells) = (metric.title(), cells.join(" | "));
+            let _infallible = writeln!(out, "| {named} | {figure} | {cells} |");
+            named = " | ".to_owned();
         }
     }
-    let lines = runs
-        .iter()
-        .map(|(run, all)| format!("- {run}: {}\n", all.join(", ")));
-    let lines: String = lines.collect();
-    if lines.is_empty() {
-        return lines;
-    }
-    format!("Of other runs:\n\n{lines}\n")
+    let notes = later_runs(report, rows) + &problems(report, rows);
+    let gap = if notes.is_empty() { "" } else { "\n" };
+    format!("{out}\n{}\n{gap}{notes}", report.origin())
 }
 
-/// Goals of what was raced, also where no figure came of it.
-pub(super) fn goals_table(outcomes: &[Outcome], report: &Report) -> String {
-    let raced = report.figures.workloads();
-    let raced = |it: &&Outcome| report.whole || raced.contains(&it.goal.workload.as_str());
-    let outcomes: Vec<_> = outcomes.iter().filter(raced).collect();
-    if outcomes.is_empty() {
-        return String::new();
-    }
-    let count = |verdict| outcomes.iter().filter(|it| it.verdict == verdict).count();
-    let (missed, unmeasured) = (count(Verdict::Missed), count(Verdict::Unmeasured));
-    let mut out = format!(
-        "{} goals, {missed} missed, {unmeasured} not measured.\n\n",
-        outcomes.len()
-    );
-    out += "| Workload | Figure | Compared | Found | Goal | |\n| --- | --- | --- | ---: | ---: | --- |\n";
-    for outcome in outcomes {
-        let goal = &outcome.goal;
-        let (compared, found) = match goal.of {
-            Of::Ratio(pairing) => (pairing.title, ratio(outcome.found)),
-            Of::Value(system) => (system.title(), spread(outcome.found)),
-        };
-        let _infallible = writeln!(
-            out,
-            "| {} | {} | {compared} | {found} | {} | {} |",
-            goal.workload,
-            goal.metric.title(),
-            goal.bound,
-            outcome.verdict.title()
-        );
-    }
-    out
-}
-
-/// One row per workload that has such a figure.
-fn ratio_table(figures: &Figures, metric: Metric) -> String {
-    let mut rows = String::new();
-    for workload in WORKLOADS {
-        let cells: Vec<_> = columns(metric)
-            .map(|pairing| ratio(figures.ratio(workload.id, pairing, metric)))
-            .collect();
-        if cells.iter().any(|cell| !cell.is_empty()) {
-            let _infallible = writeln!(
-                rows,
-                "| {} | {} | {} |",
-                workload.id,
-                workload.shape,
-                cells.join(" | ")
-            );
-        }
-    }
-    if rows.is_empty() {
-        return rows;
-    }
-    let titles: Vec<_> = columns(metric).map(|it| it.title).collect();
-    let rule = " ---: |".repeat(titles.len());
-    let titles = titles.join(" | ");
-    format!("| | Workload | {titles} |\n| --- | --- |{rule}\n{rows}")
-}
-
-/// The reference server keeps nothing and answers nobody else, which its memory and latencies show.
-fn columns(metric: Metric) -> impl Iterator<Item = Pairing> {
-    let compared = matches!(metric, Metric::RecordsPerS | Metric::CpuPerMillion);
-    let shares = [SHARE, SHARE_WITH_LOG].into_iter();
-    PAIRINGS.into_iter().chain(shares.filter(move |_| compared))
-}
-
-/// Starts, connections, topics, kills, idling, memory: what has no rate.
-fn besides_table(figures: &Figures) -> String {
-    let mut rows = String::new();
-    for workload in figures.workloads() {
-        let scene = WORKLOADS.iter().find(|it| it.id == workload);
-        if scene.is_some_and(|it| matches!(it.kind, Kind::Timed(_) | Kind::Read { .. })) {
+/// A line for each later run that some rows come from.
+fn later_runs(report: &Report, rows: &[Row]) -> String {
+    let mut runs: Vec<(&str, Vec<String>)> = Vec::new();
+    for &(id, ..) in rows {
+        let Some(run) = report.later_run_of(id) else {
             continue;
-        }
-        // The disk is no figure of a server.
-        let of_servers = |metric: &Metric| *metric != Metric::DeviceSyncUs;
-        for metric in Metric::ALL.into_iter().filter(of_servers) {
-            rows += &besides_row(figures, workload, metric);
+        };
+        let id = format!("`{id}`");
+        match runs.iter_mut().find(|(known, _)| *known == run) {
+            Some((_, ids)) => ids.push(id),
+            None => runs.push((run, vec![id])),
         }
     }
-    if rows.is_empty() {
-        return rows;
-    }
-    let head = "| | Figure | Chronik | Kafka | Kafka, 4 GB heap | Chronik / Kafka |\n";
-    format!("{head}| --- | --- | ---: | ---: | ---: | ---: |\n{rows}")
+    let line = |(run, ids): &(&str, Vec<String>)| {
+        format!("- From another run ({run}): {}.\n", ids.join(", "))
+    };
+    runs.iter().map(line).collect()
 }
 
-fn besides_row(figures: &Figures, workload: &str, metric: Metric) -> String {
-    let of = |system| spread(figures.spread(workload, system, metric));
-    let (chronik, kafka) = (of(System::Chronik), of(System::Kafka));
-    if chronik.is_empty() && kafka.is_empty() {
-        return String::new();
-    }
-    let [_, pairing, _] = PAIRINGS;
-    format!(
-        "| {workload} | {} | {chronik} | {kafka} | {} | {} |\n",
-        metric.title(),
-        of(System::KafkaBigHeap),
-        ratio(figures.ratio(workload, pairing, metric))
-    )
+/// A line for each measurement that failed, but for those of workloads that the table leaves out.
+fn problems(report: &Report, rows: &[Row]) -> String {
+    let mut left_out = report.figures.workloads();
+    left_out.retain(|id| rows.iter().all(|row| row.0 != *id));
+    let is_left_out = |it: &str| left_out.iter().any(|id| it.starts_with(&format!("{id},")));
+    let lines = report.problem_lines().into_iter();
+    lines
+        .filter(|it| !is_left_out(it))
+        .map(|it| format!("- Failed in at least one round: {it}\n"))
+        .collect()
 }
 
-fn figures_table(figures: &Figures) -> String {
-    const SHOWN: [Metric; 5] = [
-        Metric::RecordsPerS,
-        Metric::P50Ms,
-        Metric::P99Ms,
-        Metric::CpuPerMillion,
-        Metric::PeakMb,
-    ];
-    let mut rows = String::new();
-    for workload in WORKLOADS {
-        for system in System::ALL {
-            let rate = figures.spread(workload.id, system, Metric::RecordsPerS);
-            if rate.is_none() {
-                continue;
-            }
-            let cells = SHOWN.map(|metric| spread(figures.spread(workload.id, system, metric)));
-            let _infallible = writeln!(
-                rows,
-                "| {} | {} | {} |",
-                workload.id,
-                system.title(),
-                cells.join(" | ")
-            );
-        }
-    }
-    if rows.is_empty() {
-        return rows;
-    }
-    let titles = SHOWN.map(Metric::title).join(" | ");
-    format!("| | System | {titles} |\n| --- | --- | ---: | ---: | ---: | ---: | ---: |\n{rows}")
-}
+const SYSTEMS: [System; 3] = [System::Chronik, System::Kafka, System::KafkaSync];
+const RATE: &[Metric] = &[RecordsPerS];
+const LATENCY: &[Metric] = &[P50Ms, P99Ms];
+const SICK: &[Metric] = &[GapS, SickP99Ms];
+
+const OF_ONE: &[Row] = &[
+    ("P1 c=1", "1 record in flight", RATE),
+    ("P1 c=16", "16 in flight", RATE),
+    (
+        "P1 c=128",
+        "128 in flight",
+        &[RecordsPerS, P99Ms, CpuPerMillion],
+    ),
+    ("P2 128 connections", "1 in flight on each", RATE),
+    ("P3 64 KiB", "batches of 64 KiB", RATE),
+    ("P3 1 MB", "batches of 1 MB", &[RecordsPerS, PeakMb]),
+    ("P5 1 partition", "16 producers, records of 1 KiB", RATE),
+    ("P5 1000 partitions", "the same", RATE),
+    ("S1 5 ms c=128", "128 in flight, syncs 5 ms slower", RATE),
+    ("F1 8 partitions", "consume from the page cache", RATE),
+    ("F2 1k/s", "producer to consumer, 1,000 records/s", LATENCY),
+    (
+        "F3 tail",
+        "the same while another consumer reads from disk",
+        &[P99Ms],
+    ),
+    ("start", "start on an empty directory", &[ReadyMs]),
+    ("R1 kill", "`kill -9` under load, and restart", &[GapS]),
+    ("I1 10000 partitions", "idle", &[IdleCpuPercent, PeakMb]),
+];
+
+const OF_THREE: &[Row] = &[
+    ("P1 c=1", "1 record in flight", RATE),
+    (
+        "P1 c=128",
+        "128 in flight",
+        &[RecordsPerS, P99Ms, CpuPerMillion],
+    ),
+    ("P1 c=16 acks=1", "16 in flight", RATE),
+    ("P1 c=128 acks=1", "128 in flight", RATE),
+    ("P2 128 connections", "1 in flight on each", RATE),
+    ("W1 10 partitions", "64 in flight", RATE),
+    ("W1 1000 partitions", "64 in flight", RATE),
+    ("P3 64 KiB", "batches of 64 KiB", RATE),
+    ("P3 1 MB", "batches of 1 MB", RATE),
+    ("L1 1 partition", "5,000 records/s of 1,000 bytes", LATENCY),
+    ("D1 5 ms alone", "1 in flight, syncs 5 ms slower", &[P50Ms]),
+    ("N1 2 ms alone", "1 in flight, round trip of 2 ms", &[P50Ms]),
+    (
+        "all loads",
+        "all loads without a fault or delay",
+        &[PeakMb, CreateTopicMs],
+    ),
+    ("P6 leader", "`kill -9` of the leader", &[GapS]),
+    ("P6 follower", "`kill -9` of a follower", &[GapS]),
+    ("C1 slow disk", "one node's syncs are 100 ms slower", SICK),
+    ("C1 stutter", "one node pauses 400 ms of every 500", SICK),
+    ("C1 full disk", "one disk is full", SICK),
+    ("C1 silent", "a follower's host stops answering", SICK),
+    (
+        "C1 cut off",
+        "the leader reaches clients, but no other node",
+        SICK,
+    ),
+];
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::super::report::tests::report;
-    use super::{Report, of_other_runs, put_in, render};
+    use super::super::{FIGURES, FIGURES_OF_THREE, PAGE, read};
+    use super::{OF_ONE, OF_THREE, RATE, Report, System, put_in, render};
+    use crate::tidy::root;
 
     #[test]
-    fn tables_show_ratios_goals_and_figures() {
-        let part = Report {
-            whole: false,
-            ..report()
-        };
-        let page = render(&part);
-        for line in [
-            "8 goals, 0 missed, 6 not measured.",
-            "| P1 c=1 | records/s | both syncing | 2.50 x | >= 2 | met |",
-            "| P1 c=1 | librdkafka, 1 record in flight, acks=all | 2.50 x |  |  | 0.889 x |  |",
-            "| P1 c=1 | Chronik | 4,000 | 0.250 |  |  |  |",
-            "- R1 kill, Kafka: no answer",
-        ] {
-            assert!(page.lines().any(|it| it == line), "{line}\n{page}");
+    fn the_page_shows_the_figures_of_its_files() {
+        let page = fs::read_to_string(root().join(PAGE)).unwrap();
+        for (file, rows) in [(FIGURES, OF_ONE), (FIGURES_OF_THREE, OF_THREE)] {
+            let report = read(&root().join(file)).unwrap();
+            let is_fresh = put_in(&page, &report).unwrap() == page;
+            assert!(is_fresh, "run: cargo xtask race --from {file} --write");
+            for (id, _, metrics) in rows {
+                let found = |metric| report.figures.spread(id, System::Chronik, metric);
+                assert!(metrics.iter().all(|it| found(*it).is_some()), "{id}");
+            }
         }
-        assert!(page.starts_with("2 x abacus, ? GB"), "{page}");
-        // In a whole race nothing is left out of the count.
-        let whole = render(&report());
-        let missing = whole.lines().find(|it| it.starts_with("| R1 kill |"));
-        assert!(missing.is_some_and(|it| it.ends_with("| not measured |")));
-        // A section without rows is left out.
-        assert!(!page.contains("Peak memory, ours"), "{page}");
     }
 
     #[test]
-    fn workloads_of_one_run_share_a_line() {
-        let parts = [
-            "A 1, A 2: today, 5 rounds",
-            "B: before",
-            "C: today, 5 rounds",
-        ];
-        let text = of_other_runs(&parts.map(str::to_owned));
-        assert!(
-            text.contains("- today, 5 rounds: A 1, A 2, C\n- before: B\n"),
-            "{text}"
-        );
-        assert_eq!(of_other_runs(&[]), "");
+    fn a_row_names_its_run_and_its_failures() {
+        let report = Report {
+            renewed: ["P1 c=16, P1 c=1: today", "P1 c=128: before"]
+                .map(str::to_owned)
+                .into(),
+            problems: vec!["P1 c=1, Kafka: no answer".to_owned(); 2],
+            ..report()
+        };
+        let shown = render(&report, &[("P1 c=1", "one", RATE)]);
+        assert!(shown.contains("| `P1 c=1` | one | records/s | 4,000 |  | 1,600 |\n"));
+        let notes = "\n\n- From another run (today): `P1 c=1`.\n\
+                     - Failed in at least one round: P1 c=1, Kafka: no answer\n";
+        assert!(shown.ends_with(notes), "{shown}");
+        assert!(!render(&report, &[("P2", "two", RATE)]).contains("\n- "));
     }
 
     #[test]
     fn text_around_the_markers_stays() {
-        let page = "# Figures\n\n<!-- race:begin -->\nold\n<!-- race:end -->\n\n## More\n";
+        let page = "# Figures\n\n<!-- race:begin -->\nstale\n<!-- race:end -->\n\n## More\n";
         let new = put_in(page, &report()).unwrap();
-        assert!(
-            new.starts_with("# Figures\n\n<!-- race:begin -->\n\n![")
-                && new.contains("\n2 x abacus")
-        );
-        assert!(new.ends_with("<!-- race:end -->\n\n## More\n") && !new.contains("old"));
+        assert!(new.starts_with("# Figures\n\n<!-- race:begin -->\n\n| Name"));
+        assert!(new.ends_with("<!-- race:end -->\n\n## More\n") && !new.contains("stale"));
         assert_eq!(put_in(&new, &report()), Ok(new));
         assert!(put_in("# Figures\n", &report()).is_err());
     }

@@ -1,15 +1,21 @@
 //! Everything that a race found, as a file.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use super::figures::{Figures, Of};
 use super::goals::{self, Outcome};
-use super::samples::Samples;
+use super::numbers;
+use super::programs::KAFKA_VERSION;
+use super::samples::{Metric, Samples, System};
 use super::stats::Spread;
 use super::three;
 use super::workloads::{WORKLOADS, Workload, lives};
 
-/// What the page is made of.
+const PROBLEM_CHARS: usize = 240;
+
+/// The figures of a race, and where they come from.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Report {
     /// Of each system.
@@ -100,42 +106,80 @@ impl Report {
     /// Puts the figures of a part in the place of older ones. What is compared was measured in one run, before and after.
     ///
     /// # Errors
-    /// Some workloads of a server's life are missing: who measures again does not choose among them.
+    /// The part was run without Kafka. Or it is of one node and lacks some workloads of a server's life: who measures
+    /// again does not choose among them.
     pub(super) fn renew(&mut self, mut part: Self) -> Result<(), String> {
+        // These are figures of all lives.
+        part.figures.forget("start");
+        part.figures.forget(three::workloads::ALL_LOADS);
         let names = part.figures.workloads();
-        let (measured, others): (Vec<Workload>, Vec<Workload>) =
-            WORKLOADS.iter().partition(|it| names.contains(&it.id));
-        let lives = lives(&measured);
-        if let Some(missing) = others.iter().find(|it| lives.contains(&it.life)) {
-            return Err(format!(
-                "{} runs in the same life: measure it again as well",
-                missing.id
-            ));
-        }
-        let is_old = |problem: &String| measured.iter().any(|it| problem.starts_with(it.id));
+        let groups = match self.nodes {
+            1 => whole_lives(&names)?,
+            _ if !part.figures.has_kafka() => {
+                return Err("the page compares with Kafka: measure again beside it".to_owned());
+            }
+            _ => names.iter().map(|id| (*id).to_owned()).collect(),
+        };
+        let is_old = |it: &str| names.iter().any(|id| it.starts_with(&format!("{id},")));
         self.problems.retain(|problem| !is_old(problem));
         self.problems.append(&mut part.problems);
-        let fact = |name: &str| {
-            part.machine
-                .get(name)
-                .and_then(Value::as_str)
-                .unwrap_or("?")
-        };
-        let [date, commit, cpu] = ["date", "commit", "cpu"].map(fact);
-        for life in lives {
-            let of_life = measured.iter().filter(|it| it.life == life);
-            let ids: Vec<_> = of_life.map(|it| it.id).collect();
-            let ids = ids.join(", ");
+        let [date, commit, cpu] = ["date", "commit", "cpu"].map(|name| part.fact(name));
+        let rounds = part.rounds;
+        for ids in groups {
+            let ids = ids + ": ";
             self.renewed.retain(|known| !known.starts_with(&ids));
-            let rounds = part.rounds;
             self.renewed.push(format!(
-                "{ids}: {date}, commit {commit}, on {cpu}, {rounds} rounds"
+                "{ids}{date}, commit {commit}, on {cpu}, {rounds} rounds"
             ));
         }
-        // Starts are those of all lives.
-        part.figures.forget("start");
         self.figures.renew(part.figures);
         Ok(())
+    }
+
+    /// When, of which commit and on which machine the race was run.
+    pub(super) fn origin(&self) -> String {
+        let sync = Metric::DeviceSyncUs;
+        let sync = self.figures.spread("start", System::Chronik, sync);
+        format!(
+            "Run: {}, commit {}, {} rounds of {} s, beside Apache Kafka {KAFKA_VERSION} on {}.\n\
+             Machine: {} x {}, {} GB, Linux {}, {}. A synced write of 4 KiB takes {} us.",
+            self.fact("date"),
+            self.fact("commit"),
+            self.rounds,
+            self.seconds,
+            self.fact("java"),
+            self.fact("cpus"),
+            self.fact("cpu"),
+            self.fact("memory_gb"),
+            self.fact("kernel"),
+            self.fact("disk"),
+            numbers::spread(sync),
+        )
+    }
+
+    /// The run that renewed the figures of this workload, in words.
+    pub(super) fn later_run_of(&self, id: &str) -> Option<&str> {
+        let mut runs = self.renewed.iter().filter_map(|it| it.split_once(": "));
+        let (_, run) = runs.find(|(ids, _)| ids.split(", ").any(|it| it == id))?;
+        Some(run)
+    }
+
+    /// The beginning of each problem, once: rounds repeat them, and the progress lines had all of each.
+    pub(super) fn problem_lines(&self) -> Vec<String> {
+        let line = |problem: &String| {
+            let words: Vec<_> = problem.split_whitespace().collect();
+            words.join(" ").chars().take(PROBLEM_CHARS).collect()
+        };
+        let lines: BTreeSet<String> = self.problems.iter().map(line).collect();
+        lines.into_iter().collect()
+    }
+
+    fn fact(&self, name: &str) -> String {
+        match self.machine.get(name) {
+            Some(Value::String(text)) => text.clone(),
+            Some(value) if !value.is_null() => value.to_string(),
+            _ => "?".to_owned(),
+        }
     }
 
     /// Every goal beside what was found.
@@ -159,7 +203,7 @@ impl Report {
                 "workload": goal.workload,
                 "metric": goal.metric.key(),
                 "ours": ours.key(),
-                "theirs": theirs.map(super::samples::System::key),
+                "theirs": theirs.map(System::key),
                 "goal": goal.bound.to_string(),
                 "found": outcome.found.map(spread),
                 "verdict": outcome.verdict.key(),
@@ -167,6 +211,24 @@ impl Report {
         });
         rows.collect()
     }
+}
+
+/// These workloads of one node, as a list for each life of a server. Fails if a life is not complete.
+fn whole_lives(names: &[&str]) -> Result<Vec<String>, String> {
+    let (measured, others): (Vec<Workload>, Vec<Workload>) =
+        WORKLOADS.iter().partition(|it| names.contains(&it.id));
+    let lives = lives(&measured);
+    if let Some(missing) = others.iter().find(|it| lives.contains(&it.life)) {
+        return Err(format!(
+            "{} runs in the same life: measure it again as well",
+            missing.id
+        ));
+    }
+    let ids = |life| {
+        let of_life = measured.iter().filter(|it| it.life == life);
+        of_life.map(|it| it.id).collect::<Vec<_>>().join(", ")
+    };
+    Ok(lives.into_iter().map(ids).collect())
 }
 
 /// A list with a line for each: thousands of values are to be read, and compared by line.
@@ -268,6 +330,29 @@ pub(super) mod tests {
             ids.join(", ")
         );
         assert_eq!(page.renewed, [said]);
+    }
+
+    #[test]
+    fn one_workload_of_three_nodes_is_renewed_beside_kafka() {
+        let part = |systems: &[System]| {
+            let rates = systems.iter();
+            let rates = rates.map(|it| sample(*it, Metric::RecordsPerS, 0, 7.0));
+            Report {
+                figures: Figures::of(&samples(&rates.collect::<Vec<_>>())),
+                problems: Vec::new(),
+                ..report()
+            }
+        };
+        let problems = ["P1 c=1, Chronik: lost", "P1 c=16, Chronik: lost"];
+        let mut page = Report {
+            nodes: 3,
+            problems: problems.map(str::to_owned).into(),
+            ..report()
+        };
+        assert!(page.renew(part(&[System::Chronik])).is_err());
+        assert_eq!(page.renew(part(&[System::Chronik, System::Kafka])), Ok(()));
+        assert_eq!(page.problems, problems[1..]);
+        assert!(page.later_run_of("P1 c=1").is_some() && page.later_run_of("P1 c=16").is_none());
     }
 
     #[test]

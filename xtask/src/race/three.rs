@@ -9,7 +9,6 @@ mod faults;
 mod life;
 mod network;
 mod nodes;
-pub(super) mod page;
 mod troubles;
 pub(super) mod workloads;
 

@@ -92,6 +92,11 @@ pub(super) fn choose(names: &[String]) -> Result<Vec<Workload>, String> {
         .collect())
 }
 
+/// What the workload with this id does, in words.
+pub(super) fn shape(id: &str) -> Option<&'static str> {
+    WORKLOADS.iter().find(|it| it.id == id).map(|it| it.shape)
+}
+
 /// By how much every flush takes longer in a life: what a slower disk would do.
 pub(super) fn flush_delay(life: &str) -> Duration {
     let slow = SLOW_LIVES.iter().find(|(name, _)| *name == life);

@@ -14,14 +14,14 @@ use crate::race::samples::Metric::{
 use crate::race::samples::{PAIRINGS, System};
 
 /// The name of the figures that are of a whole life.
-pub(super) const ALL_LOADS: &str = "all loads";
+pub(in crate::race) const ALL_LOADS: &str = "all loads";
 
 /// One row.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Workload {
     /// The group, a blank, and what tells it from the others of the group.
     pub(super) id: &'static str,
-    pub(super) shape: &'static str,
+    shape: &'static str,
     pub(super) partitions: u32,
     pub(super) kind: Kind,
     pub(super) rig: Rig,
@@ -77,6 +77,11 @@ pub(super) fn choose(names: &[String]) -> Result<Vec<Workload>, String> {
     }
     let is_chosen = |it: &Workload| names.is_empty() || names.iter().any(|name| is(it, name));
     Ok(WORKLOADS.iter().copied().filter(is_chosen).collect())
+}
+
+/// What the workload with this id does, in words.
+pub(in crate::race) fn shape(id: &str) -> Option<&'static str> {
+    WORKLOADS.iter().find(|it| it.id == id).map(|it| it.shape)
 }
 
 /// The clusters of a round in their order, each with its workloads.
@@ -174,7 +179,7 @@ pub(super) const PACED: &str = "--rate 2000 -c 256 --acks all";
 
 /// Latencies come before large batches, which leave the disk busy. Topics stay, so the widest are the last of their
 /// rig. A JVM comes back cold, so what ends one is last too.
-pub(super) const WORKLOADS: &[Workload] = &[
+const WORKLOADS: &[Workload] = &[
     row(
         "P2 128 connections",
         "128 connections, 1 record in flight each, 3 partitions",
