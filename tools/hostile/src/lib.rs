@@ -6,7 +6,7 @@
 //! no panic, no answer out of order or undecodable, no state that contradicts itself, and no more
 //! memory than four times the input and a constant of the target.
 //!
-//! `docs/internals/hostile-bytes.md` says how to use the driver.
+//! `docs/internals/testing.md` says how to use the driver.
 
 pub mod allocator;
 pub mod campaign;

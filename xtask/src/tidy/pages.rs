@@ -109,16 +109,22 @@ fn version_names(text: &str) -> impl Iterator<Item = &str> {
         })
 }
 
-/// Every decision says what holds, why, and what would change it.
+/// Every decision says what holds, why, and what would change it. Decisions are the third level of headings, and
+/// the second has only their subjects.
 pub(super) fn decisions(workspace: &Workspace) -> Vec<Problem> {
     let page = workspace.text(DECISIONS).unwrap_or_default();
     let mut problems = Vec::new();
-    for decision in page.split("\n## ").skip(1) {
-        let title = decision.lines().next().unwrap_or_default();
-        let missing = DECISION_PARTS
-            .iter()
-            .filter(|part| !decision.contains(**part));
-        problems.extend(missing.map(|part| format!("{DECISIONS}: \"{title}\" has no {part}")));
+    for section in page.split("\n##").skip(1) {
+        let heading = section.lines().next().unwrap_or_default();
+        let title = heading.trim_start_matches(['#', ' ']);
+        if heading.starts_with('#') {
+            let missing = DECISION_PARTS.iter().filter(|it| !section.contains(**it));
+            problems.extend(missing.map(|part| format!("{DECISIONS}: \"{title}\" has no {part}")));
+        } else if section.trim_end() != heading.trim_end() {
+            problems.push(format!(
+                "{DECISIONS}: \"{title}\" has text, but is a subject: a decision begins with ###"
+            ));
+        }
     }
     problems
 }
@@ -189,9 +195,10 @@ mod tests {
             let problems = decisions(&Workspace::of(&[("docs/internals/decisions.md", page)]));
             assert_eq!(problems.len(), expected, "{problems:?}");
         };
-        let whole = "\n## A\n- **What:** a\n- **Why:** b\n- **Would change our mind:** c\n";
+        let whole = "\n### A\n- **What:** a\n- **Why:** b\n- **Would change our mind:** c\n";
         check("# Decisions\n", 0);
-        check(&format!("# Decisions\n{whole}{whole}"), 0);
-        check(&format!("# Decisions\n{whole}\n## B\n- **What:** a\n"), 2);
+        check(&format!("# Decisions\n\n## Disks\n{whole}{whole}"), 0);
+        check(&format!("# Decisions\n{whole}\n### B\n- **What:** a\n"), 2);
+        check(&format!("# Decisions\n{whole}\n## B\n- **What:** a\n"), 1);
     }
 }
