@@ -112,7 +112,8 @@ def test_the_version_ends_with_the_commit():
 
 @pytest.mark.gate
 def test_the_manual_keeps_every_own_key_of_a_topic_from_mirror_maker(broker, topic: str):
-    (listed,) = re.findall(r"^config\.properties\.exclude=(.*)$", (REPOSITORY / "docs/operate/backup.md").read_text(), re.M)
+    page = (REPOSITORY / "docs/operate/backup.md").read_text()
+    (listed,) = re.findall(r"^config\.properties\.exclude=(.*)$", page, re.M)
     create_topic(broker.bootstrap, topic)
     client, resource = admin(broker.bootstrap), ConfigResource(ResourceType.TOPIC, topic)
     own = [key for key in client.describe_configs([resource])[resource].result(PATIENCE_S) if "chronik" in key]
