@@ -1,4 +1,4 @@
-"""Java's trust manager and the server judge the same chains. docs/operate/tls.md lists those that only the server refuses."""
+"""Java's trust manager and the server judge the same chains. docs/operate/tls.md lists those that only Java accepts."""
 
 import ssl
 import subprocess
