@@ -1,4 +1,4 @@
-"""Reads a data directory as recovery does, from `docs/internals/formats`: who owns it, where replay starts, what follows.
+"""Reads a data directory as recovery does, by `docs/internals/formats`: its owner, where replay starts, what follows.
 
 Nothing here is shared with the server, so a mistake in one of the two shows as a disagreement.
 """
