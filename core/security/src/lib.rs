@@ -5,4 +5,3 @@ pub mod audit;
 pub mod authorizer;
 pub mod quotas;
 pub mod sasl;
-pub mod tls;

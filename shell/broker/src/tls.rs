@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use chronik_model::Principal;
 use chronik_model::config::Layers;
-use chronik_security::tls::{
+use chronik_tls::{
     Acceptor, ClientAuth, Session, TlsContext, TlsError, TlsFailure, TlsFiles, TlsSettings,
     try_handshake,
 };

@@ -14,7 +14,6 @@ mod doctor;
 mod embedded;
 mod error;
 mod group;
-mod http;
 mod java;
 mod login;
 mod member;
@@ -47,7 +46,6 @@ pub use consume::{ConsumeArgs, Isolation, aborted_in, fetch_request};
 pub use embedded::run_for_json;
 pub use error::{CliError, is_transient, is_unknown_topic};
 pub use group::{call_coordinator, wire_group};
-pub use http::{Http, first_cause, system_roots, variable, without_password};
 pub use java::{JavaOptions, NoProperty, Property, read_properties};
 pub use login::{Login, LoginArgs, SaslExchange, SaslStep, TLS_SCRATCH_BYTES, Tls};
 pub use offsets::{

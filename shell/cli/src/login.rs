@@ -13,12 +13,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use chronik_security::sasl::{Credentials, LoginModule, Mechanism};
-use chronik_security::tls::client_config;
+use chronik_tls::{client_config, system_roots};
 use clap::Args;
 use rustls::ClientConfig;
 
 use crate::error::CliError;
-use crate::http::system_roots;
 use crate::java::JavaOptions;
 use properties::Properties;
 pub use sasl::{SaslExchange, SaslStep};

@@ -17,6 +17,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("coordinator", &["model"]),
     ("status", &["model"]),
     ("search", &["model"]),
+    ("tls", &["model"]),
     (
         "node",
         &[
@@ -44,13 +45,14 @@ const EDGES: &[(&str, &[&str])] = &[
             "cli",
             "backup",
             "console",
+            "tls",
         ],
     ),
     (
         "cli",
-        &["model", "protocol", "security", "status", "search"],
+        &["model", "protocol", "security", "status", "search", "tls"],
     ),
-    ("backup", &["model", "protocol", "search", "cli"]),
+    ("backup", &["model", "protocol", "search", "cli", "tls"]),
     ("console", &["model", "search", "cli"]),
     ("bench", &["cli", "protocol", "model"]),
     ("reference", &["model", "protocol"]),
@@ -71,6 +73,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "coordinator",
             "security",
             "node",
+            "tls",
         ],
     ),
 ];

@@ -7,11 +7,9 @@ use super::workspace::{Kind, Package, Workspace};
 
 /// External crates that `core/` may link: they compute and do no IO.
 const PURE_CRATES: &[&str] = &[
-    "aes",
     "base64",
     "bytes",
     "crc32c",
-    "des",
     "flate2",
     "imbl",
     "lz4_flex",
@@ -19,14 +17,10 @@ const PURE_CRATES: &[&str] = &[
     "proto-kafka",
     "protobuf",
     "raft",
-    "rc2",
     "regex",
-    // Only its digests, ciphers and signatures: `ring::rand` is impure.
+    // Only its digests and signatures: `ring::rand` is impure.
     "ring",
     "rustc-hash",
-    // It asks the system for the time and for random bytes. No machine of the simulator has a session.
-    "rustls",
-    "rustls-webpki",
     "serde",
     "serde_json",
     "slog",

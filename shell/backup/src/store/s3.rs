@@ -13,7 +13,8 @@ use std::time::Duration;
 use std::{future, io, thread};
 
 use bytes::Bytes;
-use chronik_cli::{Retry, first_cause};
+use chronik_cli::Retry;
+use chronik_tls::first_cause;
 use http::StatusCode;
 use object_store::aws::{AmazonS3, Checksum};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};

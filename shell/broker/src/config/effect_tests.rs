@@ -110,8 +110,8 @@ fn names_in_code() -> BTreeSet<String> {
         "core/controller/src/image.rs",
         "core/node/src/api/tokens.rs",
         "core/node/src/config_validator.rs",
-        "core/security/src/tls/settings.rs",
         "core/node/src/shard/throttle.rs",
+        "shell/tls/src/settings.rs",
     ] {
         own += &code_of(&repository().join(file));
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_model::config::{Layers, broker_key};
-use chronik_security::tls::{TlsError, TlsSettings};
+use chronik_tls::{TlsError, TlsSettings};
 
 use super::cluster::BROKER_LISTENER;
 use super::failure::ConfigFailure;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use chronik_model::{Mono, Now};
 use chronik_node::Client;
-use chronik_security::tls::TlsFailure;
+use chronik_tls::TlsFailure;
 use mio::net::TcpStream;
 use mio::{Interest, Token};
 

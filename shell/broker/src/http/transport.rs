@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use bytes::BytesMut;
 use chronik_model::Principal;
-use chronik_security::tls::RECORD_BYTES;
+use chronik_tls::RECORD_BYTES;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 

@@ -8,9 +8,9 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use chronik_cli::{Http, system_roots, without_password};
 use chronik_node::FrontendInput;
 use chronik_security::sasl::KeySet;
+use chronik_tls::{Http, system_roots, without_password};
 
 use crate::config::{Issuer, KeySource};
 use crate::hub::{Hub, LoopMessage, lock};

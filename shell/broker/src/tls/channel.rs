@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BytesMut};
 use chronik_model::Principal;
-use chronik_security::tls::{Acceptor, RECORD_BYTES, Session, TlsFailure, encrypted_bytes};
+use chronik_tls::{Acceptor, RECORD_BYTES, Session, TlsFailure, encrypted_bytes};
 use rustix::net::{RecvFlags, SendFlags};
 
 /// Most bytes of one read.

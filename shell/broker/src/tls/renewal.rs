@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use chronik_model::config::Layers;
 use chronik_node::ClusterView;
-use chronik_security::tls::{TlsError, check_renewal};
+use chronik_tls::{TlsError, check_renewal};
 use mio::unix::{SourceFd, pipe};
 use mio::{Events, Interest, Poll, Token, Waker};
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};

@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 use std::sync::Arc;
 
-use chronik_security::tls::{RECORD_BYTES, Session, TlsFailure, encrypted_bytes};
+use chronik_tls::{RECORD_BYTES, Session, TlsFailure, encrypted_bytes};
 use rustls::ClientConfig;
 
 /// Least room for [`Tls::receive`]: the largest message of a handshake, and as much again.

@@ -8,14 +8,13 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use chronik_security::sasl::{Credentials, LoginModule, Secret};
-use chronik_security::tls::read_trust_store;
+use chronik_tls::{Http, read_trust_store, system_roots, without_password};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls::pki_types::CertificateDer;
 use serde_json::Value;
 
 use super::properties::{Properties, read_pem};
 use super::read_file;
-use crate::http::{Http, system_roots, without_password};
 use crate::output::plain;
 
 const URL_KEY: &str = "sasl.oauthbearer.token.endpoint.url";

@@ -3,7 +3,7 @@
 //! The files of `stores/` hold one key that protects nothing, under the password of the JDK's own examples.
 
 use chronik_model::rng::Rng;
-use chronik_security::tls::{MappingRules, read_key_store, read_trust_store, rfc_2253};
+use chronik_tls::{MappingRules, read_key_store, read_trust_store, rfc_2253};
 
 use crate::chance::{one_in, pick};
 use crate::mutate::mutate;

@@ -1,13 +1,15 @@
 //! TLS as Kafka's `ssl.*` keys describe it: stores in Java's formats, Java's rules for certificates, and sessions.
+//! [`Http`] is the one client for HTTP and HTTPS.
 //!
-//! [`TlsSettings`] are the keys, [`TlsFiles`] the bytes that they name, and a [`TlsContext`] is made of both. The shell reads
-//! the files and moves the bytes of a [`Session`]. Only rustls itself asks the system, for the time and for random bytes.
+//! [`TlsSettings`] are the keys, [`TlsFiles`] the bytes that they name, and a [`TlsContext`] is made of both. The caller
+//! moves the bytes of a [`Session`].
 
 mod certificate;
 mod context;
 mod der;
 mod encryption;
 mod failure;
+mod http;
 mod jks;
 mod mapping;
 mod name;
@@ -23,6 +25,7 @@ mod verifier;
 pub use certificate::Summary;
 pub use context::{Acceptor, TlsContext, TlsFiles, check_renewal, client_config, try_handshake};
 pub use failure::{TlsError, TlsFailure};
+pub use http::{Http, first_cause, system_roots, variable, without_password};
 pub use mapping::MappingRules;
 pub use name::rfc_2253;
 pub use session::{RECORD_BYTES, Session, encrypted_bytes};

@@ -12,8 +12,6 @@ use reqwest::{ClientBuilder, NoProxy, Proxy, StatusCode, Url, blocking};
 use rustls::pki_types::CertificateDer;
 use rustls::{CertificateError, ClientConfig, RootCertStore};
 
-use crate::output::plain;
-
 /// Time for one request for keys or a token, with its answer.
 const DOCUMENT_TIME: Duration = Duration::from_secs(10);
 const MAX_DOCUMENT_BYTES: u64 = 1 << 20;
@@ -117,11 +115,10 @@ impl Http {
     }
 
     /// Status and body of the answer to a form. It has a secret, so it follows no redirect.
-    pub(crate) fn post(
-        &self,
-        authorization: &[u8],
-        form: &str,
-    ) -> Result<(StatusCode, Vec<u8>), String> {
+    ///
+    /// # Errors
+    /// There is no answer within 10 s, or it is larger than 1 MiB.
+    pub fn post(&self, authorization: &[u8], form: &str) -> Result<(StatusCode, Vec<u8>), String> {
         // A user in the address would make a second header `Authorization`.
         let url = without_password(self.url.as_str());
         self.exchange(Policy::none(), |client| {
@@ -149,7 +146,7 @@ impl Http {
         };
         let said = match cause.downcast_ref::<reqwest::Error>() {
             Some(_) => "the request has failed".to_owned(),
-            None => plain(&cause.to_string()).to_string(),
+            None => cause.to_string().replace(char::is_control, "?"),
         };
         format!("{said}{}{advice}", self.about_proxy())
     }
