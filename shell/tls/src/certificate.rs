@@ -1,18 +1,24 @@
 //! The fields of an X.509 certificate of any version (RFC 5280).
+//!
+//! docs/internals/decisions.md says why no library reads them.
 
-use core::net::IpAddr;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 
+use chronik_model::calendar;
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::SignatureVerificationAlgorithm;
 
 use super::der::{
-    BIT_STRING, BOOLEAN, EXPLICIT, INTEGER, OCTET_STRING, OID, Reader, SEQUENCE, dotted,
+    BIT_STRING, BOOLEAN, EXPLICIT, GENERALIZED_TIME, INTEGER, OCTET_STRING, OID, Reader, SEQUENCE,
+    UTC_TIME, dotted,
 };
 use super::name::{common_name, rfc_2253};
 
 /// A certificate that has been taken apart, and not checked.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Certificate<'a> {
+    pub(super) whole: &'a [u8],
     /// The bytes that are signed.
     pub(super) signed: &'a [u8],
     pub(super) signature_algorithm: &'a [u8],
@@ -44,6 +50,8 @@ pub(super) struct Certificate<'a> {
     pub(super) name_limits: Option<&'a [u8]>,
     /// The id of a critical extension that is not read here.
     pub(super) unknown_rule: Option<String>,
+    /// The id of an extension that it has twice.
+    pub(super) repeated: Option<String>,
 }
 
 /// What operators and metrics are told of a certificate.
@@ -85,6 +93,7 @@ impl<'a> Certificate<'a> {
         let key_info = fields.value(SEQUENCE)?;
         let mut key = Reader(key_info.content);
         let mut certificate = Self {
+            whole: der,
             signed: signed.whole,
             signature_algorithm,
             signature,
@@ -101,9 +110,12 @@ impl<'a> Certificate<'a> {
         // The unique ids of issuer and subject.
         let _unused = (fields.take(0x81), fields.take(0x82));
         if let Some(mut wrapped) = fields.enter(EXPLICIT + 3).filter(|_| version == 2) {
-            let mut extensions = wrapped.enter(SEQUENCE)?;
+            let (mut extensions, mut seen) = (wrapped.enter(SEQUENCE)?, BTreeSet::new());
             while !extensions.is_empty() {
-                certificate.extend(extensions.enter(SEQUENCE)?)?;
+                let mut extension = extensions.enter(SEQUENCE)?;
+                let oid = dotted(extension.take(OID)?)?;
+                certificate.extend(&oid, extension)?;
+                certificate.repeated = seen.replace(oid).or(certificate.repeated);
             }
         }
         (is_sound && all.is_empty() && outer.is_empty() && fields.is_empty()).then_some(certificate)
@@ -196,16 +208,15 @@ impl<'a> Certificate<'a> {
         self.hosts.iter().any(|name| covers(name, host))
     }
 
-    fn extend(&mut self, mut extension: Reader<'a>) -> Option<()> {
-        let oid = dotted(extension.take(OID)?)?;
+    fn extend(&mut self, oid: &str, mut extension: Reader<'a>) -> Option<()> {
         let is_critical = extension.take(BOOLEAN).is_some_and(|it| it != [0]);
         let mut value = extension.enter(OCTET_STRING)?;
-        match oid.as_str() {
+        match oid {
             "2.5.29.15" => self.usage = Some(*value.take(BIT_STRING)?.get(1).unwrap_or(&0)),
             "2.5.29.17" => self.alternative_names(value.enter(SEQUENCE)?)?,
             "2.5.29.19" => {
                 let mut constraints = value.enter(SEQUENCE)?;
-                self.is_authority = constraints.take(BOOLEAN).is_some_and(|it| it != [0]);
+                self.is_authority = matches!(constraints.take(BOOLEAN), Some([1..=0xff]));
                 self.max_path = constraints.number();
             }
             "2.5.29.30" => self.name_limits = Some(value.take(SEQUENCE).unwrap_or_default()),
@@ -216,7 +227,7 @@ impl<'a> Certificate<'a> {
             "2.16.840.1.113730.1.1" => {
                 self.netscape_type = Some(*value.take(BIT_STRING)?.get(1).unwrap_or(&0));
             }
-            _ if is_critical => self.unknown_rule = Some(oid),
+            _ if is_critical => self.unknown_rule = Some(oid.to_owned()),
             _ => {}
         }
         Some(())
@@ -251,50 +262,25 @@ fn covers(name: &str, host: &str) -> bool {
 /// `YYMMDDhhmmssZ`, or the same with four digits of the year, as seconds since 1970.
 fn time(dates: &mut Reader<'_>) -> Option<i64> {
     let value = dates.any()?;
-    let digits = value.content.strip_suffix(b"Z")?;
-    if !digits.iter().all(u8::is_ascii_digit) {
-        return None;
+    let digits = str::from_utf8(value.content).ok()?.strip_suffix('Z')?;
+    let century = match (value.tag, digits.len()) {
+        (UTC_TIME, 12) if digits < "50" => "20",
+        (UTC_TIME, 12) => "19",
+        (GENERALIZED_TIME, 14) => "",
+        _ => return None,
+    };
+    let mut text = format!("{century}{digits}");
+    text.bytes().all(|it| it.is_ascii_digit()).then_some(())?;
+    for (place, sign) in [(12, ':'), (10, ':'), (8, 'T'), (6, '-'), (4, '-')] {
+        text.insert(place, sign);
     }
-    let (pairs, []) = digits.as_chunks() else {
-        return None;
-    };
-    let number = |[tens, ones]: &[u8; 2]| i64::from((tens - b'0') * 10 + (ones - b'0'));
-    let mut numbers: Vec<i64> = pairs.iter().map(number).collect();
-    if value.tag == 0x17 {
-        numbers.insert(0, if *numbers.first()? < 50 { 20 } else { 19 });
-    }
-    let [century, year, month @ 1..=12, day, hour, minute, second] = numbers[..] else {
-        return None;
-    };
-    let days = days_before(century * 100 + year, month) + day - 1;
-    Some(((days * 24 + hour) * 60 + minute) * 60 + second)
-}
-
-/// Days from 1970 to the first of a month.
-const fn days_before(year: i64, month: i64) -> i64 {
-    // In years that begin in March the leap day is the last one.
-    let (year, month) = if month > 2 {
-        (year, month - 3)
-    } else {
-        (year - 1, month + 9)
-    };
-    year * 365 + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 - 719_468
+    Some(calendar::parse(&text)? / 1_000)
 }
 
 /// Seconds since 1970 as `2031-01-31 23:59 UTC`.
 pub(super) fn date(seconds: i64) -> String {
-    let (days, minutes) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400) / 60);
-    let years = (1..=1971 + days.div_euclid(365)).rev();
-    let mut months = years.flat_map(|year| (1..=12).rev().map(move |month| (year, month)));
-    let (year, month) = months
-        .find(|(year, month)| days_before(*year, *month) <= days)
-        .unwrap_or((1, 1));
-    let day = days - days_before(year, month) + 1;
-    format!(
-        "{year}-{month:02}-{day:02} {:02}:{:02} UTC",
-        minutes / 60,
-        minutes % 60
-    )
+    let text = calendar::format(seconds.saturating_mul(1_000));
+    format!("{:.16} UTC", text.replace('T', " "))
 }
 
 #[cfg(test)]
@@ -308,6 +294,8 @@ mod tests {
         assert_eq!(leap, Some(1_709_251_140));
         assert_eq!(date(1_709_251_140), "2024-02-29 23:59 UTC");
         assert_eq!(time(&mut Reader(b"\x17\x0d701301000001Z")), None);
+        assert_eq!(time(&mut Reader(b"\x17\x0d700229000001Z")), None);
+        assert_eq!(time(&mut Reader(b"\x0c\x0f20240229235900Z")), None);
     }
 
     #[test]

@@ -5,6 +5,8 @@ pub(super) const INTEGER: u8 = 0x02;
 pub(super) const BIT_STRING: u8 = 0x03;
 pub(super) const OCTET_STRING: u8 = 0x04;
 pub(super) const OID: u8 = 0x06;
+pub(super) const UTC_TIME: u8 = 0x17;
+pub(super) const GENERALIZED_TIME: u8 = 0x18;
 pub(super) const SEQUENCE: u8 = 0x30;
 pub(super) const SET: u8 = 0x31;
 /// `[0]` around other values; `[n]` is this plus n.
@@ -104,6 +106,27 @@ impl<'a> Reader<'a> {
             whole,
         })
     }
+}
+
+/// Whether these are values whose lengths are all stated in the fewest bytes, as DER demands.
+pub(super) fn is_der(bytes: &[u8]) -> bool {
+    let mut left = vec![Reader(bytes)];
+    while let Some(mut values) = left.pop() {
+        let Some(value) = values.any() else {
+            return false;
+        };
+        if let [_, 0x80, ..] | [_, 0x81, 0..0x80, ..] | [_, 0x82..=0xff, 0, ..] = value.whole {
+            return false;
+        }
+        let inner = Some(Reader(value.content)).filter(|_| value.tag & CONSTRUCTED != 0);
+        left.extend(
+            inner
+                .into_iter()
+                .chain([values])
+                .filter(|it| !it.is_empty()),
+        );
+    }
+    true
 }
 
 /// An object identifier as `1.2.840`.

@@ -5,7 +5,7 @@ use rustls::pki_types::alg_id;
 
 use super::TlsFailure;
 use super::certificate::{Certificate, Purpose, date};
-use super::der::{INTEGER, OID, Reader, SEQUENCE, dotted};
+use super::der::{INTEGER, OID, Reader, SEQUENCE, dotted, is_der};
 use super::name::rfc_2253;
 
 pub(super) const WRONG_PURPOSE: &str = "the key usage of the other end's certificate does not allow this: a server needs serverAuth, a client clientAuth, a node both, and each digitalSignature";
@@ -13,6 +13,7 @@ pub(super) const UNUSABLE: &str = "the other end's certificate can not be verifi
 pub(super) const TOO_LONG: &str =
     "the other end's certificate has too many issuers: put one of them into the trust store";
 pub(super) const UNCHECKED_NAMES: &str = "name constraints are not built for a certificate of version 1 or with CA:TRUE: issue it with CA:FALSE";
+const MALFORMED: &str = "a certificate of the other end is malformed: issue it anew";
 const UNKNOWN_ISSUER: &str =
     "the other end's certificate has an issuer that is not in the trust store";
 const SELF_SIGNED: &str =
@@ -119,6 +120,16 @@ pub(super) fn check_dates(certificate: &Certificate<'_>, now: i64) -> Result<(),
         return Err(about(cause, certificate, &from));
     }
     Ok(())
+}
+
+/// Whether it can be read in one way only. Stores need not be that strict, and webpki sees to it by itself.
+pub(super) fn check_form(certificate: &Certificate<'_>) -> Result<(), TlsFailure> {
+    let flaw = match &certificate.repeated {
+        Some(oid) => format!(", extension {oid} twice"),
+        None if is_der(certificate.whole) => return Ok(()),
+        None => ", not in DER".to_owned(),
+    };
+    Err(about(MALFORMED, certificate, &flaw))
 }
 
 /// Whether signatures of its key can be checked.

@@ -1,7 +1,7 @@
 //! Which certificates are accepted: those that Java accepts.
 //!
 //! webpki checks the usual ones. It refuses three kinds that work with Kafka: a certificate that is in the trust store itself,
-//! one of version 1, and one that calls itself an authority. These are checked here for signatures, dates and purpose.
+//! one of version 1, and one that calls itself an authority. These are checked here for form, signatures, dates and purpose.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{
@@ -17,7 +17,8 @@ use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter, Verifie
 
 use super::certificate::{Certificate, Purpose};
 use super::refusal::{
-    self, TOO_LONG, UNCHECKED_NAMES, UNUSABLE, WRONG_PURPOSE, about, check_dates, check_key,
+    self, TOO_LONG, UNCHECKED_NAMES, UNUSABLE, WRONG_PURPOSE, about, check_dates, check_form,
+    check_key,
 };
 use super::{TlsFailure, subject_names};
 
@@ -167,6 +168,7 @@ impl Verifier {
         roots.retain(Certificate::is_root);
         let mut last = leaf.clone();
         for between in 0.. {
+            check_form(&last)?;
             if last.name_limits.is_some() || last.unknown_rule.is_some() {
                 break;
             }
