@@ -239,7 +239,7 @@ impl Current {
         let acceptor = Arc::new(context.acceptor(plan.dialled_as.is_none())?);
         let mut client = None;
         if let Some(host) = &plan.dialled_as {
-            let config = context.client(&|| rustls_native_certs::load_native_certs().certs)?;
+            let config = context.client()?;
             match try_handshake(Arc::clone(&config), &acceptor, host) {
                 Ok(()) => {}
                 // Others may know this node by another name.

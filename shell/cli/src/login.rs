@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use chronik_security::sasl::{Credentials, LoginModule, Mechanism};
-use chronik_tls::{client_config, system_roots};
+use chronik_tls::client_config;
 use clap::Args;
 use rustls::ClientConfig;
 
@@ -145,7 +145,7 @@ impl Login {
         let tls = has_tls.then(|| {
             let ssl = properties.for_tls()?;
             let read = |path: &str| read_file(Path::new(path));
-            client_config(&|key| ssl.get(key).cloned(), &read, &system_roots).map_err(|it| it.0)
+            client_config(&|key| ssl.get(key).cloned(), &read).map_err(|it| it.0)
         });
         Ok(Self {
             tls: tls.transpose()?,

@@ -44,8 +44,6 @@ pub struct Acceptor {
 
 /// Gives the bytes of the file at a path, or the system's reason.
 type ReadFile<'a> = &'a dyn Fn(&str) -> Result<Vec<u8>, String>;
-/// Gives the certificates that the operating system trusts.
-type SystemRoots<'a> = &'a dyn Fn() -> Vec<CertificateDer<'static>>;
 
 /// A client's configuration from Kafka's client properties, in one step.
 ///
@@ -54,11 +52,10 @@ type SystemRoots<'a> = &'a dyn Fn() -> Vec<CertificateDer<'static>>;
 pub fn client_config(
     value: &dyn Fn(&str) -> Option<String>,
     read_file: ReadFile<'_>,
-    system_roots: SystemRoots<'_>,
 ) -> Result<Arc<ClientConfig>, TlsError> {
     let settings = TlsSettings::read(value)?;
     let files = TlsFiles::read(&settings, read_file)?;
-    TlsContext::new(settings, &files)?.client(system_roots)
+    TlsContext::new(settings, &files)?.client()
 }
 
 impl TlsFiles {
@@ -153,18 +150,27 @@ impl TlsContext {
     ///
     /// # Errors
     /// Versions and suites do not fit together.
-    pub fn client(&self, system_roots: SystemRoots<'_>) -> Result<Arc<ClientConfig>, TlsError> {
+    pub fn client(&self) -> Result<Arc<ClientConfig>, TlsError> {
         let trusted = self.trusted.clone().unwrap_or_else(system_roots);
-        self.client_that_trusts(trusted, self.settings.checks_host_name)
-    }
-
-    /// For connections of a server to its own listener: it trusts its own certificate, under whatever name.
-    ///
-    /// # Errors
-    /// Versions and suites do not fit together.
-    pub fn client_of_itself(&self) -> Result<Arc<ClientConfig>, TlsError> {
-        let own = self.identity.iter().filter_map(|it| it.key.cert.first());
-        self.client_that_trusts(own.cloned().collect(), false)
+        let demands = Demands {
+            certificate: true,
+            host_name: self.settings.checks_host_name,
+        };
+        let verifier = Arc::new(Verifier::new(trusted, demands));
+        let builder = ClientConfig::builder_with_provider(self.provider())
+            .with_protocol_versions(&self.settings.versions)
+            .map_err(unusable)?
+            .dangerous()
+            .with_custom_certificate_verifier(verifier);
+        let mut config = match &self.identity {
+            Some(identity) => {
+                let own = SingleCertAndKey::from(Arc::clone(&identity.key));
+                builder.with_client_cert_resolver(Arc::new(own))
+            }
+            None => builder.with_no_client_auth(),
+        };
+        config.resumption = Resumption::disabled();
+        Ok(Arc::new(config))
     }
 
     /// For connections that this end accepts. No session of an earlier one is resumed.
@@ -178,8 +184,7 @@ impl TlsContext {
         let identity = self.identity.as_ref().ok_or(
             "there is no key store: set ssl.keystore.location, or ssl.keystore.key and ssl.keystore.certificate.chain",
         )?;
-        let provider = self.provider();
-        let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
+        let builder = ServerConfig::builder_with_provider(self.provider())
             .with_protocol_versions(&self.settings.versions)
             .map_err(unusable)?;
         let asks = self.settings.client_auth != ClientAuth::None;
@@ -191,7 +196,7 @@ impl TlsContext {
                 certificate: self.settings.client_auth == ClientAuth::Required,
                 host_name: false,
             };
-            builder.with_client_cert_verifier(Arc::new(Verifier::new(trusted, &provider, demands)))
+            builder.with_client_cert_verifier(Arc::new(Verifier::new(trusted, demands)))
         } else {
             builder.with_no_client_auth()
         };
@@ -211,41 +216,10 @@ impl TlsContext {
         })
     }
 
-    fn client_that_trusts(
-        &self,
-        trusted: Vec<CertificateDer<'static>>,
-        host_name: bool,
-    ) -> Result<Arc<ClientConfig>, TlsError> {
-        let provider = self.provider();
-        let demands = Demands {
-            certificate: true,
-            host_name,
-        };
-        let verifier = Arc::new(Verifier::new(trusted, &provider, demands));
-        let builder = ClientConfig::builder_with_provider(provider)
-            .with_protocol_versions(&self.settings.versions)
-            .map_err(unusable)?
-            .dangerous()
-            .with_custom_certificate_verifier(verifier);
-        let mut config = match &self.identity {
-            Some(identity) => {
-                let own = SingleCertAndKey::from(Arc::clone(&identity.key));
-                builder.with_client_cert_resolver(Arc::new(own))
-            }
-            None => builder.with_no_client_auth(),
-        };
-        config.resumption = Resumption::disabled();
-        Ok(Arc::new(config))
-    }
-
-    #[expect(
-        deprecated,
-        reason = "ring lacks post-quantum key exchange, and compiles in half the time of aws-lc"
-    )]
     fn provider(&self) -> Arc<CryptoProvider> {
         Arc::new(CryptoProvider {
             cipher_suites: self.settings.suites.clone(),
-            ..ring::default_provider()
+            ..provider()
         })
     }
 }
@@ -342,6 +316,20 @@ pub fn try_handshake(
         return Err(TlsFailure::new("the handshake does not end", ""));
     }
     Ok(())
+}
+
+/// The authorities that the system trusts, or those of `SSL_CERT_FILE` and `SSL_CERT_DIR`.
+#[must_use]
+pub fn system_roots() -> Vec<CertificateDer<'static>> {
+    rustls_native_certs::load_native_certs().certs
+}
+
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, and compiles in half the time of aws-lc"
+)]
+pub(super) fn provider() -> CryptoProvider {
+    ring::default_provider()
 }
 
 fn unusable(error: rustls::Error) -> TlsError {

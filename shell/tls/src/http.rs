@@ -12,6 +12,8 @@ use reqwest::{ClientBuilder, NoProxy, Proxy, StatusCode, Url, blocking};
 use rustls::pki_types::CertificateDer;
 use rustls::{CertificateError, ClientConfig, RootCertStore};
 
+use super::context::provider;
+
 /// Time for one request for keys or a token, with its answer.
 const DOCUMENT_TIME: Duration = Duration::from_secs(10);
 const MAX_DOCUMENT_BYTES: u64 = 1 << 20;
@@ -68,13 +70,8 @@ impl Http {
     }
 
     /// A client that follows no redirect. `time` is for one request, from connecting to the last byte of its answer.
-    #[expect(
-        deprecated,
-        reason = "ring lacks post-quantum key exchange, and compiles in half the time of aws-lc"
-    )]
     pub fn client(&self, time: Duration) -> ClientBuilder {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let tls = ClientConfig::builder_with_provider(provider)
+        let tls = ClientConfig::builder_with_provider(Arc::new(provider()))
             .with_safe_default_protocol_versions()
             .expect("ring has suites for every version")
             .with_root_certificates(Arc::clone(&self.roots))
@@ -213,12 +210,6 @@ pub fn variable(names: &[&'static str]) -> Option<(&'static str, String)> {
         .iter()
         .filter_map(|name| Some((*name, std::env::var(name).ok()?)));
     set.find(|(_, value)| !value.is_empty())
-}
-
-/// The authorities that the system trusts, or those of `SSL_CERT_FILE` and `SSL_CERT_DIR`.
-#[must_use]
-pub fn system_roots() -> Vec<CertificateDer<'static>> {
-    rustls_native_certs::load_native_certs().certs
 }
 
 #[cfg(test)]

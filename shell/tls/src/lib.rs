@@ -23,9 +23,11 @@ mod subject_names;
 mod verifier;
 
 pub use certificate::Summary;
-pub use context::{Acceptor, TlsContext, TlsFiles, check_renewal, client_config, try_handshake};
+pub use context::{
+    Acceptor, TlsContext, TlsFiles, check_renewal, client_config, system_roots, try_handshake,
+};
 pub use failure::{TlsError, TlsFailure};
-pub use http::{Http, first_cause, system_roots, variable, without_password};
+pub use http::{Http, first_cause, variable, without_password};
 pub use mapping::MappingRules;
 pub use name::rfc_2253;
 pub use session::{RECORD_BYTES, Session, encrypted_bytes};

@@ -4,9 +4,7 @@
 //! one of version 1, and one that calls itself an authority. These are checked here for form, signatures, dates and purpose.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key,
-};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
@@ -16,6 +14,7 @@ use rustls::{
 use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter, VerifiedPath};
 
 use super::certificate::{Certificate, Purpose};
+use super::context::provider;
 use super::refusal::{
     self, TOO_LONG, UNCHECKED_NAMES, UNUSABLE, WRONG_PURPOSE, about, check_dates, check_form,
     check_key,
@@ -48,11 +47,7 @@ pub(super) struct Demands {
 }
 
 impl Verifier {
-    pub(super) fn new(
-        trusted: Vec<CertificateDer<'static>>,
-        provider: &CryptoProvider,
-        demands: Demands,
-    ) -> Self {
+    pub(super) fn new(trusted: Vec<CertificateDer<'static>>, demands: Demands) -> Self {
         let (mut roots, mut hints) = (RootCertStore::empty(), Vec::new());
         for der in &trusted {
             let Some(certificate) = Certificate::parse(der) else {
@@ -75,7 +70,7 @@ impl Verifier {
             trusted,
             roots,
             hints: hints.into_iter().map(Into::into).collect(),
-            algorithms: provider.signature_verification_algorithms,
+            algorithms: provider().signature_verification_algorithms,
             demands,
         }
     }
@@ -189,34 +184,6 @@ impl Verifier {
         // Every other cause is one that `find_fault` names.
         Err(about(UNCHECKED_NAMES, leaf, ""))
     }
-
-    fn tls_12(
-        &self,
-        message: &[u8],
-        der: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let certificate = Certificate::parse(der).ok_or(CertificateError::BadEncoding)?;
-        let schemes = self.algorithms.mapping.iter();
-        let mut algorithms = schemes
-            .filter(|it| it.0 == signed.scheme)
-            .flat_map(|it| it.1);
-        if algorithms.any(|it| certificate.is_signer(*it, message, signed.signature())) {
-            return Ok(HandshakeSignatureValid::assertion());
-        }
-        Err(CertificateError::BadSignature.into())
-    }
-
-    fn tls_13(
-        &self,
-        message: &[u8],
-        der: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let certificate = Certificate::parse(der).ok_or(CertificateError::BadEncoding)?;
-        let key = certificate.key_info.into();
-        verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
-    }
 }
 
 /// webpki knows no `anyExtendedKeyUsage`, so it is given only certificates that serve the purpose.
@@ -271,7 +238,15 @@ impl ServerCertVerifier for Verifier {
         der: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.tls_12(message, der, signed)
+        let certificate = Certificate::parse(der).ok_or(CertificateError::BadEncoding)?;
+        let schemes = self.algorithms.mapping.iter();
+        let mut algorithms = schemes
+            .filter(|it| it.0 == signed.scheme)
+            .flat_map(|it| it.1);
+        if algorithms.any(|it| certificate.is_signer(*it, message, signed.signature())) {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
+        Err(CertificateError::BadSignature.into())
     }
 
     fn verify_tls13_signature(
@@ -280,7 +255,9 @@ impl ServerCertVerifier for Verifier {
         der: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.tls_13(message, der, signed)
+        let certificate = Certificate::parse(der).ok_or(CertificateError::BadEncoding)?;
+        let key = certificate.key_info.into();
+        verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -313,7 +290,7 @@ impl ClientCertVerifier for Verifier {
         der: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.tls_12(message, der, signed)
+        ServerCertVerifier::verify_tls12_signature(self, message, der, signed)
     }
 
     fn verify_tls13_signature(
@@ -322,7 +299,7 @@ impl ClientCertVerifier for Verifier {
         der: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.tls_13(message, der, signed)
+        ServerCertVerifier::verify_tls13_signature(self, message, der, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
