@@ -33,3 +33,4 @@ pub use name::rfc_2253;
 pub use session::{RECORD_BYTES, Session, encrypted_bytes};
 pub use settings::{ClientAuth, TlsSettings};
 pub use store::{Identity, read_key_store, read_trust_store};
+pub use verifier::{Demands, Verifier};

@@ -28,7 +28,7 @@ const MAX_HINT_BYTES: usize = 16 << 10;
 
 /// The trust of one end.
 #[derive(Debug)]
-pub(super) struct Verifier {
+pub struct Verifier {
     trusted: Vec<CertificateDer<'static>>,
     /// Those of them that may issue others.
     roots: RootCertStore,
@@ -39,15 +39,17 @@ pub(super) struct Verifier {
 
 /// What is asked of the other end beside trust.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Demands {
+pub struct Demands {
     /// A client must show a certificate.
-    pub(super) certificate: bool,
+    pub certificate: bool,
     /// A server's certificate must name the host that was dialled.
-    pub(super) host_name: bool,
+    pub host_name: bool,
 }
 
 impl Verifier {
-    pub(super) fn new(trusted: Vec<CertificateDer<'static>>, demands: Demands) -> Self {
+    /// Damaged ones among the trusted certificates are left out.
+    #[must_use]
+    pub fn new(trusted: Vec<CertificateDer<'static>>, demands: Demands) -> Self {
         let (mut roots, mut hints) = (RootCertStore::empty(), Vec::new());
         for der in &trusted {
             let Some(certificate) = Certificate::parse(der) else {

@@ -3,6 +3,7 @@
 mod aborted;
 mod batches;
 mod certificates;
+mod chains;
 mod compression;
 mod decoders;
 mod forwarded;
@@ -62,6 +63,7 @@ pub fn all() -> Vec<(Share, Box<dyn Target>)> {
         (3, Box::new(certificates::Certificates::Stores)),
         (3, Box::new(certificates::Certificates::Names)),
         (2, Box::new(certificates::Certificates::Rules)),
+        (3, Box::new(chains::Chains::new())),
     ];
     for kind in recovery::Kind::ALL {
         let directory = match kind {

@@ -29,7 +29,7 @@ const RULES: &[&[u8]] = &[
 /// The regular expressions of a rule may take this much, whatever its length.
 const PATTERN_BYTES: u64 = 64 << 20;
 /// A value of two bytes becomes a text and a place in a list.
-const VALUE_FACTOR: u64 = 16;
+pub(super) const VALUE_FACTOR: u64 = 16;
 
 /// See the module.
 #[derive(Debug, Clone, Copy)]
