@@ -22,10 +22,12 @@ impl Retry {
 
     /// Pauses before another attempt; `false`, without a pause, when the time is used up.
     pub fn again(&mut self) -> bool {
-        if Instant::now() + self.pause >= self.deadline {
+        // Clients that fail together come back apart. As in Kafka, a pause varies by a fifth.
+        let pause = self.pause * (80 + getrandom::u32().unwrap_or(20) % 41) / 100;
+        if Instant::now() + pause >= self.deadline {
             return false;
         }
-        thread::sleep(self.pause);
+        thread::sleep(pause);
         self.pause = (self.pause * 2).min(MAX_PAUSE);
         true
     }
