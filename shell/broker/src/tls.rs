@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use chronik_model::Principal;
 use chronik_model::config::Layers;
-use chronik_security::tls::{
+use chronik_tls::{
     Acceptor, ClientAuth, Session, TlsContext, TlsError, TlsFailure, TlsFiles, TlsSettings,
     try_handshake,
 };
@@ -239,7 +239,7 @@ impl Current {
         let acceptor = Arc::new(context.acceptor(plan.dialled_as.is_none())?);
         let mut client = None;
         if let Some(host) = &plan.dialled_as {
-            let config = context.client(&|| rustls_native_certs::load_native_certs().certs)?;
+            let config = context.client()?;
             match try_handshake(Arc::clone(&config), &acceptor, host) {
                 Ok(()) => {}
                 // Others may know this node by another name.

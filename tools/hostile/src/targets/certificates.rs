@@ -3,7 +3,7 @@
 //! The files of `stores/` hold one key that protects nothing, under the password of the JDK's own examples.
 
 use chronik_model::rng::Rng;
-use chronik_security::tls::{MappingRules, read_key_store, read_trust_store, rfc_2253};
+use chronik_tls::{MappingRules, read_key_store, read_trust_store, rfc_2253};
 
 use crate::chance::{one_in, pick};
 use crate::mutate::mutate;
@@ -29,7 +29,7 @@ const RULES: &[&[u8]] = &[
 /// The regular expressions of a rule may take this much, whatever its length.
 const PATTERN_BYTES: u64 = 64 << 20;
 /// A value of two bytes becomes a text and a place in a list.
-const VALUE_FACTOR: u64 = 16;
+pub(super) const VALUE_FACTOR: u64 = 16;
 
 /// See the module.
 #[derive(Debug, Clone, Copy)]

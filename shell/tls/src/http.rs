@@ -12,7 +12,7 @@ use reqwest::{ClientBuilder, NoProxy, Proxy, StatusCode, Url, blocking};
 use rustls::pki_types::CertificateDer;
 use rustls::{CertificateError, ClientConfig, RootCertStore};
 
-use crate::output::plain;
+use super::context::provider;
 
 /// Time for one request for keys or a token, with its answer.
 const DOCUMENT_TIME: Duration = Duration::from_secs(10);
@@ -70,13 +70,8 @@ impl Http {
     }
 
     /// A client that follows no redirect. `time` is for one request, from connecting to the last byte of its answer.
-    #[expect(
-        deprecated,
-        reason = "ring lacks post-quantum key exchange, and compiles in half the time of aws-lc"
-    )]
     pub fn client(&self, time: Duration) -> ClientBuilder {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let tls = ClientConfig::builder_with_provider(provider)
+        let tls = ClientConfig::builder_with_provider(Arc::new(provider()))
             .with_safe_default_protocol_versions()
             .expect("ring has suites for every version")
             .with_root_certificates(Arc::clone(&self.roots))
@@ -117,11 +112,10 @@ impl Http {
     }
 
     /// Status and body of the answer to a form. It has a secret, so it follows no redirect.
-    pub(crate) fn post(
-        &self,
-        authorization: &[u8],
-        form: &str,
-    ) -> Result<(StatusCode, Vec<u8>), String> {
+    ///
+    /// # Errors
+    /// There is no answer within 10 s, or it is larger than 1 MiB.
+    pub fn post(&self, authorization: &[u8], form: &str) -> Result<(StatusCode, Vec<u8>), String> {
         // A user in the address would make a second header `Authorization`.
         let url = without_password(self.url.as_str());
         self.exchange(Policy::none(), |client| {
@@ -149,7 +143,7 @@ impl Http {
         };
         let said = match cause.downcast_ref::<reqwest::Error>() {
             Some(_) => "the request has failed".to_owned(),
-            None => plain(&cause.to_string()).to_string(),
+            None => cause.to_string().replace(char::is_control, "?"),
         };
         format!("{said}{}{advice}", self.about_proxy())
     }
@@ -216,12 +210,6 @@ pub fn variable(names: &[&'static str]) -> Option<(&'static str, String)> {
         .iter()
         .filter_map(|name| Some((*name, std::env::var(name).ok()?)));
     set.find(|(_, value)| !value.is_empty())
-}
-
-/// The authorities that the system trusts, or those of `SSL_CERT_FILE` and `SSL_CERT_DIR`.
-#[must_use]
-pub fn system_roots() -> Vec<CertificateDer<'static>> {
-    rustls_native_certs::load_native_certs().certs
 }
 
 #[cfg(test)]

@@ -1,12 +1,10 @@
 //! Which certificates are accepted: those that Java accepts.
 //!
 //! webpki checks the usual ones. It refuses three kinds that work with Kafka: a certificate that is in the trust store itself,
-//! one of version 1, and one that calls itself an authority. These are checked here for signatures, dates and purpose.
+//! one of version 1, and one that calls itself an authority. These are checked here for form, signatures, dates and purpose.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key,
-};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
@@ -16,8 +14,10 @@ use rustls::{
 use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter, VerifiedPath};
 
 use super::certificate::{Certificate, Purpose};
+use super::context::provider;
 use super::refusal::{
-    self, TOO_LONG, UNCHECKED_NAMES, UNUSABLE, WRONG_PURPOSE, about, check_dates, check_key,
+    self, TOO_LONG, UNCHECKED_NAMES, UNUSABLE, WRONG_PURPOSE, about, check_dates, check_form,
+    check_key,
 };
 use super::{TlsFailure, subject_names};
 
@@ -28,7 +28,7 @@ const MAX_HINT_BYTES: usize = 16 << 10;
 
 /// The trust of one end.
 #[derive(Debug)]
-pub(super) struct Verifier {
+pub struct Verifier {
     trusted: Vec<CertificateDer<'static>>,
     /// Those of them that may issue others.
     roots: RootCertStore,
@@ -39,19 +39,17 @@ pub(super) struct Verifier {
 
 /// What is asked of the other end beside trust.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Demands {
+pub struct Demands {
     /// A client must show a certificate.
-    pub(super) certificate: bool,
+    pub certificate: bool,
     /// A server's certificate must name the host that was dialled.
-    pub(super) host_name: bool,
+    pub host_name: bool,
 }
 
 impl Verifier {
-    pub(super) fn new(
-        trusted: Vec<CertificateDer<'static>>,
-        provider: &CryptoProvider,
-        demands: Demands,
-    ) -> Self {
+    /// Damaged ones among the trusted certificates are left out.
+    #[must_use]
+    pub fn new(trusted: Vec<CertificateDer<'static>>, demands: Demands) -> Self {
         let (mut roots, mut hints) = (RootCertStore::empty(), Vec::new());
         for der in &trusted {
             let Some(certificate) = Certificate::parse(der) else {
@@ -74,7 +72,7 @@ impl Verifier {
             trusted,
             roots,
             hints: hints.into_iter().map(Into::into).collect(),
-            algorithms: provider.signature_verification_algorithms,
+            algorithms: provider().signature_verification_algorithms,
             demands,
         }
     }
@@ -167,6 +165,7 @@ impl Verifier {
         roots.retain(Certificate::is_root);
         let mut last = leaf.clone();
         for between in 0.. {
+            check_form(&last)?;
             if last.name_limits.is_some() || last.unknown_rule.is_some() {
                 break;
             }
@@ -186,34 +185,6 @@ impl Verifier {
         }
         // Every other cause is one that `find_fault` names.
         Err(about(UNCHECKED_NAMES, leaf, ""))
-    }
-
-    fn tls_12(
-        &self,
-        message: &[u8],
-        der: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let certificate = Certificate::parse(der).ok_or(CertificateError::BadEncoding)?;
-        let schemes = self.algorithms.mapping.iter();
-        let mut algorithms = schemes
-            .filter(|it| it.0 == signed.scheme)
-            .flat_map(|it| it.1);
-        if algorithms.any(|it| certificate.is_signer(*it, message, signed.signature())) {
-            return Ok(HandshakeSignatureValid::assertion());
-        }
-        Err(CertificateError::BadSignature.into())
-    }
-
-    fn tls_13(
-        &self,
-        message: &[u8],
-        der: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let certificate = Certificate::parse(der).ok_or(CertificateError::BadEncoding)?;
-        let key = certificate.key_info.into();
-        verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
     }
 }
 
@@ -269,7 +240,15 @@ impl ServerCertVerifier for Verifier {
         der: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.tls_12(message, der, signed)
+        let certificate = Certificate::parse(der).ok_or(CertificateError::BadEncoding)?;
+        let schemes = self.algorithms.mapping.iter();
+        let mut algorithms = schemes
+            .filter(|it| it.0 == signed.scheme)
+            .flat_map(|it| it.1);
+        if algorithms.any(|it| certificate.is_signer(*it, message, signed.signature())) {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
+        Err(CertificateError::BadSignature.into())
     }
 
     fn verify_tls13_signature(
@@ -278,7 +257,9 @@ impl ServerCertVerifier for Verifier {
         der: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.tls_13(message, der, signed)
+        let certificate = Certificate::parse(der).ok_or(CertificateError::BadEncoding)?;
+        let key = certificate.key_info.into();
+        verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -311,7 +292,7 @@ impl ClientCertVerifier for Verifier {
         der: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.tls_12(message, der, signed)
+        ServerCertVerifier::verify_tls12_signature(self, message, der, signed)
     }
 
     fn verify_tls13_signature(
@@ -320,7 +301,7 @@ impl ClientCertVerifier for Verifier {
         der: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.tls_13(message, der, signed)
+        ServerCertVerifier::verify_tls13_signature(self, message, der, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
