@@ -4,6 +4,7 @@ import re
 from dataclasses import dataclass
 
 from clients.harness import REPOSITORY
+from differential.page import Row, Subject, render
 
 PAGE = REPOSITORY / "docs/reference/differences.md"
 # More would be another protocol.
@@ -12,17 +13,16 @@ MOST = 10
 
 @dataclass(frozen=True)
 class Difference:
-    """One row: what differs, why it stays, and which answers it covers."""
+    """One kind of difference: its rows on the page, and which answers it covers."""
 
-    what: str
-    why: str
+    rows: tuple[Row, ...]
     # Patterns of "scenario: API vN, what is special: field".
     covers: tuple[str, ...] = ()
     # How Kafka's answer begins, wherever it stands.
     kafka: str | None = None
 
     def explains(self, place: str, kafka: str) -> bool:
-        """Whether the row is about this field, which Kafka answers so."""
+        """Whether it is about this field, which Kafka answers so."""
         says_so = self.kafka is not None and kafka.startswith(self.kafka)
         return says_so or any(re.search(pattern, place) for pattern in self.covers)
 
@@ -63,6 +63,16 @@ EARLIER = (
     r"super\.users",
     r"zookeeper\..*",
 )
+# Kafka leaves these to its JVM and its tools, or has nothing like them.
+OF_THE_PROCESS = (
+    r"cluster\.id",
+    r"console\.(anonymous\.records\.enable|enable|hosts|localhost\.trust\.enable)",
+    r"(formation|shutdown)\.timeout\.ms",
+    r"log\.(format|level)",
+    r"metrics\.(kafka\.names\.enable|partition\.level)",
+    r"(metrics|search)\.listener",
+    r"org\.apache\.kafka\.sasl\.oauthbearer\.allowed\.urls",
+)
 # They change while a broker runs, where Kafka needs a restart.
 LIVE = (
     r"auto\.(create\.topics|leader\.rebalance)\.enable",
@@ -89,32 +99,108 @@ LIVE = (
 
 MEANT: tuple[Difference, ...] = (
     Difference(
-        "`flush.messages` and `log.flush.interval.messages` are 1 by default, not 9223372036854775807. Settings that "
-        "begin with `chronik.`, and the feature `chronik.version`, are about what Kafka does not have. "
-        "ApiVersions has version 5, as in Kafka 4.4.",
-        "What is acknowledged is on disk. A topic or a broker can be set to Kafka's way.",
+        (
+            Row(
+                Subject.SETTINGS,
+                "`flush.messages`, `log.flush.interval.messages`",
+                "The default is 1, so every batch is synced to disk before it is acknowledged. Kafka's is "
+                "9223372036854775807.",
+                "What is acknowledged survives a power cut. You can set Kafka's value for a topic or a broker.",
+            ),
+            Row(
+                Subject.SETTINGS,
+                "DescribeConfigs",
+                "It also lists Chronik's own [settings](settings.md): `chronik.*`, and those of the log, the metrics, "
+                "the console, the search port, the start and the shutdown.",
+            ),
+            Row(
+                Subject.CLUSTER,
+                "ApiVersions",
+                "It lists the feature `chronik.version`.",
+            ),
+            Row(
+                Subject.CLUSTER,
+                "ApiVersions",
+                "It has version 5, as in Kafka 4.4.",
+            ),
+        ),
         (
             r"configs\[flush\.messages\]",
             r", (log\.flush\.interval|flush)\.messages: ",
             r"configs\[chronik\.",
             r", chronik\.",
+            rf"^keys of brokers: .*, ({'|'.join(OF_THE_PROCESS)}): ",
             r"Features\[chronik\.version\]",
             apis(18) + r"\.maxVersion",
         ),
     ),
     Difference(
-        "A late copy of a transaction's marker is refused. An InitProducerId with a stale epoch leaves the open "
-        "transaction alone. A request that meets the end of a transaction waits up to 100 ms before it gets "
-        "CONCURRENT_TRANSACTIONS. WriteTxnMarkers has one result for each marker, and refuses negative producer ids. "
-        "Version 0 of UpdateFeatures can lower a level.",
-        "Neither a late marker nor a fenced producer ends a [transaction](../use/transactions.md) that is not its own, and a "
-        "client that waits need not ask again.",
+        (
+            Row(
+                Subject.TRANSACTIONS,
+                "WriteTxnMarkers",
+                "A late copy of a marker is refused.",
+                "It must not end a later [transaction](../use/transactions.md).",
+            ),
+            Row(
+                Subject.TRANSACTIONS,
+                "WriteTxnMarkers",
+                "The response has one result for each marker.",
+            ),
+            Row(
+                Subject.TRANSACTIONS,
+                "WriteTxnMarkers",
+                "A negative producer id is refused.",
+            ),
+            Row(
+                Subject.TRANSACTIONS,
+                "InitProducerId",
+                "A request with a stale epoch leaves the open transaction alone.",
+                "A fenced producer must not end its successor's transaction.",
+            ),
+            Row(
+                Subject.TRANSACTIONS,
+                "Requests to the transaction coordinator",
+                "While the previous transaction is still ending, a request waits up to 100 ms before it gets "
+                "CONCURRENT_TRANSACTIONS.",
+                "The client does not have to retry.",
+            ),
+            Row(
+                Subject.CLUSTER,
+                "UpdateFeatures",
+                "Version 0 can lower a feature level.",
+            ),
+        ),
         (r"UpdateFeatures v0, down: errorCode$",),
     ),
     Difference(
-        "There are no logins by Kerberos, share groups, groups of the streams protocol, or metrics that clients send. "
-        "The keys of [logins](../operate/logins.md) are read at the start only.",
-        "They are not built yet. Kafka Streams works with the classic protocol.",
+        (
+            Row(
+                Subject.MISSING,
+                "SaslHandshake",
+                "There are no Kerberos logins (GSSAPI).",
+            ),
+            Row(
+                Subject.MISSING,
+                "ShareFetch and the other APIs of share groups",
+                "There are no share groups.",
+            ),
+            Row(
+                Subject.MISSING,
+                "StreamsGroupHeartbeat, StreamsGroupDescribe",
+                "There are no groups of the streams protocol. Kafka Streams works with the classic protocol.",
+            ),
+            Row(
+                Subject.MISSING,
+                "GetTelemetrySubscriptions, PushTelemetry",
+                "Clients can not send metrics to the broker.",
+            ),
+            Row(
+                Subject.SETTINGS,
+                "`sasl.*`",
+                "The keys of [logins](../operate/logins.md) are read only at the start.",
+            ),
+        ),
         (
             apis(*range(76, 80), *range(83, 93)),
             r"^keys of brokers: .*, (ssl|sasl|principal)\..*: takes",
@@ -126,9 +212,25 @@ MEANT: tuple[Difference, ...] = (
         ),
     ),
     Difference(
-        "Voters are not added or removed by hand, and a broker with replicas is not unregistered. A Fetch that names "
-        "a replica id on a listener for clients is served as that of a consumer.",
-        "The controller chooses the voters.",
+        (
+            Row(
+                Subject.CLUSTER,
+                "AddRaftVoter, RemoveRaftVoter",
+                "They are not served.",
+                "The controller [chooses the voters](../operate/membership.md#voters).",
+            ),
+            Row(
+                Subject.CLUSTER,
+                "UnregisterBroker",
+                "A broker that has replicas is not unregistered.",
+            ),
+            Row(
+                Subject.RECORDS,
+                "Fetch",
+                "On a listener for clients, a request with a replica id is served like a consumer's. It needs "
+                "ClusterAction, as in Kafka.",
+            ),
+        ),
         (
             apis(80, 81),
             r"eatures\[(kraft|eligible\.leader\.replicas)\.version\]",
@@ -137,49 +239,148 @@ MEANT: tuple[Difference, ...] = (
         ),
     ),
     Difference(
-        "A topic that is made because somebody asks for it is in the answer. Kafka answers UNKNOWN_TOPIC_OR_PARTITION. "
-        "A member whose consumer group is not there, or is a classic one, gets UNKNOWN_MEMBER_ID for its heartbeat. "
-        "Kafka answers GROUP_ID_NOT_FOUND.",
-        "The client need not ask again. The member joins again instead of ending, as after a [restore](../operate/backup.md).",
+        (
+            Row(
+                Subject.TOPICS,
+                "Metadata",
+                "A topic that the request auto-creates is in the response. Kafka answers UNKNOWN_TOPIC_OR_PARTITION.",
+                "The client does not have to retry.",
+            ),
+            Row(
+                Subject.TOPICS,
+                "ConsumerGroupHeartbeat",
+                "A member whose group does not exist, or is a classic group, gets UNKNOWN_MEMBER_ID. Kafka answers "
+                "GROUP_ID_NOT_FOUND.",
+                "The member rejoins instead of failing, for example after a [restore](../operate/backup.md).",
+            ),
+        ),
         (
             r"^topics: describe: Metadata .*, made by asking: topics.*errorCode",
             r"ConsumerGroupHeartbeat v\d+, (a group that is not there|a stranger of the other protocol): errorCode$",
         ),
     ),
     Difference(
-        "What makes Kafka fail with UNKNOWN_SERVER_ERROR is answered, or refused with a code that says why.",
-        "Clients take that code for a fault of the server, and ask again.",
+        (
+            Row(
+                Subject.ANY,
+                "Produce, Fetch, JoinGroup, IncrementalAlterConfigs and others",
+                "A request that makes Kafka fail with UNKNOWN_SERVER_ERROR is served, or refused with a code that "
+                "says why.",
+                "Clients take that code for a fault of the server, and retry.",
+            ),
+        ),
         (r", an unknown isolation level: connection$",),
         kafka="-1 ",
     ),
     Difference(
-        "What a request names twice can be answered once where Kafka answers twice, and the other way round.",
-        "The size of an answer has a bound. No client asks twice.",
+        (
+            Row(
+                Subject.ANY,
+                "Any API",
+                "For a topic, partition or group that a request repeats, the number of results may differ from "
+                "Kafka's.",
+                "The size of a response stays bounded.",
+            ),
+        ),
         (r", (one \w+|the same) twice: ",),
     ),
     Difference(
-        "Batches are refused whose offsets have gaps or repeat, that claim to be stamped by the broker, or that bytes "
-        "follow, compressed records included; and topics in one request that collide in metrics.",
-        "Kafka stores them, and readers or metrics trip over them later.",
+        (
+            Row(
+                Subject.RECORDS,
+                "Produce",
+                "A batch whose offsets have gaps or repeat is refused. Kafka stores it.",
+                "Consumers would fail on it later.",
+            ),
+            Row(
+                Subject.RECORDS,
+                "Produce",
+                "A batch that claims to have the broker's timestamps (LogAppendTime) is refused. Kafka stores it.",
+                "Only the broker may set these.",
+            ),
+            Row(
+                Subject.RECORDS,
+                "Produce",
+                "A batch with extra bytes after it, or after its compressed records, is refused. Kafka stores it.",
+                "Consumers would fail on it later.",
+            ),
+            Row(
+                Subject.TOPICS,
+                "CreateTopics",
+                "Topics in one request whose names collide in metrics (`a.b` and `a_b`) are refused. Kafka creates "
+                "them.",
+                "Their metrics would mix.",
+            ),
+        ),
         (
             r", (offsets with a gap|one offset twice|names that collide in metrics): ",
             r", (bytes behind the batch|stamped with append time): ",
         ),
     ),
     Difference(
-        "A record that was deleted is not named as the newest, and a repeated batch not as stamped by the broker.",
-        "Kafka says so, and clients would believe it.",
+        (
+            Row(
+                Subject.RECORDS,
+                "ListOffsets",
+                "A deleted record is never returned as the one with the largest timestamp. Kafka can return it.",
+                "The client could not read it.",
+            ),
+            Row(
+                Subject.RECORDS,
+                "Produce",
+                "The response to a retried batch does not claim that the broker has set its timestamp. Kafka's does.",
+                "The client would report a wrong timestamp.",
+            ),
+        ),
         (r", the largest time of what is gone: ", r", the first again: .*logAppendTimeMs$"),
     ),
     Difference(
-        "Most broker settings that have an effect change [without a restart](../operate/configuration.md), and are not read-only "
-        "as in Kafka. Other values are held to the rule of their setting alone, not to other settings or to what the "
-        "broker does just now; but a batch can not be allowed to be larger than a request. Settings of earlier "
-        "versions are known. `listeners` are read once, and so is what config providers have: a value that is set "
-        "later is taken as it is written. They are the three that come with Kafka, and a start is refused when one "
-        "has no value for a variable.",
-        "A setting costs no restart, a file made for Kafka 3 keeps working, and what could never work is refused when "
-        "it is set.",
+        (
+            Row(
+                Subject.SETTINGS,
+                "AlterConfigs, IncrementalAlterConfigs",
+                "Most broker settings that have an effect change [without a restart](../operate/configuration.md). In "
+                "Kafka many of them are read-only.",
+            ),
+            Row(
+                Subject.SETTINGS,
+                "AlterConfigs, IncrementalAlterConfigs",
+                "Some values, such as thread counts, are checked only against the rule of their key. Kafka also "
+                "compares them with other settings and with the current value.",
+            ),
+            Row(
+                Subject.SETTINGS,
+                "`message.max.bytes`, `max.message.bytes`",
+                "A value above the largest request is refused.",
+                "Such a batch could never arrive.",
+            ),
+            Row(
+                Subject.SETTINGS,
+                "Keys of Kafka 3",
+                "They are accepted.",
+                "Your files keep working.",
+            ),
+            Row(
+                Subject.SETTINGS,
+                "`listeners`, `listener.security.protocol.map`",
+                "They are read only at the start.",
+            ),
+            Row(
+                Subject.SETTINGS,
+                "`config.providers`",
+                "Providers are asked only at the start. A value that you set later is taken as it is written.",
+            ),
+            Row(
+                Subject.SETTINGS,
+                "`config.providers`",
+                "Only the three providers that come with Kafka exist.",
+            ),
+            Row(
+                Subject.SETTINGS,
+                "`config.providers`",
+                "A variable for which its provider has no value stops the start.",
+            ),
+        ),
         (
             rf"^keys of brokers: .*, ({'|'.join(LIVE)}): (changes|takes)",
             r", (message\.max|max\.message)\.bytes: takes",
@@ -190,21 +391,10 @@ MEANT: tuple[Difference, ...] = (
     ),
 )
 
-HEAD = """# Differences from Apache Kafka
-
-<!-- Written by PYTHONPATH=tests python -m differential.differences. Do not edit. -->
-
-Every request that Chronik serves is put to Apache Kafka 4.3.1 as well: good and bad ones, in the newest, the oldest and
-a middle version, and every key of a setting with values at the edges of its rule (`tests/run --long differential`).
-The answers are the same but for ids, times, the number at which epochs of leaders, coordinators and groups begin,
-the words of refusals, and these:
-"""
-
 
 def page() -> str:
     """The page of what is meant to differ."""
-    rows = [f"| {one.what} | {one.why} |" for one in MEANT]
-    return "\n".join([HEAD, "| What differs | Why |", "| --- | --- |", *rows]) + "\n"
+    return render([row for one in MEANT for row in one.rows])
 
 
 if __name__ == "__main__":

@@ -116,7 +116,7 @@ def test_every_difference_that_is_meant_is_there(record: Record, answers: Answer
     if len(selected) < len(EVERYTHING):
         pytest.skip(skips.SOME_SELECTED)
     lines = list(compare(record.answers, answers))
-    stale = [one.what for one in differences.MEANT if not any(one.explains(line.place, line.kafka) for line in lines)]
+    stale = [one.rows for one in differences.MEANT if not any(one.explains(line.place, line.kafka) for line in lines)]
     assert not stale, f"no longer differ: {stale}"
 
 

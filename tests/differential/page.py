@@ -1,0 +1,321 @@
+"""The page of differences, and its rows that the comparison of single brokers does not show."""
+
+from collections.abc import Sequence
+from enum import StrEnum
+from typing import NamedTuple
+
+
+class Subject(StrEnum):
+    """The sections, in their order."""
+
+    MISSING = "Not supported"
+    SETTINGS = "Settings"
+    RECORDS = "Producing and consuming"
+    TOPICS = "Topics and groups"
+    TRANSACTIONS = "Transactions"
+    CLUSTER = "Cluster"
+    MOVES = "Moving partitions"
+    SECURITY = "TLS, logins and ACLs"
+    QUOTAS = "Quotas"
+    ANY = "Unusual requests"
+
+
+class Row(NamedTuple):
+    """One difference."""
+
+    subject: Subject
+    # The API, or the setting.
+    where: str
+    what: str
+    why: str = ""
+
+
+def render(compared: Sequence[Row]) -> str:
+    """The page of these rows and of `OTHERS`."""
+    page = HEAD
+    for subject in Subject:
+        rows = [row for row in (*compared, *OTHERS) if row.subject == subject]
+        page += f"\n## {subject}\n\n| API or setting | In Chronik |\n| --- | --- |\n"
+        for row in sorted(rows, key=lambda row: row.where):
+            page += f"| {row.where} | {row.what}{row.why and f'<br>*Why:* {row.why}'} |\n"
+    return page
+
+
+HEAD = """# Differences from Apache Kafka
+
+<!-- Written by PYTHONPATH=tests python -m differential.differences. Do not edit. -->
+
+This page lists where Chronik behaves differently from Apache Kafka 4.3.1, one difference a row. You will most likely
+notice [what is not supported](#not-supported), and that Chronik [syncs every batch to disk](#settings) by default.
+
+Tests send the same valid and invalid requests to both servers, for every [API that Chronik serves](apis.md), and
+compare the responses. Ids, timestamps, the wording of error messages, and the number at which an epoch begins differ
+too, and are not listed.
+"""
+
+OTHERS = (
+    Row(
+        Subject.SETTINGS,
+        "`broker.heartbeat.interval.ms`",
+        "The default in a cluster is 500. Kafka's is 2000.",
+        "There are no pauses of a garbage collector to allow for.",
+    ),
+    Row(
+        Subject.SETTINGS,
+        "`broker.session.timeout.ms`",
+        "The default in a cluster is 3000. Kafka's is 9000.",
+        "A dead broker is replaced sooner.",
+    ),
+    Row(
+        Subject.SETTINGS,
+        "`segment.bytes`, `log.segment.bytes`",
+        "The minimum is 1 KiB. Kafka's is 1 MiB.",
+        "Kafka 3 took smaller segments.",
+    ),
+    Row(
+        Subject.SETTINGS,
+        "DescribeConfigs",
+        "It shows `super.users`. Kafka hides it.",
+    ),
+    Row(
+        Subject.SETTINGS,
+        "AlterConfigs",
+        "If a request drops the cluster's `min.insync.replicas`, the value in the controller's file applies again. "
+        "Kafka answers INVALID_CONFIG.",
+    ),
+    Row(
+        Subject.MISSING,
+        "`remote.storage.enable`",
+        "There is no tiered storage. The value `true` is refused.",
+    ),
+    Row(
+        Subject.MISSING,
+        "`log.dirs`",
+        "A node has one data directory. Join several disks with RAID or LVM.",
+    ),
+    Row(
+        Subject.MISSING,
+        "`client.quota.callback.class`",
+        "There are no quota plug-ins. Any value stops the start.",
+    ),
+    Row(
+        Subject.MISSING,
+        "`max.connection.creation.rate`",
+        "It has no effect.",
+    ),
+    Row(
+        Subject.MISSING,
+        "TLS",
+        "There is no TLS before 1.2, and there are no cipher suites with CBC or without forward secrecy.",
+    ),
+    Row(
+        Subject.MISSING,
+        "TLS",
+        "There are no JCEKS or PKCS11 stores, and no revocation lists.",
+    ),
+    Row(
+        Subject.RECORDS,
+        "Produce",
+        "A committed batch that is retried after five later ones gets DUPLICATE_SEQUENCE_NUMBER. Kafka answers "
+        "OUT_OF_ORDER_SEQUENCE_NUMBER.",
+        "Java's producer does this after a leader was cut off, and would stall until its delivery timeout.",
+    ),
+    Row(
+        Subject.RECORDS,
+        "Produce",
+        "After a node has refused a batch with a retriable error, such as NOT_ENOUGH_REPLICAS, the next batch gets "
+        "the same error. Kafka answers OUT_OF_ORDER_SEQUENCE_NUMBER.",
+        "librdkafka would raise its epoch, and duplicate the unanswered batches of its other partitions.",
+    ),
+    Row(
+        Subject.RECORDS,
+        "Produce",
+        "The batch after such a refused one is also refused if it is the first that the partition would store of this "
+        "producer. Kafka stores it.",
+        "librdkafka would take the refused batch for acknowledged too.",
+    ),
+    Row(
+        Subject.RECORDS,
+        "Fetch",
+        "A follower answers NOT_LEADER_OR_FOLLOWER to an offset outside its log or a diverging epoch, [with "
+        "exceptions](../operate/routing.md#reading-from-followers). Kafka answers OFFSET_OUT_OF_RANGE, or with the "
+        "diverging epoch.",
+    ),
+    Row(
+        Subject.TRANSACTIONS,
+        "DescribeProducers",
+        "A follower answers NOT_LEADER_OR_FOLLOWER. In Kafka it lists its own producers.",
+    ),
+    Row(
+        Subject.TRANSACTIONS,
+        "TxnOffsetCommit",
+        "A commit with an earlier member epoch is accepted for the partitions that the member has owned since then, "
+        "and refused for the others. Kafka then refuses all.",
+    ),
+    Row(
+        Subject.CLUSTER,
+        "`controller.quorum.bootstrap.servers`",
+        "[Forming a cluster](../operate/membership.md#kafkas-configuration) needs all listed nodes. Kafka needs a "
+        "majority.",
+    ),
+    Row(
+        Subject.TOPICS,
+        "JoinGroup",
+        "A node that is not the coordinator returns the member id of the request. Kafka returns none.",
+    ),
+    Row(
+        Subject.ANY,
+        "Any API of a leader or coordinator",
+        "At another node, an invalid request gets NOT_LEADER_OR_FOLLOWER or NOT_COORDINATOR, and the right node then "
+        "names the mistake. Kafka often names it at once.",
+    ),
+    Row(
+        Subject.CLUSTER,
+        "Metadata, DescribeCluster",
+        "The node that you ask names itself as the controller. Kafka names any broker.",
+    ),
+    Row(
+        Subject.MOVES,
+        "AlterPartitionReassignments",
+        "Added replicas do not raise the minimum of in-sync replicas until the move has ended.",
+        "Writes with `acks=all` continue while one replica becomes three.",
+    ),
+    Row(
+        Subject.MOVES,
+        "AlterPartitionReassignments",
+        "A new target for a running move drops the unfinished copies that it does not name.",
+    ),
+    Row(
+        Subject.MOVES,
+        "AlterPartitionReassignments",
+        "A cancellation returns to the replicas from before the first target.",
+    ),
+    Row(
+        Subject.MOVES,
+        "AlterPartitionReassignments",
+        "A cancellation that could lose records is refused, whatever `unclean.leader.election.enable` says.",
+    ),
+    Row(
+        Subject.MOVES,
+        "Replication throttles",
+        "A throttle slows only the replicas that a move adds.",
+    ),
+    Row(
+        Subject.MOVES,
+        "Replication throttles",
+        "A throttle ends with its move, even if nobody runs `--verify`.",
+    ),
+    Row(
+        Subject.MOVES,
+        "Replication throttles",
+        "The rate comes on top of what producers write to the moving partitions.",
+    ),
+    Row(
+        Subject.SECURITY,
+        "SaslHandshake",
+        "Any other request before SaslAuthenticate closes the connection without a response. Kafka answers "
+        "ILLEGAL_SASL_STATE first.",
+    ),
+    Row(
+        Subject.SECURITY,
+        "SaslHandshake",
+        "A reauthentication with another mechanism gets an error before the connection closes.",
+    ),
+    Row(
+        Subject.SECURITY,
+        "SaslAuthenticate",
+        "Names of SCRAM users may be any UTF-8.",
+    ),
+    Row(
+        Subject.SECURITY,
+        "SaslAuthenticate",
+        "SCRAM's reserved extension `m=` is refused.",
+    ),
+    Row(
+        Subject.SECURITY,
+        "SaslAuthenticate",
+        "A delegation token stops working at the moment when it expires.",
+    ),
+    Row(
+        Subject.SECURITY,
+        "CreateDelegationToken",
+        "The owner must be a `User`.",
+    ),
+    Row(
+        Subject.SECURITY,
+        "DescribeAcls, DeleteAcls",
+        "The ACLs come in another order.",
+    ),
+    Row(
+        Subject.SECURITY,
+        "AlterConfigs, IncrementalAlterConfigs",
+        "A request that sets a key store or trust store is answered before the store is read. Kafka refuses the "
+        "request if the store is bad.",
+    ),
+    Row(
+        Subject.SECURITY,
+        "`ssl.client.auth`",
+        "Client certificates need a trust store. Kafka falls back to the public authorities that Java knows.",
+    ),
+    Row(
+        Subject.SECURITY,
+        "`ssl.principal.mapping.rules`",
+        "A pattern with look-around or back references stops the start.",
+    ),
+    Row(
+        Subject.SECURITY,
+        "`ssl.principal.mapping.rules`",
+        "A rule with `(?i)` matches only subjects in ASCII.",
+    ),
+    Row(
+        Subject.SECURITY,
+        "TLS",
+        "A listener that asks for certificates, or that other nodes connect to, does not resume sessions.",
+    ),
+    Row(
+        Subject.SECURITY,
+        "TLS",
+        "[Some certificate chains](../operate/tls.md#chains-that-only-java-accepts) that Java accepts are refused.",
+    ),
+    Row(
+        Subject.QUOTAS,
+        "Throttled requests",
+        "What a client used beyond its quota counts until it has been waited off. Kafka forgets it with its windows.",
+        "A new connection does not get around a long delay.",
+    ),
+    Row(
+        Subject.QUOTAS,
+        "Fetch",
+        "The request that exceeds the quota still returns its records. Kafka returns none.",
+    ),
+    Row(
+        Subject.QUOTAS,
+        "CreateTopics, CreatePartitions, DeleteTopics",
+        "The broker that the client asks counts the mutations, not the controller.",
+    ),
+    Row(
+        Subject.QUOTAS,
+        "CreateTopics, CreatePartitions",
+        "A request that only validates is not counted.",
+    ),
+    Row(
+        Subject.QUOTAS,
+        "Throttled requests",
+        "An empty client id has the quota of the default client id.",
+    ),
+    Row(
+        Subject.QUOTAS,
+        "AlterClientQuotas",
+        "A value must be a finite number.",
+    ),
+    Row(
+        Subject.QUOTAS,
+        "AlterClientQuotas",
+        "An entity may name each type only once.",
+    ),
+    Row(
+        Subject.QUOTAS,
+        "AlterClientQuotas",
+        "An `ip` must be an address. Host names are refused.",
+    ),
+)
