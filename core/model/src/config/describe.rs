@@ -7,7 +7,10 @@ use super::broker_keys::broker_key_or_other;
 use super::layers::lookup;
 use super::topic_config::effective;
 use super::validate::canonical;
-use super::{ConfigKey, ConfigSource, Layers, broker_key, broker_keys, group_keys, topic_keys};
+use super::{
+    ConfigKey, ConfigSource, Layers, broker_key, broker_keys, group_keys, process_key,
+    process_keys, topic_keys,
+};
 
 /// One key with its effective value.
 #[derive(Debug, Clone, PartialEq)]
@@ -82,16 +85,20 @@ pub fn describe_group(
         .collect()
 }
 
-/// All keys of a broker, and whatever else is set, in alphabetical order.
+/// All keys of a broker and of its process, and whatever else is set, in alphabetical order.
 #[must_use]
 pub fn describe_broker(layers: &Layers<'_>) -> Vec<DescribedConfig> {
+    // A live value under the name of a key of the process does nothing, and is shown like that of any unknown key.
+    let is_of_start = |key: &&ConfigKey| !layers.is_live(key.name);
     let plain = broker_keys()
         .filter(|key| !key.internal || layers.get(key.name).is_some())
+        .chain(process_keys().filter(is_of_start))
         .map(|key| (Cow::Borrowed(key.name), key));
     let set = layers.sources().into_iter().flat_map(|(map, _)| map.keys());
     let prefixed: BTreeSet<&String> = set.collect();
     let prefixed = prefixed.into_iter().filter_map(|name| {
-        let key = broker_key_or_other(name);
+        let of_process = process_key(name).filter(is_of_start);
+        let key = of_process.unwrap_or_else(|| broker_key_or_other(name));
         (key.name != name).then(|| (Cow::Owned(name.clone()), key))
     });
     let mut all: Vec<DescribedConfig> = plain
@@ -202,7 +209,8 @@ fn broker_synonyms(chain: &[&str], key: &ConfigKey, layers: &Layers<'_>) -> Vec<
         all.extend(set);
     }
     all.extend(chain.iter().filter_map(|name| {
-        let default = broker_key(name).filter(|key| key.name == *name)?.default?;
+        let known = broker_key(name).or_else(|| process_key(name));
+        let default = known.filter(|key| key.name == *name)?.default?;
         Some(synonym(name, default, ConfigSource::Default))
     }));
     all
@@ -324,6 +332,26 @@ mod tests {
         assert!(all.is_sorted_by(|left, right| left.name < right.name));
         let read_only = |name: &str| all.iter().find(|one| one.name == name).unwrap().read_only;
         assert!(read_only("node.id") && !read_only("log.retention.ms"));
+    }
+
+    #[test]
+    fn brokers_show_what_their_process_was_started_with() {
+        const URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
+        let live = map(&[("console.enable", "false")]);
+        let file = map(&[("log.level", "warn"), (URLS, "https://a:secret@b")]);
+        let all = describe_broker(&Layers {
+            dynamic_default: &live,
+            ..Layers::of_static(&file)
+        });
+        let check = |name: &str, expected: &str| assert_eq!(line(&all, name), expected, "{name}");
+        check(
+            "log.level",
+            "warn Static [Static:log.level=warn, Default:log.level=info]",
+        );
+        check("log.format", "auto Default [Default:log.format=auto]");
+        check(URLS, &format!("null Static [Static:{URLS}=null]"));
+        assert!(line(&all, "console.enable").starts_with("null DynamicDefault"));
+        assert!(all.is_sorted_by(|left, right| left.name < right.name));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chronik_model::NodeId;
 use chronik_model::ids::base64_url;
 pub(super) use chronik_node::BROKER_LISTENER;
-use chronik_node::{ClusterStart, FORMATION_TIMEOUT, Listed, MAX_MEMBERS, PeerAddress, Roles};
+use chronik_node::{ClusterStart, Listed, MAX_MEMBERS, PeerAddress, Roles};
 
 use super::cluster_file::{Addresses, ListedNode, Parsed};
 use super::failure::ConfigFailure;
@@ -41,15 +41,14 @@ impl ClusterConfig {
         (bind, advertised): (HostPort, HostPort),
         broker_listener: Option<usize>,
     ) -> Self {
-        let timeout = parsed(settings, TIMEOUT)
-            .map(|ms: i64| u64::try_from(ms).ok().map(Duration::from_millis));
+        let timeout = parsed(settings, TIMEOUT).and_then(|ms: i64| u64::try_from(ms).ok());
         Self {
             list,
             bind,
             advertised,
             broker_listener,
             roles: kraft::roles(settings),
-            timeout: timeout.unwrap_or(Some(FORMATION_TIMEOUT)),
+            timeout: timeout.map(Duration::from_millis),
             founds: false,
         }
     }

@@ -2,10 +2,7 @@
 
 use super::settings::Settings;
 
-pub(super) const ENABLE: &str = "console.enable";
 pub(super) const HOSTS: &str = "console.hosts";
-pub(super) const TRUSTS_LOCALHOST: &str = "console.localhost.trust.enable";
-pub(super) const SHOWS_RECORDS: &str = "console.anonymous.records.enable";
 
 /// See the module.
 #[derive(Debug, Clone)]
@@ -22,12 +19,12 @@ pub(crate) struct ConsoleConfig {
 
 impl ConsoleConfig {
     pub(super) fn of(settings: &Settings) -> Self {
-        let text = |key| settings.text(key).unwrap_or_default();
+        let hosts = names(settings.text_or_default(HOSTS));
         Self {
-            is_on: super::flag(settings, ENABLE),
-            hosts: names(text(HOSTS)).map(str::to_owned).collect(),
-            shows_records: text(SHOWS_RECORDS).eq_ignore_ascii_case("true"),
-            trusts_localhost: super::flag(settings, TRUSTS_LOCALHOST),
+            is_on: settings.is_on("console.enable"),
+            hosts: hosts.map(str::to_owned).collect(),
+            shows_records: settings.is_on("console.anonymous.records.enable"),
+            trusts_localhost: settings.is_on("console.localhost.trust.enable"),
         }
     }
 }

@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use chronik_model::config::{ConfigKey, TopicConfig, broker_keys, topic_keys, validate};
+use chronik_model::config::{
+    ConfigKey, TopicConfig, broker_keys, process_keys, topic_keys, validate,
+};
 
 use super::*;
 
@@ -36,7 +38,7 @@ const VALUES: &[&str] = &[
 fn keys_are_marked_as_honoured_where_something_reads_them() {
     let named = names_in_code();
     let mut wrong = Vec::new();
-    for key in broker_keys() {
+    for key in broker_keys().chain(process_keys()) {
         let read = named.contains(key.name) || changes_settings(key, true);
         if read != (key.effect == Effect::Honoured) {
             wrong.push(key.name);

@@ -132,6 +132,7 @@ fn under_kubernetes_founders_wait_for_their_whole_list() {
         timeout.map(|it| it.as_millis())
     };
     assert_eq!(timeout("", "HOME"), Some(10_000));
+    assert_eq!(chronik_node::FORMATION_TIMEOUT.as_millis(), 10_000);
     assert_eq!(timeout("", "KUBERNETES_SERVICE_HOST"), None);
     assert_eq!(
         timeout("formation.timeout.ms=5", "KUBERNETES_SERVICE_HOST"),

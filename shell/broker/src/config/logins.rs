@@ -19,7 +19,7 @@ use super::providers::World;
 use super::settings::{Setting, Settings};
 use super::{BROKER_LISTENER, ServerConfig};
 use crate::args::ServerFlags;
-pub(super) use issuer::ALLOWED_URLS;
+use issuer::ALLOWED_URLS;
 pub(crate) use issuer::{Issuer, KeySource};
 use java::JavaOptions;
 

@@ -131,7 +131,7 @@ impl ServerConfig {
     }
 
     /// Puts the ports that were really bound in place of zeros, in the order of `listeners`, and
-    /// shows the outcome in the static configuration.
+    /// shows all addresses in the static configuration, as flags and defaults have made them.
     pub(crate) fn bound(&mut self, ports: &[u16]) {
         for (listener, port) in self.listeners.iter_mut().zip(ports) {
             listener.bind.port = *port;
@@ -150,6 +150,13 @@ impl ServerConfig {
         self.static_broker.insert("listeners".to_owned(), listeners);
         self.static_broker
             .insert("advertised.listeners".to_owned(), advertised);
+        for (name, address) in [
+            ("metrics.listener", Some(&self.metrics)),
+            ("search.listener", self.search.as_ref()),
+        ] {
+            let shown = address.map(|it| (name.to_owned(), it.to_string()));
+            self.static_broker.extend(shown);
+        }
     }
 
     /// Shows the number that this node really has in the static configuration.
@@ -444,20 +451,16 @@ fn resolve(
         memory_bytes: broker.memory_bytes,
         max_request_bytes,
         journal_bytes: broker.journal_bytes,
-        log_level: settings
-            .text("log.level")
-            .unwrap_or(DEFAULT_LOG_LEVEL)
-            .to_owned(),
+        log_level: settings.text_or_default("log.level").to_owned(),
         log_format: parsed(settings, "log.format").unwrap_or_default(),
         metrics_view: MetricsView {
-            kafka_names: flag(settings, "metrics.kafka.names.enable"),
-            partitions: flag(settings, "metrics.partition.level"),
+            kafka_names: settings.is_on("metrics.kafka.names.enable"),
+            partitions: settings.is_on("metrics.partition.level"),
         },
         console: ConsoleConfig::of(settings),
-        shutdown_timeout: parsed(settings, "shutdown.timeout.ms")
-            .map_or(DEFAULT_SHUTDOWN_TIMEOUT, |ms: u32| {
-                Duration::from_millis(ms.into())
-            }),
+        shutdown_timeout: Duration::from_millis(
+            parsed(settings, "shutdown.timeout.ms").unwrap_or_default(),
+        ),
         static_broker,
         in_container: environment.in_container,
         notes,
@@ -530,16 +533,10 @@ fn search(settings: &Settings, port: Option<u16>, listeners: &[Listener]) -> Opt
     ))
 }
 
-/// A value that [`Settings::check`] has let through.
+/// A value of the process that [`Settings::check`] has let through, or its default.
 fn parsed<T: std::str::FromStr>(settings: &Settings, name: &str) -> Option<T> {
-    settings.text(name)?.parse().ok()
-}
-
-/// A switch that is on unless it is turned off.
-fn flag(settings: &Settings, name: &str) -> bool {
-    !settings
-        .text(name)
-        .is_some_and(|value| value.eq_ignore_ascii_case("false"))
+    let text = Some(settings.text_or_default(name)).filter(|it| !it.is_empty());
+    text?.parse().ok()
 }
 
 /// One line about all keys that are taken and do nothing. Only keys of security are read for one listener alone.
@@ -588,8 +585,6 @@ const OF_LISTENERS: [&str; 4] = [
 ];
 const DEFAULT_DATA_DIR: &str = "./chronik-data";
 const DEFAULT_METRICS_PORT: u16 = 9990;
-const DEFAULT_LOG_LEVEL: &str = "info";
-const DEFAULT_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod effect_tests;

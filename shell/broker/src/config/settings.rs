@@ -5,8 +5,8 @@ use std::fmt;
 use std::path::PathBuf;
 
 use chronik_model::config::{
-    ConfigError, begins_like_a_broker_key, broker_key, broker_keys, is_key_of_kafka_3, topic_key,
-    validate,
+    ConfigError, begins_like_a_broker_key, broker_key, broker_keys, is_key_of_kafka_3, process_key,
+    process_keys, topic_key, validate,
 };
 
 use super::failure::ConfigFailure;
@@ -136,6 +136,17 @@ impl Settings {
             .filter(|value| !value.is_empty())
     }
 
+    /// The text of a key of the process, or its default.
+    pub(crate) fn text_or_default(&self, name: &str) -> &str {
+        let text = self.text(name).or_else(|| process_key(name)?.default);
+        text.unwrap_or_default()
+    }
+
+    /// Whether a switch of the process is on.
+    pub(crate) fn is_on(&self, name: &str) -> bool {
+        self.text_or_default(name).eq_ignore_ascii_case("true")
+    }
+
     /// The stronger of two keys that mean the same; `first` where they are equally strong.
     pub(crate) fn stronger(&self, first: &str, second: &str) -> Option<&Setting> {
         match (self.get(first), self.get(second)) {
@@ -155,10 +166,9 @@ impl Settings {
         self.0.values_mut()
     }
 
-    /// Values of the registry's keys: the broker's static configuration.
+    /// All values by key: the broker's static configuration.
     pub(crate) fn static_broker(&self) -> BTreeMap<String, String> {
         self.iter()
-            .filter(|setting| local_key(&setting.name).is_none())
             .map(|setting| (setting.name.clone(), setting.value.clone()))
             .collect()
     }
@@ -174,10 +184,7 @@ impl Settings {
 }
 
 fn check_one(setting: &Setting) -> Result<(), String> {
-    if let Some(key) = local_key(&setting.name) {
-        return (key.check)(&setting.value).map_err(|reason| setting.problem_with_value(&reason));
-    }
-    let Some(key) = broker_key(&setting.name) else {
+    let Some(key) = process_key(&setting.name).or_else(|| broker_key(&setting.name)) else {
         return if is_known(&setting.name) || is_of_others(&setting.name) {
             Ok(())
         } else {
@@ -185,7 +192,8 @@ fn check_one(setting: &Setting) -> Result<(), String> {
         };
     };
     match validate(key, &setting.value) {
-        Ok(()) => Ok(()),
+        Ok(()) => check_form(key.name, &setting.value)
+            .map_err(|reason| setting.problem_with_value(&reason)),
         Err(ConfigError::Invalid { reason, .. }) if setting.variable.is_some() => {
             Err(setting.problem(&reason))
         }
@@ -230,8 +238,7 @@ pub(crate) fn suggestion(name: &str) -> Option<String> {
 }
 
 fn known_names() -> impl Iterator<Item = &'static str> {
-    let broker = broker_keys().map(|key| key.name);
-    broker.chain(LOCAL_KEYS.iter().map(|key| key.name))
+    broker_keys().chain(process_keys()).map(|key| key.name)
 }
 
 /// The candidate that takes the fewest edits, unless it takes so many that it is another word.
@@ -249,103 +256,27 @@ pub(super) fn closest<'a>(
 
 /// Whether some part of the server understands this key.
 pub(crate) fn is_known(name: &str) -> bool {
-    local_key(name).is_some()
+    process_key(name).is_some()
         || broker_key(name).is_some()
         || is_key_of_kafka_3(name)
         || providers::is_key(name)
 }
 
-/// A key of the process around the broker, which clients neither see nor change.
-#[derive(Debug)]
-struct LocalKey {
-    name: &'static str,
-    check: fn(&str) -> Result<(), String>,
+/// What a value must obey beyond the rule in its key's table.
+fn check_form(name: &str, value: &str) -> Result<(), String> {
+    match name {
+        "cluster.id" => check_cluster_id(value),
+        super::console::HOSTS => super::console::check_hosts(value),
+        "log.level" => crate::logging::parse_level(value).map(drop),
+        "metrics.listener" | "search.listener" => parsed::<super::HostPort>(value),
+        _ => Ok(()),
+    }
 }
-
-fn local_key(name: &str) -> Option<&'static LocalKey> {
-    LOCAL_KEYS.iter().find(|key| key.name == name)
-}
-
-const LOCAL_KEYS: &[LocalKey] = &[
-    LocalKey {
-        name: "cluster.id",
-        check: check_cluster_id,
-    },
-    LocalKey {
-        name: super::console::SHOWS_RECORDS,
-        check: check_boolean,
-    },
-    LocalKey {
-        name: super::console::TRUSTS_LOCALHOST,
-        check: check_boolean,
-    },
-    LocalKey {
-        name: super::console::ENABLE,
-        check: check_boolean,
-    },
-    LocalKey {
-        name: super::console::HOSTS,
-        check: super::console::check_hosts,
-    },
-    LocalKey {
-        name: "formation.timeout.ms",
-        check: |value| {
-            if value == "-1" {
-                Ok(())
-            } else {
-                parsed::<u32>(value)
-            }
-        },
-    },
-    LocalKey {
-        name: "log.format",
-        check: |value| parsed::<crate::logging::LogFormat>(value),
-    },
-    LocalKey {
-        name: "log.level",
-        check: |value| crate::logging::parse_level(value).map(drop),
-    },
-    LocalKey {
-        name: "metrics.kafka.names.enable",
-        check: check_boolean,
-    },
-    LocalKey {
-        name: "metrics.listener",
-        check: |value| parsed::<super::HostPort>(value),
-    },
-    LocalKey {
-        name: "metrics.partition.level",
-        check: check_boolean,
-    },
-    LocalKey {
-        name: super::logins::ALLOWED_URLS,
-        check: |_any| Ok(()),
-    },
-    LocalKey {
-        name: "search.listener",
-        check: |value| parsed::<super::HostPort>(value),
-    },
-    LocalKey {
-        name: "shutdown.timeout.ms",
-        check: |value| parsed::<u32>(value),
-    },
-];
 
 fn parsed<T: std::str::FromStr<Err: fmt::Display>>(value: &str) -> Result<(), String> {
     match value.parse::<T>() {
         Ok(_) => Ok(()),
         Err(error) => Err(format!("{value:?}: {error}")),
-    }
-}
-
-fn check_boolean(value: &str) -> Result<(), String> {
-    let known = ["true", "false"]
-        .iter()
-        .any(|word| value.eq_ignore_ascii_case(word));
-    if known {
-        Ok(())
-    } else {
-        Err(format!("{value:?} is neither true nor false"))
     }
 }
 
@@ -450,6 +381,8 @@ mod tests {
             "confluent.metrics.reporter.topic.replicas",
             "cruise.control.metrics.reporter.bootstrap.servers",
             "kafka.csv.metrics.dir",
+            "cluster.name",
+            "search.backend",
             "listener.name.external.opa.url",
             "opa.authorizer.url",
         ] {

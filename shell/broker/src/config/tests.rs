@@ -111,7 +111,7 @@ fn flag_beats_environment_beats_file() {
         assert_eq!(config.static_broker["node.id"], id.to_string());
         assert_eq!(config.static_broker["log.dirs"], dir);
         assert_eq!(config.static_broker["num.partitions"], "1");
-        assert_eq!(config.static_broker.get("log.level"), None);
+        assert_eq!(config.static_broker["log.level"], level);
     };
     check(&variables, flags, 3, "/flag,with comma", "trace");
     check(&variables, ServerFlags::default(), 2, "/env", "debug");
@@ -238,7 +238,12 @@ fn values_of_config_providers_are_not_printed() {
     );
     let hidden = "what this stands for is no value for this key";
     check("listeners", "hunter2", hidden);
-    check("log.format", "hunter2", hidden);
+    check("metrics.listener", "hunter2", hidden);
+    check(
+        "log.format",
+        "hunter2",
+        "String must be one of: auto, text, json",
+    );
     check("node.id", "-7", hidden);
 }
 

@@ -10,7 +10,7 @@ use crate::config::failure::ConfigFailure;
 use crate::config::listeners::items;
 
 /// A system property in Kafka. Here it is also a key of the configuration file, and no client can set it.
-pub(in crate::config) const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
+pub(super) const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 
 /// The issuer of the bearer tokens of a listener.
