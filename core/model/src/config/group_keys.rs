@@ -172,13 +172,13 @@ const ISOLATION_LEVELS: &[&str] = &["read_committed", "read_uncommitted"];
 
 config_keys! { KEYS:
     "consumer.assignment.interval.ms" Int ["1000"] at_least(0), PerTopic Honoured(NextHeartbeat)
-        "Milliseconds between two assignments of the group."
+        "Minimum milliseconds between two assignments of the group."
         <- "group.consumer.assignment.interval.ms" Same;
     "consumer.heartbeat.interval.ms" Int ["5000"] at_least(1), PerTopic Honoured(NextHeartbeat)
-        "Milliseconds between heartbeats that members of the group are told to keep."
+        "Milliseconds between heartbeats of the group's members."
         <- "group.consumer.heartbeat.interval.ms" Same;
     "consumer.session.timeout.ms" Int ["45000"] at_least(1), PerTopic Honoured(NextHeartbeat)
-        "Milliseconds without heartbeat after which a member of the group is dropped."
+        "Milliseconds without a heartbeat after which a member of the group is removed."
         <- "group.consumer.session.timeout.ms" Same;
     "share.assignment.interval.ms" Int ["1000"] at_least(0), PerTopic AcceptedNoEffect
         "Milliseconds between two assignments of a share group (KIP-932)."

@@ -28,19 +28,19 @@ config_keys! { TOPIC:
         "Keeps an index of the topic's words, keys and headers, so that a search reads little; without it a search scans."
         <- "chronik.search.enable" Same;
     "cleanup.policy" List ["delete"] Validator::ListOf(CLEANUP_POLICIES), PerTopic Honoured(NextCheck)
-        "How old records leave: delete drops whole segments, compact keeps the newest record of each key, empty keeps everything."
+        "How old records are removed: delete drops whole segments, compact keeps the newest record of each key, and an empty list keeps everything."
         <- "log.cleanup.policy" Same;
     "compression.gzip.level" Int ["-1"] GZIP_LEVELS, PerTopic Honoured(NewRecords)
-        "Effort of gzip where compression.type is gzip; -1 leaves it to the library."
+        "Compression level where compression.type is gzip; -1 is the library's default."
         <- "compression.gzip.level" Same;
     "compression.lz4.level" Int ["9"] LZ4_LEVELS, PerTopic AcceptedNoEffect
         "Effort of lz4 where compression.type is lz4."
         <- "compression.lz4.level" Same;
     "compression.type" String ["producer"] Validator::OneOf(COMPRESSION_TYPES), PerTopic Honoured(NewRecords)
-        "Codec of stored batches; producer keeps the bytes as they came."
+        "Compression of stored batches; producer keeps them as the producer sent them."
         <- "compression.type" Same;
     "compression.zstd.level" Int ["3"] ZSTD_LEVELS, PerTopic Honoured(NewRecords)
-        "Effort of zstd where compression.type is zstd."
+        "Compression level where compression.type is zstd."
         <- "compression.zstd.level" Same;
     "delete.retention.ms" Long ["86400000"] at_least(0), PerTopic Honoured(NextCompaction)
         "Milliseconds that a compacted topic keeps tombstones, so that slow readers still see them."
@@ -49,20 +49,20 @@ config_keys! { TOPIC:
         "Milliseconds between dropping a segment from the log and deleting its file."
         <- "log.segment.delete.delay.ms" Same;
     "flush.messages" Long ["1"] at_least(1), PerTopic Honoured(NewRecords)
-        "Records between two syncs to disk; the default of 1 means that a batch is synced before it is acknowledged, where Kafka leaves syncing to the operating system."
+        "Records between two syncs to disk. With 1, a batch is synced before it is acknowledged. With more, a power cut can lose acknowledged records."
         <- "log.flush.interval.messages" Same;
     "flush.ms" Long ["9223372036854775807"] at_least(0), PerTopic Honoured
         "Longest time in milliseconds that an accepted batch waits for its sync to disk."
         <- "log.flush.interval.ms" Same, "log.flush.scheduler.interval.ms" Same;
     "follower.replication.throttled.replicas" List [""] Validator::ThrottledReplicas, PerTopic Honoured
-        "Replicas whose fetching counts against the follower throttle, as partition:broker pairs or * for all.";
+        "Replicas that are throttled as followers, as partition:broker pairs or * for all.";
     "index.interval.bytes" Int ["4096"] at_least(0), PerTopic Honoured(NewRecords)
         "Bytes of records between two entries of the offset index, of which a segment has 16,384 at most."
         <- "log.index.interval.bytes" Same;
     "internal.segment.bytes" Int [] ANY, PerTopic AcceptedNoEffect Internal
         "Size of segments in tests of Kafka.";
     "leader.replication.throttled.replicas" List [""] Validator::ThrottledReplicas, PerTopic Honoured
-        "Replicas whose serving counts against the leader throttle, as partition:broker pairs or * for all.";
+        "Replicas that are throttled as leaders, as partition:broker pairs or * for all.";
     "local.retention.bytes" Long ["-2"] at_least(-2), PerTopic AcceptedNoEffect
         "Bytes kept locally on a tiered topic; there is no tiered storage here."
         <- "log.local.retention.bytes" Same;
@@ -70,28 +70,28 @@ config_keys! { TOPIC:
         "Milliseconds kept locally on a tiered topic; there is no tiered storage here."
         <- "log.local.retention.ms" Same;
     "max.compaction.lag.ms" Long ["9223372036854775807"] at_least(1), PerTopic Honoured(NextCompaction)
-        "Milliseconds after which a record must have been looked at by compaction."
+        "Longest time in milliseconds until a record is eligible for compaction."
         <- "log.cleaner.max.compaction.lag.ms" Same;
     "max.message.bytes" Int ["1048588"] at_least(0), PerTopic Honoured(NewRecords)
         "Largest record batch that is accepted, in bytes as sent."
         <- "message.max.bytes" Same;
     "message.timestamp.after.max.ms" Long ["3600000"] at_least(0), PerTopic Honoured(NewRecords)
-        "How far in milliseconds a producer's timestamp may lie ahead of the broker's clock."
+        "Milliseconds that a record's timestamp may be later than the broker's clock."
         <- "log.message.timestamp.after.max.ms" Same;
     "message.timestamp.before.max.ms" Long ["9223372036854775807"] at_least(0), PerTopic Honoured(NewRecords)
-        "How far in milliseconds a producer's timestamp may lie behind the broker's clock."
+        "Milliseconds that a record's timestamp may be earlier than the broker's clock."
         <- "log.message.timestamp.before.max.ms" Same;
     "message.timestamp.type" String ["CreateTime"] Validator::OneOf(TIMESTAMP_TYPES), PerTopic Honoured(NewRecords)
-        "Whether records carry the producer's time or that of their append."
+        "Whether a record's timestamp is the producer's, or the time at which the broker appends it."
         <- "log.message.timestamp.type" Same;
     "min.cleanable.dirty.ratio" Double ["0.5"] Validator::Fraction { min: 0.0, max: 1.0 }, PerTopic Honoured(NextCompaction)
-        "Share of a log that must be uncompacted before compaction takes it up."
+        "Share of a log that must be uncompacted before it is compacted."
         <- "log.cleaner.min.cleanable.ratio" Same;
     "min.compaction.lag.ms" Long ["0"] at_least(0), PerTopic Honoured(NextCompaction)
-        "Milliseconds that a record stays out of compaction's reach."
+        "Shortest time in milliseconds that a record stays uncompacted."
         <- "log.cleaner.min.compaction.lag.ms" Same;
     "min.insync.replicas" Int ["1"] at_least(1), PerTopic Honoured
-        "Replicas in sync that an append with acks=all asks for."
+        "In-sync replicas that a partition needs to accept a write with acks=all."
         <- "min.insync.replicas" Same;
     "preallocate" Boolean ["false"] ANY, PerTopic AcceptedNoEffect
         "Reserves the disk space of a segment when it is created."
@@ -109,7 +109,7 @@ config_keys! { TOPIC:
         "Milliseconds that records are kept before their segment is deleted; -1 for no limit."
         <- "log.retention.ms" Milliseconds, "log.retention.minutes" Minutes, "log.retention.hours" Hours;
     "segment.bytes" Int ["1073741824"] at_least(MIN_SEGMENT_BYTES), PerTopic Honoured(NewRecords)
-        "Size in bytes at which a segment is closed and the next one opened; accepted from 1 KiB, where Kafka asks for 1 MiB."
+        "Size in bytes at which a segment is closed and the next one opened."
         <- "log.segment.bytes" Same;
     "segment.index.bytes" Int ["10485760"] at_least(4), PerTopic AcceptedNoEffect
         "Largest offset index of a segment; indexes grow as needed here."
@@ -121,7 +121,7 @@ config_keys! { TOPIC:
         "Milliseconds after which a segment is closed even if it is not full."
         <- "log.roll.ms" Same, "log.roll.hours" Hours;
     "unclean.leader.election.enable" Boolean ["false"] ANY, PerTopic Honoured
-        "Lets a replica that is not in sync lead when no other is left, at the price of lost records."
+        "Lets a replica that is not in sync become the leader when no other is left. This can lose acknowledged records."
         <- "unclean.leader.election.enable" Same;
 }
 

@@ -10,7 +10,7 @@ config_keys! { ACCEPTED:
     "client.quota.callback.class" Class [] ANY, ReadOnly Honoured
         "Java class that decides quotas; any value stops the start.";
     "config.providers" List [""] ANY, ClusterWide Honoured(Never)
-        "Names of those who look up values elsewhere when a broker starts. Only the value of the start counts.";
+        "Names of the config providers that fill in values at the start. A value that is set at run time has no effect.";
     "control.plane.listener.name" String [] ANY, ReadOnly AcceptedNoEffect
         "Listener for the controller in ZooKeeper mode.";
     "controlled.shutdown.enable" Boolean ["true"] ANY, ReadOnly AcceptedNoEffect

@@ -14,35 +14,35 @@ const MIGRATION_POLICIES: &[&str] = &["DISABLED", "DOWNGRADE", "UPGRADE", "BIDIR
 
 config_keys! { GROUPS:
     "add.partitions.to.txn.retry.backoff.max.ms" Int ["100"] at_least(0), ReadOnly Honoured
-        "Milliseconds that a request waits at the coordinator for the markers of the last transaction.";
+        "Milliseconds that a request waits at the coordinator for the markers of the previous transaction.";
     "add.partitions.to.txn.retry.backoff.ms" Int ["20"] at_least(1), ReadOnly AcceptedNoEffect
         "First wait in milliseconds before a partition is added to a transaction again.";
     "group.consumer.assignment.interval.ms" Int ["1000"] at_least(0), ClusterWide Honoured(NextHeartbeat)
-        "Milliseconds between two assignments of a group of the new protocol (KIP-1263).";
+        "Minimum milliseconds between two assignments of a group with group.protocol=consumer (KIP-1263).";
     "group.consumer.assignors" List ["uniform,range"] Validator::ListOf(CONSUMER_ASSIGNORS), ClusterWide Honoured(NextHeartbeat)
-        "Assignors that the broker offers to groups of the new protocol, the default first (KIP-848).";
+        "Assignors for groups with group.protocol=consumer (KIP-848). The first is the default.";
     "group.consumer.heartbeat.interval.ms" Int ["5000"] at_least(1), ClusterWide Honoured(NextHeartbeat)
-        "Milliseconds between heartbeats that members of the new protocol are told to keep.";
+        "Milliseconds between heartbeats of members with group.protocol=consumer.";
     "group.consumer.max.assignment.interval.ms" Int ["15000"] at_least(0), ClusterWide Honoured(NextHeartbeat)
-        "Largest interval between two assignments that a group may set for itself, in milliseconds.";
+        "Largest consumer.assignment.interval.ms that a group may have, in milliseconds.";
     "group.consumer.max.heartbeat.interval.ms" Int ["15000"] at_least(1), ClusterWide Honoured(NextHeartbeat)
-        "Largest heartbeat interval that a group may set for itself, in milliseconds.";
+        "Largest consumer.heartbeat.interval.ms that a group may have, in milliseconds.";
     "group.consumer.max.session.timeout.ms" Int ["60000"] at_least(1), ClusterWide Honoured(NextHeartbeat)
-        "Largest session timeout that a group may set for itself, in milliseconds.";
+        "Largest consumer.session.timeout.ms that a group may have, in milliseconds.";
     "group.consumer.max.size" Int ["2147483647"] at_least(1), ClusterWide Honoured(NextJoin)
-        "Members that a group of the new protocol may have.";
+        "Maximum number of members in a group with group.protocol=consumer.";
     "group.consumer.migration.policy" String ["bidirectional"] Validator::OneOfIgnoreCase(MIGRATION_POLICIES), ClusterWide Honoured(NextJoin)
-        "Which way a group with members may change between the classic and the new protocol.";
+        "In which direction a group with members may migrate between the classic and the consumer protocol.";
     "group.consumer.min.assignment.interval.ms" Int ["0"] at_least(0), ClusterWide Honoured(NextHeartbeat)
-        "Smallest interval between two assignments that a group may set for itself, in milliseconds.";
+        "Smallest consumer.assignment.interval.ms that a group may have, in milliseconds.";
     "group.consumer.min.heartbeat.interval.ms" Int ["5000"] at_least(1), ClusterWide Honoured(NextHeartbeat)
-        "Smallest heartbeat interval that a group may set for itself, in milliseconds.";
+        "Smallest consumer.heartbeat.interval.ms that a group may have, in milliseconds.";
     "group.consumer.min.session.timeout.ms" Int ["45000"] at_least(1), ClusterWide Honoured(NextHeartbeat)
-        "Smallest session timeout that a group may set for itself, in milliseconds.";
+        "Smallest consumer.session.timeout.ms that a group may have, in milliseconds.";
     "group.consumer.regex.refresh.interval.ms" Int ["600000"] at_least(10_000), ReadOnly Honoured Internal
-        "Milliseconds between two matchings of subscribed patterns against the topics.";
+        "Milliseconds between two matches of subscribed regular expressions against the topics.";
     "group.consumer.session.timeout.ms" Int ["45000"] at_least(1), ClusterWide Honoured(NextHeartbeat)
-        "Milliseconds without heartbeat after which a member of the new protocol is dropped.";
+        "Milliseconds without a heartbeat after which a member with group.protocol=consumer is removed.";
     "group.coordinator.append.linger.ms" Int ["-1"] at_least(-1), ReadOnly AcceptedNoEffect
         "Milliseconds that the coordinator gathers writes; the journal gathers them here.";
     "group.coordinator.background.threads" Int ["2"] at_least(1), ReadOnly AcceptedNoEffect
@@ -60,27 +60,27 @@ config_keys! { GROUPS:
     "group.max.session.timeout.ms" Int ["1800000"] ANY, ClusterWide Honoured(NextJoin)
         "Largest session timeout that a classic member may ask for, in milliseconds.";
     "group.max.size" Int ["2147483647"] at_least(1), ClusterWide Honoured(NextJoin)
-        "Members that a classic group may have.";
+        "Maximum number of members in a classic group.";
     "group.min.session.timeout.ms" Int ["6000"] ANY, ClusterWide Honoured(NextJoin)
         "Smallest session timeout that a classic member may ask for, in milliseconds.";
     "offset.metadata.max.bytes" Int ["4096"] ANY, ClusterWide Honoured
-        "Characters of metadata that may come with a committed offset.";
+        "Longest metadata of a committed offset, in characters.";
     "offsets.commit.timeout.ms" Int ["5000"] at_least(1), ClusterWide Honoured
-        "Milliseconds that a commit may wait for its replicas.";
+        "Milliseconds that an offset commit may wait for its replicas.";
     "offsets.load.buffer.size" Int ["5242880"] at_least(1), ReadOnly AcceptedNoEffect
         "Bytes read at once when the coordinator loads a partition.";
     "offsets.retention.check.interval.ms" Long ["600000"] at_least(1), ClusterWide Honoured
-        "Milliseconds between two looks for expired offsets.";
+        "Milliseconds between checks for expired offsets.";
     "offsets.retention.minutes" Int ["10080"] at_least(1), ClusterWide Honoured(NextCheck)
-        "Minutes that offsets outlive the last member of their group.";
+        "Minutes that committed offsets are kept after the last member has left their group.";
     "offsets.topic.compression.codec" Int ["0"] ANY, ReadOnly AcceptedNoEffect
         "Codec number of the offsets topic.";
     "offsets.topic.num.partitions" Int ["50"] at_least(1), ClusterWide Honoured(NewTopics)
-        "Partitions of the offsets topic.";
+        "Partitions of __consumer_offsets, when the first group creates that topic.";
     "offsets.topic.replication.factor" Short ["3"] at_least(1), ClusterWide Honoured(NewTopics)
-        "Replicas of the offsets topic.";
+        "Replication factor of __consumer_offsets.";
     "offsets.topic.segment.bytes" Int ["104857600"] at_least(1), ClusterWide Honoured(NewTopics)
-        "Size in bytes at which a segment of the offsets topic is closed.";
+        "Segment size of __consumer_offsets in bytes.";
     "producer.id.expiration.check.interval.ms" Int ["600000"] at_least(1), ReadOnly AcceptedNoEffect Internal
         "Milliseconds between two looks for idle producers.";
     "producer.id.expiration.ms" Int ["86400000"] at_least(1), ClusterWide Honoured(NextCheck)
@@ -96,15 +96,15 @@ config_keys! { GROUPS:
     "transaction.state.log.load.buffer.size" Int ["5242880"] at_least(1), ReadOnly AcceptedNoEffect
         "Bytes read at once when the transaction coordinator loads a partition.";
     "transaction.state.log.min.isr" Int ["2"] at_least(1), ReadOnly Honoured
-        "min.insync.replicas of the transaction topic.";
+        "min.insync.replicas of __transaction_state.";
     "transaction.state.log.num.partitions" Int ["50"] at_least(1), ReadOnly Honoured
-        "Partitions of the transaction topic.";
+        "Partitions of __transaction_state, when that topic is created.";
     "transaction.state.log.replication.factor" Short ["3"] at_least(1), ReadOnly Honoured
-        "Replicas of the transaction topic.";
+        "Replication factor of __transaction_state.";
     "transaction.state.log.segment.bytes" Int ["104857600"] at_least(1), ReadOnly Honoured
-        "Size in bytes at which a segment of the transaction topic is closed.";
+        "Segment size of __transaction_state in bytes.";
     "transaction.two.phase.commit.enable" Boolean ["false"] ANY, ReadOnly Honoured
-        "Lets producers leave the end of a transaction to another system (KIP-939).";
+        "Allows two-phase commit, where another system decides how a transaction ends (KIP-939).";
     "transactional.id.expiration.ms" Int ["604800000"] at_least(1), ReadOnly Honoured
         "Milliseconds after which an unused transactional id is forgotten.";
 }

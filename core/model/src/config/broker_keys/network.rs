@@ -7,9 +7,9 @@ const ROLES: &[&str] = &["broker", "controller"];
 
 config_keys! { NETWORK:
     "advertised.listeners" List [] ANY, ReadOnly Honoured
-        "Addresses that clients are told to connect to; the listeners themselves when unset.";
+        "Addresses that clients are told to connect to. If it is unset, these are the listeners.";
     "broker.heartbeat.interval.ms" Int ["2000"] ANY, ClusterWide Honoured
-        "Milliseconds between a broker's signs of life to the controller.";
+        "Milliseconds between a broker's heartbeats to the controller.";
     "broker.id" Int ["-1"] ANY, ReadOnly Honoured
         "Older name of node.id.";
     "broker.id.generation.enable" Boolean ["true"] ANY, ReadOnly AcceptedNoEffect
@@ -17,11 +17,11 @@ config_keys! { NETWORK:
     "broker.rack" String [] ANY, ReadOnly Honoured
         "Rack or zone of this broker, for placing replicas and for reading from the nearest one.";
     "broker.session.timeout.ms" Int ["9000"] ANY, ClusterWide Honoured
-        "Milliseconds without a sign of life after which the controller takes a broker for dead.";
+        "Milliseconds without a heartbeat after which the controller considers a broker dead.";
     "chronik.forwarding.listeners" List [""] ANY, ReadOnly Honoured
         "Listeners whose clients reach this node only; it forwards their requests to leaders and coordinators.";
     "chronik.memory.bytes" Long ["100663296"] at_least(33554432), ClusterWide Honoured
-        "Memory budget of the whole process in bytes, shared by caches, buffers and indexes. A request that is larger than its share is served alone, and takes up to twice its size on top.";
+        "Memory budget of the process in bytes, shared by caches, buffers and indexes. A request that is larger than its share is served alone, and needs up to twice its size on top.";
     "connection.failed.authentication.delay.ms" Int ["100"] at_least(0), ReadOnly Honoured
         "Milliseconds before a connection that failed to authenticate is closed.";
     "connections.max.idle.ms" Long ["600000"] ANY, ClusterWide Honoured
@@ -51,9 +51,9 @@ config_keys! { NETWORK:
     "controller.quorum.voters" List [""] ANY, ReadOnly Honoured
         "Voters of the controller quorum as id@host:port.";
     "controller.quota.window.num" Int ["11"] at_least(1), ReadOnly Honoured
-        "Windows over which changes of topics are measured.";
+        "Number of windows over which the quota of controller mutations is measured.";
     "controller.quota.window.size.seconds" Int ["1"] at_least(1), ReadOnly Honoured
-        "Seconds in one window of that quota.";
+        "Seconds in one window of the quota of controller mutations.";
     "controller.socket.timeout.ms" Int ["30000"] ANY, ReadOnly AcceptedNoEffect
         "Milliseconds that a request from the controller to a broker may take.";
     "early.start.listeners" List [] ANY, ReadOnly AcceptedNoEffect
@@ -69,13 +69,13 @@ config_keys! { NETWORK:
     "max.connection.creation.rate" Int ["2147483647"] at_least(0), ClusterWide AcceptedNoEffect
         "New connections per second that the broker accepts.";
     "max.connections" Int ["2147483647"] at_least(0), ClusterWide Honoured(NewConnections)
-        "Connections that the broker holds open.";
+        "Maximum number of open connections.";
     "max.connections.per.ip" Int ["2147483647"] at_least(0), ClusterWide Honoured(NewConnections)
-        "Connections that one client address may hold open.";
+        "Maximum number of open connections from one client address.";
     "max.connections.per.ip.overrides" String [""] ANY, ClusterWide AcceptedNoEffect
         "Exceptions from max.connections.per.ip, as host:count pairs.";
     "node.id" Int ["-1"] ANY, ReadOnly Honoured
-        "Number of this node in the cluster.";
+        "Id of this node in the cluster. With -1 it is the id in the data directory, or 1 for a new standalone server.";
     "process.roles" List [""] Validator::ListOf(ROLES), ReadOnly Honoured
         "What this node does: broker, controller or both.";
     "queued.max.request.bytes" Long ["-1"] ANY, ReadOnly AcceptedNoEffect
@@ -95,11 +95,11 @@ config_keys! { NETWORK:
     "socket.connection.setup.timeout.ms" Long ["10000"] ANY, ReadOnly AcceptedNoEffect
         "First wait in milliseconds for a connection to another node.";
     "socket.listen.backlog.size" Int ["50"] at_least(1), ReadOnly Honoured
-        "Connections that may wait to be accepted.";
+        "Connections that may wait to be accepted. A value below 1024 is raised to that.";
     "socket.receive.buffer.bytes" Int ["102400"] ANY, ReadOnly AcceptedNoEffect
         "Receive buffer of each socket in bytes; -1 leaves it to the operating system.";
     "socket.request.max.bytes" Int ["104857600"] at_least(1), ClusterWide Honoured(NewConnections)
-        "Largest request in bytes.";
+        "Largest request in bytes. If you set chronik.memory.bytes, that limits a request too.";
     "socket.send.buffer.bytes" Int ["102400"] ANY, ReadOnly AcceptedNoEffect
         "Send buffer of each socket in bytes; -1 leaves it to the operating system.";
 }

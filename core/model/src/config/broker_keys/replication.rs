@@ -8,31 +8,31 @@ config_keys! { REPLICATION:
     "alter.log.dirs.replication.quota.window.size.seconds" Int ["1"] at_least(1), ReadOnly AcceptedNoEffect
         "Seconds in one window of that quota.";
     "auto.leader.rebalance.enable" Boolean ["true"] ANY, ClusterWide Honoured
-        "Moves leadership back to the preferred replicas from time to time.";
+        "Moves leadership back to the preferred replicas at intervals.";
     "chronik.slow.node.detection.enable" Boolean ["true"] ANY, ClusterWide Honoured
         "Sets a node aside while it is much slower than the others, or while its disk is full.";
     "default.replication.factor" Int ["1"] at_least(1), ClusterWide Honoured(NewTopics)
-        "Replicas of a new topic that does not say how many.";
+        "Replication factor of a new topic that does not name one.";
     "fetch.max.bytes" Int ["57671680"] at_least(1024), ClusterWide Honoured
-        "Largest answer to a fetch in bytes, whatever the client asks for.";
+        "Largest fetch response in bytes, whatever the client asks for.";
     "follower.replication.throttled.rate" Long ["9223372036854775807"] at_least(0), ClusterWide Honoured
-        "Bytes per second that throttled replicas fetch together.";
+        "Bytes per second that all throttled followers on a broker may fetch.";
     "leader.imbalance.check.interval.seconds" Long ["300"] at_least(1), ClusterWide Honoured
-        "Seconds between two looks for leaders that are not the preferred replica.";
+        "Seconds between checks for leaders that are not the preferred replica.";
     "leader.imbalance.per.broker.percentage" Int ["10"] ANY, ReadOnly AcceptedNoEffect
         "Share of displaced leaders that ZooKeeper-era controllers put up with.";
     "leader.replication.throttled.rate" Long ["9223372036854775807"] at_least(0), ClusterWide Honoured
-        "Bytes per second that throttled replicas are served together.";
+        "Bytes per second that a broker may send to all throttled followers.";
     "max.incremental.fetch.session.cache.slots" Int ["1000"] at_least(0), ClusterWide Honoured
         "Incremental fetch sessions that the broker remembers (KIP-227).";
     "max.request.partition.size.limit" Int ["2000"] at_least(1), ClusterWide Honoured
-        "Partitions in one answer to DescribeTopicPartitions (KIP-966).";
+        "Maximum number of partitions in one response to DescribeTopicPartitions (KIP-966).";
     "min.insync.replicas" Int ["1"] at_least(1), ClusterWide Honoured
-        "Replicas in sync that an append with acks=all asks for.";
+        "In-sync replicas that a partition needs to accept a write with acks=all.";
     "num.replica.fetchers" Int ["1"] at_least(1), ClusterWide AcceptedNoEffect
         "Threads that fetch from each leader; the shards fetch here.";
     "quota.window.num" Int ["11"] at_least(1), ReadOnly Honoured
-        "Windows over which client quotas are measured.";
+        "Number of windows over which client quotas are measured.";
     "quota.window.size.seconds" Int ["1"] at_least(1), ReadOnly Honoured
         "Seconds in one window of client quotas.";
     "replica.alter.log.dirs.io.max.bytes.per.second" Long ["9223372036854775807"] at_least(0), ClusterWide AcceptedNoEffect
@@ -50,9 +50,9 @@ config_keys! { REPLICATION:
     "replica.high.watermark.checkpoint.interval.ms" Long ["5000"] ANY, ReadOnly AcceptedNoEffect
         "Milliseconds between two writes of the high watermark checkpoint.";
     "replica.lag.time.max.ms" Long ["30000"] ANY, ClusterWide Honoured
-        "Milliseconds that a replica may lag before it leaves the set in sync.";
+        "Milliseconds that a replica may lag before it leaves the in-sync replicas (ISR).";
     "replica.selector.class" String [] ANY, ClusterWide Honoured
-        "Where consumers read: the rack-aware selector lets them read from a replica in their rack.";
+        "With org.apache.kafka.common.replica.RackAwareReplicaSelector, consumers read from a replica in their rack.";
     "replica.socket.receive.buffer.bytes" Int ["65536"] ANY, ReadOnly AcceptedNoEffect
         "Receive buffer of replication sockets in bytes.";
     "replica.socket.timeout.ms" Int ["30000"] ANY, ReadOnly AcceptedNoEffect
@@ -62,9 +62,9 @@ config_keys! { REPLICATION:
     "replication.quota.window.size.seconds" Int ["1"] at_least(1), ReadOnly AcceptedNoEffect
         "Seconds in one window of replication quotas.";
     "unclean.leader.election.enable" Boolean ["false"] ANY, ClusterWide Honoured
-        "Lets a replica that is not in sync lead when no other is left, at the price of lost records.";
+        "Lets a replica that is not in sync become the leader when no other is left. This can lose acknowledged records.";
     "unclean.leader.election.interval.ms" Long ["300000"] at_least(1), ReadOnly AcceptedNoEffect Internal
         "Milliseconds between two looks for partitions that need an unclean leader.";
     "unclean.recovery.timeout.ms" Long ["300000"] at_least(0), ClusterWide Honoured Internal
-        "Milliseconds that a crashed replica waits for a second one to compare logs with, before it leads alone.";
+        "Milliseconds that a crashed replica waits for a second one to compare logs with, before it becomes the leader alone.";
 }

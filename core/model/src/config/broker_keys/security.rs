@@ -7,9 +7,9 @@ const ASSERTION_ALGORITHMS: &[&str] = &["ES256", "RS256"];
 
 config_keys! { SECURITY:
     "allow.everyone.if.no.acl.found" Boolean ["false"] ANY, ReadOnly Honoured
-        "Allows everybody what no ACL speaks of.";
+        "Allows everybody to use a resource that has no ACL.";
     "authorizer.class.name" String [""] ANY, ReadOnly Honoured
-        "Turns authorization on; Kafka's standard authorizer means the one built in.";
+        "Turns ACLs on if it names Kafka's StandardAuthorizer, which is built in.";
     "connections.max.reauth.ms" Long ["0"] ANY, ReadOnly Honoured
         "Milliseconds after which a SASL connection must authenticate again; 0 for never (KIP-368).";
     "delegation.token.expiry.check.interval.ms" Long ["3600000"] at_least(1), ReadOnly AcceptedNoEffect
@@ -17,9 +17,9 @@ config_keys! { SECURITY:
     "delegation.token.expiry.time.ms" Long ["86400000"] at_least(1), ReadOnly Honoured
         "Milliseconds until a delegation token must be renewed.";
     "delegation.token.max.lifetime.ms" Long ["604800000"] at_least(1), ReadOnly Honoured
-        "Milliseconds that a delegation token can live at most.";
+        "Maximum lifetime of a delegation token in milliseconds.";
     "delegation.token.secret.key" Password [] ANY, ReadOnly Honoured
-        "Secret that delegation tokens are made with.";
+        "Secret that signs delegation tokens. Without it there are none.";
     "principal.builder.class" Class ["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"] ANY, PerBroker Honoured(Never)
         "Java class that names the user of a connection; only Kafka's own is accepted.";
     "sasl.client.callback.handler.class" Class [] ANY, ReadOnly AcceptedNoEffect
@@ -61,9 +61,9 @@ config_keys! { SECURITY:
     "sasl.login.retry.backoff.ms" Long ["100"] ANY, ReadOnly AcceptedNoEffect
         "First wait in milliseconds before a login provider is asked again.";
     "sasl.mechanism.controller.protocol" String ["GSSAPI"] ANY, ReadOnly Honoured
-        "SASL mechanism towards controllers.";
+        "SASL mechanism with which this node logs in to controllers.";
     "sasl.mechanism.inter.broker.protocol" String ["GSSAPI"] ANY, ReadOnly Honoured
-        "SASL mechanism between brokers.";
+        "SASL mechanism with which this node logs in to other brokers.";
     "sasl.oauthbearer.assertion.algorithm" String ["RS256"] Validator::OneOfIgnoreCase(ASSERTION_ALGORITHMS), ReadOnly AcceptedNoEffect
         "Signature of the assertion that this broker gets its own tokens with (KIP-1139).";
     "sasl.oauthbearer.assertion.claim.aud" String [] ANY, ReadOnly AcceptedNoEffect
@@ -105,11 +105,11 @@ config_keys! { SECURITY:
     "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms" Long ["100"] ANY, ReadOnly Honoured
         "First wait in milliseconds before the issuer's keys are asked for again.";
     "sasl.oauthbearer.jwks.endpoint.url" String [] ANY, ReadOnly Honoured
-        "Where the issuer's keys are: an http, https or file URL.";
+        "Where the token issuer's keys (JWKS) are: an http, https or file URL.";
     "sasl.oauthbearer.jwt.retriever.class" Class ["org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever"] ANY, ReadOnly AcceptedNoEffect
         "Java class that gets tokens.";
     "sasl.oauthbearer.jwt.validator.class" Class ["org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator"] ANY, ReadOnly Honoured
-        "Java class that checks tokens; Kafka's own means the one built in.";
+        "Java class that checks tokens; only Kafka's own are accepted.";
     "sasl.oauthbearer.scope" String [] ANY, ReadOnly AcceptedNoEffect
         "Scope that this broker asks for in tokens of its own.";
     "sasl.oauthbearer.scope.claim.name" String ["scope"] ANY, ReadOnly AcceptedNoEffect
@@ -119,7 +119,7 @@ config_keys! { SECURITY:
     "sasl.oauthbearer.token.endpoint.url" String [] ANY, ReadOnly AcceptedNoEffect
         "Where this broker gets tokens of its own.";
     "sasl.server.callback.handler.class" Class [] ANY, ReadOnly Honoured
-        "Java class that answers for the server side of SASL; Kafka's own mean those built in.";
+        "Java class that checks SASL logins; only Kafka's own are accepted.";
     "sasl.server.max.receive.size" Int ["524288"] ANY, ReadOnly Honoured
         "Largest message in bytes before a connection has authenticated.";
     "ssl.allow.dn.changes" Boolean ["false"] ANY, ReadOnly Honoured
@@ -129,11 +129,11 @@ config_keys! { SECURITY:
     "ssl.cipher.suites" List [""] ANY, PerBroker Honoured(NewConnections)
         "Cipher suites that TLS may use; all safe ones when empty.";
     "ssl.client.auth" String ["none"] Validator::OneOf(CLIENT_AUTH), PerBroker Honoured(NewConnections)
-        "Whether clients must show a certificate.";
+        "Whether clients must present a certificate (mTLS).";
     "ssl.enabled.protocols" List ["TLSv1.2,TLSv1.3"] ANY, PerBroker Honoured(NewConnections)
         "TLS versions that clients may use.";
     "ssl.endpoint.identification.algorithm" String ["https"] ANY, PerBroker Honoured(NewConnections)
-        "How this broker checks the host name of other nodes; empty for not at all.";
+        "With https this node verifies the host names of other nodes; an empty value turns that off.";
     "ssl.engine.factory.class" Class [] ANY, PerBroker Honoured(NewConnections)
         "Java class that makes TLS engines; only Kafka's own are accepted.";
     "ssl.key.password" Password [] ANY, PerBroker Honoured(NewConnections)
@@ -149,7 +149,7 @@ config_keys! { SECURITY:
     "ssl.keystore.password" Password [] ANY, PerBroker Honoured(NewConnections)
         "Password of the key store.";
     "ssl.keystore.type" String ["JKS"] ANY, PerBroker Honoured(NewConnections)
-        "Format of the key store: PEM, PKCS12 or JKS. The first bytes of the file decide among them.";
+        "Format of the key store: PEM, PKCS12 or JKS. The format of a file is detected from its content.";
     "ssl.principal.mapping.rules" String ["DEFAULT"] ANY, ReadOnly Honoured
         "How the subject of a certificate becomes a user name (KIP-371).";
     "ssl.protocol" String ["TLSv1.3"] ANY, PerBroker AcceptedNoEffect
@@ -167,7 +167,7 @@ config_keys! { SECURITY:
     "ssl.truststore.password" Password [] ANY, PerBroker Honoured(NewConnections)
         "Password of the trust store.";
     "ssl.truststore.type" String ["JKS"] ANY, PerBroker Honoured(NewConnections)
-        "Format of the trust store: PEM, PKCS12 or JKS. The first bytes of the file decide among them.";
+        "Format of the trust store: PEM, PKCS12 or JKS. The format of a file is detected from its content.";
     "super.users" String [""] ANY, ReadOnly Honoured
-        "Users that no ACL binds, separated by semicolons.";
+        "Users that are allowed everything whatever the ACLs say, separated by semicolons.";
 }

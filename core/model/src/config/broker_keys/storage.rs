@@ -12,21 +12,21 @@ config_keys! { STORAGE:
     "auto.create.topics.enable" Boolean ["true"] ANY, ClusterWide Honoured
         "Creates a topic when a client asks for one that does not exist.";
     "chronik.journal.bytes" Long ["1073741824"] at_least(0), ReadOnly Honoured
-        "Size in bytes of the journal ring of a data directory; 0 chooses by the size of the disk.";
+        "Size of the journal in bytes, at most 5 % of the disk and at least 32 MiB; 0 means the default. It is fixed when the data directory is created.";
     "chronik.search.enable" Boolean ["false"] ANY, ClusterWide Honoured
-        "Keeps a search index of every topic that does not say otherwise.";
+        "Keeps a search index of every topic that has no value of its own.";
     "chronik.version.initial" Int [] between(0, Level::NEWEST.0 as i64), ReadOnly Honoured
-        "Highest level of chronik.version at which a new cluster or server begins.";
+        "Highest level of the feature chronik.version at which a new cluster or standalone server begins.";
     "compression.gzip.level" Int ["-1"] GZIP_LEVELS, ClusterWide Honoured(NewRecords)
-        "Effort of gzip where compression.type is gzip; -1 leaves it to the library.";
+        "Compression level where compression.type is gzip; -1 is the library's default.";
     "compression.lz4.level" Int ["9"] LZ4_LEVELS, ClusterWide AcceptedNoEffect
         "Effort of lz4 where compression.type is lz4.";
     "compression.type" String ["producer"] Validator::OneOf(COMPRESSION_TYPES), ClusterWide Honoured(NewRecords)
-        "Codec of stored batches; producer keeps the bytes as they came.";
+        "Compression of stored batches; producer keeps them as the producer sent them.";
     "compression.zstd.level" Int ["3"] ZSTD_LEVELS, ClusterWide Honoured(NewRecords)
-        "Effort of zstd where compression.type is zstd.";
+        "Compression level where compression.type is zstd.";
     "cordoned.log.dirs" List [""] ANY, PerBroker Honoured(NewPartitions)
-        "Data directories that get no new partitions (KIP-1066). Only a value that is set at run time counts.";
+        "Data directories that get no new partitions, or * for all (KIP-1066). Only a value that is set at run time takes effect.";
     "create.topic.policy.class.name" Class [] ANY, ReadOnly AcceptedNoEffect
         "Java class that judges new topics.";
     "delete.topic.enable" Boolean ["true"] ANY, ClusterWide Honoured
@@ -38,9 +38,9 @@ config_keys! { STORAGE:
     "internal.metadata.max.batch.size.in.bytes" Int ["8388608"] ANY, ReadOnly AcceptedNoEffect Internal
         "Largest batch of the metadata log in tests of Kafka.";
     "log.cleaner.backoff.ms" Long ["15000"] at_least(0), ClusterWide Honoured
-        "Milliseconds that compaction rests when it finds nothing to do.";
+        "Milliseconds that compaction pauses when it finds nothing to do.";
     "log.cleaner.dedupe.buffer.size" Long ["134217728"] ANY, ClusterWide Honoured(NextCompaction)
-        "Memory of compaction's key tables; at most a sixteenth of chronik.memory.bytes is used here.";
+        "Bytes of memory for the key tables of compaction. At most a sixteenth of chronik.memory.bytes is used.";
     "log.cleaner.delete.retention.ms" Long ["86400000"] at_least(0), ClusterWide Honoured(NextCompaction)
         "Milliseconds that compacted topics keep tombstones.";
     "log.cleaner.enable" Boolean ["true"] ANY, ClusterWide Honoured(NextCompaction)
@@ -52,30 +52,30 @@ config_keys! { STORAGE:
     "log.cleaner.io.max.bytes.per.second" Double ["1.7976931348623157E308"] ANY, ClusterWide Honoured
         "Bytes per second that compaction may read and write together.";
     "log.cleaner.max.compaction.lag.ms" Long ["9223372036854775807"] at_least(1), ClusterWide Honoured(NextCompaction)
-        "Milliseconds after which a record must have been looked at by compaction.";
+        "Longest time in milliseconds until a record is eligible for compaction.";
     "log.cleaner.min.cleanable.ratio" Double ["0.5"] Validator::Fraction { min: 0.0, max: 1.0 }, ClusterWide Honoured(NextCompaction)
-        "Share of a log that must be uncompacted before compaction takes it up.";
+        "Share of a log that must be uncompacted before it is compacted.";
     "log.cleaner.min.compaction.lag.ms" Long ["0"] at_least(0), ClusterWide Honoured(NextCompaction)
-        "Milliseconds that a record stays out of compaction's reach.";
+        "Shortest time in milliseconds that a record stays uncompacted.";
     "log.cleaner.threads" Int ["1"] at_least(0), ClusterWide Honoured(NextCompaction)
-        "0 stops compaction; else every shard compacts one log at a time, on the threads that write segments.";
+        "0 stops compaction. All other values have the same effect.";
     "log.cleanup.policy" List ["delete"] Validator::ListOf(CLEANUP_POLICIES), ClusterWide Honoured(NextCheck)
-        "How old records leave topics that do not say so themselves.";
+        "Default cleanup.policy of topics.";
     "log.dir" List ["/tmp/kafka-logs"] ANY, ReadOnly Honoured
-        "Data directory where log.dirs is unset.";
+        "Data directory if log.dirs is unset.";
     "log.dir.failure.timeout.ms" Long ["30000"] at_least(1), ReadOnly AcceptedNoEffect
         "Milliseconds that a broker tries to report a failed directory before it stops.";
     "log.dirs" List [] ANY, ReadOnly Honoured
-        "Data directories; log.dir counts when unset.";
+        "The data directory. You can name only one. If it is unset, log.dir is used.";
     "log.flush.interval.messages" Long ["1"] at_least(1), ClusterWide Honoured(NewRecords)
-        "Records between two syncs to disk; the default of 1 means that a batch is synced before it is acknowledged, where Kafka leaves syncing to the operating system.";
+        "Records between two syncs to disk. With 1, a batch is synced before it is acknowledged. With more, a power cut can lose acknowledged records.";
     "log.flush.interval.ms" Long [] ANY, ClusterWide Honoured
         "Longest time in milliseconds that an accepted batch waits for its sync to disk."
         <- "log.flush.interval.ms" Same, "log.flush.scheduler.interval.ms" Same;
     "log.flush.offset.checkpoint.interval.ms" Int ["60000"] at_least(0), ReadOnly AcceptedNoEffect
         "Milliseconds between two writes of the recovery checkpoint.";
     "log.flush.scheduler.interval.ms" Long ["9223372036854775807"] ANY, ClusterWide Honoured
-        "Counts as log.flush.interval.ms where that is unset.";
+        "Used as log.flush.interval.ms if that is unset, in milliseconds.";
     "log.flush.start.offset.checkpoint.interval.ms" Int ["60000"] at_least(0), ReadOnly AcceptedNoEffect
         "Milliseconds between two writes of the log start checkpoint.";
     "log.index.interval.bytes" Int ["4096"] at_least(0), ClusterWide Honoured(NewRecords)
@@ -87,28 +87,28 @@ config_keys! { STORAGE:
     "log.message.format.version" String ["3.0-IV1"] ANY, ReadOnly AcceptedNoEffect
         "Record format of old brokers; records are always stored in format 2.";
     "log.message.timestamp.after.max.ms" Long ["3600000"] at_least(0), ClusterWide Honoured(NewRecords)
-        "How far in milliseconds a producer's timestamp may lie ahead of the broker's clock.";
+        "Milliseconds that a record's timestamp may be later than the broker's clock.";
     "log.message.timestamp.before.max.ms" Long ["9223372036854775807"] at_least(0), ClusterWide Honoured(NewRecords)
-        "How far in milliseconds a producer's timestamp may lie behind the broker's clock.";
+        "Milliseconds that a record's timestamp may be earlier than the broker's clock.";
     "log.message.timestamp.type" String ["CreateTime"] Validator::OneOf(TIMESTAMP_TYPES), ClusterWide Honoured(NewRecords)
-        "Whether records carry the producer's time or that of their append.";
+        "Whether a record's timestamp is the producer's, or the time at which the broker appends it.";
     "log.preallocate" Boolean ["false"] ANY, ClusterWide AcceptedNoEffect
         "Reserves the disk space of a segment when it is created.";
     "log.retention.bytes" Long ["-1"] ANY, ClusterWide Honoured(NextCheck)
         "Bytes that each partition keeps; negative for no limit.";
     "log.retention.check.interval.ms" Long ["300000"] at_least(1), ClusterWide Honoured
-        "Milliseconds between two looks for segments to delete.";
+        "Milliseconds between checks for segments to delete.";
     "log.retention.hours" Int ["168"] Validator::Limit, ClusterWide Honoured(NextCheck)
-        "Hours that records are kept, where neither minutes nor milliseconds are set."
+        "Hours that records are kept, unless log.retention.minutes or log.retention.ms is set."
         <- "log.retention.ms" Same, "log.retention.minutes" Same, "log.retention.hours" Same;
     "log.retention.minutes" Int [] Validator::Limit, ClusterWide Honoured(NextCheck)
-        "Minutes that records are kept, where milliseconds are not set."
+        "Minutes that records are kept, unless log.retention.ms is set."
         <- "log.retention.ms" Same, "log.retention.minutes" Same, "log.retention.hours" Same;
     "log.retention.ms" Long [] Validator::Limit, ClusterWide Honoured(NextCheck)
         "Milliseconds that records are kept; negative for no limit."
         <- "log.retention.ms" Same, "log.retention.minutes" Same, "log.retention.hours" Same;
     "log.roll.hours" Int ["168"] at_least(1), ClusterWide Honoured(NewRecords)
-        "Hours after which a segment is closed, where milliseconds are not set."
+        "Hours after which a segment is closed, unless log.roll.ms is set."
         <- "log.roll.ms" Same, "log.roll.hours" Same;
     "log.roll.jitter.hours" Int ["0"] at_least(0), ReadOnly AcceptedNoEffect
         "Random hours taken off the age at which segments close, where milliseconds are not set."
@@ -120,13 +120,13 @@ config_keys! { STORAGE:
         "Milliseconds after which a segment is closed even if it is not full."
         <- "log.roll.ms" Same, "log.roll.hours" Same;
     "log.segment.bytes" Int ["1073741824"] at_least(MIN_SEGMENT_BYTES), ClusterWide Honoured(NewRecords)
-        "Size in bytes at which a segment is closed; accepted from 1 KiB, where Kafka asks for 1 MiB.";
+        "Size in bytes at which a segment is closed.";
     "log.segment.delete.delay.ms" Long ["60000"] at_least(0), ClusterWide AcceptedNoEffect
         "Milliseconds between dropping a segment from the log and deleting its file.";
     "message.max.bytes" Int ["1048588"] at_least(0), ClusterWide Honoured(NewRecords)
         "Largest record batch that is accepted, in bytes as sent.";
     "metadata.log.dir" String [] ANY, ReadOnly Honoured
-        "Directory of the metadata log; the first data directory when unset.";
+        "Directory of the metadata log. If you set it, it must be the data directory.";
     "metadata.log.max.record.bytes.between.snapshots" Long ["20971520"] at_least(1), ClusterWide Honoured
         "Bytes of metadata records after which a snapshot is taken.";
     "metadata.log.max.snapshot.interval.ms" Long ["3600000"] at_least(0), ClusterWide Honoured
@@ -142,5 +142,5 @@ config_keys! { STORAGE:
     "metadata.max.retention.ms" Long ["604800000"] ANY, ReadOnly AcceptedNoEffect
         "Milliseconds that old metadata log and snapshots are kept.";
     "num.partitions" Int ["1"] at_least(1), ClusterWide Honoured(NewTopics)
-        "Partitions of a new topic that does not say how many.";
+        "Partitions of a new topic that does not name a number.";
 }
