@@ -177,11 +177,15 @@ struct Recover {
 }
 
 /// `cluster recover` stands among client commands, but only the server can read a data directory.
-fn command() -> clap::Command {
+pub(crate) fn command() -> clap::Command {
     Cli::command().mut_subcommand("cluster", |cluster| cluster.subcommand(Recover::command()))
 }
 
-fn understand(matches: &clap::ArgMatches) -> Result<Invocation, clap::Error> {
+/// What a parsed command line asks for.
+///
+/// # Errors
+/// Its flags do not go with its command.
+pub(crate) fn understand(matches: &clap::ArgMatches) -> Result<Invocation, clap::Error> {
     let cluster = matches.subcommand_matches("cluster");
     let Some(recover) = cluster.and_then(|cluster| cluster.subcommand_matches("recover")) else {
         return invocation(Cli::from_arg_matches(matches)?);

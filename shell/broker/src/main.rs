@@ -20,6 +20,8 @@ mod links;
 mod listen;
 mod logging;
 mod logins;
+#[cfg(test)]
+mod manual;
 mod memory;
 mod metrics;
 mod quotas;

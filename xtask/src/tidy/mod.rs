@@ -4,6 +4,7 @@
 //! test of this crate, so `cargo test` holds them too.
 
 mod edges;
+mod links;
 mod modules;
 mod mutants;
 mod pages;
@@ -30,6 +31,7 @@ const RULES: &[Rule] = &[
     purity::paths,
     purity::wire_structs,
     purity::unsafe_code,
+    links::resolve,
     modules::reached,
     mutants::placed,
     pages::api_table,

@@ -9,6 +9,7 @@ use chronik_model::config::{
 };
 
 use super::*;
+use crate::manual::repository;
 
 /// Values of every kind, of which some are valid for any key, and one is not its default.
 const VALUES: &[&str] = &[
@@ -106,7 +107,7 @@ fn changes_settings(key: &ConfigKey, of_broker: bool) -> bool {
 /// and streams groups stand beside them, but there are no such groups.
 fn names_in_code() -> BTreeSet<String> {
     let own = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let mut own: String = sources(&own, Path::new("")).collect();
+    let mut own: String = sources(&own, &own.join("manual")).collect();
     // Cordons and throttles of all brokers are read from the metadata.
     for file in [
         "core/controller/src/image.rs",
@@ -147,9 +148,4 @@ fn code_of(path: &Path) -> String {
     let text = std::fs::read_to_string(path).unwrap();
     let (code, _tests) = text.split_once("#[cfg(test)]").unwrap_or((&text, ""));
     code.to_owned()
-}
-
-fn repository() -> &'static Path {
-    let own = Path::new(env!("CARGO_MANIFEST_DIR"));
-    own.ancestors().nth(2).unwrap()
 }

@@ -35,21 +35,22 @@ fn row(family: &Family) -> String {
 const HEAD: &str = "\
 # Metrics
 
-`http://localhost:9990/metrics` has every number of this page, for Prometheus and for browsers. Names that begin with
-`kafka_` are those of the JMX exporter and of `kafka_exporter`, so that dashboards and alerts made for Kafka find their
-series; where two names share a row, so do their numbers.
+This page lists every metric, by the question that it answers. Each node serves them in the format of Prometheus:
 
-In a cluster, scrape every node. The leader of a partition reports its replicas and its ISR, so those series add up over
-all nodes. Every node reports the counts of brokers, topics, partitions and offline partitions for the whole cluster.
+```sh
+curl localhost:9990/metrics
+```
 
-The coordinator of a group reports all of its offsets, but its lag only in partitions that have a replica on that node.
-With more nodes than replicas, subtract `kafka_consumergroup_current_offset` from `kafka_topic_partition_current_offset`,
-as the dashboard does.
+Names that begin with `kafka_` are those of the JMX exporter and of `kafka_exporter`, so dashboards and alerts made for Kafka
+find their series. Two names in one row have the same value. Chronik has [a dashboard and alert rules](../operate/operating.md#watch) of its own.
 
-The dashboard and the alert rules are in [operating](../operate/operating.md#watch).
+In a cluster, scrape every node:
 
-`metrics.kafka.names.enable=false` leaves Kafka's names out, `metrics.partition.level=false` the series of single
-partitions. With more than MOST_APART partitions, what says the same of nearly all of them is added up by topic.
+- The leader of a partition reports its replicas and its in-sync replicas. Sum these series over all nodes.
+- Every node reports the number of brokers, topics, partitions and offline partitions for the whole cluster. Do not sum these.
+- The coordinator of a group reports all of its committed offsets, but its lag only for partitions with a replica on that node.
+  If you have more nodes than replicas, subtract `kafka_consumergroup_current_offset` from `kafka_topic_partition_current_offset`, as the dashboard does.
 
-This page is made of `shell/broker/src/metrics/table.rs`.
+To get fewer series, set `metrics.kafka.names.enable=false`, which drops Kafka's names, or `metrics.partition.level=false`, which drops
+the series of single partitions. With more than MOST_APART partitions, the series that have the same value for nearly all of them are summed by topic.
 ";

@@ -23,7 +23,7 @@ pub(super) const STATUS: &[Family] = &[
     ),
     of_status(
         "chronik_safe_to_stop",
-        "Whether the quorum and acks=all go on without this node",
+        "Whether the quorum and writes with acks=all keep working without this node",
         &[],
         |s, out| out.put(&[], holds(s, |own| &own.safe_to_stop)),
     ),
@@ -86,13 +86,13 @@ pub(super) const STATUS: &[Family] = &[
     ),
     of_status(
         "chronik_frozen_threads",
-        "Threads that have work and stand still",
+        "Threads that have work and make no progress",
         &[],
         |s, out| out.put(&[], frozen(s).len() as u64),
     ),
     of_status(
         "chronik_thread_frozen_seconds",
-        "For how long each of them has stood still",
+        "Seconds for which each such thread has made no progress",
         &["thread"],
         |s, out| {
             for one in frozen(s) {

@@ -113,7 +113,7 @@ const TROUBLE: &[Family] = &[
     .also(&["kafka_log_logmanager_offlinelogdirectorycount"]),
     counter(
         "chronik_journal_failures_total",
-        "Commits that could not be written",
+        "Writes to the journal that failed",
         |s| s.journal.failures.get(),
     ),
     counter(
@@ -138,17 +138,17 @@ const TROUBLE: &[Family] = &[
     ),
     gauge(
         "kafka_server_replicamanager_atminisrpartitioncount",
-        "Partitions that can not lose a replica",
+        "Partitions with exactly min.insync.replicas in sync",
         |s| s.led(Replicas::is_at_min_isr),
     ),
     counter(
         "kafka_server_replicamanager_isrshrinks_total",
-        "Replicas fallen out of sync",
+        "Times that a replica left the in-sync replicas",
         |s| s.store.changes.isr_shrinks,
     ),
     counter(
         "kafka_server_replicamanager_isrexpands_total",
-        "Replicas back in sync",
+        "Times that a replica returned to the in-sync replicas",
         |s| s.store.changes.isr_expands,
     ),
     counter(
@@ -158,7 +158,7 @@ const TROUBLE: &[Family] = &[
     ),
     gauge(
         "kafka_controller_kafkacontroller_preferredreplicaimbalancecount",
-        "Partitions that another node should lead",
+        "Partitions whose leader is not the preferred replica",
         |s| s.store.cluster.displaced,
     ),
     replicas(
@@ -174,7 +174,7 @@ const TROUBLE: &[Family] = &[
     ),
     replicas(
         "kafka_cluster_partition_atminisr",
-        "Whether no replica may be lost",
+        "Whether exactly min.insync.replicas are in sync",
         |one, led| (!one.failed && led.is_at_min_isr()).into(),
     ),
 ];
@@ -188,22 +188,22 @@ const TRAFFIC: &[Family] = &[
     }),
     counter(
         "chronik_fetched_bytes_total",
-        "Batches handed to consumers",
+        "Batches sent to consumers",
         |s| s.sum(|one| &one.fetched_bytes),
     ),
     counter(
         "chronik_network_received_bytes_total",
-        "Read from sockets",
+        "Bytes read from sockets",
         |s| s.sum(|one| &one.bytes_in),
     ),
     counter(
         "chronik_network_sent_bytes_total",
-        "Written to sockets",
+        "Bytes written to sockets",
         |s| s.sum(|one| &one.bytes_out),
     ),
     counters(
         "kafka_server_brokertopicmetrics_messagesin_total",
-        "Records appended, in all and by topic",
+        "Records appended, in total and by topic",
         TOPIC,
         |s, out| {
             out.put(&[], s.sum(|one| &one.produced_records));
@@ -213,7 +213,7 @@ const TRAFFIC: &[Family] = &[
     ),
     counters(
         "kafka_server_brokertopicmetrics_bytesin_total",
-        "Bytes of batches appended, in all and by topic",
+        "Bytes of batches appended, in total and by topic",
         TOPIC,
         |s, out| {
             out.put(&[], s.sum(|one| &one.produced_bytes));
@@ -223,7 +223,7 @@ const TRAFFIC: &[Family] = &[
     ),
     counters(
         "kafka_server_brokertopicmetrics_bytesout_total",
-        "Bytes of batches handed to consumers, in all and by topic",
+        "Bytes of batches sent to consumers, in total and by topic",
         TOPIC,
         |s, out| {
             out.put(&[], s.sum(|one| &one.fetched_bytes));
@@ -291,7 +291,7 @@ const TRAFFIC: &[Family] = &[
 const SPEED: &[Family] = &[
     histogram(
         "chronik_produce_latency_seconds",
-        "From reading a produce request to its answer",
+        "Time from reading a produce request to its response",
         &["acks"],
         |s, out| {
             s.produce_latencies()
@@ -300,7 +300,7 @@ const SPEED: &[Family] = &[
     ),
     gauges(
         "kafka_network_requestmetrics_totaltimems",
-        "The same in milliseconds over the last half minute or so, estimated from the buckets; Produce only",
+        "Request time in milliseconds over about the last half minute, estimated from the buckets; Produce only",
         &["request", "quantile"],
         |s, out| {
             for (label, share) in QUANTILES {
@@ -318,7 +318,7 @@ const SPEED: &[Family] = &[
     ),
     histogram(
         "chronik_forwarded_produce_duration_seconds",
-        "From reading such a request to its answer",
+        "Time from reading a forwarded produce request to its response",
         &[],
         |s, out| {
             let of_loops = s.loops.iter().map(|one| one.forwarded_latency.snapshot());
@@ -334,30 +334,30 @@ const SPEED: &[Family] = &[
     ),
     histogram(
         "chronik_journal_commit_duration_seconds",
-        "From starting to write a commit until it is on disk",
+        "Time that a write to the journal takes until it is on disk",
         &[],
         |s, out| put_seconds(out, &[], &s.journal.commit_duration.snapshot()),
     ),
     histogram(
         "chronik_journal_commit_records",
-        "Records that share one commit",
+        "Records in one write to the journal",
         &[],
         |s, out| out.put_histogram(&[], 1.0, &s.journal.commit_records.snapshot()),
     ),
     histogram(
         "chronik_journal_commit_bytes",
-        "Bytes that share one commit",
+        "Bytes in one write to the journal",
         &[],
         |s, out| out.put_histogram(&[], 1.0, &s.journal.commit_bytes.snapshot()),
     ),
     gauge(
         "chronik_journal_queue_depth",
-        "Appends that wait for the next commit",
+        "Appends that wait for the next write to the journal",
         |s| s.journal.queue_depth.get(),
     ),
     gauges(
         "chronik_event_loop_stall_seconds",
-        "Longest time of the last one to two minutes that a loop did not come round",
+        "Longest stall of an event loop in the last one to two minutes",
         &["loop"],
         |s, out| {
             s.numbered()
@@ -366,7 +366,7 @@ const SPEED: &[Family] = &[
     ),
     counters(
         "chronik_event_loop_busy_seconds_total",
-        "Time that a loop was working",
+        "Time that an event loop was busy",
         &["loop"],
         |s, out| {
             s.numbered()
@@ -385,25 +385,25 @@ const SPEED: &[Family] = &[
 const GROUPS: &[Family] = &[
     gauges(
         "chronik_group_topic_lag_records",
-        "Records of a topic that are ahead of a group",
+        "Lag of a group in a topic, in records",
         &["group", "topic"],
         |s, out| s.groups.topic_lag_records(out),
     ),
     gauges(
         "chronik_group_topic_lag_seconds",
-        "At least so long ago the next record was made, in the partition that is furthest behind",
+        "Lag as time: the minimum age of the next unread record, in the partition that is furthest behind",
         &["group", "topic"],
         |s, out| s.groups.topic_lag_seconds(out),
     ),
     gauges(
         "chronik_group_lag_records",
-        "Records of a partition that are ahead of a group",
+        "Lag of a group in a partition, in records",
         &["group", "topic", "partition"],
         |s, out| s.groups.lag_records(out),
     ),
     gauges(
         "chronik_group_lag_seconds",
-        "At least so long ago the next record was made; 0 without one",
+        "Lag as time: the minimum age of the next unread record; 0 if there is none",
         &["group", "topic", "partition"],
         |s, out| s.groups.lag_seconds(out),
     ),
@@ -421,13 +421,13 @@ const GROUPS: &[Family] = &[
     ),
     gauges(
         "kafka_consumergroup_lag",
-        "Records of a partition that are ahead of a group",
+        "Lag of a group in a partition, in records",
         &["consumergroup", "topic", "partition"],
         |s, out| s.groups.lag_records(out),
     ),
     gauges(
         "kafka_consumergroup_lag_sum",
-        "Records of a topic that are ahead of a group",
+        "Lag of a group in a topic, in records",
         &["consumergroup", "topic"],
         |s, out| s.groups.topic_lag_records(out),
     ),
@@ -454,12 +454,14 @@ const GROUPS: &[Family] = &[
 const SPACE: &[Family] = &[
     gauge(
         "chronik_disk_free_bytes",
-        "Free on the disk of the data directory",
+        "Free bytes on the disk of the data directory",
         |s| s.store.disk_free_bytes,
     ),
-    gauge("chronik_disk_size_bytes", "Size of that disk", |s| {
-        s.store.disk_size_bytes
-    }),
+    gauge(
+        "chronik_disk_size_bytes",
+        "Size of the disk of the data directory",
+        |s| s.store.disk_size_bytes,
+    ),
     partitions("chronik_partition_size_bytes", "Bytes on disk", |one| {
         i64::try_from(one.bytes).unwrap_or(i64::MAX)
     })
@@ -469,30 +471,30 @@ const SPACE: &[Family] = &[
     }),
     partitions(
         "chronik_partition_high_watermark",
-        "Where consumers stop",
+        "High watermark",
         |one| one.high_watermark.0,
     ),
     gauges(
         "kafka_topic_partition_current_offset",
-        "Where consumers stop, as the leader says",
+        "High watermark, reported by the leader",
         &["topic", "partition"],
         |s, out| s.put_led(out, |one| one.high_watermark.0),
     ),
     partitions(
         "chronik_partition_log_end_offset",
-        "Behind the last record",
+        "Log end offset",
         |one| one.log_end.0,
     )
     .also(&["kafka_log_log_logendoffset"]),
     partitions(
         "chronik_partition_log_start_offset",
-        "First offset kept",
+        "Log start offset",
         |one| one.log_start.0,
     )
     .also(&["kafka_log_log_logstartoffset"]),
     gauges(
         "kafka_topic_partition_oldest_offset",
-        "First offset kept, as the leader says",
+        "Log start offset, reported by the leader",
         &["topic", "partition"],
         |s, out| s.put_led(out, |one| one.log_start.0),
     ),
@@ -523,7 +525,7 @@ const SPACE: &[Family] = &[
     ),
     gauge(
         "chronik_journal_used_bytes",
-        "Journal not yet trimmed",
+        "Bytes of the journal in use",
         |s| s.store.journal_used_bytes,
     ),
     gauge("chronik_journal_limit_bytes", "Size of the journal", |s| {
@@ -620,7 +622,7 @@ const CLUSTER: &[Family] = &[
     .also(&["kafka_topic_partition_in_sync_replica"]),
     replicas(
         "kafka_topic_partition_leader_is_preferred",
-        "Whether the node leads that should",
+        "Whether the leader is the preferred replica",
         |_, led| led.is_preferred.into(),
     ),
     gauges(
@@ -639,7 +641,7 @@ const CLUSTER: &[Family] = &[
     .also(&["kafka_controller_kafkacontroller_activebrokercount"]),
     gauge(
         "kafka_controller_kafkacontroller_fencedbrokercount",
-        "Brokers that may not serve",
+        "Brokers that are fenced",
         |s| s.store.cluster.fenced_brokers,
     ),
     gauges(
@@ -656,7 +658,7 @@ const CLUSTER: &[Family] = &[
 const COMPACTION: &[Family] = &[
     counter(
         "chronik_compaction_runs_total",
-        "Compactions that reached their end",
+        "Compactions that were completed",
         |s| s.store.compaction.runs,
     ),
     counter(
@@ -666,12 +668,12 @@ const COMPACTION: &[Family] = &[
     ),
     counter(
         "chronik_compaction_read_bytes_total",
-        "Read by compactions",
+        "Bytes read by compactions",
         |s| s.store.compaction.bytes_read,
     ),
     counter(
         "chronik_compaction_written_bytes_total",
-        "Written by compactions",
+        "Bytes written by compactions",
         |s| s.store.compaction.bytes_written,
     ),
     gauge(

@@ -391,20 +391,9 @@ fn ten_thousand_partitions_have_ten_series_each() {
     assert!(of_partitions.count() <= 10 * 10_000 + 100);
 }
 
-/// Reads the page in the repository, or writes it where somebody asks for that.
 #[test]
 fn the_manual_lists_every_metric() {
-    let path = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../docs/reference/metrics.md"
-    );
-    let page = page::of_table();
-    if std::env::var_os("UPDATE_DOCS").is_some() {
-        std::fs::write(path, &page).unwrap();
-    }
-    let found = std::fs::read_to_string(path).unwrap_or_default();
-    let advice = "docs/reference/metrics.md is old: UPDATE_DOCS=1 cargo xtask test server manual";
-    assert!(found == page, "{advice}");
+    crate::manual::check_page("metrics.md", &page::of_table());
 }
 
 #[test]

@@ -10,7 +10,7 @@ const ACCOUNT: &[&str] = &["quota", "user", "client_id", "ip"];
 pub(super) const THROTTLED: &[Family] = &[
     counters(
         "chronik_throttled_total",
-        "Requests and connections that were above a quota, for those who were within the last hour",
+        "Requests and connections that exceeded a quota, for those throttled within the last hour",
         ACCOUNT,
         |s, out| {
             for (account, throttled) in &s.store.throttled {
@@ -20,7 +20,7 @@ pub(super) const THROTTLED: &[Family] = &[
     ),
     counters(
         "chronik_throttled_seconds_total",
-        "Sum of the delays that they got",
+        "Total time for which they were throttled",
         ACCOUNT,
         |s, out| {
             for (account, throttled) in &s.store.throttled {

@@ -50,13 +50,13 @@ pub(super) const FOLLOWERS: &[Family] = &[
 pub(super) const RAFT: &[Family] = &[
     histogram(
         "chronik_raft_propose_duration_seconds",
-        "From the controller's decision until a majority has the entry on disk",
+        "Time from the controller's decision until a majority has the entry on disk",
         &[],
         |s, out| put_seconds(out, &[], &s.store.raft.propose_nanos),
     ),
     histogram(
         "chronik_raft_apply_duration_seconds",
-        "From learning of a commit until all shards of this node have acted on it",
+        "Time from learning of a commit until all shards of this node have applied it",
         &[],
         |s, out| put_seconds(out, &[], &s.store.raft.apply_nanos),
     ),
@@ -78,7 +78,7 @@ pub(super) const RAFT: &[Family] = &[
     ),
     gauges(
         "kafka_server_raftmetrics_current_state",
-        "What this node is in the quorum of controllers",
+        "Role of this node in the controller quorum",
         &["current_state"],
         |s, out| {
             let state = match s.store.quorum.leader {

@@ -21,7 +21,7 @@ pub(super) const TLS: &[Family] = &[
     ),
     counters(
         "chronik_tls_renewals_total",
-        "Times that new stores have taken the place of old ones",
+        "Times that key and trust stores were reloaded",
         &["listener"],
         |s, out| put(s, out, |port| port.renewals),
     ),

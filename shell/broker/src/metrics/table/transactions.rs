@@ -12,17 +12,17 @@ pub(super) const TRANSACTIONS: &[Family] = &[
     ),
     counter(
         "chronik_transactions_committed_total",
-        "Transactions that they have committed",
+        "Transactions committed by the coordinators of this node",
         |s| s.store.transactions.committed,
     ),
     counter(
         "chronik_transactions_aborted_total",
-        "Transactions that they have aborted, for whatever reason",
+        "Transactions aborted by the coordinators of this node, for any reason",
         |s| s.store.transactions.aborted,
     ),
     counter(
         "chronik_transactions_timed_out_total",
-        "Transactions that they have aborted after the producer's transaction.timeout.ms",
+        "Transactions aborted because the producer's transaction.timeout.ms had passed",
         |s| s.store.transactions.timed_out,
     ),
     gauges(
