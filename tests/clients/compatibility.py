@@ -1,4 +1,4 @@
-"""Writes docs/reference/compatibility.md from the suites' results: python -m clients.compatibility [--check | --rolling]
+"""Writes docs/reference/compatibility.md from the results: python -m clients.compatibility [--check | --rolling]
 
 With --rolling only the part about three nodes is written, and otherwise only the rest.
 With --check nothing is written: it fails when the committed page does not speak of exactly the suites there are.
@@ -21,10 +21,15 @@ HEAD = """# Compatibility
 
 <!-- Written by tests/run --long clients rolling --full. Do not edit. -->
 
-Which clients and tools were run against Chronik, and what each of them did. Every suite is a program in the client's
-own language in `tests/clients/<suite>`; it gets a broker process of its own with an empty data directory, which is
-killed and restarted in between. The same programs run against Apache Kafka (`CHRONIK_PEER=kafka`), which shows that
-they ask for Kafka's behaviour. *yes*: passed; **no**: failed; *-*: not run, for the reason given below.
+This page lists the Kafka clients and tools that are tested against Chronik, and the result of each check. Find your
+client in the [summary](#summary).
+
+Each client has a test suite in its own language. The suite gets a broker with an empty data directory, and kills and
+restarts it between checks. The same suites also run against Apache Kafka, which shows that they expect Kafka's
+behaviour.
+
+In the tables, *yes* means passed and **no** means failed. *-* means not run,
+[for a reason](#what-failed-or-was-not-run-and-why) such as a feature that the client lacks.
 """
 
 

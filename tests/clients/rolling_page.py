@@ -1,4 +1,4 @@
-"""The part of docs/reference/compatibility.md about three nodes: the last column of the summary, and the last section."""
+"""The part of docs/reference/compatibility.md about three nodes: the summary's last column, and the last section."""
 
 import re
 
@@ -14,25 +14,26 @@ SINGLE_COLUMNS = 6
 REASON_CHARACTERS = 200
 
 INTRODUCTION = """
-Each suite gets three nodes, which [stop gracefully](../operate/cluster.md#stopping-a-node) and start in turn while it runs. A node
-stays away for a second. The next one stops when all replicas are in sync and the preferred leaders are back.
+Each suite also runs against three nodes during a rolling restart. A node
+[stops gracefully](../operate/cluster.md#stopping-a-node) and is down for a second. The next one stops when all replicas
+are in sync and the preferred leaders are back.
 
-The checks differ from those of a single broker in this:
+These runs differ from those against a single broker:
 
 - Topics have three replicas and `min.insync.replicas=2`. Lists of brokers and in-sync replicas may lack one node.
 - A check that would kill its broker waits until each node has been restarted.
 - Producers use `acks=all`. They are idempotent, except those of kafka-python 2.0, kafka-go and Sarama. With
-  kafka-python 2.0 and in Go, `produce-*` looks for each record at its acknowledged offset, and allows copies between.
+  kafka-python 2.0 and in Go, `produce-*` looks for each record at its acknowledged offset, and allows duplicates.
 - Java's members wait for their automatic commits before the next rebalance.
-- Sarama's members keep the default of automatic commits, as the library does not repeat an explicit one.
-- kcat is run again when its query for an offset meets a change of leader.
+- Sarama's members keep the default of automatic commits, because the library does not retry an explicit one.
+- kcat is run again if the leader changes while it queries an offset.
 - Sarama retries admin, metadata, commit and rebalance requests 20 times. Its admin client refreshes metadata every
-  200 ms, as it does not leave a controller that refuses connections.
+  200 ms, because it otherwise keeps trying a controller that refuses connections.
 - KafkaJS's admin client has its default of 5 retries.
-- kcat and the consumers of Sarama and of the rdkafka crate report a lost node and go on. That report is no failure.
+- kcat and the consumers of Sarama and of the rdkafka crate report a lost node and continue. That is not a failure.
 
-Some libraries leave it to the application to ask again when a leader has moved or a node is away. A check that fails
-in one of the following ways is repeated, three times at most. Any other error fails it. The list was not run against
+Some libraries leave it to the application to retry when a leader has moved or a node is down. A check that fails in one
+of the following ways is repeated up to three times. Any other error fails it. This list has not been checked against
 three nodes of Apache Kafka.
 
 | Library | What the application sees |

@@ -1,7 +1,7 @@
 """What a library leaves to the application when a leader moves or a node is away, whichever broker it talks to.
 
-Under a rolling restart a check that fails in one of these ways is repeated. docs/reference/compatibility.md shows this table, and
-every repetition.
+Under a rolling restart a check that fails in one of these ways is repeated. docs/reference/compatibility.md shows this
+table, and every repetition.
 """
 
 import re
@@ -35,14 +35,14 @@ UNRETRIED = (
         "kafka_python_old|kafka_go|sarama",
         ".*",
         "^records were written (twice|out of order)",
-        "The producer is not idempotent, so a batch that it repeats for a new leader may be written twice or late.",
+        "The producer is not idempotent, so a batch that it retries for a new leader may be written twice or late.",
     ),
     Unretried(
         "kafka-go, Sarama",
         "kafka_go|sarama",
         OF_OFFSETS,
         "error (6|78):",
-        "Calls that ask for offsets are repeated once (Sarama) or never (kafka-go) when the leader has changed.",
+        "Calls that ask for offsets are retried once (Sarama) or never (kafka-go) when the leader has changed.",
     ),
     Unretried(
         "kafka-go, Sarama",
@@ -56,14 +56,14 @@ UNRETRIED = (
         "kafka_command_line",
         "tools-leader-election",
         "PreferredLeaderNotAvailable",
-        "`kafka-leader-election` fails while the preferred leader is away.",
+        "`kafka-leader-election` fails while the preferred leader is down.",
     ),
     Unretried(
         "Kafka's tools",
         "kafka_command_line",
         "tools-reassign-partitions",
         "Unknown broker id",
-        "`kafka-reassign-partitions` refuses a plan that names a node which is away.",
+        "`kafka-reassign-partitions` refuses a plan that names a node which is down.",
     ),
     Unretried(
         "Java 2.8",
@@ -77,7 +77,7 @@ UNRETRIED = (
         "kafka_python",
         "group-of-two",
         "waiting for 1 members to share",
-        "LeaveGroup is sent once. If it misses the coordinator, the member stays until a whole session passes at one.",
+        "LeaveGroup is sent once. If it misses the coordinator, the member stays until its session times out.",
     ),
 )
 
