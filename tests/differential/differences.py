@@ -339,7 +339,7 @@ MEANT: tuple[Difference, ...] = (
             Row(
                 Subject.SETTINGS,
                 "AlterConfigs, IncrementalAlterConfigs",
-                "Most broker settings that have an effect change [without a restart](../operate/configuration.md). In "
+                "Most broker settings that have an effect change [without a restart](../operate/configure.md). In "
                 "Kafka many of them are read-only.",
             ),
             Row(

@@ -157,7 +157,7 @@ chronik config set --broker-default num.partitions=6      # all brokers; --broke
 chronik config get --broker 1 num.partitions              # the value, and where it comes from
 ```
 
-Put a broker's keys into `server.properties`, a cluster file or a variable such as `KAFKA_NUM_PARTITIONS`. [Configure](../operate/configuration.md) says which source wins, and which values are refused at run time.
+Put a broker's keys into `server.properties`, a cluster file or a variable such as `KAFKA_NUM_PARTITIONS`. [Configure](../operate/configure.md) says which source wins, and which values are refused at run time.
 To set a key of TLS or SASL for one listener, put `listener.name.<listener>.` in front of it.
 
 - **after a restart** marks the keys that are read only at the start. You can set all others while the server runs.

@@ -42,7 +42,7 @@ curl localhost:9990/metrics
 ```
 
 Names that begin with `kafka_` are those of the JMX exporter and of `kafka_exporter`, so dashboards and alerts made for Kafka
-find their series. Two names in one row have the same value. Chronik has [a dashboard and alert rules](../operate/operating.md#watch) of its own.
+find their series. Two names in one row have the same value. Chronik has [a dashboard and alert rules](../operate/monitor.md) of its own.
 
 In a cluster, scrape every node:
 
