@@ -4,9 +4,12 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use chronik_model::config::{ConfigKey, TopicConfig, broker_keys, topic_keys, validate};
+use chronik_model::config::{
+    ConfigKey, TopicConfig, broker_keys, process_keys, topic_keys, validate,
+};
 
 use super::*;
+use crate::manual::repository;
 
 /// Values of every kind, of which some are valid for any key, and one is not its default.
 const VALUES: &[&str] = &[
@@ -36,7 +39,7 @@ const VALUES: &[&str] = &[
 fn keys_are_marked_as_honoured_where_something_reads_them() {
     let named = names_in_code();
     let mut wrong = Vec::new();
-    for key in broker_keys() {
+    for key in broker_keys().chain(process_keys()) {
         let read = named.contains(key.name) || changes_settings(key, true);
         if read != (key.effect == Effect::Honoured) {
             wrong.push(key.name);
@@ -104,7 +107,7 @@ fn changes_settings(key: &ConfigKey, of_broker: bool) -> bool {
 /// and streams groups stand beside them, but there are no such groups.
 fn names_in_code() -> BTreeSet<String> {
     let own = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let mut own: String = sources(&own, Path::new("")).collect();
+    let mut own: String = sources(&own, &own.join("manual")).collect();
     // Cordons and throttles of all brokers are read from the metadata.
     for file in [
         "core/controller/src/image.rs",
@@ -145,9 +148,4 @@ fn code_of(path: &Path) -> String {
     let text = std::fs::read_to_string(path).unwrap();
     let (code, _tests) = text.split_once("#[cfg(test)]").unwrap_or((&text, ""));
     code.to_owned()
-}
-
-fn repository() -> &'static Path {
-    let own = Path::new(env!("CARGO_MANIFEST_DIR"));
-    own.ancestors().nth(2).unwrap()
 }
