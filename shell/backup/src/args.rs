@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chronik_cli::{KeyValue, now_ms, parse_duration, parse_rate, parse_topic};
+use chronik_client::{KeyValue, now_ms, parse_duration, parse_rate, parse_topic};
 use chronik_model::TopicName;
 use clap::{Args, Subcommand};
 

@@ -9,7 +9,7 @@ mod settings;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_cli::{BrokerAddress, CliError, Client, Login, Retry, Target, Topic, is_transient};
+use chronik_client::{BrokerAddress, CliError, Client, Login, Retry, Target, Topic, is_transient};
 use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
 use chronik_protocol::messages::MetadataRequest;
 

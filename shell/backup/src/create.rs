@@ -8,7 +8,7 @@ mod reuse;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use chronik_cli::now_ms;
+use chronik_client::now_ms;
 use chronik_model::{TopicId, calendar};
 use serde_json::json;
 
@@ -174,7 +174,7 @@ fn select(
     args: &CreateArgs,
     cluster: &mut Cluster,
     notes: &mut Vec<String>,
-) -> Result<(Vec<chronik_cli::Topic>, Vec<String>), BackupError> {
+) -> Result<(Vec<chronik_client::Topic>, Vec<String>), BackupError> {
     let mut topics = cluster.topics()?;
     let names = topics.iter().map(|it| it.name.as_str());
     notes.extend(args.topics.idle_exclusions(names));
@@ -195,7 +195,7 @@ fn select(
 /// Start and stable end of each partition of each topic.
 fn extents(
     cluster: &mut Cluster,
-    topics: &[chronik_cli::Topic],
+    topics: &[chronik_client::Topic],
 ) -> Vec<Vec<Result<(i64, i64), String>>> {
     let ends = cluster.offsets(topics, Mark::StableEnd, true);
     // Patience has run out once already if an end is missing.
@@ -214,7 +214,7 @@ fn extents(
 }
 
 /// A topic with its settings, and with partitions that are empty as yet.
-fn describe(cluster: &mut Cluster, topic: &chronik_cli::Topic) -> Result<Topic, BackupError> {
+fn describe(cluster: &mut Cluster, topic: &chronik_client::Topic) -> Result<Topic, BackupError> {
     let (settings, mut inherited) = cluster.settings(Owner::Topic(&topic.name))?;
     inherited.retain(|key, _| INHERITED_KEYS.contains(&key.as_str()));
     // A partition has more replicas while it is moved.
@@ -232,7 +232,7 @@ fn describe(cluster: &mut Cluster, topic: &chronik_cli::Topic) -> Result<Topic, 
 /// Records are fetched by the name of their topic, which another topic may have taken meanwhile.
 fn check_same_topics(
     cluster: &mut Cluster,
-    before: &[chronik_cli::Topic],
+    before: &[chronik_client::Topic],
 ) -> Result<(), BackupError> {
     let now: BTreeMap<_, _> = cluster
         .topics()?

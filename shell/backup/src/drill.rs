@@ -6,7 +6,7 @@ use std::process::Child;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use chronik_cli::{BrokerAddress, EARLIEST, LATEST};
+use chronik_client::{BrokerAddress, EARLIEST, LATEST};
 use chronik_model::batch::batches;
 use serde_json::json;
 
@@ -61,7 +61,7 @@ pub(crate) fn run(
     let broker = start(directory.path()).map_err(cannot_start)?;
     let mut cluster = Cluster::new(
         vec![broker.address.clone()],
-        chronik_cli::Login::default(),
+        chronik_client::Login::default(),
         timeout,
     );
     let options = RestoreOptions {

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use chronik_cli::CliError;
+use chronik_client::CliError;
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]

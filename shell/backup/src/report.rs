@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use chronik_cli::{OutputFormat, plain};
+use chronik_cli::OutputFormat;
+use chronik_client::plain;
 use serde_json::{Value, json};
 
 use crate::error::BackupError;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use std::{fmt, io};
 
-use chronik_cli::without_password;
+use chronik_client::without_password;
 
 /// No file of a backup is larger, and no larger one is read.
 pub(crate) const MAX_FILE_BYTES: u64 = 1 << 30;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chronik_cli::{
+use chronik_client::{
     Acks, BrokerAddress, Client, CompressionArg, Isolation, KeyValue, Login, LoginArgs,
     parse_duration, parse_topic,
 };

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use chronik_cli::Acks;
+use chronik_client::Acks;
 use clap::Parser;
 
 use super::{Args, Mode, Plan};

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use chronik_cli::CliError;
+use chronik_client::CliError;
 
 /// What keeps a run from being made, or from ending well.
 #[derive(Debug, thiserror::Error)]

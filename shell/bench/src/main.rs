@@ -26,7 +26,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use chronik_cli::{EARLIEST, Isolation, LATEST, list_offset, list_offset_as};
+use chronik_client::{EARLIEST, Isolation, LATEST, list_offset, list_offset_as};
 use chronik_model::rng::Rng;
 use clap::Parser;
 use serde_json::Value;

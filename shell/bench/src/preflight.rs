@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-use chronik_cli::{
+use chronik_client::{
     BrokerAddress, CliError, Client, Connection, IfMissing, LATEST, Login, Target, Topic,
     is_transient, list_offset, wire_name,
 };

@@ -26,7 +26,7 @@ pub(crate) fn parse_latency(text: &str) -> Result<Duration, String> {
         .ok_or_else(expected)
 }
 
-/// As [`chronik_cli::parse_duration`], and zero.
+/// As [`chronik_client::parse_duration`], and zero.
 ///
 /// # Errors
 /// What was expected.
@@ -34,7 +34,7 @@ pub(crate) fn parse_duration_or_zero(text: &str) -> Result<Duration, String> {
     if matches!(text, "0" | "0s" | "0ms") {
         return Ok(Duration::ZERO);
     }
-    chronik_cli::parse_duration(text)
+    chronik_client::parse_duration(text)
 }
 
 /// Nanoseconds of a duration; the largest number for more than 584 years.

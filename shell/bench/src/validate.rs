@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use chronik_cli::{Acks, CliError, Client, EARLIEST, LATEST, Target, fetch_request, list_offset};
+use chronik_client::{
+    Acks, CliError, Client, EARLIEST, LATEST, Target, fetch_request, list_offset,
+};
 use chronik_model::batch::{BatchError, BatchView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
@@ -213,7 +215,7 @@ impl<'a> ReadBack<'a> {
             let leader = client.leader(topic, index)?;
             let request = fetch_request(topic, [(index, next)], 1, Duration::ZERO);
             let code = error_of(&client.call(Target::Broker(leader), &request)?);
-            if chronik_cli::is_transient(code) {
+            if chronik_client::is_transient(code) {
                 let what = format!("confirm the end of {topic} [{}]", index.0);
                 return Err(CliError::refused(what, code, None).into());
             }
@@ -298,7 +300,7 @@ impl PartitionReader<'_> {
         match ErrorCode::from_code(code) {
             Some(ErrorCode::None) => {}
             Some(ErrorCode::OffsetOutOfRange) => return self.skip_deleted(),
-            Some(code) if chronik_cli::is_transient(code.code()) => {
+            Some(code) if chronik_client::is_transient(code.code()) => {
                 self.wait_for_another_leader();
                 return Ok(());
             }

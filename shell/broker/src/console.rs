@@ -14,7 +14,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::response::Response;
-use chronik_cli::{BrokerAddress, Client, Partition};
+use chronik_client::{BrokerAddress, Client, Partition};
 use chronik_console::activity::{Answers, Question};
 use chronik_console::{Begun, Host, Problem, Work};
 use chronik_model::{PartitionIndex, TopicName};

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use axum::http::{HeaderMap, HeaderValue, header};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use chronik_cli::Login;
+use chronik_client::Login;
 use chronik_model::Principal;
 use chronik_node::Client;
 use chronik_security::authorizer::Authorizer;

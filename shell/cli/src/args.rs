@@ -1,9 +1,11 @@
 //! The command line, parsed into checked values.
 
-use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use chronik_client::{
+    Acks, BrokerAddress, CompressionArg, KeyValue, LoginArgs, parse_duration, parse_topic,
+};
 use chronik_model::{NodeId, Offset, PartitionIndex, TopicName};
 use clap::{Args, Subcommand, ValueEnum};
 
@@ -43,7 +45,7 @@ pub struct GlobalArgs {
     pub timeout: Option<Duration>,
     /// TLS and the login.
     #[command(flatten)]
-    pub login: crate::login::LoginArgs,
+    pub login: LoginArgs,
 }
 
 impl GlobalArgs {
@@ -174,37 +176,6 @@ pub struct ProduceArgs {
     /// Print where each batch was written.
     #[arg(short, long)]
     pub verbose: bool,
-}
-
-/// Who must have a batch before the leader acknowledges it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
-pub enum Acks {
-    /// All in-sync replicas.
-    #[default]
-    #[value(alias = "-1")]
-    All,
-    /// The leader.
-    #[value(name = "1")]
-    Leader,
-    /// Nobody: the broker does not even answer.
-    #[value(name = "0")]
-    None,
-}
-
-/// Compression of record batches.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
-pub enum CompressionArg {
-    /// As they are.
-    #[default]
-    None,
-    /// Gzip.
-    Gzip,
-    /// Snappy.
-    Snappy,
-    /// LZ4 frames.
-    Lz4,
-    /// Zstandard (KIP-110).
-    Zstd,
 }
 
 /// How a consumed record is printed.
@@ -479,99 +450,6 @@ pub enum ConfigResource {
     BrokerDefault,
 }
 
-/// Host and port of a broker.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct BrokerAddress {
-    /// Name or IP address, without brackets.
-    pub host: String,
-    /// TCP port.
-    pub port: u16,
-}
-
-impl BrokerAddress {
-    /// The port that an address without one means.
-    pub const DEFAULT_PORT: u16 = 9092;
-}
-
-impl FromStr for BrokerAddress {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let (host, port) = match text.strip_prefix('[') {
-            Some(rest) => {
-                let (host, rest) = rest.split_once(']').ok_or("a ']' is missing")?;
-                let port = rest.strip_prefix(':');
-                if port.is_none() && !rest.is_empty() {
-                    return Err("expected ':' and a port after ']'".to_owned());
-                }
-                (host, port)
-            }
-            None => match text.split_once(':') {
-                Some((_, port)) if port.contains(':') => {
-                    return Err("put an IPv6 address in brackets: [::1]:9092".to_owned());
-                }
-                Some((host, port)) => (host, Some(port)),
-                None => (text, None),
-            },
-        };
-        if host.is_empty() {
-            return Err("the host is missing: expected HOST:PORT".to_owned());
-        }
-        let port = match port {
-            None => Self::DEFAULT_PORT,
-            Some(port) => match port.parse() {
-                Ok(port) if port > 0 => port,
-                Ok(_) | Err(_) => return Err(format!("'{port}' is no port: expected 1 to 65535")),
-            },
-        };
-        Ok(Self {
-            host: host.to_owned(),
-            port,
-        })
-    }
-}
-
-impl fmt::Display for BrokerAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.host.contains(':') {
-            write!(f, "[{}]:{}", self.host, self.port)
-        } else {
-            write!(f, "{}:{}", self.host, self.port)
-        }
-    }
-}
-
-/// `key=value`; the value may be empty and may hold more equals signs.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KeyValue {
-    /// Before the first equals sign; not empty.
-    pub key: String,
-    /// After it.
-    pub value: String,
-}
-
-impl FromStr for KeyValue {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        match text.split_once('=') {
-            Some((key, value)) if !key.is_empty() => Ok(Self {
-                key: key.to_owned(),
-                value: value.to_owned(),
-            }),
-            Some(_) | None => Err("expected KEY=VALUE".to_owned()),
-        }
-    }
-}
-
-/// A topic name that Kafka accepts.
-///
-/// # Errors
-/// What is wrong with the name.
-pub fn parse_topic(text: &str) -> Result<TopicName, String> {
-    TopicName::new(text).map_err(|error| error.to_string())
-}
-
 pub(crate) fn parse_partition(text: &str) -> Result<PartitionIndex, String> {
     parse_from_zero(text).map(PartitionIndex)
 }
@@ -601,49 +479,6 @@ pub(crate) fn parse_non_empty(text: &str) -> Result<String, String> {
         Ok(text.to_owned())
     }
 }
-
-/// A whole number with a unit (`ms`, `s`, `m`, `h`); seconds without one. Zero is refused, and so
-/// is more than 24 hours.
-///
-/// # Errors
-/// What was expected.
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    let unit_ms = match unit {
-        "ms" => 1,
-        "" | "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        _ => return Err("expected a number and a unit: 500ms, 10s, 2m, 1h".to_owned()),
-    };
-    let number: u64 = number
-        .parse()
-        .map_err(|error| format!("no whole number: {error}"))?;
-    let duration = Duration::from_millis(number.saturating_mul(unit_ms));
-    if duration.is_zero() || duration > MAX_DURATION {
-        return Err("expected 1ms to 24h".to_owned());
-    }
-    Ok(duration)
-}
-
-/// Bytes per second, with K, M or G for powers of 1,024.
-///
-/// # Errors
-/// What was expected.
-pub fn parse_rate(text: &str) -> Result<u64, String> {
-    let number = text.trim_end_matches(char::is_alphabetic);
-    let unit = ["", "K", "M", "G"]
-        .iter()
-        .position(|unit| text[number.len()..].eq_ignore_ascii_case(unit));
-    let rate = number.parse::<u64>().ok().zip(unit);
-    let rate = rate.and_then(|(number, unit)| number.checked_mul(1 << (10 * unit)));
-    rate.filter(|rate| *rate > 0)
-        .ok_or_else(|| "expected bytes per second above zero, such as 500K, 50M or 1G".to_owned())
-}
-
-/// Keeps every duration within the `i32` milliseconds of the protocol.
-const MAX_DURATION: Duration = Duration::from_secs(24 * 3600);
 
 #[cfg(test)]
 #[path = "args_tests.rs"]

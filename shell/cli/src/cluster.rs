@@ -1,16 +1,15 @@
 //! `cluster`: the nodes of a cluster, and what lives on them.
 
 mod placement;
-pub(crate) mod status;
+mod status;
 mod upgrade;
 
 use std::io::Write;
 
+use chronik_client::{CliError, Client};
 use clap::Subcommand;
 
 use crate::args::GlobalArgs;
-use crate::client::Client;
-use crate::error::CliError;
 
 /// What to do with a cluster.
 #[derive(Debug, Clone, Subcommand)]

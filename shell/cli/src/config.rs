@@ -9,6 +9,7 @@ mod words;
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use chronik_client::{CliError, Client, Retry, Target, plain};
 use chronik_model::ErrorCode;
 use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
@@ -22,10 +23,7 @@ use chronik_status::config::{Answer, CONFIG_TAG, Question};
 use serde_json::json;
 
 use crate::args::{ConfigCommand, ConfigResource, OutputFormat};
-use crate::client::{Client, Target};
-use crate::error::CliError;
-use crate::output::{Table, plain};
-use crate::retry::Retry;
+use crate::output::Table;
 pub use args::{ChangeArgs, RevertArgs};
 use dry_run::Forecast;
 

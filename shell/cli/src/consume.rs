@@ -6,22 +6,20 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
+use chronik_client::{
+    CliError, Client, EARLIEST, IfMissing, LATEST, Member, Retry, Standing, Target, aborted_in,
+    fetch_request, is_transient, list_offset_as, no_such_partition,
+};
 use chronik_model::batch::{BatchError, BatchView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
-use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, ProducerId, TopicName};
-use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
+use chronik_protocol::messages::FetchRequest;
 use chronik_protocol::messages::fetch_response::PartitionData;
-use chronik_protocol::messages::{BrokerId, FetchRequest};
 use chronik_search::Aborted;
 
 use crate::args::{GlobalArgs, OutputFormat, RecordFormat, StartOffset};
-use crate::client::{Client, IfMissing, Target, no_such_partition, wire_name};
-use crate::error::{CliError, is_transient};
-use crate::member::{Member, Standing};
-use crate::offsets::{EARLIEST, LATEST, list_offset_as};
 use crate::record_format::write_record;
-use crate::retry::Retry;
-pub use args::{ConsumeArgs, Isolation};
+pub use args::ConsumeArgs;
 
 /// Runs `consume` until its count, its end or its timeout is reached; for ever without any of them.
 pub(crate) fn run(
@@ -459,43 +457,6 @@ impl Consumer<'_> {
     }
 }
 
-/// A Fetch of these partitions from these offsets, without a session.
-pub fn fetch_request(
-    name: &TopicName,
-    from: impl IntoIterator<Item = (PartitionIndex, Offset)>,
-    partition_max_bytes: i32,
-    wait: Duration,
-) -> FetchRequest {
-    let mut topic = FetchTopic::default();
-    topic.topic = wire_name(name);
-    for (index, offset) in from {
-        let mut partition = FetchPartition::default();
-        partition.partition = index.0;
-        partition.fetch_offset = offset.0;
-        partition.partition_max_bytes = partition_max_bytes;
-        topic.partitions.push(partition);
-    }
-    let mut request = FetchRequest::default();
-    request.replica_id = BrokerId(-1);
-    request.max_wait_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
-    request.min_bytes = 1;
-    request.max_bytes = FETCH_MAX_BYTES;
-    request.session_epoch = NO_SESSION;
-    request.topics = vec![topic];
-    request
-}
-
-/// The aborted transactions among the batches of a partition. Only a `read_committed` Fetch is told of any.
-#[must_use]
-pub fn aborted_in(data: &PartitionData) -> Vec<Aborted> {
-    let listed = data.aborted_transactions.iter().flatten();
-    let aborted = listed.map(|it| Aborted {
-        producer_id: ProducerId(it.producer_id.0),
-        first_offset: Offset(it.first_offset),
-    });
-    aborted.collect()
-}
-
 /// Makes errors about bytes that are no batches.
 fn unreadable(
     topic: &TopicName,
@@ -509,8 +470,6 @@ fn unreadable(
     }
 }
 
-/// Fetch without a session (KIP-227): every request names its partitions.
-const NO_SESSION: i32 = -1;
 /// Before the first commit: differs from every offset that can be committed.
 const NOTHING_COMMITTED: Offset = Offset(-1);
 /// Records that were printed since the last commit are printed again after a crash.
@@ -518,7 +477,6 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long brokers wait for a record to arrive.
 const MAX_WAIT: Duration = Duration::from_millis(500);
 const PARTITION_MAX_BYTES: i32 = 1 << 20;
-const FETCH_MAX_BYTES: i32 = 16 << 20;
 /// Far above `max.message.bytes` of any sane topic, far below a machine's memory.
 const DECOMPRESS_LIMITS: DecompressLimits = DecompressLimits {
     max_bytes: 256 << 20,

@@ -5,17 +5,13 @@ use std::io::{self, Write};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use chronik_client::{BrokerAddress, CliError, Connection, Login, ask_status, now_ms, plain};
 use chronik_protocol::messages::MetadataRequest;
 use chronik_status::{ClusterStatus, Finding, Level, examine};
 use serde_json::json;
 
-use crate::args::{BrokerAddress, GlobalArgs, OutputFormat};
-use crate::cluster::status;
-use crate::connection::Connection;
-use crate::error::CliError;
-use crate::login::Login;
-use crate::output::{plain, write_json};
-use crate::time::now_ms;
+use crate::args::{GlobalArgs, OutputFormat};
+use crate::output::write_json;
 
 /// Addresses that are tried at the same time.
 const PARALLEL: usize = 32;
@@ -217,7 +213,7 @@ fn visit(address: &BrokerAddress, login: &Login, timeout: Duration) -> Result<Vi
         timeout,
     )?;
     let (took, asked_ms) = (began.elapsed(), now_ms());
-    let status = status::ask(&mut connection, address, timeout)?;
+    let status = ask_status(&mut connection, address, timeout)?;
     let theirs = status.as_ref().map_or(asked_ms, |it| it.at_ms);
     let brokers = metadata.brokers.iter();
     Ok(Visit {

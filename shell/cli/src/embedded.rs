@@ -2,12 +2,11 @@
 
 use std::io;
 
+use chronik_client::{CliError, Client};
 use clap::{Command, FromArgMatches, Subcommand};
 use serde_json::Value;
 
 use crate::args::{ClientCommand, OutputFormat};
-use crate::client::Client;
-use crate::error::CliError;
 use crate::{config, group, produce, topic};
 
 /// Runs a `topic`, `group`, `config` or `produce` command, and returns the one value that `--output json` prints.

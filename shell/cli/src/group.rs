@@ -3,23 +3,17 @@
 mod describe;
 mod reset;
 
-pub(crate) use describe::assignment;
-
 use std::io::Write;
 
-use chronik_model::{ErrorCode, NodeId, TopicName};
+use chronik_client::{CliError, Client, Target, call_coordinator, wire_group};
+use chronik_model::{ErrorCode, TopicName};
 use chronik_protocol::messages::{
-    DeleteGroupsRequest, FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetFetchRequest,
-    StrBytes,
+    DeleteGroupsRequest, ListGroupsRequest, OffsetFetchRequest, StrBytes,
 };
 use serde_json::json;
 
-use crate::api::Api;
 use crate::args::{GroupCommand, OutputFormat};
-use crate::client::{Client, Target};
-use crate::error::{CliError, is_transient};
 use crate::output::{Outcomes, Table};
-use crate::retry::Retry;
 
 /// Runs a `group` command.
 pub(crate) fn run(
@@ -90,53 +84,6 @@ fn delete(
         }
     }
     outcomes.finish(format, out)
-}
-
-/// A group's name as the generated structs want it.
-pub fn wire_group(group: &str) -> GroupId {
-    GroupId(StrBytes::from_string(group.to_owned()))
-}
-
-/// The broker that coordinates the group.
-pub(crate) fn find_coordinator(client: &mut Client, group: &str) -> Result<NodeId, CliError> {
-    let mut request = FindCoordinatorRequest::default();
-    request.key = StrBytes::from_string(group.to_owned());
-    let mut retry = Retry::within(client.timeout());
-    loop {
-        let answer = client.ask_any(&request)?;
-        if answer.error_code == ErrorCode::None.code() {
-            return Ok(NodeId(answer.node_id.0));
-        }
-        if !is_transient(answer.error_code) || !retry.again() {
-            let what = format!("find the coordinator of group {group}");
-            let message = answer.error_message.as_deref();
-            return Err(CliError::refused(what, answer.error_code, message));
-        }
-    }
-}
-
-/// Asks the group's coordinator, and again while it is moving or loading; `codes` are those of the
-/// answer.
-pub fn call_coordinator<A: Api>(
-    client: &mut Client,
-    group: &str,
-    request: &A,
-    codes: impl Fn(&A::Response) -> Vec<i16>,
-) -> Result<A::Response, CliError> {
-    let mut retry = Retry::within(client.timeout());
-    loop {
-        let coordinator = find_coordinator(client, group)?;
-        match client.call(Target::Broker(coordinator), request) {
-            Ok(answer) => {
-                let moving = codes(&answer).iter().any(|code| is_transient(*code));
-                if !moving || !retry.again() {
-                    return Ok(answer);
-                }
-            }
-            Err(error) if error.nothing_was_sent() && retry.again() => {}
-            Err(error) => return Err(error),
-        }
-    }
 }
 
 /// A committed offset.

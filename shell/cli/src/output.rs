@@ -1,13 +1,12 @@
 //! Results as aligned columns or JSON.
 
-use std::borrow::Cow;
 use std::io::{self, Write};
 
+use chronik_client::{CliError, plain};
 use chronik_model::ErrorCode;
 use serde_json::{Map, Value, json};
 
 use crate::args::OutputFormat;
-use crate::error::CliError;
 
 /// Rows under column names; written as text for people, as a list of objects for programs.
 #[derive(Debug)]
@@ -97,22 +96,6 @@ pub(crate) fn object<const N: usize>(fields: [(&str, Value); N]) -> Value {
         .into_iter()
         .map(|(name, value)| (name.to_owned(), value));
     Value::Object(fields.collect::<Map<_, _>>())
-}
-
-/// Text without control characters, which could rewrite the reader's terminal.
-pub fn plain(text: &str) -> Cow<'_, str> {
-    if !text.contains(char::is_control) {
-        return Cow::Borrowed(text);
-    }
-    let mut out = String::with_capacity(text.len() + 8);
-    for c in text.chars() {
-        if c.is_control() {
-            out.extend(c.escape_default());
-        } else {
-            out.push(c);
-        }
-    }
-    Cow::Owned(out)
 }
 
 fn cell_text(cell: &Value) -> String {

@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 
 use bytes::Bytes;
+use chronik_client::{
+    Acks, CliError, Client, CompressionArg, IfMissing, KeyValue, Retry, Target, is_transient,
+    no_such_partition, now_ms, wire_name,
+};
 use chronik_model::batch::{BatchBuilder, BatchSpec, BuildError, Header};
 use chronik_model::compression::Codec;
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
@@ -11,13 +15,9 @@ use chronik_protocol::messages::produce_request::{PartitionProduceData, TopicPro
 use chronik_protocol::messages::{ProduceRequest, ProduceResponse};
 use serde_json::json;
 
-use crate::args::{Acks, CompressionArg, KeyValue, OutputFormat, ProduceArgs};
-use crate::client::{Client, IfMissing, Target, no_such_partition, wire_name};
-use crate::error::{CliError, is_transient};
+use crate::args::{OutputFormat, ProduceArgs};
 use crate::output::object;
 use crate::partitioner::Partitioner;
-use crate::retry::Retry;
-use crate::time::now_ms;
 
 /// Runs `produce`; `input` is read when there are no values among the arguments.
 pub(crate) fn run(

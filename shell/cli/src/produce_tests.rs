@@ -1,11 +1,11 @@
 use std::io::Cursor;
 
 use bytes::Bytes;
+use chronik_client::CliError;
 use clap::Parser;
 
 use super::{RecordSource, read_line};
 use crate::args::ProduceArgs;
-use crate::error::CliError;
 
 #[derive(Debug, Parser)]
 struct Line {

@@ -2,12 +2,11 @@
 
 use std::io::{self, Write};
 
+use chronik_client::{plain, record_json};
 use chronik_model::batch::RecordView;
 use chronik_model::{PartitionIndex, TopicName, calendar};
-use serde_json::{Map, Value, json};
 
 use crate::args::RecordFormat;
-use crate::output::plain;
 
 /// Writes a record and a line feed.
 pub(crate) fn write_record(
@@ -35,71 +34,6 @@ pub(crate) fn write_record(
             writeln!(out, "{}", record_json(topic, partition, record, usize::MAX))
         }
     }
-}
-
-/// A record as JSON. Its key and its value are each cut after `most_bytes`, and so are its headers together. What was cut
-/// has its whole size under `NAME_bytes`; `headers_left_out` counts the headers that had no room.
-#[must_use]
-pub fn record_json(
-    topic: &TopicName,
-    partition: PartitionIndex,
-    record: &RecordView<'_>,
-    most_bytes: usize,
-) -> Value {
-    /// What a header counts beside its bytes.
-    const HEADER_BYTES: usize = 32;
-    let mut fields = Map::new();
-    let mut put = |name: &str, value| drop(fields.insert(name.to_owned(), value));
-    put("topic", json!(topic.as_str()));
-    put("partition", json!(partition.0));
-    put("offset", json!(record.offset.0));
-    put("timestamp", json!(calendar::format(record.timestamp)));
-    let (mut headers, mut left_out, mut room) = (Vec::new(), 0_u64, most_bytes);
-    for header in record.headers {
-        if room == 0 {
-            left_out += 1;
-            continue;
-        }
-        let mut fields = Map::new();
-        put_bytes(&mut fields, "name", Some(header.key), room);
-        put_bytes(&mut fields, "value", header.value, room);
-        headers.push(Value::Object(fields));
-        let bytes = header.key.len() + header.value.map_or(0, <[u8]>::len);
-        room = room.saturating_sub(bytes + HEADER_BYTES);
-    }
-    put("headers", Value::Array(headers));
-    if left_out > 0 {
-        put("headers_left_out", json!(left_out));
-    }
-    put_bytes(&mut fields, "key", record.key, most_bytes);
-    put_bytes(&mut fields, "value", record.value, most_bytes);
-    Value::Object(fields)
-}
-
-/// Text as a string; other bytes in hexadecimal under `NAME_hex`, so that nothing is lost.
-fn put_bytes(fields: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>, most: usize) {
-    let Some(bytes) = bytes else {
-        fields.insert(name.to_owned(), Value::Null);
-        return;
-    };
-    if bytes.len() > most {
-        fields.insert(format!("{name}_bytes"), json!(bytes.len()));
-    }
-    let (name, value) = match str::from_utf8(bytes) {
-        Ok(text) => (
-            name.to_owned(),
-            json!(text[..text.floor_char_boundary(most)]),
-        ),
-        Err(_) => (
-            format!("{name}_hex"),
-            json!(hex(&bytes[..most.min(bytes.len())])),
-        ),
-    };
-    fields.insert(name, value);
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn text(bytes: Option<&[u8]>) -> String {

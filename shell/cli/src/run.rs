@@ -3,11 +3,10 @@
 use std::io::{self, BufWriter, Write};
 use std::process::ExitCode;
 
+use chronik_client::{CliError, Client};
 use clap::{Command, Subcommand};
 
 use crate::args::{ClientCommand, GlobalArgs};
-use crate::client::Client;
-use crate::error::CliError;
 use crate::{cluster, config, consume, doctor, group, produce, search, topic};
 
 /// The client commands as clap subcommands, for completions and manual pages.
@@ -53,7 +52,8 @@ fn execute(
     globals: &GlobalArgs,
     out: &mut dyn Write,
 ) -> Result<(), CliError> {
-    let mut client = Client::new(globals)?;
+    let mut client = Client::for_brokers(globals.brokers.clone(), globals.request_timeout())
+        .with_login(globals.login.load()?);
     match command {
         ClientCommand::Topic(command) => topic::run(command, &mut client, globals.output, out),
         ClientCommand::Config(command) => config::run(command, &mut client, globals.output, out),

@@ -1,11 +1,10 @@
 //! `search`: prints the records that match a query, and says for which offsets that is all.
 
-mod logs;
-
 use std::io::{self, Write};
 use std::ops::{Range, RangeInclusive};
 use std::time::{Duration, Instant};
 
+use chronik_client::{CliError, Client, ClusterLogs, Route, now_ms, plain};
 use chronik_model::{Offset, calendar};
 use chronik_search::{
     Covered, Cursor, Hints, Operator, Order, Query, QueryError, Step, Syntax, Topic, Walk,
@@ -15,12 +14,7 @@ use clap::Args;
 use serde_json::json;
 
 use crate::args::{GlobalArgs, OutputFormat, RecordFormat};
-use crate::client::Client;
-use crate::error::CliError;
-use crate::output::plain;
 use crate::record_format::write_record;
-use crate::time::now_ms;
-pub use logs::{ClusterLogs, Route};
 
 /// How often a long search says how far it is.
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
@@ -147,12 +141,6 @@ impl SearchArgs {
             false => Order::NewestFirst,
         };
         Ok(Cursor::new(query, order, &topics).with_hints(hints))
-    }
-}
-
-impl From<QueryError> for CliError {
-    fn from(error: QueryError) -> Self {
-        Self::Usage(plain(&error.0).into_owned())
     }
 }
 

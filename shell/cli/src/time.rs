@@ -1,7 +1,5 @@
 //! Times, and how Kafka's tools take them on their command lines.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use chronik_model::calendar;
 
 /// Milliseconds since 1970 of a time that [`calendar::parse`] reads.
@@ -16,14 +14,6 @@ pub(crate) fn parse_datetime(text: &str) -> Result<i64, String> {
 /// Milliseconds of a duration in the form of ISO 8601, like `P7D`, `PT1H30M` or `PT0.5S`. Parts may be negative.
 pub(crate) fn parse_iso_duration(text: &str) -> Result<i64, String> {
     duration(text).ok_or_else(|| format!("{text:?} is no duration like P7D, PT12H or P1DT2H30M"))
-}
-
-/// The time, in milliseconds since 1970.
-pub fn now_ms() -> i64 {
-    let since = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 fn duration(text: &str) -> Option<i64> {

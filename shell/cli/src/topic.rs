@@ -3,6 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
+use chronik_client::{
+    Api, CliError, Client, EARLIEST, IfMissing, LATEST, Retry, Target, Topic, is_unknown_topic,
+    list_offset, wire_name,
+};
 use chronik_model::{ErrorCode, NodeId, PartitionIndex, TopicName};
 use chronik_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use chronik_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
@@ -11,14 +15,9 @@ use chronik_protocol::messages::{
 };
 use serde_json::{Value, json};
 
-use crate::api::Api;
 use crate::args::{ConfigResource, OutputFormat, TopicCommand, TopicCreateArgs, TopicDeleteArgs};
-use crate::client::{Client, IfMissing, Target, Topic, wire_name};
 use crate::config::{self, ConfigEntry};
-use crate::error::{CliError, is_unknown_topic};
-use crate::offsets::{EARLIEST, LATEST, list_offset};
 use crate::output::{Outcomes, Table, object, write_json};
-use crate::retry::Retry;
 
 /// Runs a `topic` command.
 pub(crate) fn run(

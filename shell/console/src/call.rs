@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use chronik_cli::{CliError, Client, IfMissing, Partition, Topic, parse_topic, run_for_json};
+use chronik_cli::run_for_json;
+use chronik_client::{CliError, Client, IfMissing, Partition, Topic, parse_topic};
 use chronik_model::{ErrorCode, TopicName};
 use serde_json::{Map, Value, json};
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 
-use chronik_cli::{CliError, is_transient};
+use chronik_client::{CliError, is_transient};
 use chronik_model::ErrorCode;
 use chronik_search::QueryError;
 use serde_json::{Value, json};

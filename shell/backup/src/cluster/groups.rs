@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_cli::{CliError, Target, call_coordinator, wire_group};
+use chronik_client::{CliError, Target, call_coordinator, wire_group};
 use chronik_model::batch::partition_for_group;
 use chronik_model::{ErrorCode, PartitionIndex};
 use chronik_protocol::messages::offset_commit_request::{

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_cli::{
+use chronik_client::{
     Aborted, CliError, EARLIEST, IfMissing, LATEST, Target, Topic, aborted_in, fetch_request,
     list_offsets_request, wire_name,
 };

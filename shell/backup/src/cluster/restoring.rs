@@ -1,7 +1,7 @@
 //! The steps of Chronik's Restore request.
 
 use bytes::Bytes;
-use chronik_cli::{CliError, Target};
+use chronik_client::{CliError, Target};
 use chronik_model::{ErrorCode, Offset, TopicId, TopicName, TopicPartition};
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;

@@ -1,6 +1,6 @@
 //! ACLs and quotas.
 
-use chronik_cli::{CliError, Target};
+use chronik_client::{CliError, Target};
 use chronik_model::ErrorCode;
 use chronik_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use chronik_protocol::messages::create_acls_request::AclCreation;

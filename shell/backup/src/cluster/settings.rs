@@ -1,6 +1,6 @@
 //! Settings of topics, and those for all brokers.
 
-use chronik_cli::{CliError, Target};
+use chronik_client::{CliError, Target};
 use chronik_model::TopicName;
 use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_protocol::messages::incremental_alter_configs_request::{

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use chronik_cli::{Aborted, EARLIEST, LATEST, now_ms};
+use chronik_client::{Aborted, EARLIEST, LATEST, now_ms};
 use chronik_model::TopicName;
 use chronik_model::batch::batches;
 
@@ -327,7 +327,7 @@ impl Copy<'_> {
     }
 
     fn unreadable(&self, why: impl Display) -> BackupError {
-        BackupError::Cluster(chronik_cli::CliError::Refused {
+        BackupError::Cluster(chronik_client::CliError::Refused {
             what: "read it".to_owned(),
             why: why.to_string(),
             next: "".into(),

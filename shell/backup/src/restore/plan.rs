@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_cli::CliError;
+use chronik_client::CliError;
 use chronik_model::{LeaderEpoch, TopicName};
 use chronik_protocol::own::restore::{BeginRestore, Origin};
 
@@ -71,7 +71,7 @@ impl<'a> Plan<'a> {
 
     /// Whether the cluster has no topics but those of this restore.
     pub(super) fn is_alone(&self, cluster: &mut Cluster) -> Result<bool, BackupError> {
-        let is_ours = |it: &chronik_cli::Topic| {
+        let is_ours = |it: &chronik_client::Topic| {
             it.internal || self.topics.iter().any(|ours| ours.name == it.name)
         };
         Ok(cluster.topics()?.iter().all(is_ours))

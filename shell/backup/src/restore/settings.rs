@@ -1,6 +1,6 @@
 //! Settings at a restore: a topic keeps its records as it did before, whatever the new brokers would do.
 
-use chronik_cli::now_ms;
+use chronik_client::now_ms;
 
 use super::plan::{Plan, Planned};
 use crate::cluster::{Cluster, Owner};

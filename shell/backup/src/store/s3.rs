@@ -13,7 +13,7 @@ use std::time::Duration;
 use std::{future, io, thread};
 
 use bytes::Bytes;
-use chronik_cli::{Retry, first_cause};
+use chronik_client::{Retry, first_cause};
 use http::StatusCode;
 use object_store::aws::{AmazonS3, Checksum};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};

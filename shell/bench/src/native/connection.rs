@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 
 use bytes::{Buf, Bytes, BytesMut};
-use chronik_cli::{Login, Opened};
+use chronik_client::{Login, Opened};
 use chronik_protocol::{FrameLimits, FrameReader};
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};

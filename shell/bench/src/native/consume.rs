@@ -4,7 +4,7 @@
 use std::io;
 
 use bytes::{Bytes, BytesMut};
-use chronik_cli::{Aborted, Isolation, aborted_in, wire_name};
+use chronik_client::{Aborted, Isolation, aborted_in, wire_name};
 use chronik_model::batch::batches;
 use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use chronik_protocol::messages::{

@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use chronik_cli::Opened;
+use chronik_client::Opened;
 use mio::{Events, Poll, Token};
 
 use super::connection::{Connection, Pending};

@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::{Bytes, BytesMut};
-use chronik_cli::wire_name;
+use chronik_client::wire_name;
 use chronik_protocol::messages::metadata_request::MetadataRequestTopic;
 use chronik_protocol::messages::{
     MetadataRequest, MetadataResponse, decode_response, encode_request,

@@ -15,7 +15,7 @@ use std::io;
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Instant;
 
-use chronik_cli::{BrokerAddress, Connection, Opened};
+use chronik_client::{BrokerAddress, Connection, Opened};
 use chronik_model::NodeId;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -82,7 +82,7 @@ fn leaders(setup: &Setup) -> usize {
 }
 
 /// Which partition connection `number` is for.
-pub(crate) fn partition_of(setup: &Setup, number: usize) -> Option<&chronik_cli::Partition> {
+pub(crate) fn partition_of(setup: &Setup, number: usize) -> Option<&chronik_client::Partition> {
     let partitions = &setup.cluster.topic.partitions;
     partitions.get(number % partitions.len().max(1))
 }

@@ -4,7 +4,7 @@ use std::io;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::{Bytes, BytesMut};
-use chronik_cli::wire_name;
+use chronik_client::wire_name;
 use chronik_model::ErrorCode;
 use chronik_model::batch::{BatchBuilder, BatchSpec, BuildError};
 use chronik_model::compression::Codec;

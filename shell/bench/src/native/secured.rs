@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
-use chronik_cli::{Login, SaslExchange, SaslStep, Tls};
+use chronik_client::{Login, SaslExchange, SaslStep, Tls};
 use mio::net::TcpStream;
 
 const LARGE_RECORD_BYTES: usize = 8 << 10;

@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use chronik_cli::{Api, CliError, Client, Target, is_transient, now_ms, wire_name};
+use chronik_client::{Api, CliError, Client, Target, is_transient, now_ms, wire_name};
 use chronik_model::batch::{BatchBuilder, BatchSpec, BuildError, ProducerState};
 use chronik_model::compression::Codec;
 use chronik_model::{ErrorCode, NodeId, PartitionIndex, ProducerEpoch, ProducerId, TopicName};

@@ -1,6 +1,6 @@
 //! A cluster in Kafka's words: `controller.quorum.voters`, `controller.quorum.bootstrap.servers` and `process.roles`.
 
-use chronik_cli::waiting::is_this_machine;
+use chronik_client::waiting::is_this_machine;
 use chronik_model::NodeId;
 use chronik_node::{Listed, MAX_MEMBERS, PeerAddress, Roles};
 

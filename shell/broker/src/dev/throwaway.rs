@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use chronik_backup::Throwaway;
-use chronik_cli::BrokerAddress;
+use chronik_client::BrokerAddress;
 
 use crate::banner::STARTED;
 

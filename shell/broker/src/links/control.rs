@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
 
-use chronik_cli::waiting::Notice;
+use chronik_client::waiting::Notice;
 use chronik_model::Mono;
 use chronik_node::{ClusterView, Message, PeersInput, Quorum, QuorumInput, ShardId, ShardInput};
 use chronik_status::Pace;

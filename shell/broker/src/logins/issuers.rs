@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use chronik_cli::{Http, system_roots, without_password};
+use chronik_client::{Http, system_roots, without_password};
 use chronik_node::FrontendInput;
 use chronik_security::sasl::KeySet;
 

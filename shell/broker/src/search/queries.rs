@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use chronik_cli::{BrokerAddress, CliError, Client, ClusterLogs, Login, Route};
+use chronik_client::{BrokerAddress, CliError, Client, ClusterLogs, Login, Route};
 use chronik_search::elastic::{self, Answer, Host, Request};
 
 use crate::clock::Clock;

@@ -4,7 +4,7 @@ use std::net::TcpListener as StdListener;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 
-use chronik_cli::waiting::Notice;
+use chronik_client::waiting::Notice;
 use chronik_node::{Message, Peers, Quorum};
 use chronik_security::authorizer::Authorizer;
 

@@ -14,12 +14,11 @@ mod tests;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
+use chronik_client::{CliError, Client};
 use chronik_model::NodeId;
 use serde_json::json;
 
 use crate::args::GlobalArgs;
-use crate::client::Client;
-use crate::error::CliError;
 use crate::output::Table;
 use admin::{Admin, Election};
 pub(super) use args::PlacementCommand;

@@ -5,18 +5,15 @@ mod text;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use chronik_model::ErrorCode;
-use chronik_protocol::messages::DescribeClusterRequest;
-use chronik_status::{ClusterStatus, Question, Reason, STATUS_TAG, Verdict};
+use chronik_client::{
+    BrokerAddress, CliError, Connection, Login, ask_status, parse_duration, plain,
+};
+use chronik_status::{ClusterStatus, Question, Reason, Verdict};
 use clap::Args;
 use serde_json::json;
 
-use crate::args::{BrokerAddress, GlobalArgs, OutputFormat, parse_duration};
-use crate::connection::Connection;
-use crate::error::CliError;
-use crate::login::Login;
-use crate::output::{plain, write_json};
+use crate::args::{GlobalArgs, OutputFormat};
+use crate::output::write_json;
 
 /// The time between two questions of a wait.
 const POLL: Duration = Duration::from_millis(200);
@@ -73,33 +70,6 @@ pub(crate) fn run(
         return Err(CliError::No(sentence(question, &verdict)));
     }
     Ok(written?)
-}
-
-/// The status that the node at the other end makes; `None` from a broker that has none.
-pub(crate) fn ask(
-    connection: &mut Connection,
-    address: &BrokerAddress,
-    timeout: Duration,
-) -> Result<Option<ClusterStatus>, CliError> {
-    let mut request = DescribeClusterRequest::default();
-    request
-        .unknown_tagged_fields
-        .insert(STATUS_TAG, Bytes::new());
-    let answer = match connection.call(&request, timeout) {
-        Err(CliError::Unsupported { .. }) => return Ok(None),
-        answer => answer?,
-    };
-    if answer.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
-        let what = "read the status, which needs Describe on the cluster";
-        return Err(CliError::refused(what, answer.error_code, None));
-    }
-    let json = answer.unknown_tagged_fields.get(&STATUS_TAG);
-    let status = json.map(|json| serde_json::from_slice(json)).transpose();
-    status.map_err(|error| CliError::Malformed {
-        address: address.clone(),
-        api: "DescribeCluster",
-        reason: error.to_string(),
-    })
 }
 
 /// Asks until the answer is yes, or the wait is over. Meanwhile standard error says what blocks.
@@ -172,7 +142,7 @@ impl Nodes {
         let (mut doubtful, mut reasons) = (None, Vec::new());
         for address in self.addresses.clone() {
             let connection = Connection::open(&address, &self.login, timeout);
-            match connection.and_then(|mut it| ask(&mut it, &address, timeout)) {
+            match connection.and_then(|mut it| ask_status(&mut it, &address, timeout)) {
                 Ok(Some(status)) if status.current.ok => return Ok(status),
                 Ok(Some(status)) => doubtful = Some(status),
                 Ok(None) => {

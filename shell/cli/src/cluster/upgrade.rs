@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use chronik_client::{CliError, Client, Connection, Retry, Target, is_transient, plain};
 use chronik_model::{ErrorCode, Level, NodeId};
 use chronik_protocol::messages::update_features_request::FeatureUpdateKey;
 use chronik_protocol::messages::{StrBytes, UpdateFeaturesRequest};
@@ -10,11 +11,7 @@ use clap::Args;
 use serde_json::json;
 
 use crate::args::{GlobalArgs, OutputFormat};
-use crate::client::{Client, Target};
-use crate::connection::Connection;
-use crate::error::{CliError, is_transient};
-use crate::output::{plain, write_json};
-use crate::retry::Retry;
+use crate::output::write_json;
 
 /// Arguments of `cluster upgrade`.
 #[derive(Debug, Clone, Copy, Args)]
@@ -80,7 +77,8 @@ fn survey(client: &mut Client) -> Result<(NodeId, ClusterStatus, u8), CliError> 
     let mut failure = None;
     for (node, address) in client.brokers()? {
         let connection = Connection::open(&address, client.login(), client.timeout());
-        match connection.and_then(|mut it| super::status::ask(&mut it, &address, client.timeout()))
+        match connection
+            .and_then(|mut it| chronik_client::ask_status(&mut it, &address, client.timeout()))
         {
             Ok(Some(status)) if let Some(level) = status.level => return Ok((node, status, level)),
             Ok(_) => {}

@@ -2,9 +2,8 @@
 
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 
+use chronik_client::CliError;
 use rustix::process::{getpgrp, getpid, getsid};
-
-use crate::error::CliError;
 
 /// Longer than any answer.
 const MAX_ANSWER_BYTES: u64 = 256;

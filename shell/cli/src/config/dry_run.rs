@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use chronik_client::{CliError, Client, Target, plain};
 use chronik_model::{NodeId, calendar};
 use chronik_protocol::messages::DescribeConfigsRequest;
 use chronik_status::config::{Answer, DataEffect, DryRun, KeyChange, NODE_TAG, Question};
@@ -9,9 +10,7 @@ use serde_json::{Value, json};
 
 use super::{Alteration, answer_in, question_about, target, words};
 use crate::args::OutputFormat;
-use crate::client::{Client, Target};
-use crate::error::CliError;
-use crate::output::{plain, write_json};
+use crate::output::write_json;
 
 /// What a change would do.
 #[derive(Debug)]

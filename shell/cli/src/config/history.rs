@@ -2,14 +2,13 @@
 
 use std::io::Write;
 
+use chronik_client::{CliError, Client, Target};
 use chronik_model::{NodeId, TopicName, calendar};
 use chronik_status::config::{Answer, Change, Question, Resource};
 use serde_json::{Value, json};
 
 use super::{Alteration, RevertArgs, alter, answer_in, asking, title};
 use crate::args::{ConfigResource, OutputFormat};
-use crate::client::{Client, Target};
-use crate::error::CliError;
 use crate::output::Table;
 
 /// Prints the changes of one resource, or of all.

@@ -1,9 +1,10 @@
 //! The options of `consume`.
 
+use chronik_client::{Isolation, parse_topic};
 use chronik_model::{PartitionIndex, TopicName};
-use clap::{Args, ValueEnum};
+use clap::Args;
 
-use crate::args::{RecordFormat, StartOffset, parse_non_empty, parse_partition, parse_topic};
+use crate::args::{RecordFormat, StartOffset, parse_non_empty, parse_partition};
 
 /// Arguments of `consume`.
 #[derive(Debug, Clone, Args)]
@@ -46,36 +47,6 @@ impl ConsumeArgs {
             StartOffset::Earliest
         } else {
             self.offset
-        }
-    }
-}
-
-/// Kafka's `isolation.level`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
-#[value(rename_all = "snake_case")]
-pub enum Isolation {
-    /// All records, also those of open and of aborted transactions.
-    #[default]
-    #[value(alias = "read-uncommitted")]
-    ReadUncommitted,
-    /// No aborted records, and nothing from the first open transaction on.
-    #[value(alias = "read-committed")]
-    ReadCommitted,
-}
-
-impl Isolation {
-    /// The number in Fetch and ListOffsets.
-    #[must_use]
-    pub const fn code(self) -> i8 {
-        self as i8
-    }
-
-    /// The value of `isolation.level`.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::ReadUncommitted => "read_uncommitted",
-            Self::ReadCommitted => "read_committed",
         }
     }
 }

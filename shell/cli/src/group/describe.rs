@@ -3,19 +3,18 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use chronik_client::{
+    CliError, Client, IfMissing, KnownOffsets, LATEST, assignment, call_coordinator, list_offset,
+    wire_group,
+};
 use chronik_model::{ErrorCode, PartitionIndex, TopicName};
 use chronik_protocol::messages::consumer_group_describe_response as consumer;
 use chronik_protocol::messages::describe_groups_response as classic;
-use chronik_protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, Decodable, DescribeGroupsRequest,
-};
+use chronik_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
 use serde_json::{Value, json};
 
-use super::{Committed, call_coordinator, committed, wire_group};
+use super::{Committed, committed};
 use crate::args::OutputFormat;
-use crate::client::{Client, IfMissing};
-use crate::error::CliError;
-use crate::offsets::{KnownOffsets, LATEST, list_offset};
 use crate::output::{Table, object, write_json};
 
 /// A group as either protocol tells it.
@@ -141,23 +140,6 @@ fn of_classic(name: &str, group: &classic::DescribedGroup) -> Group {
         assignor: group.protocol_data.to_string(),
         members: group.members.iter().map(member).collect(),
     }
-}
-
-/// Partitions in the bytes that consumers send each other, two bytes of version first. Bytes that
-/// say nothing to us are somebody else's business.
-pub(crate) fn assignment(bytes: &bytes::Bytes) -> Option<Vec<(String, i32)>> {
-    let (version, mut rest) = bytes.split_first_chunk::<2>()?;
-    let newest = 3;
-    let version = i16::from_be_bytes(*version).clamp(0, newest);
-    let decoded = ConsumerProtocolAssignment::decode(&mut rest, version).ok()?;
-    let topics = decoded.assigned_partitions.iter();
-    let partitions = topics.flat_map(|topic| {
-        topic
-            .partitions
-            .iter()
-            .map(|index| (topic.topic.to_string(), *index))
-    });
-    Some(partitions.collect())
 }
 
 fn of_consumer(name: &str, group: &consumer::DescribedGroup) -> Group {

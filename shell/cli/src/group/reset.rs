@@ -2,6 +2,10 @@
 
 use std::io::Write;
 
+use chronik_client::{
+    CliError, Client, EARLIEST, IfMissing, KnownOffsets, LATEST, call_coordinator, list_offset,
+    no_such_partition, now_ms, wire_group, wire_name,
+};
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
 use chronik_protocol::messages::OffsetCommitRequest;
 use chronik_protocol::messages::offset_commit_request::{
@@ -9,13 +13,9 @@ use chronik_protocol::messages::offset_commit_request::{
 };
 use serde_json::json;
 
-use super::{Committed, call_coordinator, committed, wire_group};
+use super::{Committed, committed};
 use crate::args::{GroupResetArgs, OutputFormat, ResetTo, TopicSelection};
-use crate::client::{Client, IfMissing, no_such_partition, wire_name};
-use crate::error::CliError;
-use crate::offsets::{EARLIEST, KnownOffsets, LATEST, list_offset};
 use crate::output::Table;
-use crate::time::now_ms;
 
 /// One partition and where the group goes.
 struct Move {

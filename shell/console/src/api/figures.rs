@@ -1,6 +1,6 @@
 //! Readings of the nodes as the API gives them.
 
-use chronik_cli::now_ms;
+use chronik_client::now_ms;
 use serde_json::{Map, Value, json};
 
 use crate::activity::{Answers, Question, Reading, STEP_MS, Subject};

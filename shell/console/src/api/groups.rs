@@ -1,6 +1,6 @@
 //! Consumer groups and their lag.
 
-use chronik_cli::{Client, EARLIEST, IfMissing, LATEST, Topic, offsets_at_once, parse_topic};
+use chronik_client::{Client, EARLIEST, IfMissing, LATEST, Topic, offsets_at_once, parse_topic};
 use chronik_model::PartitionIndex;
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use chronik_cli::{ClusterLogs, now_ms, record_json};
+use chronik_client::{ClusterLogs, now_ms, record_json};
 use chronik_model::{Offset, PartitionIndex, TopicName};
 use chronik_search::index::{Candidates, Question};
 use chronik_search::{
@@ -154,7 +154,7 @@ fn search(call: &mut Call<'_>) -> Result<Value, Problem> {
     let command = Command::new("search")
         .flag("oldest-first", is_oldest_first)
         .on(&[topic.name.as_str(), words(input)]);
-    let mut logs = ClusterLogs::new(&mut call.client, chronik_cli::Route::Bootstrap);
+    let mut logs = ClusterLogs::new(&mut call.client, chronik_client::Route::Bootstrap);
     let topics = [logs.learn_topic(topic)];
     let cursor = match input.word("next") {
         Some(token) => Cursor::from_token(&token, &topics)?,
@@ -171,7 +171,7 @@ fn search(call: &mut Call<'_>) -> Result<Value, Problem> {
 
 fn tail(call: &mut Call<'_>) -> Result<Value, Problem> {
     let topic = call.topic()?;
-    let mut logs = ClusterLogs::new(&mut call.client, chronik_cli::Route::Bootstrap);
+    let mut logs = ClusterLogs::new(&mut call.client, chronik_client::Route::Bootstrap);
     let topics = [logs.learn_topic(topic)];
     let cursor = begin(&call.input, Order::NewestFirst, &topics)?;
     let after = call.input.list("after");

@@ -1,6 +1,6 @@
 //! Topics and their partitions. The caller's client says which topics it may see, and the node where they are.
 
-use chronik_cli::{EARLIEST, LATEST, Partition, Topic, offsets_at_once};
+use chronik_client::{EARLIEST, LATEST, Partition, Topic, offsets_at_once};
 use chronik_model::{ErrorCode, NodeId};
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! AWS's own variables, which say where a bucket is, as whom to ask, and whom to trust.
 
-use chronik_cli::{Http, system_roots, variable};
+use chronik_client::{Http, system_roots, variable};
 use http::Uri;
 use object_store::aws::AmazonS3Builder;
 use rustls::pki_types::CertificateDer;

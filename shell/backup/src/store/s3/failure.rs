@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use chronik_cli::plain;
+use chronik_client::plain;
 use http::StatusCode;
 
 /// S3's codes for keys that are wrong or have expired.

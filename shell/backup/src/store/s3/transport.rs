@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use chronik_cli::{Http, first_cause};
+use chronik_client::{Http, first_cause};
 use http::Method;
 use http::header::{CONTENT_LENGTH, ETAG};
 use http_body_util::BodyExt;

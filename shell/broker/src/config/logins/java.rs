@@ -12,14 +12,14 @@ const SECTION: &str = "KafkaServer";
 
 /// See the module.
 pub(super) struct JavaOptions<'a> {
-    options: chronik_cli::JavaOptions,
+    options: chronik_client::JavaOptions,
     world: &'a World<'a>,
     pub(super) allowed_urls: Option<String>,
 }
 
 impl<'a> JavaOptions<'a> {
     pub(super) fn of(world: &'a World<'a>) -> Self {
-        let options = chronik_cli::JavaOptions::of(&|name| {
+        let options = chronik_client::JavaOptions::of(&|name| {
             let found = world.variables.iter().find(|it| it.0 == name);
             found.map(|(_, value)| value.clone())
         });

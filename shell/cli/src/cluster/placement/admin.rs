@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_client::{CliError, Client, Retry, Target, is_transient};
 use chronik_model::{ErrorCode, NodeId};
 use chronik_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -26,10 +27,7 @@ use super::layout::{Layout, Node, Place, Placed};
 use super::plan::Moves;
 use super::progress::Sizes;
 use crate::args::ConfigResource;
-use crate::client::{Client, Target};
 use crate::config::{OPERATION_DELETE, OPERATION_SET, entries, resource_type};
-use crate::error::{CliError, is_transient};
-use crate::retry::Retry;
 
 const CORDON: &str = "cordoned.log.dirs";
 /// A request is tried for this long, or for `--timeout` if that is more.

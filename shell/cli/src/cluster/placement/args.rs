@@ -89,7 +89,7 @@ pub struct Costs {
 #[derive(Debug, Clone, Copy, Args)]
 pub struct Pace {
     /// Bytes per second that a node sends or receives for the moves (500K, 50M, 1G); without it there is no limit.
-    #[arg(long, value_name = "RATE", value_parser = crate::args::parse_rate)]
+    #[arg(long, value_name = "RATE", value_parser = chronik_client::parse_rate)]
     pub(super) throttle: Option<u64>,
     /// Print the moves, and change nothing.
     #[arg(long)]

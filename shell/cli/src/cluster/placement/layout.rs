@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use chronik_client::{CliError, plain};
 use chronik_model::NodeId;
-
-use crate::error::CliError;
-use crate::output::plain;
 
 /// See the module.
 #[derive(Debug, Clone, Default)]

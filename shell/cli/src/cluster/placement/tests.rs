@@ -1,8 +1,9 @@
 //! Plans and their costs.
 
+use chronik_client::parse_rate;
+
 use super::layout::Node;
 use super::*;
-use crate::args::parse_rate;
 
 fn ids(nodes: &[i32]) -> Vec<NodeId> {
     nodes.iter().copied().map(NodeId).collect()

@@ -2,11 +2,12 @@
 
 use std::io::{self, Write};
 
+use chronik_client::plain;
 use chronik_model::calendar;
 use chronik_status::{ClusterStatus, NodeStatus, Verdict, Work};
 use serde_json::json;
 
-use crate::output::{Table, plain};
+use crate::output::Table;
 
 pub(super) fn write(
     status: &ClusterStatus,

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::io;
 
 use chronik_model::ErrorCode;
+use chronik_search::QueryError;
 
 use crate::args::BrokerAddress;
 use crate::connection::REFUSED;
@@ -133,7 +134,7 @@ pub enum CliError {
 
 impl CliError {
     /// None of `addresses` has answered, each for the reason at its place in `reasons`.
-    pub(crate) fn unreachable(addresses: &[BrokerAddress], mut reasons: Vec<String>) -> Self {
+    pub fn unreachable(addresses: &[BrokerAddress], mut reasons: Vec<String>) -> Self {
         let mut refused = addresses.iter().zip(&reasons).filter(|it| it.1 == REFUSED);
         let waits = refused.find_map(|(address, _)| {
             let line = waiting::ask(address)?;
@@ -192,12 +193,12 @@ impl CliError {
     }
 
     /// Whether the reader of our output went away, as `head` does.
-    pub(crate) fn is_broken_pipe(&self) -> bool {
+    pub fn is_broken_pipe(&self) -> bool {
         matches!(self, Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe)
     }
 
     /// The exit status of the process.
-    pub(crate) const fn exit_status(&self) -> u8 {
+    pub const fn exit_status(&self) -> u8 {
         if matches!(self, Self::Usage(_)) {
             2
         } else if matches!(self, Self::No(_)) {
@@ -205,6 +206,12 @@ impl CliError {
         } else {
             1
         }
+    }
+}
+
+impl From<QueryError> for CliError {
+    fn from(error: QueryError) -> Self {
+        Self::Usage(plain(&error.0).into_owned())
     }
 }
 

@@ -13,7 +13,7 @@ use chronik_protocol::messages::{self, BrokerId, MetadataRequest, MetadataRespon
 use chronik_status::ClusterStatus;
 
 use crate::api::Api;
-use crate::args::{BrokerAddress, GlobalArgs};
+use crate::args::BrokerAddress;
 use crate::connection::Connection;
 use crate::error::{CliError, is_transient, is_unknown_topic};
 use crate::login::Login;
@@ -88,12 +88,6 @@ pub struct Partition {
 }
 
 impl Client {
-    /// The client of a command.
-    pub(crate) fn new(globals: &GlobalArgs) -> Result<Self, CliError> {
-        let client = Self::for_brokers(globals.brokers.clone(), globals.request_timeout());
-        Ok(client.with_login(globals.login.load()?))
-    }
-
     /// A client that connects when it is first asked for something.
     #[must_use]
     pub fn for_brokers(bootstrap: Vec<BrokerAddress>, timeout: Duration) -> Self {
@@ -145,7 +139,7 @@ impl Client {
     }
 
     /// The same, for an answer that may take longer or shorter than others.
-    pub(crate) fn call_within<A: Api>(
+    pub fn call_within<A: Api>(
         &mut self,
         target: Target,
         request: &A,
@@ -171,7 +165,7 @@ impl Client {
     }
 
     /// Sends a request that is not answered.
-    pub(crate) fn send<A: Api>(&mut self, target: Target, request: &A) -> Result<(), CliError> {
+    pub fn send<A: Api>(&mut self, target: Target, request: &A) -> Result<(), CliError> {
         let timeout = self.timeout;
         let sent = self.connection(target)?.send(request, timeout);
         if sent.is_err() {
@@ -206,7 +200,7 @@ impl Client {
         let timeout = self.timeout;
         let seed = self.seed()?;
         let address = seed.address().clone();
-        crate::cluster::status::ask(seed, &address, timeout)
+        crate::status::ask_status(seed, &address, timeout)
     }
 
     /// Every topic of the cluster.
@@ -320,7 +314,7 @@ impl Client {
 
     /// Asks whoever answers. The kept connection may lead to a broker that died since: another one
     /// is asked then, so the request must be harmless to repeat.
-    pub(crate) fn ask_any<A: Api>(&mut self, request: &A) -> Result<A::Response, CliError> {
+    pub fn ask_any<A: Api>(&mut self, request: &A) -> Result<A::Response, CliError> {
         let kept = self.seed.is_some();
         match self.call(Target::Any, request) {
             Err(CliError::Lost { .. } | CliError::TimedOut { .. }) if kept => {
@@ -439,7 +433,7 @@ fn no_such_topic(name: &TopicName) -> CliError {
 }
 
 /// The error about a partition beyond the topic's last.
-pub(crate) fn no_such_partition(topic: &Topic, index: PartitionIndex) -> CliError {
+pub fn no_such_partition(topic: &Topic, index: PartitionIndex) -> CliError {
     let (name, count) = (&topic.name, topic.partitions.len());
     CliError::Usage(format!(
         "topic {name} has no partition {}: it has {count}, counted from 0",

@@ -11,10 +11,11 @@ use chronik_search::index::{Answer, Candidates, Question};
 use chronik_search::{Extent, Failure, Health, Logs, Read, Topic};
 
 use crate::api::Api;
+use crate::args::Isolation;
 use crate::client::{Client, IfMissing, Target};
-use crate::consume::{Isolation, aborted_in, fetch_request};
 use crate::error::{CliError, is_transient};
 use crate::offsets::{EARLIEST, LATEST, list_offsets_request};
+use crate::reader::{aborted_in, fetch_request};
 use crate::retry::Retry;
 
 /// How long a search waits for new leaders: a broker's session, and the election of a controller.
@@ -77,7 +78,7 @@ impl<'a> ClusterLogs<'a> {
     }
 
     /// Every topic; their leaders are noted.
-    pub(super) fn learn_topics(&mut self) -> Result<Vec<Topic>, CliError> {
+    pub fn learn_topics(&mut self) -> Result<Vec<Topic>, CliError> {
         let topics = self.client.all_topics()?;
         Ok(topics.into_iter().map(|it| self.learn_topic(it)).collect())
     }

@@ -6,8 +6,8 @@ use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
 use chronik_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use chronik_protocol::messages::{BrokerId, ListOffsetsRequest};
 
+use crate::args::Isolation;
 use crate::client::{Client, IfMissing, Partition, Target, wire_name};
-use crate::consume::Isolation;
 use crate::error::{CliError, is_transient};
 use crate::retry::Retry;
 
@@ -105,11 +105,11 @@ pub fn offsets_at_once(
 
 /// Offsets for a command that needs those of many partitions. The first question about a topic is asked for all of them.
 #[derive(Debug, Default)]
-pub(crate) struct KnownOffsets(BTreeMap<(TopicName, i64), BTreeMap<PartitionIndex, Offset>>);
+pub struct KnownOffsets(BTreeMap<(TopicName, i64), BTreeMap<PartitionIndex, Offset>>);
 
 impl KnownOffsets {
     /// `None` where [`list_offset`] has to find out what is wrong.
-    pub(crate) fn get(
+    pub fn get(
         &mut self,
         client: &mut Client,
         (name, index): (&TopicName, PartitionIndex),

@@ -22,13 +22,13 @@ use chronik_protocol::messages::{
 
 use crate::api::Api;
 use crate::client::{Client, Target, wire_name};
+use crate::coordinator::{assignment, find_coordinator, wire_group};
 use crate::error::{CliError, is_transient};
-use crate::group::{assignment, find_coordinator, wire_group};
 use crate::retry::Retry;
 
 /// A member of a group that reads one topic.
 #[derive(Debug)]
-pub(crate) struct Member {
+pub struct Member {
     group: String,
     topic: TopicName,
     coordinator: Option<NodeId>,
@@ -41,7 +41,7 @@ pub(crate) struct Member {
 
 /// What the coordinator says to a member that is in the group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub enum Standing {
     /// Its partitions are still its own.
     Member,
     /// It has to join again; until then it owns nothing.
@@ -50,7 +50,7 @@ pub(crate) enum Standing {
 
 impl Member {
     /// Nobody yet; [`Member::join`] comes first.
-    pub(crate) fn new(group: &str, topic: &TopicName) -> Self {
+    pub fn new(group: &str, topic: &TopicName) -> Self {
         Self {
             group: group.to_owned(),
             topic: topic.clone(),
@@ -63,7 +63,7 @@ impl Member {
     }
 
     /// Joins, again after a rebalance, and returns the partitions that are this member's now.
-    pub(crate) fn join(&mut self, client: &mut Client) -> Result<Vec<PartitionIndex>, CliError> {
+    pub fn join(&mut self, client: &mut Client) -> Result<Vec<PartitionIndex>, CliError> {
         // A rebalance may be followed by another: each round is bounded, and so is the sum of short ones.
         let mut retry = Retry::within(REBALANCE_TIMEOUT * 4);
         loop {
@@ -167,12 +167,12 @@ impl Member {
     }
 
     /// Whether it is out of the group until it joins again.
-    pub(crate) fn has_to_rejoin(&self) -> bool {
+    pub fn has_to_rejoin(&self) -> bool {
         self.standing == Standing::Rejoin
     }
 
     /// Tells the coordinator that this member lives, when it is time to.
-    pub(crate) fn heartbeat(&mut self, client: &mut Client) -> Result<Standing, CliError> {
+    pub fn heartbeat(&mut self, client: &mut Client) -> Result<Standing, CliError> {
         if self.has_to_rejoin() || Instant::now() < self.next_heartbeat {
             return Ok(self.standing);
         }
@@ -198,7 +198,7 @@ impl Member {
     }
 
     /// The offsets that the group has committed for some partitions of the topic.
-    pub(crate) fn committed(
+    pub fn committed(
         &mut self,
         client: &mut Client,
         partitions: &[PartitionIndex],
@@ -226,7 +226,7 @@ impl Member {
     }
 
     /// Commits offsets of partitions that this member owns.
-    pub(crate) fn commit(
+    pub fn commit(
         &mut self,
         client: &mut Client,
         offsets: &BTreeMap<PartitionIndex, Offset>,
@@ -256,7 +256,7 @@ impl Member {
 
     /// Leaves, so that others need not wait for the session to end. A failure costs them that time
     /// and nothing else.
-    pub(crate) fn leave(&mut self, client: &mut Client) {
+    pub fn leave(&mut self, client: &mut Client) {
         let mut request = LeaveGroupRequest::default();
         request.group_id = wire_group(&self.group);
         request.member_id = self.member_id.clone();

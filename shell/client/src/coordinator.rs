@@ -1,0 +1,75 @@
+//! The way to the coordinator of a group.
+
+use chronik_model::{ErrorCode, NodeId};
+use chronik_protocol::messages::{
+    ConsumerProtocolAssignment, Decodable, FindCoordinatorRequest, GroupId, StrBytes,
+};
+
+use crate::api::Api;
+use crate::client::{Client, Target};
+use crate::error::{CliError, is_transient};
+use crate::retry::Retry;
+
+/// A group's name as the generated structs want it.
+pub fn wire_group(group: &str) -> GroupId {
+    GroupId(StrBytes::from_string(group.to_owned()))
+}
+
+/// The broker that coordinates the group.
+pub(crate) fn find_coordinator(client: &mut Client, group: &str) -> Result<NodeId, CliError> {
+    let mut request = FindCoordinatorRequest::default();
+    request.key = StrBytes::from_string(group.to_owned());
+    let mut retry = Retry::within(client.timeout());
+    loop {
+        let answer = client.ask_any(&request)?;
+        if answer.error_code == ErrorCode::None.code() {
+            return Ok(NodeId(answer.node_id.0));
+        }
+        if !is_transient(answer.error_code) || !retry.again() {
+            let what = format!("find the coordinator of group {group}");
+            let message = answer.error_message.as_deref();
+            return Err(CliError::refused(what, answer.error_code, message));
+        }
+    }
+}
+
+/// Asks the group's coordinator, and again while it is moving or loading; `codes` are those of the
+/// answer.
+pub fn call_coordinator<A: Api>(
+    client: &mut Client,
+    group: &str,
+    request: &A,
+    codes: impl Fn(&A::Response) -> Vec<i16>,
+) -> Result<A::Response, CliError> {
+    let mut retry = Retry::within(client.timeout());
+    loop {
+        let coordinator = find_coordinator(client, group)?;
+        match client.call(Target::Broker(coordinator), request) {
+            Ok(answer) => {
+                let moving = codes(&answer).iter().any(|code| is_transient(*code));
+                if !moving || !retry.again() {
+                    return Ok(answer);
+                }
+            }
+            Err(error) if error.nothing_was_sent() && retry.again() => {}
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// Partitions in the bytes that consumers send each other, two bytes of version first. Bytes that
+/// say nothing to us are somebody else's business.
+pub fn assignment(bytes: &bytes::Bytes) -> Option<Vec<(String, i32)>> {
+    let (version, mut rest) = bytes.split_first_chunk::<2>()?;
+    let newest = 3;
+    let version = i16::from_be_bytes(*version).clamp(0, newest);
+    let decoded = ConsumerProtocolAssignment::decode(&mut rest, version).ok()?;
+    let topics = decoded.assigned_partitions.iter();
+    let partitions = topics.flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(|index| (topic.topic.to_string(), *index))
+    });
+    Some(partitions.collect())
+}

@@ -1,0 +1,48 @@
+//! A Kafka client for any Kafka-compatible cluster. Blocking sockets with deadlines, and no threads.
+//!
+//! It serves the commands, the console, the search port, `backup`, and `chronik-bench` before and after its measurements.
+
+mod api;
+mod args;
+mod client;
+mod connection;
+mod coordinator;
+mod error;
+mod http;
+mod java;
+mod login;
+mod logs;
+mod member;
+mod offsets;
+mod output;
+mod reader;
+mod retry;
+mod status;
+mod stream;
+mod time;
+pub mod waiting;
+
+pub use api::{Api, Versions};
+pub use args::{
+    Acks, BrokerAddress, CompressionArg, Isolation, KeyValue, parse_duration, parse_rate,
+    parse_topic,
+};
+pub use chronik_search::Aborted;
+pub use client::{Client, IfMissing, Partition, Target, Topic, no_such_partition, wire_name};
+pub use connection::{Connection, Opened};
+pub use coordinator::{assignment, call_coordinator, wire_group};
+pub use error::{CliError, is_transient, is_unknown_topic};
+pub use http::{Http, first_cause, system_roots, variable, without_password};
+pub use java::{JavaOptions, NoProperty, Property, read_properties};
+pub use login::{Login, LoginArgs, SaslExchange, SaslStep, TLS_SCRATCH_BYTES, Tls};
+pub use logs::{ClusterLogs, Route};
+pub use member::{Member, Standing};
+pub use offsets::{
+    EARLIEST, KnownOffsets, LATEST, list_offset, list_offset_as, list_offsets_request,
+    offsets_at_once,
+};
+pub use output::{plain, record_json};
+pub use reader::{aborted_in, fetch_request};
+pub use retry::Retry;
+pub use status::ask_status;
+pub use time::now_ms;
