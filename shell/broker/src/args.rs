@@ -10,6 +10,7 @@ use chronik_backup::BackupCommand;
 use chronik_cli::{ClientCommand, GlobalArgs};
 use clap::error::ErrorKind;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap_complete::Shell;
 
 use crate::config::Advertise;
 use crate::dev::DevFlags;
@@ -46,6 +47,11 @@ enum Command {
     /// What `dev` runs for each node, and `backup drill` for its broker.
     #[command(hide = true)]
     DevNode(ServerFlags),
+    /// Print a script that completes commands and options in your shell, such as: source <(chronik completions bash).
+    Completions {
+        /// The shell.
+        shell: Shell,
+    },
     /// Print the version.
     Version,
     #[command(flatten)]
@@ -130,6 +136,8 @@ pub(crate) enum Invocation {
     Client(ClientCommand, GlobalArgs),
     /// Run a command of `backup`.
     Backup(BackupCommand, GlobalArgs),
+    /// Print [`completions`].
+    Completions(Shell),
     /// Print [`VERSION_LINE`] behind the name of the program.
     Version,
 }
@@ -154,6 +162,14 @@ pub(crate) fn is_bare_cargo_run() -> bool {
 pub(crate) fn program() -> String {
     let called = std::env::args_os().next().unwrap_or_default();
     called.display().to_string()
+}
+
+/// The script that completes this program, under the name by which it was called.
+pub(crate) fn completions(shell: Shell) -> Vec<u8> {
+    let (called, mut script) = (program(), Vec::new());
+    let name = called.rsplit('/').next().unwrap_or_default();
+    clap_complete::generate(shell, &mut command(), name, &mut script);
+    script
 }
 
 /// Make a stopped node the only voter, after more than half of the voters are lost for good.
@@ -215,6 +231,7 @@ fn invocation(cli: Cli) -> Result<Invocation, clap::Error> {
         )),
         Command::Dev(flags) => Ok(Invocation::Dev(flags)),
         Command::DevNode(flags) => Ok(Invocation::DevNode(flags)),
+        Command::Completions { shell } => Ok(Invocation::Completions(shell)),
         Command::Version => Ok(Invocation::Version),
         Command::Client(_) | Command::Backup(_) if cli.server != ServerFlags::default() => Err(Cli::command().error(
             ErrorKind::ArgumentConflict,

@@ -60,14 +60,15 @@ fn main() -> ExitCode {
         Invocation::Backup(command, globals) => {
             chronik_backup::run(&command, &globals, dev::throwaway::start)
         }
-        Invocation::Version => {
-            let written = writeln!(std::io::stdout(), "chronik-server {}", args::VERSION_LINE);
-            if written.is_ok() {
-                ExitCode::SUCCESS
-            } else {
-                ExitCode::FAILURE
-            }
-        }
+        Invocation::Completions(shell) => print(&args::completions(shell)),
+        Invocation::Version => print(format!("chronik-server {}\n", args::VERSION_LINE).as_bytes()),
+    }
+}
+
+fn print(text: &[u8]) -> ExitCode {
+    match std::io::stdout().write_all(text) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(_) => ExitCode::FAILURE,
     }
 }
 

@@ -9,11 +9,14 @@ use chronik_client::{
 use chronik_model::{NodeId, Offset, PartitionIndex, TopicName};
 use clap::{Args, Subcommand, ValueEnum};
 
+use crate::acl::AclCommand;
 use crate::cluster::ClusterCommand;
 use crate::config::{ChangeArgs, RevertArgs};
 use crate::consume::ConsumeArgs;
+use crate::quota::QuotaCommand;
 use crate::search::SearchArgs;
 use crate::time::{parse_datetime, parse_iso_duration};
+use crate::user::UserCommand;
 
 /// Options of every client command.
 #[derive(Debug, Clone, Args)]
@@ -87,6 +90,15 @@ pub enum ClientCommand {
     /// Read and change the configuration of topics and brokers.
     #[command(subcommand)]
     Config(ConfigCommand),
+    /// Create, list and delete the users of SCRAM, and set their passwords.
+    #[command(subcommand)]
+    User(UserCommand),
+    /// Create, list and delete ACLs: who may do what.
+    #[command(subcommand)]
+    Acl(AclCommand),
+    /// Set, list and delete the quotas of users, client ids and addresses.
+    #[command(subcommand)]
+    Quota(QuotaCommand),
     /// Look after the nodes of a cluster.
     #[command(subcommand)]
     Cluster(ClusterCommand),

@@ -1,7 +1,6 @@
 //! `config get|set|delete|history|revert`: KIP-133 and KIP-339, and the questions of [`chronik_status::config`].
 
 mod args;
-mod confirm;
 mod dry_run;
 mod history;
 mod words;
@@ -24,6 +23,7 @@ use serde_json::json;
 
 use crate::args::{ConfigCommand, ConfigResource, OutputFormat};
 use crate::output::Table;
+use crate::terminal;
 pub use args::{ChangeArgs, RevertArgs};
 use dry_run::Forecast;
 
@@ -208,7 +208,7 @@ fn alter(
     format: OutputFormat,
     out: &mut dyn Write,
 ) -> Result<(), CliError> {
-    let asks = !manner.yes && format == OutputFormat::Table && confirm::is_typed();
+    let asks = !manner.yes && format == OutputFormat::Table && terminal::is_typed();
     if manner.dry_run || asks {
         send_alteration(
             &alteration.resource,
@@ -220,7 +220,8 @@ fn alter(
             return Ok(forecast.write(format, out)?);
         }
         if forecast.may_lose_records() {
-            confirm::ask(&forecast.lines(), out)?;
+            writeln!(out, "{}", forecast.lines().join("\n"))?;
+            terminal::ask("Deleted records do not come back.", out)?;
         }
     }
     send_alteration(&alteration.resource, &alteration.request(), client)?;

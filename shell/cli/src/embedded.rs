@@ -29,6 +29,9 @@ pub fn run_for_json(words: &[String], client: &mut Client) -> Result<Value, CliE
         ClientCommand::Group(command) => group::run(command, client, format, &mut out),
         ClientCommand::Produce(args) => produce::run(args, client, io::empty(), format, &mut out),
         ClientCommand::Consume(_)
+        | ClientCommand::User(_)
+        | ClientCommand::Acl(_)
+        | ClientCommand::Quota(_)
         | ClientCommand::Search(_)
         | ClientCommand::Cluster(_)
         | ClientCommand::Doctor => Err(CliError::Usage("this command needs a terminal".to_owned())),

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 
 use chronik_client::{CliError, plain};
 use chronik_model::ErrorCode;
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::args::OutputFormat;
@@ -22,6 +23,17 @@ impl Table {
             columns: columns.into(),
             rows: Vec::new(),
         }
+    }
+
+    /// A row for each of these structs, with the fields that the columns name.
+    pub(crate) fn of<T: Serialize>(columns: impl Into<Vec<&'static str>>, rows: &[T]) -> Self {
+        let columns = columns.into();
+        let cells = |row: &T| {
+            let fields = json!(row);
+            columns.iter().map(|name| fields[*name].clone()).collect()
+        };
+        let rows = rows.iter().map(cells).collect();
+        Self { columns, rows }
     }
 
     /// Appends a row with one cell per column.
@@ -142,6 +154,21 @@ impl Outcomes {
             self.failures
                 .push(CliError::refused(format!("{what} {name}"), code, message));
         }
+    }
+
+    /// Notes that one is `done`. A refusal with the code of `excuse` is no failure, and has the result beside that.
+    pub(crate) fn note(
+        &mut self,
+        name: &str,
+        (done, outcome): (&str, Result<(), CliError>),
+        excuse: Option<(ErrorCode, &str)>,
+    ) {
+        let result = match (outcome, excuse) {
+            (Ok(()), _) => done,
+            (Err(error), Some((code, result))) if error.code() == Some(code) => result,
+            (Err(error), _) => return self.failures.push(error),
+        };
+        self.table.push(vec![json!(name), json!(result)]);
     }
 
     /// Prints the successes and fails with the first failure, naming how many there were.

@@ -4,19 +4,9 @@ use std::io::{self, BufWriter, Write};
 use std::process::ExitCode;
 
 use chronik_client::{CliError, Client};
-use clap::{Command, Subcommand};
 
 use crate::args::{ClientCommand, GlobalArgs};
-use crate::{cluster, config, consume, doctor, group, produce, search, topic};
-
-/// The client commands as clap subcommands, for completions and manual pages.
-#[must_use]
-pub fn commands() -> Vec<Command> {
-    ClientCommand::augment_subcommands(Command::new("client"))
-        .get_subcommands()
-        .cloned()
-        .collect()
-}
+use crate::{acl, cluster, config, consume, doctor, group, produce, quota, search, topic, user};
 
 /// Runs a command against the cluster of `globals`: results go to `stdout`, one line about a
 /// failure goes to `stderr`. `produce` without values reads the standard input of the process.
@@ -57,6 +47,9 @@ fn execute(
     match command {
         ClientCommand::Topic(command) => topic::run(command, &mut client, globals.output, out),
         ClientCommand::Config(command) => config::run(command, &mut client, globals.output, out),
+        ClientCommand::User(command) => user::run(command, &mut client, globals.output, out),
+        ClientCommand::Acl(command) => acl::run(command, &mut client, globals.output, out),
+        ClientCommand::Quota(command) => quota::run(command, &mut client, globals.output, out),
         ClientCommand::Cluster(command) => cluster::run(command, &mut client, globals, out),
         ClientCommand::Doctor => doctor::run(globals, client.login(), out),
         ClientCommand::Group(command) => group::run(command, &mut client, globals.output, out),

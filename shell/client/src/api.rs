@@ -4,14 +4,16 @@ use std::fmt;
 
 use chronik_protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, AlterPartitionReassignmentsRequest,
-    AlterPartitionReassignmentsResponse, ApiKey, ApiVersionsRequest, ApiVersionsResponse,
+    AlterPartitionReassignmentsResponse, AlterUserScramCredentialsRequest,
+    AlterUserScramCredentialsResponse, ApiKey, ApiVersionsRequest, ApiVersionsResponse,
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, CreateAclsRequest,
-    CreateAclsResponse, CreateTopicsRequest, CreateTopicsResponse, Decodable, DeleteGroupsRequest,
-    DeleteGroupsResponse, DeleteTopicsRequest, DeleteTopicsResponse, DescribeAclsRequest,
-    DescribeAclsResponse, DescribeClientQuotasRequest, DescribeClientQuotasResponse,
-    DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest,
-    DescribeConfigsResponse, DescribeGroupsRequest, DescribeGroupsResponse, DescribeLogDirsRequest,
-    DescribeLogDirsResponse, DescribeQuorumRequest, DescribeQuorumResponse, ElectLeadersRequest,
+    CreateAclsResponse, CreateTopicsRequest, CreateTopicsResponse, Decodable, DeleteAclsRequest,
+    DeleteAclsResponse, DeleteGroupsRequest, DeleteGroupsResponse, DeleteTopicsRequest,
+    DeleteTopicsResponse, DescribeAclsRequest, DescribeAclsResponse, DescribeClientQuotasRequest,
+    DescribeClientQuotasResponse, DescribeClusterRequest, DescribeClusterResponse,
+    DescribeConfigsRequest, DescribeConfigsResponse, DescribeGroupsRequest, DescribeGroupsResponse,
+    DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeQuorumRequest, DescribeQuorumResponse,
+    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, ElectLeadersRequest,
     ElectLeadersResponse, Encodable, EndTxnRequest, EndTxnResponse, FetchRequest, FetchResponse,
     FindCoordinatorRequest, FindCoordinatorResponse, HeaderVersion, HeartbeatRequest,
     HeartbeatResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
@@ -115,6 +117,9 @@ apis! {
     EndTxnRequest => EndTxnResponse, changes EndTxn 5..=5;
     DescribeAclsRequest => DescribeAclsResponse, reads DescribeAcls 1..=3;
     CreateAclsRequest => CreateAclsResponse, changes CreateAcls 1..=3;
+    DeleteAclsRequest => DeleteAclsResponse, changes DeleteAcls 1..=3;
+    DescribeUserScramCredentialsRequest => DescribeUserScramCredentialsResponse, reads DescribeUserScramCredentials 0..=0;
+    AlterUserScramCredentialsRequest => AlterUserScramCredentialsResponse, changes AlterUserScramCredentials 0..=0;
     DescribeClientQuotasRequest => DescribeClientQuotasResponse, reads DescribeClientQuotas 0..=1;
     AlterClientQuotasRequest => AlterClientQuotasResponse, changes AlterClientQuotas 0..=1;
     DescribeLogDirsRequest => DescribeLogDirsResponse, reads DescribeLogDirs 1..=4;

@@ -166,6 +166,14 @@ impl CliError {
         }
     }
 
+    /// The same refusal with other advice, which begins with ". ".
+    pub(crate) fn advising(mut self, advice: &'static str) -> Self {
+        if let Self::Refused { next, .. } = &mut self {
+            *next = advice.into();
+        }
+        self
+    }
+
     /// The code of a refusal that [`Self::refused`] has made.
     #[must_use]
     pub fn code(&self) -> Option<ErrorCode> {
@@ -313,6 +321,10 @@ const ADVICE: &[(ErrorCode, &str)] = &[
     (
         ErrorCode::ClusterAuthorizationFailed,
         ". Ask for an ACL on the cluster",
+    ),
+    (
+        ErrorCode::SecurityDisabled,
+        ". Set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer on the brokers",
     ),
     (
         ErrorCode::TopicDeletionDisabled,

@@ -2,6 +2,7 @@
 //!
 //! It serves the commands, the console, the search port, `backup`, and `chronik-bench` before and after its measurements.
 
+pub mod admin;
 mod api;
 mod args;
 mod client;

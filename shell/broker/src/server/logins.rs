@@ -1,10 +1,11 @@
 //! Logins at the start: the keys of issuers, the first user, and whether anybody can get in.
 
-use std::io::{BufRead, BufReader, IsTerminal, Read};
+use std::io::IsTerminal;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use chronik_cli::password_in;
 use chronik_node::{Asker, ControllerRequest, LoginRequest, LoginRules, Logins, QuorumInput};
 use chronik_security::sasl::{
     DEFAULT_ITERATIONS, KeySet, Mechanism, ScramCredential, ScramHash, Secret,
@@ -20,7 +21,6 @@ use crate::logins::{issuers, seed};
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// How long a node waits for another one to make the first user.
 const WAIT_FOR_OTHERS: Duration = Duration::from_secs(10);
-const MAX_PASSWORD_BYTES: u64 = 4096;
 
 /// For each listener with SASL, its rules and the keys of its issuer.
 pub(super) type Listeners = Vec<Option<(Arc<LoginRules>, Arc<KeySet>)>>;
@@ -117,11 +117,13 @@ fn has_way_in(config: &ServerConfig, logins: &Logins) -> bool {
 fn first_user(user: &str, file: Option<&Path>) -> Result<ControllerRequest, String> {
     let password = match file {
         Some(path) => std::fs::File::open(path)
-            .and_then(first_line)
+            .and_then(password_in)
             .map_err(|error| format!("--bootstrap-password-file {}: {error}", path.display()))?,
         // A terminal would show it.
         None if std::io::stdin().is_terminal() => String::new(),
-        None => first_line(std::io::stdin()).map_err(|error| format!("standard input: {error}"))?,
+        None => {
+            password_in(std::io::stdin()).map_err(|error| format!("standard input: {error}"))?
+        }
     };
     if password.is_empty() {
         return Err("--bootstrap-user has no password: write it into the first line of --bootstrap-password-file, or pipe it to standard input".to_owned());
@@ -132,16 +134,4 @@ fn first_user(user: &str, file: Option<&Path>) -> Result<ControllerRequest, Stri
     let request =
         LoginRequest::Bootstrap(user.to_owned(), Box::new(credentials), Secret::new(seed()));
     Ok(ControllerRequest::Login(request))
-}
-
-fn first_line(from: impl Read) -> std::io::Result<String> {
-    let mut line = String::new();
-    if BufReader::new(from.take(MAX_PASSWORD_BYTES)).read_line(&mut line)? as u64
-        == MAX_PASSWORD_BYTES
-    {
-        return Err(std::io::Error::other(
-            "the first line is too long for a password",
-        ));
-    }
-    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }

@@ -1,0 +1,94 @@
+//! What a person is asked: whether to go on, and a password.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
+use std::path::Path;
+
+use chronik_client::CliError;
+use rustix::process::{getpgrp, getpid, getsid};
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+
+/// Longer than any answer.
+const MAX_ANSWER_BYTES: u64 = 256;
+const MAX_PASSWORD_BYTES: u64 = 4096;
+
+/// Whether a person has typed this command. A script that runs on a terminal hands that terminal on to its commands, so the
+/// terminal alone does not tell. But only an interactive shell gives each command a process group of its own, and stays the
+/// leader of the session. Under `ssh -t` or `docker exec -t` the command leads the session itself.
+pub(crate) fn is_typed() -> bool {
+    let is_job = getpgrp() == getpid() && getsid(None).is_ok_and(|session| session != getpid());
+    io::stdin().is_terminal() && io::stdout().is_terminal() && is_job
+}
+
+/// Shows the warning and waits for a yes.
+///
+/// # Errors
+/// [`CliError::No`] for any other answer.
+pub(crate) fn ask(warning: &str, out: &mut dyn Write) -> Result<(), CliError> {
+    write!(out, "{warning} Go on? [y/N] ")?;
+    out.flush()?;
+    let mut answer = String::new();
+    let mut input = io::stdin().lock().take(MAX_ANSWER_BYTES);
+    input.read_line(&mut answer).map_err(CliError::Input)?;
+    match answer.trim().to_ascii_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(CliError::No("nothing was changed".to_owned())),
+    }
+}
+
+/// The first line of the file, or else of standard input. A terminal is asked twice, and shows nothing of it.
+///
+/// # Errors
+/// [`CliError::Usage`] if it can not be read, or the two differ.
+pub(crate) fn password(file: Option<&Path>) -> Result<String, CliError> {
+    let (source, read) = match file {
+        Some(path) => (
+            format!("--password-file {}", path.display()),
+            File::open(path).and_then(password_in),
+        ),
+        None if io::stdin().is_terminal() => ("no password was set".to_owned(), typed_password()),
+        None => ("standard input".to_owned(), password_in(io::stdin())),
+    };
+    match read {
+        Ok(password) if password.is_empty() => Err(CliError::Usage(format!(
+            "{source}: the first line is empty. Type the password, pipe it in, or name a --password-file"
+        ))),
+        read => read.map_err(|error| CliError::Usage(format!("{source}: {error}"))),
+    }
+}
+
+/// The first line, without its end and without a byte order mark.
+///
+/// # Errors
+/// It can not be read, is no UTF-8, or has 4,096 bytes or more.
+pub fn password_in(from: impl Read) -> io::Result<String> {
+    let mut line = String::new();
+    if BufReader::new(from.take(MAX_PASSWORD_BYTES)).read_line(&mut line)? as u64
+        == MAX_PASSWORD_BYTES
+    {
+        return Err(io::Error::other(
+            "the first line is too long for a password",
+        ));
+    }
+    Ok(line
+        .trim_start_matches('\u{feff}')
+        .trim_end_matches(['\r', '\n'])
+        .to_owned())
+}
+
+fn typed_password() -> io::Result<String> {
+    let shown = tcgetattr(io::stdin())?;
+    let mut hidden = shown.clone();
+    hidden.local_modes.remove(LocalModes::ECHO);
+    hidden.local_modes.insert(LocalModes::ECHONL);
+    // After Ctrl-C it is the shell that turns the echo on again.
+    tcsetattr(io::stdin(), OptionalActions::Flush, &hidden)?;
+    let ask =
+        |prompt: &str| write!(io::stderr(), "{prompt}: ").and_then(|()| password_in(io::stdin()));
+    let both = ask("Password").and_then(|first| Ok((first, ask("Once more")?)));
+    tcsetattr(io::stdin(), OptionalActions::Now, &shown)?;
+    match both? {
+        (first, second) if first == second => Ok(first),
+        _ => Err(io::Error::other("the two that you typed differ")),
+    }
+}

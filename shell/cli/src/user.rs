@@ -1,0 +1,90 @@
+//! `user create|set-password|list|delete`.
+
+use std::io::Write;
+use std::path::PathBuf;
+
+use chronik_client::admin::users::{self, Salting};
+use chronik_client::{CliError, Client};
+use chronik_model::ErrorCode;
+use clap::{Args, Subcommand};
+
+use crate::args::{OutputFormat, parse_non_empty};
+use crate::output::{Outcomes, Table};
+use crate::terminal;
+
+/// What to do with the users of SCRAM.
+#[derive(Debug, Clone, Subcommand)]
+pub enum UserCommand {
+    /// Create a user. It has no rights until `acl create` gives it some.
+    Create {
+        /// Who, and with which password.
+        #[command(flatten)]
+        args: PasswordArgs,
+        /// Succeed when the user is there already, and leave its password as it is.
+        #[arg(long)]
+        if_not_exists: bool,
+    },
+    /// Give a user a new password, for its next logins.
+    SetPassword(PasswordArgs),
+    /// List the users and their mechanisms.
+    List,
+    /// Delete users. Their ACLs, quotas and open connections stay.
+    Delete {
+        /// Users to delete.
+        #[arg(required = true, value_name = "USER")]
+        users: Vec<String>,
+        /// Succeed when a user is not there.
+        #[arg(long)]
+        if_exists: bool,
+    },
+}
+
+/// A user and its new password.
+#[derive(Debug, Clone, Args)]
+pub struct PasswordArgs {
+    /// The name that it logs in with, such as ann.
+    #[arg(value_parser = parse_non_empty)]
+    user: String,
+    /// File whose first line is the password [default: standard input; a terminal is asked].
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    #[command(flatten)]
+    salting: Salting,
+}
+
+/// Runs a `user` command.
+pub(crate) fn run(
+    command: &UserCommand,
+    client: &mut Client,
+    format: OutputFormat,
+    out: &mut dyn Write,
+) -> Result<(), CliError> {
+    let mut outcomes = Outcomes::new("user");
+    match command {
+        UserCommand::Create {
+            args,
+            if_not_exists,
+        } => {
+            let password = terminal::password(args.password_file.as_deref())?;
+            let outcome = users::create(client, &args.user, &password, &args.salting);
+            let excuse = if_not_exists.then_some((ErrorCode::DuplicateResource, "exists already"));
+            outcomes.note(&args.user, ("created", outcome), excuse);
+        }
+        UserCommand::SetPassword(args) => {
+            let password = terminal::password(args.password_file.as_deref())?;
+            let outcome = users::set_password(client, &args.user, &password, &args.salting);
+            outcomes.note(&args.user, ("password set", outcome), None);
+        }
+        UserCommand::List => {
+            let table = Table::of(["user", "mechanism", "iterations"], &users::list(client)?);
+            return Ok(table.write(format, out)?);
+        }
+        UserCommand::Delete { users, if_exists } => {
+            let excuse = if_exists.then_some((ErrorCode::ResourceNotFound, "was not there"));
+            for user in users {
+                outcomes.note(user, ("deleted", users::delete(client, user)), excuse);
+            }
+        }
+    }
+    outcomes.finish(format, out)
+}

@@ -1,0 +1,47 @@
+//! Administrative calls. They take and return plain structs, whose fields are the keys of the JSON that commands and console show.
+
+pub mod acls;
+pub mod quotas;
+pub mod users;
+pub mod words;
+
+use chronik_model::ErrorCode;
+use chronik_protocol::messages::StrBytes;
+
+use crate::api::Api;
+use crate::client::{Client, Target};
+use crate::error::{CliError, is_transient};
+use crate::retry::Retry;
+
+/// An error code of an answer, and the broker's words about it.
+type Verdict = (i16, Option<StrBytes>);
+
+/// Asks any broker, and again while the controller is moving. The first error among the `verdicts` of the answer is a
+/// refusal to do `what`. All requests take one connection, so a user may change its own login in several steps.
+fn settle<A: Api>(
+    client: &mut Client,
+    what: &str,
+    request: &A,
+    verdicts: impl Fn(&A::Response) -> Vec<Verdict>,
+) -> Result<A::Response, CliError> {
+    let mut retry = Retry::within(client.timeout());
+    loop {
+        let answer = client.call(Target::Any, request)?;
+        let mut all = verdicts(&answer).into_iter();
+        let Some((code, message)) = all.find(|it| it.0 != ErrorCode::None.code()) else {
+            return Ok(answer);
+        };
+        if !is_transient(code) || !retry.again() {
+            return Err(CliError::refused(what, code, message.as_deref()));
+        }
+    }
+}
+
+/// The refusal to do `what` to something that is not there.
+fn not_found(what: &str, why: &str, next: &'static str) -> CliError {
+    CliError::refused(what, ErrorCode::ResourceNotFound.code(), Some(why)).advising(next)
+}
+
+fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}

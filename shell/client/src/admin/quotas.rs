@@ -1,0 +1,201 @@
+//! Quotas of users, client ids and addresses (KIP-546).
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use chronik_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use chronik_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+use chronik_security::quotas::{EntityType, Key, Name};
+use serde::Serialize;
+use serde_json::Number;
+
+use super::{not_found, settle, text};
+use crate::args::{KeyValue, parse_rate};
+use crate::client::Client;
+use crate::error::CliError;
+use crate::output::plain;
+
+/// Whose quota: a name for `user`, for `client-id`, for both, or for `ip`. `None` is the default of its type.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Entity(pub BTreeMap<String, Option<String>>);
+
+/// One limit of one entity.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Quota {
+    /// Whose.
+    pub entity: Entity,
+    /// Such as `producer_byte_rate`.
+    pub key: String,
+    /// Per second and broker.
+    pub value: Number,
+}
+
+/// The quotas of the entities that have all parts of `wanted`, by entity and key.
+///
+/// # Errors
+/// Those of [`Client::call`], and [`CliError::Refused`] without DescribeConfigs on the cluster.
+pub fn list(client: &mut Client, wanted: &Entity) -> Result<Vec<Quota>, CliError> {
+    let request = DescribeClientQuotasRequest::default();
+    let answer = settle(client, "list the quotas", &request, |it| {
+        vec![(it.error_code, it.error_message.clone())]
+    })?;
+    let (wanted, mut found) = (wanted.canonical(), Vec::new());
+    for entry in answer.entries.into_iter().flatten() {
+        let parts = entry.entity.iter().map(|it| {
+            (
+                it.entity_type.to_string(),
+                it.entity_name.as_ref().map(ToString::to_string),
+            )
+        });
+        let entity = Entity(parts.collect());
+        let known = entity.canonical();
+        if wanted
+            .0
+            .iter()
+            .all(|(kind, name)| known.0.get(kind) == Some(name))
+        {
+            let values = entry.values.iter();
+            found.extend(values.filter_map(|it| entity.quota(&it.key, it.value)));
+        }
+    }
+    found.sort_by(|a, b| (&a.entity, &a.key).cmp(&(&b.entity, &b.key)));
+    Ok(found)
+}
+
+/// Sets all these values or none, and returns them. Rates of bytes may end in K, M or G.
+///
+/// # Errors
+/// Those of [`Client::call`]; [`CliError::Usage`] for an empty entity or a value that is no number; [`CliError::Refused`]
+/// for a wrong key, or without AlterConfigs on the cluster.
+pub fn set(
+    client: &mut Client,
+    entity: &Entity,
+    values: &[KeyValue],
+) -> Result<Vec<Quota>, CliError> {
+    entity.check()?;
+    let (mut quotas, mut changes) = (Vec::new(), Vec::new());
+    for KeyValue { key, value } in values {
+        let is_bytes = [Key::ProducerByteRate, Key::ConsumerByteRate]
+            .iter()
+            .any(|it| it.name() == key);
+        let number = match is_bytes {
+            true => parse_rate(value).map(|bytes| bytes as f64),
+            false => (value
+                .parse::<f64>()
+                .ok()
+                .filter(|it| it.is_finite() && *it > 0.0))
+            .ok_or_else(|| "expected a number above zero".to_owned()),
+        };
+        let number = number
+            .map_err(|why| CliError::Usage(format!("{}={}: {why}", plain(key), plain(value))))?;
+        quotas.extend(entity.quota(key, number));
+        changes.push(OpData::default().with_key(text(key)).with_value(number));
+    }
+    alter(
+        client,
+        &format!("set the quotas of {entity}"),
+        entity,
+        changes,
+    )?;
+    Ok(quotas)
+}
+
+/// Removes these keys of exactly this entity, or without keys all of them. Returns what they were.
+///
+/// # Errors
+/// Those of [`list`] and [`set`]; [`CliError::Usage`] for a key that no quota has; `RESOURCE_NOT_FOUND` if none of them is set.
+pub fn delete(
+    client: &mut Client,
+    entity: &Entity,
+    keys: &[String],
+) -> Result<Vec<Quota>, CliError> {
+    entity.check()?;
+    let known = Key::ALL.map(Key::name);
+    if let Some(wrong) = keys.iter().find(|it| !known.contains(&it.as_str())) {
+        let (wrong, known) = (plain(wrong), known.join(", "));
+        return Err(CliError::Usage(format!(
+            "there is no quota {wrong}; there are: {known}"
+        )));
+    }
+    let what = format!("delete the quotas of {entity}");
+    let mut old = list(client, entity)?;
+    old.retain(|it| {
+        it.entity.0.len() == entity.0.len() && (keys.is_empty() || keys.contains(&it.key))
+    });
+    let Some(first) = old.first() else {
+        return Err(not_found(
+            &what,
+            "none is set",
+            ". See those that are with: quota list",
+        ));
+    };
+    let changes = old
+        .iter()
+        .map(|it| OpData::default().with_key(text(&it.key)).with_remove(true));
+    alter(client, &what, &first.entity, changes.collect())?;
+    Ok(old)
+}
+
+fn alter(
+    client: &mut Client,
+    what: &str,
+    entity: &Entity,
+    changes: Vec<OpData>,
+) -> Result<(), CliError> {
+    let parts = entity.0.iter().map(|(kind, name)| {
+        EntityData::default()
+            .with_entity_type(text(kind))
+            .with_entity_name(name.as_deref().map(text))
+    });
+    let entry = EntryData::default()
+        .with_entity(parts.collect())
+        .with_ops(changes);
+    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
+    let answer = settle(client, what, &request, |answer| {
+        let entries = answer.entries.iter();
+        entries
+            .map(|it| (it.error_code, it.error_message.clone()))
+            .collect()
+    });
+    answer.map(drop)
+}
+
+impl Entity {
+    fn check(&self) -> Result<(), CliError> {
+        if self.0.is_empty() {
+            let why = "say whose quota it is, such as --user, --client-id or --ip";
+            return Err(CliError::Usage(why.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// With the usual spelling of an address.
+    fn canonical(&self) -> Self {
+        let mut parts = self.0.clone();
+        if let Some(ip) = parts.get_mut(EntityType::Ip.name()) {
+            let name = Name::new(EntityType::Ip, ip.as_deref());
+            *ip = name.as_str().map(str::to_owned);
+        }
+        Self(parts)
+    }
+
+    /// A whole number gets no decimal point. `None` for a value that is not finite.
+    fn quota(&self, key: &str, value: f64) -> Option<Quota> {
+        Some(Quota {
+            entity: self.clone(),
+            key: key.to_owned(),
+            value: value.to_string().parse().ok()?,
+        })
+    }
+}
+
+/// As `user=ann,client-id=<default>`.
+impl fmt::Display for Entity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let part = |(kind, name): (&String, &Option<String>)| {
+            format!("{kind}={}", name.as_deref().unwrap_or("<default>"))
+        };
+        let parts: Vec<_> = self.0.iter().rev().map(part).collect();
+        f.write_str(&plain(&parts.join(",")))
+    }
+}

@@ -1,0 +1,232 @@
+//! Users of SCRAM (KIP-554). A password is salted here, and is never sent.
+
+use std::num::NonZeroU32;
+
+use bytes::Bytes;
+use chronik_model::ErrorCode;
+use chronik_protocol::messages::alter_user_scram_credentials_request::{
+    ScramCredentialDeletion, ScramCredentialUpsertion,
+};
+use chronik_protocol::messages::{
+    AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
+};
+use chronik_security::sasl::{
+    DEFAULT_ITERATIONS, ITERATIONS, Mechanism, ScramCredential, ScramHash,
+};
+use clap::Args;
+use ring::{digest, pbkdf2};
+use serde::Serialize;
+
+use super::words::{Word, Words};
+use super::{not_found, settle, text};
+use crate::client::Client;
+use crate::error::CliError;
+use crate::output::plain;
+
+/// Kafka's `ScramMechanism`.
+pub const MECHANISMS: Words = Words {
+    first: ScramHash::Sha256.code(),
+    names: &[
+        Mechanism::Scram(ScramHash::Sha256).name(),
+        Mechanism::Scram(ScramHash::Sha512).name(),
+    ],
+};
+
+/// One way for a user to log in.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Credential {
+    /// The name, without `User:`.
+    pub user: String,
+    /// One of [`MECHANISMS`].
+    pub mechanism: Word,
+    /// Rounds of PBKDF2.
+    pub iterations: u32,
+}
+
+/// How a password is stored.
+#[derive(Debug, Clone, Default, Args)]
+pub struct Salting {
+    /// Let the user log in by this mechanism only, repeatable; without it a new user gets both, and another keeps its own.
+    #[arg(long, value_parser = MECHANISMS)]
+    pub mechanism: Vec<Word>,
+    /// Rounds of hashing, from 4096 to 16384; without it a new user gets 8192, and another keeps its own.
+    #[arg(long, value_name = "COUNT")]
+    pub iterations: Option<u32>,
+}
+
+/// The credentials of all users, by name.
+///
+/// # Errors
+/// Those of [`Client::call`], and [`CliError::Refused`] without Describe on the cluster.
+pub fn list(client: &mut Client) -> Result<Vec<Credential>, CliError> {
+    let request = DescribeUserScramCredentialsRequest::default().with_users(None);
+    let answer = settle(client, "list the users", &request, |it| {
+        vec![(it.error_code, it.error_message.clone())]
+    })?;
+    let all = answer.results.iter().flat_map(|result| {
+        result.credential_infos.iter().map(|it| Credential {
+            user: result.user.to_string(),
+            mechanism: MECHANISMS.name(it.mechanism),
+            iterations: it.iterations.unsigned_abs(),
+        })
+    });
+    let mut all: Vec<_> = all.collect();
+    all.sort();
+    Ok(all)
+}
+
+/// Makes a new user.
+///
+/// # Errors
+/// As [`set_password`], but `DUPLICATE_RESOURCE` for a user that exists.
+pub fn create(
+    client: &mut Client,
+    user: &str,
+    password: &str,
+    salting: &Salting,
+) -> Result<(), CliError> {
+    let what = format!("create user {}", plain(user));
+    if !credentials_of(client, user)?.is_empty() {
+        let code = ErrorCode::DuplicateResource.code();
+        let error = CliError::refused(what, code, Some("it exists already"));
+        return Err(error.advising(". Change its password with: user set-password"));
+    }
+    store(client, &what, (user, password), salting, &[])
+}
+
+/// Gives a user a new password. The old one is valid under no mechanism afterwards.
+///
+/// # Errors
+/// Those of [`Client::call`]; [`CliError::Usage`] for an empty password or wrong iterations; [`CliError::Refused`] without
+/// Alter on the cluster, and with `RESOURCE_NOT_FOUND`. A request changes one mechanism: the error names the first that failed.
+pub fn set_password(
+    client: &mut Client,
+    user: &str,
+    password: &str,
+    salting: &Salting,
+) -> Result<(), CliError> {
+    let what = format!("set the password of user {}", plain(user));
+    let old = existing(client, &what, user)?;
+    store(client, &what, (user, password), salting, &old)
+}
+
+/// Removes all credentials of a user. Its ACLs and quotas stay.
+///
+/// # Errors
+/// Those of [`Client::call`]; [`CliError::Refused`] without Alter on the cluster, and with `RESOURCE_NOT_FOUND`.
+pub fn delete(client: &mut Client, user: &str) -> Result<(), CliError> {
+    let what = format!("delete user {}", plain(user));
+    let old = existing(client, &what, user)?;
+    old.iter().try_for_each(|it| remove(client, &what, it))
+}
+
+fn credentials_of(client: &mut Client, user: &str) -> Result<Vec<Credential>, CliError> {
+    let all = list(client)?.into_iter();
+    Ok(all.filter(|it| it.user == user).collect())
+}
+
+fn existing(client: &mut Client, what: &str, user: &str) -> Result<Vec<Credential>, CliError> {
+    let found = credentials_of(client, user)?;
+    if found.is_empty() {
+        let next = ". See the users of SCRAM with: user list";
+        return Err(not_found(what, "there is no such user", next));
+    }
+    Ok(found)
+}
+
+fn store(
+    client: &mut Client,
+    what: &str,
+    (user, password): (&str, &str),
+    salting: &Salting,
+    old: &[Credential],
+) -> Result<(), CliError> {
+    if password.is_empty() {
+        return Err(CliError::Usage("the password is empty".to_owned()));
+    }
+    if salting
+        .iterations
+        .is_some_and(|it| !ITERATIONS.contains(&it))
+    {
+        let (least, most) = ITERATIONS.into_inner();
+        return Err(CliError::Usage(format!(
+            "iterations must be from {least} to {most}"
+        )));
+    }
+    let mut stored = Vec::new();
+    for hash in ScramHash::ALL {
+        let mechanism = MECHANISMS.name(hash.code());
+        let before = old.iter().find(|it| it.mechanism == mechanism);
+        let is_wanted = match salting.mechanism.is_empty() {
+            true => old.is_empty() || before.is_some(),
+            false => salting.mechanism.contains(&mechanism),
+        };
+        if is_wanted {
+            let kept = before
+                .map(|it| it.iterations)
+                .filter(|it| ITERATIONS.contains(it));
+            let iterations = salting.iterations.or(kept).unwrap_or(DEFAULT_ITERATIONS);
+            let new = salted(hash, password, iterations)?.with_name(text(user));
+            let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![new]);
+            alter(client, &format!("{what} for {mechanism}"), &request)?;
+            stored.push(mechanism);
+        }
+    }
+    let mut others = old.iter().filter(|it| !stored.contains(&it.mechanism));
+    others.try_for_each(|it| remove(client, what, it))
+}
+
+fn salted(
+    hash: ScramHash,
+    password: &str,
+    iterations: u32,
+) -> Result<ScramCredentialUpsertion, CliError> {
+    let mut random = [0; 32];
+    getrandom::fill(&mut random).map_err(|error| CliError::Refused {
+        what: "make a salt".to_owned(),
+        why: error.to_string(),
+        next: "".into(),
+    })?;
+    // A salt of another form than the server's own would tell a stranger that this user exists.
+    let salt = ScramCredential::of_password(hash, &[], &random, 1).salt;
+    let (algorithm, length) = match hash {
+        ScramHash::Sha256 => (pbkdf2::PBKDF2_HMAC_SHA256, digest::SHA256_OUTPUT_LEN),
+        ScramHash::Sha512 => (pbkdf2::PBKDF2_HMAC_SHA512, digest::SHA512_OUTPUT_LEN),
+    };
+    let rounds = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
+    let mut salted = vec![0; length];
+    pbkdf2::derive(
+        algorithm,
+        rounds,
+        salt.expose(),
+        password.as_bytes(),
+        &mut salted,
+    );
+    Ok(ScramCredentialUpsertion::default()
+        .with_mechanism(hash.code())
+        .with_iterations(iterations.cast_signed())
+        .with_salt(Bytes::copy_from_slice(salt.expose()))
+        .with_salted_password(salted.into()))
+}
+
+fn remove(client: &mut Client, what: &str, old: &Credential) -> Result<(), CliError> {
+    let deletion = ScramCredentialDeletion::default()
+        .with_name(text(&old.user))
+        .with_mechanism(MECHANISMS.code(old.mechanism));
+    let request = AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]);
+    alter(client, &format!("{what} for {}", old.mechanism), &request)
+}
+
+fn alter(
+    client: &mut Client,
+    what: &str,
+    request: &AlterUserScramCredentialsRequest,
+) -> Result<(), CliError> {
+    let answer = settle(client, what, request, |answer| {
+        let results = answer.results.iter();
+        results
+            .map(|it| (it.error_code, it.error_message.clone()))
+            .collect()
+    });
+    answer.map(drop)
+}
