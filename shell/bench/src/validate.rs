@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use chronik_client::{
-    Acks, CliError, Client, EARLIEST, LATEST, Target, fetch_request, list_offset,
+    Acks, CliError, Client, EARLIEST, Fetched, Isolation, LATEST, Reader, Target, is_transient,
+    list_offset,
 };
 use chronik_model::batch::{BatchError, BatchView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
-use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
-use chronik_protocol::messages::FetchResponse;
+use chronik_model::{Offset, PartitionIndex, TopicName};
 use serde::Serialize;
 
 use crate::args::Plan;
@@ -213,9 +213,15 @@ impl<'a> ReadBack<'a> {
         let topic = &self.plan.args.topic;
         for &(index, next) in &self.positions {
             let leader = client.leader(topic, index)?;
-            let request = fetch_request(topic, [(index, next)], 1, Duration::ZERO);
-            let code = error_of(&client.call(Target::Broker(leader), &request)?);
-            if chronik_client::is_transient(code) {
+            let reader = Reader {
+                max_bytes: 1,
+                wait: Duration::ZERO,
+                ..READER
+            };
+            let fetched = reader.read(client, Target::Broker(leader), topic, (index, next))?;
+            if let Some(Fetched::Refused(code)) = fetched
+                && is_transient(code)
+            {
                 let what = format!("confirm the end of {topic} [{}]", index.0);
                 return Err(CliError::refused(what, code, None).into());
             }
@@ -243,12 +249,6 @@ impl<'a> ReadBack<'a> {
     }
 }
 
-/// The error code of the one partition.
-fn error_of(answer: &FetchResponse) -> i16 {
-    let partition = answer.responses.iter().flat_map(|t| &t.partitions).next();
-    partition.map_or(answer.error_code, |partition| partition.error_code)
-}
-
 struct PartitionReader<'a> {
     interrupt: &'a AtomicBool,
     client: &'a mut Client,
@@ -268,11 +268,21 @@ impl PartitionReader<'_> {
                 return Err(Failure::Interrupted);
             }
             let leader = self.client.leader(self.topic, self.index)?;
-            let request = fetch_request(self.topic, [(self.index, self.next)], FETCH_BYTES, WAIT);
-            let answer = self.client.call(Target::Broker(leader), &request);
             let before = self.next;
-            match answer {
-                Ok(answer) => self.take(&answer, ledger)?,
+            match READER.read(
+                self.client,
+                Target::Broker(leader),
+                self.topic,
+                (self.index, before),
+            ) {
+                Ok(Some(Fetched::Batches { bytes, .. })) => self.take(&bytes, ledger)?,
+                Ok(Some(Fetched::OutOfRange)) => self.skip_deleted()?,
+                Ok(Some(Fetched::Refused(code))) if !is_transient(code) => {
+                    let what = format!("read {} [{}] back", self.topic, self.index.0);
+                    return Err(CliError::refused(what, code, None).into());
+                }
+                Ok(Some(Fetched::Refused(_))) => self.wait_for_another_leader(),
+                Ok(None) => {}
                 Err(error) if error.is_nobody() => self.wait_for_another_leader(),
                 Err(error) => return Err(error.into()),
             }
@@ -294,23 +304,8 @@ impl PartitionReader<'_> {
         std::thread::sleep(PAUSE);
     }
 
-    fn take(&mut self, answer: &FetchResponse, ledger: &mut Ledger) -> Result<(), Failure> {
-        let partition = answer.responses.iter().flat_map(|t| &t.partitions).next();
-        let code = error_of(answer);
-        match ErrorCode::from_code(code) {
-            Some(ErrorCode::None) => {}
-            Some(ErrorCode::OffsetOutOfRange) => return self.skip_deleted(),
-            Some(code) if chronik_client::is_transient(code.code()) => {
-                self.wait_for_another_leader();
-                return Ok(());
-            }
-            Some(_) | None => {
-                let what = format!("read {} [{}] back", self.topic, self.index.0);
-                return Err(CliError::refused(what, code, None).into());
-            }
-        }
-        let bytes = partition.and_then(|partition| partition.records.as_deref());
-        for batch in batches(bytes.unwrap_or_default()) {
+    fn take(&mut self, bytes: &[u8], ledger: &mut Ledger) -> Result<(), Failure> {
+        for batch in batches(bytes) {
             let next = batch.and_then(|batch| self.take_batch(&batch, ledger));
             self.next = next.map_err(|error| self.unreadable(&error))?;
         }
@@ -354,8 +349,11 @@ impl PartitionReader<'_> {
 
 /// Lost records that are named.
 const NAMED: usize = 5;
-const FETCH_BYTES: i32 = 8 << 20;
-const WAIT: Duration = Duration::from_millis(500);
+const READER: Reader = Reader {
+    isolation: Isolation::ReadUncommitted,
+    max_bytes: 8 << 20,
+    wait: Duration::from_millis(500),
+};
 const PAUSE: Duration = Duration::from_millis(50);
 /// Between two looks for new records.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);

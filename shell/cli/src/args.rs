@@ -3,8 +3,12 @@
 use std::str::FromStr;
 use std::time::Duration;
 
+use chronik_client::admin::configs::ConfigResource;
+use chronik_client::admin::groups::{ResetTo, TopicSelection};
+use chronik_client::admin::topics::NewTopic;
 use chronik_client::{
-    Acks, BrokerAddress, CompressionArg, KeyValue, LoginArgs, parse_duration, parse_topic,
+    Acks, BrokerAddress, CompressionArg, KeyValue, LoginArgs, parse_duration, parse_node,
+    parse_offset, parse_partition, parse_topic,
 };
 use chronik_model::{NodeId, Offset, PartitionIndex, TopicName};
 use clap::{Args, Subcommand, ValueEnum};
@@ -133,15 +137,9 @@ pub struct TopicCreateArgs {
     /// Topics to create.
     #[arg(required = true, value_name = "TOPIC", value_parser = parse_topic)]
     pub topics: Vec<TopicName>,
-    /// Number of partitions; without it the broker's num.partitions.
-    #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
-    pub partitions: Option<i32>,
-    /// Replicas of each partition; without it the broker's default.replication.factor.
-    #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
-    pub replicas: Option<i16>,
-    /// Configuration of the topics, repeatable.
-    #[arg(short, long, value_name = "KEY=VALUE")]
-    pub config: Vec<KeyValue>,
+    /// What they are like.
+    #[command(flatten)]
+    pub new: NewTopic,
     /// Succeed when a topic is there already.
     #[arg(long)]
     pub if_not_exists: bool,
@@ -326,48 +324,6 @@ impl GroupResetArgs {
     }
 }
 
-/// Where a group goes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ResetTo {
-    /// The log start offset.
-    Earliest,
-    /// The high watermark.
-    Latest,
-    /// This offset.
-    Offset(Offset),
-    /// So many records from where it is.
-    Shift(i64),
-    /// The first record at or after this time, in ms.
-    Time(i64),
-    /// The first record that was made at most so many ms ago.
-    Age(i64),
-}
-
-/// A topic, or some of its partitions.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TopicSelection {
-    /// The topic.
-    pub topic: TopicName,
-    /// Its partitions; empty for all.
-    pub partitions: Vec<PartitionIndex>,
-}
-
-impl FromStr for TopicSelection {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let (topic, partitions) = match text.split_once(':') {
-            None => (text, Vec::new()),
-            Some((topic, list)) => {
-                let partitions = list.split(',').map(parse_partition);
-                (topic, partitions.collect::<Result<_, _>>()?)
-            }
-        };
-        let topic = parse_topic(topic)?;
-        Ok(Self { topic, partitions })
-    }
-}
-
 /// What to do with configuration.
 #[derive(Debug, Clone, Subcommand)]
 pub enum ConfigCommand {
@@ -446,41 +402,6 @@ impl ResourceArgs {
             (None, None, Some(group)) => ConfigResource::Group(group.clone()),
             (None, None, None) => ConfigResource::BrokerDefault,
         }
-    }
-}
-
-/// Something that has configuration.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ConfigResource {
-    /// A topic.
-    Topic(TopicName),
-    /// One broker.
-    Broker(NodeId),
-    /// A group of the consumer protocol (KIP-848).
-    Group(String),
-    /// What brokers without a value of their own use (KIP-226).
-    BrokerDefault,
-}
-
-pub(crate) fn parse_partition(text: &str) -> Result<PartitionIndex, String> {
-    parse_from_zero(text).map(PartitionIndex)
-}
-
-pub(crate) fn parse_node(text: &str) -> Result<NodeId, String> {
-    parse_from_zero(text).map(NodeId)
-}
-
-fn parse_from_zero(text: &str) -> Result<i32, String> {
-    match text.parse() {
-        Ok(number) if number >= 0 => Ok(number),
-        Ok(_) | Err(_) => Err("expected a number from 0".to_owned()),
-    }
-}
-
-fn parse_offset(text: &str) -> Result<Offset, String> {
-    match text.parse() {
-        Ok(offset) if offset >= 0 => Ok(Offset(offset)),
-        Ok(_) | Err(_) => Err("expected a number from 0".to_owned()),
     }
 }
 

@@ -75,7 +75,7 @@ fn topics_are_created_as_asked() {
         [TopicName::new("a").unwrap(), TopicName::new("b").unwrap()]
     );
     assert_eq!(
-        (args.partitions, args.replicas, args.if_not_exists),
+        (args.new.partitions, args.new.replicas, args.if_not_exists),
         (Some(3), Some(2), true)
     );
     let key_value = |key: &str, value: &str| KeyValue {
@@ -83,7 +83,7 @@ fn topics_are_created_as_asked() {
         value: value.into(),
     };
     assert_eq!(
-        args.config,
+        args.new.config,
         [key_value("retention.ms", "1"), key_value("x", "=y")]
     );
 }

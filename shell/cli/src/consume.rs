@@ -7,14 +7,12 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use chronik_client::{
-    CliError, Client, EARLIEST, IfMissing, LATEST, Member, Retry, Standing, Target, aborted_in,
-    fetch_request, is_transient, list_offset_as, no_such_partition,
+    CliError, Client, EARLIEST, Fetched, IfMissing, LATEST, Member, Reader, Retry, Standing,
+    Target, is_transient, list_offset_as, no_such_partition,
 };
 use chronik_model::batch::{BatchError, BatchView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
-use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
-use chronik_protocol::messages::FetchRequest;
-use chronik_protocol::messages::fetch_response::PartitionData;
+use chronik_model::{NodeId, Offset, PartitionIndex, TopicName};
 use chronik_search::Aborted;
 
 use crate::args::{GlobalArgs, OutputFormat, RecordFormat, StartOffset};
@@ -283,11 +281,14 @@ impl Consumer<'_> {
 
     /// Asks every leader once; whether records came.
     fn read_round(&mut self, wait: Duration) -> Result<bool, CliError> {
-        let mut by_leader: BTreeMap<NodeId, Vec<PartitionIndex>> = BTreeMap::new();
+        let mut by_leader: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
         let unfinished = self.positions.iter().filter(|(_, it)| !it.is_at_end());
-        for (index, _) in unfinished {
+        for (index, position) in unfinished {
             let leader = self.client.leader(&self.args.topic, *index)?;
-            by_leader.entry(leader).or_default().push(*index);
+            by_leader
+                .entry(leader)
+                .or_default()
+                .push((*index, position.next));
         }
         if by_leader.is_empty() {
             // A member without partitions waits for its share.
@@ -295,20 +296,21 @@ impl Consumer<'_> {
         }
         // The leaders are asked one after the other, so that each may wait its share only.
         let leaders = u32::try_from(by_leader.len()).unwrap_or(u32::MAX).max(1);
+        let reader = Reader {
+            isolation: self.args.isolation_level,
+            max_bytes: PARTITION_MAX_BYTES,
+            wait: wait / leaders,
+        };
         let mut found = false;
-        for (leader, indexes) in by_leader {
-            let request = self.fetch_request(&indexes, wait / leaders);
-            match self.client.call(Target::Broker(leader), &request) {
-                Ok(answer) => {
-                    if answer.error_code != ErrorCode::None.code() {
-                        self.try_again(&indexes, answer.error_code)?;
-                    }
-                    for partition in answer.responses.iter().flat_map(|topic| &topic.partitions) {
-                        found |= self.take(partition)?;
+        for (leader, from) in by_leader {
+            match reader.read_all(self.client, Target::Broker(leader), &self.args.topic, &from) {
+                Ok(answers) => {
+                    for (index, fetched) in answers {
+                        found |= self.take(index, fetched)?;
                     }
                 }
-                // Reading twice does no harm: any broken connection may be tried again.
-                Err(CliError::Connect { .. } | CliError::Lost { .. }) if self.pause(&indexes) => {}
+                // Reading twice does no harm: any broken connection may be tried again. The first partition stands for all.
+                Err(CliError::Connect { .. } | CliError::Lost { .. }) if self.pause(from[0].0) => {}
                 Err(error) => return Err(error),
             }
             if self.is_interrupted() {
@@ -328,30 +330,20 @@ impl Consumer<'_> {
         )
     }
 
-    fn fetch_request(&self, indexes: &[PartitionIndex], wait: Duration) -> FetchRequest {
-        let from = |index: &PartitionIndex| Some((*index, self.positions.get(index)?.next));
-        let from = indexes.iter().filter_map(from);
-        fetch_request(&self.args.topic, from, PARTITION_MAX_BYTES, wait)
-            .with_isolation_level(self.args.isolation_level.code())
-    }
-
     /// Prints what a partition sent and moves its position; whether there were records.
-    fn take(&mut self, data: &PartitionData) -> Result<bool, CliError> {
-        let index = PartitionIndex(data.partition_index);
+    fn take(&mut self, index: PartitionIndex, fetched: Fetched) -> Result<bool, CliError> {
         let Some(mut position) = self.positions.get(&index).copied() else {
             return Ok(false);
         };
-        if data.error_code == ErrorCode::OffsetOutOfRange.code() {
-            return self.out_of_range(index, position).map(|()| false);
-        }
-        if data.error_code != ErrorCode::None.code() {
-            return self.try_again(&[index], data.error_code).map(|()| false);
-        }
+        let (bytes, mut aborted) = match fetched {
+            Fetched::Batches { bytes, aborted, .. } => (bytes, aborted),
+            Fetched::OutOfRange => return self.out_of_range(index, position).map(|()| false),
+            Fetched::Refused(code) => return self.try_again(index, code).map(|()| false),
+        };
         self.failing.remove(&index);
         position.started = true;
         let printed_before = self.printed;
-        let mut aborted = aborted_in(data);
-        for batch in batches(data.records.as_deref().unwrap_or_default()) {
+        for batch in batches(&bytes) {
             let unreadable = unreadable(&self.args.topic, index, position.next);
             let batch = batch.map_err(unreadable)?;
             batch.check_crc().map_err(unreadable)?;
@@ -426,8 +418,8 @@ impl Consumer<'_> {
     }
 
     /// Pauses after a code that passes; fails with every other, or when the time is used up.
-    fn try_again(&mut self, indexes: &[PartitionIndex], code: i16) -> Result<(), CliError> {
-        if is_transient(code) && self.pause(indexes) {
+    fn try_again(&mut self, index: PartitionIndex, code: i16) -> Result<(), CliError> {
+        if is_transient(code) && self.pause(index) {
             return Ok(());
         }
         Err(CliError::refused(
@@ -437,14 +429,11 @@ impl Consumer<'_> {
         ))
     }
 
-    /// Pauses because of partitions that failed together, of which the first stands for all.
-    fn pause(&mut self, indexes: &[PartitionIndex]) -> bool {
+    /// Pauses because of a partition that has failed.
+    fn pause(&mut self, index: PartitionIndex) -> bool {
         self.client.forget_topic(&self.args.topic);
-        let timeout = self.client.timeout();
-        indexes.first().is_some_and(|first| {
-            let retry = self.failing.entry(*first);
-            retry.or_insert_with(|| Retry::within(timeout)).again()
-        })
+        let (retry, timeout) = (self.failing.entry(index), self.client.timeout());
+        retry.or_insert_with(|| Retry::within(timeout)).again()
     }
 
     fn is_done(&self) -> bool {

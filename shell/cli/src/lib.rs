@@ -7,10 +7,8 @@ mod cluster;
 mod config;
 mod consume;
 mod doctor;
-mod embedded;
 mod group;
 mod output;
-mod partitioner;
 mod produce;
 mod quota;
 mod record_format;
@@ -22,14 +20,13 @@ mod topic;
 mod user;
 
 pub use args::{
-    ClientCommand, ConfigCommand, ConfigResource, GlobalArgs, GroupCommand, GroupResetArgs,
-    OutputFormat, ProduceArgs, RecordFormat, ResetTo, ResourceArgs, StartOffset, TopicCommand,
-    TopicCreateArgs, TopicDeleteArgs, TopicSelection,
+    ClientCommand, ConfigCommand, GlobalArgs, GroupCommand, GroupResetArgs, OutputFormat,
+    ProduceArgs, RecordFormat, ResourceArgs, StartOffset, TopicCommand, TopicCreateArgs,
+    TopicDeleteArgs,
 };
 pub use cluster::ClusterCommand;
 pub use config::{ChangeArgs, RevertArgs};
 pub use consume::ConsumeArgs;
-pub use embedded::run_for_json;
 pub use output::Table;
 pub use run::run;
 pub use search::SearchArgs;

@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use chronik_client::admin::Outcomes;
 use chronik_client::{CliError, plain};
 use chronik_model::ErrorCode;
 use serde::Serialize;
@@ -123,72 +124,36 @@ fn cell_text(cell: &Value) -> String {
     }
 }
 
-/// What became of each thing: successes are printed even when others failed.
-#[derive(Debug)]
-pub(crate) struct Outcomes {
-    table: Table,
-    failures: Vec<CliError>,
-}
-
-impl Outcomes {
-    /// Nothing yet, about things that the column `what` names.
-    pub(crate) fn new(what: &'static str) -> Self {
-        Self {
-            table: Table::new(vec![what, "result"]),
-            failures: Vec::new(),
+/// Prints the things in the column `what` that are `done`, and fails with the first failure, naming how many there were. A
+/// refusal with the code of `excuse` is no failure, and has the result beside that code.
+pub(crate) fn write_outcomes(
+    (what, done): (&'static str, &str),
+    outcomes: Outcomes,
+    excuse: Option<(ErrorCode, &str)>,
+    format: OutputFormat,
+    out: &mut dyn Write,
+) -> Result<(), CliError> {
+    let (mut table, mut failures) = (Table::new([what, "result"]), Vec::new());
+    for (name, outcome) in outcomes {
+        match (outcome, excuse) {
+            (Ok(()), _) => table.push(vec![json!(name), json!(done)]),
+            (Err(error), Some((code, result))) if error.code() == Some(code) => {
+                table.push(vec![json!(name), json!(result)])
+            }
+            (Err(error), _) => failures.push(error),
         }
     }
-
-    /// Notes how one went.
-    pub(crate) fn add(
-        &mut self,
-        what: &str,
-        name: &str,
-        result: &str,
-        code: i16,
-        message: Option<&str>,
-    ) {
-        if code == ErrorCode::None.code() {
-            self.table.push(vec![json!(name), json!(result)]);
-        } else {
-            self.failures
-                .push(CliError::refused(format!("{what} {name}"), code, message));
-        }
+    if failures.is_empty() || !table.is_empty() {
+        table.write(format, out)?;
     }
-
-    /// Notes that one is `done`. A refusal with the code of `excuse` is no failure, and has the result beside that.
-    pub(crate) fn note(
-        &mut self,
-        name: &str,
-        (done, outcome): (&str, Result<(), CliError>),
-        excuse: Option<(ErrorCode, &str)>,
-    ) {
-        let result = match (outcome, excuse) {
-            (Ok(()), _) => done,
-            (Err(error), Some((code, result))) if error.code() == Some(code) => result,
-            (Err(error), _) => return self.failures.push(error),
-        };
-        self.table.push(vec![json!(name), json!(result)]);
-    }
-
-    /// Prints the successes and fails with the first failure, naming how many there were.
-    pub(crate) fn finish(
-        mut self,
-        format: OutputFormat,
-        out: &mut dyn Write,
-    ) -> Result<(), CliError> {
-        if self.failures.is_empty() || !self.table.is_empty() {
-            self.table.write(format, out)?;
-        }
-        let more = self.failures.len().saturating_sub(1);
-        match self.failures.drain(..).next() {
-            None => Ok(()),
-            Some(first) if more == 0 => Err(first),
-            Some(first) => Err(CliError::Several {
-                first: Box::new(first),
-                more,
-            }),
-        }
+    let more = failures.len().saturating_sub(1);
+    match failures.into_iter().next() {
+        None => Ok(()),
+        Some(first) if more == 0 => Err(first),
+        Some(first) => Err(CliError::Several {
+            first: Box::new(first),
+            more,
+        }),
     }
 }
 

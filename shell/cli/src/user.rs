@@ -9,7 +9,7 @@ use chronik_model::ErrorCode;
 use clap::{Args, Subcommand};
 
 use crate::args::{OutputFormat, parse_non_empty};
-use crate::output::{Outcomes, Table};
+use crate::output::{Table, write_outcomes};
 use crate::terminal;
 
 /// What to do with the users of SCRAM.
@@ -59,8 +59,7 @@ pub(crate) fn run(
     format: OutputFormat,
     out: &mut dyn Write,
 ) -> Result<(), CliError> {
-    let mut outcomes = Outcomes::new("user");
-    match command {
+    let (done, outcomes, excuse) = match command {
         UserCommand::Create {
             args,
             if_not_exists,
@@ -68,23 +67,24 @@ pub(crate) fn run(
             let password = terminal::password(args.password_file.as_deref())?;
             let outcome = users::create(client, &args.user, &password, &args.salting);
             let excuse = if_not_exists.then_some((ErrorCode::DuplicateResource, "exists already"));
-            outcomes.note(&args.user, ("created", outcome), excuse);
+            ("created", vec![(args.user.clone(), outcome)], excuse)
         }
         UserCommand::SetPassword(args) => {
             let password = terminal::password(args.password_file.as_deref())?;
             let outcome = users::set_password(client, &args.user, &password, &args.salting);
-            outcomes.note(&args.user, ("password set", outcome), None);
+            ("password set", vec![(args.user.clone(), outcome)], None)
         }
         UserCommand::List => {
             let table = Table::of(["user", "mechanism", "iterations"], &users::list(client)?);
             return Ok(table.write(format, out)?);
         }
         UserCommand::Delete { users, if_exists } => {
+            let outcomes = users
+                .iter()
+                .map(|it| (it.clone(), users::delete(client, it)));
             let excuse = if_exists.then_some((ErrorCode::ResourceNotFound, "was not there"));
-            for user in users {
-                outcomes.note(user, ("deleted", users::delete(client, user)), excuse);
-            }
+            ("deleted", outcomes.collect(), excuse)
         }
-    }
-    outcomes.finish(format, out)
+    };
+    write_outcomes(("user", done), outcomes, excuse, format, out)
 }

@@ -1,7 +1,10 @@
 //! Administrative calls. They take and return plain structs, whose fields are the keys of the JSON that commands and console show.
 
 pub mod acls;
+pub mod configs;
+pub mod groups;
 pub mod quotas;
+pub mod topics;
 pub mod users;
 pub mod words;
 
@@ -12,6 +15,9 @@ use crate::api::Api;
 use crate::client::{Client, Target};
 use crate::error::{CliError, is_transient};
 use crate::retry::Retry;
+
+/// The name of each topic or group of a request, and what became of it.
+pub type Outcomes = Vec<(String, Result<(), CliError>)>;
 
 /// An error code of an answer, and the broker's words about it.
 type Verdict = (i16, Option<StrBytes>);
@@ -35,6 +41,19 @@ fn settle<A: Api>(
             return Err(CliError::refused(what, code, message.as_deref()));
         }
     }
+}
+
+fn outcome(
+    verb: &str,
+    name: &str,
+    code: i16,
+    message: Option<&str>,
+) -> (String, Result<(), CliError>) {
+    let result = match code == ErrorCode::None.code() {
+        true => Ok(()),
+        false => Err(CliError::refused(format!("{verb} {name}"), code, message)),
+    };
+    (name.to_owned(), result)
 }
 
 /// The refusal to do `what` to something that is not there.

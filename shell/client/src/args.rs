@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use chronik_model::TopicName;
+use chronik_model::{NodeId, Offset, PartitionIndex, TopicName};
 use clap::ValueEnum;
 
 /// Host and port of a broker.
@@ -159,6 +159,31 @@ impl FromStr for KeyValue {
 /// What is wrong with the name.
 pub fn parse_topic(text: &str) -> Result<TopicName, String> {
     TopicName::new(text).map_err(|error| error.to_string())
+}
+
+/// The index of a partition.
+pub fn parse_partition(text: &str) -> Result<PartitionIndex, String> {
+    parse_from_zero(text).map(PartitionIndex)
+}
+
+/// The id of a node.
+pub fn parse_node(text: &str) -> Result<NodeId, String> {
+    parse_from_zero(text).map(NodeId)
+}
+
+fn parse_from_zero(text: &str) -> Result<i32, String> {
+    match text.parse() {
+        Ok(number) if number >= 0 => Ok(number),
+        Ok(_) | Err(_) => Err("expected a number from 0".to_owned()),
+    }
+}
+
+/// An offset.
+pub fn parse_offset(text: &str) -> Result<Offset, String> {
+    match text.parse() {
+        Ok(offset) if offset >= 0 => Ok(Offset(offset)),
+        Ok(_) | Err(_) => Err("expected a number from 0".to_owned()),
+    }
 }
 
 /// A whole number with a unit (`ms`, `s`, `m`, `h`); seconds without one. Zero is refused, and so

@@ -165,7 +165,7 @@ impl Client {
     }
 
     /// Sends a request that is not answered.
-    pub fn send<A: Api>(&mut self, target: Target, request: &A) -> Result<(), CliError> {
+    pub(crate) fn send<A: Api>(&mut self, target: Target, request: &A) -> Result<(), CliError> {
         let timeout = self.timeout;
         let sent = self.connection(target)?.send(request, timeout);
         if sent.is_err() {

@@ -16,22 +16,24 @@ mod logs;
 mod member;
 mod offsets;
 mod output;
+mod partitioner;
 mod reader;
 mod retry;
 mod status;
 mod stream;
 mod time;
 pub mod waiting;
+mod writer;
 
 pub use api::{Api, Versions};
 pub use args::{
-    Acks, BrokerAddress, CompressionArg, Isolation, KeyValue, parse_duration, parse_rate,
-    parse_topic,
+    Acks, BrokerAddress, CompressionArg, Isolation, KeyValue, parse_duration, parse_node,
+    parse_offset, parse_partition, parse_rate, parse_topic,
 };
 pub use chronik_search::Aborted;
 pub use client::{Client, IfMissing, Partition, Target, Topic, no_such_partition, wire_name};
 pub use connection::{Connection, Opened};
-pub use coordinator::{assignment, call_coordinator, wire_group};
+pub use coordinator::{call_coordinator, wire_group};
 pub use error::{CliError, is_transient, is_unknown_topic};
 pub use http::{Http, first_cause, system_roots, variable, without_password};
 pub use java::{JavaOptions, NoProperty, Property, read_properties};
@@ -39,11 +41,11 @@ pub use login::{Login, LoginArgs, SaslExchange, SaslStep, TLS_SCRATCH_BYTES, Tls
 pub use logs::{ClusterLogs, Route};
 pub use member::{Member, Standing};
 pub use offsets::{
-    EARLIEST, KnownOffsets, LATEST, list_offset, list_offset_as, list_offsets_request,
-    offsets_at_once,
+    EARLIEST, LATEST, list_offset, list_offset_as, list_offsets_request, offsets_at_once,
 };
 pub use output::{plain, record_json};
-pub use reader::{aborted_in, fetch_request};
+pub use reader::{Fetched, Reader, aborted_in};
 pub use retry::Retry;
 pub use status::ask_status;
 pub use time::now_ms;
+pub use writer::{NewRecord, WriteOptions, Writer, Written};

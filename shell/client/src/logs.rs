@@ -10,12 +10,11 @@ use chronik_protocol::own::OwnRequest;
 use chronik_search::index::{Answer, Candidates, Question};
 use chronik_search::{Extent, Failure, Health, Logs, Read, Topic};
 
-use crate::api::Api;
 use crate::args::Isolation;
 use crate::client::{Client, IfMissing, Target};
 use crate::error::{CliError, is_transient};
 use crate::offsets::{EARLIEST, LATEST, list_offsets_request};
-use crate::reader::{aborted_in, fetch_request};
+use crate::reader::{Fetched, Reader};
 use crate::retry::Retry;
 
 /// How long a search waits for new leaders: a broker's session, and the election of a controller.
@@ -111,24 +110,23 @@ impl<'a> ClusterLogs<'a> {
         }
     }
 
-    fn call<A: Api>(
+    fn call<T>(
         &mut self,
         leader: Option<NodeId>,
-        request: &A,
-    ) -> Result<A::Response, Trouble> {
+        ask: impl FnOnce(&mut Client, Target) -> Result<T, CliError>,
+    ) -> Result<T, Trouble> {
         let leader = leader.ok_or_else(|| Trouble::Passing("it has no leader".to_owned()))?;
         if let Some(why) = self.silent.get(&leader) {
             return Err(Trouble::Lasting(why.clone()));
         }
-        self.client
-            .call(self.target(leader), request)
-            .map_err(|error| {
-                let why = format!("its leader, node {}, does not answer: {error}", leader.0);
-                if self.is_last_attempt {
-                    self.silent.insert(leader, why.clone());
-                }
-                Trouble::Passing(why)
-            })
+        let target = self.target(leader);
+        ask(self.client, target).map_err(|error| {
+            let why = format!("its leader, node {}, does not answer: {error}", leader.0);
+            if self.is_last_attempt {
+                self.silent.insert(leader, why.clone());
+            }
+            Trouble::Passing(why)
+        })
     }
 
     const fn begin_attempts(&mut self) {
@@ -196,7 +194,7 @@ impl<'a> ClusterLogs<'a> {
     ) -> Vec<(PartitionIndex, Result<Offset, Trouble>)> {
         let mut request = list_offsets_request(topic, indexes, timestamp);
         request.isolation_level = isolation.code();
-        let answer = match self.call(leader, &request) {
+        let answer = match self.call(leader, |client, target| client.call(target, &request)) {
             Ok(answer) => answer,
             Err(trouble) => {
                 return indexes
@@ -220,21 +218,25 @@ impl<'a> ClusterLogs<'a> {
         from: (PartitionIndex, Offset),
         max_bytes: usize,
     ) -> Result<Option<Read>, Trouble> {
-        let max_bytes = i32::try_from(max_bytes).unwrap_or(i32::MAX);
-        let mut request = fetch_request(topic, [from], max_bytes, FETCH_WAIT);
-        request.isolation_level = Isolation::ReadCommitted.code();
-        let answer = self.call(self.leader(topic, from.0), &request)?;
-        check(answer.error_code)?;
-        let empty = || Trouble::Passing(format!("its leader has no records at offset {}", from.1));
-        let mut answered = answer.responses.into_iter().flat_map(|it| it.partitions);
-        let data = answered.next().ok_or_else(empty)?;
-        if data.error_code == ErrorCode::OffsetOutOfRange.code() {
-            return Ok(None);
+        let reader = Reader {
+            isolation: Isolation::ReadCommitted,
+            max_bytes: i32::try_from(max_bytes).unwrap_or(i32::MAX),
+            wait: FETCH_WAIT,
+        };
+        let leader = self.leader(topic, from.0);
+        match self.call(leader, |client, target| {
+            reader.read(client, target, topic, from)
+        })? {
+            Some(Fetched::Batches { bytes, aborted, .. }) if !bytes.is_empty() => {
+                Ok(Some(Read::Batches(bytes, aborted)))
+            }
+            Some(Fetched::OutOfRange) => Ok(None),
+            Some(Fetched::Refused(code)) => check(code).map(|()| None),
+            Some(Fetched::Batches { .. }) | None => Err(Trouble::Passing(format!(
+                "its leader has no records at offset {}",
+                from.1
+            ))),
         }
-        check(data.error_code)?;
-        let aborted = aborted_in(&data);
-        let batches = data.records.filter(|it| !it.is_empty()).ok_or_else(empty)?;
-        Ok(Some(Read::Batches(batches, aborted)))
     }
 }
 

@@ -105,11 +105,11 @@ pub fn offsets_at_once(
 
 /// Offsets for a command that needs those of many partitions. The first question about a topic is asked for all of them.
 #[derive(Debug, Default)]
-pub struct KnownOffsets(BTreeMap<(TopicName, i64), BTreeMap<PartitionIndex, Offset>>);
+pub(crate) struct KnownOffsets(BTreeMap<(TopicName, i64), BTreeMap<PartitionIndex, Offset>>);
 
 impl KnownOffsets {
     /// `None` where [`list_offset`] has to find out what is wrong.
-    pub fn get(
+    pub(crate) fn get(
         &mut self,
         client: &mut Client,
         (name, index): (&TopicName, PartitionIndex),

@@ -2,38 +2,113 @@
 
 use std::time::Duration;
 
-use chronik_model::{Offset, PartitionIndex, ProducerId, TopicName};
+use bytes::Bytes;
+use chronik_model::{ErrorCode, Offset, PartitionIndex, ProducerId, TopicName};
 use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use chronik_protocol::messages::fetch_response::PartitionData;
 use chronik_protocol::messages::{BrokerId, FetchRequest};
 use chronik_search::Aborted;
 
-use crate::client::wire_name;
+use crate::args::Isolation;
+use crate::client::{Client, Target, wire_name};
+use crate::error::CliError;
 
-/// A Fetch of these partitions from these offsets, without a session.
-pub fn fetch_request(
-    name: &TopicName,
-    from: impl IntoIterator<Item = (PartitionIndex, Offset)>,
-    partition_max_bytes: i32,
-    wait: Duration,
-) -> FetchRequest {
-    let mut topic = FetchTopic::default();
-    topic.topic = wire_name(name);
-    for (index, offset) in from {
-        let mut partition = FetchPartition::default();
-        partition.partition = index.0;
-        partition.fetch_offset = offset.0;
-        partition.partition_max_bytes = partition_max_bytes;
-        topic.partitions.push(partition);
+/// How partitions are read. It asks once: how long to wait for another leader is its caller's choice.
+#[derive(Debug, Clone, Copy)]
+pub struct Reader {
+    /// Whether it stops at an open transaction, and is told of aborted ones.
+    pub isolation: Isolation,
+    /// Of one partition in one answer. A first batch that is larger comes whole.
+    pub max_bytes: i32,
+    /// How long the leader waits for a record to arrive.
+    pub wait: Duration,
+}
+
+/// What a leader has answered for one partition.
+#[derive(Debug)]
+pub enum Fetched {
+    /// There may be none, and the last may be cut off.
+    Batches {
+        /// As they are stored.
+        bytes: Bytes,
+        /// The transactions among them that were aborted.
+        aborted: Vec<Aborted>,
+        /// Where the first open transaction begins; without one, the high watermark.
+        stable_end: Offset,
+    },
+    /// The partition does not have the offset.
+    OutOfRange,
+    /// Any other error code.
+    Refused(i16),
+}
+
+impl Reader {
+    /// Reads one partition from an offset. `None` if the leader leaves it out, as it does for a client above its quota.
+    ///
+    /// # Errors
+    /// Those of [`Client::call`].
+    pub fn read(
+        self,
+        client: &mut Client,
+        leader: Target,
+        topic: &TopicName,
+        from: (PartitionIndex, Offset),
+    ) -> Result<Option<Fetched>, CliError> {
+        let mut all = self.read_all(client, leader, topic, &[from])?;
+        Ok(all.pop().map(|(_, fetched)| fetched))
     }
-    let mut request = FetchRequest::default();
-    request.replica_id = BrokerId(-1);
-    request.max_wait_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
-    request.min_bytes = 1;
-    request.max_bytes = FETCH_MAX_BYTES;
-    request.session_epoch = NO_SESSION;
-    request.topics = vec![topic];
-    request
+
+    /// Reads partitions of one leader, each from its offset. A refusal of the whole request is that of the first.
+    ///
+    /// # Errors
+    /// Those of [`Client::call`].
+    pub fn read_all(
+        self,
+        client: &mut Client,
+        leader: Target,
+        topic: &TopicName,
+        from: &[(PartitionIndex, Offset)],
+    ) -> Result<Vec<(PartitionIndex, Fetched)>, CliError> {
+        let partitions = from.iter().map(|(index, offset)| {
+            FetchPartition::default()
+                .with_partition(index.0)
+                .with_fetch_offset(offset.0)
+                .with_partition_max_bytes(self.max_bytes)
+        });
+        let topic = FetchTopic::default()
+            .with_topic(wire_name(topic))
+            .with_partitions(partitions.collect());
+        let request = FetchRequest::default()
+            .with_replica_id(BrokerId(-1))
+            .with_max_wait_ms(i32::try_from(self.wait.as_millis()).unwrap_or(i32::MAX))
+            .with_min_bytes(1)
+            .with_max_bytes(FETCH_MAX_BYTES)
+            .with_isolation_level(self.isolation.code())
+            .with_session_epoch(NO_SESSION)
+            .with_topics(vec![topic]);
+        let answer = client.call(leader, &request)?;
+        if let Some((first, _)) = from.first()
+            && answer.error_code != ErrorCode::None.code()
+        {
+            return Ok(vec![(*first, Fetched::Refused(answer.error_code))]);
+        }
+        let answered = answer.responses.into_iter().flat_map(|it| it.partitions);
+        Ok(answered
+            .map(|it| (PartitionIndex(it.partition_index), fetched(it)))
+            .collect())
+    }
+}
+
+fn fetched(data: PartitionData) -> Fetched {
+    match ErrorCode::from_code(data.error_code) {
+        Some(ErrorCode::None) => Fetched::Batches {
+            aborted: aborted_in(&data),
+            stable_end: Offset(data.last_stable_offset),
+            bytes: data.records.unwrap_or_default(),
+        },
+        Some(ErrorCode::OffsetOutOfRange) => Fetched::OutOfRange,
+        Some(_) | None => Fetched::Refused(data.error_code),
+    }
 }
 
 /// The aborted transactions among the batches of a partition. Only a `read_committed` Fetch is told of any.

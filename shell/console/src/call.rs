@@ -1,10 +1,11 @@
 //! What a handler has: its checked input, a client in the caller's name, and the node.
 
 use std::borrow::Cow;
+use std::fmt::Display;
 use std::time::Duration;
 
-use chronik_cli::run_for_json;
-use chronik_client::{CliError, Client, IfMissing, Partition, Topic, parse_topic};
+use chronik_client::admin::Outcomes;
+use chronik_client::{CliError, Client, IfMissing, KeyValue, Partition, Topic, parse_topic};
 use chronik_model::{ErrorCode, TopicName};
 use serde_json::{Map, Value, json};
 
@@ -61,9 +62,17 @@ pub(crate) struct Call<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Input(pub(crate) Map<String, Value>);
 
-/// A command line. No value can become an option.
+/// The command line that does the same as a request, to be shown. No value can become an option.
 #[derive(Debug)]
 pub(crate) struct Command(Vec<String>);
+
+/// What a body with `set` and `delete` asks for.
+#[derive(Debug)]
+pub(crate) enum Change {
+    /// Each as `KEY=VALUE`.
+    Set(Vec<String>),
+    Delete(Vec<String>),
+}
 
 impl Input {
     /// Empty if it was not given.
@@ -108,6 +117,29 @@ impl Input {
         table.into_iter().flatten().map(assignment).collect()
     }
 
+    /// The same as pairs. `option` is their name in the command.
+    pub(crate) fn pairs(&self, name: &str, option: &str) -> Result<Vec<KeyValue>, Problem> {
+        let all = self.assignments(name)?.into_iter();
+        all.map(|it| parsed(&it, option, str::parse)).collect()
+    }
+
+    /// Exactly one of `set` and `delete`.
+    pub(crate) fn change(&self) -> Result<Change, Problem> {
+        let keys = self.list("delete").iter().filter_map(Value::as_str);
+        let (set, delete) = (
+            self.assignments("set")?,
+            Vec::from_iter(keys.map(str::to_owned)),
+        );
+        match (set.is_empty(), delete.is_empty()) {
+            (false, true) => Ok(Change::Set(set)),
+            (true, false) => Ok(Change::Delete(delete)),
+            _ => Err(Problem::new(
+                400,
+                "give keys under set or under delete, not under both",
+            )),
+        }
+    }
+
     /// The wanted page, and the fields of [`PAGE`].
     pub(crate) fn page<T>(&self, all: Vec<T>) -> (Vec<T>, Value) {
         let start = self.count("start").unwrap_or(0);
@@ -129,12 +161,6 @@ impl Call<'_> {
             Err(error @ CliError::Refused { .. }) if error.code().is_none() => Err(gone(&name)),
             found => Ok(found?),
         }
-    }
-
-    /// Runs a command, and returns what it prints with the fields of [`COMMAND`].
-    pub(crate) fn run(&mut self, command: &Command) -> Result<(Value, Value), Problem> {
-        let printed = run_for_json(&command.0, &mut self.client)?;
-        Ok((printed, json!({ "command": command.line() })))
     }
 }
 
@@ -162,6 +188,11 @@ impl Command {
         }
         self.0.extend(values.map(str::to_owned));
         self
+    }
+
+    /// The fields of [`COMMAND`].
+    pub(crate) fn fields(&self) -> Value {
+        json!({ "command": self.line() })
     }
 
     /// As a shell takes it, in one line that is safe to paste.
@@ -209,6 +240,25 @@ fn is_hidden(letter: char) -> bool {
         || matches!(letter, '\u{ad}' | '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
+/// A value, or the words with which the command refuses it for `option`.
+pub(crate) fn parsed<T, E: Display>(
+    text: &str,
+    option: &str,
+    parse: impl Fn(&str) -> Result<T, E>,
+) -> Result<T, Problem> {
+    parse(text)
+        .map_err(|why| Problem::new(400, format!("invalid value '{text}' for '{option}': {why}")))
+}
+
+/// Says that the one thing of a request, whose field is `what`, is `done`.
+pub(crate) fn outcome(what: &str, done: &str, mut outcomes: Outcomes) -> Result<Value, Problem> {
+    let (name, result) = outcomes
+        .pop()
+        .ok_or_else(|| Problem::new(502, "the node's answer is empty"))?;
+    result?;
+    Ok(json!({ what: name, "result": done }))
+}
+
 pub(crate) fn gone(topic: &TopicName) -> Problem {
     Problem {
         code: Some(ErrorCode::UnknownTopicOrPartition),
@@ -216,15 +266,6 @@ pub(crate) fn gone(topic: &TopicName) -> Problem {
             404,
             format!("there is no topic {topic}: somebody may have deleted it"),
         )
-    }
-}
-
-/// The items of a list.
-pub(crate) fn items(list: Value) -> Vec<Value> {
-    if let Value::Array(items) = list {
-        items
-    } else {
-        Vec::new()
     }
 }
 

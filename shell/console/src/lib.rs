@@ -1,6 +1,6 @@
 //! The console: its files, its JSON API, and the last hour that its charts show. It has no socket and no thread.
 //!
-//! The API is a Kafka client of its own node, and runs the commands of `chronik-cli`. So it has their answers, and the
+//! The API is a Kafka client of its own node, and makes the calls that the commands make. So it has their answers, and the
 //! node checks logins, rights and quotas as it does for any client. Dispatch, the checks of input, `/openapi.json` and
 //! `/docs` all follow from one table of routes.
 

@@ -53,7 +53,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
     ("cli", &["model", "protocol", "status", "search", "client"]),
     ("backup", &["model", "protocol", "search", "client", "cli"]),
-    ("console", &["model", "search", "client", "cli"]),
+    ("console", &["model", "search", "client"]),
     ("bench", &["client", "protocol", "model"]),
     ("reference", &["model", "protocol"]),
     ("sim-disk", &["model", "storage"]),

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_client::{
-    Aborted, CliError, EARLIEST, IfMissing, LATEST, Target, Topic, aborted_in, fetch_request,
+    Aborted, CliError, EARLIEST, Fetched, IfMissing, Isolation, LATEST, Reader, Target, Topic,
     list_offsets_request, wire_name,
 };
-use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
+use chronik_model::{NodeId, Offset, PartitionIndex, TopicName};
 use chronik_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
@@ -18,9 +18,12 @@ use super::{Cluster, Trouble, check, passing};
 
 const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
-/// As much as a consumer asks of one partition by default.
-const FETCH_BYTES: i32 = 1 << 20;
-const FETCH_WAIT: Duration = Duration::from_millis(500);
+const READER: Reader = Reader {
+    isolation: Isolation::ReadCommitted,
+    // As much as a consumer asks of one partition by default.
+    max_bytes: 1 << 20,
+    wait: Duration::from_millis(500),
+};
 /// Most partitions of one ListOffsets.
 const PARTITIONS_AT_ONCE: usize = 1_000;
 
@@ -147,29 +150,24 @@ impl Cluster {
         may_be_empty: bool,
     ) -> Result<Read, CliError> {
         let what = || format!("read {topic} [{index}] from offset {from}");
-        let wanted = [(PartitionIndex(index), Offset(from))];
-        let mut request = fetch_request(topic, wanted, FETCH_BYTES, FETCH_WAIT);
-        request.isolation_level = READ_COMMITTED;
+        let from = (PartitionIndex(index), Offset(from));
         self.patiently(Some(topic), |it| {
             let leader = it.leader((topic, index))?;
-            let answer = it.client.call(leader, &request)?;
-            check(answer.error_code, None, what)?;
-            // A client above its quota gets an answer without partitions.
-            let data = answer
-                .responses
-                .into_iter()
-                .flat_map(|it| it.partitions)
-                .next();
-            let data = data.ok_or_else(|| passing(what(), "its leader leaves it out"))?;
-            if data.error_code == ErrorCode::OffsetOutOfRange.code() {
-                return Ok(Read::OutOfRange);
-            }
-            check(data.error_code, None, what)?;
-            let aborted = aborted_in(&data);
-            match data.records.filter(|it| !it.is_empty()) {
-                Some(batches) => Ok(Read::Batches(batches, aborted)),
-                None if may_be_empty && from < data.last_stable_offset => Ok(Read::Nothing),
-                None => Err(passing(what(), "its leader sends no records")),
+            match READER.read(&mut it.client, leader, topic, from)? {
+                Some(Fetched::Batches { bytes, aborted, .. }) if !bytes.is_empty() => {
+                    Ok(Read::Batches(bytes, aborted))
+                }
+                Some(Fetched::Batches { stable_end, .. })
+                    if may_be_empty && from.1 < stable_end =>
+                {
+                    Ok(Read::Nothing)
+                }
+                Some(Fetched::Batches { .. }) => {
+                    Err(passing(what(), "its leader sends no records"))
+                }
+                Some(Fetched::OutOfRange) => Ok(Read::OutOfRange),
+                Some(Fetched::Refused(code)) => check(code, None, what).map(|()| Read::Nothing),
+                None => Err(passing(what(), "its leader leaves it out")),
             }
         })
     }

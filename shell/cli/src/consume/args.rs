@@ -1,10 +1,10 @@
 //! The options of `consume`.
 
-use chronik_client::{Isolation, parse_topic};
+use chronik_client::{Isolation, parse_partition, parse_topic};
 use chronik_model::{PartitionIndex, TopicName};
 use clap::Args;
 
-use crate::args::{RecordFormat, StartOffset, parse_non_empty, parse_partition};
+use crate::args::{RecordFormat, StartOffset, parse_non_empty};
 
 /// Arguments of `consume`.
 #[derive(Debug, Clone, Args)]

@@ -1,12 +1,15 @@
 //! Consumer groups and their lag.
 
-use chronik_client::{Client, EARLIEST, IfMissing, LATEST, Topic, offsets_at_once, parse_topic};
+use chronik_client::admin::groups::{self, Move, ResetTo, TopicSelection};
+use chronik_client::{
+    Client, EARLIEST, IfMissing, LATEST, Topic, offsets_at_once, parse_offset, parse_topic,
+};
 use chronik_model::PartitionIndex;
 use serde_json::{Value, json};
 
 use super::figures::{Figures, HOUR, LAG_NOW, SILENT};
 use crate::activity::Subject;
-use crate::call::{COMMAND, Call, Command, PAGE, PAGING, items, merged};
+use crate::call::{COMMAND, Call, Command, PAGE, PAGING, merged, outcome, parsed};
 use crate::guard::Need;
 use crate::message::Problem;
 use crate::routes::{DRY_RUN, Route};
@@ -141,16 +144,15 @@ pub(crate) const RESET: Route = Route {
 };
 
 fn list(call: &mut Call<'_>) -> Result<Value, Problem> {
-    let (groups, command) = call.run(&Command::new("group list"))?;
-    let (mut groups, part) = (items(groups), call.input.text("q").to_lowercase());
-    groups.retain(|it| text(it, "group").to_lowercase().contains(&part));
+    let mut groups = groups::list(&mut call.client, &[])?;
+    let part = call.input.text("q").to_lowercase();
+    groups.retain(|it| it.group.to_lowercase().contains(&part));
     let (groups, page) = call.input.page(groups);
-    let subjects = groups
-        .iter()
-        .map(|it| Subject::Group(text(it, "group").to_owned()));
+    let subjects = groups.iter().map(|it| Subject::Group(it.group.clone()));
     let figures = Figures::ask(call.host, subjects.collect(), false);
-    let item = |(index, group)| merged([group, figures.now(index)]);
-    let items: Vec<_> = groups.into_iter().enumerate().map(item).collect();
+    let item = |(index, group)| merged([json!(group), figures.now(index)]);
+    let items: Vec<_> = groups.iter().enumerate().map(item).collect();
+    let command = Command::new("group list").fields();
     Ok(merged([
         json!({ "items": items }),
         page,
@@ -161,56 +163,80 @@ fn list(call: &mut Call<'_>) -> Result<Value, Problem> {
 
 fn describe(call: &mut Call<'_>) -> Result<Value, Problem> {
     let name = call.input.text("group").to_owned();
-    let (described, command) = call.run(&Command::new("group describe").on(&[&name]))?;
-    let mut group = merged(items(described));
-    let mut take = |name| items(group.get_mut(name).map(Value::take).unwrap_or_default());
-    let (partitions, members) = (take("partitions"), take("members"));
-    let mut topics: Vec<_> = partitions
-        .iter()
-        .map(|it| text(it, "topic").to_owned())
-        .collect();
+    let mut group = groups::describe(&mut call.client, &name)?;
+    let mut topics: Vec<_> = group.partitions.iter().map(|it| &it.topic).collect();
     topics.dedup();
-    let (partitions, page) = call.input.page(partitions);
-    let parts = json!({
-        "member_count": members.len(),
-        "members": members.iter().take(MOST_MEMBERS).collect::<Vec<_>>(),
-        "topics": topics,
-        "partitions": partitions,
-    });
+    let parts = json!({ "member_count": group.members.len(), "topics": topics });
+    let (partitions, page) = call.input.page(group.partitions);
+    group.partitions = partitions;
+    group.members.truncate(MOST_MEMBERS);
+    let command = Command::new("group describe").on(&[&name]).fields();
     let figures = Figures::ask(call.host, vec![Subject::Group(name)], true);
-    Ok(merged([group, parts, page, figures.whole(), command]))
+    Ok(merged([
+        json!(group),
+        parts,
+        page,
+        figures.whole(),
+        command,
+    ]))
 }
 
 fn delete(call: &mut Call<'_>) -> Result<Value, Problem> {
-    let command = Command::new("group delete").on(&[call.input.text("group")]);
-    let (outcomes, command) = call.run(&command)?;
-    Ok(merged(items(outcomes).into_iter().chain([command])))
+    let names = [call.input.text("group").to_owned()];
+    let done = outcome(
+        "group",
+        "deleted",
+        groups::delete(&mut call.client, &names)?,
+    )?;
+    Ok(merged([
+        done,
+        Command::new("group delete").on(&names).fields(),
+    ]))
 }
 
 fn reset(call: &mut Call<'_>) -> Result<Value, Problem> {
-    let (input, command) = (&call.input, Command::new("group reset-offsets"));
-    let command = match (input.text("to"), input.word("value")) {
-        (to @ ("earliest" | "latest"), None) => command.flag(&format!("to-{to}"), true),
-        (to @ ("offset" | "timestamp"), value @ Some(_)) => {
-            command.option(&format!("to-{to}"), value)
+    let (input, execute) = (&call.input, !call.input.flag("dry_run"));
+    let (option, to) = match (
+        input.text("to"),
+        input.0.get("value").and_then(Value::as_i64),
+    ) {
+        ("earliest", None) => ("to-earliest", ResetTo::Earliest),
+        ("latest", None) => ("to-latest", ResetTo::Latest),
+        ("offset", Some(offset)) => {
+            let offset = parsed(&offset.to_string(), "--to-offset <OFFSET>", parse_offset)?;
+            ("to-offset", ResetTo::Offset(offset))
         }
-        ("shift", value @ Some(_)) => command.option("shift-by", value),
+        ("timestamp", Some(time_ms)) => ("to-timestamp", ResetTo::Time(time_ms)),
+        ("shift", Some(by)) => ("shift-by", ResetTo::Shift(by)),
         _ => {
-            return Err(Problem::new(
-                400,
-                "offset, timestamp and shift need a value, and the others take none",
-            ));
+            let why = "offset, timestamp and shift need a value, and the others take none";
+            return Err(Problem::new(400, why));
         }
     };
-    let command = command
+    let topic = input.word("topic").map(|it| {
+        parsed(
+            &it,
+            "--topic <TOPIC[:PARTITIONS]>",
+            str::parse::<TopicSelection>,
+        )
+    });
+    let topic = topic.transpose()?;
+    let command = Command::new("group reset-offsets")
+        .flag(option, input.word("value").is_none())
+        .option(option, input.word("value"))
         .option("topic", input.word("topic"))
-        .flag("all-topics", input.word("topic").is_none())
-        .flag("execute", !input.flag("dry_run"))
+        .flag("all-topics", topic.is_none())
+        .flag("execute", execute)
         .on(&[input.text("group")]);
-    let (moves, command) = call.run(&command)?;
-    let moves = items(moves);
+    let moves = groups::reset(
+        &mut call.client,
+        input.text("group"),
+        topic.as_slice(),
+        to,
+        execute,
+    )?;
     let mut distances = Vec::new();
-    for of_topic in moves.chunk_by(|a, b| text(a, "topic") == text(b, "topic")) {
+    for of_topic in moves.chunk_by(|a, b| a.topic == b.topic) {
         distances.extend(distances_in_topic(&mut call.client, of_topic));
     }
     let sum = |sign: i64| {
@@ -223,28 +249,28 @@ fn reset(call: &mut Call<'_>) -> Result<Value, Problem> {
         "partitions_without_commit": moves.len() - distances.len(),
     });
     let (items, page) = call.input.page(moves);
-    Ok(merged([json!({ "items": items }), sums, page, command]))
+    Ok(merged([
+        json!({ "items": items }),
+        sums,
+        page,
+        command.fields(),
+    ]))
 }
 
 /// How many stored records each partition with a commit moves forward. Deleted and unwritten offsets do not count.
-fn distances_in_topic(client: &mut Client, moves: &[Value]) -> Vec<i64> {
-    let name = moves.first().map(|it| parse_topic(text(it, "topic")));
+fn distances_in_topic(client: &mut Client, moves: &[Move]) -> Vec<i64> {
+    let name = moves.first().map(|it| parse_topic(&it.topic));
     let topic = name.and_then(|name| client.topic(&name.ok()?, IfMissing::Fail).ok());
     let [starts, ends] = [EARLIEST, LATEST].map(|time| {
         let ask = |it: &Topic| offsets_at_once(client, &it.name, &it.partitions, time);
         topic.as_ref().map(ask).unwrap_or_default()
     });
-    let distance = |it: &Value| {
-        let number = |name: &str| it.get(name)?.as_i64();
-        let index = PartitionIndex(number("partition")?.try_into().ok()?);
+    let distance = |it: &Move| {
+        let index = PartitionIndex(it.partition);
         let start = starts.get(&index).map_or(0, |offset| offset.0);
         let end = ends.get(&index).map_or(i64::MAX, |offset| offset.0);
-        let stored = |name: &str| Some(number(name)?.min(end).max(start));
-        Some(stored("new")?.saturating_sub(stored("committed")?))
+        let stored = |offset: i64| offset.min(end).max(start);
+        Some(stored(it.new).saturating_sub(stored(it.committed?)))
     };
     moves.iter().filter_map(distance).collect()
-}
-
-fn text<'a>(object: &'a Value, name: &str) -> &'a str {
-    object.get(name).and_then(Value::as_str).unwrap_or_default()
 }

@@ -3,7 +3,9 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use chronik_client::{ClusterLogs, now_ms, record_json};
+use chronik_client::{
+    ClusterLogs, NewRecord, WriteOptions, Writer, now_ms, parse_partition, record_json,
+};
 use chronik_model::{Offset, PartitionIndex, TopicName};
 use chronik_search::index::{Candidates, Question};
 use chronik_search::{
@@ -12,7 +14,7 @@ use chronik_search::{
 };
 use serde_json::{Value, json};
 
-use crate::call::{COMMAND, Call, Command, Host, Input, merged};
+use crate::call::{COMMAND, Call, Command, Host, Input, merged, parsed};
 use crate::guard::Need;
 use crate::message::Problem;
 use crate::routes::Route;
@@ -137,7 +139,7 @@ pub(crate) const TAIL: Route = Route {
 };
 
 fn write(call: &mut Call<'_>) -> Result<Value, Problem> {
-    // The command would create a topic that is missing.
+    // The writer would create a topic that is missing.
     let topic = call.topic()?;
     let input = &call.input;
     let command = Command::new("produce")
@@ -145,7 +147,20 @@ fn write(call: &mut Call<'_>) -> Result<Value, Problem> {
         .option("partition", input.word("partition"))
         .option("header", input.assignments("headers")?)
         .on(&[topic.name.as_str(), input.text("value")]);
-    call.run(&command).map(|it| merged(<[_; 2]>::from(it)))
+    let partition = input
+        .word("partition")
+        .map(|it| parsed(&it, "--partition <PARTITION>", parse_partition));
+    let options = WriteOptions {
+        partition: partition.transpose()?,
+        headers: input.pairs("headers", "--header <NAME=VALUE>")?,
+        ..WriteOptions::default()
+    };
+    let mut writer = Writer::new(&mut call.client, &topic.name, options)?;
+    writer.add(&NewRecord {
+        key: input.word("key").map(Into::into),
+        value: input.text("value").to_owned().into(),
+    })?;
+    Ok(merged([json!(writer.send_next()?), command.fields()]))
 }
 
 fn search(call: &mut Call<'_>) -> Result<Value, Problem> {

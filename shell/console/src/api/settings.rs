@@ -1,8 +1,10 @@
 //! Settings of topics, and the history of all settings.
 
+use chronik_client::admin::configs::{self, Alteration, ConfigResource};
+use chronik_client::parse_topic;
 use serde_json::{Value, json};
 
-use crate::call::{COMMAND, Call, Command, PAGE, PAGING, items, merged};
+use crate::call::{COMMAND, Call, Change, Command, PAGE, PAGING, merged, parsed};
 use crate::guard::Need;
 use crate::message::Problem;
 use crate::routes::{DRY_RUN, Route};
@@ -106,37 +108,45 @@ pub(crate) const REVERT: Route = Route {
 
 fn get(call: &mut Call<'_>) -> Result<Value, Problem> {
     let command = Command::new("config get").option("topic", call.input.word("topic"));
-    call.run(&command).map(answer)
+    let topic = topic(call)?;
+    let items = configs::entries(&mut call.client, &topic, &[])?;
+    Ok(merged([json!({ "items": items }), command.fields()]))
 }
 
 fn change(call: &mut Call<'_>) -> Result<Value, Problem> {
     let input = &call.input;
-    let (set, delete) = (input.assignments("set")?, input.list("delete"));
-    let delete: Vec<_> = delete
-        .iter()
-        .filter_map(Value::as_str)
-        .map(str::to_owned)
-        .collect();
-    let (verb, words) = match (set.is_empty(), delete.is_empty()) {
-        (false, true) => ("config set", set),
-        (true, false) => ("config delete", delete),
-        _ => {
-            return Err(Problem::new(
-                400,
-                "give keys under set or under delete, not under both",
-            ));
+    let (verb, values, words) = match input.change()? {
+        Change::Set(words) => {
+            let pairs = input.pairs("set", "<KEY=VALUE>...")?.into_iter();
+            (
+                "config set",
+                pairs.map(|it| (it.key, Some(it.value))).collect(),
+                words,
+            )
         }
+        Change::Delete(keys) => (
+            "config delete",
+            keys.iter().map(|key| (key.clone(), None)).collect(),
+            keys,
+        ),
+    };
+    let alteration = Alteration {
+        resource: topic(call)?,
+        values,
+        reverts: None,
     };
     let command = Command::new(verb)
         .option("topic", input.word("topic"))
         .flag("dry-run", input.flag("dry_run"))
         .on(&words);
-    call.run(&command).map(answer)
+    alter(call, &alteration, &command)
 }
 
 fn history(call: &mut Call<'_>) -> Result<Value, Problem> {
-    let (changes, command) = call.run(&Command::new("config history"))?;
-    let (items, page) = call.input.page(items(changes).into_iter().rev().collect());
+    let mut changes = configs::history(&mut call.client, None)?;
+    changes.reverse();
+    let (items, page) = call.input.page(changes);
+    let command = Command::new("config history").fields();
     Ok(merged([json!({ "items": items }), page, command]))
 }
 
@@ -145,13 +155,23 @@ fn revert(call: &mut Call<'_>) -> Result<Value, Problem> {
         .flag("force", call.input.flag("force"))
         .flag("dry-run", call.input.flag("dry_run"))
         .on(&[call.input.text("change")]);
-    call.run(&command).map(answer)
+    let change = parsed(call.input.text("change"), "<CHANGE>", str::parse::<u64>)?;
+    let reversal = configs::reversal(&mut call.client, change, call.input.flag("force"))?;
+    alter(call, &reversal, &command)
 }
 
-/// A dry run prints an object, and the other commands a list.
-fn answer((printed, command): (Value, Value)) -> Value {
-    match printed.is_array() {
-        true => merged([json!({ "items": printed }), command]),
-        false => merged([printed, command]),
-    }
+fn topic(call: &Call<'_>) -> Result<ConfigResource, Problem> {
+    parsed(call.input.text("topic"), "--topic <NAME>", parse_topic).map(ConfigResource::Topic)
+}
+
+fn alter(
+    call: &mut Call<'_>,
+    alteration: &Alteration,
+    command: &Command,
+) -> Result<Value, Problem> {
+    let answer = match call.input.flag("dry_run") {
+        true => alteration.dry_run(&mut call.client)?.to_json(),
+        false => json!({ "items": alteration.apply(&mut call.client)? }),
+    };
+    Ok(merged([answer, command.fields()]))
 }

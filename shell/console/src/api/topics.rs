@@ -1,12 +1,15 @@
 //! Topics and their partitions. The caller's client says which topics it may see, and the node where they are.
 
-use chronik_client::{EARLIEST, LATEST, Partition, Topic, offsets_at_once};
+use std::str::FromStr;
+
+use chronik_client::admin::topics::{self, NewTopic};
+use chronik_client::{EARLIEST, LATEST, Partition, Topic, offsets_at_once, parse_topic};
 use chronik_model::{ErrorCode, NodeId};
 use serde_json::{Value, json};
 
 use super::figures::{Figures, HOUR, SILENT, TRAFFIC_NOW};
 use crate::activity::Subject;
-use crate::call::{COMMAND, Call, Command, PAGE, PAGING, gone, items, merged};
+use crate::call::{COMMAND, Call, Command, PAGE, PAGING, gone, merged, outcome, parsed};
 use crate::guard::Need;
 use crate::message::Problem;
 use crate::routes::Route;
@@ -147,8 +150,30 @@ fn create(call: &mut Call<'_>) -> Result<Value, Problem> {
         .option("replicas", input.word("replicas"))
         .option("config", input.assignments("config")?)
         .on(&[input.text("topic")]);
-    let (outcomes, command) = call.run(&command)?;
-    Ok(merged(items(outcomes).into_iter().chain([command])))
+    let new = NewTopic {
+        partitions: count(input.word("partitions"), "--partitions <COUNT>", i32::MAX)?,
+        replicas: count(input.word("replicas"), "--replicas <COUNT>", i16::MAX)?,
+        config: input.pairs("config", "--config <KEY=VALUE>")?,
+    };
+    let name = parsed(input.text("topic"), "<TOPIC>...", parse_topic)?;
+    let outcomes = topics::create(&mut call.client, &[name], &new)?;
+    Ok(merged([
+        outcome("topic", "created", outcomes)?,
+        command.fields(),
+    ]))
+}
+
+/// A number from 1 to `most`, which is the largest of its type.
+fn count<T: FromStr + Into<i64> + Copy>(
+    word: Option<String>,
+    option: &str,
+    most: T,
+) -> Result<Option<T>, Problem> {
+    let parse = |text: &str| {
+        let count = text.parse::<T>().ok().filter(|it| (*it).into() > 0);
+        count.ok_or_else(|| format!("{text} is not in 1..={}", most.into()))
+    };
+    word.map(|it| parsed(&it, option, parse)).transpose()
 }
 
 fn describe(call: &mut Call<'_>) -> Result<Value, Problem> {
@@ -169,8 +194,10 @@ fn delete(call: &mut Call<'_>) -> Result<Value, Problem> {
         );
         return Err(Problem::new(409, why));
     }
-    match call.run(&Command::new("topic delete").on(&[name.as_str()])) {
-        Ok((outcomes, command)) => Ok(merged(items(outcomes).into_iter().chain([command]))),
+    let command = Command::new("topic delete").on(&[name.as_str()]);
+    let outcomes = topics::delete(&mut call.client, std::slice::from_ref(&name))?;
+    match outcome("topic", "deleted", outcomes) {
+        Ok(done) => Ok(merged([done, command.fields()])),
         Err(problem) if problem.code == Some(ErrorCode::UnknownTopicOrPartition) => {
             Err(gone(&name))
         }

@@ -6,6 +6,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_client::admin::configs::{
+    ConfigResource, OPERATION_DELETE, OPERATION_SET, entries, resource_type,
+};
 use chronik_client::{CliError, Client, Retry, Target, is_transient};
 use chronik_model::{ErrorCode, NodeId};
 use chronik_protocol::messages::alter_partition_reassignments_request::{
@@ -26,8 +29,6 @@ use chronik_protocol::messages::{
 use super::layout::{Layout, Node, Place, Placed};
 use super::plan::Moves;
 use super::progress::Sizes;
-use crate::args::ConfigResource;
-use crate::config::{OPERATION_DELETE, OPERATION_SET, entries, resource_type};
 
 const CORDON: &str = "cordoned.log.dirs";
 /// A request is tried for this long, or for `--timeout` if that is more.
@@ -293,7 +294,7 @@ fn nodes(client: &mut Client, to: Target) -> Result<BTreeMap<NodeId, Node>, Fail
 }
 
 fn is_cordoned(client: &mut Client, node: NodeId) -> Result<bool, CliError> {
-    let entries = entries(&ConfigResource::Broker(node), &[CORDON.to_owned()], client)?;
+    let entries = entries(client, &ConfigResource::Broker(node), &[CORDON.to_owned()])?;
     Ok(entries
         .iter()
         .filter(|it| it.is_set_on_broker())

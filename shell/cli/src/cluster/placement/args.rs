@@ -1,9 +1,8 @@
 //! The command line of the commands that move replicas.
 
+use chronik_client::parse_node;
 use chronik_model::NodeId;
 use clap::{Args, Subcommand};
-
-use crate::args::parse_node;
 
 /// What to do with the replicas of nodes.
 #[derive(Debug, Clone, Subcommand)]

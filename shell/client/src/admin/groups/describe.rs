@@ -1,81 +1,92 @@
-//! `group describe`: state, members and lag.
+//! State, members and lag of a group.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 
-use chronik_client::{
-    CliError, Client, IfMissing, KnownOffsets, LATEST, assignment, call_coordinator, list_offset,
-    wire_group,
-};
 use chronik_model::{ErrorCode, PartitionIndex, TopicName};
 use chronik_protocol::messages::consumer_group_describe_response as consumer;
 use chronik_protocol::messages::describe_groups_response as classic;
 use chronik_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::{Committed, committed};
-use crate::args::OutputFormat;
-use crate::output::{Table, object, write_json};
+use crate::client::{Client, IfMissing};
+use crate::coordinator::{assignment, call_coordinator, wire_group};
+use crate::error::CliError;
+use crate::offsets::{KnownOffsets, LATEST, list_offset};
 
 /// A group as either protocol tells it.
-struct Group {
-    name: String,
-    kind: &'static str,
-    state: String,
-    assignor: String,
-    members: Vec<Member>,
+#[derive(Debug, Default, Serialize)]
+pub struct Group {
+    /// Its id.
+    pub group: String,
+    /// `classic` or `consumer`.
+    pub r#type: &'static str,
+    /// As Kafka's tools write it.
+    pub state: String,
+    /// Empty without members.
+    pub assignor: String,
+    /// Records after the committed offsets, in all its partitions.
+    pub lag: i64,
+    /// In the coordinator's order.
+    pub members: Vec<GroupMember>,
+    /// Those that are committed or assigned, by topic and index.
+    pub partitions: Vec<Position>,
 }
 
-struct Member {
-    id: String,
-    client_id: String,
-    host: String,
-    /// Topic names and partitions; empty where the protocol is not the consumers'.
-    assigned: Vec<(String, i32)>,
+/// A member of a group.
+#[derive(Debug, Serialize)]
+pub struct GroupMember {
+    /// Its id.
+    pub member: String,
+    /// Its `client.id`.
+    pub client_id: String,
+    /// Its address.
+    pub host: String,
+    /// Topic names and partitions; empty where the protocol is not the consumers'. JSON has their number.
+    #[serde(serialize_with = "count")]
+    pub partitions: Vec<(String, i32)>,
 }
 
 /// One partition of a group.
-struct Row {
-    topic: String,
-    partition: i32,
-    committed: Option<i64>,
-    end: Option<i64>,
-    member: Option<usize>,
+#[derive(Debug, Serialize)]
+pub struct Position {
+    /// Its topic.
+    pub topic: String,
+    /// Its index.
+    pub partition: i32,
+    /// Where the group goes on.
+    pub committed: Option<i64>,
+    /// The high watermark; none when the topic is gone.
+    pub end: Option<i64>,
+    /// Records between them.
+    pub lag: Option<i64>,
+    /// Who reads it.
+    pub member: Option<String>,
+    /// Of that member.
+    pub client_id: Option<String>,
+    /// Of that member.
+    pub host: Option<String>,
 }
 
-pub(super) fn run(
-    groups: &[String],
-    client: &mut Client,
-    format: OutputFormat,
-    out: &mut dyn Write,
-) -> Result<(), CliError> {
-    let mut described = Vec::with_capacity(groups.len());
-    for name in groups {
-        let group = describe(client, name)?;
-        let offsets = committed(client, name)?;
-        let rows = rows(client, &group, &offsets)?;
-        described.push((group, rows));
-    }
-    match format {
-        OutputFormat::Json => {
-            let all = described.iter().map(|(group, rows)| to_json(group, rows));
-            write_json(&Value::Array(all.collect()), out)?;
-        }
-        OutputFormat::Table => {
-            for (number, (group, rows)) in described.iter().enumerate() {
-                if number > 0 {
-                    writeln!(out)?;
-                }
-                write_group(group, rows, out)?;
-            }
-        }
-    }
-    Ok(())
+/// A group with its members and its lag.
+///
+/// # Errors
+/// Those of [`call_coordinator`] and [`list_offset`], and [`CliError::Refused`] for a group that is not there.
+pub fn describe(client: &mut Client, name: &str) -> Result<Group, CliError> {
+    let mut group = ask(client, name)?;
+    let offsets = committed(client, name)?;
+    group.partitions = positions(client, &group, &offsets)?;
+    group.lag = group.partitions.iter().filter_map(|it| it.lag).sum();
+    Ok(group)
+}
+
+fn count<S: serde::Serializer>(partitions: &[(String, i32)], to: S) -> Result<S::Ok, S::Error> {
+    partitions.len().serialize(to)
 }
 
 /// Asks in the classic way first, which every broker knows; groups of the new protocol (KIP-848)
 /// are not there for it.
-fn describe(client: &mut Client, name: &str) -> Result<Group, CliError> {
+fn ask(client: &mut Client, name: &str) -> Result<Group, CliError> {
     let mut request = DescribeGroupsRequest::default();
     request.groups = vec![wire_group(name)];
     let answer = call_coordinator(client, name, &request, |answer| {
@@ -124,21 +135,22 @@ fn describe_consumer(client: &mut Client, name: &str) -> Result<Group, CliError>
 
 fn of_classic(name: &str, group: &classic::DescribedGroup) -> Group {
     let is_consumer = &*group.protocol_type == "consumer";
-    let member = |member: &classic::DescribedGroupMember| Member {
-        id: member.member_id.to_string(),
+    let member = |member: &classic::DescribedGroupMember| GroupMember {
+        member: member.member_id.to_string(),
         client_id: member.client_id.to_string(),
         host: member.client_host.to_string(),
-        assigned: match is_consumer {
+        partitions: match is_consumer {
             true => assignment(&member.member_assignment).unwrap_or_default(),
             false => Vec::new(),
         },
     };
     Group {
-        name: name.to_owned(),
-        kind: "classic",
+        group: name.to_owned(),
+        r#type: "classic",
         state: group.group_state.to_string(),
         assignor: group.protocol_data.to_string(),
         members: group.members.iter().map(member).collect(),
+        ..Group::default()
     }
 }
 
@@ -151,47 +163,55 @@ fn of_consumer(name: &str, group: &consumer::DescribedGroup) -> Group {
                 .iter()
                 .map(|index| (topic.topic_name.to_string(), *index))
         });
-        Member {
-            id: member.member_id.to_string(),
+        GroupMember {
+            member: member.member_id.to_string(),
             client_id: member.client_id.to_string(),
             host: member.client_host.to_string(),
-            assigned: assigned.collect(),
+            partitions: assigned.collect(),
         }
     };
     Group {
-        name: name.to_owned(),
-        kind: "consumer",
+        group: name.to_owned(),
+        r#type: "consumer",
         state: group.group_state.to_string(),
         assignor: group.assignor_name.to_string(),
         members: group.members.iter().map(member).collect(),
+        ..Group::default()
     }
 }
 
 /// What was committed and what is assigned, with the ends of the partitions.
-fn rows(client: &mut Client, group: &Group, offsets: &[Committed]) -> Result<Vec<Row>, CliError> {
-    let mut known: BTreeMap<(String, i32), (Option<i64>, Option<usize>)> = BTreeMap::new();
+fn positions(
+    client: &mut Client,
+    group: &Group,
+    offsets: &[Committed],
+) -> Result<Vec<Position>, CliError> {
+    let mut known: BTreeMap<_, (Option<i64>, Option<&GroupMember>)> = BTreeMap::new();
     for offset in offsets {
         let key = (offset.topic.to_string(), offset.partition);
         known.entry(key).or_default().0 = Some(offset.offset);
     }
-    for (number, member) in group.members.iter().enumerate() {
-        for assigned in &member.assigned {
-            known.entry(assigned.clone()).or_default().1 = Some(number);
+    for member in &group.members {
+        for assigned in &member.partitions {
+            known.entry(assigned.clone()).or_default().1 = Some(member);
         }
     }
-    let mut rows = Vec::with_capacity(known.len());
+    let mut positions = Vec::with_capacity(known.len());
     let mut ends = KnownOffsets::default();
     for ((topic, partition), (committed, member)) in known {
         let end = end_of(client, &mut ends, &topic, partition)?;
-        rows.push(Row {
+        positions.push(Position {
             topic,
             partition,
             committed,
             end,
-            member,
+            lag: committed.zip(end).map(|(at, end)| (end - at).max(0)),
+            member: member.map(|it| it.member.clone()),
+            client_id: member.map(|it| it.client_id.clone()),
+            host: member.map(|it| it.host.clone()),
         });
     }
-    Ok(rows)
+    Ok(positions)
 }
 
 /// The end of a partition; none when its topic is gone.
@@ -219,77 +239,4 @@ fn end_of(
         return Ok(None);
     }
     list_offset(client, &name, PartitionIndex(partition), LATEST).map(|end| Some(end.0))
-}
-
-impl Row {
-    /// Records behind the committed offset.
-    fn lag(&self) -> Option<i64> {
-        let (committed, end) = self.committed.zip(self.end)?;
-        Some((end - committed).max(0))
-    }
-}
-
-fn table(group: &Group, rows: &[Row]) -> Table {
-    let columns = [
-        "topic",
-        "partition",
-        "committed",
-        "end",
-        "lag",
-        "member",
-        "client_id",
-        "host",
-    ];
-    let mut table = Table::new(columns);
-    for row in rows {
-        let member = row.member.and_then(|number| group.members.get(number));
-        table.push(vec![
-            json!(row.topic),
-            json!(row.partition),
-            json!(row.committed),
-            json!(row.end),
-            json!(row.lag()),
-            json!(member.map(|member| &member.id)),
-            json!(member.map(|member| &member.client_id)),
-            json!(member.map(|member| &member.host)),
-        ]);
-    }
-    table
-}
-
-fn write_group(group: &Group, rows: &[Row], out: &mut dyn Write) -> Result<(), CliError> {
-    let lag: i64 = rows.iter().filter_map(Row::lag).sum();
-    writeln!(out, "group     {}", group.name)?;
-    writeln!(out, "type      {}", group.kind)?;
-    writeln!(out, "state     {}", group.state)?;
-    if !group.assignor.is_empty() {
-        writeln!(out, "assignor  {}", group.assignor)?;
-    }
-    writeln!(out, "members   {}", group.members.len())?;
-    writeln!(out, "lag       {lag}")?;
-    if !rows.is_empty() {
-        writeln!(out)?;
-        table(group, rows).write_text(out)?;
-    }
-    Ok(())
-}
-
-fn to_json(group: &Group, rows: &[Row]) -> Value {
-    let member = |member: &Member| {
-        object([
-            ("member", json!(member.id)),
-            ("client_id", json!(member.client_id)),
-            ("host", json!(member.host)),
-            ("partitions", json!(member.assigned.len())),
-        ])
-    };
-    object([
-        ("group", json!(group.name)),
-        ("type", json!(group.kind)),
-        ("state", json!(group.state)),
-        ("assignor", json!(group.assignor)),
-        ("lag", json!(rows.iter().filter_map(Row::lag).sum::<i64>())),
-        ("members", group.members.iter().map(member).collect()),
-        ("partitions", table(group, rows).to_json()),
-    ])
 }

@@ -1,54 +1,66 @@
-//! `config history` and `config revert`.
+//! The history of changes, and the way back.
 
-use std::io::Write;
-
-use chronik_client::{CliError, Client, Target};
 use chronik_model::{NodeId, TopicName, calendar};
 use chronik_status::config::{Answer, Change, Question, Resource};
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use super::{Alteration, RevertArgs, alter, answer_in, asking, title};
-use crate::args::{ConfigResource, OutputFormat};
-use crate::output::Table;
+use super::{Alteration, ConfigResource, HIDDEN, answer_in, asking, title};
+use crate::client::{Client, Target};
+use crate::error::CliError;
 
-/// Prints the changes of one resource, or of all.
-pub(super) fn show(
-    wanted: Option<&ConfigResource>,
+/// One key of a change.
+#[derive(Debug, Serialize)]
+pub struct HistoryEntry {
+    /// The keys that one request changed share this number.
+    pub change: u64,
+    /// When.
+    pub time: String,
+    /// Who asked.
+    pub user: String,
+    /// The topic, broker or group, for people.
+    pub resource: String,
+    /// The key.
+    pub key: String,
+    /// The override before, if there was one.
+    pub old: Option<String>,
+    /// The override after.
+    pub new: Option<String>,
+}
+
+/// The changes of one resource, or of all, oldest first.
+///
+/// # Errors
+/// Those of [`Client::call`], and [`CliError::Refused`] by brokers without a history.
+pub fn history(
     client: &mut Client,
-    format: OutputFormat,
-    out: &mut dyn Write,
-) -> Result<(), CliError> {
-    let mut table = Table::new(["change", "time", "user", "resource", "key", "old", "new"]);
+    wanted: Option<&ConfigResource>,
+) -> Result<Vec<HistoryEntry>, CliError> {
+    let mut entries = Vec::new();
     for change in fetch(client)? {
         let resource = resource_of(&change.resource)?;
         if wanted.is_some_and(|wanted| *wanted != resource) {
             continue;
         }
-        let hidden = || (json!("(hidden)"), json!("(hidden)"));
-        let (old, new): (Value, Value) = change
-            .values
-            .map_or_else(hidden, |(old, new)| (json!(old), json!(new)));
-        table.push(vec![
-            json!(change.change),
-            json!(calendar::format(change.at_ms)),
-            json!(change.user),
-            json!(title(&resource)),
-            json!(change.key),
+        let hidden = || Some(HIDDEN.to_owned());
+        let (old, new) = change.values.unwrap_or_else(|| (hidden(), hidden()));
+        entries.push(HistoryEntry {
+            change: change.change,
+            time: calendar::format(change.at_ms),
+            user: change.user,
+            resource: title(&resource),
+            key: change.key,
             old,
             new,
-        ]);
+        });
     }
-    Ok(table.write(format, out)?)
+    Ok(entries)
 }
 
-/// Sets the keys of a change to what they were before it.
-pub(super) fn revert(
-    args: &RevertArgs,
-    client: &mut Client,
-    format: OutputFormat,
-    out: &mut dyn Write,
-) -> Result<(), CliError> {
-    let number = args.change;
+/// What sets the keys of a change to what they were before it; with `force` also where they have changed since.
+///
+/// # Errors
+/// As [`history`], and [`CliError::Refused`] where the history lacks the change or its values.
+pub fn reversal(client: &mut Client, number: u64, force: bool) -> Result<Alteration, CliError> {
     let refused = |why: String, next: &'static str| CliError::Refused {
         what: format!("revert change {number}"),
         why,
@@ -69,18 +81,11 @@ pub(super) fn revert(
             ". Set the old value with: config set",
         )),
     });
-    let alteration = Alteration {
+    Ok(Alteration {
         resource: resource_of(&first.resource)?,
         values: values.collect::<Result<_, _>>()?,
-        reverts: (!args.force).then_some(number),
-    };
-    alter(&alteration, args.manner, client, format, out)?;
-    let may_have_deleted =
-        |it: &Change| it.key.contains("retention") || it.key.ends_with("cleanup.policy");
-    if format == OutputFormat::Table && !args.manner.dry_run && keys.iter().any(may_have_deleted) {
-        writeln!(out, "What was deleted meanwhile does not come back.")?;
-    }
-    Ok(())
+        reverts: (!force).then_some(number),
+    })
 }
 
 fn fetch(client: &mut Client) -> Result<Vec<Change>, CliError> {

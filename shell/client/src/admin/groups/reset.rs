@@ -1,38 +1,94 @@
-//! `group reset-offsets`: moves a group that nobody is a member of.
+//! Moves a group that nobody is a member of.
 
-use std::io::Write;
+use std::str::FromStr;
 
-use chronik_client::{
-    CliError, Client, EARLIEST, IfMissing, KnownOffsets, LATEST, call_coordinator, list_offset,
-    no_such_partition, now_ms, wire_group, wire_name,
-};
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
-use chronik_protocol::messages::OffsetCommitRequest;
 use chronik_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use serde_json::json;
+use chronik_protocol::messages::{self, OffsetCommitRequest};
+use serde::Serialize;
 
 use super::{Committed, committed};
-use crate::args::{GroupResetArgs, OutputFormat, ResetTo, TopicSelection};
-use crate::output::Table;
+use crate::admin::text;
+use crate::args::{parse_partition, parse_topic};
+use crate::client::{Client, IfMissing, no_such_partition};
+use crate::coordinator::{call_coordinator, wire_group};
+use crate::error::CliError;
+use crate::offsets::{EARLIEST, KnownOffsets, LATEST, list_offset};
+use crate::time::now_ms;
 
-/// One partition and where the group goes.
-struct Move {
-    topic: TopicName,
-    partition: PartitionIndex,
-    from: Option<i64>,
-    to: Offset,
+/// Where a group goes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ResetTo {
+    /// The log start offset.
+    Earliest,
+    /// The high watermark.
+    Latest,
+    /// This offset.
+    Offset(Offset),
+    /// So many records from where it is.
+    Shift(i64),
+    /// The first record at or after this time, in ms.
+    Time(i64),
+    /// The first record that was made at most so many ms ago.
+    Age(i64),
 }
 
-pub(super) fn run(
-    args: &GroupResetArgs,
+/// A topic, or some of its partitions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicSelection {
+    /// The topic.
+    pub topic: TopicName,
+    /// Its partitions; empty for all.
+    pub partitions: Vec<PartitionIndex>,
+}
+
+impl FromStr for TopicSelection {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (topic, partitions) = match text.split_once(':') {
+            None => (text, Vec::new()),
+            Some((topic, list)) => {
+                let partitions = list.split(',').map(parse_partition);
+                (topic, partitions.collect::<Result<_, _>>()?)
+            }
+        };
+        let topic = parse_topic(topic)?;
+        Ok(Self { topic, partitions })
+    }
+}
+
+/// One partition and where the group goes.
+#[derive(Debug, Serialize)]
+pub struct Move {
+    /// Its topic.
+    pub topic: String,
+    /// Its index.
+    pub partition: i32,
+    /// Where the group was.
+    pub committed: Option<i64>,
+    /// Where it goes on.
+    pub new: i64,
+    /// `reset` or `dry run`.
+    pub result: &'static str,
+}
+
+/// Moves the group in these topics, or without any in all partitions that it has committed. Unless `execute`, it only says how.
+///
+/// # Errors
+/// Those of [`call_coordinator`] and [`list_offset`]; [`CliError::Usage`] for a partition that is not there, or has nothing to
+/// shift; [`CliError::Refused`] for a group with members.
+pub fn reset(
     client: &mut Client,
-    format: OutputFormat,
-    out: &mut dyn Write,
-) -> Result<(), CliError> {
-    let offsets = committed(client, &args.group)?;
-    let selected = select(args, &offsets, client)?;
+    group: &str,
+    topics: &[TopicSelection],
+    to: ResetTo,
+    execute: bool,
+) -> Result<Vec<Move>, CliError> {
+    let offsets = committed(client, group)?;
+    let selected = select(topics, &offsets, client)?;
     // One time for all partitions.
     let now_ms = now_ms();
     let mut moves = Vec::with_capacity(selected.len());
@@ -41,48 +97,34 @@ pub(super) fn run(
         let place =
             offsets.binary_search_by(|it| (&it.topic, it.partition).cmp(&(&topic, partition.0)));
         let from = place.ok().map(|place| offsets[place].offset);
-        let asked = (&topic, partition);
-        let to = target((args.to(), now_ms), client, &mut known, asked, from)?;
+        let new = target((to, now_ms), client, &mut known, (&topic, partition), from)?;
         moves.push(Move {
-            topic,
-            partition,
-            from,
-            to,
+            topic: topic.to_string(),
+            partition: partition.0,
+            committed: from,
+            new: new.0,
+            result: if execute { "reset" } else { "dry run" },
         });
     }
-    if args.execute {
-        commit(&args.group, &moves, client)?;
+    if execute {
+        commit(group, &moves, client)?;
     }
-    let mut table = Table::new(["topic", "partition", "committed", "new", "result"]);
-    for step in &moves {
-        table.push(vec![
-            json!(step.topic.as_str()),
-            json!(step.partition.0),
-            json!(step.from),
-            json!(step.to.0),
-            json!(if args.execute { "reset" } else { "dry run" }),
-        ]);
-    }
-    table.write(format, out)?;
-    if !args.execute && format == OutputFormat::Table {
-        writeln!(out, "\nNothing was changed. Add --execute to do it.")?;
-    }
-    Ok(())
+    Ok(moves)
 }
 
 fn select(
-    args: &GroupResetArgs,
+    topics: &[TopicSelection],
     offsets: &[Committed],
     client: &mut Client,
 ) -> Result<Vec<(TopicName, PartitionIndex)>, CliError> {
-    if args.all_topics {
+    if topics.is_empty() {
         let all = offsets
             .iter()
             .map(|known| (known.topic.clone(), PartitionIndex(known.partition)));
         return Ok(all.collect());
     }
     let mut selected = Vec::new();
-    for TopicSelection { topic, partitions } in &args.topics {
+    for TopicSelection { topic, partitions } in topics {
         let known = client.topic(topic, IfMissing::Fail)?;
         let all: Vec<_> = known.partitions.iter().map(|it| it.index).collect();
         for index in partitions {
@@ -143,11 +185,11 @@ fn commit(group: &str, moves: &[Move], client: &mut Client) -> Result<(), CliErr
     request.retention_time_ms = BROKER_RETENTION;
     for step in moves {
         let mut partition = OffsetCommitRequestPartition::default();
-        partition.partition_index = step.partition.0;
-        partition.committed_offset = step.to.0;
+        partition.partition_index = step.partition;
+        partition.committed_offset = step.new;
         partition.committed_leader_epoch = -1;
         partition.committed_metadata = Some(Default::default());
-        let name = wire_name(&step.topic);
+        let name = messages::TopicName(text(&step.topic));
         match request.topics.last_mut().filter(|topic| topic.name == name) {
             Some(topic) => topic.partitions.push(partition),
             None => {

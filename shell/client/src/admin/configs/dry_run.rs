@@ -1,20 +1,18 @@
 //! The dry run of a change: every leader is asked about its own partitions, and the answers are added up.
 
-use std::io::{self, Write};
-
-use chronik_client::{CliError, Client, Target, plain};
 use chronik_model::{NodeId, calendar};
 use chronik_protocol::messages::DescribeConfigsRequest;
 use chronik_status::config::{Answer, DataEffect, DryRun, KeyChange, NODE_TAG, Question};
 use serde_json::{Value, json};
 
 use super::{Alteration, answer_in, question_about, target, words};
-use crate::args::OutputFormat;
-use crate::output::write_json;
+use crate::client::{Client, Target};
+use crate::error::CliError;
+use crate::output::plain;
 
 /// What a change would do.
 #[derive(Debug)]
-pub(super) struct Forecast {
+pub struct Forecast {
     /// With the effect on the partitions of all leaders that answered.
     plan: DryRun,
     /// The brokers do not know the question, as Apache Kafka does not.
@@ -104,22 +102,12 @@ impl Forecast {
     }
 
     /// Whether records go that would stay without the change, or nobody can tell.
-    pub(super) fn may_lose_records(&self) -> bool {
+    pub fn may_lose_records(&self) -> bool {
         self.plan.effect.loses_records() || (self.plan.may_delete && !self.is_complete())
     }
 
-    /// Writes what `--dry-run` prints.
-    pub(super) fn write(&self, format: OutputFormat, out: &mut dyn Write) -> io::Result<()> {
-        match format {
-            OutputFormat::Table => {
-                writeln!(out, "{}\nnothing was changed", self.lines().join("\n"))
-            }
-            OutputFormat::Json => write_json(&self.to_json(), out),
-        }
-    }
-
     /// For people.
-    pub(super) fn lines(&self) -> Vec<String> {
+    pub fn lines(&self) -> Vec<String> {
         let keys = self.plan.keys.iter().map(key_line);
         let effects = self.effects().into_iter().chain(self.gaps());
         let lines = keys.chain(effects.map(|line| format!("  {line}")));
@@ -216,7 +204,8 @@ impl Forecast {
         silent.chain(rest).collect()
     }
 
-    fn to_json(&self) -> Value {
+    /// For programs.
+    pub fn to_json(&self) -> Value {
         let silent = self.silent.iter().map(
             |it| json!({"broker": it.broker, "partitions": it.partitions, "reason": it.reason}),
         );

@@ -1,0 +1,115 @@
+//! Consumer groups.
+
+mod describe;
+mod reset;
+
+use chronik_model::{ErrorCode, TopicName};
+use chronik_protocol::messages::{
+    DeleteGroupsRequest, ListGroupsRequest, OffsetFetchRequest, StrBytes,
+};
+use serde::Serialize;
+
+use super::{Outcomes, outcome, text};
+use crate::client::{Client, Target};
+use crate::coordinator::{call_coordinator, wire_group};
+use crate::error::CliError;
+pub use describe::{Group, GroupMember, Position, describe};
+pub use reset::{Move, ResetTo, TopicSelection, reset};
+
+/// A group in a list. Older brokers do not tell type and state.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct ListedGroup {
+    /// Its id.
+    pub group: String,
+    /// `classic` or `consumer`.
+    pub r#type: Option<String>,
+    /// What its members speak, such as `consumer` or `connect`.
+    pub protocol: Option<String>,
+    /// As Kafka's tools write it.
+    pub state: Option<String>,
+}
+
+/// The groups in these states, or without any all, by id.
+///
+/// # Errors
+/// Those of [`Client::call`], and [`CliError::Refused`] by any broker.
+pub fn list(client: &mut Client, states: &[String]) -> Result<Vec<ListedGroup>, CliError> {
+    let request =
+        ListGroupsRequest::default().with_states_filter(states.iter().map(|it| text(it)).collect());
+    let told = |cell: &StrBytes| (!cell.is_empty()).then(|| cell.to_string());
+    let mut groups = Vec::new();
+    for node in client.nodes()? {
+        let answer = client.call(Target::Broker(node), &request)?;
+        if answer.error_code != ErrorCode::None.code() {
+            let what = format!("list the groups of broker {}", node.0);
+            return Err(CliError::refused(what, answer.error_code, None));
+        }
+        groups.extend(answer.groups.iter().map(|it| ListedGroup {
+            group: it.group_id.to_string(),
+            r#type: told(&it.group_type),
+            protocol: told(&it.protocol_type),
+            state: told(&it.group_state),
+        }));
+    }
+    groups.sort();
+    Ok(groups)
+}
+
+/// Deletes groups without members, and their offsets.
+///
+/// # Errors
+/// Those of [`call_coordinator`].
+pub fn delete(client: &mut Client, groups: &[String]) -> Result<Outcomes, CliError> {
+    let mut outcomes = Vec::new();
+    for group in groups {
+        let request = DeleteGroupsRequest::default().with_groups_names(vec![wire_group(group)]);
+        let answer = call_coordinator(client, group, &request, |answer| {
+            answer.results.iter().map(|it| it.error_code).collect()
+        })?;
+        let results = answer.results.iter();
+        outcomes.extend(results.map(|it| outcome("delete group", group, it.error_code, None)));
+    }
+    Ok(outcomes)
+}
+
+/// A committed offset.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Committed {
+    topic: TopicName,
+    partition: i32,
+    offset: i64,
+}
+
+/// Everything that a group has committed, by topic and partition.
+fn committed(client: &mut Client, group: &str) -> Result<Vec<Committed>, CliError> {
+    let mut request = OffsetFetchRequest::default();
+    request.group_id = wire_group(group);
+    request.topics = None;
+    let answer = call_coordinator(client, group, &request, |answer| vec![answer.error_code])?;
+    let what = || format!("read the offsets of group {group}");
+    if answer.error_code != ErrorCode::None.code() {
+        return Err(CliError::refused(what(), answer.error_code, None));
+    }
+    let mut found = Vec::new();
+    for topic in &answer.topics {
+        let name = TopicName::new(&topic.name).map_err(|error| CliError::Refused {
+            what: what(),
+            why: error.to_string(),
+            next: "".into(),
+        })?;
+        for partition in &topic.partitions {
+            if partition.error_code != ErrorCode::None.code() {
+                return Err(CliError::refused(what(), partition.error_code, None));
+            }
+            if partition.committed_offset >= 0 {
+                found.push(Committed {
+                    topic: name.clone(),
+                    partition: partition.partition_index,
+                    offset: partition.committed_offset,
+                });
+            }
+        }
+    }
+    found.sort();
+    Ok(found)
+}

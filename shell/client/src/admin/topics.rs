@@ -1,0 +1,188 @@
+//! Topics: their creation and deletion, and what their leaders say of the logs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_model::{ErrorCode, NodeId, PartitionIndex, TopicName};
+use chronik_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use chronik_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use chronik_protocol::messages::{
+    CreateTopicsRequest, DeleteTopicsRequest, DescribeLogDirsRequest, StrBytes,
+};
+use clap::Args;
+
+use super::{Outcomes, outcome};
+use crate::api::Api;
+use crate::args::KeyValue;
+use crate::client::{Client, Target, Topic, wire_name};
+use crate::error::CliError;
+use crate::offsets::{EARLIEST, LATEST, list_offset};
+use crate::retry::Retry;
+
+/// What a new topic is like.
+#[derive(Debug, Clone, Args)]
+pub struct NewTopic {
+    /// Number of partitions; without it the broker's num.partitions.
+    #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
+    pub partitions: Option<i32>,
+    /// Replicas of each partition; without it the broker's default.replication.factor.
+    #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
+    pub replicas: Option<i16>,
+    /// Configuration of the topics, repeatable.
+    #[arg(short, long, value_name = "KEY=VALUE")]
+    pub config: Vec<KeyValue>,
+}
+
+/// Creates topics.
+///
+/// # Errors
+/// Those of [`Client::call`].
+pub fn create(
+    client: &mut Client,
+    names: &[TopicName],
+    new: &NewTopic,
+) -> Result<Outcomes, CliError> {
+    let request = CreateTopicsRequest::default()
+        .with_topics(names.iter().map(|name| creatable(name, new)).collect())
+        .with_timeout_ms(client.broker_timeout_ms());
+    let answer = call_controller(client, &request, |answer| {
+        answer.topics.iter().map(|topic| topic.error_code).collect()
+    })?;
+    let outcomes = answer.topics.iter().map(|it| {
+        outcome(
+            "create topic",
+            &it.name,
+            it.error_code,
+            it.error_message.as_deref(),
+        )
+    });
+    Ok(outcomes.collect())
+}
+
+/// Deletes topics and their records.
+///
+/// # Errors
+/// Those of [`Client::call`].
+pub fn delete(client: &mut Client, names: &[TopicName]) -> Result<Outcomes, CliError> {
+    let request = DeleteTopicsRequest::default()
+        .with_topic_names(names.iter().map(wire_name).collect())
+        .with_timeout_ms(client.broker_timeout_ms());
+    let answer = call_controller(client, &request, |answer| {
+        answer.responses.iter().map(|it| it.error_code).collect()
+    })?;
+    let outcomes = answer.responses.iter().map(|it| {
+        let name = it.name.as_ref().map_or("", |name| name.as_str());
+        outcome(
+            "delete topic",
+            name,
+            it.error_code,
+            it.error_message.as_deref(),
+        )
+    });
+    Ok(outcomes.collect())
+}
+
+/// What the leader of a partition says of its log; nothing where the partition has no leader.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Log {
+    /// The first offset.
+    pub start: Option<i64>,
+    /// The high watermark.
+    pub end: Option<i64>,
+    /// Its size.
+    pub bytes: Option<i64>,
+}
+
+/// One for each partition, in their order.
+///
+/// # Errors
+/// Those of [`list_offset`].
+pub fn logs(client: &mut Client, topic: &Topic) -> Result<Vec<Log>, CliError> {
+    let mut sizes = Sizes::new();
+    let leaders: BTreeSet<NodeId> = topic
+        .partitions
+        .iter()
+        .filter_map(|partition| partition.leader)
+        .collect();
+    for leader in leaders {
+        sizes.extend(sizes_at(topic, leader, client)?);
+    }
+    let mut logs = Vec::with_capacity(topic.partitions.len());
+    for partition in &topic.partitions {
+        let mut log = Log::default();
+        if let Some(leader) = partition.leader {
+            log.start = Some(list_offset(client, &topic.name, partition.index, EARLIEST)?.0);
+            log.end = Some(list_offset(client, &topic.name, partition.index, LATEST)?.0);
+            log.bytes = sizes.get(&(leader, partition.index)).copied();
+        }
+        logs.push(log);
+    }
+    Ok(logs)
+}
+
+/// Bytes by leader and partition.
+type Sizes = BTreeMap<(NodeId, PartitionIndex), i64>;
+
+/// Bytes of the topic's partitions on one broker. A broker that does not tell is no failure.
+fn sizes_at(topic: &Topic, node: NodeId, client: &mut Client) -> Result<Sizes, CliError> {
+    let mut wanted = DescribableLogDirTopic::default();
+    wanted.topic = wire_name(&topic.name);
+    wanted.partitions = topic.partitions.iter().map(|it| it.index.0).collect();
+    let mut request = DescribeLogDirsRequest::default();
+    request.topics = Some(vec![wanted]);
+    let answer = match client.call(Target::Broker(node), &request) {
+        Ok(answer) => answer,
+        Err(CliError::Unsupported { .. }) => return Ok(Sizes::new()),
+        Err(error) if error.is_nobody() => return Ok(Sizes::new()),
+        Err(error) => return Err(error),
+    };
+    let topics = answer
+        .results
+        .iter()
+        .flat_map(|directory| &directory.topics);
+    let partitions = topics.flat_map(|topic| &topic.partitions);
+    let current = partitions.filter(|partition| !partition.is_future_key);
+    let sizes = current.map(|partition| {
+        let index = PartitionIndex(partition.partition_index);
+        ((node, index), partition.partition_size)
+    });
+    Ok(sizes.collect())
+}
+
+fn creatable(name: &TopicName, new: &NewTopic) -> CreatableTopic {
+    let mut topic = CreatableTopic::default();
+    topic.name = wire_name(name);
+    topic.num_partitions = new.partitions.unwrap_or(BROKER_DEFAULT);
+    topic.replication_factor = new.replicas.unwrap_or(-1);
+    for entry in &new.config {
+        let mut config = CreatableTopicConfig::default();
+        config.name = StrBytes::from_string(entry.key.clone());
+        config.value = Some(StrBytes::from_string(entry.value.clone()));
+        topic.configs.push(config);
+    }
+    topic
+}
+
+/// Sends to the controller, and again while it is moving; `codes` are those of the answer.
+fn call_controller<A: Api>(
+    client: &mut Client,
+    request: &A,
+    codes: impl Fn(&A::Response) -> Vec<i16>,
+) -> Result<A::Response, CliError> {
+    let mut retry = Retry::within(client.timeout());
+    loop {
+        match client.call(Target::Controller, request) {
+            Ok(answer) => {
+                let moved = codes(&answer).contains(&ErrorCode::NotController.code());
+                if !moved || !retry.again() {
+                    return Ok(answer);
+                }
+            }
+            Err(error) if error.nothing_was_sent() && retry.again() => {}
+            Err(error) => return Err(error),
+        }
+        client.forget_controller();
+    }
+}
+
+/// Lets the broker choose the number of partitions or replicas (KIP-464).
+const BROKER_DEFAULT: i32 = -1;

@@ -1,0 +1,281 @@
+//! Records for one topic, batched per partition, sent to the leaders.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use chronik_model::batch::{BatchBuilder, BatchSpec, BuildError, Header};
+use chronik_model::compression::Codec;
+use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
+use chronik_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use chronik_protocol::messages::{ProduceRequest, ProduceResponse};
+use serde::Serialize;
+
+use crate::args::{Acks, CompressionArg, KeyValue};
+use crate::client::{Client, IfMissing, Target, no_such_partition, wire_name};
+use crate::error::{CliError, is_transient};
+use crate::partitioner::Partitioner;
+use crate::retry::Retry;
+use crate::time::now_ms;
+
+/// Batches under way to one topic.
+#[derive(Debug)]
+pub struct Writer<'a> {
+    topic: TopicName,
+    options: WriteOptions,
+    partitioner: Partitioner,
+    pending: BTreeMap<PartitionIndex, BatchBuilder>,
+    client: &'a mut Client,
+}
+
+/// What holds for all records of a [`Writer`].
+#[derive(Debug, Default)]
+pub struct WriteOptions {
+    /// Who must have a batch.
+    pub acks: Acks,
+    /// Of the batches.
+    pub compression: CompressionArg,
+    /// Of every record.
+    pub headers: Vec<KeyValue>,
+    /// Where all records go; without it the key's hash decides, and records without a key take turns.
+    pub partition: Option<PartitionIndex>,
+}
+
+/// A key and a value to be written.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NewRecord {
+    /// Its key.
+    pub key: Option<Bytes>,
+    /// Its value.
+    pub value: Bytes,
+}
+
+/// Where a batch went.
+#[derive(Debug, Serialize)]
+pub struct Written {
+    /// Its topic.
+    pub topic: String,
+    /// Its partition.
+    pub partition: i32,
+    /// Of its first record; not known with acks=0.
+    pub base_offset: Option<i64>,
+    /// How many records it has.
+    pub count: i32,
+}
+
+impl<'a> Writer<'a> {
+    /// A writer to this topic, which brokers may create for it.
+    ///
+    /// # Errors
+    /// Those of [`Client::topic`], and [`CliError::Usage`] for a partition that is not there.
+    pub fn new(
+        client: &'a mut Client,
+        topic: &TopicName,
+        options: WriteOptions,
+    ) -> Result<Self, CliError> {
+        let topic = client.topic(topic, IfMissing::Create)?;
+        if let Some(fixed) = options.partition
+            && !topic.partitions.iter().any(|it| it.index == fixed)
+        {
+            return Err(no_such_partition(&topic, fixed));
+        }
+        let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+        let seed = i32::try_from(now_ms().rem_euclid(1 << 31)).unwrap_or(0);
+        Ok(Self {
+            topic: topic.name,
+            options,
+            partitioner: Partitioner::new(count, seed),
+            pending: BTreeMap::new(),
+            client,
+        })
+    }
+
+    /// Takes a record into the batch of its partition; sends that batch first when it is full.
+    ///
+    /// # Errors
+    /// As [`Self::send_next`].
+    pub fn add(&mut self, record: &NewRecord) -> Result<Option<Written>, CliError> {
+        let (mut partition, mut written) = (self.partition_of(record), None);
+        let size = self.size_bound(record);
+        let waiting = self.pending.get(&partition);
+        if waiting.is_some_and(|batch| batch.size_bytes() + size > MAX_BATCH_BYTES) {
+            if let Some(batch) = self.pending.remove(&partition) {
+                written = Some(self.send(partition, batch)?);
+            }
+            partition = self.partition_of(record);
+        }
+        let spec = BatchSpec {
+            codec: codec(self.options.compression),
+            ..BatchSpec::default()
+        };
+        let batch = self
+            .pending
+            .entry(partition)
+            .or_insert_with(|| BatchBuilder::new(spec));
+        let headers: Vec<_> = self
+            .options
+            .headers
+            .iter()
+            .map(|h| Header {
+                key: h.key.as_bytes(),
+                value: Some(h.value.as_bytes()),
+            })
+            .collect();
+        batch
+            .append(
+                now_ms(),
+                record.key.as_deref(),
+                Some(&record.value),
+                &headers,
+            )
+            .map_err(|error| not_built(&error))?;
+        Ok(written)
+    }
+
+    fn partition_of(&self, record: &NewRecord) -> PartitionIndex {
+        self.options
+            .partition
+            .unwrap_or_else(|| self.partitioner.choose(record.key.as_deref()))
+    }
+
+    /// No fewer bytes than the record takes before compression.
+    fn size_bound(&self, record: &NewRecord) -> usize {
+        let header = |h: &KeyValue| h.key.len() + h.value.len() + 2 * MAX_VARINT_BYTES;
+        let headers: usize = self.options.headers.iter().map(header).sum();
+        let key = record.key.as_ref().map_or(0, Bytes::len);
+        RECORD_OVERHEAD_BYTES + key + record.value.len() + headers
+    }
+
+    /// Sends one of the batches that wait; `None` when all are written.
+    ///
+    /// # Errors
+    /// Those of [`Client::leader`] and [`Client::call`], and [`CliError::Refused`].
+    pub fn send_next(&mut self) -> Result<Option<Written>, CliError> {
+        let next = self.pending.pop_first();
+        next.map(|(index, batch)| self.send(index, batch))
+            .transpose()
+    }
+
+    /// Sends one batch to the leader, and again while the leader is moving. After a lost
+    /// connection it is not sent again: the records could end up in the log twice.
+    fn send(&mut self, index: PartitionIndex, batch: BatchBuilder) -> Result<Written, CliError> {
+        let mut written = Written {
+            topic: self.topic.to_string(),
+            partition: index.0,
+            base_offset: None,
+            count: batch.record_count(),
+        };
+        let bytes = batch.finish().map_err(|error| not_built(&error))?;
+        let request = self.request(index, Bytes::from(bytes));
+        self.partitioner.batch_sent();
+        let mut retry = Retry::within(self.client.timeout());
+        loop {
+            let leader = self.client.leader(&self.topic, index)?;
+            let outcome = match self.options.acks {
+                Acks::None => self
+                    .client
+                    .send(Target::Broker(leader), &request)
+                    .map(|()| None),
+                Acks::All | Acks::Leader => {
+                    self.client.call(Target::Broker(leader), &request).map(Some)
+                }
+            };
+            match outcome {
+                Ok(None) => return Ok(written),
+                Ok(Some(answer)) => {
+                    let answer = Acknowledged::of(&answer);
+                    if answer.code == ErrorCode::None.code() {
+                        written.base_offset = Some(answer.base_offset.0);
+                        return Ok(written);
+                    }
+                    if !is_transient(answer.code) || !retry.again() {
+                        let what = format!("write to {} [{}]", self.topic, index.0);
+                        return Err(CliError::refused(what, answer.code, answer.message));
+                    }
+                }
+                Err(error) if error.nothing_was_sent() && retry.again() => {}
+                Err(error) => return Err(error),
+            }
+            self.client.forget_topic(&self.topic);
+        }
+    }
+
+    fn request(&self, index: PartitionIndex, batch: Bytes) -> ProduceRequest {
+        let mut partition = PartitionProduceData::default();
+        partition.index = index.0;
+        partition.records = Some(batch);
+        let mut topic = TopicProduceData::default();
+        topic.name = wire_name(&self.topic);
+        topic.partition_data = vec![partition];
+        let mut request = ProduceRequest::default();
+        request.acks = match self.options.acks {
+            Acks::All => -1,
+            Acks::Leader => 1,
+            Acks::None => 0,
+        };
+        request.timeout_ms = self.client.broker_timeout_ms();
+        request.topic_data = vec![topic];
+        request
+    }
+}
+
+/// The answer about the one batch of a request.
+#[derive(Debug)]
+struct Acknowledged<'a> {
+    code: i16,
+    message: Option<&'a str>,
+    base_offset: Offset,
+}
+
+impl<'a> Acknowledged<'a> {
+    fn of(answer: &'a ProduceResponse) -> Self {
+        let partition = answer
+            .responses
+            .first()
+            .and_then(|t| t.partition_responses.first());
+        let Some(partition) = partition else {
+            let code = ErrorCode::UnknownServerError.code();
+            let message = Some("the answer leaves the partition out");
+            return Self {
+                code,
+                message,
+                base_offset: Offset::ZERO,
+            };
+        };
+        // The message about a single record says more than the one about its batch.
+        let record = partition
+            .record_errors
+            .iter()
+            .find_map(|e| e.batch_index_error_message.as_deref());
+        Self {
+            code: partition.error_code,
+            message: record.or(partition.error_message.as_deref()),
+            base_offset: Offset(partition.base_offset),
+        }
+    }
+}
+
+fn not_built(error: &BuildError) -> CliError {
+    CliError::Refused {
+        what: "build a batch".to_owned(),
+        why: error.to_string(),
+        next: "".into(),
+    }
+}
+
+const fn codec(compression: CompressionArg) -> Codec {
+    match compression {
+        CompressionArg::None => Codec::None,
+        CompressionArg::Gzip => Codec::Gzip,
+        CompressionArg::Snappy => Codec::Snappy,
+        CompressionArg::Lz4 => Codec::Lz4,
+        CompressionArg::Zstd => Codec::Zstd,
+    }
+}
+
+/// Below any `max.message.bytes` that makes sense, and large enough for round trips not to matter.
+const MAX_BATCH_BYTES: usize = 128 << 10;
+
+const MAX_VARINT_BYTES: usize = 10;
+
+/// Length, attributes, time and offset deltas, lengths of key and value, number of headers.
+const RECORD_OVERHEAD_BYTES: usize = 6 * MAX_VARINT_BYTES + 1;
