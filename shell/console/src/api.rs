@@ -1,8 +1,11 @@
 //! The routes, each with its handler.
 
+pub(crate) mod acls;
 pub(crate) mod cluster;
 mod figures;
 pub(crate) mod groups;
+pub(crate) mod quotas;
 pub(crate) mod records;
 pub(crate) mod settings;
 pub(crate) mod topics;
+pub(crate) mod users;

@@ -121,6 +121,12 @@ impl Work {
         let mut client = host.client(timeout).map_err(|why| Problem::new(401, why))?;
         // The node checks the credentials before any handler runs.
         client.nodes()?;
+        let mut parameters = self.route.query.iter().copied().flatten();
+        if let Some(it) =
+            parameters.find(|it| it.is_required && !self.input.0.contains_key(it.name))
+        {
+            return Err(Problem::new(400, format!("{} is missing", it.name)));
+        }
         let mut given = match body {
             [] => Map::new(),
             body => serde_json::from_slice(body).map_err(|error| {
@@ -194,7 +200,7 @@ fn values_in(pattern: &str, path: &str) -> Option<Map<String, Value>> {
 
 /// An unknown one is refused: a misspelled `dry_run` would make the change.
 fn parameters(route: &Route, query: &str) -> Result<Map<String, Value>, Problem> {
-    let (fields, mut given) = (route.query.concat(), Map::new());
+    let (mut fields, mut given) = (route.query.concat(), Map::new());
     for pair in query
         .replace('+', " ")
         .split('&')
@@ -207,6 +213,8 @@ fn parameters(route: &Route, query: &str) -> Result<Map<String, Value>, Problem>
         let value = value.filter(|it| !it.is_null());
         given.insert(name.to_owned(), value.unwrap_or_else(|| text.into()));
     }
+    // As with the fields of a body, one that is missing is named after the login.
+    fields.iter_mut().for_each(|it| it.is_required = false);
     check_fields(&fields, &given).map_err(|why| Problem::new(400, why))?;
     Ok(given)
 }

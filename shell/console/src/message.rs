@@ -188,8 +188,13 @@ fn status_of(code: ErrorCode) -> u16 {
         ErrorCode::TopicAuthorizationFailed
         | ErrorCode::GroupAuthorizationFailed
         | ErrorCode::ClusterAuthorizationFailed => 403,
-        ErrorCode::UnknownTopicOrPartition | ErrorCode::GroupIdNotFound => 404,
-        ErrorCode::TopicAlreadyExists | ErrorCode::NonEmptyGroup => 409,
+        ErrorCode::UnknownTopicOrPartition
+        | ErrorCode::GroupIdNotFound
+        | ErrorCode::ResourceNotFound => 404,
+        ErrorCode::TopicAlreadyExists
+        | ErrorCode::NonEmptyGroup
+        | ErrorCode::DuplicateResource
+        | ErrorCode::SecurityDisabled => 409,
         ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => 413,
         ErrorCode::ThrottlingQuotaExceeded => 429,
         ErrorCode::UnknownServerError => 502,

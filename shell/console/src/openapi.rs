@@ -46,7 +46,7 @@ fn operation(route: &Route) -> Value {
         |name| json!({ "name": name, "in": "path", "required": true, "schema": Text.schema() }),
     );
     let in_query = route.query.concat().into_iter().map(|it| {
-        json!({ "name": it.name, "in": "query", "description": it.about, "schema": it.shape.schema() })
+        json!({ "name": it.name, "in": "query", "required": it.is_required, "description": it.about, "schema": it.shape.schema() })
     });
     let content =
         |fields: &[Field]| json!({ "application/json": { "schema": object_schema(fields) } });

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::api::{cluster, groups, records, settings, topics};
+use crate::api::{acls, cluster, groups, quotas, records, settings, topics, users};
 use crate::call::Call;
 use crate::guard::Need;
 use crate::message::Problem;
@@ -29,6 +29,15 @@ pub(crate) const ROUTES: &[Route] = &[
     groups::RESET,
     settings::HISTORY,
     settings::REVERT,
+    users::LIST,
+    users::CREATE,
+    users::SET_PASSWORD,
+    users::DELETE,
+    acls::LIST,
+    acls::CREATE,
+    acls::DELETE,
+    quotas::LIST,
+    quotas::CHANGE,
 ];
 
 pub(crate) const DRY_RUN: &[Field] = fields! {

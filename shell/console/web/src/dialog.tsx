@@ -101,6 +101,17 @@ export const Field = (props: { name: string; hint?: string; children: ComponentC
   </label>
 );
 
+/** One of some words. `field` is its name among the values. */
+export const Choice = (props: { name: string; field: string; options: string[]; onChange?: (chosen: string) => void }) => (
+  <Field name={props.name}>
+    <select name={props.field} onChange={(it) => props.onChange?.(it.currentTarget.value)}>
+      {props.options.map((it) => (
+        <option key={it}>{it}</option>
+      ))}
+    </select>
+  </Field>
+);
+
 /** Asks for the name of what is to be deleted. */
 export function DeleteDialog(props: { kind: string; name: string; warning: string; submit: () => Promise<Done>; onClose: () => void }) {
   const [typed, setTyped] = useState("");

@@ -4,14 +4,17 @@ import { render } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { call, login, NO_ANSWER, type Polled, type Problem, steps, usePoll } from "./api";
 import { clock, sentence } from "./format";
+import { Acls } from "./pages/acls";
 import { GroupPage } from "./pages/group";
 import { Groups } from "./pages/groups";
 import { History } from "./pages/history";
 import { Login } from "./pages/login";
 import { Nodes } from "./pages/nodes";
 import { health, Overview } from "./pages/overview";
+import { Quotas } from "./pages/quotas";
 import { TopicPage } from "./pages/topic";
 import { Topics } from "./pages/topics";
+import { Users } from "./pages/users";
 import { Badge, CommandLine, Note, Shell, Title } from "./parts";
 import type { Session, Status } from "./types";
 
@@ -21,6 +24,7 @@ const SECTIONS = [
   ["topics", "Topics", "M3 5h14M3 10h14M3 15h8"],
   ["groups", "Groups", "M7 9a2.5 2.5 0 1 0 0-5 2.5 2.5 0 0 0 0 5zm-5 7a5 4 0 0 1 10 0m2-7a2.5 2.5 0 0 0 0-5m1 8.5c2 .5 3 2 3 3.5"],
   ["nodes", "Nodes", "M3 3h14v6H3zm0 8h14v6H3zm3-5h.1M6 14h.1"],
+  ["access", "Access", "M4 9h12v8H4zm3 0V6a3 3 0 0 1 6 0v3"],
   ["history", "History", "M10 17a7 7 0 1 0 0-14 7 7 0 0 0 0 14zm0-11v4l3 2"],
 ] as const;
 const THEMES = ["system", "light", "dark"];
@@ -97,6 +101,7 @@ function Content({ path: [section, name, tab], status }: { path: string[]; statu
   if (section === "topics") return name ? <TopicPage key={name} name={name} tab={tab ?? ""} /> : <Topics />;
   if (section === "groups") return name ? <GroupPage key={name} name={name} /> : <Groups />;
   if (section === "nodes") return <Nodes status={status} />;
+  if (section === "access") return name === "acls" ? <Acls /> : name === "quotas" ? <Quotas /> : <Users />;
   if (section === "history") return <History />;
   return <Title text="There is no such page" />;
 }

@@ -193,3 +193,18 @@ export interface Moves extends Done, Page<{ topic: string; partition: number; co
   records_skipped: number;
   partitions_without_commit: number;
 }
+
+export interface User {
+  user: string;
+  /** The iterations of each. */
+  mechanisms: Record<string, number>;
+}
+
+export type Acl = Record<"permission" | "principal" | "host" | "operation" | "resource_type" | "pattern" | "name", string>;
+
+export interface Quota {
+  /** Null is the default. */
+  entity: Record<string, string | null>;
+  key: string;
+  value: number;
+}

@@ -1,0 +1,157 @@
+"""Users, ACLs and quotas in the console: the routes, their guards, and the pages."""
+
+import base64
+import shlex
+import subprocess
+from urllib.parse import urlencode
+
+import pytest
+from acls import AUTHORIZER
+from consoles import FROM_NETWORK, MARKUP, PATIENCE_S, SMALL_JOURNAL, Api, escaped
+from logins import ADMIN, FAILED, SHA_256, SHA_512, Login, bootstrap, round_trip, sasl_listener
+from playwright.sync_api import expect
+
+from clients.harness import ChronikBroker, server_binary
+
+pytestmark = pytest.mark.chronik_only
+
+ANN = Login(SHA_512, "ann", "password-of-ann")
+READ = {"permission": "allow", "principal": "User:ann", "operations": ["read"], "topic": "t"}
+CHANGES = [
+    ("POST", "users", {"user": "eve", "password": "secret"}),
+    ("PATCH", "users/admin", {"password": "secret"}),
+    ("DELETE", "users/admin", None),
+    ("POST", "acls", READ),
+    ("PATCH", "quotas", {"entity": {"user": None}, "set": {"producer_byte_rate": "1"}}),
+]
+
+
+@pytest.fixture
+def guarded(new_broker) -> ChronikBroker:
+    server = new_broker(properties=AUTHORIZER)
+    server.properties |= sasl_listener(server, SHA_256, SHA_512)
+    bootstrap(server)
+    server.start()
+    return server
+
+
+def api_of(server: ChronikBroker, login: Login) -> Api:
+    return Api(server, {"Authorization": "Basic " + base64.b64encode(f"{login.user}:{login.secret}".encode()).decode()})
+
+
+def test_the_routes_answer_as_described_and_name_their_commands(guarded: ChronikBroker):
+    api, properties = api_of(guarded, ADMIN), guarded.root / "admin.properties"
+    properties.write_text("".join(f"{key}={value}\n" for key, value in ADMIN.java().items()))
+
+    def repeat(answer: dict) -> None:
+        words = [server_binary(), "-X", guarded.bootstrap, "--command-config", properties]
+        subprocess.run([*words, *shlex.split(answer["command"])[1:]], check=True, timeout=PATIENCE_S)
+
+    assert "first-one" not in str(api.ask("POST", "users", {"user": "ann", "password": "first-one"}))
+    api.ask("PATCH", "users/ann", {"password": ANN.secret, "mechanism": SHA_512, "iterations": 4096})
+    assert api.get("users?q=ANN")["items"] == [{"user": "ann", "mechanisms": {SHA_512: 4096}}]
+
+    rights = {"producer": True, "consumer": True, "topic": "-t", "group": "-t", "pattern": "prefixed"}
+    created = api.ask("POST", "acls", {"permission": "allow", "principal": "User:ann"} | rights)
+    round_trip(guarded.bootstrap, "-t1", [b"value"], ANN.librdkafka())
+    ann = api_of(guarded, ANN)
+    first, *others = created["items"]
+    for method, path, body in [
+        *CHANGES,
+        ("DELETE", f"acls?{urlencode(first)}", None),
+        *(("GET", it, None) for it in ("users", "acls", "quotas")),
+    ]:
+        assert ann.ask(method, path, body, 403)["code"] == "CLUSTER_AUTHORIZATION_FAILED", path
+    deleted = api.ask("DELETE", f"acls?{urlencode(first)}")
+    assert api.get("acls?q=ann")["items"] == others
+    repeat(created)
+    assert api.get("acls?q=ann")["items"] == created["items"]
+    repeat(deleted)
+    assert api.get("acls?q=ann")["items"] == others
+
+    entity = {"user": "ann", "client-id": None}
+    done = api.ask("PATCH", "quotas", {"entity": entity, "set": {"consumer_byte_rate": "1M"}})
+    api.ask("PATCH", "quotas", {"entity": entity, "delete": ["consumer_byte_rate"]})
+    assert api.get("quotas")["items"] == []
+    repeat(done)
+    assert api.get("quotas?q=ann")["items"] == [{"entity": entity, "key": "consumer_byte_rate", "value": 1 << 20}]
+
+    for method, path, body, status, words in [
+        ("POST", "users", {"user": "ann", "password": "x"}, 409, "exists already"),
+        ("POST", "users", {"user": "", "password": "x"}, 400, "empty"),
+        ("POST", "users", {"user": "x", "password": ""}, 400, "empty"),
+        ("POST", "users", {"user": "x", "password": "x", "iterations": 1 << 40}, 400, "16384"),
+        ("PATCH", f"users/{escaped('a/b')}", {"password": "x"}, 404, "no such user"),
+        ("POST", "acls", READ | {"principal": "ann"}, 400, "User:ann"),
+        ("POST", "acls", READ | {"operations": ["eat"]}, 400, "operations must be"),
+        ("DELETE", "acls?principal=User:ann", None, 400, "is missing"),
+        ("DELETE", f"acls?{urlencode(first)}", None, 404, "none matches"),
+        ("PATCH", "quotas", {"entity": {"group": "g"}, "set": {"a": "1"}}, 400, "client-id"),
+        ("PATCH", "quotas", {"entity": entity, "delete": []}, 400, "set or under delete"),
+    ]:
+        assert words in api.ask(method, path, body, status)["detail"], path
+    api.ask("DELETE", "users/ann")
+    assert ANN.attempt(guarded.port).code == FAILED
+
+
+def test_a_stranger_and_a_foreign_page_change_nothing(new_broker):
+    server = new_broker(properties=SMALL_JOURNAL)
+    server.properties["listeners"] = f"PLAINTEXT://:{server.port}"
+    server.properties["advertised.listeners"] = f"PLAINTEXT://{server.bootstrap}"
+    server.start()
+    api = Api(server)
+    for method, path, body in [*CHANGES, ("DELETE", "acls", None)]:
+        assert "need a login" in api.ask(method, path, body, 403, FROM_NETWORK)["detail"]
+        assert "other origins" in api.ask(method, path, body, 403, {"Origin": "http://other.example"})["detail"]
+    assert api.get("users")["items"] == api.get("quotas")["items"] == []
+    assert api.ask("GET", "acls", status=409)["code"] == "SECURITY_DISABLED"
+
+
+def test_a_person_makes_a_user_with_rights_and_a_quota(guarded: ChronikBroker, visit):
+    api_of(guarded, ADMIN).ask("POST", "users", {"user": MARKUP, "password": "secret"})
+    person = visit(guarded, "access")
+    person.fill(User=ADMIN.user, Password=ADMIN.secret)
+    person.click("Log in")
+    person.click("Create user")
+    person.fill(Name="ann", Password=ANN.secret, Once_more="another")
+    person.click("Create")
+    person.sees("differ", person.dialog)
+    person.fill(Once_more=ANN.secret)
+    person.click("Create")
+    expect(person.rows("Users")).to_contain_text([MARKUP, "admin", "ann"])
+    person.check_page()
+
+    person.follow("ACLs")
+    for rights, names in (("producer", {}), ("consumer", {"Name_of_the_group": "t"})):
+        person.click("Create ACL")
+        person.dialog.locator("select[name=rights]").select_option(rights)
+        person.fill(Principal="User:ann", Name_of_the_topic="t", **names)
+        person.check_page()
+        person.click("Create")
+        expect(person.dialog).to_have_count(0)
+    round_trip(guarded.bootstrap, "t", [b"value"], ANN.librdkafka())
+    person.click("Delete allow User:ann from * write on topic t")
+    person.click("Delete")
+    expect(person.rows("ACLs").filter(has_text="User:ann")).to_have_count(4)
+    person.check_page()
+
+    person.follow("Quotas")
+    person.click("Set quota")
+    person.fill(Name_of_the_user="ann", Value="1M")
+    person.click("Set")
+    person.sees("1,048,576", person.rows("Quotas"))
+    person.check_page()
+    person.click("Delete producer_byte_rate of user ann")
+    person.click("Delete")
+    person.sees("No quota is set")
+
+    person.follow("Users")
+    person.click("Set password of ann")
+    person.fill(Password="second", Once_more="second")
+    person.click("Set")
+    person.sees("Set the password of ann.")
+    assert ANN.attempt(guarded.port).code == FAILED
+    person.click("Delete user ann")
+    person.fill(Type_its_name="ann")
+    person.click("Delete")
+    expect(person.rows("Users")).to_have_count(2)
