@@ -16,8 +16,9 @@ const MAX_PASSWORD_BYTES: u64 = 4096;
 /// terminal alone does not tell. But only an interactive shell gives each command a process group of its own, and stays the
 /// leader of the session. Under `ssh -t` or `docker exec -t` the command leads the session itself.
 pub(crate) fn is_typed() -> bool {
-    let is_job = getpgrp() == getpid() && getsid(None).is_ok_and(|session| session != getpid());
-    io::stdin().is_terminal() && io::stdout().is_terminal() && is_job
+    // These calls panic in a PID namespace whose session began outside of it, so a script does not get to them.
+    let is_job = || getpgrp() == getpid() && getsid(None).is_ok_and(|session| session != getpid());
+    io::stdin().is_terminal() && io::stdout().is_terminal() && is_job()
 }
 
 /// Shows the warning and waits for a yes.
