@@ -6,22 +6,18 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
+use chronik_client::{
+    CliError, Client, EARLIEST, Fetched, IfMissing, LATEST, Member, Reader, Retry, Standing,
+    Target, is_transient, list_offset_as, no_such_partition,
+};
 use chronik_model::batch::{BatchError, BatchView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
-use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, ProducerId, TopicName};
-use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use chronik_protocol::messages::fetch_response::PartitionData;
-use chronik_protocol::messages::{BrokerId, FetchRequest};
+use chronik_model::{NodeId, Offset, PartitionIndex, TopicName};
 use chronik_search::Aborted;
 
 use crate::args::{GlobalArgs, OutputFormat, RecordFormat, StartOffset};
-use crate::client::{Client, IfMissing, Target, no_such_partition, wire_name};
-use crate::error::{CliError, is_transient};
-use crate::member::{Member, Standing};
-use crate::offsets::{EARLIEST, LATEST, list_offset_as};
 use crate::record_format::write_record;
-use crate::retry::Retry;
-pub use args::{ConsumeArgs, Isolation};
+pub use args::ConsumeArgs;
 
 /// Runs `consume` until its count, its end or its timeout is reached; for ever without any of them.
 pub(crate) fn run(
@@ -285,11 +281,14 @@ impl Consumer<'_> {
 
     /// Asks every leader once; whether records came.
     fn read_round(&mut self, wait: Duration) -> Result<bool, CliError> {
-        let mut by_leader: BTreeMap<NodeId, Vec<PartitionIndex>> = BTreeMap::new();
+        let mut by_leader: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
         let unfinished = self.positions.iter().filter(|(_, it)| !it.is_at_end());
-        for (index, _) in unfinished {
+        for (index, position) in unfinished {
             let leader = self.client.leader(&self.args.topic, *index)?;
-            by_leader.entry(leader).or_default().push(*index);
+            by_leader
+                .entry(leader)
+                .or_default()
+                .push((*index, position.next));
         }
         if by_leader.is_empty() {
             // A member without partitions waits for its share.
@@ -297,20 +296,21 @@ impl Consumer<'_> {
         }
         // The leaders are asked one after the other, so that each may wait its share only.
         let leaders = u32::try_from(by_leader.len()).unwrap_or(u32::MAX).max(1);
+        let reader = Reader {
+            isolation: self.args.isolation_level,
+            max_bytes: PARTITION_MAX_BYTES,
+            wait: wait / leaders,
+        };
         let mut found = false;
-        for (leader, indexes) in by_leader {
-            let request = self.fetch_request(&indexes, wait / leaders);
-            match self.client.call(Target::Broker(leader), &request) {
-                Ok(answer) => {
-                    if answer.error_code != ErrorCode::None.code() {
-                        self.try_again(&indexes, answer.error_code)?;
-                    }
-                    for partition in answer.responses.iter().flat_map(|topic| &topic.partitions) {
-                        found |= self.take(partition)?;
+        for (leader, from) in by_leader {
+            match reader.read_all(self.client, Target::Broker(leader), &self.args.topic, &from) {
+                Ok(answers) => {
+                    for (index, fetched) in answers {
+                        found |= self.take(index, fetched)?;
                     }
                 }
-                // Reading twice does no harm: any broken connection may be tried again.
-                Err(CliError::Connect { .. } | CliError::Lost { .. }) if self.pause(&indexes) => {}
+                // Reading twice does no harm: any broken connection may be tried again. The first partition stands for all.
+                Err(CliError::Connect { .. } | CliError::Lost { .. }) if self.pause(from[0].0) => {}
                 Err(error) => return Err(error),
             }
             if self.is_interrupted() {
@@ -330,30 +330,20 @@ impl Consumer<'_> {
         )
     }
 
-    fn fetch_request(&self, indexes: &[PartitionIndex], wait: Duration) -> FetchRequest {
-        let from = |index: &PartitionIndex| Some((*index, self.positions.get(index)?.next));
-        let from = indexes.iter().filter_map(from);
-        fetch_request(&self.args.topic, from, PARTITION_MAX_BYTES, wait)
-            .with_isolation_level(self.args.isolation_level.code())
-    }
-
     /// Prints what a partition sent and moves its position; whether there were records.
-    fn take(&mut self, data: &PartitionData) -> Result<bool, CliError> {
-        let index = PartitionIndex(data.partition_index);
+    fn take(&mut self, index: PartitionIndex, fetched: Fetched) -> Result<bool, CliError> {
         let Some(mut position) = self.positions.get(&index).copied() else {
             return Ok(false);
         };
-        if data.error_code == ErrorCode::OffsetOutOfRange.code() {
-            return self.out_of_range(index, position).map(|()| false);
-        }
-        if data.error_code != ErrorCode::None.code() {
-            return self.try_again(&[index], data.error_code).map(|()| false);
-        }
+        let (bytes, mut aborted) = match fetched {
+            Fetched::Batches { bytes, aborted, .. } => (bytes, aborted),
+            Fetched::OutOfRange => return self.out_of_range(index, position).map(|()| false),
+            Fetched::Refused(code) => return self.try_again(index, code).map(|()| false),
+        };
         self.failing.remove(&index);
         position.started = true;
         let printed_before = self.printed;
-        let mut aborted = aborted_in(data);
-        for batch in batches(data.records.as_deref().unwrap_or_default()) {
+        for batch in batches(&bytes) {
             let unreadable = unreadable(&self.args.topic, index, position.next);
             let batch = batch.map_err(unreadable)?;
             batch.check_crc().map_err(unreadable)?;
@@ -428,8 +418,8 @@ impl Consumer<'_> {
     }
 
     /// Pauses after a code that passes; fails with every other, or when the time is used up.
-    fn try_again(&mut self, indexes: &[PartitionIndex], code: i16) -> Result<(), CliError> {
-        if is_transient(code) && self.pause(indexes) {
+    fn try_again(&mut self, index: PartitionIndex, code: i16) -> Result<(), CliError> {
+        if is_transient(code) && self.pause(index) {
             return Ok(());
         }
         Err(CliError::refused(
@@ -439,14 +429,11 @@ impl Consumer<'_> {
         ))
     }
 
-    /// Pauses because of partitions that failed together, of which the first stands for all.
-    fn pause(&mut self, indexes: &[PartitionIndex]) -> bool {
+    /// Pauses because of a partition that has failed.
+    fn pause(&mut self, index: PartitionIndex) -> bool {
         self.client.forget_topic(&self.args.topic);
-        let timeout = self.client.timeout();
-        indexes.first().is_some_and(|first| {
-            let retry = self.failing.entry(*first);
-            retry.or_insert_with(|| Retry::within(timeout)).again()
-        })
+        let (retry, timeout) = (self.failing.entry(index), self.client.timeout());
+        retry.or_insert_with(|| Retry::within(timeout)).again()
     }
 
     fn is_done(&self) -> bool {
@@ -457,43 +444,6 @@ impl Consumer<'_> {
     fn is_interrupted(&self) -> bool {
         self.is_done() || self.member.as_ref().is_some_and(Member::has_to_rejoin)
     }
-}
-
-/// A Fetch of these partitions from these offsets, without a session.
-pub fn fetch_request(
-    name: &TopicName,
-    from: impl IntoIterator<Item = (PartitionIndex, Offset)>,
-    partition_max_bytes: i32,
-    wait: Duration,
-) -> FetchRequest {
-    let mut topic = FetchTopic::default();
-    topic.topic = wire_name(name);
-    for (index, offset) in from {
-        let mut partition = FetchPartition::default();
-        partition.partition = index.0;
-        partition.fetch_offset = offset.0;
-        partition.partition_max_bytes = partition_max_bytes;
-        topic.partitions.push(partition);
-    }
-    let mut request = FetchRequest::default();
-    request.replica_id = BrokerId(-1);
-    request.max_wait_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
-    request.min_bytes = 1;
-    request.max_bytes = FETCH_MAX_BYTES;
-    request.session_epoch = NO_SESSION;
-    request.topics = vec![topic];
-    request
-}
-
-/// The aborted transactions among the batches of a partition. Only a `read_committed` Fetch is told of any.
-#[must_use]
-pub fn aborted_in(data: &PartitionData) -> Vec<Aborted> {
-    let listed = data.aborted_transactions.iter().flatten();
-    let aborted = listed.map(|it| Aborted {
-        producer_id: ProducerId(it.producer_id.0),
-        first_offset: Offset(it.first_offset),
-    });
-    aborted.collect()
 }
 
 /// Makes errors about bytes that are no batches.
@@ -509,8 +459,6 @@ fn unreadable(
     }
 }
 
-/// Fetch without a session (KIP-227): every request names its partitions.
-const NO_SESSION: i32 = -1;
 /// Before the first commit: differs from every offset that can be committed.
 const NOTHING_COMMITTED: Offset = Offset(-1);
 /// Records that were printed since the last commit are printed again after a crash.
@@ -518,7 +466,6 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long brokers wait for a record to arrive.
 const MAX_WAIT: Duration = Duration::from_millis(500);
 const PARTITION_MAX_BYTES: i32 = 1 << 20;
-const FETCH_MAX_BYTES: i32 = 16 << 20;
 /// Far above `max.message.bytes` of any sane topic, far below a machine's memory.
 const DECOMPRESS_LIMITS: DecompressLimits = DecompressLimits {
     max_bytes: 256 << 20,

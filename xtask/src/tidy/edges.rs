@@ -42,6 +42,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "status",
             "search",
             "node",
+            "client",
             "cli",
             "backup",
             "console",
@@ -49,12 +50,16 @@ const EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "cli",
+        "client",
         &["model", "protocol", "security", "status", "search", "tls"],
     ),
-    ("backup", &["model", "protocol", "search", "cli", "tls"]),
-    ("console", &["model", "search", "cli"]),
-    ("bench", &["cli", "protocol", "model"]),
+    ("cli", &["model", "protocol", "status", "search", "client"]),
+    (
+        "backup",
+        &["model", "protocol", "search", "client", "cli", "tls"],
+    ),
+    ("console", &["model", "search", "client"]),
+    ("bench", &["client", "protocol", "model"]),
     ("reference", &["model", "protocol"]),
     ("sim-disk", &["model", "storage"]),
     (

@@ -6,6 +6,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_client::admin::configs::{
+    ConfigResource, OPERATION_DELETE, OPERATION_SET, entries, resource_type,
+};
+use chronik_client::{CliError, Client, Retry, Target, is_transient};
 use chronik_model::{ErrorCode, NodeId};
 use chronik_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -25,11 +29,6 @@ use chronik_protocol::messages::{
 use super::layout::{Layout, Node, Place, Placed};
 use super::plan::Moves;
 use super::progress::Sizes;
-use crate::args::ConfigResource;
-use crate::client::{Client, Target};
-use crate::config::{OPERATION_DELETE, OPERATION_SET, entries, resource_type};
-use crate::error::{CliError, is_transient};
-use crate::retry::Retry;
 
 const CORDON: &str = "cordoned.log.dirs";
 /// A request is tried for this long, or for `--timeout` if that is more.
@@ -295,7 +294,7 @@ fn nodes(client: &mut Client, to: Target) -> Result<BTreeMap<NodeId, Node>, Fail
 }
 
 fn is_cordoned(client: &mut Client, node: NodeId) -> Result<bool, CliError> {
-    let entries = entries(&ConfigResource::Broker(node), &[CORDON.to_owned()], client)?;
+    let entries = entries(client, &ConfigResource::Broker(node), &[CORDON.to_owned()])?;
     Ok(entries
         .iter()
         .filter(|it| it.is_set_on_broker())

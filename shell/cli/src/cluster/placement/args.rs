@@ -1,9 +1,8 @@
 //! The command line of the commands that move replicas.
 
+use chronik_client::parse_node;
 use chronik_model::NodeId;
 use clap::{Args, Subcommand};
-
-use crate::args::parse_node;
 
 /// What to do with the replicas of nodes.
 #[derive(Debug, Clone, Subcommand)]
@@ -89,7 +88,7 @@ pub struct Costs {
 #[derive(Debug, Clone, Copy, Args)]
 pub struct Pace {
     /// Bytes per second that a node sends or receives for the moves (500K, 50M, 1G); without it there is no limit.
-    #[arg(long, value_name = "RATE", value_parser = crate::args::parse_rate)]
+    #[arg(long, value_name = "RATE", value_parser = chronik_client::parse_rate)]
     pub(super) throttle: Option<u64>,
     /// Print the moves, and change nothing.
     #[arg(long)]

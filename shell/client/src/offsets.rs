@@ -6,8 +6,8 @@ use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
 use chronik_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use chronik_protocol::messages::{BrokerId, ListOffsetsRequest};
 
+use crate::args::Isolation;
 use crate::client::{Client, IfMissing, Partition, Target, wire_name};
-use crate::consume::Isolation;
 use crate::error::{CliError, is_transient};
 use crate::retry::Retry;
 

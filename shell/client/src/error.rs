@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::io;
 
 use chronik_model::ErrorCode;
+use chronik_search::QueryError;
 
 use crate::args::BrokerAddress;
 use crate::connection::REFUSED;
@@ -133,7 +134,7 @@ pub enum CliError {
 
 impl CliError {
     /// None of `addresses` has answered, each for the reason at its place in `reasons`.
-    pub(crate) fn unreachable(addresses: &[BrokerAddress], mut reasons: Vec<String>) -> Self {
+    pub fn unreachable(addresses: &[BrokerAddress], mut reasons: Vec<String>) -> Self {
         let mut refused = addresses.iter().zip(&reasons).filter(|it| it.1 == REFUSED);
         let waits = refused.find_map(|(address, _)| {
             let line = waiting::ask(address)?;
@@ -165,6 +166,14 @@ impl CliError {
         }
     }
 
+    /// The same refusal with other advice, which begins with ". ".
+    pub(crate) fn advising(mut self, advice: &'static str) -> Self {
+        if let Self::Refused { next, .. } = &mut self {
+            *next = advice.into();
+        }
+        self
+    }
+
     /// The code of a refusal that [`Self::refused`] has made.
     #[must_use]
     pub fn code(&self) -> Option<ErrorCode> {
@@ -192,12 +201,12 @@ impl CliError {
     }
 
     /// Whether the reader of our output went away, as `head` does.
-    pub(crate) fn is_broken_pipe(&self) -> bool {
+    pub fn is_broken_pipe(&self) -> bool {
         matches!(self, Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe)
     }
 
     /// The exit status of the process.
-    pub(crate) const fn exit_status(&self) -> u8 {
+    pub const fn exit_status(&self) -> u8 {
         if matches!(self, Self::Usage(_)) {
             2
         } else if matches!(self, Self::No(_)) {
@@ -205,6 +214,12 @@ impl CliError {
         } else {
             1
         }
+    }
+}
+
+impl From<QueryError> for CliError {
+    fn from(error: QueryError) -> Self {
+        Self::Usage(plain(&error.0).into_owned())
     }
 }
 
@@ -306,6 +321,10 @@ const ADVICE: &[(ErrorCode, &str)] = &[
     (
         ErrorCode::ClusterAuthorizationFailed,
         ". Ask for an ACL on the cluster",
+    ),
+    (
+        ErrorCode::SecurityDisabled,
+        ". Set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer on the brokers",
     ),
     (
         ErrorCode::TopicDeletionDisabled,

@@ -1,0 +1,242 @@
+//! State, members and lag of a group.
+
+use std::collections::BTreeMap;
+
+use chronik_model::{ErrorCode, PartitionIndex, TopicName};
+use chronik_protocol::messages::consumer_group_describe_response as consumer;
+use chronik_protocol::messages::describe_groups_response as classic;
+use chronik_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
+use serde::Serialize;
+
+use super::{Committed, committed};
+use crate::client::{Client, IfMissing};
+use crate::coordinator::{assignment, call_coordinator, wire_group};
+use crate::error::CliError;
+use crate::offsets::{KnownOffsets, LATEST, list_offset};
+
+/// A group as either protocol tells it.
+#[derive(Debug, Default, Serialize)]
+pub struct Group {
+    /// Its id.
+    pub group: String,
+    /// `classic` or `consumer`.
+    pub r#type: &'static str,
+    /// As Kafka's tools write it.
+    pub state: String,
+    /// Empty without members.
+    pub assignor: String,
+    /// Records after the committed offsets, in all its partitions.
+    pub lag: i64,
+    /// In the coordinator's order.
+    pub members: Vec<GroupMember>,
+    /// Those that are committed or assigned, by topic and index.
+    pub partitions: Vec<Position>,
+}
+
+/// A member of a group.
+#[derive(Debug, Serialize)]
+pub struct GroupMember {
+    /// Its id.
+    pub member: String,
+    /// Its `client.id`.
+    pub client_id: String,
+    /// Its address.
+    pub host: String,
+    /// Topic names and partitions; empty where the protocol is not the consumers'. JSON has their number.
+    #[serde(serialize_with = "count")]
+    pub partitions: Vec<(String, i32)>,
+}
+
+/// One partition of a group.
+#[derive(Debug, Serialize)]
+pub struct Position {
+    /// Its topic.
+    pub topic: String,
+    /// Its index.
+    pub partition: i32,
+    /// Where the group goes on.
+    pub committed: Option<i64>,
+    /// The high watermark; none when the topic is gone.
+    pub end: Option<i64>,
+    /// Records between them.
+    pub lag: Option<i64>,
+    /// Who reads it.
+    pub member: Option<String>,
+    /// Of that member.
+    pub client_id: Option<String>,
+    /// Of that member.
+    pub host: Option<String>,
+}
+
+/// A group with its members and its lag.
+///
+/// # Errors
+/// Those of [`call_coordinator`] and [`list_offset`], and [`CliError::Refused`] for a group that is not there.
+pub fn describe(client: &mut Client, name: &str) -> Result<Group, CliError> {
+    let mut group = ask(client, name)?;
+    let offsets = committed(client, name)?;
+    group.partitions = positions(client, &group, &offsets)?;
+    group.lag = group.partitions.iter().filter_map(|it| it.lag).sum();
+    Ok(group)
+}
+
+fn count<S: serde::Serializer>(partitions: &[(String, i32)], to: S) -> Result<S::Ok, S::Error> {
+    partitions.len().serialize(to)
+}
+
+/// Asks in the classic way first, which every broker knows; groups of the new protocol (KIP-848)
+/// are not there for it.
+fn ask(client: &mut Client, name: &str) -> Result<Group, CliError> {
+    let mut request = DescribeGroupsRequest::default();
+    request.groups = vec![wire_group(name)];
+    let answer = call_coordinator(client, name, &request, |answer| {
+        answer.groups.iter().map(|group| group.error_code).collect()
+    })?;
+    let what = || format!("describe group {name}");
+    let missing = ErrorCode::GroupIdNotFound.code();
+    let Some(group) = answer.groups.into_iter().next() else {
+        return Err(CliError::refused(what(), missing, None));
+    };
+    if group.error_code == ErrorCode::None.code() && &*group.group_state != "Dead" {
+        return Ok(of_classic(name, &group));
+    }
+    if group.error_code != ErrorCode::None.code() && group.error_code != missing {
+        let message = group.error_message.as_deref();
+        return Err(CliError::refused(what(), group.error_code, message));
+    }
+    match describe_consumer(client, name) {
+        Ok(group) => Ok(group),
+        // An older broker has no such groups, so there is none of that name.
+        Err(CliError::Unsupported { .. }) => Err(CliError::refused(what(), missing, None)),
+        Err(error) => Err(error),
+    }
+}
+
+fn describe_consumer(client: &mut Client, name: &str) -> Result<Group, CliError> {
+    let mut request = ConsumerGroupDescribeRequest::default();
+    request.group_ids = vec![wire_group(name)];
+    let answer = call_coordinator(client, name, &request, |answer| {
+        answer.groups.iter().map(|group| group.error_code).collect()
+    })?;
+    match answer.groups.into_iter().next() {
+        Some(group) if group.error_code == ErrorCode::None.code() => Ok(of_consumer(name, &group)),
+        Some(group) => {
+            let message = group.error_message.as_deref();
+            let what = format!("describe group {name}");
+            Err(CliError::refused(what, group.error_code, message))
+        }
+        None => Err(CliError::refused(
+            format!("describe group {name}"),
+            ErrorCode::GroupIdNotFound.code(),
+            None,
+        )),
+    }
+}
+
+fn of_classic(name: &str, group: &classic::DescribedGroup) -> Group {
+    let is_consumer = &*group.protocol_type == "consumer";
+    let member = |member: &classic::DescribedGroupMember| GroupMember {
+        member: member.member_id.to_string(),
+        client_id: member.client_id.to_string(),
+        host: member.client_host.to_string(),
+        partitions: match is_consumer {
+            true => assignment(&member.member_assignment).unwrap_or_default(),
+            false => Vec::new(),
+        },
+    };
+    Group {
+        group: name.to_owned(),
+        r#type: "classic",
+        state: group.group_state.to_string(),
+        assignor: group.protocol_data.to_string(),
+        members: group.members.iter().map(member).collect(),
+        ..Group::default()
+    }
+}
+
+fn of_consumer(name: &str, group: &consumer::DescribedGroup) -> Group {
+    let member = |member: &consumer::Member| {
+        let topics = member.assignment.topic_partitions.iter();
+        let assigned = topics.flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|index| (topic.topic_name.to_string(), *index))
+        });
+        GroupMember {
+            member: member.member_id.to_string(),
+            client_id: member.client_id.to_string(),
+            host: member.client_host.to_string(),
+            partitions: assigned.collect(),
+        }
+    };
+    Group {
+        group: name.to_owned(),
+        r#type: "consumer",
+        state: group.group_state.to_string(),
+        assignor: group.assignor_name.to_string(),
+        members: group.members.iter().map(member).collect(),
+        ..Group::default()
+    }
+}
+
+/// What was committed and what is assigned, with the ends of the partitions.
+fn positions(
+    client: &mut Client,
+    group: &Group,
+    offsets: &[Committed],
+) -> Result<Vec<Position>, CliError> {
+    let mut known: BTreeMap<_, (Option<i64>, Option<&GroupMember>)> = BTreeMap::new();
+    for offset in offsets {
+        let key = (offset.topic.to_string(), offset.partition);
+        known.entry(key).or_default().0 = Some(offset.offset);
+    }
+    for member in &group.members {
+        for assigned in &member.partitions {
+            known.entry(assigned.clone()).or_default().1 = Some(member);
+        }
+    }
+    let mut positions = Vec::with_capacity(known.len());
+    let mut ends = KnownOffsets::default();
+    for ((topic, partition), (committed, member)) in known {
+        let end = end_of(client, &mut ends, &topic, partition)?;
+        positions.push(Position {
+            topic,
+            partition,
+            committed,
+            end,
+            lag: committed.zip(end).map(|(at, end)| (end - at).max(0)),
+            member: member.map(|it| it.member.clone()),
+            client_id: member.map(|it| it.client_id.clone()),
+            host: member.map(|it| it.host.clone()),
+        });
+    }
+    Ok(positions)
+}
+
+/// The end of a partition; none when its topic is gone.
+fn end_of(
+    client: &mut Client,
+    ends: &mut KnownOffsets,
+    topic: &str,
+    partition: i32,
+) -> Result<Option<i64>, CliError> {
+    let Ok(name) = TopicName::new(topic) else {
+        return Ok(None);
+    };
+    if let Some(end) = ends.get(client, (&name, PartitionIndex(partition)), LATEST) {
+        return Ok(Some(end.0));
+    }
+    let exists = match client.topic(&name, IfMissing::Fail) {
+        Ok(topic) => topic
+            .partitions
+            .iter()
+            .any(|known| known.index.0 == partition),
+        Err(CliError::Refused { .. }) => false,
+        Err(error) => return Err(error),
+    };
+    if !exists {
+        return Ok(None);
+    }
+    list_offset(client, &name, PartitionIndex(partition), LATEST).map(|end| Some(end.0))
+}
