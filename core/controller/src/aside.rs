@@ -1,5 +1,5 @@
 //! A node that is set aside: it runs and copies, but others lead, and nobody waits for it where enough replicas are left
-//! (rules S1 to S5 of `docs/replication.md`).
+//! (rules S1 to S5 of `docs/internals/replication.md`).
 
 mod diagnosis;
 mod partitions;
@@ -96,7 +96,7 @@ impl Aside {
         FIRST_PROBATION * (1 << self.relapses.min(MOST_DOUBLINGS))
     }
 
-    /// `docs/formats/metadata-snapshot.md` has the bytes.
+    /// `docs/internals/formats/metadata-snapshot.md` has the bytes.
     pub(crate) fn encode(&self, out: &mut Writer) {
         out.u8(self.sickness as u8);
         out.i64(self.since_ms);

@@ -90,7 +90,7 @@ impl ChangedKey {
         self
     }
 
-    /// `docs/formats/metadata-snapshot.md` has the bytes.
+    /// `docs/internals/formats/metadata-snapshot.md` has the bytes.
     pub(crate) fn encode(&self, out: &mut Writer) {
         out.u64(self.change);
         out.i64(self.at_ms);

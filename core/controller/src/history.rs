@@ -113,7 +113,7 @@ impl History {
 }
 
 impl Event {
-    /// `docs/formats/metadata-snapshot.md` has the bytes.
+    /// `docs/internals/formats/metadata-snapshot.md` has the bytes.
     pub(crate) fn encode(&self, out: &mut Writer) {
         let election = match self {
             Self::Election(election) => election,

@@ -1,4 +1,4 @@
-//! A partition on its way to other replicas (KIP-455; rules P1 to P4 of `docs/replication.md`).
+//! A partition on its way to other replicas (KIP-455; rules P1 to P4 of `docs/internals/replication.md`).
 //!
 //! ```text
 //! original - the new replicas are added - they copy, and join the ISR - the others are removed - target

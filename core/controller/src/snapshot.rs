@@ -1,6 +1,6 @@
 //! A whole image as bytes.
 //!
-//! `docs/formats/metadata-snapshot.md` draws them.
+//! `docs/internals/formats/metadata-snapshot.md` draws them.
 
 use bytes::Bytes;
 use chronik_model::{Level, NodeId, Offset, PartitionIndex, ProducerId, mutant};

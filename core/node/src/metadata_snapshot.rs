@@ -1,5 +1,5 @@
 //! Files of metadata snapshots beside the metadata log: their names, which of them are kept, and how
-//! far the log goes back. `docs/formats/metadata-snapshot.md` draws the bytes.
+//! far the log goes back. `docs/internals/formats/metadata-snapshot.md` draws the bytes.
 //!
 //! ```text
 //!        older snapshot        newer snapshot

@@ -1,4 +1,4 @@
-//! Kafka's ISR protocol for one partition, as its leader runs it. `docs/replication.md` has the rules by number.
+//! Kafka's ISR protocol for one partition, as its leader runs it. `docs/internals/replication.md` has the rules by number.
 //!
 //! Positions of followers go in. The high watermark and proposals for the ISR come out.
 

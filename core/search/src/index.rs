@@ -5,7 +5,7 @@
 //! [`Shelf`] has those of one log. A [`Question`] is answered from a shelf with [`Candidates`].
 //!
 //! **Invariant:** every record that matches a query lies in the candidates of its [`Plan`]. What no sound slice covers is
-//! a candidate. The bytes are in `docs/formats/search-index.md`.
+//! a candidate. The bytes are in `docs/internals/formats/search-index.md`.
 
 mod build;
 mod entries;

@@ -1,4 +1,4 @@
-//! The status. Its fields are the keys of the JSON; `docs/status.md` explains them.
+//! The status. Its fields are the keys of the JSON; `docs/operate/status.md` explains them.
 
 use std::fmt;
 

@@ -1,6 +1,6 @@
 //! Where recovery starts: one file for the whole directory, in two generations.
 //!
-//! `docs/formats/checkpoint.md` draws the bytes.
+//! `docs/internals/formats/checkpoint.md` draws the bytes.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The rules for one partition: who is in sync, who is eligible, who leads (rules E1 to E6 of `docs/replication.md`).
+//! The rules for one partition: who is in sync, who is eligible, who leads (rules E1 to E6 of `docs/internals/replication.md`).
 //!
 //! Every member of the ISR and of the ELR has every committed record. The high watermark stands still while the ISR is
 //! smaller than `min.insync.replicas`. So a replica that leaves such an ISR misses nothing, and stays eligible (KIP-966).

@@ -1,4 +1,4 @@
-//! The bytes of records and requests about logins. `docs/formats/metadata-snapshot.md` has the records.
+//! The bytes of records and requests about logins. `docs/internals/formats/metadata-snapshot.md` has the records.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The records of `__transaction_state`, in Kafka's formats: see `docs/formats/transaction-state.md`.
+//! The records of `__transaction_state`, in Kafka's formats: see `docs/internals/formats/transaction-state.md`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Bytes of a frame's header, which chains it to the one before; `docs/formats/journal.md` draws them.
+//! Bytes of a frame's header, which chains it to the one before; `docs/internals/formats/journal.md` draws them.
 
 use bytes::BufMut;
 use chronik_model::mutant;

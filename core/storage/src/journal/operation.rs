@@ -1,4 +1,4 @@
-//! Operations of the journal: what frames carry. `docs/formats/journal.md` lists their bytes.
+//! Operations of the journal: what frames carry. `docs/internals/formats/journal.md` lists their bytes.
 
 use bytes::{BufMut, BytesMut};
 use chronik_model::{

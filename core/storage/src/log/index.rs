@@ -132,7 +132,7 @@ impl SegmentIndex {
         self.entries.retain(|entry| entry.position < position);
     }
 
-    /// Content of the index file; `docs/formats/segment.md` draws it.
+    /// Content of the index file; `docs/internals/formats/segment.md` draws it.
     #[must_use]
     pub fn encode(&self, segment_bytes: u64) -> Bytes {
         let mut out = BytesMut::with_capacity(24 + self.entries.len() * ENTRY_BYTES);

@@ -1,4 +1,4 @@
-//! Aborted transactions, and the file that lists those of one closed segment. `docs/formats/aborted.md` draws the bytes.
+//! Aborted transactions, and the file that lists those of one closed segment. `docs/internals/formats/aborted.md` draws the bytes.
 
 use std::ops::Range;
 use std::sync::Arc;
