@@ -18,7 +18,7 @@ from clients.serving import RUNNING, scratch
 from differential.keys import TYPES
 from differential.scenarios.settings import BROKER, change, resource
 from live_config import probes_of_clusters, probes_of_groups, probes_of_logs, probes_of_requests  # noqa: F401
-from live_config.lab import HOUR_MS, Lab, config
+from live_config.lab import HOUR_MS, Lab, config, run
 from live_config.probes import ONE, PROBES, THREE, Probe
 
 pytestmark = [
@@ -85,6 +85,8 @@ def one(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
         broker.data_dir.mkdir()
         subprocess.run(["tar", "xSf", STORED, "-C", broker.data_dir], check=True)
         with under_load(request, Cluster([broker])) as loaded:
+            # The directory is of level 0, which refuses later keys.
+            run(broker, "cluster", "upgrade", "--finalize").check_returncode()
             yield loaded
 
 
