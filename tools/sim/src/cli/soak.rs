@@ -43,9 +43,10 @@ pub(super) fn run(args: &SoakArgs) -> bool {
             println!("{hour:>8.1}{gauges}  {speed:>15.0}  {left:>12.1}");
         },
     );
-    println!("\nMedians of the third sixth of the run, and of the last:");
-    for ((name, ..), (early, late)) in GAUGES.iter().zip(soaked.medians) {
-        println!("  {name:<30} {early:>10} {late:>10}");
+    println!("\nMedians of each sixth of the run:");
+    for ((name, ..), medians) in GAUGES.iter().zip(soaked.medians) {
+        let medians = medians.map(|it| format!(" {it:>10}")).concat();
+        println!("  {name:<30}{medians}");
     }
     println!("Exercised:");
     for (name, count) in &soaked.counts {

@@ -58,8 +58,8 @@ const DEADLY: [FaultKind; 7] = [
 
 /// What is measured, with the percent and the amount by which it may grow.
 pub const GAUGES: [(&str, u64, u64); 5] = [
-    ("memory in KiB", 5, 32),
-    ("files", 10, 8),
+    ("memory in KiB", 3, 32),
+    ("files", 6, 8),
     ("sockets", 0, 4),
     ("p50 in us", 20, 0),
     ("p99 in us", 30, 0),
@@ -77,8 +77,8 @@ pub struct Sample {
 /// What a soak came to.
 #[derive(Debug, Clone)]
 pub struct Soaked {
-    /// The medians of the third sixth of the rounds and of the last one, in the order of [`GAUGES`].
-    pub medians: [(u64, u64); GAUGES.len()],
+    /// The medians of each sixth of the rounds, in the order of [`GAUGES`].
+    pub medians: [[u64; 6]; GAUGES.len()],
     /// What was exercised. None of it may be 0.
     pub counts: Vec<(&'static str, u64)>,
     /// The promise that was broken, if one was.
@@ -126,15 +126,6 @@ pub fn soak(
         ("records found expired", meter.expired),
         ("records found compacted", meter.compacted),
         ("rounds of chores", chores_done.get()),
-        (
-            "brokers that never died",
-            stand
-                .world
-                .hosts()
-                .iter()
-                .filter(|it| it.life() == 1)
-                .count() as u64,
-        ),
     ];
     let medians = medians(&samples);
     let missing = counts.iter().find(|(_, count)| *count == 0);
@@ -203,7 +194,8 @@ fn round(stand: &mut Stand, rng: &mut Rng) -> Result<(), Violation> {
         broker: BrokerId(pick(rng, &[0, 1, 2][first..])),
         kind,
         lasts_ns: 2 * SECOND + rng.below(9 * SECOND),
-        seed: rng.next_u64(),
+        // With an even one, a lost disk cuts the power of the other brokers too.
+        seed: rng.next_u64() | 1,
     };
     // Of a bad link, either end may be blamed.
     stand.calm.borrow_mut().sick = (1..=BROKERS.into()).map(NodeId).collect();
@@ -216,6 +208,10 @@ fn round(stand: &mut Stand, rng: &mut Rng) -> Result<(), Violation> {
     stand.pass(BUSY_NS)?;
     stand.wait_for_return(RETURN_NS)?;
     stand.calm.borrow_mut().sick.clear();
+    if stand.world.hosts()[0].life() > 1 {
+        let what = format!("broker 0 has died of {fault:?}, which hides what it leaks");
+        return Err(stand.broken(Rule::Unexercised, what));
+    }
     stand.world.sweep();
     stand.pass(BUSY_NS)?;
     stand.meter.borrow_mut().waits.clear();
@@ -241,20 +237,19 @@ fn sample(stand: &Stand, heap_bytes: fn() -> usize) -> Sample {
     }
 }
 
-/// In the first third, things are gathered that expire later.
-fn medians(samples: &[Sample]) -> [(u64, u64); GAUGES.len()] {
+fn medians(samples: &[Sample]) -> [[u64; 6]; GAUGES.len()] {
     let sixth =
         |number: usize| &samples[samples.len() * number / 6..samples.len() * (number + 1) / 6];
     std::array::from_fn(|gauge| {
         let median = |part: &[Sample]| percentile(part.iter().map(|it| it.gauges[gauge]), 50);
-        (median(sixth(2)), median(sixth(5)))
+        std::array::from_fn(|number| median(sixth(number)))
     })
 }
 
-/// What has grown, in words.
-fn growth(medians: &[(u64, u64); GAUGES.len()]) -> Option<String> {
+/// What has grown from the fourth sixth to the last, in words. In the first half, things are gathered that expire later.
+fn growth(medians: &[[u64; 6]; GAUGES.len()]) -> Option<String> {
     let mut gauges = GAUGES.iter().zip(medians);
-    gauges.find_map(|((name, percent, amount), (early, late))| {
+    gauges.find_map(|((name, percent, amount), [.., early, _, late])| {
         let most = early + early * percent / 100 + amount;
         (*late > most).then(|| format!("{name} went from {early} to {late}, above {most}"))
     })
