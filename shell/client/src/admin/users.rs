@@ -225,6 +225,8 @@ fn alter(
     let answer = settle(client, what, request, |answer| {
         let results = answer.results.iter();
         results
+            // A deletion may have taken effect in an attempt whose answer was lost.
+            .filter(|it| it.error_code != ErrorCode::ResourceNotFound.code())
             .map(|it| (it.error_code, it.error_message.clone()))
             .collect()
     });
