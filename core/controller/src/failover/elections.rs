@@ -138,7 +138,8 @@ impl PartitionImage {
 /// log of an older epoch ends in records that were never committed. A log with a lower start may have lost a DeleteRecords.
 ///
 /// A log that has just begun anew has no epoch to win with. It beats the logs that end before its start, as they lack committed
-/// offsets. The start of any other log proves nothing: an unclean election may have set the offsets back since.
+/// offsets, and those that end there, as all their records are deleted. The start of any other log proves nothing:
+/// an unclean election may have set the offsets back since.
 fn best(logs: &[(NodeId, LogEnd)]) -> Option<NodeId> {
     let empty = logs
         .iter()
@@ -146,7 +147,7 @@ fn best(logs: &[(NodeId, LogEnd)]) -> Option<NodeId> {
     let committed = empty.map(|(_, log)| log.start).max();
     let best = logs
         .iter()
-        .filter(|(_, log)| Some(log.end) >= committed)
+        .filter(|(_, log)| Some(log.end) > committed || Some(log.start) == committed)
         .rev()
         .max_by_key(|(_, log)| (log.last_epoch, log.end, log.start));
     best.map(|(node, _)| *node)

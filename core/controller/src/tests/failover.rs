@@ -283,8 +283,8 @@ fn of_logs_with_the_same_end_the_one_that_has_deleted_most_leads() {
 }
 
 #[test]
-fn an_empty_log_wins_over_one_that_ends_before_its_start() {
-    for (end, expected) in [(36, NodeId(3)), (38, NodeId(2))] {
+fn an_empty_log_wins_unless_another_ends_after_its_start() {
+    for (end, expected) in [(36, NodeId(3)), (37, NodeId(3)), (38, NodeId(2))] {
         let mut bench = Bench::after_power_cut();
         bench.starts(2, Past::Crashed).unwrap();
         bench.starts(3, Past::Crashed).unwrap();
