@@ -192,7 +192,8 @@ impl Observer {
     /// Whether the node is silent, and records of any broker wait for it.
     pub(super) fn gives_up_on(&self, node_id: NodeId) -> bool {
         let peer = self.peers.get(&node_id).filter(|it| it.is_silent);
-        peer.is_some_and(|it| it.holds_back || self.tick < it.accused_until)
+        let is_accused = |until| self.tick < until && !mutant!(ComplaintIgnored);
+        peer.is_some_and(|it| it.holds_back || is_accused(it.accused_until))
     }
 
     pub(super) fn readings(&self) -> Readings {

@@ -10,6 +10,8 @@
 
 use std::time::Duration;
 
+use chronik_model::mutant;
+
 /// About a round to another node and back, on a busy machine.
 const LONGEST_PAUSE: Duration = Duration::from_micros(400);
 /// Traffic crosses for so many commits after one that had both kinds.
@@ -40,7 +42,8 @@ impl Crossing {
     /// How long a commit with this traffic waits for more, on a disk that takes `write` for a small one.
     #[must_use]
     pub fn pause(&self, traffic: Traffic, write: Duration) -> Option<Duration> {
-        (self.is_on() && traffic.has_own).then(|| (write * 2).min(LONGEST_PAUSE))
+        let is_on = self.is_on() || mutant!(LoneRecordWaits);
+        (is_on && traffic.has_own).then(|| (write * 2).min(LONGEST_PAUSE))
     }
 
     /// A commit begins with this traffic.
@@ -76,6 +79,8 @@ mod tests {
     fn lone_records_never_wait() {
         assert_eq!(pauses("occocco", 300), [0; 7]);
     }
+
+    chronik_model::killed_by!(LoneRecordWaits, lone_records_never_wait);
 
     #[test]
     fn own_batches_wait_while_traffic_crosses_and_copies_alone_never() {

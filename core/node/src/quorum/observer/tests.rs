@@ -87,6 +87,11 @@ fn a_node_is_silent_after_three_ticks_and_given_up_if_records_wait() {
     assert!(observer.gives_up_on(OTHER));
 }
 
+chronik_model::killed_by!(
+    ComplaintIgnored,
+    a_node_is_silent_after_three_ticks_and_given_up_if_records_wait
+);
+
 #[test]
 fn a_broker_that_stands_still_itself_finds_nobody_quick_or_silent() {
     let observer = &mut Observer::default();
