@@ -57,6 +57,8 @@ pub(crate) fn chores(
             ];
             rounds.set(rounds.get() + u64::from(done == [true; 4]));
             (0..brokers).for_each(|broker| client.hang_up(BrokerId(broker)));
+            // The client's own memory is measured with that of the brokers.
+            client.forget_routes();
             client.pause(ROUND_MS / 2, ROUND_MS * 3 / 2).await;
         }
     };

@@ -31,6 +31,9 @@ const BUSY_GAP_NS: u64 = SECOND / 100;
 const CALM_GAP_NS: u64 = 5 * SECOND;
 const BUSY_NS: u64 = 15 * SECOND;
 const RETURN_NS: u64 = 2 * HOUR;
+/// How long offsets and transactional ids are kept. A topic of a coordinator is compacted about once in this time, and reaches its
+/// size after four times. That must be before the first sixth that counts, and each sixth must have whole turns of compaction.
+const EXPIRY_DAYS: u64 = 2;
 /// Faults that a process survives.
 const SURVIVED: [FaultKind; 11] = [
     FaultKind::SlowDisk,
@@ -92,7 +95,6 @@ pub fn soak(
     heap_bytes: fn() -> usize,
     mut tell: impl FnMut(&Sample),
 ) -> Soaked {
-    // In a soak of 30 days, things are kept as long as by default.
     let day_ms = hours * HOUR / MS / 30;
     let setup = setup(seed, day_ms);
     let mut stand = Stand::new((seed, &setup), Trace::new(None), |calm| {
@@ -157,8 +159,8 @@ fn setup(seed: Seed, day_ms: u64) -> Setup {
         ("log.segment.bytes", 1 << 20),
         ("log.cleaner.delete.retention.ms", day_ms),
         ("producer.id.expiration.ms", day_ms),
-        ("offsets.retention.minutes", 7 * day_ms / 60_000),
-        ("transactional.id.expiration.ms", 7 * day_ms),
+        ("offsets.retention.minutes", EXPIRY_DAYS * day_ms / 60_000),
+        ("transactional.id.expiration.ms", EXPIRY_DAYS * day_ms),
     ];
     for (key, value) in settings {
         setup.set(key, value.min(i32::MAX.unsigned_abs().into()));

@@ -132,6 +132,11 @@ impl Client {
         board.lines[2 * usize::from(broker.0)].close(&mut board.out);
     }
 
+    /// Forgets all leaders and coordinators, as a client that starts anew.
+    pub(crate) fn forget_routes(&mut self) {
+        self.routes.clear();
+    }
+
     /// The id of a topic whose leaders were found.
     pub(crate) fn topic_id(&self, topic: TxnTopic) -> TopicId {
         *self.topic_ids.get(&topic).unwrap_or(&TopicId::ZERO)
