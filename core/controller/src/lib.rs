@@ -13,6 +13,7 @@ mod brokers;
 mod cause;
 mod codec;
 mod config_history;
+mod config_validator;
 mod configs;
 mod consensus;
 mod controller;
@@ -52,6 +53,9 @@ pub use aside::{Aside, PeerReading, Readings, Sickness, Waits};
 pub use cause::Cause;
 pub use codec::DecodeError;
 pub use config_history::{ChangedKey, ConfigHistory, KEPT_CONFIG_CHANGES};
+pub use config_validator::{
+    RegistryValidator, controller_settings, failover_settings, snapshot_policy,
+};
 pub use consensus::{
     Consensus, ConsensusSnapshot, Entry, HardState, LogPosition, NotLeader, Proposal, Ready,
     Recovered, RecoveryError,

@@ -9,63 +9,20 @@ mod tests;
 
 use std::time::Duration;
 
-use chronik_model::{BrokerEpoch, Mono, Now};
+use chronik_messages::{
+    DirectoryInput, DirectoryWrite, Message, Order, QuorumInput, ShardId, ShardInput, TrimAnswer,
+};
+use chronik_model::{Mono, Now};
 use chronik_storage::checkpoint::Checkpoint;
 use chronik_storage::journal::JournalStart;
 
-use crate::messages::{FrontendId, ShardId};
-use crate::quorum::QuorumInput;
-use crate::shard::{ShardInput, TrimAnswer};
-use crate::wiring::{DirectoryWrite, Message, Order};
 use answers::Answers;
-pub use farewell::Clients;
 use stop::Stop;
 
 /// A checkpoint that could not be written is tried again after this time.
 const CHECKPOINT_RETRY: Duration = Duration::from_secs(1);
 /// Segment writes that found no space are tried again after this time.
 const SPACE_RETRY: Duration = Duration::from_millis(500);
-
-/// What the machine of the directory is told.
-#[derive(Debug)]
-pub enum DirectoryInput {
-    /// The journal wants to forget the frames before this point.
-    TrimWanted(JournalStart),
-    /// A shard answers [`ShardInput::Trim`] or [`ShardInput::Flush`].
-    Answer(TrimAnswer),
-    /// [`Order::Write`] was carried out, or failed for this reason.
-    Written(Result<(), String>),
-    /// A segment could not be written for want of space.
-    OutOfSpace,
-    /// A write or a sync failed for this reason: the directory is offline for the life of the process.
-    Failed(String),
-    /// The process is to stop, by then at the latest.
-    Stop {
-        /// What is not written back by this time is left to the next start.
-        deadline: Mono,
-        /// How many frontends run.
-        frontends: u16,
-    },
-    /// Other nodes lead in place of this one, or will not in time.
-    HandedOver,
-    /// No other node is left that clients could move to. It comes after [`DirectoryInput::HandedOver`], or in its place.
-    Deserted,
-    /// A frontend that lingers has news of its clients.
-    Clients(FrontendId, Clients),
-    /// [`Order::EndFrontends`] was carried out.
-    FrontendsEnded,
-    /// The controller decides nothing any more.
-    ControllerEnded,
-    /// [`Order::EndJournal`] was carried out.
-    JournalEnded {
-        /// Where the next life begins to write; `None` when the last write failed.
-        successor: Option<JournalStart>,
-        /// The epoch that the broker is registered with, if it is.
-        broker_epoch: Option<BrokerEpoch>,
-    },
-    /// [`Directory::deadline`] passed.
-    Tick,
-}
 
 /// How far the journal's wish to forget has come.
 #[derive(Debug)]

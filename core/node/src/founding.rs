@@ -2,13 +2,13 @@
 //! after a crash that followed another node's snapshot.
 
 use chronik_controller::{ConsensusSnapshot, DirectoryId, Heritage, Losses};
+use chronik_messages::SnapshotId;
 use chronik_model::{LogId, NodeId};
 use chronik_storage::disk::{Disk, DiskError, replace_file};
 use chronik_storage::meta_properties::MetaProperties;
 use chronik_storage::recovery::{DirectoryShape, recover};
 
 use crate::metadata_log;
-use crate::metadata_snapshot::SnapshotId;
 use crate::start::StartError;
 
 /// What `cluster recover` would do to the directory of a stopped node.

@@ -1,94 +1,34 @@
 //! The metadata log as a partition log: one record batch per entry, so that it is stored, synced and
-//! recovered by the same engine as everybody's records.
-//!
-//! Entry `index` (from 1) stands at offset `index - 1`; its term is the batch's leader epoch.
-
-use std::collections::BTreeSet;
+//! recovered by the same engine as everybody's records. This module reads it at a start.
 
 use chronik_controller::{
-    Entry, HardState, MetadataRecord, Recovered as RecoveredMetadata, decode_batch,
-    decode_snapshot, members_of_snapshot,
+    Entry, MetadataRecord, Recovered as RecoveredMetadata, decode_batch, decode_snapshot,
+    members_of_snapshot,
 };
-use chronik_model::batch::{BatchBuilder, BatchSpec, BatchView, batches, records};
+use chronik_messages::{KnownTopics, hard_state_of};
+use chronik_model::batch::{BatchView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
-use chronik_model::{LeaderEpoch, NodeId, Offset, TopicId};
+use chronik_quorum::Snapshots;
 use chronik_storage::checkpoint::Vote;
 use chronik_storage::disk::{Disk, DiskError, DiskErrorKind, Steady};
 use chronik_storage::log::PartitionLog;
 use chronik_storage::store::METADATA_DIRECTORY;
 
-use crate::metadata_snapshot::{self, SnapshotInstall, Snapshots};
+use crate::metadata_snapshot;
 use crate::start::StartError;
 
 /// Bytes read at once: any entry (the controller allows 4 MiB of data) with what its batch adds.
 const READ_BYTES: usize = (4 << 20) + (64 << 10);
 
-/// The batch that stores an entry.
-pub(crate) fn encode_entry(entry: &Entry) -> Option<Vec<u8>> {
-    let index = i64::try_from(entry.index).ok()?;
-    let spec = BatchSpec {
-        base_offset: Offset(index - 1),
-        leader_epoch: LeaderEpoch(i32::try_from(entry.term).ok()?),
-        ..BatchSpec::default()
-    };
-    let mut builder = BatchBuilder::new(spec);
-    builder.append(0, None, Some(&entry.data), &[]).ok()?;
-    builder.finish().ok()
-}
-
-/// Raft's hard state as the journal has it.
-pub(crate) fn vote_of(state: &HardState) -> Vote {
-    let vote = state.vote.and_then(|node| u64::try_from(node.0).ok());
-    // Raft has no node 0 but Kafka does, so votes are stored one up.
-    Vote {
-        term: state.term,
-        vote: vote.map_or(0, |vote| vote + 1),
-        commit: state.commit,
-    }
-}
-
-fn hard_state_of(vote: Vote) -> Option<HardState> {
-    let voted = vote
-        .vote
-        .checked_sub(1)
-        .and_then(|node| i32::try_from(node).ok())
-        .map(NodeId);
-    (vote != Vote::default()).then_some(HardState {
-        term: vote.term,
-        vote: voted,
-        commit: vote.commit,
-    })
-}
-
-/// What consensus wants written, all of it before it is told.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MetadataWrite {
-    /// Reported when everything is durable.
-    pub sequence: u64,
-    /// Raft's hard state, when it changed.
-    pub hard_state: Option<HardState>,
-    /// A snapshot that takes the place of the whole log first.
-    pub install: Option<SnapshotInstall>,
-    /// Entries. They take the place of those that the log has from the first one's index on.
-    pub entries: Vec<Entry>,
-}
-
 /// What an earlier life left of the metadata.
 #[derive(Debug, Default)]
-pub struct Loaded {
+pub(crate) struct Loaded {
     /// The newest snapshot and the entries behind it.
-    pub recovered: RecoveredMetadata,
+    pub(crate) recovered: RecoveredMetadata,
     /// All snapshots.
-    pub snapshots: Snapshots,
+    pub(crate) snapshots: Snapshots,
     /// Things an operator should know, each a sentence naming the file.
-    pub warnings: Vec<String>,
-}
-
-/// The topics of which a node's own snapshot and entries tell, committed or not.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct KnownTopics {
-    pub(crate) created: BTreeSet<TopicId>,
-    pub(crate) deleted: BTreeSet<TopicId>,
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Loaded {
@@ -116,7 +56,7 @@ impl Loaded {
 ///
 /// # Errors
 /// The disk fails, the log is damaged, or a snapshot is whose content the log no longer has.
-pub fn load(
+pub(crate) fn load(
     disk: &mut dyn Disk,
     log: Option<&PartitionLog>,
     vote: Vote,

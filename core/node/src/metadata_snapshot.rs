@@ -1,119 +1,18 @@
-//! Files of metadata snapshots beside the metadata log: their names, which of them are kept, and how
-//! far the log goes back. `docs/internals/formats/metadata-snapshot.md` draws the bytes.
-//!
-//! ```text
-//!        older snapshot        newer snapshot
-//!              v                     v
-//!  - trimmed - |------ the log -------------------|
-//! ```
-//!
-//! The log reaches back to the older of two snapshots, so that the newer one may be damaged.
+//! Reads the snapshots of the metadata at a start. `docs/internals/formats/metadata-snapshot.md` draws the bytes.
 
 use bytes::Bytes;
 use chronik_controller::{ConsensusSnapshot, OpenError, SnapshotError, decode_snapshot};
+use chronik_messages::SnapshotId;
 use chronik_model::Offset;
+use chronik_quorum::Snapshots;
 use chronik_storage::disk::{Disk, DiskError, DiskErrorKind};
 use chronik_storage::store::METADATA_DIRECTORY;
 
 use crate::obstacle::Obstacle;
 use crate::start::StartError;
 
-/// Snapshots that are kept.
-const KEPT: usize = 2;
-const SUFFIX: &str = ".checkpoint";
 /// What a file is called while it is written.
 const TEMPORARY_SUFFIX: &str = ".checkpoint.tmp";
-
-/// Which snapshot. The newer one is the larger.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SnapshotId {
-    /// The last entry included; so the offset in the metadata log of the first one that is not.
-    pub index: u64,
-    /// The term of that entry.
-    pub term: u64,
-}
-
-impl SnapshotId {
-    /// Name of its file in the metadata log's directory, as Kafka names its own.
-    #[must_use]
-    pub fn file_name(self) -> String {
-        format!("{:020}-{:010}{SUFFIX}", self.index, self.term)
-    }
-
-    pub(crate) fn path(self) -> String {
-        format!("{METADATA_DIRECTORY}/{}", self.file_name())
-    }
-
-    fn parse(name: &str) -> Option<Self> {
-        let (index, term) = name.strip_suffix(SUFFIX)?.split_once('-')?;
-        let id = Self {
-            index: index.parse().ok()?,
-            term: term.parse().ok()?,
-        };
-        (id.file_name() == name).then_some(id)
-    }
-
-    /// Offset in the metadata log of the first entry that is not included.
-    pub(crate) fn end(self) -> Offset {
-        Offset(i64::try_from(self.index).unwrap_or(i64::MAX))
-    }
-}
-
-/// What may go now that a snapshot is durable.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MetadataTrim {
-    /// The metadata log begins here from now on.
-    pub start: Offset,
-    /// Snapshots to remove.
-    pub remove: Vec<SnapshotId>,
-}
-
-/// A snapshot of another voter, in place of the metadata log up to its end.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SnapshotInstall {
-    /// The snapshot.
-    pub id: SnapshotId,
-    /// The content of its file.
-    pub bytes: Bytes,
-    /// Snapshots to remove once it is durable.
-    pub remove: Vec<SnapshotId>,
-}
-
-/// The snapshots that there are.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Snapshots {
-    /// Those that can be read, oldest first.
-    intact: Vec<SnapshotId>,
-    damaged: Vec<SnapshotId>,
-}
-
-impl Snapshots {
-    /// One of another voter takes the place of all that this node has.
-    pub(crate) fn install(&mut self, snapshot: ConsensusSnapshot) -> SnapshotInstall {
-        let ConsensusSnapshot { index, term, bytes } = snapshot;
-        let id = SnapshotId { index, term };
-        let mut remove = std::mem::take(&mut self.damaged);
-        remove.append(&mut self.intact);
-        remove.retain(|other| *other != id);
-        self.intact.push(id);
-        SnapshotInstall { id, bytes, remove }
-    }
-
-    /// A new one is durable: what it makes superfluous.
-    pub(crate) fn add(&mut self, id: SnapshotId) -> MetadataTrim {
-        self.damaged.retain(|damaged| *damaged != id);
-        self.intact.retain(|intact| *intact < id);
-        self.intact.push(id);
-        let superfluous = self.intact.len().saturating_sub(KEPT);
-        let mut remove = std::mem::take(&mut self.damaged);
-        remove.extend(self.intact.drain(..superfluous));
-        let oldest = self.intact.first().filter(|_| self.intact.len() == KEPT);
-        MetadataTrim {
-            start: oldest.map_or(Offset::ZERO, |oldest| oldest.end()),
-            remove,
-        }
-    }
-}
 
 /// What start-up found of snapshots.
 #[derive(Debug, Default)]
@@ -248,24 +147,5 @@ mod tests {
         assert!(!survives(&disk));
         load(&mut disk, Offset::ZERO).unwrap();
         assert!(survives(&disk));
-    }
-
-    #[test]
-    fn the_log_reaches_back_to_the_older_of_two_snapshots() {
-        let mut snapshots = Snapshots {
-            intact: Vec::new(),
-            damaged: vec![id(5)],
-        };
-        let mut check = |index, start, remove: &[u64]| {
-            let expected = MetadataTrim {
-                start: Offset(start),
-                remove: remove.iter().copied().map(id).collect(),
-            };
-            assert_eq!(snapshots.add(id(index)), expected, "{index}");
-        };
-        check(10, 0, &[5]);
-        check(20, 10, &[]);
-        check(30, 20, &[10]);
-        check(40, 30, &[20]);
     }
 }

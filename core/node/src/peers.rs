@@ -11,129 +11,21 @@ mod lane;
 mod roster;
 mod watch;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use chronik_controller::{
-    ControllerReply, ControllerRequest, DirectoryId, Heartbeat, Hello, PeerAddress, PeerMessage,
-    Standing,
+    ControllerRequest, DirectoryId, Heartbeat, Hello, PeerAddress, PeerMessage, Standing,
 };
-use chronik_model::{Level, Mono, NodeId, Now, Offset};
+use chronik_messages::{
+    Greeting, Levels, LinkId, Message, Peer, PeerTicket, PeersInput, QuorumInput, Sign,
+};
+use chronik_model::{Level, Mono, NodeId, Now};
 
-use crate::errands::CallKind;
-use crate::messages::ShardId;
-use crate::quorum::{Greeting, QuorumInput, Sign};
-use crate::wiring::Message;
 use envelope::{Envelope, Kind, encode_answer, encode_hello, encode_pong, envelope, read_envelope};
 use greetings::Greetings;
 use lane::{Lane, answer};
-pub(crate) use roster::below_level;
-pub use roster::{Levels, Peer, Roster};
-pub use watch::Pong;
 use watch::Watch;
-
-/// A connection between brokers. None has the id of an earlier one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum LinkId {
-    /// This broker opened it; [`Peers`] counts.
-    Opened(u64),
-    /// Another voter opened it, to the listener of the quorum; the host counts.
-    Accepted(u64),
-}
-
-/// Where the answer to another broker's request goes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PeerTicket {
-    /// The connection on which it came.
-    link: LinkId,
-    correlation_id: i32,
-}
-
-/// What this machine is told.
-#[derive(Debug)]
-pub enum PeersInput {
-    /// Keep a connection to every node from now on, and tell the quorum which nodes are gone.
-    Watch,
-    /// Ping every node that is connected as soon as may be; a [`QuorumInput::Pong`] follows for each that answers.
-    PingAll,
-    /// Ping every node that has answered the last one; [`Sign::Echoes`] follows at once.
-    Probe,
-    /// The cluster or its nodes have changed.
-    Roster(Roster),
-    /// Introduce this node at these addresses; [`Greeting::Answered`] or [`Greeting::Ignored`] follows for each.
-    Greet(BTreeSet<PeerAddress>, Box<Hello>),
-    /// The answer to [`Greeting::Asked`].
-    GreetBack(PeerTicket, Box<Hello>),
-    /// A heartbeat for the controller on this node.
-    Heartbeat(NodeId, Heartbeat),
-    /// A [`chronik_status::Note`] for this node.
-    Status(NodeId, Bytes),
-    /// A message for another voter.
-    Vote(PeerMessage),
-    /// A question for the controller on another node; [`QuorumInput::Answered`] follows, with the same number.
-    Ask {
-        /// The node.
-        to: NodeId,
-        /// Chosen by the quorum.
-        number: u64,
-        /// The question.
-        request: ControllerRequest,
-    },
-    /// The answer to a question of another node.
-    Answer(PeerTicket, ControllerReply, Offset),
-    /// A Fetch for a leader on another node; [`crate::ShardInput::Fetched`] follows.
-    Fetch {
-        /// The node.
-        to: NodeId,
-        /// The shard that asks.
-        shard: ShardId,
-        /// The frame's correlation id.
-        number: i32,
-        /// The whole frame, length prefix included.
-        frame: Bytes,
-    },
-    /// A request for a transaction; [`crate::ShardInput::Called`] follows.
-    Call {
-        /// The node.
-        to: NodeId,
-        /// The shard that asks.
-        shard: ShardId,
-        /// What it wants.
-        kind: CallKind,
-        /// The frame's correlation id.
-        number: i32,
-        /// The whole frame, length prefix included.
-        frame: Bytes,
-    },
-    /// A connection that was asked for stands.
-    Opened(LinkId),
-    /// A connection is gone, or did not come about.
-    Lost(LinkId),
-    /// A connection did not come about, as nothing listens at the address.
-    Refused(LinkId),
-    /// A frame came in, without its length prefix.
-    Frame(LinkId, Bytes),
-    /// [`Peers::deadline`] passed.
-    Tick,
-}
-
-impl PeersInput {
-    /// The level that the cluster needs for what the quorum sends. The controller answers for its entries, and a shard for
-    /// its frames. A raise goes only to a node that has claimed the level.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the others have no forms")]
-    fn level(&self) -> Level {
-        match self {
-            Self::Ask {
-                request: ControllerRequest::RaiseLevel(_),
-                ..
-            } => Level::ZERO,
-            Self::Ask { request, .. } => request.level(),
-            Self::Answer(_, reply, _) => reply.level(),
-            Self::Heartbeat(_, heartbeat) => heartbeat.level(),
-            _ => Level::ZERO,
-        }
-    }
-}
 
 /// What this machine wants done.
 #[derive(Debug)]

@@ -5,10 +5,14 @@ use std::sync::Arc;
 
 use chronik_controller::{
     ControllerConfig, ControllerSettings, DirectoryId, Heritage, IncarnationId, Member, OpenError,
-    RegisterBroker, SnapshotPolicy, Standing,
+    RegisterBroker, RegistryValidator, SnapshotPolicy, Standing, controller_settings,
+    failover_settings, snapshot_policy,
 };
+use chronik_messages::{Identity, Levels, Message, ShardId, ViewBuilder};
 use chronik_model::rng::Rng;
 use chronik_model::{BrokerEpoch, LogId, Now};
+use chronik_quorum::{ClusterStart, Formation, Quorum};
+use chronik_shard::{Shard, ShardConfig};
 use chronik_storage::checkpoint::{Checkpoint, Vote};
 use chronik_storage::disk::{Disk, DiskError};
 use chronik_storage::journal::{JournalStart, ReplayError, Ring};
@@ -17,19 +21,10 @@ use chronik_storage::meta_properties::MetaProperties;
 use chronik_storage::recovery::{DirectoryShape, RecoveryReport, recover};
 use chronik_storage::store::StoreLimits;
 
-use crate::config_validator::{
-    RegistryValidator, controller_settings, failover_settings, snapshot_policy,
-};
 use crate::directory::Directory;
-use crate::formation::{ClusterStart, Formation};
 use crate::founding::begin_generation;
-use crate::messages::ShardId;
 use crate::metadata_log;
-use crate::peers::{Levels, Peers, PeersConfig};
-use crate::quorum::Quorum;
-use crate::shard::{Shard, ShardConfig};
-use crate::view::{Identity, ViewBuilder};
-use crate::wiring::Message;
+use crate::peers::{Peers, PeersConfig};
 
 /// What a member of a cluster is started with, unless its settings say otherwise. Kafka's defaults, 2 s and 9 s, allow for
 /// pauses of a garbage collector.
@@ -106,13 +101,6 @@ pub struct Started {
 pub fn seed(incarnation: [u8; 16]) -> u64 {
     let [a, b, c, d, e, f, g, h, ..] = incarnation;
     Rng::new(u64::from_le_bytes([a, b, c, d, e, f, g, h])).next_u64()
-}
-
-/// What indexes of closed segments may take in each shard, of a memory budget of so many bytes.
-#[must_use]
-pub fn index_bytes(memory_bytes: u64, shards: usize) -> usize {
-    const INDEX_SHARE: u64 = 16;
-    usize::try_from(memory_bytes / INDEX_SHARE).unwrap_or(usize::MAX) / shards.max(1)
 }
 
 impl Start {
@@ -291,7 +279,7 @@ impl Start {
         let views = (views, self.shard_count);
         Quorum::open(
             controller,
-            (metadata, self.meta.level),
+            (metadata.recovered, metadata.snapshots, self.meta.level),
             (registration, formation),
             views,
             now,

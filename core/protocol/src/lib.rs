@@ -9,6 +9,7 @@
 #![warn(clippy::indexing_slicing)]
 
 pub mod api_key;
+pub mod calls;
 pub mod fetch;
 pub mod frame;
 pub mod header;

@@ -26,7 +26,7 @@ pub(super) enum Verdict {
         /// How often that seed came to the place of the bug.
         reached: u64,
     },
-    /// A test of `chronik-node` fails with it, so no seed was tried.
+    /// A test fails with it, so no seed was tried.
     KilledByTest,
     /// All of so many seeds passed.
     Survived { seeds: u64, reached: u64 },
@@ -126,7 +126,16 @@ impl Simulator {
 }
 
 /// The packages that have a `killed_by!`. The mutant of one in another package is left to the seeds.
-const WITH_KILLING_TESTS: [&str; 5] = ["controller", "node", "server", "status", "storage"];
+const WITH_KILLING_TESTS: [&str; 8] = [
+    "controller",
+    "frontend",
+    "node",
+    "quorum",
+    "server",
+    "shard",
+    "status",
+    "storage",
+];
 
 /// Runs the tests that `killed_by!` makes, and returns the names of their mutants.
 pub(super) fn killed_by_tests() -> Result<Vec<String>, String> {

@@ -19,16 +19,57 @@ const EDGES: &[(&str, &[&str])] = &[
     ("search", &["model"]),
     ("tls", &["model"]),
     (
+        "messages",
+        &[
+            "model",
+            "protocol",
+            "storage",
+            "controller",
+            "coordinator",
+            "security",
+            "status",
+        ],
+    ),
+    // These three machines never import each other, so they compile side by side.
+    (
+        "frontend",
+        &[
+            "model",
+            "protocol",
+            "storage",
+            "controller",
+            "coordinator",
+            "security",
+            "status",
+            "messages",
+        ],
+    ),
+    (
+        "shard",
+        &[
+            "model",
+            "protocol",
+            "storage",
+            "controller",
+            "coordinator",
+            "replication",
+            "status",
+            "messages",
+        ],
+    ),
+    ("quorum", &["model", "controller", "status", "messages"]),
+    (
         "node",
         &[
             "model",
             "protocol",
             "storage",
-            "replication",
             "controller",
             "coordinator",
-            "security",
-            "status",
+            "messages",
+            "frontend",
+            "shard",
+            "quorum",
         ],
     ),
     // No `protocol`: the broker reads frames through `node`, and wire structs stop at its door.
@@ -63,6 +104,10 @@ const EDGES: &[(&str, &[&str])] = &[
     ("reference", &["model", "protocol"]),
     ("sim-disk", &["model", "storage"]),
     (
+        "test-cluster",
+        &["model", "protocol", "controller", "messages"],
+    ),
+    (
         "sim",
         &[
             "model", "protocol", "storage", "security", "node", "sim-disk",
@@ -84,7 +129,12 @@ const EDGES: &[(&str, &[&str])] = &[
 ];
 
 /// What tests may import besides, drawn with an arrow of its own.
-const TEST_EDGES: &[(&str, &[&str])] = &[("storage", &["sim-disk"]), ("node", &["sim-disk"])];
+const TEST_EDGES: &[(&str, &[&str])] = &[
+    ("storage", &["sim-disk"]),
+    ("frontend", &["test-cluster"]),
+    ("shard", &["sim-disk", "test-cluster"]),
+    ("node", &["sim-disk"]),
+];
 
 const DRAWING: &str = "ARCHITECTURE.md";
 const ARROW: &str = "->";
@@ -223,6 +273,7 @@ mod tests {
         check("chronik-model", "chronik-storage", Kind::Build, false);
         check("chronik-server", "chronik-node", Kind::Normal, true);
         check("chronik-server", "chronik-protocol", Kind::Normal, false);
+        check("chronik-shard", "chronik-frontend", Kind::Dev, false);
         check("chronik-cli", "chronik-node", Kind::Normal, false);
         check("chronik-storage", "chronik-sim-disk", Kind::Dev, true);
         check("chronik-storage", "chronik-sim-disk", Kind::Normal, false);

@@ -6,13 +6,10 @@ use super::Problem;
 use super::source::text_at;
 use super::workspace::Workspace;
 
-const API_FOLDER: &str = "core/node/src/api/";
-const API_TABLE: &str = "core/node/src/api.rs";
+const API_FOLDER: &str = "core/frontend/src/api/";
+const API_TABLE: &str = "core/frontend/src/api.rs";
 /// APIs that are a part of the frontend.
-const HOT_PATHS: [&str; 2] = [
-    "core/node/src/frontend/fetch.rs",
-    "core/node/src/frontend/produce.rs",
-];
+const HOT_PATHS: [&str; 2] = ["core/frontend/src/fetch.rs", "core/frontend/src/produce.rs"];
 const DECISIONS: &str = "docs/internals/decisions.md";
 const DECISION_PARTS: [&str; 3] = ["**What:**", "**Why:**", "**Would change our mind:**"];
 
@@ -147,8 +144,8 @@ mod tests {
     fn handlers_are_in_the_table_and_say_their_versions() {
         let check = |table: &str, handler: &str, expected: usize| {
             let files = [
-                ("core/node/src/api.rs", table),
-                ("core/node/src/api/fetch.rs", handler),
+                ("core/frontend/src/api.rs", table),
+                ("core/frontend/src/api/fetch.rs", handler),
             ];
             let problems = api_table(&Workspace::of(&files));
             assert_eq!(problems.len(), expected, "{problems:?}");
@@ -159,13 +156,13 @@ mod tests {
         check("fetch::handle", "//! Fetch.\n//!\n//! Versions: 4-17.\n", 0);
         check("fetch::handle", "//! Fetch.\n", 1);
         check("fetch::handle", "// Versions 4-17.\n", 1);
-        let table = ("core/node/src/api.rs", "");
-        let hot = |text| [table, ("core/node/src/frontend/produce.rs", text)];
+        let table = ("core/frontend/src/api.rs", "");
+        let hot = |text| [table, ("core/frontend/src/produce.rs", text)];
         assert_eq!(api_table(&Workspace::of(&hot("//! Produce.\n"))).len(), 1);
         assert!(api_table(&Workspace::of(&hot("//! Produce, v0 to v13.\n"))).is_empty());
-        let helper = ("core/node/src/api/fetch/session.rs", "");
-        assert!(api_table(&Workspace::of(&[("core/node/src/api.rs", ""), helper])).is_empty());
-        assert!(api_table(&Workspace::of(&[("core/node/src/api/fetch.rs", "")])).is_empty());
+        let helper = ("core/frontend/src/api/fetch/session.rs", "");
+        assert!(api_table(&Workspace::of(&[("core/frontend/src/api.rs", ""), helper])).is_empty());
+        assert!(api_table(&Workspace::of(&[("core/frontend/src/api/fetch.rs", "")])).is_empty());
     }
 
     #[test]

@@ -103,18 +103,24 @@ pub(super) fn paths(workspace: &Workspace) -> Vec<Problem> {
     )
 }
 
-/// In `node`, generated wire structs are known to the API handlers only, and to the hot paths.
+/// Among the machines, generated wire structs are known to the API handlers only, and to the hot paths.
 pub(super) fn wire_structs(workspace: &Workspace) -> Vec<Problem> {
-    const DOORS: [&str; 3] = ["api", "frontend/fetch", "frontend/produce"];
+    const CRATES: [&str; 5] = ["messages", "frontend", "shard", "quorum", "node"];
+    const DOORS: [&str; 3] = ["api", "fetch", "produce"];
     let behind_the_door = |path: &str| {
-        let inside = path.strip_prefix("core/node/src/");
-        inside.is_some_and(|inside| !DOORS.iter().any(|door| inside.starts_with(door)))
+        let inside = path
+            .strip_prefix("core/")
+            .and_then(|it| it.split_once("/src/"));
+        inside.is_some_and(|(name, file)| {
+            let is_door = name == "frontend" && DOORS.iter().any(|door| file.starts_with(door));
+            CRATES.contains(&name) && !is_door
+        })
     };
     forbidden(
         workspace,
         behind_the_door,
         WIRE_PATHS,
-        "wire structs stay in node/src/api and with the hot paths in node/src/frontend",
+        "wire structs stay in api, produce and fetch of core/frontend",
     )
 }
 
@@ -241,10 +247,10 @@ mod tests {
                 "{file}"
             );
         };
-        check("core/node/src/shard.rs", 1);
-        check("core/node/src/frontend.rs", 1);
-        check("core/node/src/frontend/fetch.rs", 0);
-        check("core/node/src/api/metadata.rs", 0);
+        check("core/shard/src/fetch.rs", 1);
+        check("core/frontend/src/lib.rs", 1);
+        check("core/frontend/src/fetch.rs", 0);
+        check("core/frontend/src/api/metadata.rs", 0);
         check("shell/cli/src/lib.rs", 0);
     }
 

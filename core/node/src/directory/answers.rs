@@ -1,8 +1,7 @@
 //! Answers of all shards to one question.
 
+use chronik_messages::TrimAnswer;
 use chronik_storage::checkpoint::CheckpointPart;
-
-use crate::shard::TrimAnswer;
 
 /// The newest answer of each shard.
 #[derive(Debug, Default)]

@@ -6,27 +6,13 @@
 
 use std::time::Duration;
 
+use chronik_messages::{Clients, FrontendId, FrontendInput, Message, Order};
 use chronik_model::Mono;
-
-use crate::frontend::FrontendInput;
-use crate::messages::FrontendId;
-use crate::wiring::{Message, Order};
 
 /// Some clients never stop asking.
 const LONGEST_LINGER: Duration = Duration::from_secs(3);
 /// Some clients do not read their replies.
 const LONGEST_DISMISSAL: Duration = Duration::from_secs(2);
-
-/// What a frontend says of its clients during a stop.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Clients {
-    /// One of them has asked something a moment ago.
-    Asking,
-    /// None has, or there are none.
-    Quiet,
-    /// All their connections are closed, after [`FrontendInput::Dismiss`].
-    Dismissed,
-}
 
 /// See the module.
 #[derive(Debug)]

@@ -13,6 +13,7 @@
 //!
 //! Where the directory is offline or time is up, the flushes are left out, and the next start replays the journal.
 
+use chronik_messages::{Message, Order, QuorumInput, ShardInput, TrimAnswer};
 use chronik_model::{BrokerEpoch, Mono, Now, mutant};
 use chronik_storage::checkpoint::CheckpointPart;
 use chronik_storage::journal::JournalStart;
@@ -21,9 +22,6 @@ use chronik_storage::recovery::clean_marker;
 use super::Directory;
 use super::answers::Answers;
 use super::farewell::Farewell;
-use crate::quorum::QuorumInput;
-use crate::shard::{ShardInput, TrimAnswer};
-use crate::wiring::{Message, Order};
 
 /// How far a stop has come.
 #[derive(Debug)]

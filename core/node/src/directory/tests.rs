@@ -1,14 +1,12 @@
 //! Stories of a directory, as the messages that its machine sends.
 
+use chronik_messages::{Clients, DirectoryInput, FrontendId, Message, Order, ShardId, TrimAnswer};
 use chronik_model::{BrokerEpoch, Mono, Now};
 use chronik_storage::checkpoint::CheckpointPart;
 use chronik_storage::journal::JournalStart;
 use chronik_storage::recovery::first_checkpoint;
 
-use super::{Clients, Directory, DirectoryInput};
-use crate::messages::{FrontendId, ShardId};
-use crate::shard::TrimAnswer;
-use crate::wiring::{Message, Order};
+use super::Directory;
 
 const SHARDS: u16 = 2;
 

@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use chronik_controller::{ControllerReply, DirectoryId, Hello, Standing};
+use chronik_messages::Levels;
 use chronik_model::{Form, Level, NodeId, Offset};
 use chronik_protocol::frame::{seal_frame, start_frame};
 use chronik_protocol::{Reader, RequestHeader, WireError, Writer};
 
-use super::{Levels, PeersConfig};
+use super::PeersConfig;
 
 /// The tagged field with the highest level that the sender knows (u8). A version without levels sends none, and skips it.
 const KNOWN_TAG: u32 = 0;

@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use chronik_controller::PeerAddress;
+use chronik_messages::{Greeting, LinkId, Message, QuorumInput};
 use chronik_model::Mono;
 
 use super::envelope::read_hello;
-use super::{LinkId, PING_TIMEOUT_MS, PeersOutput};
-use crate::quorum::{Greeting, QuorumInput};
-use crate::wiring::Message;
+use super::{PING_TIMEOUT_MS, PeersOutput};
 
 /// See the module.
 #[derive(Debug)]

@@ -2,15 +2,11 @@
 
 use bytes::Bytes;
 use chronik_controller::{PeerAddress, PeerMessage};
+use chronik_messages::{CallKind, Message, Peer, QuorumInput, ShardId, ShardInput};
 use chronik_model::NodeId;
 
 use super::envelope::read_answer;
-use super::{Peer, PeersOutput, Waiting};
-use crate::errands::CallKind;
-use crate::messages::ShardId;
-use crate::quorum::QuorumInput;
-use crate::shard::ShardInput;
-use crate::wiring::Message;
+use super::{PeersOutput, Waiting};
 
 /// What a connection is for. What is small and urgent never waits behind what is large.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

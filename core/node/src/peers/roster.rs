@@ -1,54 +1,12 @@
 //! Whom the peers talk to, and whom they listen to.
 
-use chronik_controller::{PeerAddress, Standing};
-use chronik_model::{Level, Mono, NodeId, Now, mutant};
+use chronik_controller::Standing;
+use chronik_messages::{LinkId, Message, QuorumInput, Roster, below_level};
+use chronik_model::{Mono, NodeId, Now, mutant};
 
 use super::envelope::Envelope;
 use super::watch::Watch;
-use super::{LinkId, Peers, PeersOutput};
-use crate::quorum::QuorumInput;
-use crate::wiring::Message;
-
-/// This node's cluster, as far as its quorum knows.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Roster {
-    /// The cluster's id.
-    pub cluster_id: String,
-    /// Whether the node has a cluster.
-    pub standing: Standing,
-    /// The cluster's level.
-    pub level: Level,
-    /// All other nodes.
-    pub peers: Vec<Peer>,
-}
-
-/// What a node says of `chronik.version`. A version without levels says nothing, which is the default.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Levels {
-    /// The highest level that its program knows.
-    pub known: Level,
-    /// The level of its cluster, as far as it has the metadata.
-    pub in_force: Level,
-}
-
-impl Levels {
-    /// Those of this program before it has metadata.
-    pub const AT_START: Self = Self {
-        known: Level::NEWEST,
-        in_force: Level::ZERO,
-    };
-}
-
-/// Another node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Peer {
-    /// Its id.
-    pub node_id: NodeId,
-    /// Where it serves brokers, if it does.
-    pub brokers: Option<PeerAddress>,
-    /// Where it serves the quorum.
-    pub quorum: PeerAddress,
-}
+use super::{Peers, PeersOutput};
 
 impl Peers {
     pub(super) fn follow(&mut self, now: Now, roster: Roster, out: &mut Vec<PeersOutput>) {
@@ -129,11 +87,4 @@ impl Peers {
         }
         Ok(())
     }
-}
-
-/// Why a node that knows only the level `known` takes no part in a cluster at `level`.
-pub(crate) fn below_level(NodeId(id): NodeId, known: Level, level: Level) -> String {
-    format!(
-        "node {id} runs a version that knows chronik.version {known}, and the cluster is at {level}: start a later version there, on the same data directory"
-    )
 }

@@ -1,10 +1,10 @@
 //! Two nodes on wires that a test carries bytes over.
 
-use chronik_controller::{AllocateProducerIds, Cause, ProducerIdBlock};
-use chronik_model::ProducerId;
+use chronik_controller::{AllocateProducerIds, Cause, ControllerReply, ProducerIdBlock};
+use chronik_messages::{ShardId, ShardInput};
+use chronik_model::{Offset, ProducerId};
 
 use super::*;
-use crate::shard::ShardInput;
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);

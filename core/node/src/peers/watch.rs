@@ -11,10 +11,8 @@
 use std::time::Duration;
 
 use chronik_controller::Cause;
+use chronik_messages::{Echo, LinkId, Pong};
 use chronik_model::{Level, Mono, NodeId};
-
-use super::LinkId;
-use crate::quorum::Echo;
 
 /// A ping finds a connection that died without a word, and tells the other node whose connection it is.
 const PING_MS: i64 = 500;
@@ -23,17 +21,6 @@ const FIRST_BACKOFF_MS: i64 = 10;
 const LAST_BACKOFF_MS: i64 = 1_000;
 const ENDED_MS: i64 = 500;
 const REFUSALS: u32 = 2;
-
-/// What the answer to a ping proves.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Pong {
-    /// Who has answered.
-    pub node_id: NodeId,
-    /// When the ping left.
-    pub ping: Mono,
-    /// When the last heartbeat left that it has followed on its connection, unless an earlier ping did.
-    pub heartbeat: Option<Mono>,
-}
 
 /// See the module.
 #[derive(Debug)]

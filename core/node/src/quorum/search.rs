@@ -56,7 +56,7 @@ fn a_voter_learns_of_the_loss_of_its_vote_only_after_the_commit() {
             return;
         }
         for (id, node) in &world.nodes {
-            let seats = node.process.as_ref().unwrap().quorum.controller.seats();
+            let seats = node.process.as_ref().unwrap().quorum.seats();
             assert!(seats.iter().all(|it| it.is_voter || it.node_id.0 != *id));
         }
     }
@@ -196,10 +196,7 @@ impl Search {
         };
         let handed_out = self.world.acknowledged.values().next_back();
         let is_current = |node: &world::Node| {
-            let view = node
-                .process
-                .as_ref()
-                .and_then(|it| it.quorum.published.as_ref());
+            let view = node.process.as_ref().and_then(|it| it.quorum.published());
             view.is_some_and(|it| it.is_live() && it.image == *image)
                 && !self.leaving.contains(&node.directory)
         };

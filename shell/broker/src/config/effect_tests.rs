@@ -111,9 +111,9 @@ fn names_in_code() -> BTreeSet<String> {
     // Cordons and throttles of all brokers are read from the metadata.
     for file in [
         "core/controller/src/image.rs",
-        "core/node/src/api/tokens.rs",
-        "core/node/src/config_validator.rs",
-        "core/node/src/shard/throttle.rs",
+        "core/frontend/src/api/tokens.rs",
+        "core/controller/src/config_validator.rs",
+        "core/shard/src/throttle.rs",
         "shell/tls/src/settings.rs",
     ] {
         own += &code_of(&repository().join(file));

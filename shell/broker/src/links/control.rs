@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use chronik_client::waiting::Notice;
 use chronik_model::Mono;
+use chronik_node::api::controller_endpoint;
 use chronik_node::{ClusterView, Message, PeersInput, Quorum, QuorumInput, ShardId, ShardInput};
 use chronik_status::Pace;
 use mio::Events;
@@ -111,7 +112,8 @@ impl Control {
             }
             let view = self.hub.view();
             let view = view.ok_or_else(|| "this node has no cluster to describe yet".to_owned());
-            match view.and_then(|view| self.quorum.describe(&view, self.hub.clock.now(), &frame)) {
+            let (now, ends) = (self.hub.clock.now(), self.quorum.log_ends());
+            match view.and_then(|view| controller_endpoint::answer(&view, now, &ends, &frame)) {
                 Ok(reply) => self.links.send(id, reply),
                 Err(reason) => self.links.refuse(id, &reason),
             }

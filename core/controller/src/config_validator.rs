@@ -1,0 +1,294 @@
+//! The configuration registry as the controller asks it.
+
+use std::collections::BTreeMap;
+
+use chronik_model::config::{
+    BrokerConfig, ConfigKey, ConfigType, Layers, TopicConfig, UpdateScope, broker_key,
+    check_dynamic_update, check_live_values, check_topic_update, group_key, is_one_for_a_cluster,
+    max_request_bytes, topic_key, validate_group, validate_topic,
+};
+use chronik_model::{Level, NodeId};
+
+use crate::{
+    ConfigMap, ConfigScope, ConfigValidator, ControllerSettings, FailoverSettings, MetadataImage,
+    SnapshotPolicy,
+};
+
+/// Knows every key of [`chronik_model::config`].
+#[derive(Debug, Clone)]
+pub struct RegistryValidator {
+    /// What the broker was started with.
+    static_broker: BTreeMap<String, String>,
+    /// What is set for this broker while it runs.
+    dynamic_broker: ConfigMap,
+    /// What is set for all brokers while they run.
+    dynamic_default: ConfigMap,
+    /// Largest request that the broker took at its start.
+    max_request_bytes: usize,
+}
+
+impl Default for RegistryValidator {
+    fn default() -> Self {
+        Self::new(&BTreeMap::new(), usize::MAX)
+    }
+}
+
+impl RegistryValidator {
+    /// The validator of a broker that was started with these settings, and takes requests of so many bytes.
+    #[must_use]
+    pub fn new(static_broker: &BTreeMap<String, String>, max_request_bytes: usize) -> Self {
+        Self {
+            static_broker: static_broker.clone(),
+            dynamic_broker: ConfigMap::new(),
+            dynamic_default: ConfigMap::new(),
+            max_request_bytes,
+        }
+    }
+
+    const fn layers(&self) -> Layers<'_> {
+        Layers {
+            dynamic_broker: &self.dynamic_broker,
+            dynamic_default: &self.dynamic_default,
+            static_broker: &self.static_broker,
+        }
+    }
+
+    /// Largest request in bytes, which no batch can exceed.
+    fn request_bytes(&self, layers: &Layers<'_>) -> usize {
+        if REQUEST_LIMITS.iter().any(|key| layers.is_live(key)) {
+            max_request_bytes(&BrokerConfig::resolve(layers), layers)
+        } else {
+            self.max_request_bytes
+        }
+    }
+
+    /// Refuses a limit of requests under which a batch that is allowed could not come.
+    fn check_requests(&self, image: &MetadataImage, layers: &Layers<'_>) -> Result<(), String> {
+        let most = self.request_bytes(layers);
+        let of_brokers = TopicConfig::resolve(&ConfigMap::new(), layers).max_message_bytes;
+        let of_topics = image.topics().filter_map(|topic| {
+            let bytes = topic
+                .configs
+                .get("max.message.bytes")?
+                .trim()
+                .parse()
+                .ok()?;
+            Some((bytes, Some(&topic.name)))
+        });
+        let mut limits = std::iter::once((of_brokers, None)).chain(of_topics);
+        let Some((bytes, topic)) = limits.find(|(bytes, _)| *bytes > most) else {
+            return Ok(());
+        };
+        let key = topic.map_or_else(
+            || "message.max.bytes".to_owned(),
+            |topic| format!("max.message.bytes of topic {topic}"),
+        );
+        Err(format!(
+            "a request would have at most {most} bytes, and a batch comes in one: lower {key} ({bytes}) first"
+        ))
+    }
+
+    /// Refuses batches that no request could bring.
+    fn check_batches(&self, key: &str, value: &str) -> Result<(), String> {
+        let is_limit = matches!(key, "max.message.bytes" | "message.max.bytes");
+        if let Some(most) = is_limit.then(|| self.request_bytes(&self.layers()))
+            && value.trim().parse().is_ok_and(|bytes: usize| bytes > most)
+        {
+            return Err(format!(
+                "Invalid value {value} for configuration {key}: a request has at most {most} bytes \
+                 (socket.request.max.bytes), and a batch comes in one: raise that first"
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// The keys that bound a request.
+const REQUEST_LIMITS: [&str; 2] = ["socket.request.max.bytes", "chronik.memory.bytes"];
+
+fn key_of(scope: ConfigScope, key: &str) -> Option<&'static ConfigKey> {
+    match scope {
+        ConfigScope::Topic => topic_key(key),
+        ConfigScope::Broker => broker_key(key),
+        ConfigScope::Group => group_key(key),
+    }
+}
+
+impl ConfigValidator for RegistryValidator {
+    fn topic(&self, key: &str, value: &str) -> Result<(), String> {
+        check_topic_update(key, value).map_err(|error| error.to_string())?;
+        self.check_batches(key, value)
+    }
+
+    fn topic_as_a_whole(&self, configs: &BTreeMap<String, String>) -> Result<(), String> {
+        let of_broker = BTreeMap::new();
+        let checked = validate_topic(configs, &Layers::of_static(&of_broker));
+        checked.map_err(|error| error.to_string())
+    }
+
+    fn broker(&self, node: Option<NodeId>, key: &str, value: &str) -> Result<(), String> {
+        let scope = node.map_or(UpdateScope::ClusterDefault, |_| UpdateScope::Broker);
+        check_dynamic_update(key, value, scope).map_err(|error| error.to_string())?;
+        self.check_batches(key, value)
+    }
+
+    fn broker_as_a_whole(
+        &self,
+        image: &MetadataImage,
+        node: Option<NodeId>,
+        altered: &ConfigMap,
+    ) -> Result<(), String> {
+        let none = ConfigMap::new();
+        let of = |node| image.broker_configs(node).unwrap_or(&none);
+        let (current, keys) = (of(node), of(node).keys().chain(altered.keys()));
+        let changed = keys.filter(|key| current.get(*key) != altered.get(*key));
+        let changed: Vec<&str> = changed.map(String::as_str).collect();
+        let is_shared = |key: &&&str| is_one_for_a_cluster(key) && altered.contains_key(**key);
+        if node.is_some()
+            && image.members().is_some()
+            && let Some(key) = changed.iter().find(is_shared)
+        {
+            return Err(format!(
+                "{key} can not be set for one broker of a cluster: set it for all brokers"
+            ));
+        }
+        let check = |dynamic_broker, dynamic_default| {
+            let layers = Layers {
+                dynamic_broker,
+                dynamic_default,
+                static_broker: &self.static_broker,
+            };
+            check_live_values(&layers, &changed).map_err(|error| error.to_string())?;
+            if REQUEST_LIMITS
+                .iter()
+                .any(|key| changed.contains(key) && layers.is_live(key))
+            {
+                self.check_requests(image, &layers)?;
+            }
+            Ok(())
+        };
+        if node.is_some() {
+            return check(altered, of(None));
+        }
+        let own = image
+            .brokers()
+            .filter_map(|it| image.broker_configs(Some(it.node_id)));
+        std::iter::once(&none)
+            .chain(own)
+            .try_for_each(|own| check(own, altered))
+    }
+
+    fn follow(
+        &mut self,
+        (own, of_all): (&ConfigMap, &ConfigMap),
+        settings: &mut ControllerSettings,
+        snapshots: &mut SnapshotPolicy,
+    ) {
+        (self.dynamic_broker, self.dynamic_default) = (own.clone(), of_all.clone());
+        let layers = self.layers();
+        let live = BrokerConfig::resolve(&layers);
+        // Settings without an override stay as they were given.
+        macro_rules! take {
+            ($($key:literal: $setting:expr => $value:expr;)*) => {
+                $(if layers.is_live($key) { $setting = $value; })*
+            };
+        }
+        take! {
+            "num.partitions": settings.num_partitions => live.num_partitions;
+            "default.replication.factor": settings.default_replication_factor => live.default_replication_factor;
+            "offsets.topic.replication.factor": settings.offsets_replication_factor => live.groups.offsets_topic_replication_factor;
+            "delete.topic.enable": settings.delete_topic_enable => live.delete_topic_enable;
+            "metadata.log.max.record.bytes.between.snapshots": snapshots.bytes => live.metadata_snapshot_bytes;
+            "metadata.log.max.snapshot.interval.ms": snapshots.interval_ms => live.metadata_snapshot_interval_ms;
+        }
+        if let Some(failover) = &mut settings.failover {
+            take! {
+                "broker.session.timeout.ms": failover.session_timeout => live.cluster.session_timeout;
+                "unclean.recovery.timeout.ms": failover.recovery_timeout => live.cluster.recovery_timeout;
+                "chronik.slow.node.detection.enable": failover.sets_nodes_aside => live.cluster.sets_nodes_aside;
+                "auto.leader.rebalance.enable": failover.rebalance_interval => live.cluster.rebalance_interval;
+                "leader.imbalance.check.interval.seconds": failover.rebalance_interval => live.cluster.rebalance_interval;
+            }
+        }
+    }
+
+    fn group(&self, configs: &BTreeMap<String, String>) -> Result<(), String> {
+        let checked = validate_group(configs, &self.layers());
+        checked.map_err(|error| error.to_string())
+    }
+
+    fn is_list(&self, scope: ConfigScope, key: &str) -> bool {
+        key_of(scope, key).is_some_and(|known| known.kind == ConfigType::List)
+    }
+
+    fn default_value(&self, scope: ConfigScope, key: &str) -> Option<String> {
+        key_of(scope, key)?.default.map(str::to_owned)
+    }
+}
+
+/// When the metadata is written down as a whole, by what a broker was started with.
+#[must_use]
+pub fn snapshot_policy(static_broker: &BTreeMap<String, String>) -> SnapshotPolicy {
+    let layers = Layers::of_static(static_broker);
+    let broker = BrokerConfig::resolve(&layers);
+    SnapshotPolicy {
+        entries: u64::MAX,
+        bytes: broker.metadata_snapshot_bytes,
+        interval_ms: broker.metadata_snapshot_interval_ms,
+    }
+}
+
+/// Settings of the cluster that decide requests, from what a broker was started with.
+#[must_use]
+pub fn controller_settings(static_broker: &BTreeMap<String, String>) -> ControllerSettings {
+    let layers = Layers::of_static(static_broker);
+    let broker = BrokerConfig::resolve(&layers);
+    let initial = static_broker.get("chronik.version.initial");
+    let initial = initial.and_then(|level| level.trim().parse().ok());
+    ControllerSettings {
+        initial_level: initial.map_or(Level::NEWEST, Level).min(Level::NEWEST),
+        num_partitions: broker.num_partitions,
+        default_replication_factor: broker.default_replication_factor,
+        offsets_replication_factor: broker.groups.offsets_topic_replication_factor,
+        transactions_replication_factor: broker.transactions.topic_replication_factor,
+        delete_topic_enable: broker.delete_topic_enable,
+        ..Default::default()
+    }
+}
+
+/// Settings of failover, from what a member of a cluster was started with.
+pub fn failover_settings(static_broker: &BTreeMap<String, String>) -> FailoverSettings {
+    let layers = Layers::of_static(static_broker);
+    let cluster = BrokerConfig::resolve(&layers).cluster;
+    let topic = TopicConfig::resolve(&BTreeMap::new(), &layers);
+    FailoverSettings {
+        session_timeout: cluster.session_timeout,
+        recovery_timeout: cluster.recovery_timeout,
+        rebalance_interval: cluster.rebalance_interval,
+        min_insync_replicas: topic.min_insync_replicas,
+        unclean_leader_election: topic.unclean_leader_election,
+        sets_nodes_aside: cluster.sets_nodes_aside,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_is_not_allowed_to_be_larger_than_a_request() {
+        let validator = RegistryValidator::new(&BTreeMap::new(), 1_000);
+        let check = |value: &str, allowed: bool| {
+            let topic = validator.topic("max.message.bytes", value);
+            let broker = validator.broker(None, "message.max.bytes", value);
+            assert_eq!(
+                (topic.is_ok(), broker.is_ok()),
+                (allowed, allowed),
+                "{value}"
+            );
+        };
+        check("1000", true);
+        check("1001", false);
+        assert_eq!(validator.topic("segment.bytes", "2000000"), Ok(()));
+    }
+}

@@ -1,0 +1,121 @@
+//! AlterUserScramCredentials (API 51), v0 (KIP-554): sets and removes the credentials of users.
+//!
+//! - The client salts the password. Only the keys that follow from that leave this node.
+//! - A request changes one credential of a user. As in Kafka, a second one is DUPLICATE_RESOURCE, also for the other
+//!   mechanism.
+//! - Connections that are logged in stay so until their session ends.
+
+use std::collections::BTreeMap;
+
+use chronik_controller::{ControllerRequest, LoginRequest, RequestError, UserChange};
+use chronik_messages::error_code::refusal;
+use chronik_model::ErrorCode;
+use chronik_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
+use chronik_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
+use chronik_protocol::messages::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, StrBytes,
+};
+use chronik_security::audit::AuditKind;
+use chronik_security::sasl::{ITERATIONS, Mechanism, ScramCredential, ScramHash, Secret};
+
+use super::support::{Decided, ReplyTo, decode, partition_results, text, verdict};
+use super::{Context, HandlerError, Outcome, Request};
+
+/// Anybody who begins a login is sent the salt.
+const MAX_SALT_BYTES: usize = 1024;
+
+pub(super) fn handle(
+    context: &Context<'_>,
+    request: &Request<'_>,
+) -> Result<Outcome, HandlerError> {
+    let body: AlterUserScramCredentialsRequest = decode(request)?;
+    let reply_to = ReplyTo::new(request);
+    let deletions = body
+        .deletions
+        .iter()
+        .map(|it| (&it.name, it.mechanism, None));
+    let upsertions = body.upsertions.iter();
+    let upsertions = upsertions.map(|it| (&it.name, it.mechanism, Some(it)));
+    let mut asked: BTreeMap<&StrBytes, Result<UserChange, RequestError>> = BTreeMap::new();
+    for (name, mechanism, new) in deletions.chain(upsertions) {
+        let change = match asked.get(name) {
+            None => change(name, mechanism, new),
+            Some(Ok(_)) => Err(refusal(
+                ErrorCode::DuplicateResource,
+                "a request changes one credential of a user: send one for each mechanism",
+            )),
+            Some(Err(_)) => continue,
+        };
+        asked.insert(name, change);
+    }
+    let (mut changes, mut results) = (Vec::new(), Vec::new());
+    for (name, change) in asked {
+        match change {
+            Ok(change) => changes.push(change),
+            Err(error) => results.push(result(name.clone(), &Err(error))),
+        }
+    }
+    let asked = changes.iter();
+    let asked = asked.map(|it| (it.name.clone(), it.hash, it.credential.is_some()));
+    let asked: Vec<_> = asked.collect();
+    context.audit(AuditKind::Allowed, || (describe(&asked), None));
+    Ok(Outcome::Random(Box::new(move |random| {
+        Outcome::Controller(
+            ControllerRequest::Login(LoginRequest::AlterUsers(changes, Secret::new(random))),
+            Box::new(move |_context, reply| {
+                let decided = partition_results(reply, asked.len())?;
+                let decided = decided.unwrap_or_else(|error| vec![Err(error); asked.len()]);
+                let users = asked.into_iter().zip(decided);
+                results.extend(users.map(|((name, ..), decided)| result(text(name), &decided)));
+                reply_to.encode(&AlterUserScramCredentialsResponse::default().with_results(results))
+            }),
+        )
+    })))
+}
+
+fn change(
+    name: &str,
+    mechanism: i8,
+    new: Option<&ScramCredentialUpsertion>,
+) -> Result<UserChange, RequestError> {
+    let unacceptable = |words| refusal(ErrorCode::UnacceptableCredential, words);
+    if name.is_empty() {
+        return Err(unacceptable("the name of a user must not be empty"));
+    }
+    let hash = ScramHash::from_code(mechanism).ok_or_else(|| {
+        let words = "the mechanisms are SCRAM-SHA-256 and SCRAM-SHA-512";
+        refusal(ErrorCode::UnsupportedSaslMechanism, words)
+    })?;
+    let credential = new.map(|new| {
+        let iterations = new.iterations.cast_unsigned();
+        if !ITERATIONS.contains(&iterations) {
+            return Err(unacceptable("iterations must be from 4096 to 16384"));
+        }
+        if new.salt.len() > MAX_SALT_BYTES {
+            return Err(unacceptable("a salt has 1024 bytes at most"));
+        }
+        let (salted, salt) = (&new.salted_password, &new.salt);
+        Ok(ScramCredential::of_salted(hash, salted, salt, iterations))
+    });
+    Ok(UserChange {
+        name: name.to_owned(),
+        hash,
+        credential: credential.transpose()?,
+    })
+}
+
+fn describe(asked: &[(String, ScramHash, bool)]) -> String {
+    let lines = asked.iter().map(|(name, hash, is_set)| {
+        let verb = if *is_set { "set" } else { "remove" };
+        format!("{verb} {} of User:{name}", Mechanism::Scram(*hash))
+    });
+    lines.collect::<Vec<_>>().join(", ")
+}
+
+fn result(user: StrBytes, decided: &Decided) -> AlterUserScramCredentialsResult {
+    let (code, message) = verdict(decided);
+    AlterUserScramCredentialsResult::default()
+        .with_user(user)
+        .with_error_code(code)
+        .with_error_message(message)
+}

@@ -1,0 +1,103 @@
+//! CreateAcls (API 30), v1 to v3 (KIP-140): adds rules.
+//!
+//! - Each rule is checked on its own. The valid ones are added together. To add one that is there is no error.
+//! - The answer leaves when this node obeys the new rules.
+//! - Without an authorizer every rule is SECURITY_DISABLED.
+//! - v1 has pattern types (KIP-290), v2 is flexible, v3 has users as resources.
+
+use bytes::Bytes;
+use chronik_controller::{AlterAcls, ControllerReply, ControllerRequest, RequestError};
+use chronik_messages::error_code::{of_undecided, refusal};
+use chronik_model::ErrorCode;
+use chronik_protocol::messages::create_acls_request::AclCreation;
+use chronik_protocol::messages::create_acls_response::AclCreationResult;
+use chronik_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
+use chronik_security::acl::{Acl, AclFields, InvalidAcl};
+use chronik_security::audit::AuditKind;
+
+use super::support::{Decided, NO_AUTHORIZER, ReplyTo, decode, verdict};
+use super::{Context, HandlerError, Outcome, Request};
+
+pub(super) fn handle(
+    context: &Context<'_>,
+    request: &Request<'_>,
+) -> Result<Outcome, HandlerError> {
+    if context.view.authorizer.is_none() {
+        return refuse(request, &no_authorizer()).map(Outcome::Reply);
+    }
+    let body: CreateAclsRequest = decode(request)?;
+    let reply_to = ReplyTo::new(request);
+    let mut valid = Vec::new();
+    let checked = body.creations.iter().map(|creation| {
+        valid.push(Acl::new(fields(creation)).map_err(invalid)?);
+        Ok(())
+    });
+    let checked: Vec<Decided> = checked.collect();
+    let finish = move |context: &Context<'_>, reply| {
+        let decided = changed(context, AuditKind::AclCreated, reply)?.map(drop);
+        let results = checked.into_iter();
+        respond(
+            reply_to,
+            results.map(|it| it.and_then(|()| decided.clone())),
+        )
+    };
+    let create = ControllerRequest::Acls(AlterAcls::Create(valid));
+    Ok(Outcome::Controller(create, Box::new(finish)))
+}
+
+/// The same error for every rule.
+pub(super) fn refuse(request: &Request<'_>, error: &RequestError) -> Result<Bytes, HandlerError> {
+    let body: CreateAclsRequest = decode(request)?;
+    let results = body.creations.iter().map(|_| Err(error.clone()));
+    respond(ReplyTo::new(request), results)
+}
+
+/// The lists of the controller's reply, which the audit log gets too. The inner error says why it decided nothing.
+pub(super) fn changed(
+    context: &Context<'_>,
+    kind: AuditKind,
+    reply: ControllerReply,
+) -> Result<Result<Vec<Vec<Acl>>, RequestError>, HandlerError> {
+    let ControllerReply::Acls(lists) = reply else {
+        return of_undecided(&reply)
+            .map(Err)
+            .ok_or(HandlerError::UnexpectedAnswer);
+    };
+    for acl in lists.iter().flatten() {
+        context.audit(kind, || (acl.to_string(), None));
+    }
+    Ok(Ok(lists))
+}
+
+pub(super) fn no_authorizer() -> RequestError {
+    refusal(ErrorCode::SecurityDisabled, NO_AUTHORIZER)
+}
+
+pub(super) fn invalid(error: InvalidAcl) -> RequestError {
+    refusal(ErrorCode::InvalidRequest, error.to_string())
+}
+
+fn fields(creation: &AclCreation) -> AclFields<&str> {
+    AclFields {
+        resource: creation.resource_type,
+        name: &creation.resource_name,
+        pattern: creation.resource_pattern_type,
+        principal: &creation.principal,
+        host: &creation.host,
+        operation: creation.operation,
+        permission: creation.permission_type,
+    }
+}
+
+fn respond(
+    reply_to: ReplyTo,
+    results: impl Iterator<Item = Decided>,
+) -> Result<Bytes, HandlerError> {
+    let results = results.map(|result| {
+        let (code, message) = verdict(&result);
+        AclCreationResult::default()
+            .with_error_code(code)
+            .with_error_message(message)
+    });
+    reply_to.encode(&CreateAclsResponse::default().with_results(results.collect()))
+}

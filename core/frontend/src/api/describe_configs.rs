@@ -1,0 +1,209 @@
+//! DescribeConfigs (API 32), v1 to v4: configs of topics, brokers and groups with their sources (KIP-226).
+//!
+//! - Every known key is there with its effective value, or those that the request names; no list
+//!   of keys, and an empty one, mean all of them.
+//! - A broker without a name stands for what is set for all brokers while they run.
+//! - Synonyms on request; v3 adds types, and documentation on request (KIP-569).
+//! - The loggers of this broker each have their level (KIP-412).
+//! - A group need not exist. Client metrics (KIP-714) have no configs here.
+//! - Where documentation is asked for, it says which keys have no effect here.
+//! - A resource that is named twice is answered once.
+//! - The tagged field [`CONFIG_TAG`] asks when changes count, for the history, or for a dry run.
+
+mod dry_run;
+mod history;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use chronik_controller::{ConfigResource, RequestError};
+use chronik_messages::LogLevel;
+use chronik_messages::error_code::refusal;
+use chronik_model::config::{
+    ConfigKey, ConfigSource, DescribedConfig, DescribedSynonym, Effect, describe_broker,
+    describe_cluster_default, describe_group, describe_topic,
+};
+use chronik_model::rights::Operation::DescribeConfigs;
+use chronik_model::{ErrorCode, TopicName};
+use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use chronik_protocol::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
+};
+use chronik_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use chronik_status::config::{Answer, CONFIG_TAG, Question};
+
+use super::access::is_refusal;
+use super::config_resources::{
+    BROKER_LOGGER, check_loggers_are_here, check_rights, is_bare, parse,
+};
+use super::support::{ReplyTo, decode, text, verdict};
+use super::{Context, HandlerError, Outcome, Request};
+
+pub(super) fn handle(
+    context: &Context<'_>,
+    request: &Request<'_>,
+) -> Result<Outcome, HandlerError> {
+    let body: DescribeConfigsRequest = decode(request)?;
+    let shown = Shown {
+        synonyms: body.include_synonyms,
+        documentation: body.include_documentation,
+    };
+    let mut seen = BTreeSet::new();
+    let resources = body
+        .resources
+        .into_iter()
+        .filter(|resource| seen.insert((resource.resource_type, resource.resource_name.clone())));
+    let results = resources.map(|resource| describe(context, shown, resource));
+    let response = DescribeConfigsResponse::default().with_results(results.collect());
+    let question = body.unknown_tagged_fields.get(&CONFIG_TAG);
+    let question = question.and_then(|field| Question::decode(field));
+    let reply = Reply {
+        to: ReplyTo::new(request),
+        response,
+    };
+    let is_refused = |result: &&DescribeConfigsResult| {
+        let code = ErrorCode::from_code(result.error_code);
+        code.is_some_and(is_refusal)
+    };
+    let first = reply.response.results.first().filter(|it| !is_refused(it));
+    let first = first.map(|it| parse(it.resource_type, &it.resource_name, context.view.node_id));
+    let answer = match (question, first) {
+        (Some(Question::Counts), Some(Ok(resource))) => Some(counts(context, &resource)),
+        (Some(Question::History), _) => Some(history::of(context)),
+        (Some(Question::DryRun(values)), Some(Ok(resource))) => {
+            return dry_run::start(context, &resource, &values, reply);
+        }
+        (None, _) | (_, None | Some(Err(_))) => None,
+    };
+    reply.encode(answer.as_ref()).map(Outcome::Reply)
+}
+
+/// The response, before the answer to a [`Question`] is added.
+struct Reply {
+    to: ReplyTo,
+    response: DescribeConfigsResponse,
+}
+
+impl Reply {
+    fn encode(mut self, answer: Option<&Answer>) -> Result<Bytes, HandlerError> {
+        let field = answer.map(|answer| (CONFIG_TAG, answer.encode().into()));
+        self.response.unknown_tagged_fields.extend(field);
+        self.to.encode(&self.response)
+    }
+}
+
+fn counts(context: &Context<'_>, resource: &ConfigResource) -> Answer {
+    let configs = configs_of(context, resource)
+        .unwrap_or_default()
+        .into_iter();
+    let words = configs.map(|it| (it.name.into_owned(), it.key.counts.words().to_owned()));
+    Answer::Counts(words.collect())
+}
+
+/// What the client wants to see beside the values.
+#[derive(Debug, Clone, Copy)]
+struct Shown {
+    synonyms: bool,
+    documentation: bool,
+}
+
+fn describe(
+    context: &Context<'_>,
+    shown: Shown,
+    resource: DescribeConfigsResource,
+) -> DescribeConfigsResult {
+    let (kind, name) = (resource.resource_type, &resource.resource_name);
+    let this_node = context.view.node_id;
+    let keys = resource.configuration_keys.filter(|keys| !keys.is_empty());
+    let keys: Option<BTreeSet<_>> = keys.map(|keys| keys.into_iter().collect());
+    let is_wanted = |name: &str| {
+        keys.as_ref()
+            .is_none_or(|keys| keys.contains(name.as_bytes()))
+    };
+    let described = if let Err(refused) = check_rights(context, DescribeConfigs, (kind, name)) {
+        Err(refused)
+    } else if is_bare(kind, name) {
+        Ok(Vec::new())
+    } else if kind == BROKER_LOGGER {
+        let levels = context.loggers.levels();
+        let wanted = levels.filter(|(logger, _level)| is_wanted(logger));
+        check_loggers_are_here(name, this_node).map(|()| wanted.map(show_level).collect())
+    } else {
+        parse(kind, name, this_node).and_then(|parsed| {
+            let configs = configs_of(context, &parsed)?.into_iter();
+            let wanted = configs.filter(|config| is_wanted(&config.name));
+            Ok(wanted.map(|config| show(config, shown)).collect())
+        })
+    };
+    let (code, message) = verdict(&described);
+    DescribeConfigsResult::default()
+        .with_error_code(code)
+        .with_error_message(message)
+        .with_resource_type(resource.resource_type)
+        .with_resource_name(resource.resource_name)
+        .with_configs(described.unwrap_or_default())
+}
+
+fn configs_of(
+    context: &Context<'_>,
+    resource: &ConfigResource,
+) -> Result<Vec<DescribedConfig>, RequestError> {
+    let layers = context.view.layers();
+    match resource {
+        ConfigResource::Topic(name) => {
+            TopicName::new(name)
+                .map_err(|error| refusal(ErrorCode::InvalidTopicException, error.to_string()))?;
+            let topic = context.view.image.topic_by_name(name).ok_or_else(|| {
+                let message = format!("topic {name} does not exist");
+                refusal(ErrorCode::UnknownTopicOrPartition, message)
+            })?;
+            Ok(describe_topic(&topic.configs, &layers))
+        }
+        ConfigResource::Broker(None) => Ok(describe_cluster_default(layers.dynamic_default)),
+        ConfigResource::Broker(Some(_)) => Ok(describe_broker(&layers)),
+        ConfigResource::Group(group_id) => {
+            let none = BTreeMap::new();
+            let own = context.view.image.group_configs(group_id);
+            Ok(describe_group(own.unwrap_or(&none), &layers))
+        }
+    }
+}
+
+fn show_level((logger, level): (&str, LogLevel)) -> DescribeConfigsResourceResult {
+    DescribeConfigsResourceResult::default()
+        .with_name(text(logger))
+        .with_value(Some(text(level.name())))
+        .with_config_source(ConfigSource::DynamicLogger.code())
+}
+
+fn show(config: DescribedConfig, shown: Shown) -> DescribeConfigsResourceResult {
+    let synonyms = if shown.synonyms {
+        config.synonyms
+    } else {
+        Vec::new()
+    };
+    let documentation = shown.documentation.then(|| text(documentation(config.key)));
+    DescribeConfigsResourceResult::default()
+        .with_name(text(config.name))
+        .with_value(config.value.map(text))
+        .with_read_only(config.read_only)
+        .with_config_source(config.source.code())
+        .with_is_sensitive(config.sensitive)
+        .with_synonyms(synonyms.into_iter().map(synonym).collect())
+        .with_config_type(config.key.kind.code())
+        .with_documentation(documentation)
+}
+
+fn documentation(key: &ConfigKey) -> String {
+    match key.effect {
+        Effect::Honoured => key.doc.to_owned(),
+        Effect::AcceptedNoEffect => format!("{} It has no effect here.", key.doc),
+    }
+}
+
+fn synonym(synonym: DescribedSynonym) -> DescribeConfigsSynonym {
+    DescribeConfigsSynonym::default()
+        .with_name(text(synonym.name))
+        .with_value(synonym.value.map(text))
+        .with_source(synonym.source.code())
+}

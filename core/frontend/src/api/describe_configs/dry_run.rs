@@ -1,0 +1,248 @@
+//! What a change of configuration would do to the partitions that this broker leads.
+//!
+//! The new settings are resolved as a view resolves them, and each log is asked by the function that retention uses. Whether
+//! the change is allowed is the controller's business: a value that is not valid is passed over here.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use chronik_controller::{ConfigMap, ConfigResource, TopicImage};
+use chronik_messages::{
+    ClusterView, PartitionAnswer, PartitionOp, RetentionPreview, log_config, topic_settings,
+};
+use chronik_model::TopicPartition;
+use chronik_model::config::{
+    BrokerConfig, DescribedConfig, Layers, TopicConfig, describe_broker, describe_group,
+    describe_topic,
+};
+use chronik_status::config::{Answer, DataEffect, DryRun, KeyChange};
+
+use super::Reply;
+use crate::api::{Context, HandlerError, Outcome};
+
+/// New overrides by key; `None` removes one.
+type Values = BTreeMap<String, Option<String>>;
+
+/// A change that is thought about.
+struct Proposal<'a> {
+    view: &'a ClusterView,
+    resource: &'a ConfigResource,
+    /// The overrides of the resource before it.
+    current: &'a ConfigMap,
+    /// Those after it.
+    altered: ConfigMap,
+}
+
+/// What is known of a partition without its log.
+#[derive(Debug, Clone, Copy)]
+struct Known {
+    changes_retention: bool,
+    begins_compaction: bool,
+    refuses: bool,
+}
+
+pub(super) fn start(
+    context: &Context<'_>,
+    resource: &ConfigResource,
+    values: &Values,
+    reply: Reply,
+) -> Result<Outcome, HandlerError> {
+    let Some(proposal) = Proposal::new(context.view, resource, values) else {
+        return reply.encode(None).map(Outcome::Reply);
+    };
+    let broker = BrokerConfig::resolve(&proposal.layers());
+    let mut dry_run = DryRun {
+        broker: context.view.node_id.0,
+        keys: proposal.keys(values),
+        check_interval_ms: broker.log_retention_check_interval_ms,
+        ..DryRun::default()
+    };
+    if values.keys().any(|key| is_about_data(key)) {
+        // Another leader has other values of its own, so the change may concern it although it does not concern this one.
+        let is_shared = |topic: &&Arc<TopicImage>| match resource {
+            ConfigResource::Topic(name) => name == topic.name.as_str(),
+            ConfigResource::Broker(node_id) => node_id.is_none(),
+            ConfigResource::Group(_) => false,
+        };
+        let topics = context.view.image.topics().filter(is_shared);
+        let leaders = topics
+            .flat_map(|topic| &topic.partitions)
+            .filter_map(|state| state.leader);
+        dry_run.leaders = leaders.map(|leader| (leader.0, 0)).collect();
+    }
+    let mut asked = Vec::new();
+    for topic in context.view.image.topics() {
+        proposal.examine(topic, &mut dry_run, &mut asked);
+    }
+    let (known, operations): (Vec<Known>, Vec<_>) = asked.into_iter().unzip();
+    let finish = move |_: &Context<'_>, answers: Vec<PartitionAnswer>| {
+        for (known, answer) in known.into_iter().zip(answers) {
+            // A partition that has moved meanwhile is missing from the count of those that were examined.
+            if let PartitionAnswer::Retention(preview) = answer {
+                dry_run.effect.add(&effect(known, &preview));
+            }
+        }
+        reply.encode(Some(&Answer::DryRun(dry_run)))
+    };
+    Ok(Outcome::Partitions(operations, Box::new(finish)))
+}
+
+impl<'a> Proposal<'a> {
+    /// `None` for a topic that does not exist.
+    fn new(view: &'a ClusterView, resource: &'a ConfigResource, values: &Values) -> Option<Self> {
+        let current = match resource {
+            ConfigResource::Topic(name) => Some(&view.image.topic_by_name(name)?.configs),
+            ConfigResource::Broker(node_id) => view.image.broker_configs(*node_id),
+            ConfigResource::Group(group_id) => view.image.group_configs(group_id),
+        };
+        let current = current.unwrap_or(NONE);
+        let mut altered = current.clone();
+        for (key, value) in values {
+            match value {
+                Some(value) => altered.insert(key.clone(), value.clone()),
+                None => altered.remove(key),
+            };
+        }
+        Some(Self {
+            view,
+            resource,
+            current,
+            altered,
+        })
+    }
+
+    /// The settings of this broker after the change.
+    fn layers(&self) -> Layers<'_> {
+        let mut layers = self.view.layers();
+        match self.resource {
+            ConfigResource::Broker(Some(_)) => layers.dynamic_broker = &self.altered,
+            ConfigResource::Broker(None) => layers.dynamic_default = &self.altered,
+            ConfigResource::Topic(_) | ConfigResource::Group(_) => {}
+        }
+        layers
+    }
+
+    /// All keys of the resource if it has these overrides.
+    fn describe(&self, overrides: &ConfigMap) -> BTreeMap<Cow<'static, str>, DescribedConfig> {
+        let layers = self.view.layers();
+        let described = match self.resource {
+            ConfigResource::Topic(_) => describe_topic(overrides, &layers),
+            ConfigResource::Group(_) => describe_group(overrides, &layers),
+            ConfigResource::Broker(Some(_)) => describe_broker(&Layers {
+                dynamic_broker: overrides,
+                ..layers
+            }),
+            ConfigResource::Broker(None) => describe_broker(&Layers {
+                dynamic_broker: NONE,
+                dynamic_default: overrides,
+                ..layers
+            }),
+        };
+        described
+            .into_iter()
+            .map(|it| (it.name.clone(), it))
+            .collect()
+    }
+
+    fn keys(&self, values: &Values) -> Vec<KeyChange> {
+        let (before, after) = (self.describe(self.current), self.describe(&self.altered));
+        let change = |key: &String| {
+            let (old, new) = (before.get(key.as_str()), after.get(key.as_str()));
+            KeyChange {
+                key: key.clone(),
+                old: old.and_then(|it| it.value.clone()),
+                new: new.and_then(|it| it.value.clone()),
+                counts: new.or(old).map(|it| it.key.counts.words().to_owned()),
+            }
+        };
+        values.keys().map(change).collect()
+    }
+
+    /// The settings of a topic after the change, if that can touch them.
+    fn settings_of(&self, topic: &TopicImage) -> Option<TopicConfig> {
+        let overrides = match self.resource {
+            ConfigResource::Topic(name) if name == topic.name.as_str() => &self.altered,
+            ConfigResource::Broker(_) => &topic.configs,
+            ConfigResource::Topic(_) | ConfigResource::Group(_) => return None,
+        };
+        Some(topic_settings(topic, overrides, &self.layers()))
+    }
+
+    /// Counts the partitions of a topic whose data the change concerns, and adds a question for each that is led here.
+    fn examine(
+        &self,
+        topic: &TopicImage,
+        dry_run: &mut DryRun,
+        asked: &mut Vec<(Known, (TopicPartition, PartitionOp))>,
+    ) {
+        let Some(new) = self.settings_of(topic) else {
+            return;
+        };
+        let old = self.view.topic_config(topic.id);
+        let retention = log_config(&new).retention();
+        let changes_retention = retention != log_config(old).retention();
+        let begins_compaction = new.cleanup_compact && !old.cleanup_compact;
+        let changes_min_isr = new.min_insync_replicas != old.min_insync_replicas;
+        if !(changes_retention || begins_compaction || changes_min_isr) {
+            return;
+        }
+        dry_run.may_delete |= (changes_retention && retention.deletes) || begins_compaction;
+        let is_for_this_broker = matches!(self.resource, ConfigResource::Broker(Some(_)));
+        for (partition, state) in topic.identities().zip(&topic.partitions) {
+            let is_led_here = state.leader == Some(self.view.node_id);
+            if is_for_this_broker && !is_led_here {
+                // The value counts once this broker leads. Nobody examines that now, so the forecast is not complete.
+                dry_run.partitions += u64::from(state.replicas.contains(&self.view.node_id));
+                continue;
+            }
+            dry_run.partitions += 1;
+            if let Some(leader) = state.leader {
+                *dry_run.leaders.entry(leader.0).or_default() += 1;
+            }
+            if is_led_here {
+                let refuses = state.isr.len() < state.min_isr(new.min_insync_replicas);
+                let known = Known {
+                    changes_retention,
+                    begins_compaction,
+                    refuses,
+                };
+                let question = PartitionOp::PreviewRetention(Box::new(retention));
+                asked.push((known, (partition, question)));
+            }
+        }
+    }
+}
+
+/// Whether a dry run has figures for a key of a broker or a topic.
+fn is_about_data(key: &str) -> bool {
+    let key = key.strip_prefix("log.").unwrap_or(key);
+    key.starts_with("retention.") || matches!(key, "cleanup.policy" | "min.insync.replicas")
+}
+
+/// The effect on one partition.
+fn effect(known: Known, preview: &RetentionPreview) -> DataEffect {
+    let expired = preview
+        .expired
+        .filter(|it| known.changes_retention && it.bytes > 0);
+    let deleted_bytes = expired.map_or(0, |it| it.bytes);
+    let kept_bytes = preview.log_bytes.saturating_sub(deleted_bytes);
+    let compacted_bytes = if known.begins_compaction {
+        kept_bytes
+    } else {
+        0
+    };
+    DataEffect {
+        examined_partitions: 1,
+        deleting_partitions: expired.is_some().into(),
+        deleted_bytes,
+        deleted_records: expired.map_or(0, |it| it.offsets),
+        newest_deleted_ms: expired.and_then(|it| it.newest_ms),
+        expired_bytes: preview.bytes_expired_now.min(deleted_bytes),
+        compacted_partitions: (compacted_bytes > 0).into(),
+        compacted_bytes,
+        refusing_partitions: known.refuses.into(),
+    }
+}
+
+static NONE: &ConfigMap = &ConfigMap::new();

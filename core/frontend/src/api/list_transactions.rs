@@ -1,0 +1,104 @@
+//! ListTransactions (API 66), v0 to v2 (KIP-664): the transactional ids that this broker coordinates.
+//!
+//! - Names of states that are not known are told back. v1 adds a filter by duration (KIP-994), v2
+//!   one by a pattern (KIP-1152).
+//! - While a partition of `__transaction_state` loads, the answer is COORDINATOR_LOAD_IN_PROGRESS: a list that lacks ids would
+//!   look like a whole one.
+
+use std::sync::Arc;
+
+use chronik_coordinator::{
+    IdPattern, ListTransactions, ListedTransaction, TxnRequest, TxnResponse, TxnState,
+};
+use chronik_messages::{PartitionAnswer, TRANSACTIONS_TOPIC};
+use chronik_model::rights::Operation::Describe;
+use chronik_model::{ErrorCode, PartitionIndex, ProducerId};
+use chronik_protocol::TopicRef;
+use chronik_protocol::messages::list_transactions_response::TransactionState;
+use chronik_protocol::messages::{
+    self as wire, ListTransactionsRequest, ListTransactionsResponse, StrBytes, TransactionalId,
+};
+use chronik_security::authorizer::Resource;
+
+use super::support::{ReplyTo, decode, find_topic, led_partition, text};
+use super::{Context, HandlerError, Outcome, Request};
+
+/// States that Kafka has a name for, and lists nothing in.
+const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
+
+pub(super) fn handle(
+    context: &Context<'_>,
+    request: &Request<'_>,
+) -> Result<Outcome, HandlerError> {
+    let body: ListTransactionsRequest = decode(request)?;
+    let (reply, filters) = (ReplyTo::new(request), Arc::new(filters(&body)));
+    let refusal = move |error: ErrorCode| {
+        reply.encode(&ListTransactionsResponse::default().with_error_code(error.code()))
+    };
+    let pattern = body.transactional_id_pattern.filter(|it| !it.is_empty());
+    let pattern = match pattern.map(|pattern| IdPattern::new(&pattern)) {
+        Some(None) => return refusal(ErrorCode::InvalidRegularExpression).map(Outcome::Reply),
+        compiled => compiled.flatten(),
+    };
+    let mut unknown = body.state_filters;
+    unknown.retain(|name| state(name).is_none() && !PASSING_STATES.contains(&name.as_str()));
+    let mut requests = Vec::new();
+    if let Ok(topic) = find_topic(context.view, TopicRef::Name(TRANSACTIONS_TOPIC)) {
+        let indexes = (0..).map(PartitionIndex).take(topic.partitions.len());
+        let led = indexes.filter_map(|index| led_partition(context.view, topic, index).ok());
+        let request = || Box::new(TxnRequest::List(Arc::clone(&filters)));
+        requests.extend(led.map(|partition| (partition, request())));
+    }
+    let after = move |context: &Context<'_>, answers| {
+        let all = match merge(answers) {
+            Ok(all) => all,
+            Err(error) => return refusal(error),
+        };
+        let shown = all.into_iter().filter(|it| {
+            (pattern.as_ref()).is_none_or(|pattern| pattern.matches(&it.transactional_id))
+                && context.has(Describe, Resource::transactional_id(&it.transactional_id))
+        });
+        let response = ListTransactionsResponse::default()
+            .with_unknown_state_filters(unknown)
+            .with_transaction_states(shown.map(listed).collect());
+        reply.encode(&response)
+    };
+    if requests.is_empty() {
+        return Ok(Outcome::Reply(after(context, Vec::new())?));
+    }
+    Ok(Outcome::Transactions(requests, Box::new(after)))
+}
+
+fn state(name: &StrBytes) -> Option<TxnState> {
+    (TxnState::ALL.into_iter()).find(|state| state.name() == name.as_str())
+}
+
+fn filters(body: &ListTransactionsRequest) -> ListTransactions {
+    let (names, ids) = (&body.state_filters, &body.producer_id_filters);
+    ListTransactions {
+        states: (!names.is_empty()).then(|| names.iter().filter_map(state).collect()),
+        producer_ids: ids.iter().map(|id| ProducerId(id.0)).collect(),
+        older_than_ms: Some(body.duration_filter).filter(|ms| *ms >= 0),
+    }
+}
+
+/// Partitions that are not here any more, or can not be read, have nothing to add.
+fn merge(answers: Vec<PartitionAnswer>) -> Result<Vec<ListedTransaction>, ErrorCode> {
+    let mut all = Vec::new();
+    for answer in answers {
+        match answer.into_transaction() {
+            Ok(TxnResponse::Listed(ids)) => all.extend(ids),
+            Ok(_) => return Err(ErrorCode::UnknownServerError),
+            Err(ErrorCode::NotCoordinator) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(all)
+}
+
+fn listed(found: ListedTransaction) -> TransactionState {
+    TransactionState::default()
+        .with_transactional_id(TransactionalId(text(&*found.transactional_id)))
+        .with_producer_id(wire::ProducerId(found.producer_id.0))
+        .with_transaction_state(text(found.state.name()))
+}

@@ -1,0 +1,87 @@
+//! What clients are told by a leader that has resigned.
+
+use std::sync::Arc;
+
+use chronik_messages::{
+    FrontendId, FrontendInput, OFFSETS_TOPIC, ProduceRun, ShardReply, ShardRequest,
+};
+use chronik_model::{PartitionIndex, TopicPartition};
+use chronik_protocol::messages::{
+    FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest, MetadataResponse,
+};
+
+use super::replicated::{CONNECTION, frame, produce, step};
+use super::*;
+use crate::{Frontend, FrontendConfig, FrontendOutput};
+
+/// This broker has resigned for both partitions of a new topic.
+fn resigned(cluster: &mut Cluster, topic: &str) {
+    let topic_id = cluster.create_on(topic, &[&[1, 2], &[1, 2]], &[]);
+    let heirs = (0..2).map(|index| {
+        let partition = PartitionIndex(index);
+        let partition = TopicPartition {
+            topic_id,
+            partition,
+        };
+        (partition, NodeId(2))
+    });
+    Arc::make_mut(&mut cluster.view).heirs = Arc::new(heirs.collect());
+}
+
+fn leaders(frontend: &mut Frontend, at_ms: i64) -> Vec<i32> {
+    let request = MetadataRequest::default().with_topics(None);
+    let out = step(frontend, at_ms, frame(ApiKey::Metadata, 12, &request));
+    let Some(FrontendOutput::Send(_, pieces)) = out.last() else {
+        panic!("{out:?}")
+    };
+    let reply: MetadataResponse =
+        read_reply(&pieces.clone().joined().unwrap(), ApiKey::Metadata, 12);
+    let partitions = reply.topics[0].partitions.iter();
+    partitions.map(|it| it.leader_id.0).collect()
+}
+
+#[test]
+fn a_client_is_told_the_heir_of_a_partition_for_which_it_was_refused() {
+    let mut cluster = Cluster::new(&[]);
+    resigned(&mut cluster, "t");
+    let config = FrontendConfig {
+        id: FrontendId(0),
+        shard_count: 1,
+        identity: Arc::new(cluster.identity.clone()),
+        max_pipelined: 8,
+        seed: 1,
+        loggers: Arc::default(),
+    };
+    let frontend = &mut Frontend::new(config, Arc::clone(&cluster.view));
+    let client = Client::anonymous(CLIENTS, "client");
+    step(frontend, 0, FrontendInput::Connected(CONNECTION, client));
+    assert_eq!(leaders(frontend, 0), [1, 1]);
+    let out = step(frontend, 0, produce("t", &[1], 1));
+    let [FrontendOutput::Shard(_, ShardRequest::Produce(part))] = &out[..] else {
+        panic!("{out:?}")
+    };
+    let run = ProduceRun {
+        ticket: part.ticket,
+        requests: 1,
+        records: 1,
+    };
+    let result = Err(ErrorCode::NotLeaderOrFollower);
+    let refusal = FrontendInput::Shard(vec![ShardReply::Produced { run, result }]);
+    step(frontend, 0, refusal);
+    assert_eq!(leaders(frontend, 4_999), [1, 2]);
+    assert_eq!(leaders(frontend, 5_000), [1, 1]);
+}
+
+chronik_model::killed_by!(
+    RefusedClientKept,
+    a_client_is_told_the_heir_of_a_partition_for_which_it_was_refused
+);
+
+#[test]
+fn every_client_is_told_the_heir_of_a_coordinator() {
+    let mut cluster = Cluster::new(&[]);
+    resigned(&mut cluster, OFFSETS_TOPIC);
+    let request = FindCoordinatorRequest::default().with_key(StrBytes::from_static_str("g"));
+    let found: FindCoordinatorResponse = cluster.call(ApiKey::FindCoordinator, 3, &request);
+    assert_eq!(found.node_id.0, 2);
+}

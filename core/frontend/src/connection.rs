@@ -1,0 +1,246 @@
+//! One connection's requests in order.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_messages::{Client, ConnectionId, Pieces};
+use chronik_model::{Mono, mutant};
+
+use super::departed::Departed;
+use super::fetch::{FetchSlot, FollowerSession};
+use super::logins::Gate;
+use super::quotas::Meter;
+use super::refusals::Refusals;
+use super::slots::Slot;
+
+/// A connection of which so much is answered, and can not be told yet, hands in no more requests.
+const MAX_READY_BYTES: usize = 64 << 10;
+/// Slots whose replies have overtaken others take no room, up to this many.
+const MAX_OVERTAKEN: usize = 1 << 16;
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    pub(super) id: ConnectionId,
+    pub(super) client: Arc<Client>,
+    /// Set if its listener has SASL.
+    pub(super) gate: Option<Box<Gate>>,
+    /// Another node has fetched on it, or has called for a transaction. Clients may use the same listener.
+    pub(super) is_of_node: bool,
+    /// It is a tunnel, and `client` is whom the other node has introduced.
+    pub(super) is_introduced: bool,
+    /// It came in on a forwarding listener.
+    pub(super) forwards: bool,
+    /// A request waits for the controller or for other nodes: later ones go to the backlog.
+    pub(super) barrier: bool,
+    /// The first frame of the backlog was looked at before, and has waited for other brokers.
+    pub(super) has_waited: bool,
+    /// Frames that arrived behind a barrier.
+    pub(super) backlog: VecDeque<Bytes>,
+    /// The timer for Produce requests: its deadline, and the number of the request that set it.
+    pub(super) produce_timer: Option<(Mono, u64)>,
+    /// The brokers that were last fenced while this connection was open.
+    pub(super) departed: Option<Arc<Departed>>,
+    /// Set once a Produce or a Fetch has failed for a partition with followers that this node leads.
+    pub(super) refusals: Option<Box<Refusals>>,
+    /// Set once a follower has opened a fetch session here.
+    pub(super) follower: Option<Box<FollowerSession>>,
+    /// Set once there were quotas while it asked.
+    pub(super) meter: Option<Box<Meter>>,
+    slots: VecDeque<Slot>,
+    /// Bytes of replies that wait for those before them.
+    ready_bytes: usize,
+    /// Slots that are [`Slot::Sent`].
+    overtaken: usize,
+    /// Number of the request in the first slot.
+    first: u64,
+    paused: bool,
+}
+
+impl Connection {
+    pub(super) const fn new(id: ConnectionId, client: Arc<Client>, forwards: bool) -> Self {
+        Self {
+            id,
+            client,
+            gate: None,
+            is_of_node: false,
+            is_introduced: false,
+            forwards,
+            barrier: false,
+            has_waited: false,
+            backlog: VecDeque::new(),
+            produce_timer: None,
+            departed: None,
+            refusals: None,
+            follower: None,
+            meter: None,
+            slots: VecDeque::new(),
+            ready_bytes: 0,
+            overtaken: 0,
+            first: 0,
+            paused: false,
+        }
+    }
+
+    /// The connection in a frontend's table, unless it is closed.
+    pub(super) fn find(table: &mut [Option<Self>], id: ConnectionId) -> Option<&mut Self> {
+        let place = table.get_mut(id.index as usize)?;
+        place.as_mut().filter(|connection| connection.id == id)
+    }
+
+    /// Puts a Metadata or FindCoordinator request back, as a barrier.
+    pub(super) fn hold(&mut self, frame: &Bytes) {
+        (self.barrier, self.has_waited) = (true, true);
+        self.backlog.push_front(frame.clone());
+    }
+
+    /// Takes the next slot and returns its number.
+    pub(super) fn push(&mut self, slot: Slot) -> u64 {
+        if let Slot::Ready(pieces) = &slot {
+            self.ready_bytes += pieces.len();
+        }
+        let number = self.next();
+        self.slots.push_back(slot);
+        number
+    }
+
+    /// Number of the request that takes the next slot.
+    pub(super) fn next(&self) -> u64 {
+        self.first + self.slots.len() as u64
+    }
+
+    /// The slot of a request that has not been answered yet.
+    pub(crate) fn slot(&mut self, request: u64) -> Option<&mut Slot> {
+        let index = usize::try_from(request.checked_sub(self.first)?).ok()?;
+        self.slots.get_mut(index)
+    }
+
+    /// Passes the request whose turn it is, if it is this one: it is answered past its slot.
+    pub(crate) fn pass(&mut self, request: u64) -> bool {
+        let names_delay = self.meter.as_ref().is_some_and(|it| it.is_marked(request));
+        let is_first = request == self.first && !names_delay && self.slots.pop_front().is_some();
+        self.first += u64::from(is_first);
+        is_first
+    }
+
+    /// Puts a reply into the slot of its request.
+    pub(super) fn answer(&mut self, request: u64, pieces: Pieces) {
+        assert!(!pieces.is_empty(), "a reply has at least a header");
+        self.ready_bytes += pieces.len();
+        let slot = self
+            .slot(request)
+            .expect("a slot stays until its reply is sent");
+        assert!(!slot.is_ready(), "request {request} is answered twice");
+        *slot = Slot::Ready(pieces);
+    }
+
+    /// Notes that the reply to a request leaves now, whatever waits before it.
+    pub(super) fn overtake(&mut self, request: u64) {
+        let slot = self.slot(request);
+        *slot.expect("a slot stays until its reply is sent") = Slot::Sent;
+        self.overtaken += 1;
+    }
+
+    /// The next reply in request order, once it is there.
+    pub(super) fn take_ready(&mut self) -> Option<Pieces> {
+        while self.overtaken > 0 && matches!(self.slots.front(), Some(Slot::Sent)) {
+            self.slots.pop_front();
+            self.overtaken -= 1;
+            self.first += 1;
+        }
+        if mutant!(RepliesOutOfOrder) {
+            let ready = self.slots.iter().position(Slot::is_ready);
+            self.slots.swap(0, ready?);
+        }
+        if !self.slots.front()?.is_ready() {
+            return None;
+        }
+        let mut pieces = self.slots.pop_front()?.into_ready()?;
+        if let Some(meter) = &mut self.meter {
+            meter.stamp(self.first, &mut pieces);
+        }
+        self.first += 1;
+        assert!(pieces.len() <= self.ready_bytes, "a reply was not counted");
+        self.ready_bytes -= pieces.len();
+        assert!(
+            !self.slots.is_empty() || self.ready_bytes == 0,
+            "bytes are counted of replies that have left"
+        );
+        Some(pieces)
+    }
+
+    /// The request whose turn it is, if that is a fetch which has not begun.
+    pub(super) fn fetch_to_begin(&self) -> Option<u64> {
+        match self.slots.front()? {
+            Slot::Fetch(fetch) if fetch.deadline().is_none() => Some(self.first),
+            Slot::Fetch(_)
+            | Slot::Ready(_)
+            | Slot::Busy
+            | Slot::Sent
+            | Slot::Forwarded
+            | Slot::Produce(_)
+            | Slot::Partitions(_)
+            | Slot::Controller(_)
+            | Slot::ProducerId(_) => None,
+        }
+    }
+
+    /// Whether every request is answered.
+    pub(super) fn is_idle(&self) -> bool {
+        self.slots.is_empty() && self.backlog.is_empty()
+    }
+
+    pub(super) fn accepts(&mut self, limit: usize) -> bool {
+        self.paused = !self.has_room(limit);
+        !self.paused
+    }
+
+    /// Whether a connection that was refused has room again; true once.
+    pub(super) fn resumes(&mut self, limit: usize) -> bool {
+        self.has_room(limit) && std::mem::take(&mut self.paused)
+    }
+
+    fn has_room(&self, limit: usize) -> bool {
+        // A backlog of forwarded fetches would be answered whether or not the client reads.
+        !(self.forwards && self.barrier)
+            && self.slots.len() + self.backlog.len() < limit + self.overtaken.min(MAX_OVERTAKEN)
+            && self.ready_bytes < MAX_READY_BYTES
+            && !self.meter.as_ref().is_some_and(|meter| meter.is_paused())
+    }
+
+    /// The Produce requests in flight, and when each times out.
+    pub(super) fn produces(&self) -> impl Iterator<Item = (u64, Mono)> {
+        let numbered = (self.first..).zip(&self.slots);
+        numbered.filter_map(|(request, slot)| match slot {
+            Slot::Produce(produce) => Some((request, produce.deadline())),
+            Slot::Ready(_)
+            | Slot::Busy
+            | Slot::Sent
+            | Slot::Forwarded
+            | Slot::Fetch(_)
+            | Slot::Partitions(_)
+            | Slot::Controller(_)
+            | Slot::ProducerId(_) => None,
+        })
+    }
+
+    /// Fetches that shards may be watching for, and when they end.
+    pub(super) fn waiting_fetches(&self) -> impl Iterator<Item = (u64, Mono, &FetchSlot)> {
+        let numbered = (self.first..).zip(&self.slots);
+        numbered.filter_map(|(request, slot)| match slot {
+            Slot::Fetch(fetch) => Some((request, fetch.deadline()?, &**fetch)),
+            Slot::Ready(_)
+            | Slot::Busy
+            | Slot::Sent
+            | Slot::Forwarded
+            | Slot::Produce(_)
+            | Slot::Partitions(_)
+            | Slot::Controller(_)
+            | Slot::ProducerId(_) => None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,47 @@
+//! The room of a connection whose replies overtake each other.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_messages::{Client, ConnectionId, Pieces};
+
+use super::{Connection, MAX_OVERTAKEN};
+use crate::slots::Slot;
+
+const LIMIT: usize = 4;
+
+/// Hands in requests while there is room, and returns how many. Each reply overtakes.
+fn overtake_until_full(connection: &mut Connection) -> usize {
+    let mut count = 0;
+    while connection.accepts(LIMIT) {
+        assert!(count < 2 * MAX_OVERTAKEN, "the slots have no bound");
+        let request = connection.push(Slot::Busy);
+        connection.overtake(request);
+        assert!(connection.take_ready().is_none());
+        count += 1;
+    }
+    count
+}
+
+#[test]
+fn only_so_many_replies_overtake_a_request_that_waits() {
+    let id = ConnectionId {
+        index: 0,
+        generation: 0,
+    };
+    let client = Arc::new(Client::anonymous(0, "127.0.0.1"));
+    let mut connection = Connection::new(id, client, false);
+    // The second round finds the room that the first one had.
+    for _ in 0..2 {
+        let waiting = connection.push(Slot::Busy);
+        let overtaken = overtake_until_full(&mut connection);
+        assert_eq!(overtaken, MAX_OVERTAKEN + LIMIT - 1);
+        assert!(!connection.resumes(LIMIT));
+        connection.answer(waiting, Pieces::One(Bytes::from_static(b"late")));
+        assert!(connection.take_ready().is_some());
+        assert!(connection.take_ready().is_none(), "no reply leaves twice");
+        assert!(connection.is_idle());
+        assert_eq!(connection.overtaken, 0);
+        assert!(connection.resumes(LIMIT));
+    }
+}

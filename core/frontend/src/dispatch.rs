@@ -1,0 +1,245 @@
+//! From a frame to its handler, and from the handler's outcome to a slot.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_messages::{Asker, ConnectionId, Pieces, QuorumInput, Ticket};
+use chronik_model::Now;
+use chronik_protocol::calls::is_call;
+use chronik_protocol::{ApiKey, RequestHeader};
+
+use super::access::INTRODUCTION;
+use super::{CloseReason, Frontend, FrontendOutput, Observation, Slot};
+use crate::api::{Context, HandlerError, Outcome, Request, Way, serve};
+
+impl Frontend {
+    pub(super) fn frame(
+        &mut self,
+        now: Now,
+        id: ConnectionId,
+        frame: Bytes,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let Some(connection) = self.connection(id) else {
+            // The frame was read before the connection was closed.
+            return;
+        };
+        if connection.barrier {
+            connection.backlog.push_back(frame);
+            return;
+        }
+        let (forwards, has_waited) = (connection.forwards, connection.has_waited);
+        if let Some(gate) = &connection.gate
+            && !gate.door.lets_pass(now.mono, &frame)
+            && !self.knock(now, (id, &frame), out)
+        {
+            return;
+        }
+        if forwards && self.hold_produce(id, &frame) {
+            return;
+        }
+        if self.throttles.is_on && !has_waited {
+            self.count_request(now, id, &frame);
+        }
+        if let Err(reason) = self.request(now, id, &frame, out) {
+            self.observe(Observation::Malformed);
+            out.push(FrontendOutput::Close(id, reason));
+        }
+    }
+
+    fn request(
+        &mut self,
+        now: Now,
+        id: ConnectionId,
+        frame: &Bytes,
+        out: &mut Vec<FrontendOutput>,
+    ) -> Result<(), CloseReason> {
+        let forwards = self.forwards(id);
+        if !forwards && let Some(produced) = self.produce_familiar(now, id, frame, out) {
+            return produced;
+        }
+        let (header, body) = RequestHeader::decode(frame).map_err(|error| malformed(&error))?;
+        let row = crate::api::find(header.api_key);
+        let known = row.filter(|row| row.serves(&self.view, header.api_version));
+        let Some(row) = known else {
+            if (header.api_key, header.api_version) == (INTRODUCTION, 0) {
+                return self.take_introduction((now, id), &body);
+            }
+            return self.refuse_version(id, &header);
+        };
+        if matches!(row.key, ApiKey::Metadata | ApiKey::FindCoordinator)
+            && (self.probe_first(now, (id, frame), out) || self.hold_metadata(id, frame))
+        {
+            return Ok(());
+        }
+        let request = Request {
+            api_key: row.key,
+            version: header.api_version,
+            correlation_id: header.correlation_id,
+            client_id: header.client_id,
+            body: &body,
+        };
+        let failed = |error: HandlerError| {
+            let client = header.client_id.unwrap_or("unnamed client");
+            CloseReason::Malformed(format!(
+                "{} v{} of {client}: {error}",
+                row.key.name(),
+                header.api_version
+            ))
+        };
+        if forwards
+            && self
+                .forward(now, (id, frame), &request, out)
+                .map_err(failed)?
+        {
+            return Ok(());
+        }
+        let handled = match row.way {
+            Way::Produce => self.produce(now, (id, frame), &request, out)?,
+            Way::Fetch => self.fetch(now, id, &request),
+            Way::Handler(handler) => {
+                let call = self.note_call(id, &header);
+                let (view, client) = (Arc::clone(&self.view), self.client(id));
+                let departed = self.departed(now, id);
+                let refusals = self.refusals(now, id);
+                let context = Context {
+                    refusals: &refusals,
+                    departed: departed.as_ref().map_or(&[], |it| it.brokers.as_slice()),
+                    view: &view,
+                    identity: &self.config.identity,
+                    loggers: &self.config.loggers,
+                    client: &client,
+                    trail: self.audit.trail(Some(row.key)),
+                    now,
+                };
+                serve((row, handler), &context, &request).map(|outcome| {
+                    self.start(now, id, outcome, out);
+                    if let Some(Slot::Partitions(slot)) = call.and_then(|it| self.slot(it)) {
+                        slot.overtakes = true;
+                    }
+                })
+            }
+        };
+        handled.map_err(failed)
+    }
+
+    /// Nodes may call on the listener of clients. They need no farewell. Returns the ticket that a call will have.
+    fn note_call(&mut self, id: ConnectionId, header: &RequestHeader<'_>) -> Option<Ticket> {
+        if !is_call(header) || !self.is_from_broker(id) {
+            return None;
+        }
+        let connection = self.connection(id)?;
+        connection.is_of_node = true;
+        let request = connection.next();
+        Some(self.ticket(id, request))
+    }
+
+    /// Answers a request whose API or version is not served.
+    fn refuse_version(
+        &mut self,
+        id: ConnectionId,
+        header: &RequestHeader<'_>,
+    ) -> Result<(), CloseReason> {
+        let refusal =
+            chronik_protocol::unsupported::unsupported_version_response(header, &self.served);
+        let refusal = refusal.map_err(|error| malformed(&error))?;
+        let refusal = refusal.ok_or_else(|| {
+            let client = header.client_id.unwrap_or("unnamed client");
+            let (key, version) = (header.api_key, header.api_version);
+            CloseReason::Malformed(format!("{client} asked for api {key} version {version}"))
+        })?;
+        self.push(id, Slot::Ready(Pieces::One(refusal)));
+        Ok(())
+    }
+
+    /// Does what a handler decided.
+    fn start(
+        &mut self,
+        now: Now,
+        id: ConnectionId,
+        outcome: Outcome,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        match outcome {
+            Outcome::Reply(frame) => {
+                self.push(id, Slot::Ready(Pieces::One(frame)));
+            }
+            Outcome::Loggers(changes, then) => {
+                out.push(FrontendOutput::Loggers(changes));
+                self.start(now, id, *then, out);
+            }
+            Outcome::Random(then) => {
+                let random = self.logins.random();
+                self.start(now, id, then(random), out);
+            }
+            Outcome::Controller(mut request, finish) => {
+                if let Some(ticket) = self.push(id, Slot::Controller(finish)) {
+                    if let Some(connection) = self.connection(id) {
+                        assert!(!connection.barrier, "a request has passed a barrier");
+                        connection.barrier = true;
+                    }
+                    if self.throttles.is_on {
+                        self.count_mutations(now, ticket, &mut request);
+                    }
+                    let asker = Asker::Request(ticket);
+                    let ask = QuorumInput::Request { asker, request };
+                    out.push(FrontendOutput::Quorum(ask));
+                }
+            }
+            Outcome::Partitions(operations, finish) => {
+                self.start_partitions(now, id, operations, finish, out);
+            }
+            Outcome::PartitionsAndVolume(operations, finish) => {
+                self.start_partitions_and_volume(id, operations, finish, out);
+            }
+            Outcome::Status(finish) => {
+                out.push(FrontendOutput::Status(self.await_answers(id, 1, finish)))
+            }
+            Outcome::Search(question, finish) => {
+                let ticket = self.await_answers(id, 1, finish);
+                out.push(FrontendOutput::Search(ticket, Box::new(question)));
+            }
+            Outcome::Groups(requests, finish) => {
+                let permissions = self.permissions(id);
+                let with_rights = |(partition, it)| (partition, (it, permissions.clone()));
+                let requests = requests.into_iter().map(with_rights).collect();
+                self.start_partitions(now, id, requests, finish, out);
+            }
+            Outcome::Transactions(requests, finish) => {
+                self.start_partitions(now, id, requests, finish, out);
+            }
+            Outcome::ProducerId(finish) => {
+                if let Some(ticket) = self.push(id, Slot::ProducerId(finish)) {
+                    self.wants_producer_id.push_back(ticket);
+                    self.hand_out_producer_ids(out);
+                }
+            }
+        }
+    }
+
+    /// Works off what waited behind a barrier, up to the next one.
+    pub(super) fn lower_barrier(
+        &mut self,
+        now: Now,
+        id: ConnectionId,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        if let Some(connection) = self.connection(id) {
+            assert!(
+                connection.barrier,
+                "a request for the controller is a barrier"
+            );
+            connection.barrier = false;
+        }
+        while let Some(connection) = self.connection(id)
+            && !connection.barrier
+            && let Some(frame) = connection.backlog.pop_front()
+        {
+            self.frame(now, id, frame, out);
+        }
+    }
+}
+
+fn malformed(error: &dyn std::fmt::Display) -> CloseReason {
+    CloseReason::Malformed(error.to_string())
+}

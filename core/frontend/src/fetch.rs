@@ -1,0 +1,566 @@
+//! Fetch (key 1), versions 4 to 18.
+//!
+//! A fetch is read in rounds: each shard involved reads what it has and, if asked, watches for more.
+//! Enough bytes, an error or the deadline end it. The batch that holds the wanted offset comes whole,
+//! and at least one batch comes whatever the limits say (KIP-74). Sessions (KIP-227) answer only
+//! partitions with news. Records end at the high watermark. With `read_committed` they end at the last
+//! stable offset, and come with the aborted transactions among them, whose records the client leaves out.
+//!
+//! KIP-320 (leader epochs, v9), KIP-392 (v11; consumers may read from followers), KIP-516
+//! (topic ids, v13), KIP-595 (diverging epochs, v12), KIP-951 (v16).
+
+mod follower;
+mod session;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_messages::{
+    ConnectionId, FetchPart, FetchParts, FetchedPart, Noted, NotedTraffic, Piece, Pieces, ShardId,
+    ShardRequest, Ticket,
+};
+use chronik_model::rights::Operation::Read;
+use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Now, TopicPartition};
+use chronik_protocol::ApiKey;
+use chronik_protocol::api_key::is_flexible;
+use chronik_protocol::fetch::{
+    EpochEndOffset, FetchPartitionResponse, FetchPiece, FetchRequest, FetchResponseWriter,
+    IsolationLevel,
+};
+use chronik_protocol::messages::{FetchResponse, encode_response};
+
+use super::{Frontend, FrontendOutput, Observation, Slot};
+use crate::api::addresses::Addresses;
+use crate::api::{HandlerError, Request};
+pub(crate) use follower::FollowerSession;
+pub(crate) use session::FetchSessions;
+use session::{Opened, Wanted};
+
+/// The first version that followers serve.
+const FOLLOWER_VERSION: i16 = 11;
+/// The first version that names topics by id.
+const TOPIC_ID_VERSION: i16 = 13;
+/// The first version that names the leader and its address with an error.
+const LEADER_HINT_VERSION: i16 = 16;
+
+/// A Fetch request in flight.
+#[derive(Debug)]
+pub(crate) struct FetchSlot {
+    version: i16,
+    correlation_id: i32,
+    session_id: i32,
+    /// Leave out partitions without news.
+    incremental: bool,
+    /// See [`FetchParts::rack`].
+    rack: Option<Arc<str>>,
+    /// See [`FetchParts::is_committed`].
+    is_committed: bool,
+    min_bytes: usize,
+    max_bytes: usize,
+    wanted: Vec<Wanted>,
+    found: Vec<Option<FetchedPart>>,
+    /// Shards that have not answered this round.
+    outstanding: usize,
+    watches: bool,
+    /// A watched partition moved while a round was under way.
+    moved: bool,
+    expired: bool,
+    max_wait_ms: i32,
+    /// The node whose replicas ask.
+    replica: Option<(NodeId, BrokerEpoch)>,
+    /// Set in a follower's session. Then `wanted` has the partitions that the shards answer with.
+    changes: Option<follower::Changes>,
+    /// See [`FetchRequest::is_report`].
+    is_report: bool,
+    /// Set once it has begun.
+    deadline: Option<Mono>,
+    shard_count: u16,
+}
+
+impl FetchSlot {
+    /// The shards that own the partitions.
+    pub(crate) fn shards(&self) -> Vec<ShardId> {
+        if let Some(changes) = &self.changes {
+            return changes.keys().copied().collect();
+        }
+        let owned = self.wanted.iter().filter_map(|wanted| wanted.partition);
+        let mut shards: Vec<ShardId> = owned
+            .map(|partition| ShardId::of(partition, self.shard_count))
+            .collect();
+        shards.sort_unstable();
+        shards.dedup();
+        shards
+    }
+
+    /// When it is answered with what there is; `None` before it begins.
+    pub(crate) const fn deadline(&self) -> Option<Mono> {
+        self.deadline
+    }
+
+    fn bytes(&self) -> usize {
+        self.found.iter().flatten().map(|part| part.bytes).sum()
+    }
+
+    /// Empties partitions that the answer has no room for. Each shard keeps to its share, but for a first batch that is
+    /// larger (KIP-74): one such is enough.
+    fn keep_to_max_bytes(&mut self) {
+        let mut bytes = 0;
+        for part in self.found.iter_mut().flatten() {
+            if bytes > 0 && bytes + part.bytes > self.max_bytes {
+                (part.records, part.bytes) = (Vec::new(), 0);
+            }
+            bytes += part.bytes;
+        }
+    }
+
+    /// What a shard's partitions have in the answer, for those who count.
+    fn sent_from(&self, shard: ShardId) -> impl Iterator<Item = Noted> {
+        let parts = self.wanted.iter().zip(&self.found);
+        parts.filter_map(move |(wanted, found)| {
+            let partition = wanted.partition?;
+            let bytes = found.as_ref().map_or(0, |found| found.bytes as u64);
+            let is_sent = bytes > 0 && ShardId::of(partition, self.shard_count) == shard;
+            let what = NotedTraffic::Sent(bytes);
+            is_sent.then_some(Noted { partition, what })
+        })
+    }
+
+    /// Whether the answer can not get better by waiting. Where a read could not give everything that
+    /// is there, the client has to ask again, and may do so at once.
+    fn is_enough(&self) -> bool {
+        let is_final =
+            |part: &FetchedPart| !part.error.is_none() || part.diverging.is_some() || part.more;
+        self.expired
+            || !self.watches
+            // A consumer that closes its session asks for nothing, and waits for the answer.
+            || (self.wanted.is_empty() && self.changes.is_none())
+            || self.bytes() >= self.min_bytes
+            || self.found.iter().flatten().any(is_final)
+    }
+}
+
+// Wherever a ticket finds no slot here, the fetch was answered or its connection closed while a message was on its way.
+impl Frontend {
+    /// Takes a fetch, which begins when those before it are answered.
+    pub(crate) fn fetch(
+        &mut self,
+        now: Now,
+        id: ConnectionId,
+        request: &Request<'_>,
+    ) -> Result<(), HandlerError> {
+        let (fetch, is_impostor) = self.read_fetch((now, id), request)?;
+        let view = Arc::clone(self.view());
+        let (opened, changes) = match self.open_session(now, id, &fetch, request.version) {
+            Ok(opened) => opened,
+            Err(error) => {
+                let (version, correlation_id) = (request.version, request.correlation_id);
+                let writer = FetchResponseWriter::new(version, correlation_id, 0, error, 0, 0);
+                let frame = writer.finish(&[])?;
+                let pieces = frame.pieces().filter_map(|piece| match piece {
+                    FetchPiece::Own(bytes) => Some(Piece::Memory(bytes)),
+                    FetchPiece::Records(_) => None,
+                });
+                let reply = Pieces::Many(pieces.collect());
+                self.push(id, Slot::Ready(reply));
+                return Ok(());
+            }
+        };
+        let Opened {
+            session_id,
+            incremental,
+            mut wanted,
+        } = opened;
+        if view.authorizer.is_some() && !fetch.is_from_follower() {
+            self.refuse_unreadable((now, id), &mut wanted, is_impostor);
+        }
+        let limit = (view.broker.network.fetch_max_bytes).min(self.fetch_allowance(id));
+        let max_bytes = usize::try_from(fetch.max_bytes).unwrap_or(0).min(limit);
+        // More than the answer may hold is never there.
+        let min_bytes = usize::try_from(fetch.min_bytes).unwrap_or(0).min(max_bytes);
+        let may_follow =
+            request.version >= FOLLOWER_VERSION && !fetch.is_from_follower() && !self.forwards(id);
+        let replica = (fetch.is_from_follower() && self.is_from_broker(id))
+            .then_some((fetch.replica_id, fetch.replica_epoch));
+        let slot = FetchSlot {
+            version: request.version,
+            correlation_id: request.correlation_id,
+            session_id,
+            incremental,
+            rack: may_follow.then(|| fetch.rack_id.into()),
+            is_committed: fetch.isolation_level == IsolationLevel::ReadCommitted
+                && replica.is_none(),
+            min_bytes,
+            max_bytes,
+            found: wanted.iter().map(|_| None).collect(),
+            outstanding: 0,
+            watches: fetch.min_bytes > 0 && fetch.max_wait_ms > 0,
+            moved: false,
+            expired: false,
+            max_wait_ms: fetch.max_wait_ms,
+            replica,
+            changes,
+            is_report: fetch.is_report,
+            deadline: None,
+            shard_count: self.config().shard_count,
+            wanted,
+        };
+        if slot.replica.is_some() || (slot.wanted.is_empty() && self.is_from_broker(id)) {
+            self.end_last_fetch(now, id);
+        }
+        self.push(id, Slot::Fetch(Box::new(slot)));
+        Ok(())
+    }
+
+    /// A forwarding listener opens no sessions: the next Fetch may have to be divided among leaders. Neither does an
+    /// impostor, who names a replica id without the right of a node. The flag says that it is one; its replica id is gone.
+    fn read_fetch<'a>(
+        &mut self,
+        (now, id): (Now, ConnectionId),
+        request: &Request<'a>,
+    ) -> Result<(FetchRequest<'a>, bool), HandlerError> {
+        let mut fetch = FetchRequest::decode(request.body, request.version)?;
+        let is_impostor =
+            fetch.is_from_follower() && !self.acts_as_node((now, id), Some(ApiKey::Fetch));
+        if is_impostor {
+            (fetch.replica_id, fetch.session_epoch) = (NodeId(-1), -1);
+        }
+        if is_impostor || self.forwards(id) {
+            fetch.session_id = 0;
+            if fetch.session_epoch == 0 {
+                fetch.session_epoch = -1;
+            }
+        }
+        Ok((fetch, is_impostor))
+    }
+
+    /// Checks all partitions with every request, those that a session remembers too.
+    fn refuse_unreadable(&mut self, at: (Now, ConnectionId), wanted: &mut [Wanted], all: bool) {
+        let refused = if all {
+            vec![true; wanted.len()]
+        } else {
+            let topics = wanted.iter().map(|it| it.topic.reference());
+            self.refused_topics(at, (ApiKey::Fetch, Read), topics)
+        };
+        for (part, _) in wanted.iter_mut().zip(refused).filter(|(_, it)| *it) {
+            (part.partition, part.error) = (None, ErrorCode::TopicAuthorizationFailed);
+        }
+    }
+
+    /// A follower sends a second Fetch when its partitions have changed. The first one stops waiting, or a new leader would
+    /// hear of its follower half a second late. A forwarding node sends an empty Fetch when another leader has answered.
+    fn end_last_fetch(&mut self, now: Now, id: ConnectionId) {
+        if let Some(connection) = self.connection(id) {
+            connection.is_of_node = true;
+        }
+        let next = self.next_ticket(id);
+        let ticket = Ticket {
+            request: next.request.saturating_sub(1),
+            ..next
+        };
+        if let Some(Slot::Fetch(last)) = self.slot(ticket) {
+            last.max_wait_ms = 0;
+            if let Some(deadline) = &mut last.deadline {
+                let armed = std::mem::replace(deadline, now.mono);
+                self.disarm(armed, ticket);
+                self.arm(now.mono, ticket);
+            }
+        }
+    }
+
+    /// Starts a fetch: its reply would be the next of its connection.
+    pub(crate) fn begin_fetch(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
+        let has_given = self.has_given_records(ticket.connection);
+        let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
+            return;
+        };
+        if slot.deadline.is_some() {
+            // Its turn was noticed more than once in this step.
+            return;
+        }
+        let deadline = now.mono.plus_ms(i64::from(slot.max_wait_ms));
+        slot.deadline = Some(deadline);
+        if slot.is_report && has_given {
+            slot.mute();
+        }
+        if slot.watches {
+            self.arm(deadline, ticket);
+        }
+        self.start_round(now, ticket, out);
+    }
+
+    /// Asks every shard involved for what it has.
+    fn start_round(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
+        let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
+            return;
+        };
+        assert_eq!(slot.outstanding, 0, "one round is under way at a time");
+        if slot.ask_feeds(ticket, out) {
+            return self.judge(now, ticket, out);
+        }
+        let mut by_shard: BTreeMap<ShardId, Vec<FetchPart>> = BTreeMap::new();
+        for ((number, wanted), found) in (0..).zip(&slot.wanted).zip(&mut slot.found) {
+            let Some(partition) = wanted.partition else {
+                *found = Some(FetchedPart::empty(number, wanted.error));
+                continue;
+            };
+            *found = None;
+            let shard = ShardId::of(partition, slot.shard_count);
+            by_shard
+                .entry(shard)
+                .or_default()
+                .push(part(number, partition, wanted));
+        }
+        slot.outstanding = by_shard.len();
+        slot.moved = false;
+        let watch = slot.watches && !slot.expired;
+        let replica = slot.replica;
+        let max_bytes = slot.max_bytes / by_shard.len().max(1);
+        for (shard, parts) in by_shard {
+            let parts = FetchParts {
+                ticket,
+                parts,
+                rack: slot.rack.clone(),
+                is_committed: slot.is_committed,
+                max_bytes,
+                watch,
+                replica,
+                session: None,
+            };
+            out.push(FrontendOutput::Shard(shard, ShardRequest::Fetch(parts)));
+        }
+        self.judge(now, ticket, out);
+    }
+
+    /// A shard has answered its part of a round.
+    pub(crate) fn fetched(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        parts: Vec<FetchedPart>,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
+            return;
+        };
+        assert!(slot.outstanding > 0, "a shard answers each round once");
+        slot.outstanding -= 1;
+        for part in parts {
+            let place = slot.found.get_mut(part.part as usize);
+            let known = place
+                .expect("a shard answers what it was asked")
+                .replace(part);
+            assert!(known.is_none(), "one shard answers for each partition");
+        }
+        self.judge(now, ticket, out);
+    }
+
+    /// A watched partition moved.
+    pub(crate) fn fetch_ready(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
+        let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
+            return;
+        };
+        if slot.outstanding > 0 {
+            slot.moved = true;
+        } else {
+            self.start_round(now, ticket, out);
+        }
+    }
+
+    /// A fetch has waited as long as it wants to.
+    pub(crate) fn fetch_expired(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
+            return;
+        };
+        slot.expired = true;
+        // A follower gets the high watermarks that have moved meanwhile.
+        if slot.outstanding == 0 && (slot.bytes() > 0 || slot.changes.is_some()) {
+            self.start_round(now, ticket, out);
+        } else {
+            self.judge(now, ticket, out);
+        }
+    }
+
+    /// Ends the fetch if this round brought enough, starts another if something moved meanwhile.
+    fn judge(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
+        let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
+            return;
+        };
+        if slot.outstanding > 0 {
+            return;
+        }
+        if !slot.is_enough() {
+            // Small as they may be, records hold what they were read into. They are read again at the end.
+            for part in slot.found.iter_mut().flatten() {
+                part.records = Vec::new();
+            }
+            if slot.moved {
+                self.start_round(now, ticket, out);
+            }
+            return;
+        }
+        slot.keep_to_max_bytes();
+        let (version, bytes) = (slot.version, slot.bytes());
+        let is_counted = slot.replica.is_none() && bytes > 0 && self.throttles.is_on;
+        let is_withheld = is_counted && !self.count_fetched(now, ticket, version, bytes);
+        let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
+            return;
+        };
+        for part in slot.found.iter_mut().flatten().filter(|_| is_withheld) {
+            (part.records, part.bytes) = (Vec::new(), 0);
+        }
+        for shard in slot.shards() {
+            if slot.watches {
+                out.push(FrontendOutput::Shard(
+                    shard,
+                    ShardRequest::CancelFetch(ticket),
+                ));
+            }
+            let sent: Vec<Noted> = slot.sent_from(shard).collect();
+            if !sent.is_empty() && slot.replica.is_none() {
+                out.push(FrontendOutput::Shard(shard, ShardRequest::Count(sent)));
+            }
+        }
+        let Some(slot) = self.slot(ticket).and_then(Slot::take_fetch) else {
+            return;
+        };
+        if let Some(deadline) = slot.deadline {
+            self.disarm(deadline, ticket);
+        }
+        let failed = slot
+            .found
+            .iter()
+            .flatten()
+            .any(|part| !part.error.is_none());
+        if slot.replica.is_none() {
+            self.observe(Observation::Fetched {
+                bytes: slot.bytes() as u64,
+                failed,
+            });
+        } else {
+            self.note_given(ticket.connection, &slot);
+        }
+        if failed && slot.replica.is_none() {
+            let parts = slot.wanted.iter().zip(slot.found.iter().flatten());
+            let refused = parts.filter(|(_, found)| found.error == ErrorCode::NotLeaderOrFollower);
+            let refused: Vec<_> = refused.filter_map(|(it, _)| it.partition).collect();
+            self.note_refusals(now, ticket.connection, &refused);
+        }
+        let reply = self.encode_fetch(ticket.connection, *slot);
+        self.fill(ticket, reply, out);
+    }
+
+    fn encode_fetch(
+        &mut self,
+        id: ConnectionId,
+        mut slot: FetchSlot,
+    ) -> Result<Pieces, HandlerError> {
+        let mut kept: Vec<(Wanted, FetchedPart)> = Vec::new();
+        let found = slot.found.drain(..);
+        for (wanted, found) in slot.wanted.drain(..).zip(found) {
+            let found = found.expect("a round ends when every partition is read");
+            let news = self.sessions().note(slot.session_id, &wanted, &found);
+            if news || found.preferred_replica.is_some() || !slot.incremental {
+                kept.push((wanted, found));
+            }
+        }
+        let same_topic = |one: &(Wanted, FetchedPart), other: &(Wanted, FetchedPart)| {
+            one.0.topic == other.0.topic
+        };
+        let topic_count = kept.chunk_by(same_topic).count();
+        let mut writer = FetchResponseWriter::new(
+            slot.version,
+            slot.correlation_id,
+            0,
+            ErrorCode::None,
+            slot.session_id,
+            topic_count,
+        );
+        let addresses = Addresses {
+            listener: self.client(id).listener,
+            view: &self.view,
+            identity: &self.config.identity,
+        };
+        let mut endpoints = Vec::new();
+        for group in kept.chunk_by(same_topic) {
+            let (first, _) = group.first().expect("a chunk is not empty");
+            writer.topic(first.topic.reference(), group.len());
+            for (wanted, found) in group {
+                let hinted = wanted
+                    .partition
+                    .filter(|_| slot.version >= LEADER_HINT_VERSION);
+                let current_leader =
+                    hinted.and_then(|it| addresses.leader_hint(it, found.error, &mut endpoints));
+                writer.partition(&FetchPartitionResponse {
+                    current_leader,
+                    ..response(wanted, found, slot.is_committed)
+                });
+            }
+        }
+        let frame = writer.finish(&endpoints)?;
+        let mut records = kept
+            .into_iter()
+            .map(|(_, found)| found)
+            .filter(|found| found.bytes > 0);
+        let mut pieces = Vec::new();
+        for piece in frame.pieces() {
+            match piece {
+                FetchPiece::Own(bytes) => pieces.push(Piece::Memory(bytes)),
+                FetchPiece::Records(_) => {
+                    pieces.extend(records.next().into_iter().flat_map(|it| it.records))
+                }
+            }
+        }
+        Ok(Pieces::Many(pieces))
+    }
+}
+
+fn part(number: u32, partition: TopicPartition, wanted: &Wanted) -> FetchPart {
+    FetchPart {
+        part: number,
+        partition,
+        offset: wanted.offset,
+        current_leader_epoch: wanted.current_leader_epoch,
+        last_fetched_epoch: wanted.last_fetched_epoch,
+        max_bytes: wanted.max_bytes,
+        log_start: wanted.log_start,
+        durable_end: None,
+    }
+}
+
+fn response<'a>(
+    wanted: &Wanted,
+    found: &'a FetchedPart,
+    is_committed: bool,
+) -> FetchPartitionResponse<'a> {
+    // The answer may have had no room for the records.
+    let aborted = if found.bytes > 0 {
+        found.aborted.as_slice()
+    } else {
+        &[]
+    };
+    FetchPartitionResponse {
+        high_watermark: found.high_watermark,
+        last_stable_offset: found.last_stable,
+        aborted_transactions: (is_committed && found.error.is_none()).then_some(aborted),
+        log_start_offset: found.log_start,
+        diverging_epoch: found
+            .diverging
+            .map(|(epoch, end_offset)| EpochEndOffset { epoch, end_offset }),
+        preferred_read_replica: found.preferred_replica.map_or(-1, |node| node.0),
+        records_len: found.bytes,
+        ..FetchPartitionResponse::failed(wanted.index, found.error)
+    }
+}
+
+/// The frame of a reply without partitions.
+pub(super) fn empty_reply(correlation_id: i32, version: i16) -> Bytes {
+    let header = is_flexible(ApiKey::Fetch.code(), version).into();
+    encode_response(header, correlation_id, version, &FetchResponse::default())
+        .expect("every version has a reply without partitions")
+}

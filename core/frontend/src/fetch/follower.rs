@@ -1,0 +1,204 @@
+//! The fetch session of a follower (KIP-227).
+//!
+//! It belongs to the connection, so consumers can not crowd it out, and its id is always the same. The frontend checks its
+//! epochs and passes on its changes. The shards keep its partitions, and answer with those that have news
+//! (`core/shard/src/feeds.rs`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_messages::{
+    ConnectionId, FetchPart, FetchParts, FetchedPart, SessionChange, ShardId, ShardRequest, Ticket,
+};
+use chronik_model::{BrokerEpoch, ErrorCode, NodeId, Now, Offset, TopicPartition};
+use chronik_protocol::TopicRef;
+use chronik_protocol::fetch::replica::{SESSION_ID, next_session_epoch};
+use chronik_protocol::fetch::{FetchPartition, FetchRequest};
+
+use super::session::{FINAL, OPEN, Opened, TopicKey, Wanted};
+use super::{FetchSlot, TOPIC_ID_VERSION};
+use crate::{Frontend, FrontendOutput, Slot};
+
+/// What a Fetch changes in each shard of its session. The first round takes the changes away.
+pub(super) type Changes = BTreeMap<ShardId, (Vec<FetchPart>, SessionChange)>;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct FollowerSession {
+    /// The follower, and the epoch that its next Fetch must carry.
+    expected: Option<((NodeId, BrokerEpoch), i32)>,
+    shards: BTreeSet<ShardId>,
+    /// The offsets that were last asked for have been answered with records.
+    has_given: bool,
+}
+
+impl FollowerSession {
+    /// The shards that have a part of it.
+    pub(crate) fn shards(&self) -> impl Iterator<Item = ShardId> {
+        self.shards.iter().copied()
+    }
+
+    fn change(&mut self, fetch: &FetchRequest<'_>, shard_count: u16) -> Result<Changes, ErrorCode> {
+        let (follower, epoch) = ((fetch.replica_id, fetch.replica_epoch), fetch.session_epoch);
+        if epoch != OPEN {
+            let expected = self
+                .expected
+                .take()
+                .filter(|_| fetch.session_id == SESSION_ID);
+            if expected.ok_or(ErrorCode::FetchSessionIdNotFound)? != (follower, epoch) {
+                return Err(ErrorCode::InvalidFetchSessionEpoch);
+            }
+        }
+        self.expected = Some((follower, next_session_epoch(epoch)));
+        let mut changes = Changes::new();
+        let place = |topic, partition| {
+            let TopicRef::Id(topic_id) = topic else {
+                panic!("this version names topics by id")
+            };
+            let partition = TopicPartition {
+                topic_id,
+                partition,
+            };
+            (ShardId::of(partition, shard_count), partition)
+        };
+        for topic in fetch.topics.clone() {
+            for asked in topic.partitions {
+                let (shard, partition) = place(topic.topic, asked.index);
+                changes
+                    .entry(shard)
+                    .or_default()
+                    .0
+                    .push(position(partition, &asked));
+            }
+        }
+        for topic in fetch.forgotten_topics.clone() {
+            for index in topic.partitions {
+                let (shard, partition) = place(topic.topic, index);
+                changes
+                    .entry(shard)
+                    .or_default()
+                    .1
+                    .forgotten
+                    .push(partition);
+            }
+        }
+        self.shards.extend(changes.keys());
+        for shard in self.shards() {
+            changes.entry(shard).or_default().1.is_new = epoch == OPEN;
+        }
+        Ok(changes)
+    }
+}
+
+impl FetchSlot {
+    /// A report has crossed the answer that it meant to replace. It is answered at once, without the same records again.
+    pub(super) fn mute(&mut self) {
+        self.watches = false;
+        for (_, change) in self.changes.iter_mut().flat_map(Changes::values_mut) {
+            change.is_muted = true;
+        }
+    }
+
+    /// Asks every shard of a follower's session for the partitions with news. Returns whether there is such a session.
+    pub(super) fn ask_feeds(&mut self, ticket: Ticket, out: &mut Vec<FrontendOutput>) -> bool {
+        let Some(changes) = &mut self.changes else {
+            return false;
+        };
+        self.wanted.clear();
+        self.found.clear();
+        (self.outstanding, self.moved) = (changes.len(), false);
+        for (shard, change) in changes {
+            let (parts, change) = std::mem::take(change);
+            let parts = FetchParts {
+                ticket,
+                parts,
+                max_bytes: self.max_bytes / self.outstanding,
+                watch: self.watches && !self.expired,
+                replica: self.replica,
+                rack: None,
+                is_committed: false,
+                session: Some(change),
+            };
+            out.push(FrontendOutput::Shard(*shard, ShardRequest::Fetch(parts)));
+        }
+        true
+    }
+}
+
+impl Frontend {
+    /// Whether the follower on this connection has been sent records from the offsets that it last asked for.
+    pub(super) fn has_given_records(&mut self, id: ConnectionId) -> bool {
+        let session = self.connection(id).and_then(|it| it.follower.as_ref());
+        session.is_some_and(|session| session.has_given)
+    }
+
+    /// A follower's Fetch is answered.
+    pub(super) fn note_given(&mut self, id: ConnectionId, slot: &FetchSlot) {
+        if let Some(session) = self.connection(id).and_then(|it| it.follower.as_mut()) {
+            session.has_given = slot.bytes() > 0 || (slot.is_report && session.has_given);
+        }
+    }
+
+    /// Opens or continues the session of a Fetch, be it a follower's or a consumer's.
+    ///
+    /// # Errors
+    /// The request does not continue a session: its sender opens a new one.
+    pub(super) fn open_session(
+        &mut self,
+        now: Now,
+        id: ConnectionId,
+        fetch: &FetchRequest<'_>,
+        version: i16,
+    ) -> Result<(Opened, Option<Changes>), ErrorCode> {
+        let by_id = version >= TOPIC_ID_VERSION;
+        let is_follower = fetch.is_from_follower() && self.is_from_broker(id);
+        if !(is_follower && by_id) || fetch.session_epoch == FINAL {
+            return Ok((
+                self.sessions
+                    .open(now.mono, fetch, by_id, &self.view.image)?,
+                None,
+            ));
+        }
+        let shard_count = self.config.shard_count;
+        let connection = self.connection(id).expect("a request has a connection");
+        let changes = connection
+            .follower
+            .get_or_insert_default()
+            .change(fetch, shard_count)?;
+        let opened = Opened {
+            session_id: SESSION_ID,
+            incremental: false,
+            wanted: Vec::new(),
+        };
+        Ok((opened, Some(changes)))
+    }
+
+    /// A shard has answered its part of a round of a follower's session.
+    pub(crate) fn fed(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        parts: Vec<(TopicPartition, FetchedPart)>,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        // The connection may be closed by now.
+        if let Some(Slot::Fetch(slot)) = self.slot(ticket) {
+            assert!(
+                slot.changes.is_some(),
+                "only a follower's session has feeds"
+            );
+            for (partition, found) in parts {
+                slot.wanted.push(Wanted::answered(partition));
+                slot.found.push(Some(found));
+            }
+            self.fetched(now, ticket, Vec::new(), out);
+        }
+    }
+}
+
+fn position(partition: TopicPartition, asked: &FetchPartition) -> FetchPart {
+    let wanted = Wanted::new(TopicKey::Id(partition.topic_id), asked);
+    FetchPart {
+        durable_end: asked.durable_end.map(|end| end.max(Offset::ZERO)),
+        ..super::part(0, partition, &wanted)
+    }
+}

@@ -1,0 +1,111 @@
+//! What a frontend wants done.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_messages::{
+    Client, ConnectionId, DirectoryInput, LoggerChange, Pieces, QuorumInput, ShardId, ShardRequest,
+    Ticket, TunnelId,
+};
+use chronik_model::ErrorCode;
+
+use super::TunnelOrder;
+use crate::api::access::AuditEvents;
+use crate::login::LoginReport;
+
+/// What a frontend wants done.
+#[derive(Debug)]
+pub enum FrontendOutput {
+    /// Write to the connection: one reply, or several in a row.
+    Send(ConnectionId, Pieces),
+    /// Close the connection after what was written.
+    Close(ConnectionId, CloseReason),
+    /// The connection has room for requests again.
+    Resume(ConnectionId),
+    /// Write to the audit log.
+    Audit(Box<AuditEvents>),
+    /// Ask a shard.
+    Shard(ShardId, ShardRequest),
+    /// Ask the controller.
+    Quorum(QuorumInput),
+    /// Tell the machine of the data directory.
+    Directory(DirectoryInput),
+    /// Change levels of the log, and tell every frontend.
+    Loggers(Vec<LoggerChange>),
+    /// Ask how large the volume of the data directory is. The answer comes like one of a partition.
+    Volume(Ticket),
+    /// Act on a tunnel of a forwarding listener.
+    Tunnel(TunnelId, TunnelOrder),
+    /// Make the cluster's status, and answer with [`chronik_messages::PartitionAnswer::Status`].
+    Status(Ticket),
+    /// Put the body of a Search request to the search index, and answer with [`chronik_messages::PartitionAnswer::Search`].
+    Search(Ticket, Box<Bytes>),
+    /// Tell the operator what a client wanted.
+    Notice(ConnectionId, Notice),
+}
+
+/// What the operator should know of a client. The protocol has no room for words in most answers.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Notice {
+    /// A login has succeeded or failed.
+    #[error("a login has ended")]
+    Login(Arc<Client>, Box<LoginReport>),
+}
+
+/// Why a frontend closes a connection, for the log.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CloseReason {
+    /// The bytes are no request that could be answered.
+    #[error("{0}")]
+    Malformed(String),
+    /// A produce with acks=0 failed; closing is the only way to say so.
+    #[error("a produce request with acks=0 failed: {0}")]
+    UnacknowledgedFailure(ErrorCode),
+    /// Its address has made too many connections.
+    #[error("its address connects more often than the quota connection_creation_rate allows")]
+    ConnectionRate,
+    /// A [`Notice::Login`] has told the cause.
+    #[error("it is not logged in")]
+    Login,
+    /// Every request of the connection is answered.
+    #[error("this node stops")]
+    Stop,
+}
+
+/// What one request did, for metrics.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Observation {
+    /// A produce was answered without an error.
+    Produced {
+        /// Acknowledgements that it asked for.
+        acks: i16,
+        /// Records in it.
+        records: u64,
+        /// Bytes of its batches.
+        bytes: u64,
+        /// From the arrival of the request to its reply.
+        took: Duration,
+    },
+    /// A produce was answered with an error for at least one partition.
+    ProduceFailed {
+        /// Bytes of its batches.
+        bytes: u64,
+    },
+    /// A produce went through tunnels.
+    ProduceForwarded {
+        /// From the arrival of the request to its reply; `None` with `acks=0`.
+        took: Option<Duration>,
+    },
+    /// A node did not answer a forwarded request.
+    ForwardingFailed,
+    /// A fetch was answered.
+    Fetched {
+        /// Bytes of record batches.
+        bytes: u64,
+        /// Whether a partition was answered with an error.
+        failed: bool,
+    },
+    /// A request could not be answered.
+    Malformed,
+}

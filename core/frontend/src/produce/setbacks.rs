@@ -1,0 +1,50 @@
+//! Tells shards of the batches that the frontend has refused without them. [`chronik_messages::setbacks`] says why.
+
+use chronik_messages::setbacks::{SETBACKS_REMEMBERED, Setback, Stream, TopicKey};
+use chronik_messages::{ShardId, ShardRequest};
+use chronik_model::TopicPartition;
+use chronik_model::batch::BatchHeader;
+use chronik_protocol::produce::{ProducePartition, ProduceRequest};
+
+use super::slot::{Part, Parts, TopicLabel};
+use crate::FrontendOutput;
+
+/// The message reaches a shard before any later batch of the connection.
+#[cold]
+pub(super) fn tell_shards(
+    produce: &ProduceRequest<'_>,
+    parts: &Parts,
+    shard_count: u16,
+    out: &mut Vec<FrontendOutput>,
+) {
+    let batches = produce.topics.clone().flat_map(|topic| topic.partitions);
+    let refused = parts.as_slice().iter().zip(batches).filter_map(setback);
+    let refused: Vec<Setback> = refused.take(SETBACKS_REMEMBERED).collect();
+    for shard in (0..shard_count).map(ShardId) {
+        let is_concerned = |it: &&Setback| match it.topic() {
+            TopicKey::Id(topic_id) => {
+                let partition = TopicPartition {
+                    topic_id,
+                    partition: it.index(),
+                };
+                ShardId::of(partition, shard_count) == shard
+            }
+            TopicKey::Name(_) => true,
+        };
+        let own: Vec<Setback> = refused.iter().filter(is_concerned).copied().collect();
+        if !own.is_empty() {
+            out.push(FrontendOutput::Shard(shard, ShardRequest::Setbacks(own)));
+        }
+    }
+}
+
+fn setback((part, batch): (&Part, ProducePartition)) -> Option<Setback> {
+    let error = part.result.error()?;
+    let header = BatchHeader::parse(&batch.records?).ok()?;
+    let topic = match &part.topic {
+        TopicLabel::Known(topic) => TopicKey::Id(topic.id),
+        TopicLabel::Id(id) => TopicKey::Id(*id),
+        TopicLabel::Name(name) => TopicKey::of_name(name),
+    };
+    Setback::new(Stream::of(topic, part.index, &header)?, &header, error)
+}

@@ -1,0 +1,74 @@
+//! Producer ids, which a frontend takes from the controller in blocks.
+
+use chronik_controller::{AllocateProducerIds, ControllerRequest};
+use chronik_messages::{Asker, Pieces, QuorumInput, Ticket};
+use chronik_model::ErrorCode;
+
+use super::{Frontend, FrontendOutput, Slot};
+
+/// Producer ids that a frontend takes at once, so that few producers have to wait for the controller.
+const PRODUCER_ID_BLOCK: i32 = 1000;
+
+impl Frontend {
+    pub(super) fn take_producer_ids(
+        &mut self,
+        ids: std::ops::Range<i64>,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        assert!(self.producer_ids_asked, "nobody asked for producer ids");
+        assert!(
+            self.producer_ids.is_empty(),
+            "the last block of producer ids is not used up"
+        );
+        self.producer_ids_asked = false;
+        if ids.is_empty() {
+            for ticket in std::mem::take(&mut self.wants_producer_id) {
+                self.answer_producer_id(ticket, Err(ErrorCode::CoordinatorLoadInProgress), out);
+            }
+            return;
+        }
+        self.producer_ids = ids;
+        self.hand_out_producer_ids(out);
+    }
+
+    pub(super) fn hand_out_producer_ids(&mut self, out: &mut Vec<FrontendOutput>) {
+        while let Some(ticket) = self.wants_producer_id.front().copied() {
+            let Some(id) = self.producer_ids.next() else {
+                if !std::mem::replace(&mut self.producer_ids_asked, true) {
+                    out.push(FrontendOutput::Quorum(self.ask_producer_ids()));
+                }
+                return;
+            };
+            self.wants_producer_id.pop_front();
+            self.answer_producer_id(ticket, Ok(id), out);
+        }
+    }
+
+    fn ask_producer_ids(&self) -> QuorumInput {
+        let block = AllocateProducerIds {
+            node_id: self.config.identity.node_id,
+            count: PRODUCER_ID_BLOCK,
+        };
+        QuorumInput::Request {
+            asker: Asker::Frontend(self.config.id),
+            request: ControllerRequest::AllocateProducerIds(block),
+        }
+    }
+
+    fn answer_producer_id(
+        &mut self,
+        ticket: Ticket,
+        id: Result<i64, ErrorCode>,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        if let Some(finish) = self.slot(ticket).and_then(Slot::take_producer_id) {
+            let frame = finish(id).map(Pieces::One);
+            self.fill(ticket, frame, out);
+        } else {
+            assert!(
+                self.connection(ticket.connection).is_none(),
+                "{ticket:?} does not wait for a producer id"
+            );
+        }
+    }
+}

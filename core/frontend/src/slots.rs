@@ -1,0 +1,266 @@
+//! What a request in flight waits for.
+
+use std::fmt;
+
+use chronik_coordinator::{GroupRequest, TxnRequest};
+use chronik_messages::{
+    Asker, ConnectionId, PartitionAnswer, PartitionOp, Permissions, Pieces, ShardId, ShardRequest,
+    Ticket,
+};
+use chronik_model::{Now, TopicPartition};
+
+use super::fetch::FetchSlot;
+use super::produce::ProduceSlot;
+use super::{Frontend, FrontendOutput};
+use crate::api::{AfterController, AfterPartitions, AfterProducerId, Context};
+
+/// A request in flight.
+pub(crate) enum Slot {
+    /// Its reply waits for those before it.
+    Ready(Pieces),
+    /// Its reply is being made in this very step.
+    Busy,
+    /// Its reply has overtaken those before it.
+    Sent,
+    /// Batches on their way to disk.
+    Produce(ProduceSlot),
+    /// Records, or their arrival.
+    Fetch(Box<FetchSlot>),
+    /// Answers of partitions.
+    Partitions(Box<PartitionsSlot>),
+    /// The controller.
+    Controller(AfterController),
+    /// Answers of other nodes.
+    Forwarded,
+    /// A producer id.
+    ProducerId(AfterProducerId),
+}
+
+impl fmt::Debug for Slot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Ready(_) => "Ready",
+            Self::Busy => "Busy",
+            Self::Sent => "Sent",
+            Self::Forwarded => "Forwarded",
+            Self::Produce(_) => "Produce",
+            Self::Fetch(_) => "Fetch",
+            Self::Partitions(_) => "Partitions",
+            Self::Controller(_) => "Controller",
+            Self::ProducerId(_) => "ProducerId",
+        })
+    }
+}
+
+/// Answers of several partitions, gathered.
+pub(crate) struct PartitionsSlot {
+    answers: Vec<Option<PartitionAnswer>>,
+    missing: usize,
+    finish: AfterPartitions,
+    /// The reply waits for no other. Nodes find their calls by correlation id, and one transaction that waits must not
+    /// hold up the others.
+    pub(super) overtakes: bool,
+}
+
+/// What the shard of a partition is asked, and answers once.
+pub(super) trait AskPartition {
+    fn request(self, ticket: Ticket, partition: TopicPartition) -> ShardRequest;
+}
+
+impl AskPartition for PartitionOp {
+    fn request(self, ticket: Ticket, partition: TopicPartition) -> ShardRequest {
+        ShardRequest::Partition {
+            asker: Asker::Request(ticket),
+            partition,
+            op: self,
+        }
+    }
+}
+
+impl AskPartition for (Box<GroupRequest>, Permissions) {
+    fn request(self, ticket: Ticket, partition: TopicPartition) -> ShardRequest {
+        ShardRequest::Group {
+            asker: Asker::Request(ticket),
+            partition,
+            request: self.0,
+            permissions: self.1,
+        }
+    }
+}
+
+impl AskPartition for Box<TxnRequest> {
+    fn request(self, ticket: Ticket, partition: TopicPartition) -> ShardRequest {
+        ShardRequest::Transaction {
+            asker: Asker::Request(ticket),
+            partition,
+            request: self,
+        }
+    }
+}
+
+impl Frontend {
+    pub(super) fn start_partitions(
+        &mut self,
+        now: Now,
+        id: ConnectionId,
+        asks: Vec<(TopicPartition, impl AskPartition)>,
+        finish: AfterPartitions,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let ticket = self.await_answers(id, asks.len(), finish);
+        if asks.is_empty() {
+            self.finish_partitions(now, ticket, out);
+        }
+        self.ask_partitions(ticket, asks, out);
+    }
+
+    /// The last answer is that about the volume.
+    pub(super) fn start_partitions_and_volume(
+        &mut self,
+        id: ConnectionId,
+        operations: Vec<(TopicPartition, PartitionOp)>,
+        finish: AfterPartitions,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let ticket = self.await_answers(id, operations.len() + 1, finish);
+        let part = u32::try_from(operations.len()).unwrap_or(u32::MAX);
+        out.push(FrontendOutput::Volume(ticket.of_part(part)));
+        self.ask_partitions(ticket, operations, out);
+    }
+
+    pub(super) fn await_answers(
+        &mut self,
+        id: ConnectionId,
+        count: usize,
+        finish: AfterPartitions,
+    ) -> Ticket {
+        let slot = PartitionsSlot {
+            answers: vec![None; count],
+            missing: count,
+            finish,
+            overtakes: false,
+        };
+        let ticket = self.push(id, Slot::Partitions(Box::new(slot)));
+        ticket.expect("the request came on this connection in this step")
+    }
+
+    fn ask_partitions(
+        &self,
+        ticket: Ticket,
+        asks: Vec<(TopicPartition, impl AskPartition)>,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        for (part, (partition, ask)) in (0..).zip(asks) {
+            let shard = ShardId::of(partition, self.config.shard_count);
+            let request = ask.request(ticket.of_part(part), partition);
+            out.push(FrontendOutput::Shard(shard, request));
+        }
+    }
+
+    pub(super) fn partition_answer(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        answer: PartitionAnswer,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let Some(Slot::Partitions(slot)) = self.slot(ticket) else {
+            assert!(
+                self.connection(ticket.connection).is_none(),
+                "{ticket:?} does not wait for a partition"
+            );
+            return;
+        };
+        let place = slot.answers.get_mut(ticket.part as usize);
+        let earlier = place
+            .expect("only parts that were asked are answered")
+            .replace(answer);
+        assert!(earlier.is_none(), "{ticket:?} is answered twice");
+        slot.missing -= 1;
+        if slot.missing == 0 {
+            self.finish_partitions(now, ticket, out);
+        }
+    }
+
+    fn finish_partitions(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
+        let gathered = self.slot(ticket).and_then(Slot::take_partitions);
+        let gathered = gathered.expect("the request waits for partitions");
+        assert!(
+            gathered.answers.iter().all(Option::is_some),
+            "a missing answer would shift those behind it"
+        );
+        let view = std::sync::Arc::clone(&self.view);
+        let client = self.client(ticket.connection);
+        let context = Context {
+            departed: &[],
+            refusals: &[],
+            view: &view,
+            identity: &self.config.identity,
+            loggers: &self.config.loggers,
+            client: &client,
+            trail: self.audit.trail(None),
+            now,
+        };
+        let answers = gathered.answers.into_iter().flatten().collect();
+        let frame = (gathered.finish)(&context, answers).map(Pieces::One);
+        match (frame, self.connection(ticket.connection)) {
+            (Ok(pieces), Some(connection)) if gathered.overtakes => {
+                connection.overtake(ticket.request);
+                out.push(FrontendOutput::Send(ticket.connection, pieces));
+                self.look_at(ticket.connection);
+            }
+            (frame, _) => self.fill(ticket, frame, out),
+        }
+    }
+}
+
+/// Taking what a slot holds leaves it busy; a slot of another kind stays as it is.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "any other kind goes back as it was"
+)]
+impl Slot {
+    pub(super) const fn is_ready(&self) -> bool {
+        matches!(self, Self::Ready(_))
+    }
+
+    pub(super) fn into_ready(self) -> Option<Pieces> {
+        match self {
+            Self::Ready(pieces) => Some(pieces),
+            _ => None,
+        }
+    }
+
+    pub(super) fn take_controller(&mut self) -> Option<AfterController> {
+        match std::mem::replace(self, Self::Busy) {
+            Self::Controller(finish) => Some(finish),
+            other => self.put_back(other),
+        }
+    }
+
+    pub(super) fn take_producer_id(&mut self) -> Option<AfterProducerId> {
+        match std::mem::replace(self, Self::Busy) {
+            Self::ProducerId(finish) => Some(finish),
+            other => self.put_back(other),
+        }
+    }
+
+    pub(crate) fn take_fetch(&mut self) -> Option<Box<FetchSlot>> {
+        match std::mem::replace(self, Self::Busy) {
+            Self::Fetch(fetch) => Some(fetch),
+            other => self.put_back(other),
+        }
+    }
+
+    fn take_partitions(&mut self) -> Option<Box<PartitionsSlot>> {
+        match std::mem::replace(self, Self::Busy) {
+            Self::Partitions(gathered) => Some(gathered),
+            other => self.put_back(other),
+        }
+    }
+
+    fn put_back<T>(&mut self, other: Self) -> Option<T> {
+        *self = other;
+        None
+    }
+}

@@ -1,0 +1,52 @@
+//! What shards ask of each other for transactions, on one node and between nodes.
+
+use std::sync::Arc;
+
+use chronik_coordinator::TxnRequest;
+use chronik_model::TopicPartition;
+use chronik_model::batch::Marker;
+use chronik_protocol::markers::Dispatch;
+
+use crate::{Asker, PartitionAnswer};
+
+/// What a shard tells a shard of the same node. Errands may overtake each other.
+#[derive(Debug)]
+pub enum Errand {
+    /// Append a marker to a partition.
+    Marker(Asker, TopicPartition, SentMarker),
+    /// Ask the coordinator of a partition of `__transaction_state`.
+    Question(Asker, TopicPartition, Box<TxnRequest>),
+    /// What came of the errand with this number; see [`Asker::Errand`].
+    Answer(i32, PartitionAnswer),
+}
+
+/// A marker on its way to one partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SentMarker {
+    /// The marker.
+    pub marker: Marker,
+    /// `None` if an administrator sends it.
+    pub dispatch: Option<Dispatch>,
+}
+
+/// What a shard wants of another node. Each kind has a connection of its own: a question may wait for markers, so
+/// questions must not take all the room that markers need.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum CallKind {
+    /// WriteTxnMarkers.
+    Markers,
+    /// AddPartitionsToTxn.
+    Questions,
+}
+
+/// From this version of Produce on, a partition joins a transaction by its first batch (KIP-890).
+pub const JOINING_VERSION: i16 = 12;
+
+/// The transaction that a request says its records belong to. The client may use this id.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Claim {
+    /// As the request names it.
+    pub transactional_id: Arc<str>,
+    /// Protocol 2: the partition joins the transaction by this request. Under protocol 1 the client has added it.
+    pub joins: bool,
+}

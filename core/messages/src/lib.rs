@@ -1,0 +1,46 @@
+//! What the machines of a broker say to each other, and the view of the cluster that all of them read.
+//!
+//! Each machine has one enum of inputs here, and [`Message`] puts an address on it. So no machine imports another.
+//!
+//! A release build has no LTO. A function of this crate that Produce or Fetch calls is marked `#[inline]`.
+
+mod directory;
+mod errands;
+pub mod error_code;
+mod frontend;
+mod internal_topics;
+mod loggers;
+mod metadata_log;
+mod peers;
+mod permissions;
+mod quorum;
+mod requests;
+pub mod setbacks;
+mod settings;
+mod shard;
+mod status;
+mod view;
+mod wiring;
+
+pub use directory::{Clients, DirectoryInput, TrimAnswer};
+pub use errands::{CallKind, Claim, Errand, JOINING_VERSION, SentMarker};
+pub use frontend::{FrontendInput, TunnelId};
+pub use internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, offsets_topic, transactions_topic};
+pub use loggers::{LogLevel, LoggerChange, Loggers, ROOT_LOGGER};
+pub use metadata_log::{
+    KnownTopics, MetadataTrim, MetadataWrite, SnapshotId, SnapshotInstall, encode_entry,
+    hard_state_of, vote_of,
+};
+pub use peers::{Levels, LinkId, Peer, PeerTicket, PeersInput, Roster, below_level};
+pub use permissions::Permissions;
+pub use quorum::{Echo, Greeting, Pong, QuorumInput, Sign, SnapshotWritten, micros};
+pub use requests::{
+    Acks, Asker, Client, ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, Login,
+    Noted, NotedTraffic, PartitionAnswer, PartitionOp, Piece, Pieces, ProducePart, ProduceRun,
+    Produced, RestoredBatches, RetentionPreview, SessionChange, ShardId, ShardReply, ShardRequest,
+    Ticket, VolumeBytes,
+};
+pub use settings::{index_bytes, log_config};
+pub use shard::ShardInput;
+pub use view::{ClusterView, Heirs, Identity, ViewBuilder, ViewTopics, topic_settings};
+pub use wiring::{DirectoryWrite, Message, Order, Severity};

@@ -1,0 +1,31 @@
+//! Settings as the storage engine takes them.
+
+use chronik_model::config::TopicConfig;
+use chronik_storage::log::{CompactionConfig, LogConfig};
+
+/// What the storage engine needs of a topic's settings.
+pub fn log_config(config: &TopicConfig) -> LogConfig {
+    LogConfig {
+        segment_bytes: config.segment_bytes,
+        segment_ms: config.segment_ms,
+        retention_ms: config.retention_ms,
+        retention_bytes: config.retention_bytes,
+        flush_messages: config.flush_messages,
+        flush_ms: config.flush_ms,
+        index_interval_bytes: config.index_interval_bytes,
+        cleanup_delete: config.cleanup_delete,
+        compact: config.cleanup_compact.then_some(CompactionConfig {
+            min_cleanable_dirty_ratio: config.min_cleanable_dirty_ratio,
+            min_lag_ms: config.min_compaction_lag_ms,
+            max_lag_ms: config.max_compaction_lag_ms,
+            delete_retention_ms: config.delete_retention_ms,
+        }),
+    }
+}
+
+/// What indexes of closed segments may take in each shard, of a memory budget of so many bytes.
+#[must_use]
+pub fn index_bytes(memory_bytes: u64, shards: usize) -> usize {
+    const INDEX_SHARE: u64 = 16;
+    usize::try_from(memory_bytes / INDEX_SHARE).unwrap_or(usize::MAX) / shards.max(1)
+}

@@ -1,0 +1,73 @@
+//! What a shard is told.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_controller::MetadataDelta;
+use chronik_model::{Mono, NodeId};
+use chronik_storage::journal::frame::{CommittedFrame, WritingFrame};
+use chronik_storage::request::DiskDone;
+
+use crate::{ClusterView, Errand, MetadataTrim, MetadataWrite, ShardRequest, SnapshotId};
+
+/// What a shard is told.
+#[derive(Debug)]
+pub enum ShardInput {
+    /// Requests of a frontend, as many at once as it has. [`ShardInput::EndTurn`] has to follow if
+    /// `Shard::wants_end_turn` says so.
+    Requests(Vec<ShardRequest>),
+    /// The requests of this turn are all in: what must be written at once is written.
+    EndTurn,
+    /// A frame of this shard is durable.
+    Committed(CommittedFrame),
+    /// The journal begins to write a frame: followers may read it. Only for a shard that has some.
+    Writing(WritingFrame),
+    /// The journal failed.
+    JournalFailed(String),
+    /// A disk operation is done.
+    Disk(DiskDone),
+    /// New metadata.
+    View(Arc<ClusterView>, Arc<MetadataDelta>),
+    /// The controller fences this broker for its silence no sooner than this.
+    Lease(Mono),
+    /// For the metadata log, which this shard hosts.
+    Persist(MetadataWrite),
+    /// The answer to a Fetch of this shard; nothing if the connection is lost.
+    Fetched {
+        /// The leader that was asked.
+        from: NodeId,
+        /// The Fetch's number.
+        number: i32,
+        /// The frame, without its length prefix.
+        frame: Option<Bytes>,
+    },
+    /// What another shard wants for a transaction, or answers.
+    Errands(Vec<Errand>),
+    /// The answer to the call with this number, without its length prefix; nothing if the connection is lost.
+    Called(i32, Option<Bytes>),
+    /// All metadata, to be written beside the metadata log.
+    Snapshot {
+        /// Names it.
+        id: SnapshotId,
+        /// The content of its file.
+        bytes: Bytes,
+    },
+    /// What snapshots make superfluous goes from the metadata log.
+    TrimMetadata(MetadataTrim),
+    /// The journal wants to drop frames below this number.
+    Trim(u64),
+    /// Everything is to be made durable in the segments, for a clean stop.
+    Flush,
+    /// Free space fell below the reserve, or is back.
+    DiskFull(bool),
+    /// The journal has found its disk [slow](chronik_storage::journal::Underway::is_slow), or quick again.
+    DiskSlow(bool),
+    /// What a segment had no space for is to be tried again.
+    RetryWrites,
+    /// A block of producer ids for transactions; empty if there is none to be had now.
+    ProducerIds(std::ops::Range<i64>),
+    /// A node does not answer: do records wait for it?
+    Awaits(NodeId),
+    /// A deadline passed.
+    Tick,
+}

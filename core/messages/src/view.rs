@@ -1,0 +1,305 @@
+//! What every machine reads of the cluster: the metadata image and the settings resolved from it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
+
+use chronik_controller::{Endpoint, IncarnationId, MetadataDelta, MetadataImage, TopicImage};
+use chronik_coordinator::{TopicInfo, Topics};
+use chronik_model::config::{BrokerConfig, Layers, TopicConfig, max_request_bytes};
+use chronik_model::rights::Operation::Describe;
+use chronik_model::{BrokerEpoch, NodeId, PartitionIndex, TopicId, TopicPartition};
+use chronik_security::authorizer::{Authorizer, Resource};
+use imbl::OrdMap;
+
+use crate::Permissions;
+
+/// Who this broker is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Identity {
+    /// Broker id.
+    pub node_id: NodeId,
+    /// Cluster id.
+    pub cluster_id: String,
+    /// What clients are told, listener by listener; [`crate::Client::listener`] counts in this order.
+    pub listeners: Vec<Endpoint>,
+    /// `broker.rack`.
+    pub rack: Option<String>,
+    /// 1 for a standalone server, and more for a node of a cluster. [`ClusterView::nodes`] has the number of now.
+    pub nodes: usize,
+}
+
+impl Identity {
+    /// The address for clients of one listener.
+    #[must_use]
+    #[inline]
+    pub fn listener(&self, index: usize) -> Option<&Endpoint> {
+        self.listeners.get(index)
+    }
+}
+
+/// The cluster at one offset of the metadata log, with typed settings beside it. Immutable and
+/// shared by all machines.
+#[derive(Debug, Clone)]
+pub struct ClusterView {
+    /// The metadata.
+    pub image: Arc<MetadataImage>,
+    /// This broker's effective settings.
+    pub broker: BrokerConfig,
+    /// What was given at start, for DescribeConfigs.
+    pub static_broker: Arc<BTreeMap<String, String>>,
+    /// `None` without `authorizer.class.name`: everybody may do everything. The ACLs are in the image.
+    pub authorizer: Option<Arc<Authorizer>>,
+    /// Effective settings by topic; see [`ClusterView::topic_config`].
+    pub topics: OrdMap<TopicId, Arc<TopicConfig>>,
+    /// This broker.
+    pub node_id: NodeId,
+    /// Offset of the last change to a topic, to its partitions, or to who may see it.
+    pub topics_version: i64,
+    /// Whether this life of the broker is registered. Until then the view may be older than what the
+    /// broker did in its last life, so that nothing follows from what is missing in it.
+    pub is_current: bool,
+    /// The nodes that vote on the metadata.
+    pub voters: Arc<[NodeId]>,
+    /// Raft's leader in the term of the image, if this node knew it.
+    pub controller: Option<NodeId>,
+    /// The partitions that this node leads in the image, and has resigned for. Only the views of frontends have any.
+    pub heirs: Arc<Heirs>,
+}
+
+/// Partitions for which a leader without a lease has resigned, each with the replica that may lead it by now.
+pub type Heirs = BTreeMap<TopicPartition, NodeId>;
+
+/// What [`Layers`] borrow where nothing was set.
+static NO_OVERRIDES: BTreeMap<String, String> = BTreeMap::new();
+/// Settings of a topic that is not known.
+static DEFAULT_SETTINGS: LazyLock<TopicConfig> = LazyLock::new(TopicConfig::default);
+
+impl ClusterView {
+    /// Effective settings of a topic; those of a topic without overrides when it is unknown.
+    #[must_use]
+    #[inline]
+    pub fn topic_config(&self, topic_id: TopicId) -> &TopicConfig {
+        let known = self.topics.get(&topic_id);
+        known.map_or(&*DEFAULT_SETTINGS, Arc::as_ref)
+    }
+
+    /// How many brokers the cluster has, those included that it was founded with and that have not come yet.
+    #[must_use]
+    pub fn nodes(&self, identity: &Identity) -> usize {
+        self.listed_brokers().unwrap_or(identity.nodes)
+    }
+
+    /// The brokers in the list of members, if the metadata has one.
+    pub fn listed_brokers(&self) -> Option<usize> {
+        let members = self.image.members()?;
+        Some(members.nodes.iter().filter(|it| it.is_broker()).count())
+    }
+
+    /// The level of `transaction.version`.
+    #[must_use]
+    pub fn transaction_version(&self) -> chronik_controller::TransactionVersion {
+        self.image.transaction_version()
+    }
+
+    /// Broker settings by source.
+    #[must_use]
+    #[inline]
+    pub fn layers(&self) -> Layers<'_> {
+        Layers {
+            dynamic_broker: self
+                .image
+                .broker_configs(Some(self.node_id))
+                .unwrap_or(&NO_OVERRIDES),
+            dynamic_default: self.image.broker_configs(None).unwrap_or(&NO_OVERRIDES),
+            static_broker: &self.static_broker,
+        }
+    }
+
+    /// The largest request that this broker takes, in bytes.
+    #[must_use]
+    pub fn max_request_bytes(&self) -> usize {
+        max_request_bytes(&self.broker, &self.layers())
+    }
+
+    /// The epoch that this process is registered with, if it is.
+    #[must_use]
+    #[inline]
+    pub fn broker_epoch(&self) -> Option<BrokerEpoch> {
+        let own = self.image.broker(self.node_id).filter(|_| self.is_current);
+        own.map(|broker| broker.epoch)
+    }
+
+    /// Whether this process is registered and not fenced.
+    #[must_use]
+    #[inline]
+    pub fn is_live(&self) -> bool {
+        self.is_current && self.image.live_epoch(self.node_id).is_some()
+    }
+
+    /// Whether sick nodes are set aside.
+    #[must_use]
+    #[inline]
+    pub fn sets_nodes_aside(&self) -> bool {
+        self.broker.cluster.sets_nodes_aside && self.image.level() >= chronik_model::Level::ONE
+    }
+
+    /// Whether this broker leads the partition.
+    #[must_use]
+    #[inline]
+    pub fn leads(&self, topic: &TopicImage, partition: PartitionIndex) -> bool {
+        topic
+            .partition(partition)
+            .is_some_and(|partition| partition.leader == Some(self.node_id))
+    }
+
+    /// All partitions of all topics.
+    pub fn partitions(&self) -> impl Iterator<Item = (&Arc<TopicImage>, TopicPartition)> {
+        let topics = self.image.topics();
+        topics.flat_map(|topic| topic.identities().map(move |partition| (topic, partition)))
+    }
+}
+
+/// Makes views from published images, resolving again only what changed.
+#[derive(Debug)]
+pub struct ViewBuilder {
+    node_id: NodeId,
+    incarnation: IncarnationId,
+    authorizer: Option<Arc<Authorizer>>,
+    static_broker: Arc<BTreeMap<String, String>>,
+    topics: OrdMap<TopicId, Arc<TopicConfig>>,
+    topics_version: i64,
+    /// For [`ClusterView::voters`].
+    voters: Arc<[NodeId]>,
+    /// For [`ClusterView::controller`].
+    controller: Option<NodeId>,
+}
+
+impl ViewBuilder {
+    /// A builder for one broker with the settings it was started with.
+    #[must_use]
+    pub fn new(
+        node_id: NodeId,
+        incarnation: IncarnationId,
+        static_broker: Arc<BTreeMap<String, String>>,
+    ) -> Self {
+        Self {
+            node_id,
+            incarnation,
+            authorizer: Authorizer::of(&static_broker).map(Arc::new),
+            static_broker,
+            topics: OrdMap::new(),
+            topics_version: 0,
+            voters: Arc::new([node_id]),
+            controller: Some(node_id),
+        }
+    }
+
+    /// Names the [controller](ClusterView::controller) of the next views.
+    pub const fn set_controller(&mut self, controller: Option<NodeId>) {
+        self.controller = controller;
+    }
+
+    /// The view of an image, given what changed since the one before.
+    pub fn build(&mut self, image: Arc<MetadataImage>, delta: &MetadataDelta) -> Arc<ClusterView> {
+        if delta.topics_changed() || delta.acls_changed {
+            self.topics_version = image.offset().0;
+        }
+        if let Some(members) = image.members() {
+            self.voters = members.voters().map(|it| it.node_id).collect();
+        }
+        let own = image.broker(self.node_id);
+        let is_current = own.is_some_and(|broker| broker.incarnation == self.incarnation);
+        let mut view = ClusterView {
+            image,
+            is_current,
+            voters: Arc::clone(&self.voters),
+            controller: self.controller,
+            heirs: Arc::default(),
+            topics_version: self.topics_version,
+            broker: BrokerConfig::resolve(&Layers::of_static(&self.static_broker)),
+            static_broker: Arc::clone(&self.static_broker),
+            authorizer: self.authorizer.clone(),
+            topics: OrdMap::new(),
+            node_id: self.node_id,
+        };
+        view.broker = BrokerConfig::resolve(&view.layers());
+        let everything = delta.reset || !delta.broker_configs_changed.is_empty();
+        for topic_id in delta.topics_deleted.keys() {
+            self.topics.remove(topic_id);
+        }
+        if everything {
+            self.topics.clear();
+            for topic in view.image.topics() {
+                self.topics.insert(topic.id, resolve(topic, &view));
+            }
+        }
+        for topic_id in delta
+            .topics_created
+            .iter()
+            .chain(&delta.topic_configs_changed)
+        {
+            if let Some(topic) = view.image.topic(*topic_id).filter(|_| !everything) {
+                self.topics.insert(*topic_id, resolve(topic, &view));
+            }
+        }
+        assert_eq!(
+            self.topics.len(),
+            view.image.topic_count(),
+            "every topic has its settings"
+        );
+        view.topics = self.topics.clone();
+        Arc::new(view)
+    }
+}
+
+fn resolve(topic: &TopicImage, view: &ClusterView) -> Arc<TopicConfig> {
+    Arc::new(topic_settings(topic, &topic.configs, &view.layers()))
+}
+
+/// The effective settings of a topic with these overrides. Retention and compaction wait for the end of a restore.
+pub fn topic_settings(
+    topic: &TopicImage,
+    overrides: &BTreeMap<String, String>,
+    layers: &Layers<'_>,
+) -> TopicConfig {
+    let mut config = TopicConfig::resolve(overrides, layers);
+    if topic.is_restoring() {
+        (config.cleanup_delete, config.cleanup_compact) = (false, false);
+    }
+    config
+}
+
+/// The topics of a view, as group coordinators see them. A regular expression finds only those that its subscriber may
+/// describe.
+#[derive(Debug, Clone, Copy)]
+pub struct ViewTopics<'a>(pub &'a ClusterView, pub &'a Permissions);
+
+impl Topics for ViewTopics<'_> {
+    fn by_name(&self, name: &str) -> Option<TopicInfo<'_>> {
+        self.0.image.topic_by_name(name).map(|topic| info(topic))
+    }
+
+    fn by_id(&self, id: TopicId) -> Option<TopicInfo<'_>> {
+        self.0.image.topic(id).map(|topic| info(topic))
+    }
+
+    fn for_each(&self, each: &mut dyn FnMut(TopicInfo<'_>)) {
+        // The result is kept under the version of this view, and the frontend may have had another one.
+        let (topics, rights) = (self.0.image.topics(), self.1.in_view(self.0));
+        for topic in topics.filter(|it| rights.has(Describe, Resource::topic(it.name.as_str()))) {
+            each(info(topic));
+        }
+    }
+
+    fn version(&self) -> i64 {
+        self.0.topics_version
+    }
+}
+
+fn info(topic: &TopicImage) -> TopicInfo<'_> {
+    TopicInfo {
+        name: topic.name.as_str(),
+        id: topic.id,
+        partitions: i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
+    }
+}

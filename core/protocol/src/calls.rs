@@ -1,0 +1,125 @@
+//! The requests that a node sends to other nodes for transactions, and their answers.
+
+use bytes::Bytes;
+use chronik_model::{ErrorCode, ProducerEpoch, ProducerId};
+
+use crate::markers::{self, AddressedMarker};
+use crate::messages::add_partitions_to_txn_request::{
+    AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+};
+use crate::messages::{
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, StrBytes, WriteTxnMarkersResponse,
+    decode_response, encode_request,
+};
+use crate::{ApiKey, RequestHeader};
+
+/// What nodes call themselves in these requests.
+const CLIENT_ID: &str = "transactions";
+const MARKERS: (ApiKey, i16) = (ApiKey::WriteTxnMarkers, markers::PROTOCOL_VERSION);
+const QUESTIONS: (ApiKey, i16) = (ApiKey::AddPartitionsToTxn, 5);
+
+/// What a leader asks the coordinator of a transaction.
+#[derive(Debug)]
+pub struct TxnQuestion<'a> {
+    /// The transaction.
+    pub transactional_id: &'a str,
+    /// Its producer.
+    pub producer_id: ProducerId,
+    /// The epoch of that producer.
+    pub producer_epoch: ProducerEpoch,
+    /// The partitions are only checked, and not added.
+    pub verify_only: bool,
+    /// Names of topics, each with one partition index. Neighbours of one topic share an entry of the request.
+    pub partitions: Vec<(&'a str, i32)>,
+}
+
+/// Whether a request looks like one of these.
+#[inline]
+pub fn is_call(header: &RequestHeader<'_>) -> bool {
+    let is = |(key, version): (ApiKey, i16)| {
+        (header.api_key, header.api_version) == (key.code(), version)
+    };
+    (is(MARKERS) || is(QUESTIONS)) && header.client_id == Some(CLIENT_ID)
+}
+
+/// The whole frame of a WriteTxnMarkers.
+///
+/// # Panics
+/// The markers take more than 2 GiB.
+pub fn markers_frame(number: i32, markers: &[AddressedMarker<'_>]) -> Bytes {
+    let frame = markers::encode(&header(MARKERS, number), markers);
+    frame.expect("a call has a bounded number of markers")
+}
+
+/// One code for each of `count` markers. `frame` has no length prefix, and is `None` if the connection is lost.
+pub fn marker_results(frame: Option<&Bytes>, count: usize) -> Vec<ErrorCode> {
+    let read = |frame| decode_response(frame, MARKERS.0.code(), MARKERS.1).ok();
+    let codes = frame.and_then(read).map(|(_, response)| {
+        let response: WriteTxnMarkersResponse = response;
+        let topics = response.markers.into_iter().flat_map(|it| it.topics);
+        let partitions = topics.flat_map(|it| it.partitions);
+        partitions.map(|it| it.error_code).collect()
+    });
+    all_or_none(codes, count)
+}
+
+/// The whole frame of an AddPartitionsToTxn.
+pub fn questions_frame<'a>(number: i32, questions: impl Iterator<Item = TxnQuestion<'a>>) -> Bytes {
+    let transactions = questions.map(|question| {
+        let topics = question.partitions.chunk_by(|a, b| a.0 == b.0);
+        AddPartitionsToTxnTransaction::default()
+            .with_transactional_id(text(question.transactional_id).into())
+            .with_producer_id(question.producer_id.0.into())
+            .with_producer_epoch(question.producer_epoch.0)
+            .with_verify_only(question.verify_only)
+            .with_topics(topics.filter_map(topic).collect())
+    });
+    let request = AddPartitionsToTxnRequest::default().with_transactions(transactions.collect());
+    let frame = encode_request(&header(QUESTIONS, number), &request);
+    frame.expect("the version has all of these fields")
+}
+
+/// One code for each of the `count` partitions of all questions, in their order.
+pub fn question_results(frame: Option<&Bytes>, count: usize) -> Vec<ErrorCode> {
+    let read = |frame| decode_response(frame, QUESTIONS.0.code(), QUESTIONS.1).ok();
+    let codes = frame.and_then(read).map(|(_, response)| {
+        let response: AddPartitionsToTxnResponse = response;
+        if response.error_code != ErrorCode::None.code() {
+            return vec![response.error_code; count];
+        }
+        let transactions = response.results_by_transaction.into_iter();
+        let topics = transactions.flat_map(|it| it.topic_results);
+        let partitions = topics.flat_map(|it| it.results_by_partition);
+        partitions.map(|it| it.partition_error_code).collect()
+    });
+    all_or_none(codes, count)
+}
+
+/// An answer with another number of entries counts as none.
+fn all_or_none(codes: Option<Vec<i16>>, count: usize) -> Vec<ErrorCode> {
+    let known = |code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
+    match codes.filter(|codes| codes.len() == count) {
+        Some(codes) => codes.into_iter().map(known).collect(),
+        None => vec![ErrorCode::NetworkException; count],
+    }
+}
+
+fn topic(partitions: &[(&str, i32)]) -> Option<AddPartitionsToTxnTopic> {
+    let topic = AddPartitionsToTxnTopic::default()
+        .with_name(text(partitions.first()?.0).into())
+        .with_partitions(partitions.iter().map(|it| it.1).collect());
+    Some(topic)
+}
+
+fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+const fn header((key, api_version): (ApiKey, i16), number: i32) -> RequestHeader<'static> {
+    RequestHeader {
+        api_key: key.code(),
+        api_version,
+        correlation_id: number,
+        client_id: Some(CLIENT_ID),
+    }
+}

@@ -1,0 +1,192 @@
+//! How long this broker is sure that the controller has not fenced it for its silence (rules L1 and L4).
+//!
+//! Heartbeats have no reply, but a ping follows each on the same connection, and its answer shows that the heartbeat has
+//! arrived. Times are those at which this node sent, so an answer that has waited through a pause proves nothing.
+//!
+//! ```text
+//!         time is up              answers again: asks                 has applied the
+//! Held ---------------> Lapsed -----------------------> Asked ------> Committed ------> Held
+//!                                  for an empty entry                      entry
+//! ```
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_controller::{ControllerReply, ControllerRequest};
+use chronik_messages::{
+    Asker, ClusterView, Heirs, Message, Order, Pong, Severity, ShardId, ShardInput,
+};
+use chronik_model::{Mono, NodeId, Now, Offset, mutant};
+
+use super::Quorum;
+
+/// The lease is shorter than the session by one part in so many, for clocks that drift and replies on their way out.
+const MARGIN_PARTS: u32 = 10;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Lease {
+    /// When the first heartbeat left. No session of this process began earlier.
+    began: Option<Mono>,
+    /// When the newest heartbeat left that is known to have arrived.
+    heartbeat: Mono,
+    /// By node: when the newest ping left that it has answered.
+    pings: BTreeMap<NodeId, Mono>,
+    /// What followed from these at the last look.
+    until: Option<Mono>,
+    /// What the shards were told last.
+    granted: Option<Mono>,
+    state: State,
+    /// By shard: the partitions for which it has resigned.
+    heirs: BTreeMap<ShardId, Heirs>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum State {
+    #[default]
+    Held,
+    /// The broker may be fenced without knowing it.
+    Lapsed,
+    /// The question with this number is with the controller of this term.
+    Asked { number: u64, term: u64 },
+    /// Whatever the controller decided during the lapse is in the metadata up to this offset.
+    Committed(Offset),
+}
+
+impl Lease {
+    /// A heartbeat leaves. `has_arrived`: this node is the controller.
+    pub(super) fn heartbeat_left(&mut self, now: Mono, has_arrived: bool) {
+        if self.began.is_none() || has_arrived {
+            self.began.get_or_insert(now);
+            self.heartbeat = now;
+        }
+    }
+
+    fn pong(&mut self, pong: Pong, controller: Option<NodeId>) {
+        self.pings.insert(pong.node_id, pong.ping);
+        // Other nodes get heartbeats with complaints, or have been the controller.
+        let heartbeat = pong.heartbeat.filter(|_| controller == Some(pong.node_id));
+        self.heartbeat = self.heartbeat.max(heartbeat.unwrap_or_default());
+    }
+
+    /// When the newest ping left that a node has answered.
+    pub(super) fn pinged(&self, node_id: NodeId) -> Option<Mono> {
+        self.pings.get(&node_id).copied()
+    }
+
+    /// The controller has answered a question, be it this one's or not.
+    pub(super) fn answered(&mut self, answered: u64, reply: &ControllerReply, offset: Offset) {
+        if matches!(self.state, State::Asked { number, .. } if number == answered) {
+            self.state = if matches!(reply, ControllerReply::Partitions(_)) {
+                State::Committed(offset)
+            } else {
+                State::Lapsed
+            };
+        }
+    }
+
+    /// The end of the lease by what is known now. Without the voters that have answered, the others are no majority.
+    fn end(&self, (own, voters): (NodeId, &[NodeId]), timeout: Duration) -> Option<Mono> {
+        let began = self.began?;
+        let others = voters.iter().filter(|voter| **voter != own);
+        let pinged = |voter| self.pings.get(voter).map_or(began, |at| began.max(*at));
+        let mut pings: Vec<Mono> = others.map(pinged).collect();
+        pings.sort_unstable();
+        // The oldest so many are the smallest majority that could decide without this node.
+        let in_touch = pings.get(voters.len() / 2);
+        let length = timeout.saturating_sub(timeout / MARGIN_PARTS);
+        Some(in_touch.map_or(Mono::MAX, |at| self.heartbeat.min(*at) + length))
+    }
+
+    /// Time passes, and the lease may end at `until` from now on. The shards have acted on the metadata up to `applied`.
+    /// Returns whether the controller of `term` has to be asked.
+    fn look(&mut self, now: Mono, until: Mono, (term, applied): (u64, Offset)) -> bool {
+        let before = self.until.replace(until);
+        if before.is_some_and(|before| before <= now) || until <= now {
+            self.state = State::Lapsed;
+        }
+        self.state = match self.state {
+            State::Lapsed if now < until && mutant!(LapseNotChecked) => State::Held,
+            State::Asked { term: asked, .. } if asked != term => State::Lapsed,
+            State::Committed(offset) if offset <= applied => State::Held,
+            state @ (State::Held | State::Lapsed | State::Asked { .. } | State::Committed(_)) => {
+                state
+            }
+        };
+        self.state == State::Lapsed && now < until
+    }
+
+    /// What the shards have to be told, if there is news.
+    fn grant(&mut self) -> Option<Mono> {
+        let until = self.until.filter(|_| self.state == State::Held)?;
+        (self.granted.replace(until) != Some(until)).then_some(until)
+    }
+
+    /// A view as the frontends get it.
+    pub(super) fn with_heirs(&self, view: &Arc<ClusterView>) -> Arc<ClusterView> {
+        if self.heirs.is_empty() {
+            return Arc::clone(view);
+        }
+        let heirs = self.heirs.values().flatten();
+        Arc::new(ClusterView {
+            heirs: Arc::new(heirs.map(|(partition, heir)| (*partition, *heir)).collect()),
+            ..ClusterView::clone(view)
+        })
+    }
+}
+
+impl Quorum {
+    pub(super) fn take_pong(&mut self, pong: Pong) {
+        let controller = self.leader();
+        self.member().lease.pong(pong, controller);
+    }
+
+    /// What follows from any input in a cluster. Only a tick asks the controller, so a refusal is not repeated at once.
+    pub(super) fn keep_lease(&mut self, now: Now, may_ask: bool, out: &mut Vec<Message>) {
+        let (term, has_controller) = (self.term(), self.leader().is_some());
+        let Some((member, view)) = self.member.as_mut().zip(self.published.as_ref()) else {
+            return;
+        };
+        let (lease, timeout) = (&mut member.lease, view.broker.cluster.session_timeout);
+        let Some(until) = lease.end((self.node_id, &view.voters), timeout) else {
+            return;
+        };
+        let asks = lease.look(now.mono, until, (term, view.image.offset()));
+        if let Some(until) = lease.grant() {
+            let tell = |shard| Message::Shard(shard, ShardInput::Lease(until));
+            out.extend(self.publications.shards().map(tell));
+        }
+        if asks && may_ask && has_controller {
+            let number = self.next_ticket;
+            lease.state = State::Asked { number, term };
+            // It changes nothing, and is answered after a commit all the same (rule Q1).
+            let request = ControllerRequest::AlterQuotas(Vec::new());
+            self.ask(now, Asker::Nobody, request, out);
+        }
+    }
+
+    /// A shard has resigned for other partitions than before.
+    pub(super) fn take_heirs(&mut self, shard: ShardId, heirs: Heirs, out: &mut Vec<Message>) {
+        let lease = &mut self.member().lease;
+        let had_resigned = !lease.heirs.is_empty();
+        lease.heirs.insert(shard, heirs);
+        lease.heirs.retain(|_, heirs| !heirs.is_empty());
+        let line = match (had_resigned, !lease.heirs.is_empty()) {
+            (false, true) => Some((
+                Severity::Warning,
+                "this node has lost touch with the controller and with its followers, so others may lead by now. It refuses writes, and sends clients elsewhere: check the other nodes and the network",
+            )),
+            (true, false) => Some((Severity::Info, "this node is in touch again")),
+            (true, true) | (false, false) => None,
+        };
+        let tell = |(severity, line): (_, &str)| Order::Tell(severity, line.to_owned());
+        out.extend(line.map(tell).map(Message::Process));
+        if let Some(view) = self.published.clone() {
+            out.push(Message::Published(self.member().lease.with_heirs(&view)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,94 @@
+//! Group coordinators: those of the partitions of `__consumer_offsets`.
+
+mod status;
+mod transactions;
+
+use std::sync::Arc;
+
+use chronik_controller::MetadataDelta;
+use chronik_coordinator::{Coordinator, GroupConfig, GroupCoordinator};
+use chronik_messages::{ClusterView, OFFSETS_TOPIC};
+use chronik_model::Now;
+use chronik_model::config::ConsumerTimes;
+
+use super::{Coordinators, Kind, State};
+use crate::{Shard, ShardOutputs};
+pub use status::{Ahead, GroupCursor};
+
+impl Kind for GroupCoordinator {
+    const TOPIC: &'static str = OFFSETS_TOPIC;
+
+    fn start(view: &ClusterView, seed: u64) -> Self {
+        Self::new(config(view), seed)
+    }
+
+    fn timeout_ms(view: &ClusterView) -> i64 {
+        view.broker.groups.offsets_commit_timeout_ms
+    }
+
+    fn home(shard: &mut Shard) -> &mut Coordinators<Self> {
+        &mut shard.groups
+    }
+}
+
+impl Shard {
+    /// Tells the coordinators of new settings and of topics that are gone.
+    pub(crate) fn groups_see(
+        &mut self,
+        now: Now,
+        view: &ClusterView,
+        delta: &MetadataDelta,
+        out: &mut ShardOutputs,
+    ) {
+        let is_reconfigured = delta.reset
+            || !delta.broker_configs_changed.is_empty()
+            || !delta.topic_configs_changed.is_empty()
+            || !delta.group_configs_changed.is_empty();
+        if is_reconfigured {
+            let config = config(view);
+            for hosted in self.groups.hosted.values_mut() {
+                hosted.machine.configure(config.clone());
+                hosted.machine.hasten_retention(now.mono);
+            }
+        }
+        // A snapshot does not say which topics are gone.
+        if delta.topics_deleted.is_empty() && !delta.reset {
+            return;
+        }
+        // A name that was deleted and is there again is another topic: its offsets go as well.
+        let deleted = delta.topics_deleted.values();
+        let deleted: Vec<String> = deleted.map(|topic| topic.name.to_string()).collect();
+        for slot in (self.groups).slots_where(|hosted| hosted.state == State::Ready) {
+            let machine = &mut self.groups.get_mut(slot).machine;
+            machine.topics_deleted(now, deleted.clone());
+            self.run_timers::<GroupCoordinator>(now, slot, out);
+        }
+    }
+}
+
+fn config(view: &ClusterView) -> GroupConfig {
+    let groups = &view.broker.groups;
+    let layers = view.layers();
+    let with_own = view.image.groups_with_configs();
+    let own_times = with_own.map(|(group_id, configs)| {
+        let times = ConsumerTimes::resolve(configs, &layers);
+        (group_id.clone(), times)
+    });
+    GroupConfig {
+        min_session_timeout_ms: groups.min_session_timeout_ms,
+        max_session_timeout_ms: groups.max_session_timeout_ms,
+        initial_rebalance_delay_ms: groups.initial_rebalance_delay_ms,
+        max_size: groups.max_size,
+        offset_metadata_max_length: groups.offset_metadata_max_length,
+        offsets_retention_ms: groups.offsets_retention_ms,
+        offsets_retention_check_interval_ms: groups.offsets_retention_check_interval_ms,
+        consumer_times: groups.consumer_times,
+        own_times: Arc::new(own_times.collect()),
+        consumer_max_size: groups.consumer_max_size,
+        consumer_assignors: groups.consumer_assignors.clone(),
+        allow_upgrade: groups.consumer_migration.allows_upgrade(),
+        allow_downgrade: groups.consumer_migration.allows_downgrade(),
+        regex_refresh_interval_ms: groups.consumer_regex_refresh_interval_ms,
+        max_batch_bytes: GroupCoordinator::max_batch_bytes(view),
+    }
+}

@@ -1,0 +1,68 @@
+//! Groups and how far behind they are, for metrics.
+
+use std::sync::Arc;
+
+use chronik_coordinator::GroupStatus;
+use chronik_model::{Offset, TopicPartition};
+use chronik_storage::LogSlot;
+
+use crate::Shard;
+use crate::coordinators::State;
+
+/// How far somebody got through the groups of a shard; see [`Shard::group_status`].
+#[derive(Debug, Default)]
+pub struct GroupCursor(Option<(LogSlot, Option<Arc<str>>)>);
+
+/// What is ahead of a consumer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Ahead {
+    /// Records that there are to read up to the high watermark, as offsets count them.
+    pub records: u64,
+    /// The first of them is not younger than this time in ms, as far as that is known; see
+    /// [`chronik_storage::log::PartitionLog::time_bound`].
+    pub since_ms: Option<i64>,
+}
+
+impl Shard {
+    /// The next groups of the coordinators that answer: about as many as have `most` offsets and
+    /// members together, and at least one. None are left when nothing comes. Groups that come and go
+    /// between two calls may be missed.
+    pub fn group_status(&self, cursor: &mut GroupCursor, most: usize) -> Vec<GroupStatus> {
+        let mut found = Vec::new();
+        let mut weight = 0;
+        let start = cursor.0.as_ref().map_or(LogSlot(0), |(slot, _)| *slot);
+        for (slot, hosted) in self.groups.hosted.range(start..) {
+            if hosted.state != State::Ready {
+                continue;
+            }
+            let after = match &cursor.0 {
+                Some((at, after)) if at == slot => after.clone(),
+                Some(_) | None => None,
+            };
+            for group in hosted.machine.status(after.as_deref()) {
+                weight += 1 + group.offsets.len() + group.members;
+                cursor.0 = Some((*slot, Some(Arc::clone(&group.group_id))));
+                found.push(group);
+                if weight >= most {
+                    return found;
+                }
+            }
+        }
+        found
+    }
+
+    /// What is ahead of a consumer that goes on at `offset`; `None` for partitions that are not here.
+    /// Records before the start of the log are gone, so that nobody is behind for their sake.
+    #[must_use]
+    pub fn ahead_of(&self, partition: TopicPartition, offset: Offset) -> Option<Ahead> {
+        let slot = self.logs.get(&partition)?.slot;
+        let log = self.held_log(slot);
+        let high_watermark = self
+            .high_watermark(slot)
+            .unwrap_or_else(|| log.high_watermark());
+        let next = offset.max(log.log_start);
+        let records = u64::try_from(high_watermark.since(next)).unwrap_or(0);
+        let since_ms = (records > 0).then(|| log.time_bound(next)).flatten();
+        Some(Ahead { records, since_ms })
+    }
+}

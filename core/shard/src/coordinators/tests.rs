@@ -1,0 +1,346 @@
+//! What follows when the records of a coordinator are refused, or not replicated.
+
+use std::sync::Arc;
+
+use chronik_controller::{MetadataDelta, PartitionNews};
+use chronik_coordinator::{
+    CommitOffsets, CommittedPartition, Coordinator, GroupCoordinator, GroupRequest, GroupResponse,
+    ListGroups, OffsetsFence,
+};
+use chronik_messages::error_code::of_coordinator;
+use chronik_messages::{
+    Asker, ConnectionId, FrontendId, Message, OFFSETS_TOPIC, PartitionAnswer, QuorumInput, ShardId,
+    ShardInput, ShardReply, ShardRequest, Ticket,
+};
+use chronik_model::{
+    ErrorCode, LeaderEpoch, Mono, Now, Offset, PartitionIndex, TopicId, TopicPartition,
+};
+use chronik_replication::{Membership, Replica};
+use chronik_storage::LogSlot;
+use chronik_storage::checkpoint::Vote;
+use chronik_storage::disk::{DiskError, DiskErrorKind};
+use chronik_storage::journal::frame::CommittedFrame;
+use chronik_storage::request::{DiskData, DiskDone, DiskOp, DiskRequest};
+use chronik_storage::store::StoreLimits;
+use chronik_test_cluster::Cluster;
+
+use crate::{Shard, ShardConfig, ShardOutputs};
+
+/// A shard with the one partition of `__consumer_offsets`.
+struct Bench {
+    cluster: Cluster,
+    shard: Shard,
+    partition: TopicPartition,
+    now: Now,
+}
+
+impl Bench {
+    fn new(replicas: &[i32]) -> Self {
+        Self::with(replicas, &[])
+    }
+
+    fn with(replicas: &[i32], configs: &[(&str, &str)]) -> Self {
+        let mut cluster = Cluster::with_failover();
+        let topic_id = cluster.create_on(OFFSETS_TOPIC, &[replicas], configs);
+        let config = ShardConfig {
+            id: ShardId(0),
+            count: 1,
+            limits: StoreLimits::default(),
+            next_log_id: 1,
+            seed: 7,
+        };
+        let mut bench = Self {
+            cluster,
+            shard: Shard::new(config, Vec::new(), Vote::default()),
+            partition: TopicPartition {
+                topic_id,
+                partition: PartitionIndex(0),
+            },
+            now: Now::default(),
+        };
+        bench.show_view();
+        bench
+    }
+
+    fn whole_view(&self) -> ShardInput {
+        let everything = MetadataDelta {
+            reset: true,
+            ..MetadataDelta::default()
+        };
+        ShardInput::View(Arc::clone(&self.cluster.view), Arc::new(everything))
+    }
+
+    fn show_view(&mut self) -> Option<PartitionAnswer> {
+        self.answer_to(self.whole_view())
+    }
+
+    /// Returns whether another replica takes over.
+    fn fails_to_read(&mut self, offset: i64) -> bool {
+        let error = DiskError::new("0.log", DiskErrorKind::Corrupt, "a wrong checksum");
+        self.shard
+            .read_failed(self.partition, Offset(offset), &error)
+    }
+
+    /// Shows the view, and returns whether the shard tells the controller of damage.
+    fn reports_damage(&mut self) -> bool {
+        let view = self.whole_view();
+        self.step(view).messages.iter().any(|message| {
+            matches!(message, Message::Quorum(QuorumInput::Reports(reports))
+                if reports.iter().any(|it| it.news == PartitionNews::Damaged))
+        })
+    }
+
+    fn step(&mut self, input: ShardInput) -> ShardOutputs {
+        let mut out = ShardOutputs::default();
+        self.shard.step(self.now, input, &mut out);
+        out
+    }
+
+    /// The answer that comes at once, if one does.
+    fn ask(&mut self, request: GroupRequest) -> Option<PartitionAnswer> {
+        let request = ShardRequest::Group {
+            asker: Asker::Request(Ticket {
+                frontend: FrontendId(0),
+                connection: ConnectionId {
+                    index: 0,
+                    generation: 0,
+                },
+                request: 0,
+                part: 0,
+            }),
+            partition: self.partition,
+            request: Box::new(request),
+            permissions: chronik_messages::Permissions::default(),
+        };
+        self.answer_to(ShardInput::Requests(vec![request]))
+    }
+
+    fn answer_to(&mut self, input: ShardInput) -> Option<PartitionAnswer> {
+        let replies = self.step(input).replies;
+        let answers = replies.into_iter().map(|reply| {
+            let ShardReply::Partition { answer, .. } = reply else {
+                panic!("{reply:?}");
+            };
+            answer
+        });
+        answers.last()
+    }
+
+    fn commit(&mut self, group_id: &str) -> Option<PartitionAnswer> {
+        let partition = CommittedPartition {
+            topic: "t".to_owned(),
+            topic_id: TopicId([7; 16]),
+            partition: 0,
+            offset: Offset(5),
+            leader_epoch: -1,
+            metadata: String::new(),
+        };
+        self.ask(GroupRequest::CommitOffsets(CommitOffsets {
+            group_id: group_id.to_owned(),
+            fence: OffsetsFence {
+                member_id: String::new(),
+                group_instance_id: None,
+                generation_or_epoch: -1,
+            },
+            retention_ms: None,
+            partitions: vec![partition],
+            api_version: 9,
+        }))
+    }
+
+    fn list(&mut self) -> Option<PartitionAnswer> {
+        self.ask(GroupRequest::List(ListGroups {
+            states: Vec::new(),
+            types: Vec::new(),
+        }))
+    }
+}
+
+#[test]
+fn a_refused_append_has_the_coordinator_loaded_again() {
+    let mut bench = Bench::new(&[1]);
+    let nothing = PartitionAnswer::from(GroupResponse::List(Vec::new()));
+    assert_eq!(bench.list(), Some(nothing.clone()));
+    // The partition knows of another epoch before its coordinator does.
+    let partition = bench.shard.partition_mut(LogSlot(0)).unwrap();
+    let LeaderEpoch(epoch) = partition.replica.leader_epoch();
+    let alone = Membership {
+        partition_epoch: 0,
+        min_isr: 1,
+        followers: Vec::new(),
+    };
+    partition.replica = Replica::leading(
+        Mono(0),
+        LeaderEpoch(epoch + 1),
+        &alone,
+        Offset::ZERO,
+        Offset::ZERO,
+    );
+    let refused = PartitionAnswer::Failed(ErrorCode::CoordinatorNotAvailable);
+    assert_eq!(bench.commit("g"), Some(refused));
+    let loading = PartitionAnswer::Failed(ErrorCode::CoordinatorLoadInProgress);
+    assert_eq!(bench.list(), Some(loading));
+    let due = bench.shard.groups.deadline();
+    assert_eq!(due, Some(bench.now.mono.plus_ms(100)));
+    bench.now.mono = due.unwrap_or(Mono(0));
+    bench.step(ShardInput::Tick);
+    assert_eq!(bench.list(), Some(nothing), "what was refused is forgotten");
+    assert_eq!(bench.commit("g"), None, "it waits for the disk");
+}
+
+#[test]
+fn a_commit_gives_up_on_followers_but_not_on_the_own_disk() {
+    let timed_out = PartitionAnswer::Failed(ErrorCode::RequestTimedOut);
+    for (replicas, expected) in [(&[1, 2][..], Some(timed_out)), (&[1], None)] {
+        let mut bench = Bench::new(replicas);
+        for at_ms in [0, 1000] {
+            bench.now.mono = Mono(0).plus_ms(at_ms);
+            assert_eq!(bench.commit("g"), None);
+        }
+        for at_ms in [5000, 6000] {
+            bench.now.mono = Mono(0).plus_ms(at_ms);
+            assert_eq!(
+                bench.shard.groups.deadline() == Some(bench.now.mono),
+                expected.is_some()
+            );
+            assert_eq!(bench.answer_to(ShardInput::Tick), expected);
+        }
+    }
+}
+
+#[test]
+fn below_min_isr_nothing_is_committed_and_nobody_waits() {
+    let check = |answer| {
+        let Some(PartitionAnswer::Failed(error)) = answer else {
+            panic!("{answer:?}")
+        };
+        assert_eq!(of_coordinator(error), ErrorCode::CoordinatorNotAvailable);
+    };
+    let mut bench = Bench::new(&[1, 2]);
+    assert_eq!(bench.commit("g"), None);
+    bench.cluster.stop_broker_2();
+    check(bench.show_view());
+    check(bench.commit("g"));
+    check(bench.list());
+    assert_eq!(bench.shard.held_log(LogSlot(0)).log_end, Offset(1));
+}
+
+/// A log that goes past the journal has an offset of the topic "t", which does not exist.
+fn with_written_commit() -> Bench {
+    let mut bench = Bench::with(&[1], &[("flush.messages", "1000")]);
+    for frame in bench.shard.seal() {
+        bench.step(ShardInput::Committed(CommittedFrame {
+            sequence: 1,
+            bytes: frame.bytes.freeze(),
+            entries: frame.entries,
+            controls: frame.controls,
+        }));
+    }
+    assert_eq!(bench.commit("g"), None);
+    let token = bench.step(ShardInput::EndTurn).disk[0].token;
+    let result = Ok(DiskData::Done);
+    assert!(
+        bench
+            .answer_to(ShardInput::Disk(DiskDone { token, result }))
+            .is_some()
+    );
+    bench
+}
+
+#[test]
+fn a_reply_does_not_wait_when_all_records_are_committed() {
+    let answer = with_written_commit().list();
+    assert!(
+        answer.is_some_and(|it| !matches!(it, PartitionAnswer::Failed(_))),
+        "no further record would release it"
+    );
+}
+
+chronik_model::killed_by!(
+    GroupReplyForgotten,
+    a_reply_does_not_wait_when_all_records_are_committed
+);
+
+#[test]
+fn what_a_timer_appends_past_the_journal_is_written_in_the_same_step() {
+    let mut bench = with_written_commit();
+    let machine = &mut bench.shard.groups.get_mut(LogSlot(0)).machine;
+    machine.topics_deleted(bench.now, vec!["t".to_owned()]);
+    let disk = bench.step(ShardInput::Tick).disk;
+    assert!(
+        matches!(
+            disk[..],
+            [DiskRequest {
+                op: DiskOp::Write { .. },
+                ..
+            }]
+        ),
+        "{disk:?}"
+    );
+}
+
+#[test]
+fn a_snapshot_without_a_topic_removes_its_offsets() {
+    let mut bench = with_written_commit();
+    bench.show_view();
+    assert!(bench.shard.held_log(LogSlot(0)).log_end > Offset(1));
+}
+
+#[test]
+fn a_load_is_tried_again_unless_the_log_is_damaged() {
+    for (kind, reads) in [(DiskErrorKind::Failed, 1), (DiskErrorKind::Corrupt, 0)] {
+        let mut bench = with_written_commit();
+        bench.shard.set_tail_bytes(0);
+        bench.step(ShardInput::EndTurn);
+        let out = &mut ShardOutputs::default();
+        bench
+            .shard
+            .resign_coordinator::<GroupCoordinator>(LogSlot(0), out);
+        bench
+            .shard
+            .lead_coordinator::<GroupCoordinator>(LogSlot(0), &bench.cluster.view, out);
+        bench
+            .shard
+            .load_coordinators::<GroupCoordinator>(bench.now, out);
+        // The store itself may read more than once.
+        let mut disk = bench.step(ShardInput::Tick).disk;
+        while let Some(DiskRequest { token, .. }) = disk.pop() {
+            let result = Err(DiskError::new("0.log", kind, "no reading"));
+            disk.extend(
+                bench
+                    .step(ShardInput::Disk(DiskDone { token, result }))
+                    .disk,
+            );
+        }
+        let refused = PartitionAnswer::Failed(ErrorCode::CoordinatorNotAvailable);
+        assert_eq!(bench.commit("g"), Some(refused));
+        bench.now.mono = Mono(0).plus_ms(5_000);
+        assert_eq!(bench.step(ShardInput::Tick).disk.len(), reads, "{kind:?}");
+    }
+}
+
+#[test]
+fn damage_that_a_lone_leader_finds_is_reported_once_another_replica_is_in_sync() {
+    let mut bench = Bench::new(&[1, 2]);
+    bench.cluster.stop_broker_2();
+    bench.show_view();
+    assert!(!bench.fails_to_read(0));
+    assert!(!bench.reports_damage());
+    bench.cluster.resync_broker_2(bench.partition);
+    assert!(bench.reports_damage());
+}
+
+#[test]
+fn damage_ends_with_the_deletion_of_the_bad_batch() {
+    for (bad_offsets, is_damaged) in [(&[4][..], false), (&[5], true), (&[4, 5], true)] {
+        let mut bench = Bench::new(&[1, 2]);
+        bench.cluster.stop_broker_2();
+        bench.show_view();
+        for offset in bad_offsets {
+            assert!(!bench.fails_to_read(*offset));
+        }
+        bench.shard.store.reset(LogSlot(0), Offset(5), None);
+        bench.cluster.resync_broker_2(bench.partition);
+        assert_eq!(bench.reports_damage(), is_damaged, "{bad_offsets:?}");
+    }
+}

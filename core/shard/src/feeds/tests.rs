@@ -1,0 +1,142 @@
+//! A shard leads three empty partitions, which node 2 follows.
+
+use std::sync::Arc;
+
+use chronik_controller::MetadataDelta;
+use chronik_messages::{SessionChange, ShardId, ShardInput, ShardReply, ShardRequest};
+use chronik_model::{LeaderEpoch, NodeId, Now, Offset, PartitionIndex, TopicId};
+use chronik_storage::LogSlot;
+use chronik_storage::checkpoint::Vote;
+use chronik_storage::store::StoreLimits;
+use chronik_test_cluster::Cluster;
+
+use super::*;
+use crate::{ShardConfig, ShardOutputs};
+
+const CONNECTION: ConnectionId = ConnectionId {
+    index: 0,
+    generation: 0,
+};
+
+struct Leader {
+    shard: Shard,
+    topic_id: TopicId,
+}
+
+impl Leader {
+    /// Its follower has opened a session with all three, by request 0.
+    fn new() -> Self {
+        let mut cluster = Cluster::with_failover();
+        let topic_id = cluster.create_on("t", &[&[1, 2], &[1, 2], &[1, 2]], &[]);
+        let config = ShardConfig {
+            id: ShardId(0),
+            count: 1,
+            limits: StoreLimits::default(),
+            next_log_id: 1,
+            seed: 7,
+        };
+        let shard = Shard::new(config, Vec::new(), Vote::default());
+        let mut leader = Self { shard, topic_id };
+        let everything = MetadataDelta {
+            reset: true,
+            ..MetadataDelta::default()
+        };
+        leader.step(ShardInput::View(cluster.view, Arc::new(everything)));
+        assert_eq!(leader.round(0, &[0, 1, 2], &[]), [0, 1, 2]);
+        leader
+    }
+
+    fn step(&mut self, input: ShardInput) -> Vec<ShardReply> {
+        let mut out = ShardOutputs::default();
+        self.shard.step(Now::default(), input, &mut out);
+        out.replies
+    }
+
+    fn partition(&self, index: i32) -> TopicPartition {
+        TopicPartition {
+            topic_id: self.topic_id,
+            partition: PartitionIndex(index),
+        }
+    }
+
+    /// The partitions that are read.
+    fn round(&mut self, request: u64, named: &[i32], forgotten: &[i32]) -> Vec<i32> {
+        let position = |index: &i32| FetchPart {
+            part: 0,
+            partition: self.partition(*index),
+            offset: Offset::ZERO,
+            current_leader_epoch: self.shard.leader_epoch(LogSlot(0)).unwrap(),
+            last_fetched_epoch: LeaderEpoch::NONE,
+            durable_end: None,
+            log_start: Offset::ZERO,
+            max_bytes: 1,
+        };
+        let epoch = self
+            .shard
+            .view
+            .as_ref()
+            .unwrap()
+            .image
+            .live_epoch(NodeId(2));
+        let fetch = FetchParts {
+            ticket: Ticket {
+                frontend: FrontendId(0),
+                connection: CONNECTION,
+                request,
+                part: 0,
+            },
+            parts: named.iter().map(position).collect(),
+            max_bytes: 1,
+            watch: true,
+            rack: None,
+            is_committed: false,
+            replica: Some((NodeId(2), epoch.unwrap())),
+            session: Some(SessionChange {
+                is_muted: false,
+                is_new: false,
+                forgotten: forgotten.iter().map(|it| self.partition(*it)).collect(),
+            }),
+        };
+        let replies = self.step(ShardInput::Requests(vec![ShardRequest::Fetch(fetch)]));
+        let [ShardReply::Fed { parts, .. }] = &replies[..] else {
+            panic!("{replies:?}")
+        };
+        parts.iter().map(|(it, _)| it.partition.0).collect()
+    }
+
+    /// Whether news of a partition wakes a Fetch.
+    fn wakes(&mut self, index: i32) -> bool {
+        let mut out = ShardOutputs::default();
+        self.shard.wake_followers(self.partition(index), &mut out);
+        !out.replies.is_empty()
+    }
+}
+
+#[test]
+fn a_partition_is_read_from_its_news_until_the_answer() {
+    let mut leader = Leader::new();
+    assert!(leader.round(1, &[], &[]).is_empty());
+    assert!(leader.wakes(1));
+    for _ in 0..2 {
+        assert_eq!(leader.round(1, &[], &[]), [1]);
+    }
+    leader.wakes(2);
+    assert_eq!(
+        leader.round(2, &[], &[]),
+        [2],
+        "it came too late for the answer"
+    );
+    assert!(leader.round(3, &[], &[]).is_empty());
+}
+
+#[test]
+fn nothing_stays_of_forgotten_and_unknown_partitions_or_of_a_closed_connection() {
+    let mut leader = Leader::new();
+    assert_eq!(leader.round(1, &[9], &[0]), [9]);
+    assert!(!leader.wakes(0) && !leader.wakes(9));
+    leader.step(ShardInput::Requests(vec![ShardRequest::EndSession(
+        FrontendId(0),
+        CONNECTION,
+    )]));
+    assert!(!leader.wakes(1));
+}

@@ -1,0 +1,102 @@
+//! Consumers that read from followers (KIP-392): which replica a leader names, and what a follower serves.
+
+use chronik_messages::{FetchPart, FetchedPart, ShardReply};
+use chronik_model::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicPartition};
+use chronik_storage::LogSlot;
+
+use super::partition::check_epoch;
+use super::{Shard, ShardOutputs};
+
+impl Shard {
+    /// The log that a Fetch may read here, and its leader epoch. A follower outside the ISR may be far behind, so it
+    /// serves nobody.
+    pub(super) fn readable(&self, partition: TopicPartition) -> Option<(LogSlot, LeaderEpoch)> {
+        if let Some(&slot) = self.slots.get(&partition) {
+            return Some((slot, self.led(slot).replica.leader_epoch()));
+        }
+        let view = self.view.as_ref().filter(|view| view.is_live())?;
+        let topic = view.image.topic(partition.topic_id);
+        let state = topic
+            .filter(|it| !it.is_restoring())?
+            .partition(partition.partition)?;
+        let slot = self.logs.get(&partition)?.slot;
+        let is_in_sync = state.leader.is_some() && state.isr.contains(&view.node_id);
+        let is_sound = self.store.offline().is_none() && self.held_log(slot).failed.is_none();
+        (is_in_sync && is_sound).then_some((slot, state.leader_epoch))
+    }
+
+    /// Where a consumer's read ends at a follower. `rack` is [`chronik_messages::FetchParts::rack`].
+    pub(super) fn bound_at_follower(
+        &self,
+        part: &FetchPart,
+        rack: Option<&str>,
+        fetched: &mut FetchedPart,
+    ) -> Result<Offset, ErrorCode> {
+        let found = rack.zip(self.readable(part.partition));
+        let (rack, (slot, leader_epoch)) = found.ok_or(ErrorCode::NotLeaderOrFollower)?;
+        check_epoch(part.current_leader_epoch, leader_epoch)?;
+        let log = self.held_log(slot);
+        // Only the leader can say where a history has gone another way.
+        if part.last_fetched_epoch.0 >= 0 {
+            let (epoch, end) = super::following::epoch_end(log, part.last_fetched_epoch);
+            if epoch < part.last_fetched_epoch || end < part.offset {
+                return Err(ErrorCode::NotLeaderOrFollower);
+            }
+        }
+        (fetched.high_watermark, fetched.log_start) = (log.high_watermark(), log.log_start);
+        fetched.last_stable = log.last_stable_offset(fetched.high_watermark);
+        if (log.log_start..=log.log_end).contains(&part.offset) {
+            return Ok(fetched.high_watermark);
+        }
+        // A consumer that takes this node for the leader would reset its position, which the leader may well have.
+        let knows_leader = part.current_leader_epoch != LeaderEpoch::NONE || !rack.is_empty();
+        Err(if knows_leader {
+            ErrorCode::OffsetOutOfRange
+        } else {
+            ErrorCode::NotLeaderOrFollower
+        })
+    }
+
+    /// The follower to which a leader sends a consumer: in its rack, in sync, and furthest ahead. A leader in that rack
+    /// serves the consumer itself.
+    pub(super) fn preferred_replica(
+        &self,
+        slot: LogSlot,
+        offset: Offset,
+        rack: &str,
+    ) -> Option<NodeId> {
+        let view = self.view.as_ref()?;
+        let is_near = |node_id: NodeId| {
+            let broker = view.image.broker(node_id);
+            broker.is_some_and(|broker| broker.rack.as_deref() == Some(rack))
+        };
+        if !view.broker.selects_replica_by_rack || is_near(view.node_id) {
+            return None;
+        }
+        let able = self
+            .led(slot)
+            .replica
+            .in_sync_positions()
+            .filter(|(node_id, has)| {
+                is_near(*node_id) && (has.log_start..=has.end).contains(&offset)
+            });
+        able.max_by_key(|(_, has)| has.end)
+            .map(|(node_id, _)| node_id)
+    }
+
+    /// Lets the waiting fetches of consumers look again. Those with `read_committed` do so only if there `is_stable_news`.
+    pub(super) fn wake_consumers(
+        &mut self,
+        partition: TopicPartition,
+        is_stable_news: bool,
+        out: &mut ShardOutputs,
+    ) {
+        if is_stable_news && !self.stable_watches.is_empty() {
+            let fired = self.stable_watches.fire(partition).into_iter();
+            out.replies.extend(fired.map(ShardReply::FetchReady));
+        }
+        let fired = self.watches.fire(partition);
+        out.replies
+            .extend(fired.into_iter().map(ShardReply::FetchReady));
+    }
+}

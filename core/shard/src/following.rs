@@ -1,0 +1,249 @@
+//! Replicas that this node does not lead. The shard fetches their records from their leaders.
+//!
+//! ```text
+//! quick disk   Fetch - records, appended as they are - durable - the next Fetch
+//! slow disk    Fetch - records, appended as they are - the next Fetch - durable - a report
+//! ```
+//!
+//! A Fetch says how far each log is on this node's disk, and the leader counts on that. On a quick disk the next Fetch
+//! waits until the last answer is durable, which saves a message. It goes on without a log that takes too long. On a slow
+//! disk it runs ahead (rule T9). The leader keeps a Fetch until it has more, or until a newer Fetch replaces it.
+
+mod copy;
+mod fetcher;
+mod uncommitted;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use chronik_controller::LogEnd;
+use chronik_messages::{Message, PeersInput};
+use chronik_model::{
+    ErrorCode, LeaderEpoch, Level, Mono, NodeId, Now, Offset, TopicPartition, mutant,
+};
+use chronik_protocol::fetch::replica::{self, ReplicaPosition, ReplicaRecords};
+use chronik_storage::log::{Mode, PartitionLog};
+use chronik_storage::{LogSlot, LogStore};
+
+use super::{Shard, ShardOutputs};
+use fetcher::{Fetcher, Followed};
+
+/// Fetching pauses while this many bytes beyond the hot tail wait for their segments.
+const MAX_BACKLOG_BYTES: usize = 16 << 20;
+/// No Fetch runs ahead while this many bytes wait for the journal to take them.
+const MAX_AHEAD_BYTES: usize = 1 << 20;
+
+/// The fetchers of a shard, by leader.
+#[derive(Debug, Default)]
+pub(super) struct Following {
+    fetchers: BTreeMap<NodeId, Fetcher>,
+    pub(super) is_disk_slow: bool,
+    /// Nothing more is fetched: a store that goes on copying is never all written back.
+    pub(super) is_stopping: bool,
+}
+
+impl Following {
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        self.fetchers.values().filter_map(Fetcher::deadline).min()
+    }
+
+    /// Fetches a partition from its leader. A new leader epoch begins with a comparison of the logs (rule T4).
+    pub(super) fn follow(
+        &mut self,
+        partition: TopicPartition,
+        slot: LogSlot,
+        (leader, leader_epoch): (NodeId, LeaderEpoch),
+    ) {
+        let known = self
+            .fetchers
+            .get(&leader)
+            .and_then(|it| it.partitions.get(&partition));
+        if known.is_none_or(|known| known.leader_epoch != leader_epoch) {
+            self.unfollow(partition);
+            let fetcher = self.fetchers.entry(leader).or_default();
+            fetcher.add(partition, Followed::new(slot, leader_epoch));
+        }
+    }
+
+    pub(super) fn unfollow(&mut self, partition: TopicPartition) {
+        for fetcher in self.fetchers.values_mut() {
+            fetcher.remove(partition);
+        }
+    }
+
+    /// More of a log is durable.
+    pub(super) fn note_progress(&mut self, store: &LogStore, partition: TopicPartition) {
+        for fetcher in self.fetchers.values_mut() {
+            fetcher.note_progress(partition, |followed| position(store, followed));
+        }
+    }
+
+    /// The journal has the log start that the leader of this epoch named.
+    pub(super) fn start_is_durable(
+        &mut self,
+        partition: TopicPartition,
+        leader_epoch: LeaderEpoch,
+    ) {
+        let fetchers = self.fetchers.values_mut();
+        let mut followed = fetchers.filter_map(|it| it.partitions.get_mut(&partition));
+        // The leader may have changed meanwhile.
+        if let Some(followed) = followed.find(|it| it.leader_epoch == leader_epoch) {
+            followed.is_start_durable = true;
+        }
+    }
+}
+
+impl Shard {
+    /// Sends a Fetch to every leader that has none of this shard.
+    pub(super) fn fetch_from_leaders(&mut self, now: Now, out: &mut ShardOutputs) {
+        if self.following.fetchers.is_empty() {
+            return;
+        }
+        let view = self.view.as_ref().expect("a view has named the leaders");
+        let has_room =
+            self.store.resident_bytes() <= self.config.limits.tail_bytes + MAX_BACKLOG_BYTES;
+        let runs_ahead = self.following.is_disk_slow
+            && view.image.level() >= Level::ONE
+            && self.store.open_bytes() < MAX_AHEAD_BYTES;
+        for (to, fetcher) in &mut self.following.fetchers {
+            fetcher.pass_time(now.mono);
+            if !has_room || self.following.is_stopping || self.store.offline().is_some() {
+                continue;
+            }
+            let position = |followed: &Followed| position(&self.store, followed);
+            if let Some(fetch) = fetcher.next(now.mono, runs_ahead, position) {
+                assert_ne!(*to, view.node_id, "a leader does not follow itself");
+                let epoch = view
+                    .broker_epoch()
+                    .expect("only a registered broker follows");
+                out.messages.push(Message::Peers(PeersInput::Fetch {
+                    to: *to,
+                    shard: self.config.id,
+                    number: fetch.number,
+                    frame: replica::encode(
+                        (view.node_id, epoch),
+                        &fetch,
+                        fetcher.uncommitted.next_wait_ms(),
+                    ),
+                }));
+            }
+        }
+    }
+
+    /// A leader has answered the Fetch with this number, or can not be reached.
+    pub(super) fn fetched_from(
+        &mut self,
+        now: Now,
+        (leader, number): (NodeId, i32),
+        frame: Option<&Bytes>,
+        out: &mut ShardOutputs,
+    ) {
+        let found = frame.map_or(Ok(None), replica::decode).unwrap_or_else(|error| {
+            let problem = format!("node {} answers a Fetch with something else ({error}): check its wal address in [[peers]]", leader.0);
+            out.warnings.extend(self.fetcher(leader).first_warning(problem));
+            None
+        });
+        let has_records = found.iter().flatten().any(|it| !it.records.is_empty());
+        let is_replaced = !self.fetcher(leader).end(number, has_records);
+        let Some(mut found) = found else {
+            // A Fetch that replaces this one finds out for itself.
+            if !is_replaced {
+                self.fetcher(leader).pause_all(now.mono);
+            }
+            return;
+        };
+        if is_replaced {
+            found.retain_mut(keep_unrepeated);
+        }
+        for records in &found {
+            self.take_answer(now, (leader, number), records, out);
+        }
+        if !is_replaced {
+            self.fetcher(leader).note_answer();
+        }
+        // No request follows whose turn could end: copies that go past the journal would wait for one.
+        self.store.end_turn();
+    }
+
+    fn take_answer(
+        &mut self,
+        now: Now,
+        (leader, number): (NodeId, i32),
+        records: &ReplicaRecords,
+        out: &mut ShardOutputs,
+    ) {
+        // The partition may have another leader by now, or be gone.
+        let Some(mut followed) = self.fetcher(leader).answered(number, records.partition) else {
+            return;
+        };
+        let before = position(&self.store, &followed);
+        let taken = self.take_records(&mut followed, records, out);
+        let is_same = before.is_some() && before == position(&self.store, &followed);
+        let log_end = self.held_log(followed.slot).log_end;
+        let fetcher = self.fetcher(leader);
+        fetcher.uncommitted.note(records, log_end);
+        fetcher.partitions.insert(records.partition, followed);
+        if let Err(problem) = taken {
+            fetcher.pause(now.mono, records.partition);
+            let problem =
+                problem.map(|it| format!("node {} sends no copy of its log: {it}", leader.0));
+            out.warnings
+                .extend(problem.and_then(|it| fetcher.first_warning(it)));
+        } else if !is_same {
+            fetcher.note_change(now.mono, records.partition);
+        }
+    }
+
+    fn fetcher(&mut self, leader: NodeId) -> &mut Fetcher {
+        let fetcher = self.following.fetchers.get_mut(&leader);
+        fetcher.expect("only a leader that was asked answers")
+    }
+}
+
+/// Cuts down the answer to a replaced Fetch. The next answer repeats records and truncations, which must be taken once.
+/// It need not repeat a high watermark or a refusal. Returns whether anything is left.
+fn keep_unrepeated(found: &mut ReplicaRecords) -> bool {
+    found.records.clear();
+    found.diverging.is_none() && found.error_code != ErrorCode::OffsetOutOfRange.code()
+}
+
+/// What a Fetch says of a log. `None` while a new log start is on its way to the disk.
+fn position(store: &LogStore, followed: &Followed) -> Option<ReplicaPosition> {
+    let log = store
+        .log(followed.slot)
+        .expect("a followed partition has a log");
+    followed.is_start_durable.then(|| ReplicaPosition {
+        partition: log.partition,
+        leader_epoch: followed.leader_epoch,
+        end: log.log_end,
+        durable_end: match mutant!(PositionBeforeSync) {
+            true => log.log_end,
+            false => log.stable_end(),
+        },
+        last_epoch: last_epoch(log),
+        log_start: followed.log_start,
+    })
+}
+
+/// What an election must know of a log. `was_journaled`: the log was journaled at the last crash.
+pub(super) fn log_end(log: &PartitionLog, was_journaled: bool) -> LogEnd {
+    LogEnd {
+        last_epoch: last_epoch(log),
+        end: log.log_end,
+        start: log.log_start,
+        is_journaled: was_journaled && log.mode == Mode::Journaled,
+    }
+}
+
+fn last_epoch(log: &PartitionLog) -> LeaderEpoch {
+    log.epochs.latest().unwrap_or(LeaderEpoch::NONE)
+}
+
+/// The largest epoch of a log that is not above `epoch`, and where it ends (rule T3). An epoch before all known ones ends
+/// where the first of them begins.
+pub(super) fn epoch_end(log: &PartitionLog, epoch: LeaderEpoch) -> (LeaderEpoch, Offset) {
+    log.epochs.end_of(epoch, log.log_end).unwrap_or_else(|| {
+        let first = log.epochs.pairs().next();
+        (epoch, first.map_or(log.log_end, |(_, start)| start))
+    })
+}

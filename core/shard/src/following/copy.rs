@@ -1,0 +1,263 @@
+//! What a follower does with the leader's answer for one partition: it truncates, appends and deletes.
+
+use std::ops::Range;
+
+use chronik_model::batch::batches;
+use chronik_model::{ErrorCode, LeaderEpoch, Offset};
+use chronik_protocol::fetch::replica::ReplicaRecords;
+use chronik_storage::LogSlot;
+
+use super::epoch_end;
+use super::fetcher::Followed;
+use crate::{Control, Shard, ShardOutputs};
+
+/// No log comes near the end of this range, and no sum within it overflows.
+const OFFSETS: Range<i64> = 0..i64::MAX / 2;
+
+impl Shard {
+    /// Makes the log more like the leader's.
+    ///
+    /// # Errors
+    /// The partition should pause. There is a text if the answer itself is wrong.
+    pub(super) fn take_records(
+        &mut self,
+        followed: &mut Followed,
+        found: &ReplicaRecords,
+        out: &mut ShardOutputs,
+    ) -> Result<(), Option<String>> {
+        let slot = followed.slot;
+        assert!(self.partition_of(slot).is_none(), "a leader copies nothing");
+        let is_out_of_range = found.error_code == ErrorCode::OffsetOutOfRange.code();
+        let has_failed = found.error_code != ErrorCode::None.code() && !is_out_of_range;
+        // The views of the two nodes differ, or one of them has trouble with its disk.
+        if has_failed || self.store.offline().is_some() {
+            return Err(None);
+        }
+        if !OFFSETS.contains(&found.log_start.0)
+            || found.diverging.is_some_and(|(_, end)| end.0 < 0)
+        {
+            return Err(Some("an offset is impossible".to_owned()));
+        }
+        if is_out_of_range {
+            self.start_anew(slot, found.log_start, out);
+            return Ok(());
+        }
+        if let Some((epoch, end)) = found.diverging {
+            self.cut_off(slot, epoch, found.log_start..end, out);
+            return Ok(());
+        }
+        // Deleting comes first: it may be what a full disk needs.
+        self.take_log_start(followed, found);
+        if !found.records.is_empty() {
+            self.store.check_writable(slot).or(Err(None))?;
+            let copied = self.append_copies(followed, &found.records);
+            self.store.end_run();
+            copied?;
+        }
+        let log = self.held_log(slot);
+        let committed = found.high_watermark.min(log.log_end);
+        if committed > log.high_watermark() {
+            let before = log.last_stable_offset(log.high_watermark());
+            self.store.set_high_watermark(slot, committed);
+            let is_stable_news = self.held_log(slot).last_stable_offset(committed) != before;
+            self.wake_consumers(found.partition, is_stable_news, out);
+        }
+        if committed < found.high_watermark {
+            self.for_scrapes.note_behind(
+                found.partition,
+                followed.leader_epoch,
+                found.high_watermark,
+            );
+        }
+        Ok(())
+    }
+
+    /// Deletes what the leader has deleted. The log may begin there already, but only the journal's answer says that it
+    /// will after a crash.
+    fn take_log_start(&mut self, followed: &mut Followed, found: &ReplicaRecords) {
+        let log = self.held_log(followed.slot);
+        let start = found.log_start.min(log.stable_end());
+        if followed.log_start < start {
+            (followed.log_start, followed.is_start_durable) = (start, false);
+            let start = start.max(log.log_start);
+            let token = self.control(Control::FollowLogStart {
+                partition: found.partition,
+                leader_epoch: followed.leader_epoch,
+            });
+            self.store.delete_records(followed.slot, start, Some(token));
+        }
+    }
+
+    /// Appends batches with the leader's offsets, epochs and times.
+    fn append_copies(&mut self, followed: &mut Followed, records: &[u8]) -> Result<(), String> {
+        let (slot, leader_epoch) = (followed.slot, followed.leader_epoch);
+        for batch in batches(records) {
+            let batch = batch.map_err(|error| error.to_string())?;
+            batch.check_crc().map_err(|error| error.to_string())?;
+            let header = batch.header();
+            let log = self.held_log(slot);
+            let base = header.base_offset();
+            // A later epoch may begin at the end, if a crash has taken its batches.
+            let least = log.epochs.of_offset(Offset(log.log_end.0 - 1));
+            // The checksum covers neither the epoch nor the offset.
+            if !(least.unwrap_or(LeaderEpoch::NONE)..=leader_epoch).contains(&header.leader_epoch())
+            {
+                return Err(format!(
+                    "the batch at offset {base} has an impossible leader epoch"
+                ));
+            }
+            if !OFFSETS.contains(&base.0) || header.last_offset() < base {
+                return Err(format!("a batch has the impossible offset {base}"));
+            }
+            if base < log.log_end {
+                // DeleteRecords may put the log start inside a batch. An empty copy takes that batch whole.
+                let holds_start =
+                    log.log_start == log.log_end && header.last_offset() >= log.log_end;
+                if !holds_start {
+                    return Err(format!("offset {base} comes in place of {}", log.log_end));
+                }
+                self.store.reset(slot, base, None);
+                followed.log_start = Offset::ZERO;
+            }
+            self.store.append_copy(slot, header, batch.bytes());
+            assert_eq!(
+                self.held_log(slot).log_end,
+                header.last_offset().next(),
+                "a copy has the offsets of its leader"
+            );
+        }
+        Ok(())
+    }
+
+    /// This log went another way than the leader's: the records that the leader does not have go (rule T3). `leader` is the
+    /// leader's log up to the end of `epoch`.
+    fn cut_off(
+        &mut self,
+        slot: LogSlot,
+        epoch: LeaderEpoch,
+        leader: Range<Offset>,
+        out: &mut ShardOutputs,
+    ) {
+        let log = self.held_log(slot);
+        let end = leader.end.min(epoch_end(log, epoch).1);
+        out.notes.push(format!(
+            "{}: cut from offset {} to {end}, where its leader went another way",
+            log.directory, log.log_end
+        ));
+        if leader.is_empty() {
+            self.store.truncate(slot, end, None);
+        } else {
+            self.store.truncate_behind_batch(slot, epoch, end);
+        }
+        assert!(
+            self.held_log(slot).log_end <= end,
+            "a truncation takes effect at once"
+        );
+    }
+
+    /// The leader has deleted what comes next here: the copy goes on where the leader's log begins (rule T6).
+    fn start_anew(&mut self, slot: LogSlot, log_start: Offset, out: &mut ShardOutputs) {
+        out.notes.push(format!(
+            "{}: begins anew at offset {log_start}, as its leader has nothing before that",
+            self.held_log(slot).directory
+        ));
+        self.store.reset(slot, log_start, None);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_model::batch::{BatchBuilder, BatchSpec};
+    use chronik_model::config::TopicConfig;
+    use chronik_model::{LogId, PartitionIndex, TopicId, TopicPartition};
+    use chronik_storage::checkpoint::Vote;
+    use chronik_storage::log::PartitionLog;
+    use chronik_storage::store::StoreLimits;
+
+    use super::*;
+    use crate::ShardConfig;
+    use chronik_messages::ShardId;
+    use chronik_messages::log_config;
+
+    const PARTITION: TopicPartition = TopicPartition {
+        topic_id: TopicId([1; 16]),
+        partition: PartitionIndex(0),
+    };
+
+    /// A follower in epoch 6. A crash has taken all that it had, which began in epoch 5.
+    fn follower() -> (Shard, Followed) {
+        let config = ShardConfig {
+            id: ShardId(0),
+            count: 1,
+            limits: StoreLimits::default(),
+            next_log_id: 2,
+            seed: 7,
+        };
+        let mut shard = Shard::new(config, Vec::new(), Vote::default());
+        let mut log = PartitionLog::new(
+            LogId(1),
+            PARTITION,
+            "t".into(),
+            log_config(&TopicConfig::default()),
+        );
+        log.epochs.assign(LeaderEpoch(5), Offset::ZERO);
+        let followed = Followed::new(shard.store.adopt(log), LeaderEpoch(6));
+        (shard, followed)
+    }
+
+    fn batch(offset: i64, epoch: i32) -> Vec<u8> {
+        let mut builder = BatchBuilder::new(BatchSpec {
+            base_offset: Offset(offset),
+            leader_epoch: LeaderEpoch(epoch),
+            ..BatchSpec::default()
+        });
+        builder.append(0, None, None, &[]).unwrap();
+        builder.finish().unwrap()
+    }
+
+    /// Whether a follower takes batches of these epochs.
+    fn copies(epochs: &[i32]) -> bool {
+        let (mut shard, mut followed) = follower();
+        (0..).zip(epochs).all(|(offset, epoch)| {
+            let batch = batch(offset, *epoch);
+            shard.append_copies(&mut followed, &batch).is_ok()
+        })
+    }
+
+    /// The end of a follower with batches of epoch 2 at 0, 5 and 9, once it has heard what its leader has of that epoch.
+    fn end_after_cut(is_restored: bool, leader: Range<i64>) -> i64 {
+        let (mut shard, mut followed) = follower();
+        if is_restored {
+            shard.store.note_restored(followed.slot, LeaderEpoch(2));
+        }
+        let records = [0, 5, 9].map(|offset| batch(offset, 2)).concat();
+        shard.append_copies(&mut followed, &records).unwrap();
+        shard.store.end_run();
+        let found = ReplicaRecords {
+            partition: PARTITION,
+            error_code: 0,
+            high_watermark: Offset(leader.end),
+            log_start: Offset(leader.start),
+            diverging: Some((LeaderEpoch(2), Offset(leader.end))),
+            records: bytes::Bytes::new(),
+        };
+        let out = &mut ShardOutputs::default();
+        shard.take_records(&mut followed, &found, out).unwrap();
+        shard.held_log(followed.slot).log_end.0
+    }
+
+    #[test]
+    fn a_cut_among_the_gaps_of_a_restore_keeps_what_the_leader_has() {
+        assert_eq!(end_after_cut(true, 0..6), 6);
+        assert_eq!(end_after_cut(false, 0..6), 1);
+        // An empty log may start in a gap.
+        assert_eq!(end_after_cut(true, 7..7), 1);
+    }
+
+    #[test]
+    fn only_epochs_that_have_batches_bound_the_next_one() {
+        assert!(copies(&[4, 4, 5, 6]));
+        assert!(!copies(&[4, 3]));
+        assert!(!copies(&[7]));
+    }
+}

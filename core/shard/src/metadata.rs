@@ -1,0 +1,291 @@
+//! What a shard makes of metadata: it hosts, configures and drops partitions.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use chronik_controller::{
+    MetadataDelta, PartitionImage, PartitionNews, PartitionReport, TopicImage,
+};
+use chronik_messages::{ClusterView, KnownTopics, Message, QuorumInput, ShardId, log_config};
+use chronik_model::{ErrorCode, LeaderEpoch, Now, TopicPartition};
+use chronik_storage::LogSlot;
+use chronik_storage::log::Mode;
+
+use super::following::log_end;
+use super::{Shard, ShardOutputs};
+
+/// The log of a replica.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct OpenLog {
+    pub(super) slot: LogSlot,
+    /// Whether it was journaled when the last process ended. The setting may have changed since.
+    was_journaled: bool,
+    /// The last leader epoch in which it was fetched. That leader may count on its position.
+    followed_in: Option<LeaderEpoch>,
+}
+
+impl Shard {
+    /// Tells what the node's own metadata says at the start. A crash may have left the logs of deleted topics.
+    pub fn with_known_topics(self, known_topics: KnownTopics) -> Self {
+        Self {
+            known_topics,
+            ..self
+        }
+    }
+
+    pub(super) fn apply_view(
+        &mut self,
+        now: Now,
+        view: Arc<ClusterView>,
+        delta: &MetadataDelta,
+        out: &mut ShardOutputs,
+    ) {
+        let before = self.view.replace(Arc::clone(&view));
+        assert!(
+            before.is_none_or(|before| before.image.offset() <= view.image.offset()),
+            "views come in order"
+        );
+        let mut gone: Vec<_> = delta
+            .topics_deleted
+            .values()
+            .flat_map(|topic| topic.identities())
+            .collect();
+        if delta.reset {
+            gone.extend(
+                self.logs
+                    .keys()
+                    .filter(|it| view.image.partition(**it).is_none()),
+            );
+        }
+        for partition in gone {
+            self.drop_replica(partition, out);
+        }
+        if view.is_current {
+            self.delete_unclaimed(&view, out);
+        }
+        if delta.reset || !delta.topics_deleted.is_empty() {
+            self.for_scrapes.forget_deleted(&view);
+        }
+        let all_configs = delta.reset || !delta.broker_configs_changed.is_empty();
+        for partition in affected(&view, delta) {
+            let is_reconfigured =
+                all_configs || delta.topic_configs_changed.contains(&partition.topic_id);
+            if let Some(&OpenLog { slot, .. }) =
+                self.logs.get(&partition).filter(|_| is_reconfigured)
+            {
+                self.store
+                    .configure(slot, log_config(view.topic_config(partition.topic_id)));
+            }
+            if ShardId::of(partition, self.config.count) == self.config.id {
+                self.take_role(now, &view, partition, out);
+            }
+        }
+        if all_configs {
+            self.follow_settings(now.mono, &view);
+        }
+        self.set_stopwatch(view.sets_nodes_aside());
+        self.review_throttles(now.mono, &view);
+        self.review_lease(now, true, out);
+        self.redirect_transactions();
+        self.coordinators_see(now, &view, delta, out);
+        let taken = QuorumInput::ViewTaken(self.config.id);
+        out.messages.push(Message::Quorum(taken));
+    }
+
+    /// Deletes recovered logs whose topic was deleted before any view had it (rule J6). That a current view lacks a topic
+    /// proves nothing: metadata may have been lost. The node needs the deletion itself, or the creation and several voters.
+    fn delete_unclaimed(&mut self, view: &ClusterView, out: &mut ShardOutputs) {
+        let KnownTopics { created, deleted } = &self.known_topics;
+        let is_deleted = |id| {
+            view.image.topic(id).is_none()
+                && (deleted.contains(&id) || (created.contains(&id) && view.voters.len() > 1))
+        };
+        let logs = self.recovered.values();
+        let mut gone = Vec::new();
+        for log in logs.filter(|log| is_deleted(log.partition.topic_id)) {
+            let note = format!("{} is removed: its topic was deleted", log.directory);
+            out.notes.push(note);
+            gone.push(log.partition);
+        }
+        for partition in gone {
+            self.delete_log(partition, out);
+        }
+    }
+
+    /// Lines about logs that no topic claims: they are kept, not served.
+    #[must_use]
+    pub fn set_aside(&self) -> Vec<String> {
+        let unclaimed = self.recovered.values();
+        let lines = unclaimed.map(|log| {
+            format!(
+                "{}: no topic has the id {}; the files are set aside and can be removed by hand",
+                log.directory, log.partition.topic_id
+            )
+        });
+        lines.collect()
+    }
+
+    /// Leads a partition, follows it, or only keeps its log, as the view says.
+    pub(super) fn take_role(
+        &mut self,
+        now: Now,
+        view: &ClusterView,
+        partition: TopicPartition,
+        out: &mut ShardOutputs,
+    ) {
+        let found = view
+            .image
+            .topic(partition.topic_id)
+            .zip(view.image.partition(partition));
+        let (topic, state) = found.expect("a delta names only partitions of its image");
+        if !state.replicas.contains(&view.node_id) {
+            // Also if the same view has unregistered this node.
+            self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
+            self.following.unfollow(partition);
+            // A view from before the registration may be older than a move back to this node (rule P4).
+            if view.is_current {
+                self.delete_log(partition, out);
+            }
+            return;
+        }
+        self.throttles.is_stale |= state.moving.is_some();
+        if state.replicas.len() > 1 {
+            self.pulse.start(now.mono);
+        }
+        let mut log = self.open_log(view, topic, partition);
+        let has_position = log.followed_in == Some(state.leader_epoch);
+        if view.is_current && !has_position && self.gives_up(log.slot, view, state, out) {
+            // The new leader may have the batches that wait here.
+            self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
+            self.drop_replica(partition, out);
+            log = self.open_log(view, topic, partition);
+        }
+        self.note_written(now, log.slot);
+        if let Some(restore) = topic.restore {
+            self.store.note_restored(log.slot, restore.newest_epoch);
+        }
+        // Views from before the registration of this process are history: their leader epochs may have ended.
+        let leader = state.leader.filter(|_| view.is_current);
+        let is_damaged = self.damage_of(log.slot, state).is_some();
+        if leader == Some(view.node_id) {
+            self.lead(now, view, (topic, state), log.slot, out);
+            self.note_restore(topic, log.slot);
+        } else {
+            self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
+            match leader.filter(|_| !is_damaged) {
+                Some(leader) => {
+                    log.followed_in = Some(state.leader_epoch);
+                    self.logs.insert(partition, log);
+                    self.following
+                        .follow(partition, log.slot, (leader, state.leader_epoch))
+                }
+                None => self.following.unfollow(partition),
+            }
+        }
+        let news = if is_damaged {
+            (state.replicas.len() > 1).then_some(PartitionNews::Damaged)
+        } else {
+            let end = || PartitionNews::Log(log_end(self.held_log(log.slot), log.was_journaled));
+            state.leader.is_none().then(end)
+        };
+        let partition_epoch = state.partition_epoch;
+        let report = news.map(|news| PartitionReport {
+            partition,
+            partition_epoch,
+            news,
+        });
+        self.reports.extend(report.filter(|_| view.is_current));
+    }
+
+    /// A damaged log is fetched anew once another replica leads, and the controller counts on this one no more (rule E5).
+    fn gives_up(
+        &self,
+        slot: LogSlot,
+        view: &ClusterView,
+        state: &PartitionImage,
+        out: &mut ShardOutputs,
+    ) -> bool {
+        let leader = state.leader.filter(|_| !state.is_eligible(view.node_id));
+        let log = self.held_log(slot);
+        let damage = self.damage_of(slot, state).zip(leader);
+        out.warnings.extend(damage.map(|(reason, leader)| {
+            format!(
+                "{} is damaged, and is copied anew from node {}: {reason}",
+                log.directory, leader.0
+            )
+        }));
+        damage.is_some()
+    }
+
+    /// The log of a replica: the one that is open, the one that recovery found, or a new one.
+    fn open_log(
+        &mut self,
+        view: &ClusterView,
+        topic: &TopicImage,
+        partition: TopicPartition,
+    ) -> OpenLog {
+        *self.logs.entry(partition).or_insert_with(|| {
+            let config = log_config(view.topic_config(topic.id));
+            let recovered = self.recovered.remove(&partition);
+            let was_journaled = recovered
+                .as_ref()
+                .is_none_or(|log| log.mode == Mode::Journaled);
+            let slot = match recovered {
+                Some(log) => {
+                    let slot = self.store.adopt(log);
+                    self.store.configure(slot, config);
+                    slot
+                }
+                None => self.store.create(partition, topic.name.as_str(), config),
+            };
+            OpenLog {
+                slot,
+                was_journaled,
+                followed_in: None,
+            }
+        })
+    }
+
+    /// Deletes the log of a partition that is gone or lives on other nodes now, also if that happened while this one was down.
+    fn delete_log(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
+        self.drop_replica(partition, out);
+        if let Some(log) = self.recovered.remove(&partition) {
+            let slot = self.store.adopt(log);
+            self.store.delete(slot);
+        }
+    }
+
+    /// Deletes the replica of a partition, if this shard has one.
+    fn drop_replica(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
+        if let Some(OpenLog { slot, .. }) = self.logs.remove(&partition) {
+            assert_ne!(Some(slot), self.metadata, "the metadata log is no replica");
+            self.resign(partition, ErrorCode::UnknownTopicOrPartition, out);
+            self.following.unfollow(partition);
+            self.damage.forget(partition);
+            self.maintenance.flushed(slot);
+            self.store.delete(slot);
+        }
+    }
+}
+
+/// The partitions whose replicas may have to act on a delta.
+fn affected(view: &ClusterView, delta: &MetadataDelta) -> BTreeSet<TopicPartition> {
+    let spares_brokers = delta.brokers_registered.is_empty()
+        && delta.brokers_changed.is_empty()
+        && delta.broker_configs_changed.is_empty();
+    if delta.reset || !spares_brokers {
+        return view.partitions().map(|(_, partition)| partition).collect();
+    }
+    let reconfigured = delta
+        .topic_configs_changed
+        .iter()
+        .filter_map(|id| view.image.topic(*id));
+    let changed = delta
+        .partitions_created
+        .iter()
+        .chain(&delta.partitions_changed);
+    reconfigured
+        .flat_map(|topic| topic.identities())
+        .chain(changed.copied())
+        .collect()
+}

@@ -1,0 +1,352 @@
+//! What is asked of one partition beside produce and fetch: its offsets, epochs, size and producers,
+//! and to forget records.
+
+use chronik_messages::{Asker, PartitionAnswer, PartitionOp, error_code};
+use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, TopicPartition, mutant};
+use chronik_storage::disk::DiskError;
+use chronik_storage::log::PartitionLog;
+use chronik_storage::select::TimestampHit;
+use chronik_storage::store::OnDisk;
+use chronik_storage::{LogSlot, LogStore};
+use rustc_hash::FxHashMap;
+
+use super::following::epoch_end;
+use super::partition::{ParkedDeletion, ParkedLookup, check_epoch};
+use super::{Control, Shard, ShardOutputs};
+
+/// ListOffsets' names for special places (KIP-734, KIP-405, KIP-1005).
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+const MAX_TIMESTAMP: i64 = -3;
+const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
+
+/// Lookups by time that are on their way to the disk.
+#[derive(Debug, Default)]
+pub(super) struct Lookups {
+    waiting: FxHashMap<u64, Asker>,
+    next: u64,
+}
+
+const NOTHING: PartitionAnswer = PartitionAnswer::Offset {
+    offset: Offset(-1),
+    timestamp_ms: -1,
+    leader_epoch: LeaderEpoch::NONE,
+};
+
+impl Shard {
+    pub(super) fn operate(
+        &mut self,
+        now: Now,
+        asker: Asker,
+        partition: TopicPartition,
+        op: PartitionOp,
+        out: &mut ShardOutputs,
+    ) {
+        if let PartitionOp::WriteMarker(sent) = &op {
+            return self.write_marker(now, (asker, partition), sent, out);
+        }
+        // Followers tell their size, too.
+        let slot = if op == PartitionOp::Size {
+            self.logs.get(&partition).map(|open| open.slot)
+        } else {
+            self.slots.get(&partition).copied()
+        };
+        let is_of_consumer = matches!(
+            op,
+            PartitionOp::ListOffset { .. } | PartitionOp::EpochEnd { .. }
+        );
+        let slot = slot.filter(|slot| !(is_of_consumer && self.led(*slot).is_restoring));
+        let slot = slot.ok_or(ErrorCode::NotLeaderOrFollower);
+        let answer = slot.and_then(|slot| match op {
+            PartitionOp::ListOffset {
+                timestamp,
+                is_committed,
+                current_leader_epoch,
+            } => self.list_offset(asker, slot, (timestamp, is_committed), current_leader_epoch),
+            PartitionOp::DeleteRecords { before } => self.delete_records(asker, slot, before),
+            PartitionOp::EpochEnd {
+                epoch,
+                current_leader_epoch,
+            } => self.epoch_end(slot, epoch, current_leader_epoch),
+            PartitionOp::Size => self.size(slot),
+            PartitionOp::Producers => self.producers(slot),
+            PartitionOp::WriteMarker(_) => panic!("a marker finds its partition by itself"),
+            PartitionOp::Restore(batches) => self.restore(asker, slot, &batches),
+            PartitionOp::PreviewRetention(retention) => {
+                Ok(Some(self.preview_retention(now, slot, *retention, out)))
+            }
+        });
+        let answer = match answer {
+            Ok(Some(answer)) => answer,
+            Ok(None) => return,
+            Err(error) => PartitionAnswer::Failed(error),
+        };
+        out.answer(asker, answer);
+    }
+
+    fn list_offset(
+        &mut self,
+        asker: Asker,
+        slot: LogSlot,
+        (timestamp, is_committed): (i64, bool),
+        stated_epoch: LeaderEpoch,
+    ) -> Result<Option<PartitionAnswer>, ErrorCode> {
+        let partition = self.led(slot);
+        let (current, high_watermark) = (
+            partition.replica.leader_epoch(),
+            partition.replica.high_watermark(),
+        );
+        let is_caught_up = partition.replica.is_caught_up();
+        check_epoch(stated_epoch, current)?;
+        let log = self.held_log(slot);
+        if log.failed.is_some() {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        // While the log is reread, its last stable offset is lower than consumers have seen it.
+        let is_caught_up = is_caught_up && (!is_committed || log.knows_transactions());
+        let end = readable_end(log, high_watermark, is_committed);
+        let place = |offset: Offset, leader_epoch| {
+            Ok(Some(PartitionAnswer::Offset {
+                offset,
+                timestamp_ms: -1,
+                leader_epoch,
+            }))
+        };
+        match timestamp {
+            // The high watermark may lie before what consumers have seen in the epoch before.
+            LATEST | MAX_TIMESTAMP | 0.. if !is_caught_up => Err(ErrorCode::OffsetNotAvailable),
+            LATEST => place(end, current),
+            EARLIEST | EARLIEST_LOCAL => place(
+                log.log_start,
+                log.epochs.of_offset(log.log_start).unwrap_or(current),
+            ),
+            // There is no tiered storage.
+            LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(Some(NOTHING)),
+            MAX_TIMESTAMP => {
+                let (newest, bound) = (log.newest(), log.log_end);
+                let is_stuck = self.store.offline().is_some() || self.store.is_out_of_space();
+                if bound <= high_watermark || end < high_watermark || is_stuck {
+                    return Ok(self.find(asker, |store, lookup| {
+                        store.find_newest(slot, newest, end, lookup)
+                    }));
+                }
+                // It may be that of a record which nobody may see yet.
+                if let Some(partition) = self.partition_mut(slot) {
+                    partition.lookups.push(ParkedLookup {
+                        asker,
+                        newest,
+                        bound,
+                        is_committed,
+                    });
+                }
+                Ok(None)
+            }
+            time if time >= 0 => Ok(self.find(asker, |store, lookup| {
+                store.find_timestamp(slot, time, end, lookup)
+            })),
+            _ => Err(ErrorCode::InvalidRequest),
+        }
+    }
+
+    /// Nobody knows when there is space for the records that lookups wait for: they go without.
+    pub(super) fn release_lookups(&mut self, out: &mut ShardOutputs) {
+        for slot in self.slots.values().copied().collect::<Vec<_>>() {
+            let partition = self.led_mut(slot);
+            let bound = partition.replica.high_watermark();
+            for parked in std::mem::take(&mut partition.lookups) {
+                self.look_up(ParkedLookup { bound, ..parked }, slot, out);
+            }
+        }
+    }
+
+    /// Starts a lookup that has waited.
+    pub(super) fn look_up(&mut self, parked: ParkedLookup, slot: LogSlot, out: &mut ShardOutputs) {
+        let ParkedLookup {
+            asker,
+            newest,
+            bound,
+            is_committed,
+        } = parked;
+        let high_watermark = self.led(slot).replica.high_watermark();
+        let bound = bound.min(readable_end(
+            self.held_log(slot),
+            high_watermark,
+            is_committed,
+        ));
+        let found = self.find(asker, |store, lookup| {
+            store.find_newest(slot, newest, bound, lookup)
+        });
+        if let Some(answer) = found {
+            out.answer(asker, answer);
+        }
+    }
+
+    fn find(
+        &mut self,
+        asker: Asker,
+        find: impl FnOnce(&mut LogStore, u64) -> Result<Option<TimestampHit>, OnDisk>,
+    ) -> Option<PartitionAnswer> {
+        let lookup = self.lookups.next;
+        self.lookups.next += 1;
+        match find(&mut self.store, lookup) {
+            Ok(hit) => Some(answer_of(hit)),
+            Err(OnDisk) => {
+                self.lookups.waiting.insert(lookup, asker);
+                None
+            }
+        }
+    }
+
+    /// A lookup by time came back from disk.
+    pub(super) fn lookup_done(
+        &mut self,
+        lookup: u64,
+        result: Result<Option<TimestampHit>, DiskError>,
+        out: &mut ShardOutputs,
+    ) {
+        let asker = self
+            .lookups
+            .waiting
+            .remove(&lookup)
+            .expect("a lookup ends once");
+        let answer = match result {
+            Ok(hit) => answer_of(hit),
+            Err(error) => {
+                out.warnings.push(format!("list offsets: {error}"));
+                PartitionAnswer::Failed(error_code::of_disk(&error))
+            }
+        };
+        out.answer(asker, answer);
+    }
+
+    /// Kafka's leader knows its own epoch from the moment it leads: it starts at the end of what was
+    /// there before. Here an epoch is in the log from its first record on.
+    fn epoch_end(
+        &self,
+        slot: LogSlot,
+        epoch: LeaderEpoch,
+        stated_epoch: LeaderEpoch,
+    ) -> Result<Option<PartitionAnswer>, ErrorCode> {
+        let partition = self.led(slot);
+        let current = partition.replica.leader_epoch();
+        check_epoch(stated_epoch, current)?;
+        let log = self.online(slot)?;
+        let found = if epoch.0 < 0 || epoch > current {
+            None
+        } else if epoch == current {
+            Some((epoch, log.log_end))
+        } else {
+            Some(epoch_end(log, epoch))
+        };
+        Ok(Some(PartitionAnswer::EpochEnd(found)))
+    }
+
+    /// Damage to one log is no failure of the directory, which is what an error here stands for.
+    fn size(&self, slot: LogSlot) -> Result<Option<PartitionAnswer>, ErrorCode> {
+        if self.store.offline().is_some() {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        let log = self.held_log(slot);
+        let bytes = log.segments.iter().map(|segment| segment.bytes).sum();
+        Ok(Some(PartitionAnswer::Size(bytes)))
+    }
+
+    fn producers(&self, slot: LogSlot) -> Result<Option<PartitionAnswer>, ErrorCode> {
+        let producers = self.online(slot)?.describe_producers();
+        Ok(Some(PartitionAnswer::Producers(producers)))
+    }
+
+    /// A log that can be believed.
+    fn online(&self, slot: LogSlot) -> Result<&PartitionLog, ErrorCode> {
+        let log = self.held_log(slot);
+        if log.failed.is_some() || self.store.offline().is_some() {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        Ok(log)
+    }
+
+    fn delete_records(
+        &mut self,
+        asker: Asker,
+        slot: LogSlot,
+        before: Offset,
+    ) -> Result<Option<PartitionAnswer>, ErrorCode> {
+        let partition = self.led(slot);
+        let high_watermark = partition.replica.high_watermark();
+        // A stale high watermark catches up soon. Below min ISR it does not, and full disks may be why.
+        let is_worth_waiting = partition.replica.has_min_isr() || before > high_watermark;
+        if !partition.replica.is_caught_up() && is_worth_waiting {
+            return Err(ErrorCode::LeaderNotAvailable);
+        }
+        let before = if before.0 == -1 {
+            high_watermark
+        } else {
+            before
+        };
+        let log_start = self.online(slot)?.log_start;
+        if before > high_watermark || before.0 < 0 {
+            return Err(ErrorCode::OffsetOutOfRange);
+        }
+        if mutant!(DeleteRecordsAnsweredEarly) {
+            self.store.delete_records(slot, before, None);
+            return Ok(Some(PartitionAnswer::LogStart(before)));
+        }
+        // Where the log begins so far is known here, and may not be on disk yet: it is written again.
+        let start = before.max(log_start);
+        let partition = partition.partition;
+        let token = self.control(Control::DeleteRecords {
+            asker,
+            partition,
+            start,
+        });
+        self.store.delete_records(slot, start, Some(token));
+        Ok(None)
+    }
+
+    /// The leader's journal has the log start of a DeleteRecords. The answer waits for the followers.
+    pub(super) fn log_start_is_durable(
+        &mut self,
+        now: Now,
+        asker: Asker,
+        partition: TopicPartition,
+        start: Offset,
+        out: &mut ShardOutputs,
+    ) {
+        let Some(&slot) = self.slots.get(&partition) else {
+            let error = if self.logs.contains_key(&partition) {
+                ErrorCode::NotLeaderOrFollower
+            } else {
+                ErrorCode::UnknownTopicOrPartition
+            };
+            return out.answer(asker, PartitionAnswer::Failed(error));
+        };
+        let since = now.mono;
+        let deletion = ParkedDeletion {
+            asker,
+            start,
+            since,
+        };
+        self.led_mut(slot).deletions.push(deletion);
+        self.answer_deletions(now.mono, slot, out);
+        self.remove_emptied(slot);
+        self.wake_followers(partition, out);
+    }
+}
+
+/// The end of what a consumer may see.
+fn readable_end(log: &PartitionLog, high_watermark: Offset, is_committed: bool) -> Offset {
+    match is_committed {
+        true => log.last_stable_offset(high_watermark),
+        false => high_watermark,
+    }
+}
+
+fn answer_of(hit: Option<TimestampHit>) -> PartitionAnswer {
+    hit.map_or(NOTHING, |hit| PartitionAnswer::Offset {
+        offset: hit.offset,
+        timestamp_ms: hit.timestamp_ms,
+        leader_epoch: hit.leader_epoch,
+    })
+}

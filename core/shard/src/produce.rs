@@ -1,0 +1,211 @@
+//! Produce: decide, append, park the reply.
+
+use chronik_messages::setbacks::{Setback, Stream, TopicKey};
+use chronik_messages::{
+    Acks, Noted, NotedTraffic, ProducePart, ProduceRun, Produced, ShardReply, error_code,
+};
+use chronik_model::{ErrorCode, Now, Offset, mutant};
+use chronik_storage::LogSlot;
+use chronik_storage::log::Mode;
+use chronik_storage::log::partition_log::sequenced;
+use chronik_storage::log::producers::{SequenceCheck, SequenceError, Sequenced};
+use chronik_storage::store::Append;
+
+use super::parked::Parked;
+use super::partition::ParkedProduce;
+use super::{Shard, ShardOutputs};
+
+/// A batch that stands in the log, now or since an earlier try.
+struct Appended {
+    slot: LogSlot,
+    base_offset: Offset,
+    last_offset: Offset,
+    append_time_ms: i64,
+}
+
+impl Shard {
+    #[inline]
+    pub(super) fn produce(&mut self, now: Now, part: &ProducePart, out: &mut ShardOutputs) {
+        let appended = match self.append(now, part) {
+            Ok(_) if part.acks == Acks::None => return,
+            Ok(appended) => appended,
+            Err(error) => return self.refuse_batch(part, error, out),
+        };
+        let run = run_of(part);
+        let parked = ParkedProduce {
+            run,
+            base_offset: appended.base_offset,
+            last_offset: appended.last_offset,
+            append_time_ms: appended.append_time_ms,
+            asked: self.asked,
+        };
+        if let Some(safe) = self.park(appended.slot, part.acks, parked) {
+            let result = Ok(safe);
+            out.replies.push(ShardReply::Produced { run, result });
+        }
+    }
+
+    #[cold]
+    pub(super) fn refuse_batch(
+        &mut self,
+        part: &ProducePart,
+        error: ErrorCode,
+        out: &mut ShardOutputs,
+    ) {
+        let is_gap = error == ErrorCode::OutOfOrderSequenceNumber;
+        let cause = is_gap.then(|| self.setback_before(part)).flatten();
+        let error = cause.unwrap_or(error);
+        let stream = stream_of(part, TopicKey::Id(part.partition.topic_id));
+        if let Some(setback) = stream.and_then(|it| Setback::new(it, &part.header, error)) {
+            self.setbacks.note(setback);
+        }
+        if part.acks == Acks::None {
+            // The frontend counts what it answers.
+            let (partition, what) = (part.partition, NotedTraffic::Refused);
+            self.count(&[Noted { partition, what }]);
+            let ticket = part.ticket;
+            out.replies.push(ShardReply::Unanswered { ticket, error });
+        } else {
+            let (run, result) = (run_of(part), Err(error));
+            out.replies.push(ShardReply::Produced { run, result });
+        }
+    }
+
+    fn append(&mut self, now: Now, part: &ProducePart) -> Result<Appended, ErrorCode> {
+        let slot = *self
+            .slots
+            .get(&part.partition)
+            .ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let led = self.led(slot);
+        if !led.is_open() {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        let replica = &led.replica;
+        if part.acks == Acks::All && !replica.has_min_isr() {
+            return Err(ErrorCode::NotEnoughReplicas);
+        }
+        let leader_epoch = replica.leader_epoch();
+        self.store
+            .check_writable(slot)
+            .map_err(|error| error_code::of_store(&error))?;
+        if let Some(sequenced) = sequenced(&part.header) {
+            let log = self.held_log(slot);
+            let check = log
+                .producers
+                .check(&sequenced)
+                .map_err(|error| self.refusal(slot, &sequenced, error))?;
+            if let SequenceCheck::Duplicate(known) = check {
+                let (base_offset, last_offset) = (known.base_offset, known.last_offset);
+                // The broker's clock stamped it then.
+                let append_time_ms = if part.append_time {
+                    known.timestamp_ms
+                } else {
+                    -1
+                };
+                return Ok(Appended {
+                    slot,
+                    base_offset,
+                    last_offset,
+                    append_time_ms,
+                });
+            }
+            // A producer that the log does not know may begin with any sequence.
+            if !self.setbacks.is_empty()
+                && !log.producers.has_batches(sequenced.producer_id)
+                && let Some(error) = self.setback_before(part)
+            {
+                return Err(error);
+            }
+        }
+        // The time that is stored is the one that is told, also while the wall clock is adjusted.
+        let log = self.held_log(slot);
+        let append_time_ms = part
+            .append_time
+            .then(|| log.next_append_time_ms(now.wall_ms));
+        let append = Append {
+            header: &part.header,
+            batch: &part.batch,
+            leader_epoch,
+            append_time_ms,
+        };
+        let placement = self
+            .store
+            .append(slot, &append)
+            .ok_or(ErrorCode::NotLeaderOrFollower)?;
+        if let Some(partition) = self.partition_mut(slot) {
+            partition.traffic.appended(&part.header, part.batch.len());
+        }
+        Ok(Appended {
+            slot,
+            base_offset: placement.base_offset,
+            last_offset: placement.last_offset,
+            append_time_ms: append_time_ms.unwrap_or(-1),
+        })
+    }
+
+    /// The error of the batch directly before this one, if this broker has refused that and the client will repeat it.
+    #[cold]
+    fn setback_before(&mut self, part: &ProducePart) -> Option<ErrorCode> {
+        let id = part.partition.topic_id;
+        let name = TopicKey::of_name(self.view.as_ref()?.image.topic(id)?.name.as_str());
+        let mut take = |topic| self.setbacks.take(stream_of(part, topic)?, &part.header);
+        let (by_id, by_name) = (take(TopicKey::Id(id)), take(name));
+        by_id.or(by_name)
+    }
+
+    /// Clients take `DUPLICATE_SEQUENCE_NUMBER` as an acknowledgement without an offset. Only a change of leader makes them
+    /// repeat so old a batch, so a partition without followers keeps Kafka's answer.
+    #[cold]
+    fn refusal(&self, slot: LogSlot, batch: &Sequenced, error: SequenceError) -> ErrorCode {
+        let (replica, producers) = (&self.led(slot).replica, &self.held_log(slot).producers);
+        let may_be_late =
+            matches!(error, SequenceError::OutOfOrder { .. }) && replica.has_followers();
+        if may_be_late && producers.has_written(batch, replica.high_watermark()) {
+            ErrorCode::DuplicateSequenceNumber
+        } else {
+            error_code::of_sequence(&error)
+        }
+    }
+
+    /// Keeps a reply until its records are safe, or returns it if they are already.
+    fn park(&mut self, slot: LogSlot, acks: Acks, parked: ParkedProduce) -> Option<Produced> {
+        let log = self.held_log(slot);
+        let (log_start, stable_end) = (log.log_start, log.stable_end());
+        let is_alone = mutant!(LazyAckedByLeaderAlone) && log.config.mode() == Mode::Unjournaled;
+        let acks = if is_alone { Acks::Leader } else { acks };
+        let partition = self.led_mut(slot);
+        let mut hasty = mutant!(AckBeforeSync);
+        if mutant!(DuplicateAnsweredEarly) {
+            let is_original = |other: &Parked| match other {
+                Parked::Produced(other) => {
+                    (other.base_offset..=other.last_offset).contains(&parked.last_offset)
+                }
+                Parked::Answer(_) => false,
+            };
+            hasty = partition.parked.iter().any(is_original);
+        }
+        // Without followers both are the same, and answers keep the order of their records in one queue.
+        let (queue, safe_end) = if acks == Acks::Leader && partition.replica.has_followers() {
+            (&mut partition.parked_for_leader, stable_end)
+        } else {
+            (&mut partition.parked, partition.replica.high_watermark())
+        };
+        if hasty || parked.last_offset < safe_end {
+            return Some(parked.produced(log_start));
+        }
+        queue.park(Parked::Produced(parked));
+        None
+    }
+}
+
+fn stream_of(part: &ProducePart, topic: TopicKey) -> Option<Stream> {
+    Stream::of(topic, part.partition.partition, &part.header)
+}
+
+fn run_of(part: &ProducePart) -> ProduceRun {
+    ProduceRun {
+        ticket: part.ticket,
+        requests: 1,
+        records: i64::from(part.header.record_count()),
+    }
+}

@@ -1,0 +1,243 @@
+//! A shard of node 1 whose lease ends at 3 s. It leads "t" and the groups with node 2, and "alone" by itself.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_controller::MetadataDelta;
+use chronik_messages::{
+    Acks, ConnectionId, FetchPart, FetchParts, FrontendId, OFFSETS_TOPIC, ProducePart, ShardId,
+    ShardInput, ShardReply, ShardRequest,
+};
+use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec};
+use chronik_model::{LeaderEpoch, Offset, PartitionIndex};
+use chronik_storage::checkpoint::Vote;
+use chronik_storage::journal::frame::CommittedFrame;
+use chronik_storage::store::StoreLimits;
+use chronik_test_cluster::Cluster;
+
+use super::*;
+use crate::ShardConfig;
+
+const OK: ErrorCode = ErrorCode::None;
+const REFUSED: ErrorCode = ErrorCode::NotLeaderOrFollower;
+const FOLLOWER: NodeId = NodeId(2);
+
+struct Leader {
+    shard: Shard,
+    view: Arc<ClusterView>,
+    requests: u64,
+    frames: u64,
+}
+
+impl Leader {
+    fn new() -> Self {
+        let mut cluster = Cluster::with_failover();
+        cluster.create_on("t", &[&[1, 2]], &[]);
+        cluster.create_on(OFFSETS_TOPIC, &[&[1, 2]], &[]);
+        cluster.create("alone", &[1], &[]);
+        let config = ShardConfig {
+            id: ShardId(0),
+            count: 1,
+            limits: StoreLimits::default(),
+            next_log_id: 1,
+            seed: 7,
+        };
+        let mut leader = Self {
+            shard: Shard::new(config, Vec::new(), Vote::default()),
+            view: Arc::clone(&cluster.view),
+            requests: 0,
+            frames: 0,
+        };
+        let everything = MetadataDelta {
+            reset: true,
+            ..MetadataDelta::default()
+        };
+        leader.step(0, ShardInput::Lease(Mono(0).plus_ms(3_000)));
+        leader.step(0, ShardInput::View(cluster.view, Arc::new(everything)));
+        leader
+    }
+
+    /// The error codes of the replies.
+    fn step(&mut self, at_ms: i64, input: ShardInput) -> Vec<ErrorCode> {
+        let mut out = ShardOutputs::default();
+        let (mono, wall_ms) = (Mono(0).plus_ms(at_ms), 0);
+        self.shard.step(Now { mono, wall_ms }, input, &mut out);
+        let codes = out.replies.iter().filter_map(|reply| {
+            if let ShardReply::Produced { result, .. } = reply {
+                Some(result.err().unwrap_or(OK))
+            } else if let ShardReply::Fetched { parts, .. } = reply {
+                Some(parts[0].error)
+            } else {
+                None
+            }
+        });
+        codes.collect()
+    }
+
+    fn partition(&self, topic: &str) -> TopicPartition {
+        TopicPartition {
+            topic_id: self.view.image.topic_by_name(topic).unwrap().id,
+            partition: PartitionIndex(0),
+        }
+    }
+
+    fn ticket(&mut self) -> Ticket {
+        self.requests += 1;
+        Ticket {
+            frontend: FrontendId(0),
+            connection: ConnectionId {
+                index: 0,
+                generation: 0,
+            },
+            request: self.requests,
+            part: 0,
+        }
+    }
+
+    fn send(&mut self, at_ms: i64, topic: &str, acks: Acks) -> Vec<ErrorCode> {
+        let mut builder = BatchBuilder::new(BatchSpec::default());
+        builder.append(5, None, Some(b"value"), &[]).unwrap();
+        let batch = Bytes::from(builder.finish().unwrap());
+        let part = ProducePart {
+            ticket: self.ticket(),
+            acks,
+            partition: self.partition(topic),
+            header: BatchHeader::parse(&batch).unwrap(),
+            batch,
+            append_time: false,
+            claim: None,
+        };
+        let request = ShardRequest::Produce(part);
+        self.step(at_ms, ShardInput::Requests(vec![request]))
+    }
+
+    fn commit(&mut self, at_ms: i64) -> Vec<ErrorCode> {
+        let mut codes = Vec::new();
+        for frame in self.shard.seal() {
+            self.frames += 1;
+            let frame = CommittedFrame {
+                sequence: self.frames,
+                bytes: frame.bytes.freeze(),
+                entries: frame.entries,
+                controls: frame.controls,
+            };
+            codes.extend(self.step(at_ms, ShardInput::Committed(frame)));
+        }
+        codes
+    }
+
+    /// What comes of a record with `acks=1`.
+    fn produce(&mut self, at_ms: i64, topic: &str) -> Vec<ErrorCode> {
+        [self.send(at_ms, topic, Acks::Leader), self.commit(at_ms)].concat()
+    }
+
+    fn fetch(&mut self, at_ms: i64, follower: Option<NodeId>, offset: i64) -> Vec<ErrorCode> {
+        let partition = self.partition("t");
+        let part = FetchPart {
+            part: 0,
+            partition,
+            offset: Offset(offset),
+            durable_end: None,
+            current_leader_epoch: self.view.image.partition(partition).unwrap().leader_epoch,
+            last_fetched_epoch: LeaderEpoch::NONE,
+            log_start: Offset::ZERO,
+            max_bytes: 1,
+        };
+        let fetch = FetchParts {
+            ticket: self.ticket(),
+            parts: vec![part],
+            max_bytes: 1,
+            watch: false,
+            rack: None,
+            is_committed: false,
+            replica: follower.map(|it| (it, self.view.image.live_epoch(it).unwrap())),
+            session: None,
+        };
+        let request = ShardRequest::Fetch(fetch);
+        self.step(at_ms, ShardInput::Requests(vec![request]))
+    }
+
+    fn coordinates(&self) -> bool {
+        let slot = self.shard.slots[&self.partition(OFFSETS_TOPIC)];
+        self.shard.groups.hosts(slot)
+    }
+}
+
+#[test]
+fn without_a_lease_nothing_is_acknowledged_that_another_leader_would_lose() {
+    let mut leader = Leader::new();
+    assert_eq!(leader.produce(2_999, "t"), [OK]);
+    assert_eq!(leader.send(2_999, "t", Acks::All), []);
+    assert_eq!(leader.send(2_999, "t", Acks::Leader), []);
+    // The process stands still, and then hears that both records are durable.
+    assert_eq!(leader.commit(9_000), [REFUSED, REFUSED]);
+    assert_eq!(leader.produce(9_000, "t"), [REFUSED]);
+    assert_eq!(leader.produce(9_000, "alone"), [OK]);
+    assert!(!leader.coordinates());
+    assert_eq!(leader.shard.heirs()[&leader.partition("t")], FOLLOWER);
+
+    leader.step(9_100, ShardInput::Lease(Mono(0).plus_ms(12_000)));
+    assert_eq!(leader.produce(9_100, "t"), [OK]);
+    assert!(leader.coordinates());
+    assert!(leader.shard.heirs().is_empty());
+}
+
+chronik_model::killed_by!(
+    CutOffLeaderWrites,
+    without_a_lease_nothing_is_acknowledged_that_another_leader_would_lose
+);
+
+#[test]
+fn a_consumer_is_sent_away_when_it_has_read_all() {
+    let mut leader = Leader::new();
+    leader.produce(0, "t");
+    leader.fetch(0, Some(FOLLOWER), 1);
+    assert_eq!(leader.fetch(2_999, None, 1), [OK]);
+    assert_eq!(leader.fetch(3_000, None, 0), [OK]);
+    assert_eq!(leader.fetch(3_000, None, 1), [REFUSED]);
+    assert_eq!(leader.fetch(3_000, Some(FOLLOWER), 1), [OK]);
+}
+
+#[test]
+fn a_leader_needs_no_lease_while_its_isr_fetches() {
+    let mut leader = Leader::new();
+    for at_ms in (0..=9_000).step_by(500) {
+        leader.fetch(at_ms, Some(FOLLOWER), 0);
+        assert_eq!(leader.produce(at_ms, "t"), [OK], "{at_ms}");
+    }
+    assert!(leader.coordinates());
+    assert_eq!(leader.produce(10_000, "t"), [REFUSED]);
+}
+
+chronik_model::killed_by!(
+    FetchingIsrIgnored,
+    a_leader_needs_no_lease_while_its_isr_fetches
+);
+
+#[test]
+fn fetches_that_have_waited_through_a_pause_prove_nothing() {
+    let mut leader = Leader::new();
+    for at_ms in [0, 500, 9_000, 9_001] {
+        leader.fetch(at_ms, Some(FOLLOWER), 0);
+    }
+    assert_eq!(leader.produce(9_200, "t"), [REFUSED]);
+    leader.fetch(9_500, Some(FOLLOWER), 0);
+    assert_eq!(leader.produce(9_600, "t"), [OK]);
+}
+
+chronik_model::killed_by!(
+    WaitingFetchCounts,
+    fetches_that_have_waited_through_a_pause_prove_nothing
+);
+
+#[test]
+fn the_heir_is_a_replica_that_has_stopped_fetching() {
+    let leader = Leader::new();
+    let heir = |present| heir(&leader.view, leader.partition("t"), &[NodeId(present)]);
+    assert_eq!((heir(2), heir(3)), (None, Some(FOLLOWER)));
+}
+
+chronik_model::killed_by!(
+    OneFollowerKeepsLeader,
+    the_heir_is_a_replica_that_has_stopped_fetching
+);

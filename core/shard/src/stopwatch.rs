@@ -1,0 +1,177 @@
+//! What a shard tells the quorum about sick nodes (rule S1): how long its records wait for the journal, whether the disk
+//! is full, and whether a silent follower holds records back. Nothing is done for each record or for an idle partition.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use chronik_messages::{Message, QuorumInput, Sign, micros};
+use chronik_model::{Mono, NodeId};
+use chronik_storage::journal::SealedFrame;
+
+use super::{Shard, ShardOutputs};
+
+const LAP: Duration = Duration::from_millis(100);
+/// A follower holds records back that it has lacked for this long.
+const HOLDING: Duration = Duration::from_millis(150);
+
+/// Times the frames of a shard, from their first record until they are durable.
+#[derive(Debug, Default)]
+pub(super) struct Stopwatch {
+    /// The cluster sets nodes aside, and this shard has a partition with several replicas.
+    is_on: bool,
+    /// When the open frame was begun.
+    opened: Option<Mono>,
+    /// The same of each frame under way, oldest first.
+    sealed: VecDeque<Mono>,
+    lap: Lap,
+    /// When the lap ends; `None` while nothing is written.
+    pub(super) due: Option<Mono>,
+    /// What the quorum was told last.
+    is_full: bool,
+}
+
+/// The frames that became durable in one lap. A frame weighs as much as it took: so many more records met it.
+#[derive(Debug, Default)]
+struct Lap {
+    sum_us: u64,
+    squares: u64,
+    bytes: u64,
+}
+
+impl Stopwatch {
+    pub(super) fn sealed(&mut self, frames: &[SealedFrame]) {
+        if let Some(opened) = self.opened.take() {
+            for frame in frames {
+                self.sealed.push_back(opened);
+                self.lap.bytes += frame.operation_bytes as u64 + frame.vouched_bytes;
+            }
+        }
+    }
+
+    /// A frame is durable, and `under_way` are left. The oldest ones may be from before the watch was on.
+    pub(super) fn committed(&mut self, now: Mono, under_way: usize) {
+        if self.sealed.len() > under_way
+            && let Some(opened) = self.sealed.pop_front()
+        {
+            let took_us = u64::from(micros(now.since(opened)).max(1));
+            self.lap.sum_us += took_us;
+            self.lap.squares = self.lap.squares.saturating_add(took_us * took_us);
+        }
+    }
+
+    fn frame_is_open(&mut self, now: Mono) {
+        self.opened.get_or_insert(now);
+        self.due.get_or_insert(now + LAP);
+    }
+
+    /// What the lap has shown, if it is over. A frame that is still under way counts with its age.
+    fn end_lap(&mut self, now: Mono) -> Option<Sign> {
+        self.due.take_if(|due| *due <= now)?;
+        let lap = std::mem::take(&mut self.lap);
+        let mean = lap.squares.checked_div(lap.sum_us);
+        let oldest = self.sealed.front().or(self.opened.as_ref());
+        let wait = mean.map(Duration::from_micros);
+        let wait = wait.max(oldest.map(|opened| now.since(*opened)))?;
+        self.due = Some(now + LAP);
+        Some(Sign::Disk(wait, lap.bytes))
+    }
+}
+
+impl Shard {
+    /// A view has come.
+    pub(super) fn set_stopwatch(&mut self, sets_nodes_aside: bool) {
+        if sets_nodes_aside && self.pulse.due.is_some() {
+            self.stopwatch.is_on = true;
+        } else {
+            let is_full = self.stopwatch.is_full;
+            self.stopwatch = Stopwatch {
+                is_full,
+                ..Stopwatch::default()
+            };
+        }
+    }
+
+    /// What follows from any input.
+    #[inline]
+    pub(super) fn watch_disk(&mut self, now: Mono, out: &mut ShardOutputs) {
+        if !self.stopwatch.is_on || self.store.offline().is_some() {
+            self.stopwatch.due = None;
+            return;
+        }
+        if self.store.wants_commit() {
+            self.stopwatch.frame_is_open(now);
+        }
+        let is_full = self.store.is_short_of_space();
+        if std::mem::replace(&mut self.stopwatch.is_full, is_full) != is_full {
+            tell(Sign::Full(self.config.id, is_full), out);
+        }
+        if let Some(sign) = self.stopwatch.end_lap(now) {
+            tell(sign, out);
+        }
+    }
+
+    /// Tells the quorum if a high watermark waits for the node.
+    pub(super) fn look_for_waits(&self, now: Mono, node_id: NodeId, out: &mut ShardOutputs) {
+        let mut slots = (self.leading.restless.iter()).filter_map(|it| self.slots.get(it));
+        let is_held = slots.any(|slot| {
+            let leader_end = self.held_log(*slot).replicable_end();
+            let mut followers = self.led(*slot).replica.arrears(now);
+            followers.any(|(member, end, behind)| {
+                let is_awaited = member.node_id == node_id && member.is_in_sync;
+                is_awaited && end < Some(leader_end) && behind >= HOLDING
+            })
+        });
+        if is_held {
+            tell(Sign::HeldBack(node_id), out);
+        }
+    }
+}
+
+fn tell(sign: Sign, out: &mut ShardOutputs) {
+    out.messages.push(Message::Quorum(QuorumInput::Sign(sign)));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(ms: i64) -> Mono {
+        Mono(0).plus_ms(ms)
+    }
+
+    fn wait_ms(watch: &mut Stopwatch, ms: i64) -> Option<u128> {
+        let Sign::Disk(wait, _) = watch.end_lap(at(ms))? else {
+            panic!("a lap tells of the disk");
+        };
+        Some(wait.as_millis())
+    }
+
+    fn begins(watch: &mut Stopwatch, ms: i64) {
+        watch.frame_is_open(at(ms));
+        watch.sealed.extend(watch.opened.take());
+    }
+
+    #[test]
+    fn a_lap_shows_what_most_records_met_and_an_idle_watch_stops() {
+        let mut watch = Stopwatch::default();
+        for ms in 0..20 {
+            begins(&mut watch, ms);
+            watch.committed(at(ms + 1), 0);
+        }
+        begins(&mut watch, 20);
+        assert_eq!(wait_ms(&mut watch, 99), None);
+        watch.committed(at(100), 0);
+        assert_eq!(wait_ms(&mut watch, 100), Some(64));
+        assert_eq!((wait_ms(&mut watch, 200), watch.due), (None, None));
+    }
+
+    #[test]
+    fn a_write_that_hangs_counts_with_its_age() {
+        let mut watch = Stopwatch::default();
+        begins(&mut watch, 0);
+        // One from before the watch was on.
+        watch.committed(at(1), 1);
+        let laps = [100, 200].map(|ms| wait_ms(&mut watch, ms));
+        assert_eq!(laps, [Some(100), Some(200)]);
+    }
+}

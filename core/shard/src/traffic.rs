@@ -1,0 +1,87 @@
+//! What is counted for each partition: where it happens, under the lock that is held for it anyway.
+
+use chronik_messages::{FetchedPart, Noted, NotedTraffic};
+use chronik_model::TopicPartition;
+use chronik_model::batch::BatchHeader;
+
+use super::Shard;
+
+/// What went in and out of a partition in one leader epoch, or of a topic. Requests are counted once for each
+/// partition that they name, as Kafka does.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Traffic {
+    /// Records appended.
+    pub records_in: u64,
+    /// Bytes of batches appended.
+    pub bytes_in: u64,
+    /// Batches that producers sent.
+    pub produces: u64,
+    /// Those of them that were refused.
+    pub failed_produces: u64,
+    /// Bytes of batches that consumers got.
+    pub bytes_out: u64,
+    /// Reads for consumers.
+    pub fetches: u64,
+    /// Those of them that failed.
+    pub failed_fetches: u64,
+}
+
+impl Traffic {
+    /// The traffic of two partitions.
+    #[must_use]
+    pub const fn plus(self, other: Self) -> Self {
+        Self {
+            records_in: self.records_in.wrapping_add(other.records_in),
+            bytes_in: self.bytes_in.wrapping_add(other.bytes_in),
+            produces: self.produces.wrapping_add(other.produces),
+            failed_produces: self.failed_produces.wrapping_add(other.failed_produces),
+            bytes_out: self.bytes_out.wrapping_add(other.bytes_out),
+            fetches: self.fetches.wrapping_add(other.fetches),
+            failed_fetches: self.failed_fetches.wrapping_add(other.failed_fetches),
+        }
+    }
+
+    pub(super) fn appended(&mut self, header: &BatchHeader, bytes: usize) {
+        self.produces += 1;
+        self.records_in += u64::from(header.record_count().unsigned_abs());
+        self.bytes_in += bytes as u64;
+    }
+
+    const fn read(&mut self, failed: bool) {
+        self.fetches += 1;
+        self.failed_fetches += failed as u64;
+    }
+
+    const fn refused(&mut self) {
+        self.produces += 1;
+        self.failed_produces += 1;
+    }
+}
+
+impl Shard {
+    pub(super) fn count(&mut self, noted: &[Noted]) {
+        for Noted { partition, what } in noted {
+            let Some(traffic) = self.traffic_of(*partition) else {
+                continue;
+            };
+            match what {
+                NotedTraffic::Refused => traffic.refused(),
+                NotedTraffic::Sent(bytes) => traffic.bytes_out += bytes,
+            }
+        }
+    }
+
+    pub(super) fn count_read(&mut self, partition: TopicPartition, fetched: &FetchedPart) {
+        if let Some(traffic) = self.traffic_of(partition) {
+            traffic.read(!fetched.error.is_none());
+        }
+    }
+
+    fn traffic_of(&mut self, partition: TopicPartition) -> Option<&mut Traffic> {
+        if let Some(&slot) = self.slots.get(&partition) {
+            return self.partition_mut(slot).map(|led| &mut led.traffic);
+        }
+        let is_followed = self.logs.contains_key(&partition);
+        is_followed.then(|| self.for_scrapes.traffic_of(partition.topic_id))
+    }
+}

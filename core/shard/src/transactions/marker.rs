@@ -1,0 +1,141 @@
+//! A marker at the leader: check, append, answer when it is below the high watermark.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_messages::{Asker, PartitionAnswer, SentMarker, error_code};
+use chronik_model::{ErrorCode, Mono, Now, Offset, ProducerId, TopicPartition, mutant};
+use chronik_storage::LogSlot;
+
+use crate::parked::{Parked, ParkedAnswer};
+use crate::{Shard, ShardOutputs};
+
+/// [`Dispatches`] of fewer producers are not looked through for those that the log has forgotten.
+const FEW_PRODUCERS: usize = 64;
+/// How long a coordinator's marker waits for followers. Then the other markers of its call are answered, before the caller
+/// gives up the connection, and this one is sent again.
+const FOLLOWERS_MS: i64 = 5_000;
+
+/// The logs at which markers may be waiting for followers.
+#[derive(Debug, Default)]
+pub(super) struct Replicating {
+    slots: BTreeSet<LogSlot>,
+    /// No wait times out before this.
+    pub(super) expire_at: Option<Mono>,
+}
+
+impl Replicating {
+    fn note(&mut self, slot: LogSlot, deadline: Mono) {
+        self.slots.insert(slot);
+        self.expire_at = self.expire_at.into_iter().chain([deadline]).min();
+    }
+}
+
+/// For each producer of protocol 1, the newest try of a coordinator whose marker this leader has appended.
+///
+/// A coordinator repeats a marker if it has no answer. The first copy may still arrive, even after the producer has begun
+/// its next transaction. Under protocol 1 that one has the same epoch, and the copy would end it. A try is for one leader
+/// epoch only, so no other replica needs to know this.
+#[derive(Debug, Default)]
+pub(crate) struct Dispatches {
+    /// Epoch of the coordinator, and number of the try.
+    newest: BTreeMap<ProducerId, (i32, u64)>,
+    /// How many were left when they were last looked through.
+    kept: usize,
+}
+
+impl Shard {
+    pub(crate) fn write_marker(
+        &mut self,
+        now: Now,
+        (asker, partition): (Asker, TopicPartition),
+        sent: &SentMarker,
+        out: &mut ShardOutputs,
+    ) {
+        let (slot, offset) = match self.append_marker(now, partition, sent) {
+            Ok(appended) => appended,
+            Err(error) => return out.answer(asker, PartitionAnswer::Failed(error)),
+        };
+        let marker = &sent.marker;
+        self.groups_see_marker(slot, marker.producer_id, marker.kind);
+        self.note_dispatch(slot, sent);
+        self.txn.is_busy |= self.txn.waits.see_marker(partition, marker);
+        let until = offset.next();
+        let is_limited = sent.dispatch.is_some() && self.led(slot).replica.has_followers();
+        let deadline = is_limited.then(|| now.mono.plus_ms(FOLLOWERS_MS));
+        if let Some(deadline) = deadline {
+            self.txn.replicating.note(slot, deadline);
+        }
+        self.led_mut(slot).parked.park(Parked::Answer(ParkedAnswer {
+            asker,
+            answer: PartitionAnswer::LogEnd(until),
+            until,
+            deadline,
+        }));
+    }
+
+    pub(super) fn expire_markers(&mut self, now: Mono, out: &mut ShardOutputs) {
+        if self.txn.replicating.expire_at.is_none_or(|at| at > now) {
+            return;
+        }
+        for slot in std::mem::take(&mut self.txn.replicating).slots {
+            // A leader that has resigned has refused all that waited.
+            let led = self.partition_mut(slot);
+            if let Some(next) = led.and_then(|led| led.parked.expire(now, out)) {
+                self.txn.replicating.note(slot, next);
+            }
+        }
+    }
+
+    fn append_marker(
+        &mut self,
+        now: Now,
+        partition: TopicPartition,
+        SentMarker { marker, dispatch }: &SentMarker,
+    ) -> Result<(LogSlot, Offset), ErrorCode> {
+        let slot = self.slots.get(&partition).copied();
+        let slot = slot.filter(|slot| self.led(*slot).is_open());
+        let slot = slot.ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let led = self.led(slot);
+        let leader_epoch = led.replica.leader_epoch();
+        if let Some(dispatch) = dispatch {
+            let newest = led.dispatches.newest.get(&marker.producer_id);
+            let is_overtaken = newest.is_some_and(|(coordinator_epoch, number)| {
+                *coordinator_epoch == marker.coordinator_epoch && dispatch.number < *number
+            });
+            if dispatch.leader_epoch != leader_epoch
+                || (is_overtaken && !mutant!(LateMarkerAccepted))
+            {
+                return Err(ErrorCode::NotLeaderOrFollower);
+            }
+        }
+        if !led.replica.has_min_isr() {
+            return Err(ErrorCode::NotEnoughReplicas);
+        }
+        self.store
+            .check_writable(slot)
+            .map_err(|error| error_code::of_store(&error))?;
+        self.store.end_run();
+        let offset = self
+            .store
+            .append_marker(slot, marker, leader_epoch, now.wall_ms)
+            .map_err(|error| error_code::of_marker(&error))?;
+        Ok((slot, offset))
+    }
+
+    fn note_dispatch(&mut self, slot: LogSlot, SentMarker { marker, dispatch }: &SentMarker) {
+        // Under protocol 2 the log tells a late copy by its epoch.
+        let Some(dispatch) = dispatch.filter(|_| marker.transaction_version < 2) else {
+            return;
+        };
+        let mut dispatches = std::mem::take(&mut self.led_mut(slot).dispatches);
+        let newest = (marker.coordinator_epoch, dispatch.number);
+        dispatches.newest.insert(marker.producer_id, newest);
+        if dispatches.newest.len() > FEW_PRODUCERS.max(2 * dispatches.kept) {
+            let known = self.held_log(slot).describe_producers();
+            let is_known = |id: &ProducerId| known.binary_search_by_key(id, |it| it.producer_id);
+            dispatches.newest.retain(|id, _| is_known(id).is_ok());
+            dispatches.kept = known.len();
+        }
+        self.led_mut(slot).dispatches = dispatches;
+    }
+}

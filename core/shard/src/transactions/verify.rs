@@ -1,0 +1,347 @@
+//! The first write of a transaction to a partition waits until the coordinator knows of it (KIP-890). A late request could
+//! otherwise open a transaction that nobody ends.
+//!
+//! Each producer has one queue per partition, and one question for it. Later writes wait behind the first. A yes says that
+//! the marker is still to come, so it holds only if no marker of this transaction has arrived since the question. After
+//! such a marker the coordinator is asked again.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_coordinator::{GroupCoordinator, GroupRequest, Producer};
+use chronik_messages::{
+    Asker, Claim, ClusterView, PartitionAnswer, Permissions, ProducePart, error_code,
+};
+use chronik_model::batch::Marker;
+use chronik_model::{
+    ErrorCode, Mono, NodeId, Now, ProducerEpoch, ProducerId, TopicPartition, mutant,
+};
+use chronik_storage::log::transactions::InTransaction;
+
+use super::{STOPPING, questions};
+use crate::{Shard, ShardOutputs};
+
+/// How long a queue waits for its answer. Clients give a request 30 s.
+const WAIT_MS: i64 = 5_000;
+/// Most bytes in all queues of a shard, beside those of one write.
+const MAX_HELD_BYTES: usize = 16 << 20;
+/// What each write counts beside its batch. So there are 16,384 at most.
+const WRITE_BYTES: usize = 1 << 10;
+/// A batch up to this size is copied before it waits. It may be a slice of all that its event loop has read at once.
+const COPIED_BYTES: usize = 128 << 10;
+
+/// A producer at a partition.
+type Place = (TopicPartition, ProducerId);
+
+/// The queues of a shard.
+#[derive(Debug, Default)]
+pub(super) struct Waits {
+    queues: BTreeMap<Place, Wait>,
+    /// To be asked at the end of this step. Some may have ended by then.
+    pub(super) to_ask: Vec<Asked>,
+    /// How many questions there were so far.
+    serials: u64,
+    held_bytes: usize,
+    /// No queue times out before this.
+    pub(super) expire_at: Option<Mono>,
+}
+
+/// The question of a queue. Its answer counts if the queue has not asked again.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Asked {
+    pub(super) place: Place,
+    serial: u64,
+}
+
+#[derive(Debug)]
+struct Wait {
+    /// Never empty. The question is that of the first.
+    writes: VecDeque<Write>,
+    serial: u64,
+    /// The node that has the question.
+    coordinator: Option<NodeId>,
+    deadline: Mono,
+}
+
+#[derive(Debug)]
+struct Write {
+    claim: Arc<Claim>,
+    epoch: ProducerEpoch,
+    content: Content,
+}
+
+#[derive(Debug)]
+enum Content {
+    Batch(ProducePart),
+    Offsets(Asker, Permissions, Box<GroupRequest>),
+}
+
+impl Waits {
+    /// A marker was appended. Returns whether a question is due.
+    pub(super) fn see_marker(&mut self, partition: TopicPartition, marker: &Marker) -> bool {
+        let place = (partition, marker.producer_id);
+        let Some(epoch) = self.queues.get(&place).map(|wait| wait.first().epoch) else {
+            return false;
+        };
+        // Under protocol 2 the next transaction has the epoch of the marker, and often begins before that arrives.
+        let ends_earlier_one = marker.producer_epoch < epoch
+            || (marker.producer_epoch == epoch && marker.transaction_version >= 2);
+        let asks_again = !ends_earlier_one && !mutant!(VerificationOutlivesMarker);
+        if asks_again {
+            self.ask(place);
+        }
+        asks_again
+    }
+
+    /// Asks again where the coordinator has moved. Returns whether a question is due.
+    pub(super) fn redirect(&mut self, view: &ClusterView) -> bool {
+        let has_moved = |wait: &Wait| {
+            let found = questions::coordinator(view, &wait.first().claim);
+            wait.coordinator.is_some() && wait.coordinator != found.map(|it| it.node_id)
+        };
+        let moved = self.queues.iter().filter(|(_, wait)| has_moved(wait));
+        for place in moved.map(|(place, _)| *place).collect::<Vec<_>>() {
+            self.ask(place);
+        }
+        !self.to_ask.is_empty()
+    }
+
+    /// What is to be asked; `None` if the queue has ended or asked again.
+    pub(super) fn question(&self, asked: Asked) -> Option<(Arc<Claim>, Producer)> {
+        let wait = self.queues.get(&asked.place);
+        let first = wait.filter(|wait| wait.serial == asked.serial)?.first();
+        let (id, epoch) = (asked.place.1, first.epoch);
+        Some((Arc::clone(&first.claim), Producer { id, epoch }))
+    }
+
+    pub(super) fn note_coordinator(&mut self, asked: Asked, node_id: NodeId) {
+        let wait = self.queues.get_mut(&asked.place);
+        wait.expect("its question was just taken").coordinator = Some(node_id);
+    }
+
+    fn ask(&mut self, place: Place) {
+        self.serials += 1;
+        let serial = self.serials;
+        let wait = self.queues.get_mut(&place).expect("only queues ask");
+        (wait.serial, wait.coordinator) = (serial, None);
+        self.to_ask.push(Asked { place, serial });
+    }
+
+    fn hold(&mut self, now: Mono, place: Place, mut write: Write) {
+        if let Content::Batch(ProducePart { batch, .. }) = &mut write.content
+            && batch.len() <= COPIED_BYTES
+        {
+            *batch = Bytes::copy_from_slice(batch);
+        }
+        self.held_bytes += write.bytes();
+        if let Some(wait) = self.queues.get_mut(&place) {
+            return wait.writes.push_back(write);
+        }
+        let deadline = now.plus_ms(WAIT_MS);
+        self.expire_at.get_or_insert(deadline);
+        let wait = Wait {
+            writes: VecDeque::from([write]),
+            serial: 0,
+            coordinator: None,
+            deadline,
+        };
+        self.queues.insert(place, wait);
+        self.ask(place);
+    }
+
+    fn take(&mut self, place: Place) -> VecDeque<Write> {
+        let wait = self.queues.remove(&place).expect("a queue ends once");
+        self.held_bytes -= wait.writes.iter().map(Write::bytes).sum::<usize>();
+        assert!(
+            !self.queues.is_empty() || self.held_bytes == 0,
+            "bytes are counted of writes that have left"
+        );
+        wait.writes
+    }
+}
+
+impl Wait {
+    fn first(&self) -> &Write {
+        self.writes.front().expect("a queue is never empty")
+    }
+}
+
+impl Write {
+    fn bytes(&self) -> usize {
+        match &self.content {
+            Content::Batch(part) => WRITE_BYTES + part.batch.len(),
+            Content::Offsets(..) => WRITE_BYTES,
+        }
+    }
+}
+
+impl Shard {
+    /// Appends a transactional batch, now or when its coordinator has agreed.
+    #[inline(never)]
+    pub(crate) fn admit_batch(&mut self, now: Now, mut part: ProducePart, out: &mut ShardOutputs) {
+        let place = (part.partition, part.header.producer_id());
+        let write = Write {
+            claim: part.claim.take().expect("only batches with a claim wait"),
+            epoch: part.header.producer_epoch(),
+            content: Content::Batch(part),
+        };
+        self.admit(now, place, write, out);
+    }
+
+    /// Takes a request to a group coordinator. Offsets of a transaction may wait for the transaction coordinator first.
+    pub(crate) fn ask_group(
+        &mut self,
+        now: Now,
+        (asker, permissions): (Asker, Permissions),
+        partition: TopicPartition,
+        request: Box<GroupRequest>,
+        out: &mut ShardOutputs,
+    ) {
+        let GroupRequest::CommitTransactional(commit) = &*request else {
+            let asker = (asker, &permissions);
+            return self.ask_coordinator::<GroupCoordinator>(now, asker, partition, *request, out);
+        };
+        let place = (partition, commit.producer_id);
+        let write = Write {
+            claim: Arc::new(Claim {
+                transactional_id: Arc::clone(&commit.transactional_id),
+                joins: commit.joins,
+            }),
+            epoch: commit.producer_epoch,
+            content: Content::Offsets(asker, permissions, request),
+        };
+        self.admit(now, place, write, out);
+    }
+
+    /// This node leads the partition no more.
+    pub(crate) fn refuse_waits(
+        &mut self,
+        partition: TopicPartition,
+        error: ErrorCode,
+        out: &mut ShardOutputs,
+    ) {
+        let all = (partition, ProducerId(i64::MIN))..=(partition, ProducerId(i64::MAX));
+        let places = self.txn.waits.queues.range(all).map(|(place, _)| *place);
+        self.refuse_queues(places.collect(), error, out);
+    }
+
+    pub(super) fn refuse_all_waits(&mut self, error: ErrorCode, out: &mut ShardOutputs) {
+        self.refuse_queues(self.txn.waits.queues.keys().copied().collect(), error, out);
+    }
+
+    pub(super) fn expire_waits(&mut self, now: Mono, out: &mut ShardOutputs) {
+        let waits = &mut self.txn.waits;
+        if waits.expire_at.is_none_or(|at| at > now) {
+            return;
+        }
+        let deadlines = waits.queues.values().map(|wait| wait.deadline);
+        waits.expire_at = deadlines.filter(|at| *at > now).min();
+        let late = waits.queues.iter().filter(|(_, it)| it.deadline <= now);
+        let late = late.map(|(place, _)| *place).collect();
+        self.refuse_queues(late, ErrorCode::CoordinatorNotAvailable, out);
+    }
+
+    /// Each code is the coordinator's for one question.
+    pub(super) fn questions_answered(
+        &mut self,
+        now: Now,
+        results: impl Iterator<Item = (Asked, ErrorCode)>,
+        out: &mut ShardOutputs,
+    ) {
+        // Replies that are parked already must not wait for these batches.
+        self.asked += 1;
+        for (asked, result) in results {
+            let Some((claim, producer)) = self.txn.waits.question(asked) else {
+                continue;
+            };
+            let mut writes = self.txn.waits.take(asked.place);
+            let is_meant = |it: &mut Write| it.epoch == producer.epoch && it.claim == claim;
+            while let Some(write) = writes.pop_front_if(is_meant) {
+                let error = error_code::of_question(result);
+                if error == ErrorCode::None {
+                    self.carry_out(now, asked.place, write, out);
+                } else {
+                    self.refuse_write(write, error, out);
+                }
+            }
+            for write in writes {
+                self.admit(now, asked.place, write, out);
+            }
+        }
+    }
+
+    fn admit(&mut self, now: Now, place: Place, write: Write, out: &mut ShardOutputs) {
+        match self.has_to_wait(place, &write) {
+            Ok(false) => self.carry_out(now, place, write, out),
+            Err(error) => self.refuse_write(write, error, out),
+            Ok(true) if self.txn.is_stopping => self.refuse_write(write, STOPPING, out),
+            Ok(true) if self.txn.waits.held_bytes >= MAX_HELD_BYTES => {
+                self.refuse_write(write, ErrorCode::CoordinatorNotAvailable, out);
+            }
+            Ok(true) => {
+                self.txn.waits.hold(now.mono, place, write);
+                self.txn.is_busy = true;
+            }
+        }
+    }
+
+    /// The epoch is checked first: a client can recover from INVALID_PRODUCER_EPOCH, but not from INVALID_TXN_STATE.
+    fn has_to_wait(&self, place: Place, write: &Write) -> Result<bool, ErrorCode> {
+        let (partition, producer_id) = place;
+        let slot = self.slots.get(&partition);
+        let slot = slot.filter(|slot| !self.led(**slot).has_resigned);
+        let log = self.held_log(*slot.ok_or(ErrorCode::NotLeaderOrFollower)?);
+        let found = log.check_transaction(producer_id, write.epoch);
+        let found = found.map_err(|error| error_code::of_sequence(&error))?;
+        if self.txn.waits.queues.contains_key(&place) {
+            return Ok(true);
+        }
+        let view = self.view.as_ref().expect("a view has named the leader");
+        let asks = write.claim.joins || view.broker.verifies_transactions;
+        Ok(matches!(found, InTransaction::First) && asks && !mutant!(ProduceNotVerified))
+    }
+
+    fn is_newcomer(&self, (partition, producer_id): Place) -> bool {
+        let log = self.slots.get(&partition).map(|slot| self.held_log(*slot));
+        log.is_some_and(|log| !log.producers.has_batches(producer_id))
+    }
+
+    fn carry_out(&mut self, now: Now, place: Place, write: Write, out: &mut ShardOutputs) {
+        self.note_beginning(now, place, write.epoch);
+        match write.content {
+            // Under protocol 2 every transaction begins with sequence 0. The log would take any from a new producer.
+            Content::Batch(part)
+                if write.claim.joins
+                    && part.header.base_sequence() > 0
+                    && self.is_newcomer(place) =>
+            {
+                self.refuse_batch(&part, ErrorCode::OutOfOrderSequenceNumber, out);
+            }
+            Content::Batch(part) => self.produce(now, &part, out),
+            Content::Offsets(asker, permissions, request) => {
+                self.store.end_run();
+                let asker = (asker, &permissions);
+                self.ask_coordinator::<GroupCoordinator>(now, asker, place.0, *request, out);
+            }
+        }
+    }
+
+    fn refuse_queues(&mut self, places: Vec<Place>, error: ErrorCode, out: &mut ShardOutputs) {
+        for place in places {
+            for write in self.txn.waits.take(place) {
+                self.refuse_write(write, error, out);
+            }
+        }
+    }
+
+    fn refuse_write(&mut self, write: Write, error: ErrorCode, out: &mut ShardOutputs) {
+        match write.content {
+            Content::Batch(part) => self.refuse_batch(&part, error, out),
+            Content::Offsets(asker, ..) => {
+                let error = error_code::of_coordinator(error);
+                out.answer(asker, PartitionAnswer::Failed(error));
+            }
+        }
+    }
+}
