@@ -16,11 +16,14 @@ use chronik_model::rights::ResourceType::{
 };
 use chronik_model::rights::Right;
 use chronik_model::{ErrorCode, NodeId, Now, TopicPartition};
-use chronik_protocol::messages::{DecodeError, EncodeError};
+use chronik_protocol::messages::{self as wire, DecodeError, EncodeError};
 use chronik_protocol::{ApiKey, ApiVersionRange, WireError};
 
-use Purpose::Clients;
 pub(crate) use cluster_rights::serve;
+use forward::{
+    Answerer, all_coordinators, any_node, fetch_leaders, group_coordinator, named_node,
+    offset_coordinators, owners, produce_leaders, txn_coordinator,
+};
 
 pub(crate) mod access;
 mod add_offsets_to_txn;
@@ -201,8 +204,8 @@ pub(crate) struct Row {
     pub(crate) min_version: i16,
     pub(crate) max_version: i16,
     pub(crate) way: Way,
-    /// On which listeners it is served.
-    pub(crate) served_to: &'static [Purpose],
+    /// Which nodes can answer it. A forwarding listener asks them.
+    pub(crate) answerer: Answerer,
     /// All that its requests may be checked for. Which of these one request needs depends on what it names.
     /// A single right on the cluster is checked before the handler runs. The handler asks its [`Context`] for all others.
     pub(crate) rights: &'static [Right],
@@ -227,27 +230,16 @@ pub(crate) enum Way {
     Fetch,
 }
 
-/// Whom a listener is for. One listener may be for several.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
-    /// Producers, consumers and tools.
-    Clients,
-    /// Other brokers, which replicate partitions.
-    Brokers,
-    /// Nodes that vote on the metadata or follow it.
-    Controllers,
-}
-
 const fn row(
     key: ApiKey,
     min_version: i16,
     max_version: i16,
-    served_to: &'static [Purpose],
+    answerer: Answerer,
     handler: Handler,
     rights: &'static [Right],
 ) -> Row {
     let way = Way::Handler(handler);
-    woven(key, min_version, max_version, served_to, way, rights)
+    woven(key, min_version, max_version, answerer, way, rights)
 }
 
 /// An API on the hot path, which is a part of the frontend.
@@ -255,7 +247,7 @@ const fn woven(
     key: ApiKey,
     min_version: i16,
     max_version: i16,
-    served_to: &'static [Purpose],
+    answerer: Answerer,
     way: Way,
     rights: &'static [Right],
 ) -> Row {
@@ -264,95 +256,97 @@ const fn woven(
         min_version,
         max_version,
         way,
-        served_to,
+        answerer,
         rights,
     }
 }
 
-/// Everything that is served: versions, listeners, who serves it, and what somebody must be allowed to do.
+/// Everything that is served: versions, which nodes answer, the handler, and what somebody must be allowed to do.
 #[rustfmt::skip] // A table has one line for each row.
 pub(crate) const TABLE: &[Row] = &[
-    woven(ApiKey::Produce, 0, 13, &[Clients], Way::Produce, &[Write.on(Topic), Write.on(TransactionalId)]),
-    woven(ApiKey::Fetch, 4, 18, &[Clients], Way::Fetch, &[Read.on(Topic), ClusterAction.on(Cluster)]),
-    row(ApiKey::ListOffsets, 1, 11, &[Clients], list_offsets::handle, &[Describe.on(Topic)]),
-    row(ApiKey::Metadata, 0, 13, &[Clients], metadata::handle,
+    woven(ApiKey::Produce, 0, 13, produce_leaders, Way::Produce, &[Write.on(Topic), Write.on(TransactionalId)]),
+    woven(ApiKey::Fetch, 4, 18, fetch_leaders, Way::Fetch, &[Read.on(Topic), ClusterAction.on(Cluster)]),
+    row(ApiKey::ListOffsets, 1, 11, owners::<wire::ListOffsetsResponse>, list_offsets::handle, &[Describe.on(Topic)]),
+    row(ApiKey::Metadata, 0, 13, any_node, metadata::handle,
         &[Describe.on(Topic), Describe.on(Cluster), Create.on(Cluster), Create.on(Topic)]),
-    row(ApiKey::OffsetCommit, 2, 10, &[Clients], offset_commit::handle, &[Read.on(Group), Read.on(Topic)]),
-    row(ApiKey::OffsetFetch, 1, 10, &[Clients], offset_fetch::handle, &[Describe.on(Group), Describe.on(Topic)]),
-    row(ApiKey::FindCoordinator, 0, 6, &[Clients], find_coordinator::handle,
+    row(ApiKey::OffsetCommit, 2, 10, group_coordinator, offset_commit::handle, &[Read.on(Group), Read.on(Topic)]),
+    row(ApiKey::OffsetFetch, 1, 10, offset_coordinators, offset_fetch::handle, &[Describe.on(Group), Describe.on(Topic)]),
+    row(ApiKey::FindCoordinator, 0, 6, any_node, find_coordinator::handle,
         &[Describe.on(Group), Describe.on(TransactionalId), ClusterAction.on(Cluster)]),
-    row(ApiKey::JoinGroup, 0, 9, &[Clients], join_group::handle, &[Read.on(Group)]),
-    row(ApiKey::Heartbeat, 0, 4, &[Clients], heartbeat::handle, &[Read.on(Group)]),
-    row(ApiKey::LeaveGroup, 0, 5, &[Clients], leave_group::handle, &[Read.on(Group)]),
-    row(ApiKey::SyncGroup, 0, 5, &[Clients], sync_group::handle, &[Read.on(Group)]),
-    row(ApiKey::DescribeGroups, 0, 6, &[Clients], describe_groups::handle, &[Describe.on(Group)]),
-    row(ApiKey::ListGroups, 0, 5, &[Clients], list_groups::handle, &[Describe.on(Cluster), Describe.on(Group)]),
-    row(ApiKey::SaslHandshake, 0, 1, &[Clients], sasl_handshake::handle, &[]),
-    row(ApiKey::ApiVersions, 0, 5, &[Clients], api_versions::handle, &[]),
-    row(ApiKey::CreateTopics, 2, 7, &[Clients], create_topics::handle,
+    row(ApiKey::JoinGroup, 0, 9, group_coordinator, join_group::handle, &[Read.on(Group)]),
+    row(ApiKey::Heartbeat, 0, 4, group_coordinator, heartbeat::handle, &[Read.on(Group)]),
+    row(ApiKey::LeaveGroup, 0, 5, group_coordinator, leave_group::handle, &[Read.on(Group)]),
+    row(ApiKey::SyncGroup, 0, 5, group_coordinator, sync_group::handle, &[Read.on(Group)]),
+    row(ApiKey::DescribeGroups, 0, 6, owners::<wire::DescribeGroupsResponse>, describe_groups::handle,
+        &[Describe.on(Group)]),
+    row(ApiKey::ListGroups, 0, 5, all_coordinators::<wire::ListGroupsResponse>, list_groups::handle,
+        &[Describe.on(Cluster), Describe.on(Group)]),
+    row(ApiKey::SaslHandshake, 0, 1, any_node, sasl_handshake::handle, &[]),
+    row(ApiKey::ApiVersions, 0, 5, any_node, api_versions::handle, &[]),
+    row(ApiKey::CreateTopics, 2, 7, any_node, create_topics::handle,
         &[Create.on(Cluster), Create.on(Topic), DescribeConfigs.on(Topic)]),
-    row(ApiKey::DeleteTopics, 1, 6, &[Clients], delete_topics::handle,
+    row(ApiKey::DeleteTopics, 1, 6, any_node, delete_topics::handle,
         &[Delete.on(Cluster), Delete.on(Topic), Describe.on(Topic)]),
-    row(ApiKey::DeleteRecords, 0, 2, &[Clients], delete_records::handle, &[Delete.on(Topic)]),
-    row(ApiKey::InitProducerId, 0, 5, &[Clients], init_producer_id::handle,
+    row(ApiKey::DeleteRecords, 0, 2, owners::<wire::DeleteRecordsResponse>, delete_records::handle, &[Delete.on(Topic)]),
+    row(ApiKey::InitProducerId, 0, 5, txn_coordinator, init_producer_id::handle,
         &[Write.on(TransactionalId), IdempotentWrite.on(Cluster), Write.on(Topic), TwoPhaseCommit.on(TransactionalId)]),
-    row(ApiKey::OffsetForLeaderEpoch, 2, 4, &[Clients], offset_for_leader_epoch::handle,
+    row(ApiKey::OffsetForLeaderEpoch, 2, 4, owners::<wire::OffsetForLeaderEpochResponse>, offset_for_leader_epoch::handle,
         &[ClusterAction.on(Cluster), Describe.on(Topic)]),
-    row(ApiKey::AddPartitionsToTxn, 0, 5, &[Clients], add_partitions_to_txn::handle,
+    row(ApiKey::AddPartitionsToTxn, 0, 5, txn_coordinator, add_partitions_to_txn::handle,
         &[Write.on(TransactionalId), Write.on(Topic), ClusterAction.on(Cluster)]),
-    row(ApiKey::AddOffsetsToTxn, 0, 4, &[Clients], add_offsets_to_txn::handle, &[Write.on(TransactionalId), Read.on(Group)]),
-    row(ApiKey::EndTxn, 0, 5, &[Clients], end_txn::handle, &[Write.on(TransactionalId)]),
-    row(ApiKey::WriteTxnMarkers, 1, 2, &[Clients], write_txn_markers::handle,
+    row(ApiKey::AddOffsetsToTxn, 0, 4, txn_coordinator, add_offsets_to_txn::handle,
+        &[Write.on(TransactionalId), Read.on(Group)]),
+    row(ApiKey::EndTxn, 0, 5, txn_coordinator, end_txn::handle, &[Write.on(TransactionalId)]),
+    row(ApiKey::WriteTxnMarkers, 1, 2, owners::<wire::WriteTxnMarkersResponse>, write_txn_markers::handle,
         &[ClusterAction.on(Cluster), Alter.on(Cluster)]),
-    row(ApiKey::TxnOffsetCommit, 0, 5, &[Clients], txn_offset_commit::handle,
+    row(ApiKey::TxnOffsetCommit, 0, 5, group_coordinator, txn_offset_commit::handle,
         &[Write.on(TransactionalId), Read.on(Group), Read.on(Topic)]),
-    row(ApiKey::DescribeAcls, 1, 3, &[Clients], describe_acls::handle, &[Describe.on(Cluster)]),
-    row(ApiKey::CreateAcls, 1, 3, &[Clients], create_acls::handle, &[Alter.on(Cluster)]),
-    row(ApiKey::DeleteAcls, 1, 3, &[Clients], delete_acls::handle, &[Alter.on(Cluster)]),
-    row(ApiKey::DescribeConfigs, 1, 4, &[Clients], describe_configs::handle,
+    row(ApiKey::DescribeAcls, 1, 3, any_node, describe_acls::handle, &[Describe.on(Cluster)]),
+    row(ApiKey::CreateAcls, 1, 3, any_node, create_acls::handle, &[Alter.on(Cluster)]),
+    row(ApiKey::DeleteAcls, 1, 3, any_node, delete_acls::handle, &[Alter.on(Cluster)]),
+    row(ApiKey::DescribeConfigs, 1, 4, named_node, describe_configs::handle,
         &[DescribeConfigs.on(Cluster), DescribeConfigs.on(Topic), DescribeConfigs.on(Group)]),
-    row(ApiKey::AlterConfigs, 0, 2, &[Clients], alter_configs::handle,
+    row(ApiKey::AlterConfigs, 0, 2, any_node, alter_configs::handle,
         &[AlterConfigs.on(Cluster), AlterConfigs.on(Topic), AlterConfigs.on(Group)]),
-    row(ApiKey::AlterReplicaLogDirs, 1, 2, &[Clients], alter_replica_log_dirs::handle, &[Alter.on(Cluster)]),
-    row(ApiKey::DescribeLogDirs, 1, 5, &[Clients], describe_log_dirs::handle, &[Describe.on(Cluster)]),
-    row(ApiKey::SaslAuthenticate, 0, 2, &[Clients], sasl_authenticate::handle, &[]),
-    row(ApiKey::CreatePartitions, 0, 3, &[Clients], create_partitions::handle, &[Alter.on(Topic)]),
-    row(ApiKey::CreateDelegationToken, 1, 3, &[Clients], create_delegation_token::handle, &[CreateTokens.on(User)]),
-    row(ApiKey::RenewDelegationToken, 1, 2, &[Clients], renew_delegation_token::handle, &[]),
-    row(ApiKey::ExpireDelegationToken, 1, 2, &[Clients], expire_delegation_token::handle, &[]),
-    row(ApiKey::DescribeDelegationToken, 1, 3, &[Clients], describe_delegation_token::handle,
+    row(ApiKey::AlterReplicaLogDirs, 1, 2, any_node, alter_replica_log_dirs::handle, &[Alter.on(Cluster)]),
+    row(ApiKey::DescribeLogDirs, 1, 5, any_node, describe_log_dirs::handle, &[Describe.on(Cluster)]),
+    row(ApiKey::SaslAuthenticate, 0, 2, any_node, sasl_authenticate::handle, &[]),
+    row(ApiKey::CreatePartitions, 0, 3, any_node, create_partitions::handle, &[Alter.on(Topic)]),
+    row(ApiKey::CreateDelegationToken, 1, 3, any_node, create_delegation_token::handle, &[CreateTokens.on(User)]),
+    row(ApiKey::RenewDelegationToken, 1, 2, any_node, renew_delegation_token::handle, &[]),
+    row(ApiKey::ExpireDelegationToken, 1, 2, any_node, expire_delegation_token::handle, &[]),
+    row(ApiKey::DescribeDelegationToken, 1, 3, any_node, describe_delegation_token::handle,
         &[Describe.on(DelegationToken), DescribeTokens.on(User)]),
-    row(ApiKey::DeleteGroups, 0, 2, &[Clients], delete_groups::handle, &[Delete.on(Group)]),
-    row(ApiKey::ElectLeaders, 0, 2, &[Clients], elect_leaders::handle, &[Alter.on(Cluster)]),
-    row(ApiKey::IncrementalAlterConfigs, 0, 1, &[Clients], incremental_alter_configs::handle,
+    row(ApiKey::DeleteGroups, 0, 2, owners::<wire::DeleteGroupsResponse>, delete_groups::handle, &[Delete.on(Group)]),
+    row(ApiKey::ElectLeaders, 0, 2, any_node, elect_leaders::handle, &[Alter.on(Cluster)]),
+    row(ApiKey::IncrementalAlterConfigs, 0, 1, any_node, incremental_alter_configs::handle,
         &[AlterConfigs.on(Cluster), AlterConfigs.on(Topic), AlterConfigs.on(Group)]),
-    row(ApiKey::AlterPartitionReassignments, 0, 1, &[Clients], alter_partition_reassignments::handle,
-        &[Alter.on(Cluster)]),
-    row(ApiKey::ListPartitionReassignments, 0, 0, &[Clients], list_partition_reassignments::handle,
+    row(ApiKey::AlterPartitionReassignments, 0, 1, any_node, alter_partition_reassignments::handle, &[Alter.on(Cluster)]),
+    row(ApiKey::ListPartitionReassignments, 0, 0, any_node, list_partition_reassignments::handle, &[Describe.on(Cluster)]),
+    row(ApiKey::OffsetDelete, 0, 0, group_coordinator, offset_delete::handle, &[Delete.on(Group), Read.on(Topic)]),
+    row(ApiKey::DescribeClientQuotas, 0, 1, any_node, describe_client_quotas::handle, &[DescribeConfigs.on(Cluster)]),
+    row(ApiKey::AlterClientQuotas, 0, 1, any_node, alter_client_quotas::handle, &[AlterConfigs.on(Cluster)]),
+    row(ApiKey::DescribeUserScramCredentials, 0, 0, any_node, describe_user_scram_credentials::handle,
         &[Describe.on(Cluster)]),
-    row(ApiKey::OffsetDelete, 0, 0, &[Clients], offset_delete::handle, &[Delete.on(Group), Read.on(Topic)]),
-    row(ApiKey::DescribeClientQuotas, 0, 1, &[Clients], describe_client_quotas::handle, &[DescribeConfigs.on(Cluster)]),
-    row(ApiKey::AlterClientQuotas, 0, 1, &[Clients], alter_client_quotas::handle, &[AlterConfigs.on(Cluster)]),
-    row(ApiKey::DescribeUserScramCredentials, 0, 0, &[Clients], describe_user_scram_credentials::handle,
-        &[Describe.on(Cluster)]),
-    row(ApiKey::AlterUserScramCredentials, 0, 0, &[Clients], alter_user_scram_credentials::handle,
-        &[Alter.on(Cluster)]),
-    row(ApiKey::DescribeQuorum, 0, 2, &[Clients], describe_quorum::handle, &[Describe.on(Cluster)]),
-    row(ApiKey::UpdateFeatures, 0, 2, &[Clients], update_features::handle, &[Alter.on(Cluster)]),
-    row(ApiKey::DescribeCluster, 0, 2, &[Clients], describe_cluster::handle, &[Describe.on(Cluster)]),
-    row(ApiKey::DescribeProducers, 0, 0, &[Clients], describe_producers::handle, &[Read.on(Topic)]),
-    row(ApiKey::UnregisterBroker, 0, 0, &[Clients], unregister_broker::handle, &[Alter.on(Cluster)]),
-    row(ApiKey::DescribeTransactions, 0, 0, &[Clients], describe_transactions::handle,
+    row(ApiKey::AlterUserScramCredentials, 0, 0, any_node, alter_user_scram_credentials::handle, &[Alter.on(Cluster)]),
+    row(ApiKey::DescribeQuorum, 0, 2, any_node, describe_quorum::handle, &[Describe.on(Cluster)]),
+    row(ApiKey::UpdateFeatures, 0, 2, any_node, update_features::handle, &[Alter.on(Cluster)]),
+    row(ApiKey::DescribeCluster, 0, 2, any_node, describe_cluster::handle, &[Describe.on(Cluster)]),
+    row(ApiKey::DescribeProducers, 0, 0, owners::<wire::DescribeProducersResponse>, describe_producers::handle,
+        &[Read.on(Topic)]),
+    row(ApiKey::UnregisterBroker, 0, 0, any_node, unregister_broker::handle, &[Alter.on(Cluster)]),
+    row(ApiKey::DescribeTransactions, 0, 0, owners::<wire::DescribeTransactionsResponse>, describe_transactions::handle,
         &[Describe.on(TransactionalId), Describe.on(Topic)]),
-    row(ApiKey::ListTransactions, 0, 2, &[Clients], list_transactions::handle, &[Describe.on(TransactionalId)]),
-    row(ApiKey::ConsumerGroupHeartbeat, 0, 1, &[Clients], consumer_group_heartbeat::handle,
+    row(ApiKey::ListTransactions, 0, 2, all_coordinators::<wire::ListTransactionsResponse>, list_transactions::handle,
+        &[Describe.on(TransactionalId)]),
+    row(ApiKey::ConsumerGroupHeartbeat, 0, 1, group_coordinator, consumer_group_heartbeat::handle,
         &[Read.on(Group), Describe.on(Topic)]),
-    row(ApiKey::ConsumerGroupDescribe, 0, 1, &[Clients], consumer_group_describe::handle,
+    row(ApiKey::ConsumerGroupDescribe, 0, 1, owners::<wire::ConsumerGroupDescribeResponse>, consumer_group_describe::handle,
         &[Describe.on(Group), Describe.on(Topic)]),
-    row(ApiKey::ListConfigResources, 0, 1, &[Clients], list_config_resources::handle, &[DescribeConfigs.on(Cluster)]),
-    row(ApiKey::DescribeTopicPartitions, 0, 0, &[Clients], describe_topic_partitions::handle, &[Describe.on(Topic)]),
-    row(ApiKey::Search, 0, 0, &[Clients], search::handle, &[Read.on(Topic)]),
-    row(ApiKey::Restore, 0, 0, &[Clients], restore::handle,
+    row(ApiKey::ListConfigResources, 0, 1, any_node, list_config_resources::handle, &[DescribeConfigs.on(Cluster)]),
+    row(ApiKey::DescribeTopicPartitions, 0, 0, any_node, describe_topic_partitions::handle, &[Describe.on(Topic)]),
+    row(ApiKey::Search, 0, 0, any_node, search::handle, &[Read.on(Topic)]),
+    row(ApiKey::Restore, 0, 0, any_node, restore::handle,
         &[Describe.on(Topic), Alter.on(Cluster), Create.on(Cluster), Create.on(Topic)]),
 ];
 
@@ -376,8 +370,7 @@ pub fn served_versions() -> Vec<ApiVersionRange> {
 
 /// The same with Chronik's own requests.
 fn all_versions() -> impl Iterator<Item = ApiVersionRange> {
-    let for_clients = TABLE.iter().filter(|row| row.served_to.contains(&Clients));
-    for_clients.map(|row| ApiVersionRange {
+    TABLE.iter().map(|row| ApiVersionRange {
         api_key: row.key,
         min_version: row.min_version,
         max_version: row.max_version,

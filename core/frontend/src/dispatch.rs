@@ -88,10 +88,11 @@ impl Frontend {
             ))
         };
         if forwards
-            && self
-                .forward(now, (id, frame), &request, out)
+            && let Some(plan) = self
+                .plan(now, id, frame, &request, row.answerer)
                 .map_err(failed)?
         {
+            self.forward(now, id, request.correlation_id, plan, out);
             return Ok(());
         }
         let handled = match row.way {

@@ -20,7 +20,7 @@ use chronik_protocol::ApiKey;
 use super::timers::Timers;
 use super::{BROKER_LISTENER, CloseReason, Frontend, FrontendOutput, Observation, Slot};
 use crate::api::access::Trail;
-use crate::api::forward::{self, Frames, Manner, Merge, Plan, Ways};
+use crate::api::forward::{Answerer, Frames, Incoming, Manner, Merge, Plan, Planned, Ways};
 use crate::api::{Context, HandlerError, Request};
 
 /// Time that a fenced node still has for its answers. A node that stops gracefully does send them.
@@ -148,14 +148,15 @@ impl Frontend {
         (ticket.connection == id).then_some(request)
     }
 
-    /// Forwards a request, unless this node serves all of it. Returns whether it did.
-    pub(super) fn forward(
+    /// How a request is forwarded; `None` if this node serves all of it.
+    pub(super) fn plan(
         &mut self,
         now: Now,
-        (id, frame): (ConnectionId, &Bytes),
+        id: ConnectionId,
+        frame: &Bytes,
         request: &Request<'_>,
-        out: &mut Vec<FrontendOutput>,
-    ) -> Result<bool, HandlerError> {
+        answerer: Answerer,
+    ) -> Planned {
         let has_own_tunnel = self.forwarding.tunnel(id, self.view.node_id).is_some();
         let (client, allowance) = (self.client(id), self.fetch_allowance(id));
         let context = Context {
@@ -169,10 +170,25 @@ impl Frontend {
             trail: Trail::default(),
             now,
         };
-        let earlier = (self.forwarding.ways.entry(id).or_default(), has_own_tunnel);
-        let Some(plan) = forward::plan(&context, (request, frame), earlier, allowance)? else {
-            return Ok(false);
-        };
+        answerer(Incoming {
+            context: &context,
+            request,
+            frame,
+            ways: self.forwarding.ways.entry(id).or_default(),
+            has_own_tunnel,
+            allowance,
+        })
+    }
+
+    /// Sends the frames of a plan, and takes a slot for the reply if there is one.
+    pub(super) fn forward(
+        &mut self,
+        now: Now,
+        id: ConnectionId,
+        correlation_id: i32,
+        plan: Plan,
+        out: &mut Vec<FrontendOutput>,
+    ) {
         if let Manner::Unanswered(error) = plan.manner {
             for ask in plan.asks {
                 self.send_on(id, ask, None, out);
@@ -180,19 +196,8 @@ impl Frontend {
             self.observe(Observation::ProduceForwarded { took: None });
             let reason = error.map(CloseReason::UnacknowledgedFailure);
             out.extend(reason.map(|reason| FrontendOutput::Close(id, reason)));
-        } else {
-            self.ask_nodes(now, (id, request.correlation_id), plan, out);
+            return;
         }
-        Ok(true)
-    }
-
-    fn ask_nodes(
-        &mut self,
-        now: Now,
-        (id, correlation_id): (ConnectionId, i32),
-        plan: Plan,
-        out: &mut Vec<FrontendOutput>,
-    ) {
         let ticket = self
             .push(id, Slot::Forwarded)
             .expect("a request has a connection");

@@ -29,7 +29,6 @@ pub use chronik_controller::{
 };
 pub use chronik_coordinator::{CommittedOffset, GroupStatus};
 pub use chronik_frontend::*;
-pub use chronik_messages::setbacks::Setback;
 pub use chronik_messages::*;
 pub use chronik_protocol::ApiKey;
 pub use chronik_protocol::frame::{FrameError, FrameLimits, FrameReader};

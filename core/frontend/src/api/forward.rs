@@ -16,11 +16,7 @@ use chronik_model::{ErrorCode, NodeId, PartitionIndex};
 use chronik_protocol::api_key::is_flexible;
 use chronik_protocol::frame::{seal_frame, start_frame};
 use chronik_protocol::messages::{
-    ConsumerGroupDescribeResponse, DeleteGroupsResponse, DeleteRecordsResponse,
-    DescribeConfigsRequest, DescribeConfigsResponse, DescribeGroupsResponse,
-    DescribeProducersResponse, DescribeTransactionsResponse, ListGroupsResponse,
-    ListOffsetsResponse, ListTransactionsResponse, OffsetFetchResponse,
-    OffsetForLeaderEpochResponse, WriteTxnMarkersResponse,
+    DescribeConfigsRequest, DescribeConfigsResponse, OffsetFetchResponse,
 };
 use chronik_protocol::offsets::BY_ID_VERSION;
 use chronik_protocol::{ApiKey, Reader, TopicRef};
@@ -31,6 +27,7 @@ use super::offset_fetch::MANY_GROUPS;
 use super::support::{ReplyTo, decode, find_topic};
 use super::{Context, HandlerError, Outcome, Request, Way};
 use entries::{Entries, List, OffsetsById};
+pub(super) use records::{fetch_leaders, produce_leaders};
 pub(crate) use ways::Ways;
 
 /// Time for an answer, beyond what its request asks to wait. A leader gives its own disk 30 s.
@@ -65,75 +62,114 @@ pub(crate) enum Manner {
     Other,
 }
 
-/// The plan for a request; `None` if this node serves it as on any listener. `has_own_tunnel`: earlier batches of the
-/// connection may still be on their way to this node, and later ones must not overtake them. `allowance`: the most
-/// bytes that the quota of the client lets one Fetch bring.
-///
-/// # Errors
-/// The request is malformed.
-#[expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "any node serves the other APIs"
-)]
-pub(crate) fn plan(
-    context: &Context<'_>,
-    (request, frame): (&Request<'_>, &Bytes),
-    (ways, has_own_tunnel): (&mut Ways, bool),
-    allowance: usize,
-) -> Result<Option<Plan>, HandlerError> {
-    let whole = Whole {
-        context,
-        request,
-        frame,
-    };
-    match request.api_key {
-        ApiKey::Produce => records::produce(context, request, ways, has_own_tunnel),
-        ApiKey::Fetch => records::fetch(context, request, allowance),
-        ApiKey::ListOffsets => whole.for_owners::<ListOffsetsResponse>(),
-        ApiKey::OffsetForLeaderEpoch => whole.for_owners::<OffsetForLeaderEpochResponse>(),
-        ApiKey::DeleteRecords => whole.for_owners::<DeleteRecordsResponse>(),
-        ApiKey::DescribeProducers => whole.for_owners::<DescribeProducersResponse>(),
-        ApiKey::WriteTxnMarkers => whole.for_owners::<WriteTxnMarkersResponse>(),
-        ApiKey::DescribeGroups => whole.for_owners::<DescribeGroupsResponse>(),
-        ApiKey::ConsumerGroupDescribe => whole.for_owners::<ConsumerGroupDescribeResponse>(),
-        ApiKey::DeleteGroups => whole.for_owners::<DeleteGroupsResponse>(),
-        ApiKey::OffsetFetch if request.version >= BY_ID_VERSION => {
-            whole.for_owners::<OffsetsById>()
-        }
-        ApiKey::OffsetFetch if request.version >= MANY_GROUPS => {
-            whole.for_owners::<OffsetFetchResponse>()
-        }
-        ApiKey::JoinGroup | ApiKey::SyncGroup => whole.for_coordinator(OFFSETS_TOPIC, REBALANCE_MS),
-        ApiKey::Heartbeat
-        | ApiKey::LeaveGroup
-        | ApiKey::OffsetCommit
-        | ApiKey::OffsetFetch
-        | ApiKey::OffsetDelete
-        | ApiKey::TxnOffsetCommit
-        | ApiKey::ConsumerGroupHeartbeat => whole.for_coordinator(OFFSETS_TOPIC, ANSWER_MS),
-        ApiKey::ListGroups => whole.for_all_coordinators::<ListGroupsResponse>(),
-        ApiKey::AddPartitionsToTxn if request.version >= BROKERS_VERSION => Ok(None),
-        ApiKey::InitProducerId
-        | ApiKey::AddPartitionsToTxn
-        | ApiKey::AddOffsetsToTxn
-        | ApiKey::EndTxn => whole.for_coordinator(TRANSACTIONS_TOPIC, ANSWER_MS),
-        ApiKey::DescribeTransactions => whole.for_owners::<DescribeTransactionsResponse>(),
-        ApiKey::ListTransactions => whole.for_all_coordinators::<ListTransactionsResponse>(),
-        ApiKey::DescribeConfigs => whole.for_named_node(),
-        _ => Ok(None),
+/// Which nodes answer an API: a column of the table. It divides one request among them.
+pub(crate) type Answerer = fn(Incoming<'_>) -> Planned;
+/// `None` if this node serves the request as on any listener. An error means that the request is malformed.
+pub(crate) type Planned = Result<Option<Plan>, HandlerError>;
+
+/// A request that came in on a forwarding listener. Except for Produce and Fetch it travels as the client wrote it, and
+/// each node refuses the parts that it does not own.
+pub(crate) struct Incoming<'a> {
+    pub(crate) context: &'a Context<'a>,
+    pub(crate) request: &'a Request<'a>,
+    /// The request without its length prefix.
+    pub(crate) frame: &'a Bytes,
+    pub(crate) ways: &'a mut Ways,
+    /// Earlier batches of the connection may still be on their way to this node, and later ones must not overtake them.
+    pub(crate) has_own_tunnel: bool,
+    /// The most bytes that the quota of the client lets one Fetch bring.
+    pub(crate) allowance: usize,
+}
+
+/// Every node can answer, so nothing is forwarded.
+pub(super) const fn any_node(_: Incoming<'_>) -> Planned {
+    Ok(None)
+}
+
+/// The coordinator of the one group that the request names.
+pub(super) fn group_coordinator(incoming: Incoming<'_>) -> Planned {
+    let rebalances = [ApiKey::JoinGroup, ApiKey::SyncGroup].contains(&incoming.request.api_key);
+    let wait_ms = if rebalances { REBALANCE_MS } else { ANSWER_MS };
+    incoming.for_coordinator(OFFSETS_TOPIC, wait_ms)
+}
+
+/// The coordinator of each group in an OffsetFetch. Its early versions name one group.
+pub(super) fn offset_coordinators(incoming: Incoming<'_>) -> Planned {
+    match incoming.request.version {
+        BY_ID_VERSION.. => owners::<OffsetsById>(incoming),
+        MANY_GROUPS.. => owners::<OffsetFetchResponse>(incoming),
+        _ => group_coordinator(incoming),
     }
 }
 
-/// A request that travels as the client wrote it. Each node refuses the parts that it does not own.
-struct Whole<'a> {
-    context: &'a Context<'a>,
-    request: &'a Request<'a>,
-    frame: &'a Bytes,
+/// The coordinator of the one transactional id that the request names. A broker finds the coordinator by itself.
+pub(super) fn txn_coordinator(incoming: Incoming<'_>) -> Planned {
+    let request = incoming.request;
+    if request.api_key == ApiKey::AddPartitionsToTxn && request.version >= BROKERS_VERSION {
+        return Ok(None);
+    }
+    incoming.for_coordinator(TRANSACTIONS_TOPIC, ANSWER_MS)
 }
 
-impl Whole<'_> {
+/// The leader of each partition that the request names, or the coordinator of each group or transactional id.
+pub(super) fn owners<R: Entries>(incoming: Incoming<'_>) -> Planned {
+    let reply = ReplyTo::new(incoming.request);
+    let mut merged = R::read(reply, &incoming.refusal()?.slice(PREFIX_BYTES..))?;
+    let owners = merged.owners(incoming.context.view);
+    let nodes = owners.iter().flatten().copied().collect();
+    let merge = move |answers: Frames| {
+        for (node, frame) in answers {
+            let mut answer = R::read(reply, &frame)?;
+            let given = owned_by(node, &owners, answer.entries());
+            replace(owned_by(node, &owners, merged.entries()), given);
+        }
+        merged.write(reply)
+    };
+    incoming.plan(nodes, ANSWER_MS, Box::new(merge))
+}
+
+/// The node that DescribeConfigs names, if it names one: a dry run asks each leader. A node that does not answer has described nothing.
+pub(super) fn named_node(incoming: Incoming<'_>) -> Planned {
+    let body: DescribeConfigsRequest = decode(incoming.request)?;
+    let named = body.unknown_tagged_fields.get(&NODE_TAG);
+    let named = named.and_then(|id| Some(NodeId(i32::from_be_bytes(*id.first_chunk()?))));
+    let reply = ReplyTo::new(incoming.request);
+    let merge = move |answers: Frames| match answers.first() {
+        Some((_, answer)) => with_prefix(answer),
+        None => reply.encode(&DescribeConfigsResponse::default()),
+    };
+    incoming.plan(named.into_iter().collect(), ANSWER_MS, Box::new(merge))
+}
+
+/// Every coordinator. A list that lacks the entries of one node would look like a whole one, so it is an error.
+pub(super) fn all_coordinators<L: List>(incoming: Incoming<'_>) -> Planned {
+    // This finds a malformed request.
+    incoming.refusal()?;
+    let topic = incoming.context.view.image.topic_by_name(L::TOPIC);
+    let partitions = topic.into_iter().flat_map(|topic| &topic.partitions);
+    let nodes: BTreeSet<NodeId> = partitions.filter_map(|state| state.leader).collect();
+    let (reply, asked) = (ReplyTo::new(incoming.request), nodes.len());
+    let merge = move |answers: Frames| {
+        let mut all = L::default();
+        if answers.len() < asked {
+            *all.error_code() = ErrorCode::CoordinatorNotAvailable.code();
+            return reply.encode(&all);
+        }
+        for (_, frame) in answers {
+            let mut listed: L = reply.decode(&frame)?;
+            if *listed.error_code() != ErrorCode::None.code() {
+                return reply.encode(&listed);
+            }
+            all.extend(listed);
+        }
+        reply.encode(&all)
+    };
+    incoming.plan(nodes, ANSWER_MS, Box::new(merge))
+}
+
+impl Incoming<'_> {
     /// For requests that begin with the id of their only group or transaction, which `topic` keeps.
-    fn for_coordinator(&self, topic: &str, wait_ms: i64) -> Result<Option<Plan>, HandlerError> {
+    fn for_coordinator(&self, topic: &str, wait_ms: i64) -> Planned {
         let flexible = is_flexible(self.request.api_key.code(), self.request.version);
         let mut reader = Reader::new(self.request.body, flexible);
         if self.request.api_key == ApiKey::TxnOffsetCommit {
@@ -154,67 +190,7 @@ impl Whole<'_> {
         self.plan(owner.into_iter().collect(), wait_ms, Box::new(merge))
     }
 
-    fn for_owners<R: Entries>(&self) -> Result<Option<Plan>, HandlerError> {
-        let reply = ReplyTo::new(self.request);
-        let mut merged = R::read(reply, &self.refusal()?.slice(PREFIX_BYTES..))?;
-        let owners = merged.owners(self.context.view);
-        let nodes = owners.iter().flatten().copied().collect();
-        let merge = move |answers: Frames| {
-            for (node, frame) in answers {
-                let mut answer = R::read(reply, &frame)?;
-                let given = owned_by(node, &owners, answer.entries());
-                replace(owned_by(node, &owners, merged.entries()), given);
-            }
-            merged.write(reply)
-        };
-        self.plan(nodes, ANSWER_MS, Box::new(merge))
-    }
-
-    /// DescribeConfigs of a dry run, which asks each leader. A node that does not answer has described nothing.
-    fn for_named_node(&self) -> Result<Option<Plan>, HandlerError> {
-        let body: DescribeConfigsRequest = decode(self.request)?;
-        let named = body.unknown_tagged_fields.get(&NODE_TAG);
-        let named = named.and_then(|id| Some(NodeId(i32::from_be_bytes(*id.first_chunk()?))));
-        let reply = ReplyTo::new(self.request);
-        let merge = move |answers: Frames| match answers.first() {
-            Some((_, answer)) => with_prefix(answer),
-            None => reply.encode(&DescribeConfigsResponse::default()),
-        };
-        self.plan(named.into_iter().collect(), ANSWER_MS, Box::new(merge))
-    }
-
-    /// A list that lacks the entries of one node would look like a whole one, so it is an error.
-    fn for_all_coordinators<L: List>(&self) -> Result<Option<Plan>, HandlerError> {
-        // This finds a malformed request.
-        self.refusal()?;
-        let topic = self.context.view.image.topic_by_name(L::TOPIC);
-        let partitions = topic.into_iter().flat_map(|topic| &topic.partitions);
-        let nodes: BTreeSet<NodeId> = partitions.filter_map(|state| state.leader).collect();
-        let (reply, asked) = (ReplyTo::new(self.request), nodes.len());
-        let merge = move |answers: Frames| {
-            let mut all = L::default();
-            if answers.len() < asked {
-                *all.error_code() = ErrorCode::CoordinatorNotAvailable.code();
-                return reply.encode(&all);
-            }
-            for (_, frame) in answers {
-                let mut listed: L = reply.decode(&frame)?;
-                if *listed.error_code() != ErrorCode::None.code() {
-                    return reply.encode(&listed);
-                }
-                all.extend(listed);
-            }
-            reply.encode(&all)
-        };
-        self.plan(nodes, ANSWER_MS, Box::new(merge))
-    }
-
-    fn plan(
-        &self,
-        nodes: BTreeSet<NodeId>,
-        wait_ms: i64,
-        merge: Merge,
-    ) -> Result<Option<Plan>, HandlerError> {
+    fn plan(&self, nodes: BTreeSet<NodeId>, wait_ms: i64, merge: Merge) -> Planned {
         if nodes.iter().all(|node| *node == self.context.view.node_id) {
             return Ok(None);
         }

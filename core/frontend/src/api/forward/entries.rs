@@ -11,7 +11,7 @@ use crate::api::HandlerError;
 use crate::api::support::ReplyTo;
 
 /// See the module.
-pub(super) trait Entries: Sized + Send + 'static {
+pub(in crate::api) trait Entries: Sized + Send + 'static {
     type Entry;
 
     /// From a frame without its length prefix.
@@ -128,7 +128,9 @@ impl Entries for wire::WriteTxnMarkersResponse {
 }
 
 /// A response to which every coordinator adds what it has.
-pub(super) trait List: wire::Encodable + wire::Decodable + Default + 'static {
+pub(in crate::api) trait List:
+    wire::Encodable + wire::Decodable + Default + 'static
+{
     /// Its leaders are asked.
     const TOPIC: &'static str;
 

@@ -20,7 +20,7 @@ use chronik_protocol::messages::{
 };
 use chronik_protocol::{RequestHeader, TopicRef, fetch, produce};
 
-use super::{ANSWER_MS, Frames, Manner, Plan, Ways, leaders, owned_by, replace};
+use super::{ANSWER_MS, Frames, Incoming, Manner, Plan, Planned, leaders, owned_by, replace};
 use crate::api::support::{ReplyTo, text};
 use crate::api::{Context, HandlerError, Request};
 use crate::refuse_whole;
@@ -28,12 +28,9 @@ use crate::refuse_whole;
 /// Bytes of records that one Fetch asks of one node. The answers wait in this node's memory.
 const MAX_FETCH_BYTES: i32 = 1 << 20;
 
-pub(super) fn produce(
-    context: &Context<'_>,
-    request: &Request<'_>,
-    ways: &mut Ways,
-    has_own_tunnel: bool,
-) -> Result<Option<Plan>, HandlerError> {
+/// The leader of each partition in a Produce.
+pub(in crate::api) fn produce_leaders(incoming: Incoming<'_>) -> Planned {
+    let (context, request) = (incoming.context, incoming.request);
     let asked = produce::ProduceRequest::decode(request.body, request.version)?;
     let mut division = Division::default();
     let mut merged = ProduceResponse::default();
@@ -45,7 +42,10 @@ pub(super) fn produce(
             let index = part.index.0;
             let mut leader = leader_of(index);
             let records = part.records.as_deref().unwrap_or_default();
-            if ways.would_turn((topic.topic, index), records, leader) {
+            if incoming
+                .ways
+                .would_turn((topic.topic, index), records, leader)
+            {
                 (leader, is_any_turned) = (Err(ErrorCode::NotLeaderOrFollower), true);
             }
             let data = PartitionProduceData::default().with_index(index);
@@ -63,7 +63,8 @@ pub(super) fn produce(
             .responses
             .push(topic.with_partition_responses(failed.collect()));
     }
-    let stays = division.topics.is_empty() || (division.is_local(context.view) && !has_own_tunnel);
+    let is_local = division.is_local(context.view) && !incoming.has_own_tunnel;
+    let stays = division.topics.is_empty() || is_local;
     if (stays && !is_any_turned) || refuse_whole(request.version, &asked).is_some() {
         return Ok(None);
     }
@@ -99,11 +100,9 @@ pub(super) fn produce(
     }))
 }
 
-pub(super) fn fetch(
-    context: &Context<'_>,
-    request: &Request<'_>,
-    allowance: usize,
-) -> Result<Option<Plan>, HandlerError> {
+/// The leader of each partition in a Fetch.
+pub(in crate::api) fn fetch_leaders(incoming: Incoming<'_>) -> Planned {
+    let (context, request) = (incoming.context, incoming.request);
     let asked = fetch::FetchRequest::decode(request.body, request.version)?;
     let mut division = Division::default();
     let mut merged = FetchResponse::default();
@@ -132,7 +131,8 @@ pub(super) fn fetch(
     }
     // An error is told at once.
     let max_wait_ms = division.refused.map_or(asked.max_wait_ms, |_| 0).max(0);
-    let max_bytes = i32::try_from(allowance).map_or(asked.max_bytes, |it| it.min(asked.max_bytes));
+    let allowance = i32::try_from(incoming.allowance);
+    let max_bytes = allowance.map_or(asked.max_bytes, |it| it.min(asked.max_bytes));
     let head = FetchRequest::default()
         .with_max_wait_ms(max_wait_ms)
         .with_min_bytes(asked.min_bytes)
