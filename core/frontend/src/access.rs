@@ -27,14 +27,16 @@ impl Frontend {
     /// For each topic whether the client is refused it; empty without an authorizer.
     pub(super) fn refused_topics<'a>(
         &mut self,
-        (now, id): (Now, ConnectionId),
-        (api, operation): (ApiKey, Operation),
+        now: Now,
+        id: ConnectionId,
+        api: ApiKey,
+        operation: Operation,
         topics: impl Iterator<Item = TopicRef<'a>>,
     ) -> Vec<bool> {
         if self.view.authorizer.is_none() {
             return Vec::new();
         }
-        self.with_context((now, id), Some(api), |context| {
+        self.with_context(now, id, Some(api), |context| {
             // A Fetch names its topic once for each partition.
             let mut last: Option<(TopicRef<'a>, bool)> = None;
             let verdicts = topics.map(|topic| {
@@ -49,9 +51,9 @@ impl Frontend {
     }
 
     /// Whether the client may do what nodes do.
-    pub(super) fn acts_as_node(&mut self, at: (Now, ConnectionId), api: Option<ApiKey>) -> bool {
+    pub(super) fn acts_as_node(&mut self, now: Now, id: ConnectionId, api: Option<ApiKey>) -> bool {
         let ask = |context: &Context<'_>| context.allows(ClusterAction, Resource::CLUSTER);
-        self.view.authorizer.is_none() || self.with_context(at, api, ask)
+        self.view.authorizer.is_none() || self.with_context(now, id, api, ask)
     }
 
     pub(super) fn permissions(&mut self, id: ConnectionId) -> Permissions {
@@ -88,7 +90,8 @@ impl Frontend {
     /// The sender may not do that. No later request of it is served: it would have the sender's rights.
     pub(super) fn take_introduction(
         &mut self,
-        (now, id): (Now, ConnectionId),
+        now: Now,
+        id: ConnectionId,
         body: &Bytes,
     ) -> Result<(), CloseReason> {
         let node = self.client(id);
@@ -97,7 +100,7 @@ impl Frontend {
             && used.is_some_and(|it| it.listener.eq_ignore_ascii_case(self.tunnel_listener()));
         let client = if !is_tunnel {
             Err("only the listener for brokers takes forwarded requests".to_owned())
-        } else if self.acts_as_node((now, id), None) {
+        } else if self.acts_as_node(now, id, None) {
             introduced(&node, body).map_err(|error| error.to_string())
         } else {
             let principal = &node.principal;
@@ -112,9 +115,11 @@ impl Frontend {
         Ok(())
     }
 
+    /// Runs `ask` with what a handler may read for this connection. The audit log names `api`.
     pub(super) fn with_context<T>(
         &mut self,
-        (now, id): (Now, ConnectionId),
+        now: Now,
+        id: ConnectionId,
         api: Option<ApiKey>,
         ask: impl FnOnce(&Context<'_>) -> T,
     ) -> T {

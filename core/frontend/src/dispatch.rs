@@ -31,7 +31,7 @@ impl Frontend {
         let (forwards, has_waited) = (connection.forwards, connection.has_waited);
         if let Some(gate) = &connection.gate
             && !gate.door.lets_pass(now.mono, &frame)
-            && !self.knock(now, (id, &frame), out)
+            && !self.knock(now, id, &frame, out)
         {
             return;
         }
@@ -63,12 +63,12 @@ impl Frontend {
         let known = row.filter(|row| row.serves(&self.view, header.api_version));
         let Some(row) = known else {
             if (header.api_key, header.api_version) == (INTRODUCTION, 0) {
-                return self.take_introduction((now, id), &body);
+                return self.take_introduction(now, id, &body);
             }
             return self.refuse_version(id, &header);
         };
         if matches!(row.key, ApiKey::Metadata | ApiKey::FindCoordinator)
-            && (self.probe_first(now, (id, frame), out) || self.hold_metadata(id, frame))
+            && (self.probe_first(now, id, frame, out) || self.hold_metadata(id, frame))
         {
             return Ok(());
         }
@@ -96,7 +96,7 @@ impl Frontend {
             return Ok(());
         }
         let handled = match row.way {
-            Way::Produce => self.produce(now, (id, frame), &request, out)?,
+            Way::Produce => self.produce(now, id, frame, &request, out)?,
             Way::Fetch => self.fetch(now, id, &request),
             Way::Handler(handler) => {
                 let call = self.note_call(id, &header);
@@ -113,7 +113,7 @@ impl Frontend {
                     trail: self.audit.trail(Some(row.key)),
                     now,
                 };
-                serve((row, handler), &context, &request).map(|outcome| {
+                serve(row, handler, &context, &request).map(|outcome| {
                     self.start(now, id, outcome, out);
                     if let Some(Slot::Partitions(slot)) = call.and_then(|it| self.slot(it)) {
                         slot.overtakes = true;

@@ -149,7 +149,7 @@ impl Frontend {
         id: ConnectionId,
         request: &Request<'_>,
     ) -> Result<(), HandlerError> {
-        let (fetch, is_impostor) = self.read_fetch((now, id), request)?;
+        let (fetch, is_impostor) = self.read_fetch(now, id, request)?;
         let view = Arc::clone(self.view());
         let (opened, changes) = match self.open_session(now, id, &fetch, request.version) {
             Ok(opened) => opened,
@@ -172,7 +172,7 @@ impl Frontend {
             mut wanted,
         } = opened;
         if view.authorizer.is_some() && !fetch.is_from_follower() {
-            self.refuse_unreadable((now, id), &mut wanted, is_impostor);
+            self.refuse_unreadable(now, id, &mut wanted, is_impostor);
         }
         let limit = (view.broker.network.fetch_max_bytes).min(self.fetch_allowance(id));
         let max_bytes = usize::try_from(fetch.max_bytes).unwrap_or(0).min(limit);
@@ -216,12 +216,13 @@ impl Frontend {
     /// impostor, who names a replica id without the right of a node. The flag says that it is one; its replica id is gone.
     fn read_fetch<'a>(
         &mut self,
-        (now, id): (Now, ConnectionId),
+        now: Now,
+        id: ConnectionId,
         request: &Request<'a>,
     ) -> Result<(FetchRequest<'a>, bool), HandlerError> {
         let mut fetch = FetchRequest::decode(request.body, request.version)?;
         let is_impostor =
-            fetch.is_from_follower() && !self.acts_as_node((now, id), Some(ApiKey::Fetch));
+            fetch.is_from_follower() && !self.acts_as_node(now, id, Some(ApiKey::Fetch));
         if is_impostor {
             (fetch.replica_id, fetch.session_epoch) = (NodeId(-1), -1);
         }
@@ -235,12 +236,12 @@ impl Frontend {
     }
 
     /// Checks all partitions with every request, those that a session remembers too.
-    fn refuse_unreadable(&mut self, at: (Now, ConnectionId), wanted: &mut [Wanted], all: bool) {
+    fn refuse_unreadable(&mut self, now: Now, id: ConnectionId, wanted: &mut [Wanted], all: bool) {
         let refused = if all {
             vec![true; wanted.len()]
         } else {
             let topics = wanted.iter().map(|it| it.topic.reference());
-            self.refused_topics(at, (ApiKey::Fetch, Read), topics)
+            self.refused_topics(now, id, ApiKey::Fetch, Read, topics)
         };
         for (part, _) in wanted.iter_mut().zip(refused).filter(|(_, it)| *it) {
             (part.partition, part.error) = (None, ErrorCode::TopicAuthorizationFailed);

@@ -294,19 +294,19 @@ impl Frontend {
             return;
         };
         let Some(frame) = frame else {
-            return self.end_tunnel(now, (id.client, id.node_id), None, out);
+            return self.end_tunnel(now, id.client, id.node_id, None, out);
         };
         match tunnel
             .waiting
             .pop_front_if(|(asked, _)| frame.starts_with(&asked.to_be_bytes()))
         {
             Some((_, Some(ticket))) => {
-                self.node_answered(now, ticket, (id.node_id, Some(frame)), out)
+                self.node_answered(now, ticket, id.node_id, Some(frame), out)
             }
             Some((_, None)) => {}
             None => {
                 let reason = "it answers another request: check its address for brokers";
-                self.end_tunnel(now, (id.client, id.node_id), Some(reason), out);
+                self.end_tunnel(now, id.client, id.node_id, Some(reason), out);
             }
         }
     }
@@ -315,7 +315,8 @@ impl Frontend {
     fn end_tunnel(
         &mut self,
         now: Now,
-        (client, node_id): (ConnectionId, NodeId),
+        client: ConnectionId,
+        node_id: NodeId,
         reason: Option<&'static str>,
         out: &mut Vec<FrontendOutput>,
     ) {
@@ -329,7 +330,7 @@ impl Frontend {
             reason.map(|reason| FrontendOutput::Tunnel(tunnel.id, TunnelOrder::Abort(reason))),
         );
         for ticket in tunnel.waiting.into_iter().filter_map(|(_, ticket)| ticket) {
-            self.node_answered(now, ticket, (node_id, None), out);
+            self.node_answered(now, ticket, node_id, None, out);
         }
     }
 
@@ -337,7 +338,8 @@ impl Frontend {
         &mut self,
         now: Now,
         ticket: Ticket,
-        (node_id, frame): (NodeId, Option<Bytes>),
+        node_id: NodeId,
+        frame: Option<Bytes>,
         out: &mut Vec<FrontendOutput>,
     ) {
         let request = self.forwarding.requests.get_mut(&ticket);
@@ -364,7 +366,7 @@ impl Frontend {
         }
         let mut reply = (request.merge)(request.answers);
         if let (true, Ok(reply)) = (self.throttles.is_on, &mut reply) {
-            self.count_forwarded(now, (ticket, request.correlation_id), reply);
+            self.count_forwarded(now, ticket, request.correlation_id, reply);
         }
         self.fill(ticket, reply.map(Pieces::One), out);
         if matches!(request.manner, Manner::Produce) {
@@ -404,7 +406,7 @@ impl Frontend {
             }
             for node_id in late {
                 let reason = "it does not answer: check its process and the network";
-                self.end_tunnel(now, (ticket.connection, node_id), Some(reason), out);
+                self.end_tunnel(now, ticket.connection, node_id, Some(reason), out);
             }
         }
     }

@@ -38,10 +38,10 @@ use chronik_model::compression::Decompressor;
 use chronik_model::{Mono, Now, Offset};
 use chronik_protocol::ApiVersionRange;
 
+use api::HandlerError;
 use api::access::Audit;
 pub use api::access::AuditEvents;
 use api::addresses::Addresses;
-use api::{Context, HandlerError};
 use connection::Connection;
 use farewell::Farewell;
 use fetch::FetchSessions;
@@ -479,19 +479,8 @@ impl Frontend {
             return;
         };
         self.settle_mutations(now, ticket, &mut reply);
-        let (view, client) = (Arc::clone(&self.view), self.client(id));
-        let context = Context {
-            departed: &[],
-            refusals: &[],
-            view: &view,
-            identity: &self.config.identity,
-            loggers: &self.config.loggers,
-            client: &client,
-            trail: self.audit.trail(None),
-            now,
-        };
-        let frame = finish(&context, reply).map(Pieces::One);
-        self.fill(ticket, frame, out);
+        let frame = self.with_context(now, id, None, |context| finish(context, reply));
+        self.fill(ticket, frame.map(Pieces::One), out);
         self.lower_barrier(now, id, out);
     }
 

@@ -112,7 +112,8 @@ impl Frontend {
     pub(super) fn knock(
         &mut self,
         now: Now,
-        (id, frame): (ConnectionId, &Bytes),
+        id: ConnectionId,
+        frame: &Bytes,
         out: &mut Vec<FrontendOutput>,
     ) -> bool {
         let connection = Connection::find(&mut self.connections, id);

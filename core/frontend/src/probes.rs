@@ -29,7 +29,8 @@ impl Frontend {
     pub(super) fn probe_first(
         &mut self,
         now: Now,
-        (id, frame): (ConnectionId, &Bytes),
+        id: ConnectionId,
+        frame: &Bytes,
         out: &mut Vec<FrontendOutput>,
     ) -> bool {
         let is_alone = self.view.voters.len() == 1 && self.view.listed_brokers() <= Some(1);

@@ -68,7 +68,8 @@ impl Frontend {
     pub(crate) fn produce(
         &mut self,
         now: Now,
-        (id, frame): (ConnectionId, &Bytes),
+        id: ConnectionId,
+        frame: &Bytes,
         request: &Request<'_>,
         out: &mut Vec<FrontendOutput>,
     ) -> Result<Result<(), HandlerError>, CloseReason> {
@@ -78,7 +79,7 @@ impl Frontend {
         };
         let ticket = self.next_ticket(id);
         let wait_ms = self.wait_ms(&produce);
-        let claim = self.claim((now, id), request.version, &produce);
+        let claim = self.claim(now, id, request.version, &produce);
         let terms = Terms {
             version: request.version,
             wait_ms,
@@ -87,7 +88,7 @@ impl Frontend {
             claim: claim.ok().flatten(),
         };
         let (parts, arrival) = self.hand_on(now, ticket, &terms, &produce, out);
-        self.remember((id, frame), terms, &produce, &parts);
+        self.remember(id, frame, terms, &produce, &parts);
         let slot = ProduceSlot {
             version: request.version,
             correlation_id: request.correlation_id,
@@ -164,8 +165,7 @@ impl Frontend {
     ) -> (Parts, Arrival) {
         let shard_count = self.config().shard_count;
         let topics = produce.topics.clone().map(|topic| topic.topic);
-        let forbidden =
-            self.refused_topics((now, ticket.connection), (ApiKey::Produce, Write), topics);
+        let forbidden = self.refused_topics(now, ticket.connection, ApiKey::Produce, Write, topics);
         let (view, scratch, _) = self.produce_tools();
         let mut arrival = Arrival::new(now, produce.acks, terms.wait_ms);
         let mut parts = Parts::NONE;

@@ -225,7 +225,8 @@ impl Frontend {
     pub(super) fn count_forwarded(
         &mut self,
         now: Now,
-        (ticket, correlation_id): (Ticket, i32),
+        ticket: Ticket,
+        correlation_id: i32,
         reply: &mut Bytes,
     ) {
         let meter = self.meter(ticket.connection);

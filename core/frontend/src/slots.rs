@@ -189,20 +189,9 @@ impl Frontend {
             gathered.answers.iter().all(Option::is_some),
             "a missing answer would shift those behind it"
         );
-        let view = std::sync::Arc::clone(&self.view);
-        let client = self.client(ticket.connection);
-        let context = Context {
-            departed: &[],
-            refusals: &[],
-            view: &view,
-            identity: &self.config.identity,
-            loggers: &self.config.loggers,
-            client: &client,
-            trail: self.audit.trail(None),
-            now,
-        };
         let answers = gathered.answers.into_iter().flatten().collect();
-        let frame = (gathered.finish)(&context, answers).map(Pieces::One);
+        let finish = |context: &Context<'_>| (gathered.finish)(context, answers).map(Pieces::One);
+        let frame = self.with_context(now, ticket.connection, None, finish);
         match (frame, self.connection(ticket.connection)) {
             (Ok(pieces), Some(connection)) if gathered.overtakes => {
                 connection.overtake(ticket.request);

@@ -169,7 +169,7 @@ impl Peers {
                 to,
                 number,
                 request,
-            } => self.ask(now, (to, number), &request, out),
+            } => self.ask(now, to, number, &request, out),
             PeersInput::Answer(ticket, reply, offset) => {
                 assert!(
                     matches!(ticket.link, LinkId::Accepted(_)),
@@ -203,7 +203,8 @@ impl Peers {
     fn ask(
         &mut self,
         now: Now,
-        (to, number): (NodeId, u64),
+        to: NodeId,
+        number: u64,
         request: &ControllerRequest,
         out: &mut Vec<PeersOutput>,
     ) {

@@ -87,7 +87,7 @@ impl Lease {
     }
 
     /// The end of the lease by what is known now. Without the voters that have answered, the others are no majority.
-    fn end(&self, (own, voters): (NodeId, &[NodeId]), timeout: Duration) -> Option<Mono> {
+    fn end(&self, own: NodeId, voters: &[NodeId], timeout: Duration) -> Option<Mono> {
         let began = self.began?;
         let others = voters.iter().filter(|voter| **voter != own);
         let pinged = |voter| self.pings.get(voter).map_or(began, |at| began.max(*at));
@@ -101,7 +101,7 @@ impl Lease {
 
     /// Time passes, and the lease may end at `until` from now on. The shards have acted on the metadata up to `applied`.
     /// Returns whether the controller of `term` has to be asked.
-    fn look(&mut self, now: Mono, until: Mono, (term, applied): (u64, Offset)) -> bool {
+    fn look(&mut self, now: Mono, until: Mono, term: u64, applied: Offset) -> bool {
         let before = self.until.replace(until);
         if before.is_some_and(|before| before <= now) || until <= now {
             self.state = State::Lapsed;
@@ -149,10 +149,10 @@ impl Quorum {
             return;
         };
         let (lease, timeout) = (&mut member.lease, view.broker.cluster.session_timeout);
-        let Some(until) = lease.end((self.node_id, &view.voters), timeout) else {
+        let Some(until) = lease.end(self.node_id, &view.voters, timeout) else {
             return;
         };
-        let asks = lease.look(now.mono, until, (term, view.image.offset()));
+        let asks = lease.look(now.mono, until, term, view.image.offset());
         if let Some(until) = lease.grant() {
             let tell = |shard| Message::Shard(shard, ShardInput::Lease(until));
             out.extend(self.publications.shards().map(tell));

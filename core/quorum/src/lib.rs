@@ -163,7 +163,7 @@ impl Quorum {
                 from,
                 directory,
                 message,
-            } => self.hear_voter(now, (from, directory), message, out),
+            } => self.hear_voter(now, from, directory, message, out),
             QuorumInput::Greeting(greeting) => self.greeting(now, *greeting, out),
             QuorumInput::Pong(pong) => self.take_pong(pong),
             QuorumInput::Resigned(shard, heirs) => self.take_heirs(shard, heirs, out),
@@ -183,7 +183,7 @@ impl Quorum {
             | QuorumInput::Frozen(_)
             | QuorumInput::Probe(..)
                 if self.member.is_none() => {}
-            QuorumInput::Probe(from, at) => self.probe(now, (from, at), out),
+            QuorumInput::Probe(from, at) => self.probe(now, from, at, out),
             QuorumInput::Reports(reports) => self.member().session.report(reports),
             QuorumInput::Stuck(shard, is_stuck) => self.member().session.set_stuck(shard, is_stuck),
             QuorumInput::Frozen(is_frozen) => self.member().session.set_frozen(is_frozen),

@@ -69,7 +69,8 @@ impl Quorum {
     pub(super) fn hear_voter(
         &mut self,
         now: Now,
-        (from, directory): (NodeId, DirectoryId),
+        from: NodeId,
+        directory: DirectoryId,
         message: PeerMessage,
         out: &mut Vec<Message>,
     ) {

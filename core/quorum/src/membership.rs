@@ -213,7 +213,8 @@ impl Membership {
     /// Ends this process if its cluster has a level that it does not know. Warns of a node that does not know `level`.
     fn compare_levels(
         &mut self,
-        (other, levels): (NodeId, Levels),
+        other: NodeId,
+        levels: Levels,
         level: Level,
         out: &mut Vec<Message>,
     ) {
@@ -316,7 +317,7 @@ impl Quorum {
                 out.push(Message::Peers(PeersInput::GreetBack(ticket, own)));
                 membership.formation.called(&hello);
                 if membership.hear(&hello, topics, out) {
-                    membership.compare_levels((hello.node.node_id, levels), level, out);
+                    membership.compare_levels(hello.node.node_id, levels, level, out);
                     self.tell(now, ControllerInput::Introduced(hello.node, levels.known));
                 }
             }
@@ -325,7 +326,7 @@ impl Quorum {
                     let other = hello.node.node_id;
                     if membership.hear(hello, topics, out) {
                         membership.yield_to(&hello.node, out);
-                        membership.compare_levels((other, *levels), level, out);
+                        membership.compare_levels(other, *levels, level, out);
                     } else if membership.hello().members.is_none()
                         && membership.known.len() < MAX_MEMBERS
                     {

@@ -15,12 +15,7 @@ const SILENT_MS: i64 = 1_000;
 pub(super) struct Probes(VecDeque<(Mono, FrontendId, Mono)>);
 
 impl Quorum {
-    pub(super) fn probe(
-        &mut self,
-        now: Now,
-        (from, name): (FrontendId, Mono),
-        out: &mut Vec<Message>,
-    ) {
+    pub(super) fn probe(&mut self, now: Now, from: FrontendId, name: Mono, out: &mut Vec<Message>) {
         self.member().probes.0.push_back((now.mono, from, name));
         out.push(Message::Peers(PeersInput::PingAll));
     }

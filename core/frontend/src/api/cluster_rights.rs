@@ -28,7 +28,8 @@ const WORDS: Option<StrBytes> = Some(StrBytes::from_static_str(NOT_ALLOWED));
 
 /// Runs the handler of a row, unless the client lacks the only right of the row.
 pub(crate) fn serve(
-    (row, handler): (&Row, Handler),
+    row: &Row,
+    handler: Handler,
     context: &Context<'_>,
     request: &Request<'_>,
 ) -> Result<Outcome, HandlerError> {

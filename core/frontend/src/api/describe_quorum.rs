@@ -56,7 +56,8 @@ pub(super) fn answer(
         let partitions = topic.partitions.into_iter().map(|asked| {
             let index = asked.partition_index;
             match describe(
-                (view, now),
+                view,
+                now,
                 reply.version,
                 &topic.topic_name,
                 index,
@@ -104,7 +105,8 @@ fn member(view: &ClusterView, node_id: NodeId) -> Option<&Member> {
 }
 
 fn describe(
-    (view, now): (&ClusterView, Now),
+    view: &ClusterView,
+    now: Now,
     version: i16,
     topic: &TopicName,
     index: i32,

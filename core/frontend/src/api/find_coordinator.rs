@@ -118,8 +118,8 @@ fn find(
 ) -> Coordinator {
     let address = match key_type {
         _ if let Err(error) = allowed => Err((error, NOT_ALLOWED.to_owned())),
-        GROUP => leader(context, (OFFSETS_TOPIC, "group"), &key),
-        TRANSACTION => leader(context, (TRANSACTIONS_TOPIC, "transaction"), &key),
+        GROUP => leader(context, OFFSETS_TOPIC, "group", &key),
+        TRANSACTION => leader(context, TRANSACTIONS_TOPIC, "transaction", &key),
         SHARE => Err((
             ErrorCode::InvalidRequest,
             "share groups are not supported".to_owned(),
@@ -149,7 +149,8 @@ fn find(
 /// `kind` is what the topic keeps, for the message.
 fn leader<'a>(
     context: &Context<'a>,
-    (topic, kind): (&str, &str),
+    topic: &str,
+    kind: &str,
     key: &str,
 ) -> Result<NodeEndpoint<'a>, (ErrorCode, String)> {
     let unavailable = |message| (ErrorCode::CoordinatorNotAvailable, message);

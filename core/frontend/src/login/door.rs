@@ -140,7 +140,7 @@ impl Door {
             State::Greeting(_) | State::Open => true,
         };
         if !has_headers {
-            return self.prove(now, (frame, None), records, entropy);
+            return self.prove(now, frame, None, records, entropy);
         }
         let Ok((header, body)) = RequestHeader::decode(frame) else {
             return self.refuse(None, LoginFailure::Malformed);
@@ -155,7 +155,7 @@ impl Door {
             (State::Proving(_), AUTHENTICATE) => match frames::message(&body, version) {
                 Ok(message) if (0..=2).contains(&version) => {
                     let to = Some((header.correlation_id, version));
-                    self.prove(now, (&message, to), records, entropy)
+                    self.prove(now, &message, to, records, entropy)
                 }
                 Ok(_) | Err(_) => self.refuse(None, LoginFailure::Malformed),
             },
@@ -203,7 +203,8 @@ impl Door {
     fn prove(
         &mut self,
         now: Now,
-        (message, to): (&[u8], Option<(i32, i16)>),
+        message: &[u8],
+        to: Option<(i32, i16)>,
         records: Records<'_>,
         entropy: &mut Entropy,
     ) -> Judged {
@@ -229,7 +230,7 @@ impl Door {
                 let report = self.report(Err(LoginFailure::Refused(refusal)));
                 (Verdict::Reply(answer(to, &challenge, 0)), Some(report))
             }
-            Ok(Step::Done(last, admitted)) => self.admit(now, (mechanism, admitted), (&last, to)),
+            Ok(Step::Done(last, admitted)) => self.admit(now, mechanism, admitted, &last, to),
             Err(refusal) => {
                 let reply = failure(to, &refusal.for_client(mechanism));
                 self.refuse(reply, LoginFailure::Refused(refusal))
@@ -240,8 +241,10 @@ impl Door {
     fn admit(
         &mut self,
         now: Now,
-        (mechanism, admitted): (Mechanism, Admitted),
-        (last, to): (&[u8], Option<(i32, i16)>),
+        mechanism: Mechanism,
+        admitted: Admitted,
+        last: &[u8],
+        to: Option<(i32, i16)>,
     ) -> Judged {
         let before = self.session.as_ref().map(|it| &it.admitted);
         // A token that followed a password would be taken for that password, and could make tokens.

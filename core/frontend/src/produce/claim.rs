@@ -20,7 +20,8 @@ impl Frontend {
     /// The request has such a batch, and the client may not use the id.
     pub(super) fn claim(
         &mut self,
-        at: (Now, ConnectionId),
+        now: Now,
+        id: ConnectionId,
         version: i16,
         produce: &ProduceRequest<'_>,
     ) -> Result<Option<Arc<Claim>>, ErrorCode> {
@@ -34,8 +35,8 @@ impl Frontend {
             }
             is_allowed => Ok(is_allowed),
         };
-        let is_allowed =
-            self.view.authorizer.is_none() || self.with_context(at, Some(ApiKey::Produce), ask)?;
+        let is_allowed = self.view.authorizer.is_none()
+            || self.with_context(now, id, Some(ApiKey::Produce), ask)?;
         Ok(is_allowed.then(|| {
             Arc::new(Claim {
                 transactional_id: transactional_id.into(),

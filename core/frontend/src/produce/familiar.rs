@@ -74,7 +74,8 @@ impl Frontend {
     /// Remembers what surrounds the only batch of a request, if it was taken.
     pub(super) fn remember(
         &mut self,
-        (id, frame): (ConnectionId, &Bytes),
+        id: ConnectionId,
+        frame: &Bytes,
         terms: Terms,
         produce: &ProduceRequest<'_>,
         parts: &Parts,

@@ -28,13 +28,13 @@ fn pong(lease: &mut Lease, node: i32, ms: i64) {
 
 fn end(lease: &Lease, voters: &[i32]) -> Mono {
     let voters: Vec<_> = voters.iter().copied().map(NodeId).collect();
-    lease.end((OWN, &voters), Duration::from_secs(3)).unwrap()
+    lease.end(OWN, &voters, Duration::from_secs(3)).unwrap()
 }
 
 /// Whether the controller is to be asked, and what the shards are told.
 fn look(lease: &mut Lease, ms: i64, applied: i64) -> (bool, Option<Mono>) {
     let until = end(lease, &[1, 2, 3]);
-    let asks = lease.look(at(ms), until, (TERM, Offset(applied)));
+    let asks = lease.look(at(ms), until, TERM, Offset(applied));
     (asks, lease.grant())
 }
 

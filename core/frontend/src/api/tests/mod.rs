@@ -217,7 +217,7 @@ fn handle(
         trail: audit.trail(Some(key)),
         ..context(view, identity)
     };
-    super::serve((row, handler), &context, &request).unwrap()
+    super::serve(row, handler, &context, &request).unwrap()
 }
 
 /// What partitions say: the echo of the question.
