@@ -19,7 +19,7 @@ const MAX_READY_BYTES: usize = 64 << 10;
 /// Slots whose replies have overtaken others take no room, up to this many.
 const MAX_OVERTAKEN: usize = 1 << 16;
 
-/// See the module.
+/// One connection: its client, and its requests that wait to be read or answered.
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(super) id: ConnectionId,

@@ -11,7 +11,7 @@ use super::{BROKER_LISTENER, CloseReason, Frontend, FrontendOutput};
 /// Clients count as quiet after this time without a request. The steps of one call of a library are closer together.
 const QUIET_MS: i64 = 1_000;
 
-/// See the module.
+/// The connections of clients that a stopping node has yet to close.
 #[derive(Debug)]
 pub(super) struct Farewell {
     /// The open connections of clients.

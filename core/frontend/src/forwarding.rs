@@ -21,7 +21,7 @@ use super::timers::Timers;
 use super::{BROKER_LISTENER, CloseReason, Frontend, FrontendOutput, Observation, Slot};
 use crate::api::access::Trail;
 use crate::api::forward::{Answerer, Frames, Incoming, Manner, Merge, Plan, Planned, Ways};
-use crate::api::{Context, HandlerError, Request};
+use crate::api::{Context, Request};
 
 /// Time that a fenced node still has for its answers. A node that stops gracefully does send them.
 const FENCED_MS: i64 = 500;

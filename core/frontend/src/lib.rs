@@ -82,7 +82,7 @@ pub struct FrontendConfig {
     pub loggers: Arc<Loggers>,
 }
 
-/// See the module.
+/// The machine that serves the connections of one event loop.
 #[derive(Debug)]
 pub struct Frontend {
     config: FrontendConfig,

@@ -184,7 +184,7 @@ impl Frontend {
 
     fn finish_partitions(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
         let gathered = self.slot(ticket).and_then(Slot::take_partitions);
-        let gathered = gathered.expect("the request waits for partitions");
+        let gathered = *gathered.expect("the request waits for partitions");
         assert!(
             gathered.answers.iter().all(Option::is_some),
             "a missing answer would shift those behind it"

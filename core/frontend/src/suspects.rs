@@ -15,7 +15,7 @@ use super::{Frontend, FrontendOutput};
 /// Longest wait: the broker may be alive, or there may be no controller to fence it.
 const HOLD_MS: i64 = 500;
 
-/// See the module.
+/// Brokers that may have died, and the connections that wait to learn whether they have.
 #[derive(Debug)]
 pub(super) struct Suspects {
     /// With the epoch in which each was live.

@@ -37,7 +37,7 @@ enum Trim {
     Failed(JournalStart, Mono),
 }
 
-/// See the module.
+/// The machine that writes the checkpoints of a data directory, and orders a stop.
 #[derive(Debug)]
 pub struct Directory {
     shard_count: u16,

@@ -57,7 +57,7 @@ pub struct PeersConfig {
     pub peers: Vec<Peer>,
 }
 
-/// See the module.
+/// The machine that keeps this node's connections to other nodes.
 #[derive(Debug)]
 pub struct Peers {
     config: PeersConfig,

@@ -65,7 +65,7 @@ impl Listed {
     }
 }
 
-/// See the module.
+/// Decides from the answers to greetings whether this node founds a cluster, joins one, or waits.
 #[derive(Debug)]
 pub struct Formation {
     start: ClusterStart,

@@ -24,7 +24,7 @@ use super::Quorum;
 /// The lease is shorter than the session by one part in so many, for clocks that drift and replies on their way out.
 const MARGIN_PARTS: u32 = 10;
 
-/// See the module.
+/// The evidence that the controller has not fenced this broker for its silence.
 #[derive(Debug, Default)]
 pub(super) struct Lease {
     /// When the first heartbeat left. No session of this process began earlier.

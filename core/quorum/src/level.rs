@@ -11,7 +11,7 @@ use super::Quorum;
 /// A mark that could not be written is tried again after this time.
 const RETRY_MS: i64 = 1_000;
 
-/// See the module.
+/// The level that `meta.properties` names, and the metadata that waits for a higher one.
 #[derive(Debug, Default)]
 pub(super) struct Mark {
     /// What the file says.

@@ -37,7 +37,7 @@ use publications::Publications;
 use relay::Held;
 pub use snapshots::Snapshots;
 
-/// See the module.
+/// The machine that runs the controller within a node, and publishes views.
 #[derive(Debug)]
 pub struct Quorum {
     node_id: NodeId,

@@ -18,7 +18,7 @@ const TICK_MS: i64 = 100;
 /// A stop goes on after this time, whether others have taken over or not.
 const HAND_OVER_MS: i64 = 3_000;
 
-/// See the module.
+/// The state that the quorum has only in a cluster.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) session: Session,

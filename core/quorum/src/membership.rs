@@ -18,7 +18,7 @@ const SEEKING_MS: i64 = 100;
 /// Between those of any other. They find a second cluster, or a later generation.
 const SETTLED_MS: i64 = 5_000;
 
-/// See the module.
+/// What this node has heard of the other nodes, and what it has told the peers.
 #[derive(Debug)]
 pub(super) struct Membership {
     formation: Formation,

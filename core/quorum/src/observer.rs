@@ -36,7 +36,7 @@ const SILENT_TIMES: u32 = 5;
 /// Another broker's word that records wait for a node counts for so many ticks.
 const COMPLAINT_TICKS: u64 = 10;
 
-/// See the module.
+/// Measures the delays of this broker's disk and of the other brokers.
 #[derive(Debug, Default)]
 pub(super) struct Observer {
     tick: u64,

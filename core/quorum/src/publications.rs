@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chronik_controller::MetadataDelta;
 use chronik_messages::{ClusterView, Message, ShardId, ShardInput};
 
-/// See the module.
+/// The views that some shard has yet to act on.
 #[derive(Debug)]
 pub(super) struct Publications {
     /// The oldest first.

@@ -8,7 +8,7 @@ use chronik_model::{Mono, NodeId, TopicPartition};
 
 use super::observer::Observer;
 
-/// See the module.
+/// What this broker has to tell the controller in its heartbeats.
 #[derive(Debug, Default)]
 pub(super) struct Session {
     pub(super) observer: Observer,

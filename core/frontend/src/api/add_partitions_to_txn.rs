@@ -22,7 +22,7 @@ use chronik_protocol::messages::{
 use chronik_security::authorizer::Resource;
 
 use super::support::{ReplyTo, decode, find_topic};
-use super::transactions::{self, Answer};
+use super::transactions::{self, TxnAnswer};
 use super::{Context, HandlerError, Outcome, Request};
 
 const FENCED_VERSION: i16 = 2;
@@ -145,7 +145,7 @@ fn partitions(
     all
 }
 
-fn result(asked: Asked, answer: Answer, version: i16) -> AddPartitionsToTxnResult {
+fn result(asked: Asked, answer: TxnAnswer, version: i16) -> AddPartitionsToTxnResult {
     let (codes, of_all) = match answer {
         Ok(TxnResponse::Added(codes)) => (codes, ErrorCode::UnknownServerError),
         Ok(_) => (Vec::new(), ErrorCode::UnknownServerError),

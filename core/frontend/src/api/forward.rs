@@ -128,7 +128,8 @@ pub(super) fn owners<R: Entries>(incoming: Incoming<'_>) -> Planned {
     incoming.plan(nodes, ANSWER_MS, Box::new(merge))
 }
 
-/// The node that DescribeConfigs names, if it names one: a dry run asks each leader. A node that does not answer has described nothing.
+/// The node that DescribeConfigs names, if it names one: a dry run asks each leader.
+/// A node that does not answer has described nothing.
 pub(super) fn named_node(incoming: Incoming<'_>) -> Planned {
     let body: DescribeConfigsRequest = decode(incoming.request)?;
     let named = body.unknown_tagged_fields.get(&NODE_TAG);

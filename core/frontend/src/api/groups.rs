@@ -37,13 +37,13 @@ pub(super) fn owner(view: &ClusterView, group_id: &str) -> Result<TopicPartition
 pub(super) type Pick<T> = fn(GroupResponse) -> Option<T>;
 
 /// A question about one group, or the code that refuses it.
-pub(super) type Question = (GroupId, Result<GroupRequest, ErrorCode>);
+pub(super) type GroupQuestion = (GroupId, Result<GroupRequest, ErrorCode>);
 
 /// Asks about one group, on which the client must have `needed`.
 pub(super) fn ask<T: 'static>(
     context: &Context<'_>,
     needed: Operation,
-    question: Question,
+    question: GroupQuestion,
     pick: Pick<T>,
     finish: impl FnOnce(Result<T, ErrorCode>) -> Result<Bytes, HandlerError> + Send + 'static,
 ) -> Result<Outcome, HandlerError> {
@@ -64,7 +64,7 @@ pub(super) fn once(group_ids: Vec<GroupId>) -> impl Iterator<Item = GroupId> {
 pub(super) fn ask_each<T: 'static>(
     context: &Context<'_>,
     needed: Operation,
-    questions: Vec<Question>,
+    questions: Vec<GroupQuestion>,
     pick: Pick<T>,
     finish: impl FnOnce(Vec<(GroupId, Result<T, ErrorCode>)>) -> Result<Bytes, HandlerError>
     + Send

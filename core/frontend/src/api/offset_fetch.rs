@@ -25,7 +25,7 @@ use chronik_protocol::messages::offset_fetch_response::{
 use chronik_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse, TopicName};
 use chronik_protocol::offsets::BY_ID_VERSION;
 
-use super::groups::{Question, ask, ask_each, owned};
+use super::groups::{GroupQuestion, ask, ask_each, owned};
 use super::support::{ReplyTo, decode, text};
 use super::{Context, HandlerError, Outcome, Request};
 use sight::Sight;
@@ -111,7 +111,7 @@ fn many(
     let questions = groups
         .filter(|group| group.topics.is_some() || whole.insert(group.group_id.clone()))
         .map(|group| question(group, require_stable, reply.version));
-    let questions: Vec<Question> = questions.collect();
+    let questions: Vec<GroupQuestion> = questions.collect();
     let sights = Sight::of_each(context, &questions);
     ask_each(context, Describe, questions, pick, move |answers| {
         let groups = answers.into_iter().zip(sights);
@@ -121,7 +121,11 @@ fn many(
     })
 }
 
-fn question(group: OffsetFetchRequestGroup, require_stable: bool, api_version: i16) -> Question {
+fn question(
+    group: OffsetFetchRequestGroup,
+    require_stable: bool,
+    api_version: i16,
+) -> GroupQuestion {
     let topics: Wanted = group.topics.map(|topics| {
         let topics = topics.into_iter();
         topics

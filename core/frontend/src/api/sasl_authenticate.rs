@@ -5,16 +5,16 @@
 use chronik_model::ErrorCode;
 
 use super::{Context, HandlerError, Outcome, Request};
-use crate::login::frames::{Answer, authenticate_reply};
+use crate::login::frames::{SaslAnswer, authenticate_reply};
 
 pub(super) fn handle(
     _context: &Context<'_>,
     request: &Request<'_>,
 ) -> Result<Outcome, HandlerError> {
     let words = "no login is under way: this listener has no SASL, or the client is logged in";
-    let answer = Answer {
+    let answer = SaslAnswer {
         error: Some((ErrorCode::IllegalSaslState, words)),
-        ..Answer::default()
+        ..SaslAnswer::default()
     };
     let to = (request.correlation_id, request.version);
     Ok(Outcome::Reply(authenticate_reply(to, answer)))

@@ -15,7 +15,7 @@ use chronik_protocol::messages as wire;
 use super::{Context, HandlerError, Outcome, support};
 
 /// What a coordinator has said, or the code that refuses the question. Never [`TxnResponse::Refused`].
-pub(crate) type Answer = Result<TxnResponse, ErrorCode>;
+pub(crate) type TxnAnswer = Result<TxnResponse, ErrorCode>;
 
 /// What a response names in place of a producer.
 pub(super) const NO_PRODUCER: Producer = Producer {
@@ -43,7 +43,7 @@ pub(crate) fn owner(view: &ClusterView, id: &str) -> Result<TopicPartition, Erro
 pub(super) fn ask(
     context: &Context<'_>,
     question: Result<TxnRequest, ErrorCode>,
-    finish: impl FnOnce(Answer) -> Result<Bytes, HandlerError> + Send + 'static,
+    finish: impl FnOnce(TxnAnswer) -> Result<Bytes, HandlerError> + Send + 'static,
 ) -> Result<Outcome, HandlerError> {
     ask_each(context, vec![question], move |_, mut answers| {
         finish(answers.pop().ok_or(HandlerError::UnexpectedAnswer)?)
@@ -54,7 +54,7 @@ pub(super) fn ask(
 pub(super) fn ask_each(
     context: &Context<'_>,
     questions: Vec<Result<TxnRequest, ErrorCode>>,
-    finish: impl FnOnce(&Context<'_>, Vec<Answer>) -> Result<Bytes, HandlerError> + Send + 'static,
+    finish: impl FnOnce(&Context<'_>, Vec<TxnAnswer>) -> Result<Bytes, HandlerError> + Send + 'static,
 ) -> Result<Outcome, HandlerError> {
     let mut requests = Vec::new();
     let mut slots = Vec::with_capacity(questions.len());
@@ -91,7 +91,7 @@ pub(super) const fn producer(id: wire::ProducerId, epoch: i16) -> Producer {
 }
 
 /// The answer to InitProducerId or EndTxn.
-pub(super) fn granted(answer: Answer) -> (ErrorCode, Producer) {
+pub(super) fn granted(answer: TxnAnswer) -> (ErrorCode, Producer) {
     match answer {
         Ok(TxnResponse::Producer(producer)) => (ErrorCode::None, producer),
         Ok(_) => (ErrorCode::UnknownServerError, NO_PRODUCER),

@@ -21,7 +21,7 @@ use crate::{Frontend, FrontendOutput, Slot};
 /// What a Fetch changes in each shard of its session. The first round takes the changes away.
 pub(super) type Changes = BTreeMap<ShardId, (Vec<FetchPart>, SessionChange)>;
 
-/// See the module.
+/// The fetch session of the follower on one connection.
 #[derive(Debug, Default)]
 pub(crate) struct FollowerSession {
     /// The follower, and the epoch that its next Fetch must carry.

@@ -7,7 +7,7 @@ use chronik_security::sasl::{ClientLogin, Credentials, Entropy};
 
 use super::frames::{self, AUTHENTICATE, HANDSHAKE};
 
-/// See the module. While a login is under way, nothing else may be sent.
+/// The SASL client of a connection that this node has opened. While a login is under way, nothing else may be sent.
 #[derive(Debug)]
 pub struct Caller {
     credentials: Credentials,
@@ -136,9 +136,9 @@ mod tests {
             Bytes::from_static(&[0; 8]),
         );
         let id = caller.correlation_id;
-        let answer = frames::Answer {
+        let answer = frames::SaslAnswer {
             lifetime_ms: 4,
-            ..frames::Answer::default()
+            ..frames::SaslAnswer::default()
         };
         caller.take(Mono(0), &other).unwrap_err();
         caller.begin(Mono(0)).unwrap();

@@ -15,7 +15,7 @@ use chronik_security::sasl::{
     Accounts, Admitted, Checks, Entropy, KeySet, Mechanism, ServerLogin, Step, TokenKey,
 };
 
-use super::frames::{self, AUTHENTICATE, Answer, HANDSHAKE};
+use super::frames::{self, AUTHENTICATE, HANDSHAKE, SaslAnswer};
 use super::{LoginFailure, LoginReport, LoginRules};
 
 /// ApiVersions before SaslHandshake. A client may try several versions.
@@ -23,7 +23,7 @@ const MAX_GREETINGS: u8 = 8;
 /// Least time between two repeated logins, unless the session is shorter.
 const REPEAT_GAP_MS: i64 = 1_000;
 
-/// See the module.
+/// The SASL server of one connection. It decides which frames are served.
 #[derive(Debug)]
 pub struct Door {
     rules: Arc<LoginRules>,
@@ -295,7 +295,7 @@ impl Door {
 }
 
 fn answer(to: Option<(i32, i16)>, bytes: &[u8], lifetime_ms: i64) -> Bytes {
-    let answer = Answer {
+    let answer = SaslAnswer {
         error: None,
         bytes,
         lifetime_ms,
@@ -308,9 +308,9 @@ fn answer(to: Option<(i32, i16)>, bytes: &[u8], lifetime_ms: i64) -> Bytes {
 
 /// Without headers there is no place for an error.
 fn failure(to: Option<(i32, i16)>, words: &str) -> Option<Bytes> {
-    let answer = Answer {
+    let answer = SaslAnswer {
         error: Some((ErrorCode::SaslAuthenticationFailed, words)),
-        ..Answer::default()
+        ..SaslAnswer::default()
     };
     Some(frames::authenticate_reply(to?, answer))
 }

@@ -11,7 +11,7 @@ pub(super) const AUTHENTICATE: i16 = ApiKey::SaslAuthenticate.code();
 
 /// The answer to SaslAuthenticate.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Answer<'a> {
+pub(crate) struct SaslAnswer<'a> {
     pub(crate) error: Option<(ErrorCode, &'a str)>,
     pub(crate) bytes: &'a [u8],
     /// 0 for a session without an end.
@@ -31,7 +31,7 @@ pub(crate) fn handshake_reply(correlation_id: i32, error: ErrorCode, names: &[&s
 
 pub(crate) fn authenticate_reply(
     (correlation_id, version): (i32, i16),
-    answer: Answer<'_>,
+    answer: SaslAnswer<'_>,
 ) -> Bytes {
     framed(|frame| {
         let header_version = response_header_version(AUTHENTICATE, version);

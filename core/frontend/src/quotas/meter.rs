@@ -11,7 +11,7 @@ use chronik_security::quotas::{Key, Limit, Quotas};
 
 use super::mutations::Mutations;
 
-/// See the module. A connection gets one with its first request while there are quotas.
+/// The quotas of one connection, and the delays that its replies name. A connection gets one with its first request while there are quotas.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
     /// User and client id of the newest request that was counted.

@@ -14,7 +14,7 @@ const LONGEST_LINGER: Duration = Duration::from_secs(3);
 /// Some clients do not read their replies.
 const LONGEST_DISMISSAL: Duration = Duration::from_secs(2);
 
-/// See the module.
+/// How far the clients of each frontend have left a stopping node.
 #[derive(Debug)]
 pub(super) struct Farewell {
     /// By frontend.

@@ -52,7 +52,7 @@ struct LastCheckpoint {
     broker_epoch: Option<BrokerEpoch>,
 }
 
-/// See the module.
+/// A stop that is under way, with its phase and its deadline.
 #[derive(Debug)]
 pub(super) struct Stop {
     phase: Phase,

@@ -10,7 +10,7 @@ use chronik_model::Mono;
 use super::envelope::read_hello;
 use super::{PING_TIMEOUT_MS, PeersOutput};
 
-/// See the module.
+/// The connections on which this node greets an address.
 #[derive(Debug)]
 pub(super) struct Greetings(BTreeMap<LinkId, Call>);
 

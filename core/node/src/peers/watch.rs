@@ -22,7 +22,7 @@ const LAST_BACKOFF_MS: i64 = 1_000;
 const ENDED_MS: i64 = 500;
 const REFUSALS: u32 = 2;
 
-/// See the module.
+/// The state of the two standing connections with one other node.
 #[derive(Debug)]
 pub(super) struct Watch {
     /// When the next ping leaves, on a new connection if need be; `None` while one is unanswered.

@@ -14,7 +14,7 @@ const FRESH_TICKS: u64 = 20;
 /// So many ticks, or samples, are "just now".
 const LATEST: usize = 3;
 
-/// See the module.
+/// The newest samples of one delay.
 #[derive(Debug, Default)]
 pub(super) struct Series {
     /// Ticks and microseconds, newest first.

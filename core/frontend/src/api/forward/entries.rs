@@ -10,7 +10,7 @@ use super::{coordinator, coordinator_in, leaders};
 use crate::api::HandlerError;
 use crate::api::support::ReplyTo;
 
-/// See the module.
+/// A response that is merged from the answers of several nodes, entry by entry.
 pub(in crate::api) trait Entries: Sized + Send + 'static {
     type Entry;
 

@@ -14,7 +14,7 @@ use chronik_protocol::TopicRef;
 /// Pairs of a producer and a partition that a connection remembers. With one more it forgets all.
 const MAX_STREAMS: usize = 16_384;
 
-/// See the module.
+/// For each producer and partition of one connection, the node that its last batch went to.
 #[derive(Debug, Default)]
 pub(crate) struct Ways(BTreeMap<Stream, Last>);
 

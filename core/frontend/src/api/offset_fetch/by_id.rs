@@ -12,7 +12,7 @@ use chronik_protocol::offsets::{
 };
 
 use super::{NO_EPOCH, NO_OFFSET, Sight, Wanted, fence, pick};
-use crate::api::groups::{Question, ask_each};
+use crate::api::groups::{GroupQuestion, ask_each};
 use crate::api::support::{ReplyTo, find_topic, text};
 use crate::api::{Context, HandlerError, Outcome, Request};
 
@@ -54,7 +54,7 @@ fn question(
     group: FetchGroup<'_>,
     require_stable: bool,
     api_version: i16,
-) -> (Question, Option<Vec<Identified>>) {
+) -> (GroupQuestion, Option<Vec<Identified>>) {
     let mut wanted: Wanted = group.topics.is_some().then(Vec::new);
     let asked = group.topics.map(|topics| {
         let topics = topics.into_iter().map(|(topic_id, partitions)| {

@@ -8,7 +8,7 @@ use chronik_security::authorizer::Resource;
 
 use super::{Found, NO_EPOCH, NO_OFFSET, found};
 use crate::api::Context;
-use crate::api::groups::Question;
+use crate::api::groups::GroupQuestion;
 
 /// What the client gets to see of one group.
 pub(super) struct Sight {
@@ -21,7 +21,7 @@ impl Sight {
     pub(super) fn of(
         context: &Context<'_>,
         permissions: &Permissions,
-        question: &Question,
+        question: &GroupQuestion,
     ) -> Self {
         let Ok(GroupRequest::FetchOffsets(fetch)) = &question.1 else {
             panic!("OffsetFetch asks for offsets");
@@ -35,7 +35,7 @@ impl Sight {
         }
     }
 
-    pub(super) fn of_each(context: &Context<'_>, questions: &[Question]) -> Vec<Self> {
+    pub(super) fn of_each(context: &Context<'_>, questions: &[GroupQuestion]) -> Vec<Self> {
         let permissions = context.permissions();
         let sight = |question| Self::of(context, &permissions, question);
         questions.iter().map(sight).collect()
