@@ -11,40 +11,29 @@
 //! **Invariant**: no reply tells of anything that a crash could take back, provided the caller holds
 //! replies as said. Nothing here reads a clock, a file or a socket.
 
-mod assignor;
-mod classic;
-mod config;
-mod consumer;
-mod coordinator;
 mod group;
 mod machine;
-mod offsets;
 mod outcome;
+mod pattern;
 mod record;
-mod request;
-mod response;
-mod status;
-mod step;
-mod sweep;
-mod timers;
 mod topics;
 mod transaction;
 
-pub use config::GroupConfig;
-pub use coordinator::GroupCoordinator;
-pub use machine::{Appends, Coordinator};
-pub use outcome::{Outcome, Record, Waiter};
-pub use request::{
+pub use group::config::GroupConfig;
+pub use group::coordinator::GroupCoordinator;
+pub use group::request::{
     CommitOffsets, CommittedPartition, ConsumerHeartbeat, DeleteOffsets, FetchOffsets,
     GroupRequest, Heartbeat, JoinGroup, LeaveGroup, LeavingMember, ListGroups, OffsetsFence,
     SyncGroup, TopicAssignment, TransactionalCommit,
 };
-pub use response::{
+pub use group::response::{
     AssignedTopic, ClassicDescription, ClassicMemberDescription, ConsumerDescription,
     ConsumerHeartbeatResponse, ConsumerMemberDescription, FetchedOffset, FetchedTopic,
     GroupResponse, JoinResponse, LeftMember, ListedGroup, SyncResponse,
 };
-pub use status::{CommittedOffset, GroupStatus};
+pub use group::status::{CommittedOffset, GroupStatus};
+pub use machine::{Appends, Coordinator};
+pub use outcome::{Outcome, Record, Waiter};
 pub use topics::{NoTopics, TopicInfo, Topics};
 pub use transaction::{
     AddPartitions, EndTxn, IdPattern, InitProducer, Joining, ListTransactions, ListedTransaction,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chronik_model::ProducerId;
 
 use super::state::{Producer, TxnPartition, TxnState};
-use crate::consumer::Pattern;
+use crate::pattern::Pattern;
 
 /// The timeout of a producer whose transactions another system decides (KIP-939). They never time out.
 pub const NO_TIMEOUT: i32 = i32::MAX;

@@ -1,0 +1,3 @@
+//! What groups with epochs share.
+
+pub(crate) mod metadata_hash;

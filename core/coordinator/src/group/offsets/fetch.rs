@@ -1,0 +1,131 @@
+//! OffsetFetch.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use chronik_model::{ErrorCode, Offset, TopicId};
+
+use super::GroupOffsets;
+use crate::group::Group;
+use crate::group::coordinator::GroupCoordinator;
+use crate::group::offsets::record::OffsetValue;
+use crate::group::request::FetchOffsets;
+use crate::group::response::{FetchedOffset, FetchedTopic, GroupResponse};
+use crate::group::step::Step;
+use crate::outcome::Waiter;
+use crate::topics::Topics;
+
+impl GroupCoordinator {
+    /// OffsetFetch. A group that does not exist has no offsets, and that is no error.
+    pub(crate) fn fetch_offsets(
+        &self,
+        step: &mut Step<'_>,
+        waiter: Waiter,
+        request: &FetchOffsets,
+    ) {
+        let response = match self.check_fetch(request) {
+            Ok(()) => {
+                let fetched = self.fetched(step.topics, request);
+                GroupResponse::FetchOffsets(ErrorCode::None, fetched)
+            }
+            Err(error) => GroupResponse::FetchOffsets(error, Vec::new()),
+        };
+        step.reply(waiter, response);
+    }
+
+    fn check_fetch(&self, request: &FetchOffsets) -> Result<(), ErrorCode> {
+        match (self.groups.get(request.group_id.as_str()), &request.fence) {
+            (Some(Group::Consumer(group)), Some(fence)) => group.check_fetch(fence),
+            (Some(Group::Consumer(_) | Group::Classic(_)) | None, _) => Ok(()),
+        }
+    }
+
+    fn fetched(&self, topics: &dyn Topics, request: &FetchOffsets) -> Vec<FetchedTopic> {
+        let none = GroupOffsets::new();
+        let offsets = self.offsets.of_group(&request.group_id).unwrap_or(&none);
+        let Some(wanted) = &request.topics else {
+            let topic = |(topic, kept): (&Arc<str>, &BTreeMap<i32, OffsetValue>)| {
+                let kept = of_this_life(topics, topic, kept);
+                let named = (&**topic, id_of(topics, topic));
+                self.fetched_topic(request, named, kept.keys().copied(), &kept)
+            };
+            let fetched = offsets.iter().map(topic);
+            return fetched
+                .filter(|topic| !topic.partitions.is_empty())
+                .collect();
+        };
+        let topic = |(topic, wanted): &(String, Vec<i32>)| {
+            let kept = offsets.get(topic.as_str());
+            let kept = kept.map(|kept| of_this_life(topics, topic, kept));
+            self.fetched_topic(
+                request,
+                (topic, id_of(topics, topic)),
+                wanted.iter().copied(),
+                &kept.unwrap_or_default(),
+            )
+        };
+        wanted.iter().map(topic).collect()
+    }
+
+    fn fetched_topic(
+        &self,
+        request: &FetchOffsets,
+        (topic, topic_id): (&str, TopicId),
+        wanted: impl Iterator<Item = i32>,
+        kept: &BTreeMap<i32, &OffsetValue>,
+    ) -> FetchedTopic {
+        let offset = |partition| {
+            let unstable =
+                request.require_stable && self.pending.has(&request.group_id, topic, partition);
+            if unstable {
+                return no_offset(partition, ErrorCode::UnstableOffsetCommit);
+            }
+            match kept.get(&partition) {
+                Some(value) => FetchedOffset {
+                    partition,
+                    offset: value.offset,
+                    leader_epoch: value.leader_epoch,
+                    metadata: value.metadata.to_string(),
+                    error: ErrorCode::None,
+                },
+                None => no_offset(partition, ErrorCode::None),
+            }
+        };
+        FetchedTopic {
+            topic: topic.to_owned(),
+            topic_id,
+            partitions: wanted.map(offset).collect(),
+        }
+    }
+}
+
+/// Offsets of a topic, without those of an earlier one that had its name: they say nothing of this one. A deletion
+/// takes them along, but for what was committed beside it.
+fn of_this_life<'a>(
+    topics: &dyn Topics,
+    topic: &str,
+    kept: &'a BTreeMap<i32, OffsetValue>,
+) -> BTreeMap<i32, &'a OffsetValue> {
+    let id = id_of(topics, topic);
+    let is_of_another = |value: &OffsetValue| {
+        value.topic_id != TopicId::ZERO && id != TopicId::ZERO && id != value.topic_id
+    };
+    let kept = kept.iter().filter(|(_, value)| !is_of_another(value));
+    kept.map(|(partition, value)| (*partition, value)).collect()
+}
+
+fn id_of(topics: &dyn Topics, topic: &str) -> TopicId {
+    topics
+        .by_name(topic)
+        .map_or(TopicId::ZERO, |topic| topic.id)
+}
+
+const fn no_offset(partition: i32, error: ErrorCode) -> FetchedOffset {
+    FetchedOffset {
+        partition,
+        offset: Offset(-1),
+        leader_epoch: -1,
+        metadata: String::new(),
+        error,
+    }
+}

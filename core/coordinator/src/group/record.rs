@@ -1,0 +1,102 @@
+//! The records of `__consumer_offsets`, in the formats that Kafka 4.3 reads and writes.
+//!
+//! A key opens with its version, which says what the record is about: 0 and 1 an offset, 2 a classic
+//! group, others the consumer protocol. A value opens with the version of its own fields; no value
+//! removes what the key stands for.
+
+use std::sync::Arc;
+
+use chronik_model::codec::wire::Reader;
+
+use super::classic::record::{self as group, GroupMetadataValue};
+use super::consumer::record::ConsumerRecord;
+use super::offsets::record::{self as offset, OffsetValue};
+use crate::outcome::Record;
+use crate::record::{RecordError, decode_value};
+
+/// Key versions of offsets; both mean the same.
+const OFFSET_KEYS: [i16; 2] = [0, 1];
+/// Key version of offsets that are written.
+const OFFSET_KEY: i16 = 1;
+/// Key version of classic groups.
+const GROUP_KEY: i16 = 2;
+
+/// One record.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum CoordinatorRecord {
+    /// An offset.
+    OffsetCommit {
+        /// The group.
+        group_id: Arc<str>,
+        /// The topic.
+        topic: Arc<str>,
+        /// The partition.
+        partition: i32,
+        /// None removes the offset.
+        value: Option<OffsetValue>,
+    },
+    /// A classic group as it was when its leader brought the assignment, or when it became empty.
+    GroupMetadata {
+        /// The group.
+        group_id: Arc<str>,
+        /// None removes the group.
+        value: Option<GroupMetadataValue>,
+    },
+    /// Of the consumer protocol.
+    Consumer(ConsumerRecord),
+}
+
+impl CoordinatorRecord {
+    /// The group that it is of.
+    pub(crate) const fn group_id(&self) -> &Arc<str> {
+        match self {
+            Self::OffsetCommit { group_id, .. }
+            | Self::GroupMetadata { group_id, .. }
+            | Self::Consumer(ConsumerRecord { group_id, .. }) => group_id,
+        }
+    }
+
+    /// As bytes.
+    pub(crate) fn encode(&self) -> Record {
+        match self {
+            Self::OffsetCommit {
+                group_id,
+                topic,
+                partition,
+                value,
+            } => Record {
+                key: offset::encode_key(OFFSET_KEY, group_id, topic, *partition),
+                value: value.as_ref().map(OffsetValue::encode),
+            },
+            Self::GroupMetadata { group_id, value } => Record {
+                key: group::encode_key(GROUP_KEY, group_id),
+                value: value.as_ref().map(GroupMetadataValue::encode),
+            },
+            Self::Consumer(record) => record.encode(),
+        }
+    }
+
+    /// From bytes.
+    pub(crate) fn decode(record: &Record) -> Result<Self, RecordError> {
+        let mut key = Reader::new(&record.key, false);
+        let version = key.i16().map_err(RecordError::Key)?;
+        if OFFSET_KEYS.contains(&version) {
+            let (group_id, topic, partition) =
+                offset::decode_key(&mut key).map_err(RecordError::Key)?;
+            return Ok(Self::OffsetCommit {
+                group_id,
+                topic,
+                partition,
+                value: decode_value(version, record, OffsetValue::decode)?,
+            });
+        }
+        if version == GROUP_KEY {
+            let group_id = key.string().map_err(RecordError::Key)?;
+            return Ok(Self::GroupMetadata {
+                group_id: group_id.into(),
+                value: decode_value(version, record, GroupMetadataValue::decode)?,
+            });
+        }
+        ConsumerRecord::decode(version, key, record).map(Self::Consumer)
+    }
+}
