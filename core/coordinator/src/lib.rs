@@ -1,8 +1,8 @@
 //! Consumer groups and their committed offsets: one [`GroupCoordinator`] per partition of
 //! `__consumer_offsets`. Transactions: one [`TransactionCoordinator`] per partition of `__transaction_state`.
 //!
-//! A request is turned into records and replies; durable state changes only in
-//! `GroupCoordinator::apply`, which serves loading and service alike. The host appends the
+//! A request is turned into records and replies; durable state changes only when
+//! a record is applied, by the same code in loading and in service. The host appends the
 //! records to the coordinator's partition and holds the replies of a group until its records are as
 //! durable as the partition asks for. What Kafka keeps in memory only (who waits in a rebalance,
 //! sessions) is soft state here too, and starts anew after loading. What a host does is the same for

@@ -41,6 +41,11 @@ pub struct GroupConfig {
 }
 
 impl GroupConfig {
+    /// Whether a member of the classic protocol may have this session timeout.
+    pub(crate) fn allows_session(&self, timeout_ms: i32) -> bool {
+        (self.min_session_timeout_ms..=self.max_session_timeout_ms).contains(&timeout_ms)
+    }
+
     /// Times of a group of the consumer protocol.
     pub(crate) fn times(&self, group_id: &str) -> &ConsumerTimes {
         let own = self.own_times.get(group_id);

@@ -1,39 +1,31 @@
-//! All groups of one partition of `__consumer_offsets`.
+//! The machine of one partition of `__consumer_offsets`. It sends each request and timer to its group.
 
-use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use chronik_model::batch::ControlKind;
 use chronik_model::rng::Rng;
 use chronik_model::{ErrorCode, Mono, Now, ProducerId, mutant};
 
-use crate::group::Group;
-use crate::group::classic::{ClassicGroup, start_session};
-use crate::group::config::GroupConfig;
-use crate::group::offsets::record::OffsetValue;
-use crate::group::offsets::{Offsets, Pending};
-use crate::group::record::CoordinatorRecord;
-use crate::group::request::{GroupRequest, JoinGroup, ListGroups};
-use crate::group::response::{ClassicDescription, GroupResponse, SyncResponse};
-use crate::group::step::{Step, batch_bytes, record_bytes};
-use crate::group::sweep::Sweep;
-use crate::group::timers::{TimerKey, Timers};
+use super::classic::ClassicGroup;
+use super::config::GroupConfig;
+use super::consumer::ConsumerGroup;
+use super::request::{GroupRequest, LeaveGroup, ListGroups};
+use super::response::{GroupResponse, ListedGroup, Refusal, SyncResponse};
+use super::step::batch_bytes;
+use super::sweep::{Sweep, schedule_retention};
+use super::timers::TimerKey;
+use super::{CoordinatorRecord, Groups, Step, Timers};
 use crate::machine::{Appends, Coordinator};
 use crate::outcome::{Outcome, Record, Waiter};
 use crate::topics::Topics;
 
-/// See the module.
+/// Decides for the groups of one partition of `__consumer_offsets`, and keeps their offsets.
 #[derive(Debug)]
 pub struct GroupCoordinator {
-    pub(crate) config: GroupConfig,
-    pub(crate) groups: BTreeMap<Arc<str>, Group>,
-    pub(crate) offsets: Offsets,
-    pub(crate) pending: Pending,
-    pub(crate) timers: Timers,
-    pub(crate) sweeps: VecDeque<Sweep>,
-    pub(crate) rng: Rng,
-    /// See [`Coordinator::expire_by`].
-    pub(crate) expiry_ms: i64,
+    pub(super) config: GroupConfig,
+    pub(super) groups: Groups,
+    pub(super) timers: Timers,
+    pub(super) rng: Rng,
 }
 
 impl GroupCoordinator {
@@ -44,14 +36,40 @@ impl GroupCoordinator {
     pub fn new(config: GroupConfig, seed: u64) -> Self {
         Self {
             config,
-            groups: BTreeMap::new(),
-            offsets: Offsets::default(),
-            pending: Pending::default(),
+            groups: Groups::new(),
             timers: Timers::default(),
-            sweeps: VecDeque::new(),
             rng: Rng::new(seed),
-            expiry_ms: i64::MAX,
         }
+    }
+
+    /// Takes in a marker of the partition. Returns the groups whose offsets have changed, some of them more than once:
+    /// their replies must wait until the marker is safe.
+    pub fn end_transaction(&mut self, producer_id: ProducerId, kind: ControlKind) -> Vec<Arc<str>> {
+        self.groups.end_transaction(producer_id, kind)
+    }
+
+    /// A shorter `offsets.retention.check.interval.ms` does not wait for the look that the former one has set.
+    pub fn hasten_retention(&mut self, now: Mono) {
+        let interval_ms = self.config.offsets_retention_check_interval_ms.max(1);
+        (self.timers).hasten(TimerKey::Retention, now.plus_ms(interval_ms));
+    }
+
+    fn begin<'a>(
+        &'a mut self,
+        now: Now,
+        topics: &'a dyn Topics,
+        out: &'a mut Outcome<GroupResponse>,
+    ) -> (&'a mut Groups, Step<'a>) {
+        let step = Step {
+            now,
+            topics,
+            out,
+            config: &self.config,
+            timers: &mut self.timers,
+            rng: &mut self.rng,
+            successor: None,
+        };
+        (&mut self.groups, step)
     }
 }
 
@@ -76,16 +94,20 @@ impl Coordinator for GroupCoordinator {
             ..
         } = &record
             && mutant!(OlderCommitWins)
-            && self.offsets.get(group_id, topic, *partition).is_some()
+            && self
+                .groups
+                .offsets
+                .get(group_id, topic, *partition)
+                .is_some()
         {
             return Ok(());
         }
-        self.apply(record, written_ms)
+        self.groups.apply(record, written_ms, &mut self.timers)
     }
 
     fn replay_pending(&mut self, producer_id: ProducerId, record: &Record) -> Result<(), String> {
         let record = CoordinatorRecord::decode(record).map_err(|error| error.to_string())?;
-        self.apply_pending(producer_id, record)
+        self.groups.apply_pending(producer_id, record)
     }
 
     fn replay_marker(&mut self, producer_id: ProducerId, kind: ControlKind) {
@@ -94,24 +116,18 @@ impl Coordinator for GroupCoordinator {
 
     fn loaded(&mut self, now: Now, topics: &dyn Topics) {
         let out = &mut Outcome::default();
-        let step = &mut Step { now, topics, out };
-        let mut too_large = Vec::new();
-        for (group_id, group) in &self.groups {
-            let Group::Classic(group) = group else {
-                continue;
-            };
-            for member_id in group.members().keys() {
-                start_session(step, group, &mut self.timers, member_id);
-            }
-            if group.members().len() > self.config.max_size {
-                too_large.push(Arc::clone(group_id));
-            }
+        let (groups, step) = &mut self.begin(now, topics, out);
+        // Timers that are due together run in the order in which they were set.
+        for group in groups.all_of::<ClassicGroup>() {
+            group.start_sessions(step);
         }
-        for group_id in too_large {
-            self.prepare_rebalance(step, &group_id);
+        for group in groups.all_of::<ClassicGroup>() {
+            group.rebalance_if_too_large(step);
         }
-        self.consumer_loaded(step);
-        self.schedule_retention(step);
+        for group in groups.all_of::<ConsumerGroup>() {
+            group.start_timers(step);
+        }
+        schedule_retention(step);
         assert!(
             step.out.records.is_empty() && step.out.replies.is_empty(),
             "what is loaded is on disk, and nobody has asked yet"
@@ -121,7 +137,7 @@ impl Coordinator for GroupCoordinator {
     }
 
     fn topics_deleted(&mut self, now: Now, names: Vec<String>) {
-        self.sweeps.push_back(Sweep::Topics {
+        self.groups.sweeps.push_back(Sweep::Topics {
             deleted: names.into_iter().collect(),
             done: None,
         });
@@ -136,76 +152,37 @@ impl Coordinator for GroupCoordinator {
         request: GroupRequest,
         out: &mut Outcome<GroupResponse>,
     ) {
-        let step = &mut Step { now, topics, out };
-        match request {
-            GroupRequest::Join(request) => self.join(step, waiter, request),
-            GroupRequest::Sync(request) => match self.groups.get(request.group_id.as_str()) {
-                Some(Group::Consumer(group)) if group.is_empty() => {
-                    let response = SyncResponse::failed(ErrorCode::UnknownMemberId);
-                    step.reply(waiter, GroupResponse::Sync(response));
-                }
-                Some(Group::Consumer(_)) => self.sync_consumer_group(step, waiter, &request),
-                Some(Group::Classic(_)) | None => self.sync_classic_group(step, waiter, &request),
-            },
-            GroupRequest::Heartbeat(request) => match self.groups.get(request.group_id.as_str()) {
-                Some(Group::Consumer(_)) => self.heartbeat_consumer_group(step, waiter, &request),
-                Some(Group::Classic(_)) | None => {
-                    self.heartbeat_classic_group(step, waiter, &request);
-                }
-            },
-            GroupRequest::Leave(request) => match self.groups.get(request.group_id.as_str()) {
-                Some(Group::Consumer(_)) => self.leave_consumer_group(step, waiter, &request),
-                Some(Group::Classic(_)) => self.leave_classic_group(step, waiter, &request),
-                None => {
-                    let left = request.members.into_iter();
-                    let left = left.map(|member| member.left(ErrorCode::UnknownMemberId));
-                    let response = GroupResponse::Leave(ErrorCode::None, left.collect());
-                    step.reply(waiter, response);
-                }
-            },
-            GroupRequest::DescribeClassic { group_id } => {
-                let description = self.describe_classic(&group_id);
-                step.reply(waiter, GroupResponse::DescribeClassic(description));
-            }
-            GroupRequest::List(request) => {
-                let listed = self.list(&request);
-                step.reply(waiter, listed);
-            }
-            GroupRequest::Delete { group_id } => self.delete_group(step, waiter, &group_id),
-            GroupRequest::CommitOffsets(request) => self.commit_offsets(step, waiter, &request),
-            GroupRequest::CommitTransactional(request) => {
-                self.commit_transactional(step, waiter, &request);
-            }
-            GroupRequest::FetchOffsets(request) => self.fetch_offsets(step, waiter, &request),
-            GroupRequest::DeleteOffsets(request) => self.delete_offsets(step, waiter, &request),
-            GroupRequest::ConsumerHeartbeat(request) => {
-                self.consumer_heartbeat(step, waiter, request);
-            }
-            GroupRequest::DescribeConsumer { group_id } => {
-                self.describe_consumer(step, waiter, &group_id);
-            }
+        let (groups, step) = &mut self.begin(now, topics, out);
+        let records = step.out.records.len();
+        if let Some(response) = groups.serve(step, waiter, &request) {
+            step.reply(waiter, response);
         }
+        let has_written = step.out.records.len() > records;
+        let may_write = request.appends() != Appends::Nothing;
+        assert!(may_write || !has_written, "a read has written");
+        if let Some(group_id) = request.group_id()
+            && changes_members(&request, has_written)
+        {
+            groups.settle(step, group_id);
+        }
+        assert!(step.successor.is_none(), "a new group would be lost");
     }
 
     fn tick(&mut self, now: Now, topics: &dyn Topics, out: &mut Outcome<GroupResponse>) {
-        let step = &mut Step { now, topics, out };
-        while batch_bytes(&step.out.records) <= self.config.max_batch_bytes / 2
-            && let Some(key) = self.timers.pop_due(now.mono)
+        let (groups, step) = &mut self.begin(now, topics, out);
+        while batch_bytes(&step.out.records) <= step.config.max_batch_bytes / 2
+            && let Some(key) = step.timers.pop_due(now.mono)
         {
             match key {
-                TimerKey::Session {
-                    group_id,
-                    member_id,
-                } => self.session_due(step, &group_id, &member_id),
-                TimerKey::Join(group_id) => self.join_due(step, &group_id),
-                TimerKey::Sync(group_id) => self.sync_due(step, &group_id),
-                TimerKey::Retention => self.retention_due(step),
-                TimerKey::Sweep => {
-                    self.sweep(step);
-                    // A sweep that goes on is due at once, and has filled the batch.
-                    return;
+                TimerKey::Group(group_id, timer) => {
+                    if let Some(group) = groups.by_id.get_mut(&group_id) {
+                        group.timer_due(step, timer);
+                        groups.settle(step, &group_id);
+                    }
                 }
-                TimerKey::Consumer(timer) => self.consumer_timer(step, timer),
+                TimerKey::Retention => groups.retention_due(step),
+                // A sweep that goes on is due at once, and has filled the batch.
+                TimerKey::Sweep => return groups.sweep(step),
             }
         }
     }
@@ -215,7 +192,7 @@ impl Coordinator for GroupCoordinator {
     }
 
     fn expire_by(&mut self, wall_ms: i64) {
-        self.expiry_ms = wall_ms;
+        self.groups.expiry_ms = wall_ms;
     }
 
     fn subject(request: &GroupRequest) -> Option<Arc<str>> {
@@ -227,165 +204,88 @@ impl Coordinator for GroupCoordinator {
     }
 }
 
-impl GroupCoordinator {
-    fn join(&mut self, step: &mut Step<'_>, waiter: Waiter, request: JoinGroup) {
-        match self.groups.get(request.group_id.as_str()) {
-            Some(Group::Consumer(group)) if !group.is_empty() => {
-                self.join_consumer_group(step, waiter, &request);
+impl Groups {
+    /// Serves a request. Returns its response, unless a group or a sweep has taken `waiter`.
+    fn serve(
+        &mut self,
+        step: &mut Step<'_>,
+        waiter: Waiter,
+        request: &GroupRequest,
+    ) -> Option<GroupResponse> {
+        const UNKNOWN: ErrorCode = ErrorCode::UnknownMemberId;
+        Some(match request {
+            GroupRequest::Join(request) => {
+                self.join(step, waiter, request);
+                return None;
             }
-            Some(Group::Consumer(_) | Group::Classic(_)) | None => {
-                self.join_classic_group(step, waiter, &request);
+            GroupRequest::Sync(request) => match self.classic_api(&request.group_id) {
+                Some(group) => {
+                    group.sync(step, waiter, request);
+                    return None;
+                }
+                None => GroupResponse::Sync(SyncResponse::failed(UNKNOWN)),
+            },
+            GroupRequest::Heartbeat(request) => {
+                let group = self.classic_api(&request.group_id).ok_or(UNKNOWN);
+                let result = group.and_then(|group| group.heartbeat(step, request));
+                GroupResponse::Heartbeat(result.err().unwrap_or(ErrorCode::None))
             }
-        }
+            GroupRequest::Leave(LeaveGroup { group_id, members }) => {
+                let codes = match self.classic_api(group_id) {
+                    Some(group) => group.leave(step, members),
+                    None => vec![UNKNOWN; members.len()],
+                };
+                assert_eq!(codes.len(), members.len(), "each member has a code");
+                let left = members.iter().zip(codes).map(|(it, code)| it.left(code));
+                GroupResponse::Leave(ErrorCode::None, left.collect())
+            }
+            GroupRequest::DescribeClassic { group_id } => {
+                GroupResponse::DescribeClassic(self.describe_classic(group_id))
+            }
+            GroupRequest::List(request) => GroupResponse::List(self.list(request)),
+            GroupRequest::Delete { group_id } => {
+                let group_id = group_id.as_str().into();
+                self.start_sweep(step, Sweep::Delete { group_id, waiter });
+                return None;
+            }
+            GroupRequest::CommitOffsets(request) => self.commit_offsets(step, request),
+            GroupRequest::CommitTransactional(request) => self.commit_transactional(step, request),
+            GroupRequest::FetchOffsets(request) => self.fetch_offsets(step.topics, request),
+            GroupRequest::DeleteOffsets(request) => match self.delete_offsets(step, request) {
+                Ok(codes) => GroupResponse::DeleteOffsets(ErrorCode::None, codes),
+                Err(error) => GroupResponse::DeleteOffsets(error, Vec::new()),
+            },
+            GroupRequest::ConsumerHeartbeat(request) => {
+                let result = self.consumer_heartbeat(step, request);
+                GroupResponse::ConsumerHeartbeat(result.map_err(Refusal::into_parts))
+            }
+            GroupRequest::DescribeConsumer { group_id } => {
+                let result = self.describe_consumer(step, group_id);
+                GroupResponse::DescribeConsumer(result.map_err(Refusal::into_parts))
+            }
+        })
     }
 
-    fn describe_classic(&self, group_id: &str) -> ClassicDescription {
-        let message = match self.groups.get(group_id) {
-            Some(Group::Classic(group)) => return group.describe(),
-            Some(Group::Consumer(_)) => format!("Group {group_id} is not a classic group."),
-            None => format!("Group {group_id} not found."),
-        };
-        ClassicDescription {
-            error: ErrorCode::GroupIdNotFound,
-            error_message: Some(message),
-            state: "Dead",
-            protocol_type: String::new(),
-            protocol: String::new(),
-            members: Vec::new(),
-        }
-    }
-
-    fn list(&self, request: &ListGroups) -> GroupResponse {
+    fn list(&self, request: &ListGroups) -> Vec<ListedGroup> {
         let passes = |filter: &[String], word: &str| {
             filter.is_empty() || (filter.iter()).any(|one| one.trim().eq_ignore_ascii_case(word))
         };
-        let groups = self.groups.iter().map(|(id, group)| group.listed(id));
+        let groups = self.by_id.values().map(|group| ListedGroup {
+            group_id: group.id().to_string(),
+            protocol_type: group.protocol_type().unwrap_or_default().to_owned(),
+            state: group.state_name(),
+            group_type: group.type_name(),
+        });
         let listed = groups.filter(|group| {
             passes(&request.states, group.state) && passes(&request.types, group.group_type)
         });
-        GroupResponse::List(listed.collect())
+        listed.collect()
     }
 }
 
-/// Durable state.
-impl GroupCoordinator {
-    /// Emits a record: it will be appended, and holds at once.
-    pub(crate) fn emit(&mut self, step: &mut Step<'_>, record: CoordinatorRecord) {
-        let encoded = record.encode();
-        self.emit_encoded(step, record, encoded);
-    }
-
-    /// Emits a record if the batch of this step has room for it, and says whether.
-    pub(crate) fn try_emit(&mut self, step: &mut Step<'_>, record: CoordinatorRecord) -> bool {
-        let encoded = record.encode();
-        let bytes = batch_bytes(&step.out.records).saturating_add(record_bytes(&encoded));
-        if bytes > self.config.max_batch_bytes {
-            return false;
-        }
-        self.emit_encoded(step, record, encoded);
-        true
-    }
-
-    /// Whether a batch has room for a record. One that has none must not take effect.
-    pub(crate) fn fits(&self, record: &CoordinatorRecord) -> bool {
-        batch_bytes(&[record.encode()]) <= self.config.max_batch_bytes
-    }
-
-    /// Emits `record`, of which `encoded` are the bytes.
-    pub(crate) fn emit_encoded(
-        &mut self,
-        step: &mut Step<'_>,
-        record: CoordinatorRecord,
-        encoded: Record,
-    ) {
-        step.out.emit(record.group_id(), encoded);
-        let applied = self.apply(record, step.now.wall_ms);
-        debug_assert_eq!(applied, Ok(()), "records of our own can be applied");
-    }
-
-    /// The one place where durable state changes.
-    fn apply(&mut self, record: CoordinatorRecord, written_ms: i64) -> Result<(), String> {
-        match record {
-            CoordinatorRecord::OffsetCommit {
-                group_id,
-                topic,
-                partition,
-                value,
-            } => {
-                self.apply_offset(group_id, topic, partition, value);
-                Ok(())
-            }
-            CoordinatorRecord::GroupMetadata { group_id, value } => {
-                let Some(value) = value else {
-                    self.forget_group(&group_id);
-                    return Ok(());
-                };
-                if let Some(Group::Consumer(_)) = self.groups.get(&group_id) {
-                    self.forget_group(&group_id);
-                }
-                let group = (self.groups.entry(Arc::clone(&group_id)))
-                    .or_insert_with(|| Group::Classic(ClassicGroup::new(group_id)));
-                if let Group::Classic(group) = group {
-                    group.install(value);
-                }
-                Ok(())
-            }
-            CoordinatorRecord::Consumer(record) => self.apply_consumer(record, written_ms),
-        }
-    }
-
-    fn apply_offset(
-        &mut self,
-        group_id: Arc<str>,
-        topic: Arc<str>,
-        partition: i32,
-        value: Option<OffsetValue>,
-    ) {
-        let Some(value) = value else {
-            self.offsets.remove(&group_id, &topic, partition);
-            self.pending.remove(&group_id, &topic, partition);
-            return;
-        };
-        self.pending.overtake(&group_id, &topic, partition);
-        let group_id = self.keeper_of_offsets(group_id);
-        self.offsets.set(group_id, topic, partition, value);
-    }
-
-    /// The id as its group has it. If there is no such group, one is made that only keeps offsets.
-    pub(crate) fn keeper_of_offsets(&mut self, group_id: Arc<str>) -> Arc<str> {
-        match self.groups.get_key_value(&group_id) {
-            Some((known, _)) => Arc::clone(known),
-            None => {
-                let group = Group::Classic(ClassicGroup::new(Arc::clone(&group_id)));
-                self.groups.insert(Arc::clone(&group_id), group);
-                group_id
-            }
-        }
-    }
-
-    /// Removes a group, and what is due for it.
-    pub(crate) fn forget_group(&mut self, group_id: &Arc<str>) {
-        if let Some(Group::Classic(group)) = self.groups.remove(group_id) {
-            group.cancel_timers(&mut self.timers);
-        }
-    }
-
-    /// The classic group of that id.
-    pub(crate) fn classic(&self, group_id: &str) -> Option<&ClassicGroup> {
-        match self.groups.get(group_id)? {
-            Group::Classic(group) => Some(group),
-            Group::Consumer(_) => None,
-        }
-    }
-
-    /// The classic group of that id, and the timers.
-    pub(crate) fn classic_mut(
-        &mut self,
-        group_id: &str,
-    ) -> Option<(&mut ClassicGroup, &mut Timers)> {
-        match self.groups.get_mut(group_id)? {
-            Group::Classic(group) => Some((group, &mut self.timers)),
-            Group::Consumer(_) => None,
-        }
-    }
+/// Whether a request may have changed the members of its group. Most heartbeats write nothing, and then change nothing.
+const fn changes_members(request: &GroupRequest, has_written: bool) -> bool {
+    use GroupRequest::{ConsumerHeartbeat, Heartbeat, Join, Leave, Sync};
+    matches!(request, Join(_) | Sync(_) | Leave(_))
+        || (has_written && matches!(request, Heartbeat(_) | ConsumerHeartbeat(_)))
 }

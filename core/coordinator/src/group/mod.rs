@@ -1,10 +1,18 @@
-//! A group of either protocol.
+//! Groups and their committed offsets.
+//!
+//! The [`coordinator`] sends each request to its group, and sees every group as a [`Group`]. Each protocol has a folder
+//! with its state, records and timers: [`classic`] and [`consumer`]. [`epochs`] has what all protocols share in which the
+//! broker assigns. [`offsets`] are kept beside the groups, because they outlive a change of protocol.
+//!
+//! A new protocol implements [`Group`]. It adds its requests to [`coordinator`], its keys to [`record`], and one arm to
+//! `Groups::apply`.
 
 mod classic;
 pub(crate) mod config;
 mod consumer;
 pub(crate) mod coordinator;
 mod epochs;
+mod groups;
 mod offsets;
 mod record;
 pub(crate) mod request;
@@ -14,65 +22,86 @@ mod step;
 mod sweep;
 mod timers;
 
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::sync::Arc;
 
-use crate::group::classic::ClassicGroup;
-use crate::group::consumer::ConsumerGroup;
-use crate::group::record::CoordinatorRecord;
-use crate::group::response::ListedGroup;
+use chronik_model::ErrorCode;
 
-/// A group.
-#[derive(Debug)]
-pub(crate) enum Group {
-    /// Of the classic protocol; groups that only keep offsets are of this kind too.
-    Classic(ClassicGroup),
-    /// Of the consumer protocol (KIP-848).
-    Consumer(ConsumerGroup),
-}
+use crate::outcome::Waiter;
+use groups::Groups;
+use offsets::OffsetRules;
+use record::CoordinatorRecord;
+use request::{Heartbeat, JoinGroup, LeavingMember, SyncGroup};
+use step::Step;
+use timers::{GroupTimer, Timers};
 
-impl Group {
-    /// Whether it has no members.
-    pub(crate) fn is_empty(&self) -> bool {
-        match self {
-            Self::Classic(group) => group.is_empty(),
-            Self::Consumer(group) => group.is_empty(),
-        }
-    }
+/// A group of any protocol. It emits its own records, and applies them as a load would.
+pub(crate) trait Group: OffsetRules + Any + Debug + Send + Sync {
+    /// The group id.
+    fn id(&self) -> &Arc<str>;
 
-    /// Whether members are known to read `topic`, or may be.
-    pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
-        match self {
-            Self::Classic(group) => group.is_subscribed_to(topic),
-            Self::Consumer(group) => group.is_subscribed_to(topic),
-        }
-    }
+    /// The type in ListGroups: "classic" or "consumer".
+    fn type_name(&self) -> &'static str;
+
+    /// The state in ListGroups: "Empty", "Stable", ...
+    fn state_name(&self) -> &'static str;
+
+    /// What its members are: "consumer", "connect", ... A group that only keeps offsets has none.
+    fn protocol_type(&self) -> Option<&str>;
+
+    /// Number of members.
+    fn member_count(&self) -> usize;
+
+    /// Whether it has no members and waits for none.
+    fn is_empty(&self) -> bool;
 
     /// The records that remove it, its offsets excepted.
-    pub(crate) fn tombstones(&self, group_id: &Arc<str>) -> Vec<CoordinatorRecord> {
-        match self {
-            Self::Classic(_) => vec![CoordinatorRecord::GroupMetadata {
-                group_id: Arc::clone(group_id),
-                value: None,
-            }],
-            Self::Consumer(group) => group.tombstones(group_id),
-        }
+    fn tombstones(&self) -> Vec<CoordinatorRecord>;
+
+    /// The group as members of the classic protocol see it, if it can have such members.
+    fn classic_api(&mut self) -> Option<&mut dyn ClassicApi> {
+        None
     }
 
-    /// As ListGroups shows it.
-    pub(crate) fn listed(&self, group_id: &str) -> ListedGroup {
-        let (protocol_type, state, group_type) = match self {
-            Self::Classic(group) => (
-                group.protocol_type().unwrap_or_default(),
-                group.state().name(),
-                "classic",
-            ),
-            Self::Consumer(group) => ("consumer", group.state_name(), "consumer"),
-        };
-        ListedGroup {
-            group_id: group_id.to_owned(),
-            protocol_type: protocol_type.to_owned(),
-            state,
-            group_type,
-        }
+    /// A timer with its id is due. The group ignores one of another protocol.
+    fn timer_due(&mut self, step: &mut Step<'_>, timer: GroupTimer);
+
+    /// Cancels all its timers, because it is removed.
+    fn cancel_timers(&self, timers: &mut Timers);
+
+    /// Checks what holds between two steps, whatever records were loaded. It looks at every member.
+    ///
+    /// # Panics
+    /// The group contradicts itself or its timers.
+    fn invariants(&self, timers: &Timers);
+}
+
+/// The requests of members that use the classic protocol.
+pub(crate) trait ClassicApi {
+    /// JoinGroup. The reply may come in a later step.
+    fn join(&mut self, step: &mut Step<'_>, waiter: Waiter, request: &JoinGroup);
+
+    /// SyncGroup. The reply may come in a later step.
+    fn sync(&mut self, step: &mut Step<'_>, waiter: Waiter, request: &SyncGroup);
+
+    /// Heartbeat.
+    ///
+    /// # Errors
+    /// The sender is not a member of this generation, or has to join again.
+    fn heartbeat(&mut self, step: &mut Step<'_>, request: &Heartbeat) -> Result<(), ErrorCode>;
+
+    /// LeaveGroup. Returns one code for each of `members`.
+    fn leave(&mut self, step: &mut Step<'_>, members: &[LeavingMember]) -> Vec<ErrorCode>;
+}
+
+/// The choice with the most votes; of equals, the first by name.
+fn most_voted<T: Ord>(votes: impl Iterator<Item = T>) -> Option<T> {
+    let mut counts = BTreeMap::new();
+    for vote in votes {
+        *counts.entry(vote).or_insert(0_usize) += 1;
     }
+    let most = counts.into_iter().rev().max_by_key(|(_, count)| *count);
+    most.map(|(choice, _)| choice)
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use chronik_model::codec::wire::Reader;
 
-use super::classic::record::{self as group, GroupMetadataValue};
+use super::classic::record::{self as classic, GroupMetadataValue};
 use super::consumer::record::ConsumerRecord;
 use super::offsets::record::{self as offset, OffsetValue};
 use crate::outcome::Record;
@@ -18,8 +18,6 @@ use crate::record::{RecordError, decode_value};
 const OFFSET_KEYS: [i16; 2] = [0, 1];
 /// Key version of offsets that are written.
 const OFFSET_KEY: i16 = 1;
-/// Key version of classic groups.
-const GROUP_KEY: i16 = 2;
 
 /// One record.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,11 +66,8 @@ impl CoordinatorRecord {
                 key: offset::encode_key(OFFSET_KEY, group_id, topic, *partition),
                 value: value.as_ref().map(OffsetValue::encode),
             },
-            Self::GroupMetadata { group_id, value } => Record {
-                key: group::encode_key(GROUP_KEY, group_id),
-                value: value.as_ref().map(GroupMetadataValue::encode),
-            },
-            Self::Consumer(record) => record.encode(),
+            Self::GroupMetadata { group_id, value } => classic::encode(group_id, value.as_ref()),
+            Self::Consumer(record) => record.change.encode(&record.group_id),
         }
     }
 
@@ -90,7 +85,7 @@ impl CoordinatorRecord {
                 value: decode_value(version, record, OffsetValue::decode)?,
             });
         }
-        if version == GROUP_KEY {
+        if version == classic::KEY {
             let group_id = key.string().map_err(RecordError::Key)?;
             return Ok(Self::GroupMetadata {
                 group_id: group_id.into(),

@@ -218,12 +218,37 @@ pub struct AssignedTopic {
     pub partitions: TopicAssignment,
 }
 
+/// Why a request is refused, for responses that have a message.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Refusal {
+    pub(crate) code: ErrorCode,
+    pub(crate) message: String,
+}
+
+impl Refusal {
+    pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
+        assert_ne!(code, ErrorCode::None, "a refusal has an error");
+        let message = message.into();
+        Self { code, message }
+    }
+
+    pub(crate) fn into_parts(self) -> (ErrorCode, String) {
+        (self.code, self.message)
+    }
+}
+
+impl From<Refusal> for ErrorCode {
+    fn from(refusal: Refusal) -> Self {
+        refusal.code
+    }
+}
+
 impl LeavingMember {
     /// What came of its leaving.
-    pub(crate) fn left(self, error: ErrorCode) -> LeftMember {
+    pub(crate) fn left(&self, error: ErrorCode) -> LeftMember {
         LeftMember {
-            member_id: self.member_id,
-            group_instance_id: self.group_instance_id,
+            member_id: self.member_id.clone(),
+            group_instance_id: self.group_instance_id.clone(),
             error,
         }
     }

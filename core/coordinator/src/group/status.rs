@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use chronik_model::{Offset, TopicId};
 
-use crate::group::Group;
 use crate::group::coordinator::GroupCoordinator;
 
 /// A group at one moment.
@@ -42,7 +41,7 @@ impl GroupCoordinator {
     /// back with the last id keeps its steps short.
     pub fn status(&self, after: Option<&str>) -> impl Iterator<Item = GroupStatus> {
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let groups = self.groups.range::<str, _>((start, Bound::Unbounded));
+        let groups = self.groups.by_id.range::<str, _>((start, Bound::Unbounded));
         groups.map(|(group_id, group)| GroupStatus {
             group_id: Arc::clone(group_id),
             state: group.state_name(),
@@ -53,7 +52,7 @@ impl GroupCoordinator {
     }
 
     fn committed(&self, group_id: &str) -> Vec<CommittedOffset> {
-        let topics = self.offsets.of_group(group_id).into_iter().flatten();
+        let topics = self.groups.offsets.of_group(group_id).into_iter().flatten();
         let offsets = topics.flat_map(|(topic, partitions)| {
             partitions.iter().map(|(partition, value)| CommittedOffset {
                 topic: Arc::clone(topic),
@@ -63,29 +62,6 @@ impl GroupCoordinator {
             })
         });
         offsets.collect()
-    }
-}
-
-impl Group {
-    const fn type_name(&self) -> &'static str {
-        match self {
-            Self::Classic(_) => "classic",
-            Self::Consumer(_) => "consumer",
-        }
-    }
-
-    fn state_name(&self) -> &'static str {
-        match self {
-            Self::Classic(group) => group.state().name(),
-            Self::Consumer(group) => group.state_name(),
-        }
-    }
-
-    fn member_count(&self) -> usize {
-        match self {
-            Self::Classic(group) => group.members().len(),
-            Self::Consumer(group) => group.member_count(),
-        }
     }
 }
 

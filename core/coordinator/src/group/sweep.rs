@@ -3,15 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_model::{ErrorCode, Mono, TopicId};
+use chronik_model::{ErrorCode, TopicId};
 
-use crate::group::Group;
-use crate::group::coordinator::GroupCoordinator;
 use crate::group::offsets::record::OffsetValue;
 use crate::group::record::CoordinatorRecord;
 use crate::group::response::GroupResponse;
 use crate::group::step::{Step, batch_bytes, record_bytes};
 use crate::group::timers::TimerKey;
+use crate::group::{Group, Groups};
 use crate::outcome::Waiter;
 
 /// Work on its way. Groups are visited in the order of their ids, those up to `done` were.
@@ -45,34 +44,20 @@ enum Progress {
     Full,
 }
 
-impl GroupCoordinator {
-    /// DeleteGroups of one group.
-    pub(crate) fn delete_group(&mut self, step: &mut Step<'_>, waiter: Waiter, group_id: &str) {
-        let group_id = group_id.into();
-        self.start_sweep(step, Sweep::Delete { group_id, waiter });
-    }
+/// Sets the time of the next look for expired offsets.
+pub(super) fn schedule_retention(step: &mut Step<'_>) {
+    let interval_ms = step.config.offsets_retention_check_interval_ms.max(1);
+    step.set_timer(TimerKey::Retention, interval_ms);
+}
 
+impl Groups {
     /// [`TimerKey::Retention`] is due.
     pub(crate) fn retention_due(&mut self, step: &mut Step<'_>) {
-        self.schedule_retention(step);
+        schedule_retention(step);
         let runs = |sweep: &Sweep| matches!(sweep, Sweep::Retention { .. });
         if !self.sweeps.iter().any(runs) {
             self.start_sweep(step, Sweep::Retention { done: None });
         }
-    }
-
-    /// Sets the time of the next look for expired offsets.
-    pub(crate) fn schedule_retention(&mut self, step: &Step<'_>) {
-        let interval_ms = self.config.offsets_retention_check_interval_ms.max(1);
-        let due = step.now.mono.plus_ms(interval_ms);
-        self.timers.set(TimerKey::Retention, due);
-    }
-
-    /// A shorter `offsets.retention.check.interval.ms` does not wait for the look that the former one has set.
-    pub fn hasten_retention(&mut self, now: Mono) {
-        let interval_ms = self.config.offsets_retention_check_interval_ms.max(1);
-        self.timers
-            .hasten(TimerKey::Retention, now.plus_ms(interval_ms));
     }
 
     /// Starts work behind that which is on its way.
@@ -91,7 +76,8 @@ impl GroupCoordinator {
             };
             if progress == Progress::Full {
                 self.sweeps.push_front(sweep);
-                self.timers.set(TimerKey::Sweep, step.now.mono);
+                assert!(!step.out.records.is_empty(), "a sweep stands still");
+                step.timers.set(TimerKey::Sweep, step.now.mono);
                 return;
             }
         }
@@ -103,7 +89,7 @@ impl GroupCoordinator {
             if self.emit_until_full(step, expired) == Progress::Full {
                 return Progress::Full;
             }
-            let is_over = (self.groups.get(&group_id)).is_some_and(Group::is_empty)
+            let is_over = (self.get(&group_id)).is_some_and(Group::is_empty)
                 && self.offsets.of_group(&group_id).is_none()
                 && self.pending.of_group(&group_id).is_none();
             if is_over && self.remove_group(step, &group_id) == Progress::Full {
@@ -140,7 +126,7 @@ impl GroupCoordinator {
         group_id: &Arc<str>,
         waiter: Waiter,
     ) -> Progress {
-        let error = match self.groups.get(group_id) {
+        let error = match self.get(group_id) {
             None => ErrorCode::GroupIdNotFound,
             Some(group) if !group.is_empty() => ErrorCode::NonEmptyGroup,
             Some(_) => {
@@ -159,8 +145,9 @@ impl GroupCoordinator {
 
     /// Removes what there is of a group besides offsets.
     fn remove_group(&mut self, step: &mut Step<'_>, group_id: &Arc<str>) -> Progress {
-        let group = self.groups.get(group_id);
-        let tombstones = group.map_or_else(Vec::new, |group| group.tombstones(group_id));
+        let group = self.get(group_id).expect("the caller has found it");
+        assert!(group.is_empty(), "a group with members stays");
+        let tombstones = group.tombstones();
         self.emit_until_full(step, tombstones)
     }
 
@@ -175,7 +162,7 @@ impl GroupCoordinator {
         for record in records {
             let encoded = record.encode();
             bytes = bytes.saturating_add(record_bytes(&encoded));
-            if bytes > self.config.max_batch_bytes && !step.out.records.is_empty() {
+            if bytes > step.config.max_batch_bytes && !step.out.records.is_empty() {
                 return Progress::Full;
             }
             self.emit_encoded(step, record, encoded);
@@ -186,24 +173,21 @@ impl GroupCoordinator {
     fn next_group(&self, done: Option<&Arc<str>>) -> Option<Arc<str>> {
         use std::ops::Bound::{Excluded, Unbounded};
         let from = done.map_or(Unbounded, Excluded);
-        let mut groups = self.groups.range::<Arc<str>, _>((from, Unbounded));
+        let mut groups = self.by_id.range::<Arc<str>, _>((from, Unbounded));
         groups.next().map(|(group_id, _)| Arc::clone(group_id))
     }
 
     /// Tombstones of the offsets of a group whose retention is over.
     fn expired(&self, step: &Step<'_>, group_id: &Arc<str>) -> Vec<CoordinatorRecord> {
-        let Some(group) = self.groups.get(group_id) else {
+        let Some(group) = self.get(group_id) else {
             return Vec::new();
         };
         let now_ms = step.now.wall_ms.min(self.expiry_ms);
         let is_over = |value: &OffsetValue| {
-            let base_ms = match group {
-                Group::Classic(group) => group.retention_base_ms(value.commit_ms),
-                Group::Consumer(group) => Some(group.retention_base_ms(value.commit_ms)),
-            };
+            let base_ms = group.retention_base_ms(value.commit_ms);
             base_ms.is_some_and(|base_ms| match value.expire_ms {
                 Some(expire_ms) => now_ms >= expire_ms,
-                None => now_ms.saturating_sub(base_ms) >= self.config.offsets_retention_ms,
+                None => now_ms.saturating_sub(base_ms) >= step.config.offsets_retention_ms,
             })
         };
         let topics = self.offsets.of_group(group_id);

@@ -6,28 +6,27 @@ use std::sync::Arc;
 use chronik_model::Mono;
 use rustc_hash::FxHashMap;
 
-use crate::group::consumer::ConsumerTimer;
+use crate::group::classic::ClassicTimer;
+use crate::group::epochs::heartbeat::MemberTimer;
 
 /// What is due.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum TimerKey {
-    /// A member of a classic group, or one that was only told its id, was not heard of.
-    Session {
-        /// Its group.
-        group_id: Arc<str>,
-        /// The member.
-        member_id: Arc<str>,
-    },
-    /// A classic group waits no longer for members to join.
-    Join(Arc<str>),
-    /// A classic group waits no longer for members to ask for their assignment.
-    Sync(Arc<str>),
+    /// A timer of the group with this id.
+    Group(Arc<str>, GroupTimer),
     /// Expired offsets are looked for.
     Retention,
     /// Work that did not fit into one batch goes on.
     Sweep,
-    /// Something of the consumer protocol.
-    Consumer(ConsumerTimer),
+}
+
+/// A timer of one group.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) enum GroupTimer {
+    /// Of a classic group.
+    Classic(ClassicTimer),
+    /// Of the member with this id, in a group with epochs.
+    Member(MemberTimer, Arc<str>),
 }
 
 /// Deadlines by key.
@@ -88,7 +87,7 @@ impl Timers {
                 return None;
             }
             let key = entry.remove();
-            let due = self.by_key.get(&key).map_or(now, |timer| timer.due);
+            let due = self.by_key.get(&key).expect("a queued key has a timer").due;
             if due <= now {
                 self.by_key.remove(&key);
                 return Some(key);
@@ -107,6 +106,7 @@ impl Timers {
         self.next_number = self.next_number.wrapping_add(1);
         self.queue.insert(queued, key.clone());
         self.by_key.insert(key, Timer { due, queued });
+        assert_eq!(self.queue.len(), self.by_key.len(), "a key is queued once");
     }
 }
 
@@ -114,10 +114,10 @@ impl Timers {
 mod tests {
     use chronik_model::Mono;
 
-    use super::{TimerKey, Timers};
+    use super::{ClassicTimer, GroupTimer, TimerKey, Timers};
 
     fn join(name: &str) -> TimerKey {
-        TimerKey::Join(name.into())
+        TimerKey::Group(name.into(), GroupTimer::Classic(ClassicTimer::Join))
     }
 
     #[test]

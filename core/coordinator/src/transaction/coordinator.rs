@@ -170,10 +170,30 @@ impl TransactionCoordinator {
         };
         self.counts.open += is_open(&value);
         let before = match value {
-            Some(value) => self.stored.insert(Arc::clone(id), value),
+            Some(value) => {
+                value.invariants();
+                self.stored.insert(Arc::clone(id), value)
+            }
             None => self.stored.remove(id),
         };
         self.counts.open -= is_open(&before);
+    }
+
+    /// Checks that something will move a transactional id on. That holds between two steps, whatever records were loaded.
+    fn invariants(&self, id: &str) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        let waits = self.waiting.get(id).is_some_and(|queue| !queue.is_empty());
+        assert_eq!(waits, self.waits.has(id), "a wait has a deadline");
+        let (value, unmarked) = (self.stored.get(id), self.unmarked.get(id));
+        let is_finishing = value.is_some_and(|it| it.state.is_finishing());
+        assert_eq!(unmarked.is_some(), is_finishing, "markers need a decision");
+        let ends_by_itself = value.is_some_and(|it| match unmarked {
+            Some(left) => left.is_empty(),
+            None => it.state != TxnState::Ongoing || it.timeout_ms != NO_TIMEOUT,
+        });
+        assert_eq!(self.timers.has(id), ends_by_itself, "{value:?}");
     }
 
     /// Decides a request, or lets it wait.
@@ -228,7 +248,7 @@ impl TransactionCoordinator {
             if !next.state.is_finishing() && bytes + OVERHEAD_BYTES > self.config.max_batch_bytes {
                 return Err(Hindrance::Refused(ErrorCode::UnknownServerError));
             }
-            self.write(now, id, (next, record), out);
+            self.write(now, id, next, record, out);
         }
         Ok(response)
     }
@@ -248,7 +268,8 @@ impl TransactionCoordinator {
         &mut self,
         now: Now,
         id: &Arc<str>,
-        (next, record): (Transaction, Record),
+        next: Transaction,
+        record: Record,
         out: &mut Outcome<TxnResponse>,
     ) {
         let (before, state) = (self.stored.get(id).map(|it| it.state), next.state);
@@ -325,7 +346,7 @@ impl TransactionCoordinator {
             return self.enter(now, id);
         };
         let record = record::encode(id, Some(&next));
-        self.write(now, id, (next, record), out);
+        self.write(now, id, next, record, out);
         self.serve_waiting(now, id, out);
     }
 
@@ -419,14 +440,17 @@ impl Coordinator for TransactionCoordinator {
             until: now.mono.plus_ms(self.config.wait_ms),
         };
         self.serve(now, &id, asked, out);
+        self.invariants(&id);
     }
 
     fn tick(&mut self, now: Now, _topics: &dyn Topics, out: &mut Outcome<TxnResponse>) {
         for _ in 0..TICK_TIMERS {
             if let Some(id) = self.timers.pop_due(now.mono) {
                 self.move_on(now, &id, out);
+                self.invariants(&id);
             } else if let Some(id) = self.waits.pop_due(now.mono) {
                 self.serve_waiting(now, &id, out);
+                self.invariants(&id);
             } else {
                 return;
             }
@@ -467,6 +491,11 @@ impl Deadlines {
             self.queue.remove(&(before, Arc::clone(id)));
         }
         self.queue.extend(due.map(|due| (due, Arc::clone(id))));
+        assert_eq!(self.queue.len(), self.by_id.len(), "an id is queued once");
+    }
+
+    fn has(&self, id: &str) -> bool {
+        self.by_id.contains_key(id)
     }
 
     fn next(&self) -> Option<Mono> {

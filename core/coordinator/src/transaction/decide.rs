@@ -157,6 +157,7 @@ impl Decider<'_> {
         commit: bool,
         version: i8,
     ) -> Result<Transaction, Hindrance> {
+        assert!(!stored.state.is_finishing(), "a decision never changes");
         let mut next = Transaction {
             state: if commit {
                 TxnState::PrepareCommit

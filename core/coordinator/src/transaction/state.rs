@@ -129,6 +129,13 @@ impl Producer {
 }
 
 impl Transaction {
+    /// Checks what holds for every value, whether it was decided here or read from a record.
+    pub(super) fn invariants(&self) {
+        assert!(self.producer.epoch.0 >= 0, "an epoch has overflowed");
+        let may_rotate = self.state.is_finishing();
+        assert!(may_rotate || self.next_id.is_none(), "{self:?}");
+    }
+
     /// Who has the transactional id once the markers are written.
     pub(super) fn owner(&self) -> Producer {
         self.next_id.map_or(self.producer, Producer::first)

@@ -42,7 +42,7 @@ impl Topics for AnyTopic {
     }
 }
 
-/// See the module.
+/// A coordinator with its log, its clock and the requests that wait.
 #[derive(Debug)]
 pub(crate) struct Bench {
     pub(crate) coordinator: GroupCoordinator,

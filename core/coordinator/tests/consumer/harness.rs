@@ -78,7 +78,7 @@ pub(crate) fn topic_id(name: &str, life: u8) -> TopicId {
     TopicId(id)
 }
 
-/// See the module.
+/// A coordinator with its topics, its log and its clock.
 #[derive(Debug)]
 pub(crate) struct World {
     pub(crate) coordinator: GroupCoordinator,

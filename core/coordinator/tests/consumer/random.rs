@@ -4,7 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use chronik_coordinator::{ConsumerHeartbeat, TopicAssignment, Topics};
+use chronik_coordinator::{
+    ConsumerHeartbeat, Coordinator, GroupCoordinator, TopicAssignment, Topics,
+};
 use chronik_model::rng::Rng;
 use chronik_model::{ErrorCode, TopicId};
 
@@ -360,5 +362,33 @@ fn no_partition_is_consumed_twice_and_all_are_in_the_end() {
         story.settle();
         story.check_settled();
         story.world.restart();
+    }
+}
+
+/// Compaction and damage can leave records in a state that no coordinator ever had.
+#[test]
+fn no_mix_of_records_reaches_an_assertion() {
+    for seed in 0..30 {
+        println!("seed {seed}");
+        let mut story = Story::new(seed);
+        for _step in 0..150 {
+            story.step();
+        }
+        let world = &mut story.world;
+        world.coordinator = GroupCoordinator::new(world.config.clone(), seed);
+        for _record in 0..100 {
+            let place = usize::try_from(story.rng.below(world.log.len() as u64)).unwrap();
+            world.coordinator.replay(&world.log[place], 0).unwrap();
+        }
+        world.coordinator.loaded(world.now, &world.topics);
+        for member in world.describe("g").members {
+            let (id, epoch) = (&member.member_id, member.member_epoch);
+            world.classic_beat("g", id, epoch);
+            drop(world.beat(stay("g", id, epoch)));
+            drop(world.beat(join("g", id, &TOPICS)));
+            world.advance(1_100);
+        }
+        world.advance(600_000);
+        assert!(world.list().iter().all(|group| group.state == "Empty"));
     }
 }

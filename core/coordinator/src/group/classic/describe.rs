@@ -3,13 +3,31 @@
 use bytes::Bytes;
 use chronik_model::ErrorCode;
 
-use super::{ClassicGroup, State};
+use super::{ClassicGroup, ClassicState, TYPE_NAME};
 use crate::group::response::{ClassicDescription, ClassicMemberDescription};
+use crate::group::{Group, Groups};
+
+impl Groups {
+    /// DescribeGroups of one group.
+    pub(crate) fn describe_classic(&self, group_id: &str) -> ClassicDescription {
+        if let Some(group) = self.of::<ClassicGroup>(group_id) {
+            return group.describe();
+        }
+        let refusal = self.not_found(group_id, TYPE_NAME);
+        ClassicDescription {
+            error: refusal.code,
+            error_message: Some(refusal.message),
+            state: "Dead",
+            protocol_type: String::new(),
+            protocol: String::new(),
+            members: Vec::new(),
+        }
+    }
+}
 
 impl ClassicGroup {
-    /// As DescribeGroups shows it.
-    pub(crate) fn describe(&self) -> ClassicDescription {
-        let stable = self.state == State::Stable;
+    fn describe(&self) -> ClassicDescription {
+        let stable = self.state == ClassicState::Stable;
         let protocol = self.protocol().filter(|_| stable).unwrap_or_default();
         let members = self.members.iter().map(|(id, member)| {
             let metadata = member.metadata(protocol).filter(|_| stable);

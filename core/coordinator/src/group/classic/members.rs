@@ -4,228 +4,131 @@ use std::sync::Arc;
 
 use chronik_model::ErrorCode;
 
-use super::{ClassicGroup, State};
-use crate::group::coordinator::GroupCoordinator;
-use crate::group::request::{Heartbeat, LeaveGroup, LeavingMember};
-use crate::group::response::{GroupResponse, JoinResponse, LeftMember, SyncResponse};
-use crate::group::step::Step;
-use crate::group::timers::{TimerKey, Timers};
+use super::{ClassicGroup, ClassicState};
+use crate::group::request::{Heartbeat, JoinGroup, LeavingMember, SyncGroup};
+use crate::group::response::{GroupResponse, JoinResponse, SyncResponse};
+use crate::group::{ClassicApi, Step};
 use crate::outcome::Waiter;
 
-impl GroupCoordinator {
-    /// Heartbeat to a classic group.
-    pub(crate) fn heartbeat_classic_group(
-        &mut self,
-        step: &mut Step<'_>,
-        waiter: Waiter,
-        request: &Heartbeat,
-    ) {
-        let error = self.heartbeat(step, request).err();
-        let error = error.unwrap_or(ErrorCode::None);
-        step.reply(waiter, GroupResponse::Heartbeat(error));
+impl ClassicApi for ClassicGroup {
+    fn join(&mut self, step: &mut Step<'_>, waiter: Waiter, request: &JoinGroup) {
+        self.join_member(step, waiter, request);
     }
 
-    fn heartbeat(&mut self, step: &Step<'_>, request: &Heartbeat) -> Result<(), ErrorCode> {
-        let (group, timers) = self
-            .classic_mut(&request.group_id)
-            .ok_or(ErrorCode::UnknownMemberId)?;
-        group.check_member(&request.member_id, request.group_instance_id.as_deref())?;
-        if request.generation_id != group.generation {
-            return Err(ErrorCode::IllegalGeneration);
-        }
-        start_session(step, group, timers, &request.member_id);
-        match group.state {
-            State::Empty => Err(ErrorCode::UnknownMemberId),
-            State::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
-            State::CompletingRebalance | State::Stable => Ok(()),
+    fn sync(&mut self, step: &mut Step<'_>, waiter: Waiter, request: &SyncGroup) {
+        self.sync_member(step, waiter, request);
+    }
+
+    fn heartbeat(&mut self, step: &mut Step<'_>, request: &Heartbeat) -> Result<(), ErrorCode> {
+        self.check_member(&request.member_id, request.group_instance_id.as_deref())?;
+        self.check_generation(request.generation_id)?;
+        self.start_session(step, &request.member_id);
+        match self.state {
+            ClassicState::Empty => Err(ErrorCode::UnknownMemberId),
+            ClassicState::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
+            ClassicState::CompletingRebalance | ClassicState::Stable => Ok(()),
         }
     }
 
-    /// LeaveGroup to a classic group.
-    pub(crate) fn leave_classic_group(
-        &mut self,
-        step: &mut Step<'_>,
-        waiter: Waiter,
-        request: &LeaveGroup,
-    ) {
-        let group_id = request.group_id.as_str();
-        let mut left = Vec::with_capacity(request.members.len());
-        for member in &request.members {
-            let error = self.leave(step, group_id, member).err();
-            left.push(LeftMember {
-                member_id: member.member_id.clone(),
-                group_instance_id: member.group_instance_id.clone(),
-                error: error.unwrap_or(ErrorCode::None),
-            });
-        }
-        if left.iter().any(|member| member.error.is_none()) {
-            match self.classic(group_id).map(ClassicGroup::state) {
-                Some(State::Stable | State::CompletingRebalance) => {
-                    self.prepare_rebalance(step, group_id);
-                }
-                Some(State::PreparingRebalance) => self.complete_if_all_joined(step, group_id),
-                Some(State::Empty) | None => {}
-            }
-        }
-        step.reply(waiter, GroupResponse::Leave(ErrorCode::None, left));
-    }
-
-    /// One member leaves. An administrator may name a static member by its instance alone.
-    fn leave(
-        &mut self,
-        step: &mut Step<'_>,
-        group_id: &str,
-        leaving: &LeavingMember,
-    ) -> Result<(), ErrorCode> {
-        let group = self.classic(group_id).ok_or(ErrorCode::UnknownMemberId)?;
-        let instance_id = leaving.group_instance_id.as_deref();
-        let member_id: Arc<str> = if leaving.member_id.is_empty() {
-            let known = instance_id.and_then(|id| group.static_members.get(id));
-            Arc::clone(known.ok_or(ErrorCode::UnknownMemberId)?)
-        } else {
-            if !group.pending.contains(leaving.member_id.as_str()) {
-                group.check_member(&leaving.member_id, instance_id)?;
-            }
-            leaving.member_id.as_str().into()
+    fn leave(&mut self, step: &mut Step<'_>, members: &[LeavingMember]) -> Vec<ErrorCode> {
+        let leave = |member| {
+            self.leave_one(step, member)
+                .err()
+                .unwrap_or(ErrorCode::None)
         };
-        self.remove_member(step, group_id, &member_id);
-        Ok(())
-    }
-
-    /// [`TimerKey::Session`] is due.
-    pub(crate) fn session_due(&mut self, step: &mut Step<'_>, group_id: &str, member_id: &str) {
-        let Some(group) = self.classic(group_id) else {
-            return;
-        };
-        if group.pending.contains(member_id) {
-            self.remove_member(step, group_id, member_id);
-            self.complete_after_removal(step, group_id);
-            return;
+        let codes: Vec<ErrorCode> = members.iter().map(leave).collect();
+        if codes.contains(&ErrorCode::None) && self.state != ClassicState::Empty {
+            self.rebalance_or_complete(step);
         }
-        match group.members.get(member_id) {
-            Some(member) if !member.may_be_silent() => {}
-            Some(_) | None => return,
-        }
-        self.remove_member(step, group_id, member_id);
-        match self.classic(group_id).map(ClassicGroup::state) {
-            Some(State::Stable | State::CompletingRebalance) => {
-                self.prepare_rebalance(step, group_id);
-            }
-            Some(State::PreparingRebalance) => self.complete_after_removal(step, group_id),
-            Some(State::Empty) | None => {}
-        }
-    }
-
-    /// Ends the joining if nobody is missing, also in the first rebalance of an empty group.
-    fn complete_after_removal(&mut self, step: &mut Step<'_>, group_id: &str) {
-        let complete = self
-            .classic(group_id)
-            .is_some_and(|group| group.state == State::PreparingRebalance && group.all_joined());
-        if complete {
-            self.complete_join(step, group_id);
-        }
-    }
-
-    /// Answers everyone who waits, because the group is replaced by another.
-    pub(crate) fn refuse_all(&mut self, step: &mut Step<'_>, group_id: &str, error: ErrorCode) {
-        let Some((group, _)) = self.classic_mut(group_id) else {
-            return;
-        };
-        let member_ids: Vec<Arc<str>> = group.members.keys().cloned().collect();
-        for member_id in member_ids {
-            answer_join(
-                step,
-                group,
-                &member_id,
-                JoinResponse::failed(&member_id, error),
-            );
-            answer_sync(step, group, &member_id, SyncResponse::failed(error));
-        }
-    }
-
-    /// Removes a member, or one that was only told its id. Who waits for it is told that it is not
-    /// known, so that it joins anew if it is still there.
-    pub(super) fn remove_member(&mut self, step: &mut Step<'_>, group_id: &str, member_id: &str) {
-        let Some((group, timers)) = self.classic_mut(group_id) else {
-            return;
-        };
-        timers.cancel(&session_key(group, member_id));
-        let Some(member) = group.remove(member_id) else {
-            return;
-        };
-        let error = ErrorCode::UnknownMemberId;
-        if let Some(waiter) = member.joining {
-            step.reply(waiter, GroupResponse::Join(JoinResponse::failed("", error)));
-        }
-        if let Some(waiter) = member.syncing {
-            step.reply(waiter, GroupResponse::Sync(SyncResponse::failed(error)));
-        }
+        codes
     }
 }
 
 impl ClassicGroup {
-    /// Nothing is due any more for a group that is gone.
-    pub(crate) fn cancel_timers(&self, timers: &mut Timers) {
-        timers.cancel(&TimerKey::Join(Arc::clone(&self.id)));
-        timers.cancel(&TimerKey::Sync(Arc::clone(&self.id)));
-        for member_id in self.members.keys().chain(&self.pending) {
-            timers.cancel(&session_key(self, member_id));
+    /// One member leaves. An administrator may name a static member by its instance alone.
+    fn leave_one(&mut self, step: &mut Step<'_>, leaving: &LeavingMember) -> Result<(), ErrorCode> {
+        let instance_id = leaving.group_instance_id.as_deref();
+        let member_id: Arc<str> = if leaving.member_id.is_empty() {
+            let known = instance_id.and_then(|id| self.static_members.get(id));
+            Arc::clone(known.ok_or(ErrorCode::UnknownMemberId)?)
+        } else {
+            if !self.pending.contains(leaving.member_id.as_str()) {
+                self.check_member(&leaving.member_id, instance_id)?;
+            }
+            leaving.member_id.as_str().into()
+        };
+        self.remove_member(step, &member_id);
+        Ok(())
+    }
+
+    /// The session of a member has ended, or that of one that was only told its id.
+    pub(super) fn session_due(&mut self, step: &mut Step<'_>, member_id: &Arc<str>) {
+        let is_silent = (self.members.get(member_id)).is_some_and(|it| !it.may_be_silent());
+        if !is_silent && !self.pending.contains(member_id) {
+            return;
+        }
+        self.remove_member(step, member_id);
+        match self.state {
+            ClassicState::Stable | ClassicState::CompletingRebalance if is_silent => {
+                self.prepare_rebalance(step)
+            }
+            // Also in the first rebalance of an empty group.
+            ClassicState::PreparingRebalance if self.all_joined() => self.complete_join(step),
+            ClassicState::Empty
+            | ClassicState::PreparingRebalance
+            | ClassicState::CompletingRebalance
+            | ClassicState::Stable => {}
         }
     }
-}
 
-/// Key of the session of a member.
-pub(super) fn session_key(group: &ClassicGroup, member_id: &str) -> TimerKey {
-    let member_id = match group.members.get_key_value(member_id) {
-        Some((member_id, _)) => Arc::clone(member_id),
-        None => member_id.into(),
-    };
-    TimerKey::Session {
-        group_id: Arc::clone(&group.id),
-        member_id,
+    /// Answers everyone who waits, because the group is replaced by another.
+    pub(crate) fn refuse_all(&mut self, step: &mut Step<'_>, error: ErrorCode) {
+        for member_id in self.member_ids() {
+            self.refuse_member(step, &member_id, error);
+        }
+        assert_eq!(self.awaiting_join, 0, "a join would never be answered");
     }
-}
 
-/// A member was heard of: its session starts anew.
-pub(crate) fn start_session(
-    step: &Step<'_>,
-    group: &ClassicGroup,
-    timers: &mut Timers,
-    member_id: &str,
-) {
-    if let Some(member) = group.members.get(member_id) {
-        let due = step.now.mono.plus_ms(i64::from(member.session_timeout_ms));
-        timers.set(session_key(group, member_id), due);
+    /// Answers the requests of one member that wait.
+    pub(super) fn refuse_member(&mut self, step: &mut Step<'_>, member_id: &str, error: ErrorCode) {
+        self.answer_join(step, member_id, JoinResponse::failed(member_id, error));
+        self.answer_sync(step, member_id, SyncResponse::failed(error));
     }
-}
 
-/// Answers the JoinGroup of a member, if it has one that waits.
-pub(super) fn answer_join(
-    step: &mut Step<'_>,
-    group: &mut ClassicGroup,
-    member_id: &str,
-    response: JoinResponse,
-) -> bool {
-    let member = group.members.get_mut(member_id);
-    let Some(waiter) = member.and_then(|member| member.joining.take()) else {
-        return false;
-    };
-    group.awaiting_join -= 1;
-    step.reply(waiter, GroupResponse::Join(response));
-    true
-}
+    /// Removes a member, or one that was only told its id. Who waits for it is told that it is not
+    /// known, so that it joins anew if it is still there.
+    pub(super) fn remove_member(&mut self, step: &mut Step<'_>, member_id: &Arc<str>) {
+        let error = ErrorCode::UnknownMemberId;
+        self.answer_join(step, member_id, JoinResponse::failed("", error));
+        self.answer_sync(step, member_id, SyncResponse::failed(error));
+        step.timers.cancel(&self.session_key(member_id));
+        self.remove(member_id);
+    }
 
-/// Answers the SyncGroup of a member, if it has one that waits.
-pub(super) fn answer_sync(
-    step: &mut Step<'_>,
-    group: &mut ClassicGroup,
-    member_id: &str,
-    response: SyncResponse,
-) -> bool {
-    let member = group.members.get_mut(member_id);
-    let Some(waiter) = member.and_then(|member| member.syncing.take()) else {
-        return false;
-    };
-    step.reply(waiter, GroupResponse::Sync(response));
-    true
+    /// Answers the JoinGroup of a member, if it has one that waits.
+    pub(super) fn answer_join(
+        &mut self,
+        step: &mut Step<'_>,
+        member_id: &str,
+        response: JoinResponse,
+    ) {
+        if let Some(waiter) = (self.members.get_mut(member_id)).and_then(|it| it.joining.take()) {
+            self.awaiting_join -= 1;
+            step.reply(waiter, GroupResponse::Join(response));
+        }
+    }
+
+    /// Answers the SyncGroup of a member, if it has one that waits. Says whether it has.
+    pub(super) fn answer_sync(
+        &mut self,
+        step: &mut Step<'_>,
+        member_id: &str,
+        response: SyncResponse,
+    ) -> bool {
+        let waiter = (self.members.get_mut(member_id)).and_then(|it| it.syncing.take());
+        if let Some(waiter) = waiter {
+            step.reply(waiter, GroupResponse::Sync(response));
+        }
+        waiter.is_some()
+    }
 }

@@ -2,14 +2,16 @@
 //! were assigned.
 //!
 //! [`ClassicGroup`] keeps the state; how it moves is written in `join`, `rebalance`, `sync` and
-//! `members`, as parts of the coordinator. Only what a group metadata record holds is durable: the
+//! `members`. Only what a group metadata record holds is durable: the
 //! generation that last got its assignment. A rebalance on its way is soft state, and starts anew
 //! after loading.
 
 mod describe;
+mod invariants;
 mod join;
 mod member;
 mod members;
+mod offsets;
 mod protocols;
 mod rebalance;
 pub(crate) mod record;
@@ -17,6 +19,7 @@ mod state;
 mod static_join;
 mod subscription;
 mod sync;
+mod timers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,11 +28,14 @@ use bytes::Bytes;
 use chronik_model::ErrorCode;
 
 pub(crate) use member::{Member, Protocols};
-pub(crate) use members::start_session;
-pub(crate) use state::State;
+pub(crate) use state::ClassicState;
+pub(crate) use timers::ClassicTimer;
 
 use crate::group::classic::record::GroupMetadataValue;
+use crate::group::{ClassicApi, CoordinatorRecord, Group, GroupTimer, Step, Timers};
 use rebalance::InitialWait;
+
+const TYPE_NAME: &str = "classic";
 
 /// Protocol type of Kafka's consumers.
 pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
@@ -38,9 +44,9 @@ pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 #[derive(Debug)]
 pub(crate) struct ClassicGroup {
     id: Arc<str>,
-    state: State,
+    state: ClassicState,
     /// The state before this one.
-    previous: State,
+    previous: ClassicState,
     /// Wall clock of the last change of state in ms, where known.
     state_ms: Option<i64>,
     /// None until a first member joined.
@@ -66,13 +72,70 @@ pub(crate) struct ClassicGroup {
     initial_wait: Option<InitialWait>,
 }
 
+impl Group for ClassicGroup {
+    fn id(&self) -> &Arc<str> {
+        &self.id
+    }
+
+    fn type_name(&self) -> &'static str {
+        TYPE_NAME
+    }
+
+    fn state_name(&self) -> &'static str {
+        self.state.name()
+    }
+
+    fn protocol_type(&self) -> Option<&str> {
+        self.protocol_type.as_deref()
+    }
+
+    fn member_count(&self) -> usize {
+        self.members.len()
+    }
+
+    fn is_empty(&self) -> bool {
+        self.state == ClassicState::Empty
+    }
+
+    fn tombstones(&self) -> Vec<CoordinatorRecord> {
+        let (group_id, value) = (Arc::clone(&self.id), None);
+        vec![CoordinatorRecord::GroupMetadata { group_id, value }]
+    }
+
+    fn classic_api(&mut self) -> Option<&mut dyn ClassicApi> {
+        Some(self)
+    }
+
+    fn timer_due(&mut self, step: &mut Step<'_>, timer: GroupTimer) {
+        match timer {
+            GroupTimer::Classic(ClassicTimer::Session(id)) => self.session_due(step, &id),
+            GroupTimer::Classic(ClassicTimer::Join) => self.join_due(step),
+            GroupTimer::Classic(ClassicTimer::Sync) => self.sync_due(step),
+            GroupTimer::Member(..) => {}
+        }
+    }
+
+    fn cancel_timers(&self, timers: &mut Timers) {
+        timers.cancel(&self.key(ClassicTimer::Join));
+        timers.cancel(&self.key(ClassicTimer::Sync));
+        for member_id in self.members.keys().chain(&self.pending) {
+            timers.cancel(&self.session_key(member_id));
+        }
+    }
+
+    fn invariants(&self, timers: &Timers) {
+        self.check_indexes();
+        self.check_waiting(timers);
+    }
+}
+
 impl ClassicGroup {
     /// A group without members, and no record yet.
     pub(crate) const fn new(id: Arc<str>) -> Self {
         Self {
             id,
-            state: State::Empty,
-            previous: State::Empty,
+            state: ClassicState::Empty,
+            previous: ClassicState::Empty,
             state_ms: None,
             protocol_type: None,
             protocol: None,
@@ -112,12 +175,29 @@ impl ClassicGroup {
             .or_else(|| self.members.keys().next().cloned());
         self.previous = self.state;
         self.state = if self.members.is_empty() {
-            State::Empty
+            ClassicState::Empty
         } else {
-            State::Stable
+            ClassicState::Stable
         };
         self.recount();
         self.subscribed = self.subscribed_topics();
+    }
+
+    /// Emits a record of this group, and takes it in.
+    pub(crate) fn store(&mut self, step: &mut Step<'_>, value: GroupMetadataValue) {
+        (step.out).emit(&self.id, record::encode(&self.id, Some(&value)));
+        self.install(value);
+    }
+
+    /// The same if the batch of this step has room for the record. Says whether it has.
+    fn try_store(&mut self, step: &mut Step<'_>, value: GroupMetadataValue) -> bool {
+        let record = record::encode(&self.id, Some(&value));
+        let has_room = step.has_room_for([&record]);
+        if has_room {
+            step.out.emit(&self.id, record);
+            self.install(value);
+        }
+        has_room
     }
 
     /// Makes what follows from the members anew.
@@ -137,8 +217,13 @@ impl ClassicGroup {
         }
     }
 
+    /// The record of this group as it is.
+    fn record(&self, state_ms: i64) -> GroupMetadataValue {
+        self.record_with(state_ms, |_, member| member.assignment.clone())
+    }
+
     /// The record of this group, with what `assignment` says of each member.
-    pub(crate) fn record(
+    fn record_with(
         &self,
         state_ms: i64,
         assignment: impl Fn(&str, &Member) -> Bytes,
@@ -157,24 +242,9 @@ impl ClassicGroup {
         }
     }
 
-    /// State.
-    pub(crate) const fn state(&self) -> State {
-        self.state
-    }
-
-    /// Whether it has no members and waits for none.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.state == State::Empty
-    }
-
     /// Generation; 0 before the first.
     pub(crate) const fn generation(&self) -> i32 {
         self.generation
-    }
-
-    /// None until a first member joined.
-    pub(crate) fn protocol_type(&self) -> Option<&str> {
-        self.protocol_type.as_deref()
     }
 
     /// Chosen for this generation.
@@ -192,37 +262,11 @@ impl ClassicGroup {
         self.protocol_type() == Some(CONSUMER_PROTOCOL_TYPE)
     }
 
-    /// Whether members read `topic`, as far as that is known: consumers whose subscription can not
-    /// be read may read anything.
-    pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
-        match &self.subscribed {
-            Some(topics) => topics.contains(topic),
-            None => self.is_of_consumers(),
-        }
-    }
-
-    /// From when on the retention of an offset counts that was committed at `commit_ms`; none while
-    /// offsets of this group do not expire.
-    pub(crate) fn retention_base_ms(&self, commit_ms: i64) -> Option<i64> {
-        if self.protocol_type.is_none() {
-            return Some(commit_ms);
-        }
-        match self.state {
-            State::Empty => Some(self.state_ms.unwrap_or(commit_ms)),
-            State::Stable if self.is_of_consumers() && self.subscribed.is_some() => Some(commit_ms),
-            State::Stable | State::PreparingRebalance | State::CompletingRebalance => None,
-        }
-    }
-
     /// Whether who says to be this member is it.
     ///
     /// # Errors
     /// UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID.
-    pub(crate) fn check_member(
-        &self,
-        member_id: &str,
-        instance_id: Option<&str>,
-    ) -> Result<(), ErrorCode> {
+    fn check_member(&self, member_id: &str, instance_id: Option<&str>) -> Result<(), ErrorCode> {
         if let Some(instance_id) = instance_id {
             match self.static_members.get(instance_id) {
                 None => return Err(ErrorCode::UnknownMemberId),
@@ -235,6 +279,15 @@ impl ClassicGroup {
         } else {
             Err(ErrorCode::UnknownMemberId)
         }
+    }
+
+    fn check_generation(&self, generation: i32) -> Result<(), ErrorCode> {
+        let is_current = generation == self.generation;
+        is_current.then_some(()).ok_or(ErrorCode::IllegalGeneration)
+    }
+
+    fn member_ids(&self) -> Vec<Arc<str>> {
+        self.members.keys().cloned().collect()
     }
 
     fn is_leader(&self, member_id: &str) -> bool {
@@ -251,7 +304,8 @@ impl ClassicGroup {
         i64::from(longest.unwrap_or(0).max(0))
     }
 
-    fn transition(&mut self, state: State, wall_ms: i64) {
+    fn transition(&mut self, state: ClassicState, wall_ms: i64) {
+        assert_ne!(self.state, state, "a transition changes the state");
         self.previous = self.state;
         self.state = state;
         self.state_ms = Some(wall_ms);
@@ -270,23 +324,26 @@ impl ClassicGroup {
         self.awaiting_join += usize::from(member.joining.is_some());
         self.pending.remove(member_id);
         self.leader.get_or_insert_with(|| Arc::clone(member_id));
-        self.members.insert(Arc::clone(member_id), member);
+        let before = self.members.insert(Arc::clone(member_id), member);
+        assert!(before.is_none(), "a member is added once");
     }
 
     /// Removes a member, or one that was only told its id. Another member leads where it did.
-    fn remove(&mut self, member_id: &str) -> Option<Member> {
+    fn remove(&mut self, member_id: &str) {
         self.pending.remove(member_id);
         self.pending_sync.remove(member_id);
-        let member = self.members.remove(member_id)?;
+        let Some(member) = self.members.remove(member_id) else {
+            return;
+        };
+        let waits = member.joining.is_some() || member.syncing.is_some();
+        assert!(!waits, "a request would never be answered");
         self.discount_support(&member.protocols);
-        self.awaiting_join -= usize::from(member.joining.is_some());
         if let Some(instance_id) = &member.instance_id {
             self.static_members.remove(instance_id);
         }
         if self.is_leader(member_id) {
             self.leader = self.members.keys().next().cloned();
         }
-        Some(member)
     }
 
     fn count_support(&mut self, protocols: &Protocols) {
@@ -297,11 +354,10 @@ impl ClassicGroup {
 
     fn discount_support(&mut self, protocols: &Protocols) {
         for (name, _) in protocols {
-            if let Some(count) = self.support.get_mut(name) {
-                *count = count.saturating_sub(1);
-                if *count == 0 {
-                    self.support.remove(name);
-                }
+            let count = self.support.get_mut(name).expect("it was counted");
+            *count -= 1;
+            if *count == 0 {
+                self.support.remove(name);
             }
         }
     }

@@ -1,17 +1,17 @@
 //! Which protocols a group may use, and which of them it does.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{ClassicGroup, State};
+use super::{ClassicGroup, ClassicState};
+use crate::group::{Group, most_voted};
 
 impl ClassicGroup {
     /// Whether a member with these protocols can be in the group: there has to be one that all
     /// members support.
     pub(crate) fn supports(&self, protocol_type: &str, protocols: &[(String, Bytes)]) -> bool {
-        if self.state == State::Empty {
+        if self.state == ClassicState::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
         let by_all = |(name, _): &(String, Bytes)| {
@@ -24,19 +24,10 @@ impl ClassicGroup {
     /// members support. Of equals, the first by name.
     pub(crate) fn select_protocol(&self) -> Option<Arc<str>> {
         let by_all = |name: &str| self.support.get(name) == Some(&self.members.len());
-        let mut votes: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
-        for member in self.members.values() {
-            let vote = member.protocols.iter().find(|(name, _)| by_all(name));
-            if let Some((name, _)) = vote {
-                *votes.entry(name).or_default() += 1;
-            }
-        }
-        let mut best: Option<(&Arc<str>, usize)> = None;
-        for (name, count) in votes {
-            if best.is_none_or(|(_, most)| most < count) {
-                best = Some((name, count));
-            }
-        }
-        best.map(|(name, _)| Arc::clone(name))
+        let votes = self.members.values().filter_map(|member| {
+            let mut names = member.protocols.iter().map(|(name, _)| name);
+            names.find(|name| by_all(name))
+        });
+        most_voted(votes).cloned()
     }
 }

@@ -5,13 +5,10 @@ use std::sync::Arc;
 
 use chronik_model::ErrorCode;
 
-use super::members::{answer_join, answer_sync, session_key, start_session};
-use super::{ClassicGroup, State};
-use crate::group::coordinator::GroupCoordinator;
-use crate::group::record::CoordinatorRecord;
+use super::{ClassicGroup, ClassicState, ClassicTimer};
+use crate::group::Group;
 use crate::group::response::{JoinResponse, SyncResponse};
 use crate::group::step::Step;
-use crate::group::timers::TimerKey;
 
 /// The wait of an empty group for its first members, which newcomers make longer. In ms.
 #[derive(Debug, Clone, Copy)]
@@ -24,166 +21,133 @@ pub(super) struct InitialWait {
     newcomer: bool,
 }
 
-impl GroupCoordinator {
+impl ClassicGroup {
     /// Members changed: starts a rebalance, or ends the joining of one on its way if nobody is
-    /// missing any more.
-    pub(super) fn rebalance_or_complete(&mut self, step: &mut Step<'_>, group_id: &str) {
-        match self.classic(group_id).map(ClassicGroup::state) {
-            Some(State::PreparingRebalance) => self.complete_if_all_joined(step, group_id),
-            Some(State::Empty | State::CompletingRebalance | State::Stable) => {
-                self.prepare_rebalance(step, group_id);
-            }
-            None => {}
+    /// missing any more. The first rebalance of an empty group waits its time.
+    pub(super) fn rebalance_or_complete(&mut self, step: &mut Step<'_>) {
+        if self.state != ClassicState::PreparingRebalance {
+            self.prepare_rebalance(step);
+        } else if self.previous != ClassicState::Empty && self.all_joined() {
+            self.complete_join(step);
+        }
+    }
+
+    /// A group that was loaded may be above a `group.max.size` that was lowered since.
+    pub(crate) fn rebalance_if_too_large(&mut self, step: &mut Step<'_>) {
+        if self.state == ClassicState::Stable && self.members.len() > step.config.max_size {
+            self.prepare_rebalance(step);
         }
     }
 
     /// Starts a rebalance.
-    pub(crate) fn prepare_rebalance(&mut self, step: &mut Step<'_>, group_id: &str) {
-        self.refuse_syncs(step, group_id, ErrorCode::RebalanceInProgress);
-        let delay_ms = i64::from(self.config.initial_rebalance_delay_ms.max(0));
-        let Some((group, timers)) = self.classic_mut(group_id) else {
-            return;
-        };
-        group.pending_sync.clear();
-        timers.cancel(&TimerKey::Sync(Arc::clone(&group.id)));
-        let is_first = group.is_empty();
-        group.transition(State::PreparingRebalance, step.now.wall_ms);
-        let join = TimerKey::Join(Arc::clone(&group.id));
+    pub(crate) fn prepare_rebalance(&mut self, step: &mut Step<'_>) {
+        self.refuse_syncs(step, ErrorCode::RebalanceInProgress);
+        let delay_ms = i64::from(step.config.initial_rebalance_delay_ms.max(0));
+        self.pending_sync.clear();
+        step.timers.cancel(&self.key(ClassicTimer::Sync));
+        let is_first = self.is_empty();
+        self.transition(ClassicState::PreparingRebalance, step.now.wall_ms);
         if is_first {
-            group.initial_wait = Some(InitialWait {
+            self.initial_wait = Some(InitialWait {
                 delay_ms,
-                remaining_ms: (group.rebalance_timeout_ms() - delay_ms).max(0),
+                remaining_ms: (self.rebalance_timeout_ms() - delay_ms).max(0),
                 newcomer: false,
             });
-            timers.set(join, step.now.mono.plus_ms(delay_ms));
-        } else if group.all_joined() {
-            self.complete_join(step, group_id);
+            step.set_timer(self.key(ClassicTimer::Join), delay_ms);
+        } else if self.all_joined() {
+            self.complete_join(step);
         } else {
-            timers.set(join, step.now.mono.plus_ms(wait_ms(group)));
+            self.wait_for_members(step, ClassicTimer::Join);
         }
     }
 
-    /// Ends the joining if nobody is missing. The first rebalance of an empty group waits its time.
-    pub(super) fn complete_if_all_joined(&mut self, step: &mut Step<'_>, group_id: &str) {
-        let complete = self.classic(group_id).is_some_and(|group| {
-            group.state == State::PreparingRebalance
-                && group.previous != State::Empty
-                && group.all_joined()
-        });
-        if complete {
-            self.complete_join(step, group_id);
-        }
-    }
-
-    /// [`TimerKey::Join`] is due.
-    pub(crate) fn join_due(&mut self, step: &mut Step<'_>, group_id: &str) {
-        let delay_ms = i64::from(self.config.initial_rebalance_delay_ms.max(0));
-        let Some((group, timers)) = self.classic_mut(group_id) else {
-            return;
-        };
-        if group.state != State::PreparingRebalance {
+    /// [`ClassicTimer::Join`] is due.
+    pub(super) fn join_due(&mut self, step: &mut Step<'_>) {
+        let delay_ms = i64::from(step.config.initial_rebalance_delay_ms.max(0));
+        if self.state != ClassicState::PreparingRebalance {
             return;
         }
-        match group.initial_wait {
+        match self.initial_wait {
             Some(wait) if wait.newcomer && wait.remaining_ms > 0 => {
                 let next_ms = delay_ms.min(wait.remaining_ms);
-                group.initial_wait = Some(InitialWait {
+                self.initial_wait = Some(InitialWait {
                     delay_ms: next_ms,
                     remaining_ms: (wait.remaining_ms - wait.delay_ms).max(0),
                     newcomer: false,
                 });
-                let join = TimerKey::Join(Arc::clone(&group.id));
-                timers.set(join, step.now.mono.plus_ms(next_ms.max(1)));
+                step.set_timer(self.key(ClassicTimer::Join), next_ms.max(1));
             }
-            Some(_) | None => self.complete_join(step, group_id),
+            Some(_) | None => self.complete_join(step),
         }
     }
 
     /// Ends the joining: dynamic members that did not join are out, static ones stay until their
     /// session ends.
-    pub(super) fn complete_join(&mut self, step: &mut Step<'_>, group_id: &str) {
-        let Some((group, timers)) = self.classic_mut(group_id) else {
-            return;
-        };
-        let join = TimerKey::Join(Arc::clone(&group.id));
-        timers.cancel(&join);
-        for member_id in group.absent_dynamic_members() {
-            group.remove(&member_id);
-            timers.cancel(&session_key(group, &member_id));
+    pub(super) fn complete_join(&mut self, step: &mut Step<'_>) {
+        assert_eq!(self.state, ClassicState::PreparingRebalance, "nobody joins");
+        step.timers.cancel(&self.key(ClassicTimer::Join));
+        for member_id in self.absent_dynamic_members() {
+            self.remove_member(step, &member_id);
         }
-        if !group.members.is_empty() && !group.elect_joined_leader() {
-            timers.set(join, step.now.mono.plus_ms(wait_ms(group)));
+        if !self.members.is_empty() && !self.elect_joined_leader() {
+            self.wait_for_members(step, ClassicTimer::Join);
             return;
         }
-        group.initial_wait = None;
-        group.start_generation(step.now.wall_ms);
-        if !group.is_empty() {
-            self.answer_joins(step, group_id);
+        self.initial_wait = None;
+        self.start_generation(step.now.wall_ms);
+        if !self.is_empty() {
+            self.answer_joins(step);
             return;
         }
-        let record = CoordinatorRecord::GroupMetadata {
-            group_id: Arc::clone(&group.id),
-            value: Some(group.record(step.now.wall_ms, |_, member| member.assignment.clone())),
-        };
-        self.emit(step, record);
+        self.store(step, self.record(step.now.wall_ms));
     }
 
     /// Tells all members of the new generation, and waits for them to sync.
-    fn answer_joins(&mut self, step: &mut Step<'_>, group_id: &str) {
-        let Some((group, timers)) = self.classic_mut(group_id) else {
-            return;
-        };
-        let member_ids: Vec<Arc<str>> = group.members.keys().cloned().collect();
-        for member_id in member_ids {
-            let response = group.join_response(&member_id, false);
-            answer_join(step, group, &member_id, response);
-            start_session(step, group, timers, &member_id);
-            if let Some(member) = group.members.get_mut(&member_id) {
+    fn answer_joins(&mut self, step: &mut Step<'_>) {
+        for member_id in self.member_ids() {
+            let response = self.join_response(&member_id, false);
+            self.answer_join(step, &member_id, response);
+            self.start_session(step, &member_id);
+            if let Some(member) = self.members.get_mut(&member_id) {
                 member.is_new = false;
             }
-            group.pending_sync.insert(member_id);
+            self.pending_sync.insert(member_id);
         }
-        let sync = TimerKey::Sync(Arc::clone(&group.id));
-        timers.set(sync, step.now.mono.plus_ms(wait_ms(group)));
+        assert_eq!(self.awaiting_join, 0, "a generation answers every join");
+        self.wait_for_members(step, ClassicTimer::Sync);
     }
 
-    /// [`TimerKey::Sync`] is due: members of the generation that never asked for their assignment
+    /// [`ClassicTimer::Sync`] is due: members of the generation that never asked for their assignment
     /// are out.
-    pub(crate) fn sync_due(&mut self, step: &mut Step<'_>, group_id: &str) {
-        let Some((group, _)) = self.classic_mut(group_id) else {
-            return;
-        };
-        let in_generation = matches!(group.state, State::CompletingRebalance | State::Stable);
-        if !in_generation || group.pending_sync.is_empty() {
+    pub(super) fn sync_due(&mut self, step: &mut Step<'_>) {
+        let in_generation = matches!(
+            self.state,
+            ClassicState::CompletingRebalance | ClassicState::Stable
+        );
+        if !in_generation || self.pending_sync.is_empty() {
             return;
         }
-        for member_id in std::mem::take(&mut group.pending_sync) {
-            self.remove_member(step, group_id, &member_id);
+        for member_id in std::mem::take(&mut self.pending_sync) {
+            self.remove_member(step, &member_id);
         }
-        self.prepare_rebalance(step, group_id);
+        self.prepare_rebalance(step);
     }
 
     /// Answers everyone who waits for an assignment of the generation that comes to nothing.
-    pub(super) fn refuse_syncs(&mut self, step: &mut Step<'_>, group_id: &str, error: ErrorCode) {
-        let Some((group, timers)) = self.classic_mut(group_id) else {
-            return;
-        };
-        if group.state != State::CompletingRebalance {
+    pub(super) fn refuse_syncs(&mut self, step: &mut Step<'_>, error: ErrorCode) {
+        if self.state != ClassicState::CompletingRebalance {
             return;
         }
-        let member_ids: Vec<Arc<str>> = group.members.keys().cloned().collect();
-        for member_id in member_ids {
-            if let Some(member) = group.members.get_mut(&member_id) {
+        for member_id in self.member_ids() {
+            if let Some(member) = self.members.get_mut(&member_id) {
                 member.assignment.clear();
             }
-            if answer_sync(step, group, &member_id, SyncResponse::failed(error)) {
-                start_session(step, group, timers, &member_id);
+            if self.answer_sync(step, &member_id, SyncResponse::failed(error)) {
+                self.start_session(step, &member_id);
             }
         }
     }
-}
 
-impl ClassicGroup {
     /// Somebody joined who was not in the group.
     pub(super) fn note_newcomer(&mut self) {
         if let Some(wait) = &mut self.initial_wait {
@@ -220,9 +184,9 @@ impl ClassicGroup {
         self.subscribed = self.subscribed_topics();
         self.pending_sync.clear();
         let state = if self.members.is_empty() {
-            State::Empty
+            ClassicState::Empty
         } else {
-            State::CompletingRebalance
+            ClassicState::CompletingRebalance
         };
         self.transition(state, wall_ms);
     }
@@ -250,10 +214,4 @@ impl ClassicGroup {
             members,
         }
     }
-}
-
-/// How long a rebalance waits, in ms: never no time, so that a timer that sets itself anew makes
-/// progress.
-fn wait_ms(group: &ClassicGroup) -> i64 {
-    group.rebalance_timeout_ms().max(1)
 }

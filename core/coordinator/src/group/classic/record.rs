@@ -5,8 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_model::codec::wire::{Reader, WireError};
 
+use crate::outcome::Record;
 use crate::record::{copied_bytes, versioned};
 
+/// Key version of classic groups.
+pub(crate) const KEY: i16 = 2;
 /// Version that is written: the latest that Kafka itself writes.
 const WRITTEN_VERSION: i16 = 3;
 
@@ -48,14 +51,16 @@ pub(crate) struct MemberMetadata {
     pub(crate) assignment: Bytes,
 }
 
-pub(crate) fn encode_key(version: i16, group_id: &str) -> Bytes {
-    versioned(version, false, |writer| {
-        writer.string(group_id);
-    })
+/// The record that stores `value`, or removes the group.
+pub(crate) fn encode(group_id: &str, value: Option<&GroupMetadataValue>) -> Record {
+    Record {
+        key: versioned(KEY, false, |key| key.string(group_id)),
+        value: value.map(GroupMetadataValue::encode),
+    }
 }
 
 impl GroupMetadataValue {
-    pub(crate) fn encode(&self) -> Bytes {
+    fn encode(&self) -> Bytes {
         versioned(WRITTEN_VERSION, false, |writer| {
             writer.string(&self.protocol_type);
             writer.i32(self.generation);

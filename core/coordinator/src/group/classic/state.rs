@@ -2,7 +2,7 @@
 
 /// State of a group. A group that does not exist is "Dead" to those who ask.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum State {
+pub(crate) enum ClassicState {
     /// No members; there may be offsets.
     Empty,
     /// Waits for its members to join the next generation.
@@ -13,7 +13,7 @@ pub(crate) enum State {
     Stable,
 }
 
-impl State {
+impl ClassicState {
     /// As the tools write it.
     pub(crate) const fn name(self) -> &'static str {
         match self {

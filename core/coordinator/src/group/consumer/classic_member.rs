@@ -5,299 +5,184 @@
 //! assignment is reconciled, SyncGroup where it is told. Heartbeat asks it to join again where the
 //! target moved on, where it has to give partitions back, or where partitions it waits for are free.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_model::ErrorCode;
 
-use crate::group::consumer::embedded::{
+use super::embedded::{
     self, Named, PROTOCOL_TYPE, Subscription, read_subscription, write_assignment,
 };
-use crate::group::consumer::heartbeat::{Admission, check_instance};
-use crate::group::consumer::member::{ClassicMetadata, Member, MemberMetadata};
-use crate::group::consumer::partitions::Owned;
-use crate::group::consumer::timers::TimerKind;
-use crate::group::consumer::validate::{check_member_id, check_room};
-use crate::group::consumer::{ConsumerGroup, MemberState, Refusal};
-use crate::group::coordinator::GroupCoordinator;
-use crate::group::request::{
-    Heartbeat, JoinGroup, LeaveGroup, LeavingMember, SyncGroup, TopicAssignment,
-};
-use crate::group::response::{GroupResponse, JoinResponse, LeftMember, SyncResponse};
-use crate::group::step::Step;
+use super::member::{ClassicMetadata, Member, MemberMetadata};
+use super::validate::check_room;
+use super::{ConsumerGroup, MemberState, Owned};
+use crate::group::config::GroupConfig;
+use crate::group::epochs::heartbeat::{MemberTimer, check_id, new_member_id};
+use crate::group::request::{Heartbeat, JoinGroup, LeavingMember, SyncGroup, TopicAssignment};
+use crate::group::response::{GroupResponse, JoinResponse, SyncResponse};
+use crate::group::{ClassicApi, Step};
 use crate::outcome::Waiter;
 use crate::topics::Topics;
 
-impl GroupCoordinator {
-    /// A classic member joins a consumer group that is not empty.
-    pub(crate) fn join_consumer_group(
-        &mut self,
-        step: &mut Step<'_>,
-        waiter: Waiter,
-        request: &JoinGroup,
-    ) {
-        let response = self
-            .classic_join(step, request)
-            .unwrap_or_else(|refusal| JoinResponse::failed(&request.member_id, refusal.code));
+impl ClassicApi for ConsumerGroup {
+    fn join(&mut self, step: &mut Step<'_>, waiter: Waiter, request: &JoinGroup) {
+        let failed = |error| JoinResponse::failed(&request.member_id, error);
+        let response = self.classic_join(step, request).unwrap_or_else(failed);
         step.reply(waiter, GroupResponse::Join(response));
     }
 
+    fn sync(&mut self, step: &mut Step<'_>, waiter: Waiter, request: &SyncGroup) {
+        let response = (self.classic_sync(step, request)).unwrap_or_else(SyncResponse::failed);
+        step.reply(waiter, GroupResponse::Sync(response));
+    }
+
+    fn heartbeat(&mut self, step: &mut Step<'_>, request: &Heartbeat) -> Result<(), ErrorCode> {
+        let instance_id = request.group_instance_id.as_deref();
+        let (member_id, _) =
+            self.classic_sender(&request.member_id, instance_id, request.generation_id)?;
+        // Nobody else may be left to ask for a new assignment.
+        self.maybe_assign(step);
+        let current = &self.member(&member_id).current;
+        let has_to_join = current.epoch < self.epochs.target_epoch()
+            || match current.state {
+                MemberState::UnrevokedPartitions => true,
+                MemberState::UnreleasedPartitions => !self.waits_for_others(&member_id),
+                MemberState::Stable | MemberState::Unknown => false,
+            };
+        self.restart_session(step, &member_id);
+        if !has_to_join {
+            return Ok(());
+        }
+        self.await_join(step, &member_id);
+        Err(ErrorCode::RebalanceInProgress)
+    }
+
+    /// An administrator may also remove members of the consumer protocol this way.
+    fn leave(&mut self, step: &mut Step<'_>, members: &[LeavingMember]) -> Vec<ErrorCode> {
+        let mut leaving = BTreeSet::new();
+        let codes = members.iter().map(|member| {
+            let found = self.leaver(member).map(|id| leaving.insert(id));
+            found.err().unwrap_or(ErrorCode::None)
+        });
+        let codes = codes.collect();
+        self.fence_members(step, leaving);
+        codes
+    }
+}
+
+impl ConsumerGroup {
     fn classic_join(
         &mut self,
         step: &mut Step<'_>,
         request: &JoinGroup,
-    ) -> Result<JoinResponse, Refusal> {
+    ) -> Result<JoinResponse, ErrorCode> {
         let is_unknown = request.member_id.is_empty();
         let member_id = if is_unknown {
-            self.new_consumer_id()
+            new_member_id(step.rng)
         } else {
             request.member_id.as_str().into()
         };
-        let group = self
-            .consumer(&request.group_id)
-            .ok_or_else(unknown_member)?;
-        self.check_classic_join(group, &member_id, request)?;
-        let is_dynamic = request.group_instance_id.is_none();
-        if is_unknown && is_dynamic && request.requires_known_member_id {
-            return Ok(JoinResponse::failed(
-                &member_id,
-                ErrorCode::MemberIdRequired,
-            ));
+        self.check_classic_join(step.config, &member_id, request)?;
+        let instance_id = request.group_instance_id.as_deref();
+        if is_unknown && instance_id.is_none() && request.requires_known_member_id {
+            let error = ErrorCode::MemberIdRequired;
+            return Ok(JoinResponse::failed(&member_id, error));
         }
-        let subscription = first_subscription(request)?;
-        let admission = group.admit_classic(member_id, request)?;
-        let downgrades = admission.replaces.as_ref().is_some_and(|former| {
+        let subscription =
+            first_subscription(request).ok_or(ErrorCode::InconsistentGroupProtocol)?;
+        if !is_unknown && instance_id.is_some() {
+            self.sender(&member_id, instance_id)?;
+        }
+        let former =
+            (instance_id.filter(|_| is_unknown)).and_then(|id| self.static_members.get(id));
+        let downgrades = former.is_some_and(|former| {
             let only = [Arc::clone(former)].into();
-            let holder = group.members.get(former);
-            holder.is_some_and(|holder| !holder.uses_classic_protocol())
-                && self.may_downgrade(group, &only, group.members.len())
+            !self.member(former).uses_classic_protocol()
+                && self.may_downgrade(step.config, &only, self.members.len())
         });
-        let (group_id, member_id) = (&admission.group_id, &admission.member_id);
+        let admission = self.admission(member_id, former);
+        let member_id = &admission.member_id;
         let metadata = joined_metadata(&admission.before, request, &subscription);
-        self.check_metadata(&admission, &metadata)?;
-        if let Some(former) = &admission.replaces {
-            self.replace_static_member(step, group_id, former, member_id, &admission.before);
-        }
-        let subscription_changed = self.update_consumer(step, &admission, metadata);
+        let subscription_changed = self.update_member(step, &admission, metadata)?;
         let owned = by_id(&subscription.owned, step.topics);
         if !downgrades {
-            self.maybe_assign(step, group_id);
+            self.maybe_assign(step);
         }
-        self.reconcile_member(
-            step,
-            group_id,
-            member_id,
-            subscription_changed,
-            Some(&owned),
-        )?;
-        let response = self.classic_join_response(group_id, member_id, request);
-        self.stop_timer(TimerKind::Join, group_id, member_id);
-        if !downgrades || !self.downgrade_with_joined(step, group_id) {
-            let timeout_ms = request.rebalance_timeout_ms;
-            self.restart_session(step, group_id, member_id);
-            self.start_timer(step, TimerKind::Sync, group_id, member_id, timeout_ms);
+        self.reconcile_member(step, member_id, subscription_changed, Some(&owned))?;
+        let response = JoinResponse {
+            error: ErrorCode::None,
+            generation_id: self.member(member_id).current.epoch,
+            protocol_type: Some(PROTOCOL_TYPE.to_owned()),
+            protocol_name: request.protocols.first().map(|(name, _)| name.clone()),
+            leader: String::new(),
+            member_id: member_id.to_string(),
+            skip_assignment: false,
+            members: Vec::new(),
+        };
+        (step.timers).cancel(&MemberTimer::Join.key(&self.id, member_id));
+        // A target that is out of date makes everyone join the classic group anew.
+        if !downgrades || !self.downgrade(step, &BTreeSet::new(), self.epochs.is_assigning()) {
+            self.restart_session(step, member_id);
+            let key = MemberTimer::Sync.key(&self.id, member_id);
+            step.set_timer(key, request.rebalance_timeout_ms);
         }
         Ok(response)
     }
 
     fn check_classic_join(
         &self,
-        group: &ConsumerGroup,
+        config: &GroupConfig,
         member_id: &str,
         request: &JoinGroup,
-    ) -> Result<(), Refusal> {
-        let inconsistent = |text: String| Refusal::new(ErrorCode::InconsistentGroupProtocol, text);
-        let sessions = self.config.min_session_timeout_ms..=self.config.max_session_timeout_ms;
-        if !sessions.contains(&request.session_timeout_ms) {
-            return Err(Refusal::new(ErrorCode::InvalidSessionTimeout, ""));
+    ) -> Result<(), ErrorCode> {
+        if !config.allows_session(request.session_timeout_ms) {
+            return Err(ErrorCode::InvalidSessionTimeout);
         }
-        if !self.config.allow_upgrade && !self.config.allow_downgrade {
-            return Err(inconsistent(format!(
-                "Cannot join the consumer group {} with the classic protocol because the group \
-                 migration is disabled.",
-                group.id
-            )));
+        if !config.allow_upgrade && !config.allow_downgrade {
+            return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        check_member_id(member_id)?;
-        let is_member = group.members.contains_key(member_id);
-        check_room(group.members.len(), is_member, &self.config)?;
-        let text = || format!("Member {member_id}'s protocols are not supported.");
-        if group.supports(request) {
-            Ok(())
-        } else {
-            Err(inconsistent(text()))
-        }
-    }
-
-    /// The last member of the consumer protocol was replaced by this classic one. A target that is
-    /// out of date makes everyone join anew. `false` where the group has to stay what it is.
-    fn downgrade_with_joined(&mut self, step: &mut Step<'_>, group_id: &Arc<str>) -> bool {
-        let group = self.consumer(group_id);
-        let is_stale = group.is_some_and(|group| group.target_epoch.epoch < group.epoch);
-        let is_classic = self.downgrade(step, group_id, &[].into());
-        if is_classic && is_stale {
-            self.prepare_rebalance(step, group_id);
-        }
-        is_classic
-    }
-
-    fn classic_join_response(
-        &self,
-        group_id: &str,
-        member_id: &str,
-        request: &JoinGroup,
-    ) -> JoinResponse {
-        let group = self.consumer(group_id);
-        let member = group.and_then(|group| group.members.get(member_id));
-        JoinResponse {
-            error: ErrorCode::None,
-            generation_id: member.map_or(-1, |member| member.current.epoch),
-            protocol_type: Some(PROTOCOL_TYPE.to_owned()),
-            protocol_name: request.protocols.first().map(|(name, _)| name.clone()),
-            leader: String::new(),
-            member_id: member_id.to_owned(),
-            skip_assignment: false,
-            members: Vec::new(),
-        }
+        check_id("MemberId", member_id)?;
+        let is_member = self.members.contains_key(member_id);
+        check_room(self.members.len(), is_member, config)?;
+        (self.supports(request).then_some(())).ok_or(ErrorCode::InconsistentGroupProtocol)
     }
 
     /// A classic member asks for its assignment.
-    pub(crate) fn sync_consumer_group(
-        &mut self,
-        step: &mut Step<'_>,
-        waiter: Waiter,
-        request: &SyncGroup,
-    ) {
-        let response = self
-            .classic_sync(step, request)
-            .unwrap_or_else(|refusal| SyncResponse::failed(refusal.code));
-        step.reply(waiter, GroupResponse::Sync(response));
-    }
-
     fn classic_sync(
-        &mut self,
-        step: &Step<'_>,
+        &self,
+        step: &mut Step<'_>,
         request: &SyncGroup,
-    ) -> Result<SyncResponse, Refusal> {
-        let group = self
-            .consumer(&request.group_id)
-            .ok_or_else(unknown_member)?;
+    ) -> Result<SyncResponse, ErrorCode> {
         let instance_id = request.group_instance_id.as_deref();
-        let caller =
-            group.classic_caller(&request.member_id, instance_id, request.generation_id)?;
-        let Caller {
-            member_id,
-            member,
-            classic,
-        } = caller;
-        let (name, metadata) = classic.protocols.first().ok_or_else(unknown_member)?;
+        let (member_id, classic) =
+            self.classic_sender(&request.member_id, instance_id, request.generation_id)?;
+        let (name, metadata) = classic
+            .protocols
+            .first()
+            .ok_or(ErrorCode::UnknownMemberId)?;
         let other_type = (request.protocol_type.as_deref()).is_some_and(|it| it != PROTOCOL_TYPE);
         let other_name = request.protocol_name.as_ref().is_some_and(|it| it != name);
         if other_type || other_name {
-            return Err(Refusal::new(ErrorCode::InconsistentGroupProtocol, ""));
+            return Err(ErrorCode::InconsistentGroupProtocol);
         }
+        let current = &self.member(&member_id).current;
+        if current.epoch < self.epochs.target_epoch()
+            && current.state != MemberState::UnrevokedPartitions
+        {
+            self.await_join(step, &member_id);
+            return Err(ErrorCode::RebalanceInProgress);
+        }
+        (step.timers).cancel(&MemberTimer::Sync.key(&self.id, &member_id));
+        self.restart_session(step, &member_id);
         let version = embedded::version(metadata).unwrap_or(0);
-        let assignment = write_assignment(version, &by_name(&member.current.assigned, step.topics));
-        let group_id = Arc::clone(&group.id);
-        let is_behind = group.target_epoch.epoch > member.current.epoch
-            && member.current.state != MemberState::UnrevokedPartitions;
-        if is_behind {
-            let timeout_ms = member.metadata.rebalance_timeout_ms;
-            self.start_timer_once(step, TimerKind::Join, &group_id, &member_id, timeout_ms);
-            return Err(Refusal::new(ErrorCode::RebalanceInProgress, ""));
-        }
-        self.stop_timer(TimerKind::Sync, &group_id, &member_id);
-        self.restart_session(step, &group_id, &member_id);
         Ok(SyncResponse {
             error: ErrorCode::None,
             protocol_type: request.protocol_type.clone(),
             protocol_name: request.protocol_name.clone(),
-            assignment,
+            assignment: write_assignment(version, &by_name(&current.assigned, step.topics)),
         })
     }
 
-    /// A classic member says that it is there.
-    pub(crate) fn heartbeat_consumer_group(
-        &mut self,
-        step: &mut Step<'_>,
-        waiter: Waiter,
-        request: &Heartbeat,
-    ) {
-        let result = self.classic_heartbeat(step, request);
-        let code = result.unwrap_or_else(|refusal| refusal.code);
-        step.reply(waiter, GroupResponse::Heartbeat(code));
-    }
-
-    fn classic_heartbeat(
-        &mut self,
-        step: &mut Step<'_>,
-        request: &Heartbeat,
-    ) -> Result<ErrorCode, Refusal> {
-        let instance_id = request.group_instance_id.as_deref();
-        let (name, generation_id) = (&request.member_id, request.generation_id);
-        let group = self
-            .consumer(&request.group_id)
-            .ok_or_else(unknown_member)?;
-        group.classic_caller(name, instance_id, generation_id)?;
-        // Nobody else may be left to ask for a new assignment.
-        let group_id = Arc::clone(&group.id);
-        self.maybe_assign(step, &group_id);
-        let group = self.consumer(&group_id).ok_or_else(unknown_member)?;
-        let Caller {
-            member_id, member, ..
-        } = group.classic_caller(name, instance_id, generation_id)?;
-        let has_to_join = member.current.epoch < group.target_epoch.epoch
-            || match member.current.state {
-                MemberState::UnrevokedPartitions => true,
-                MemberState::UnreleasedPartitions => !group.waits_for_others(&member_id),
-                MemberState::Stable | MemberState::Unknown => false,
-            };
-        let timeout_ms = member.metadata.rebalance_timeout_ms;
-        self.restart_session(step, &group_id, &member_id);
-        if !has_to_join {
-            return Ok(ErrorCode::None);
-        }
-        self.start_timer_once(step, TimerKind::Join, &group_id, &member_id, timeout_ms);
-        Ok(ErrorCode::RebalanceInProgress)
-    }
-
-    /// Members leave by LeaveGroup; those of the consumer protocol may be among them, removed by an
-    /// administrator.
-    pub(crate) fn leave_consumer_group(
-        &mut self,
-        step: &mut Step<'_>,
-        waiter: Waiter,
-        request: &LeaveGroup,
-    ) {
-        let group_id: Arc<str> = request.group_id.as_str().into();
-        let mut left = Vec::with_capacity(request.members.len());
-        let mut leaving = Vec::new();
-        for member in &request.members {
-            let found = self.consumer(&group_id).ok_or_else(unknown_member);
-            let found = found.and_then(|group| group.leaver(member));
-            let error = found
-                .as_ref()
-                .err()
-                .map_or(ErrorCode::None, |refusal| refusal.code);
-            leaving.extend(found);
-            left.push(LeftMember {
-                member_id: member.member_id.clone(),
-                group_instance_id: member.group_instance_id.clone(),
-                error,
-            });
-        }
-        self.fence_members(step, &group_id, leaving);
-        step.reply(waiter, GroupResponse::Leave(ErrorCode::None, left));
-    }
-}
-
-/// A classic member that passed the checks of its request.
-struct Caller<'a> {
-    member_id: Arc<str>,
-    member: &'a Member,
-    classic: &'a ClassicMetadata,
-}
-
-impl ConsumerGroup {
     /// Whether a classic member with these protocols can be in the group: there has to be one that
     /// all classic members support.
     fn supports(&self, request: &JoinGroup) -> bool {
@@ -314,87 +199,37 @@ impl ConsumerGroup {
             && request.protocols.iter().any(|(name, _)| by_all(name))
     }
 
-    fn admit_classic(
-        &self,
-        member_id: Arc<str>,
-        request: &JoinGroup,
-    ) -> Result<Admission, Refusal> {
-        let known = self.members.get(&member_id);
-        let mut admission = Admission {
-            group_id: Arc::clone(&self.id),
-            is_new: known.is_none(),
-            before: known.cloned().unwrap_or_default(),
-            member_id,
-            replaces: None,
-        };
-        let Some(instance_id) = &request.group_instance_id else {
-            return Ok(admission);
-        };
-        if !request.member_id.is_empty() {
-            let (holder, _) = self.static_member(instance_id)?;
-            check_instance(&holder, &request.member_id, instance_id)?;
-            return Ok(admission);
-        }
-        if let Ok((holder, member)) = self.static_member(instance_id) {
-            admission.is_new = false;
-            admission.before = member.clone();
-            admission.before.current.epoch = 0;
-            admission.before.current.previous_epoch = 0;
-            admission.replaces = Some(holder);
-        }
-        Ok(admission)
-    }
-
-    fn classic_caller(
+    /// The id of the classic member that a request names, and what that member joined with.
+    fn classic_sender(
         &self,
         member_id: &str,
         instance_id: Option<&str>,
         generation_id: i32,
-    ) -> Result<Caller<'_>, Refusal> {
-        let (member_id, member) = match instance_id {
-            None => self.known_member(member_id)?,
-            Some(instance_id) => {
-                let holder = self.static_member(instance_id)?;
-                check_instance(&holder.0, member_id, instance_id)?;
-                holder
-            }
-        };
-        let classic = member
-            .metadata
-            .classic
-            .as_ref()
-            .ok_or_else(unknown_member)?;
+    ) -> Result<(Arc<str>, &ClassicMetadata), ErrorCode> {
+        let (member_id, member) = self.sender(member_id, instance_id)?;
+        let classic = (member.metadata.classic.as_ref()).ok_or(ErrorCode::UnknownMemberId)?;
         if member.current.epoch != generation_id {
-            return Err(Refusal::new(ErrorCode::IllegalGeneration, ""));
+            return Err(ErrorCode::IllegalGeneration);
         }
-        Ok(Caller {
-            member_id,
-            member,
-            classic,
-        })
+        Ok((member_id, classic))
     }
 
-    fn leaver(&self, leaving: &LeavingMember) -> Result<Arc<str>, Refusal> {
-        let Some(instance_id) = &leaving.group_instance_id else {
-            return self.known_member(&leaving.member_id).map(|(id, _)| id);
-        };
-        let (holder, _) = self.static_member(instance_id)?;
-        // An administrator names the instance only.
-        if !leaving.member_id.is_empty() {
-            check_instance(&holder, &leaving.member_id, instance_id)?;
+    fn leaver(&self, leaving: &LeavingMember) -> Result<Arc<str>, ErrorCode> {
+        match (
+            leaving.member_id.as_str(),
+            leaving.group_instance_id.as_deref(),
+        ) {
+            // An administrator names the instance only.
+            ("", Some(instance_id)) => {
+                (self.static_members.get(instance_id).cloned()).ok_or(ErrorCode::UnknownMemberId)
+            }
+            (member_id, instance_id) => Ok(self.sender(member_id, instance_id)?.0),
         }
-        Ok(holder)
     }
 }
 
-fn unknown_member() -> Refusal {
-    Refusal::new(ErrorCode::UnknownMemberId, "")
-}
-
-fn first_subscription(request: &JoinGroup) -> Result<Subscription, Refusal> {
-    let malformed = || Refusal::new(ErrorCode::InconsistentGroupProtocol, "");
-    let (_, metadata) = request.protocols.first().ok_or_else(malformed)?;
-    read_subscription(metadata).map_err(|_error| malformed())
+fn first_subscription(request: &JoinGroup) -> Option<Subscription> {
+    read_subscription(&request.protocols.first()?.1).ok()
 }
 
 fn joined_metadata(

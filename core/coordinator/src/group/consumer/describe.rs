@@ -1,19 +1,13 @@
 //! ConsumerGroupDescribe.
 
-use chronik_model::{ErrorCode, TopicId};
+use chronik_model::TopicId;
 
-use crate::group::Group;
-use crate::group::consumer::heartbeat::not_a_consumer_group;
-use crate::group::consumer::member::Member;
-use crate::group::consumer::partitions::Owned;
-use crate::group::consumer::{ConsumerGroup, Refusal};
-use crate::group::coordinator::GroupCoordinator;
+use super::member::Member;
+use super::{ConsumerGroup, Owned, Refusal, TYPE_NAME};
 use crate::group::request::TopicAssignment;
-use crate::group::response::{
-    AssignedTopic, ConsumerDescription, ConsumerMemberDescription, GroupResponse,
-};
+use crate::group::response::{AssignedTopic, ConsumerDescription, ConsumerMemberDescription};
 use crate::group::step::Step;
-use crate::outcome::Waiter;
+use crate::group::{Group, Groups};
 use crate::topics::Topics;
 
 /// [`ConsumerMemberDescription::member_type`] of members of the classic protocol.
@@ -22,20 +16,16 @@ const CLASSIC_MEMBER: i8 = 0;
 /// [`ConsumerMemberDescription::member_type`] of members of the consumer protocol.
 const CONSUMER_MEMBER: i8 = 1;
 
-impl GroupCoordinator {
-    pub(crate) fn describe_consumer(&self, step: &mut Step<'_>, waiter: Waiter, group_id: &str) {
-        let description = match self.groups.get(group_id) {
-            Some(Group::Consumer(group)) => {
-                Ok(group.describe(self.assignor_name(group), step.topics))
-            }
-            Some(Group::Classic(_)) => Err(not_a_consumer_group(group_id)),
-            None => {
-                let text = format!("Group {group_id} not found.");
-                Err(Refusal::new(ErrorCode::GroupIdNotFound, text))
-            }
-        };
-        let description = description.map_err(Refusal::into_parts);
-        step.reply(waiter, GroupResponse::DescribeConsumer(description));
+impl Groups {
+    /// ConsumerGroupDescribe of one group.
+    pub(crate) fn describe_consumer(
+        &self,
+        step: &Step<'_>,
+        group_id: &str,
+    ) -> Result<ConsumerDescription, Refusal> {
+        let group = self.of::<ConsumerGroup>(group_id);
+        let group = group.ok_or_else(|| self.not_found(group_id, TYPE_NAME))?;
+        Ok(group.describe(group.assignor_name(step.config), step.topics))
     }
 }
 
@@ -44,8 +34,8 @@ impl ConsumerGroup {
         let members = self.members.iter();
         ConsumerDescription {
             state: self.state_name(),
-            group_epoch: self.epoch,
-            assignment_epoch: self.target_epoch.epoch,
+            group_epoch: self.epochs.group_epoch(),
+            assignment_epoch: self.epochs.target_epoch(),
             assignor: assignor.to_owned(),
             members: members
                 .map(|(id, member)| self.describe_member(id, member, topics))
@@ -60,7 +50,7 @@ impl ConsumerGroup {
         topics: &dyn Topics,
     ) -> ConsumerMemberDescription {
         let metadata = &member.metadata;
-        let target = self.targets.get(member_id).into_iter().flatten();
+        let target = self.epochs.targets().get(member_id).into_iter().flatten();
         let target =
             target.map(|(topic, partitions)| (*topic, partitions.iter().copied().collect()));
         ConsumerMemberDescription {

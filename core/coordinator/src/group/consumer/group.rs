@@ -6,87 +6,58 @@ use std::sync::Arc;
 use chronik_model::{Mono, TopicId};
 use rustc_hash::FxHashMap;
 
-use crate::group::consumer::member::{CurrentAssignment, LEAVE_EPOCH, Member};
-use crate::group::consumer::partitions::Target;
-use crate::group::consumer::record::{ConsumerChange, GroupEpoch, ResolvedRegex, TargetEpoch};
+use super::member::{CurrentAssignment, Member};
+use super::record::{ConsumerChange, ResolvedRegex};
+use crate::group::epochs::heartbeat::LEAVE_EPOCH;
+use crate::group::epochs::{Epochs, Target};
+use crate::group::{Step, Timers, most_voted};
 use crate::topics::Topics;
 
 /// A group of the consumer protocol.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ConsumerGroup {
     pub(super) id: Arc<str>,
-    pub(super) epoch: i32,
-    pub(super) metadata_hash: i64,
+    pub(super) epochs: Epochs<Target>,
     /// A record of a broker before Kafka 4.1 is there, and to be removed.
     pub(super) has_partition_metadata: bool,
-    /// Epoch 0 and time 0 before the first target assignment.
-    pub(super) target_epoch: TargetEpoch,
-    pub(super) targets: BTreeMap<Arc<str>, Target>,
     pub(super) members: BTreeMap<Arc<str>, Member>,
     /// Member ids by group instance id.
     pub(super) static_members: BTreeMap<String, Arc<str>>,
     pub(super) regexes: BTreeMap<Arc<str>, ResolvedRegex>,
+    /// The version of the topics that all regular expressions were matched against, and when. It is not stored.
+    pub(super) regexes_seen: Option<(i64, Mono)>,
     /// How many members and regular expressions subscribe to a topic.
-    subscriptions: BTreeMap<String, usize>,
+    pub(super) subscriptions: BTreeMap<String, usize>,
     /// Who owns a partition, or still has to give it back.
-    owners: FxHashMap<(TopicId, i32), Arc<str>>,
-    pub(super) seen: Seen,
-    /// When the epoch last grew, in ms. That of a group without members did when the last one went.
-    epoch_ms: i64,
-}
-
-/// Which topics the group was last compared with. Soft: everything is looked at again after loading.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Seen {
-    /// Version of the topics that the metadata hash was compared with.
-    pub(super) hashed_version: Option<i64>,
-    /// Version of the topics that all regular expressions were matched against, and when.
-    pub(super) regexes: Option<(i64, Mono)>,
+    pub(super) owners: FxHashMap<(TopicId, i32), Arc<str>>,
 }
 
 impl ConsumerGroup {
-    /// From when on the retention of an offset counts that was committed at `commit_ms`. A member need not commit what
-    /// has not moved: its last commit may be older than the retention when it goes away for a moment.
-    pub(crate) fn retention_base_ms(&self, commit_ms: i64) -> i64 {
-        if self.members.is_empty() {
-            self.epoch_ms.max(commit_ms)
-        } else {
-            commit_ms
-        }
-    }
-
     /// A group of which no record was seen yet.
     pub(crate) fn new(id: Arc<str>) -> Self {
         Self {
             id,
-            epoch: 0,
-            metadata_hash: 0,
-            has_partition_metadata: false,
-            target_epoch: NO_TARGET,
-            targets: BTreeMap::new(),
-            members: BTreeMap::new(),
-            static_members: BTreeMap::new(),
-            regexes: BTreeMap::new(),
-            subscriptions: BTreeMap::new(),
-            owners: FxHashMap::default(),
-            seen: Seen::default(),
-            epoch_ms: 0,
+            ..Self::default()
+        }
+    }
+
+    /// Emits records of this group, and takes them in.
+    pub(super) fn emit(
+        &mut self,
+        step: &mut Step<'_>,
+        changes: impl IntoIterator<Item = ConsumerChange>,
+    ) {
+        for change in changes {
+            step.out.emit(&self.id, change.encode(&self.id));
+            self.apply(change, step.now.wall_ms, step.timers);
         }
     }
 
     /// Takes in what a record says that was written at that time, in ms. The tombstone of the group itself is the caller's
     /// to act upon.
-    pub(super) fn apply(&mut self, change: ConsumerChange, written_ms: i64) {
+    pub(crate) fn apply(&mut self, change: ConsumerChange, written_ms: i64, timers: &mut Timers) {
         match change {
-            ConsumerChange::Epoch(value) => {
-                let value = value.unwrap_or(GroupEpoch {
-                    epoch: 0,
-                    metadata_hash: 0,
-                });
-                self.epoch = value.epoch;
-                self.epoch_ms = written_ms;
-                self.metadata_hash = value.metadata_hash;
-            }
+            ConsumerChange::Epoch(value) => self.epochs.set_group_epoch(value, written_ms),
             ConsumerChange::PartitionMetadata(value) => {
                 self.has_partition_metadata = value.is_some();
             }
@@ -96,15 +67,11 @@ impl ConsumerGroup {
                 self.put_member(id, member);
             }
             ConsumerChange::Member(id, None) => {
+                self.cancel_timers_of(&id, timers);
                 self.take_member(&id);
             }
-            ConsumerChange::TargetEpoch(value) => self.target_epoch = value.unwrap_or(NO_TARGET),
-            ConsumerChange::TargetMember(id, Some(target)) => {
-                self.targets.insert(id, target);
-            }
-            ConsumerChange::TargetMember(id, None) => {
-                self.targets.remove(&id);
-            }
+            ConsumerChange::TargetEpoch(value) => self.epochs.set_target_epoch(value),
+            ConsumerChange::TargetMember(id, value) => self.epochs.set_target(id, value),
             ConsumerChange::CurrentMember(id, Some(current)) => {
                 let mut member = self.take_member(&id).unwrap_or_default();
                 member.current = current;
@@ -140,7 +107,7 @@ impl ConsumerGroup {
         {
             self.static_members.remove(instance_id);
         }
-        for partition in owned_partitions(&member) {
+        for partition in member.current.held() {
             if self
                 .owners
                 .get(&partition)
@@ -160,10 +127,11 @@ impl ConsumerGroup {
             self.static_members
                 .insert(instance_id.clone(), Arc::clone(&id));
         }
-        for partition in owned_partitions(&member) {
+        for partition in member.current.held() {
             self.owners.insert(partition, Arc::clone(&id));
         }
-        self.members.insert(id, member);
+        let before = self.members.insert(id, member);
+        assert!(before.is_none(), "a member would be counted twice");
     }
 
     fn set_regex(&mut self, regex: Arc<str>, value: Option<ResolvedRegex>) {
@@ -179,34 +147,9 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether it has no members.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.members.is_empty()
-    }
-
-    /// Number of members.
-    pub(crate) fn member_count(&self) -> usize {
-        self.members.len()
-    }
-
-    /// As ListGroups and ConsumerGroupDescribe name it.
-    pub(crate) fn state_name(&self) -> &'static str {
-        let target_epoch = self.target_epoch.epoch;
-        let reconciled = |member: &Member| member.current.is_reconciled_to(target_epoch);
-        if self.members.is_empty() {
-            "Empty"
-        } else if self.epoch > target_epoch {
-            "Assigning"
-        } else if self.members.values().all(reconciled) {
-            "Stable"
-        } else {
-            "Reconciling"
-        }
-    }
-
-    /// Whether any member subscribes to `topic`, by name or by regular expression.
-    pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
-        self.subscriptions.contains_key(topic)
+    /// A member that the caller has found or added in this step.
+    pub(super) fn member(&self, member_id: &str) -> &Member {
+        self.members.get(member_id).expect("it was found or added")
     }
 
     /// Names of all topics that members subscribe to, whether they exist or not.
@@ -235,16 +178,8 @@ impl ConsumerGroup {
 
     /// The assignor that most members vote for, the first by name where votes are equal.
     pub(super) fn preferred_assignor(&self) -> Option<&str> {
-        let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
         let members = self.members.values();
-        for name in members.filter_map(|member| member.metadata.assignor.as_deref()) {
-            *votes.entry(name).or_default() += 1;
-        }
-        let most = votes.values().copied().max()?;
-        votes
-            .into_iter()
-            .find(|(_, count)| *count == most)
-            .map(|(name, _)| name)
+        most_voted(members.filter_map(|member| member.metadata.assignor.as_deref()))
     }
 
     /// Whether a member that waits for partitions still has to.
@@ -258,7 +193,7 @@ impl ConsumerGroup {
                 .and_then(|assigned| assigned.get(topic))
                 .is_some_and(|partitions| partitions.contains_key(partition))
         };
-        let target = self.targets.get(member_id);
+        let target = self.epochs.targets().get(member_id);
         target.into_iter().flatten().any(|(topic, partitions)| {
             let mut partitions = partitions.iter();
             partitions.any(|p| !has(topic, p) && self.is_owned(*topic, *p))
@@ -269,7 +204,8 @@ impl ConsumerGroup {
     pub(super) fn removals(&self) -> Vec<ConsumerChange> {
         let ids = || self.members.keys().cloned();
         let targets = self
-            .targets
+            .epochs
+            .targets()
             .keys()
             .filter(|id| !self.members.contains_key(*id));
         let mut changes = Vec::new();
@@ -289,23 +225,10 @@ impl ConsumerGroup {
     }
 }
 
-const NO_TARGET: TargetEpoch = TargetEpoch {
-    epoch: 0,
-    timestamp_ms: 0,
-};
-
 fn discount(counts: &mut BTreeMap<String, usize>, name: &str) {
-    if let Some(count) = counts.get_mut(name) {
-        *count -= 1;
-        if *count == 0 {
-            counts.remove(name);
-        }
+    let count = counts.get_mut(name).expect("it was counted");
+    *count -= 1;
+    if *count == 0 {
+        counts.remove(name);
     }
-}
-
-/// What a member owns or still has to give back.
-fn owned_partitions(member: &Member) -> impl Iterator<Item = (TopicId, i32)> {
-    let current = &member.current;
-    let topics = current.assigned.iter().chain(&current.pending_revocation);
-    topics.flat_map(|(topic, partitions)| partitions.keys().map(|p| (*topic, *p)))
 }

@@ -7,21 +7,19 @@ use std::sync::Arc;
 
 use chronik_model::ErrorCode;
 
-use crate::group::Group;
-use crate::group::consumer::member::{LEAVE_EPOCH, Member, MemberMetadata, STATIC_LEAVE_EPOCH};
-use crate::group::consumer::partitions::to_assignments;
-use crate::group::consumer::record::ConsumerChange;
-use crate::group::consumer::validate::{check_epoch, check_regex, check_request, check_room};
-use crate::group::consumer::{ConsumerGroup, Refusal};
-use crate::group::coordinator::GroupCoordinator;
+use super::member::{Member, MemberMetadata};
+use super::partitions::to_assignments;
+use super::validate::{check_epoch, check_regex, check_request, check_room, check_size};
+use super::{ConsumerChange, ConsumerGroup, Refusal, TYPE_NAME};
+use crate::group::epochs::heartbeat::{
+    LEAVE_EPOCH, STATIC_LEAVE_EPOCH, new_member_id, unknown_member,
+};
 use crate::group::request::ConsumerHeartbeat;
-use crate::group::response::{ConsumerHeartbeatResponse, GroupResponse};
-use crate::group::step::Step;
-use crate::outcome::Waiter;
+use crate::group::response::ConsumerHeartbeatResponse;
+use crate::group::{Groups, Step};
 
 /// A heartbeat that passed all checks.
 pub(super) struct Admission {
-    pub(super) group_id: Arc<str>,
     pub(super) member_id: Arc<str>,
     /// The member before this request.
     pub(super) before: Member,
@@ -31,68 +29,66 @@ pub(super) struct Admission {
     pub(super) replaces: Option<Arc<str>>,
 }
 
-impl GroupCoordinator {
+impl Groups {
+    /// ConsumerGroupHeartbeat. A member that joins makes the group, or converts a classic one where that is allowed.
     pub(crate) fn consumer_heartbeat(
         &mut self,
         step: &mut Step<'_>,
-        waiter: Waiter,
-        request: ConsumerHeartbeat,
-    ) {
+        request: &ConsumerHeartbeat,
+    ) -> Result<ConsumerHeartbeatResponse, Refusal> {
+        check_request(request, step.config)?;
+        let group_id = request.group_id.as_str();
         let leaves = matches!(request.member_epoch, LEAVE_EPOCH | STATIC_LEAVE_EPOCH);
-        let result = check_request(&request, &self.config).and_then(|()| {
-            if leaves {
-                self.consumer_leave(step, &request)
-            } else {
-                self.consumer_stay(step, &request)
+        match self.of_mut::<ConsumerGroup>(group_id) {
+            Some(group) if leaves => return group.leave_by_heartbeat(step, request),
+            Some(group) => return group.stay(step, request),
+            None if leaves => return Err(self.not_found(group_id, TYPE_NAME)),
+            // Kafka says GROUP_ID_NOT_FOUND, which ends a consumer. After a restore its group has offsets only.
+            None if request.member_epoch != 0 => {
+                return Err(unknown_member(group_id, &request.member_id));
             }
-        });
-        let result = result.map_err(Refusal::into_parts);
-        step.reply(waiter, GroupResponse::ConsumerHeartbeat(result));
+            None => {}
+        }
+        if self.get(group_id).is_some() {
+            check_regex(None, request.subscribed_topic_regex.as_deref())?;
+            let metadata = Box::new(updated_metadata(&Member::default(), request));
+            let joins = ConsumerChange::Member(request.member_id.as_str().into(), Some(metadata));
+            check_size(step, group_id, &joins)?;
+            self.upgrade(step, group_id)?;
+        }
+        if let Some(group) = self.of_mut::<ConsumerGroup>(group_id) {
+            return group.stay(step, request);
+        }
+        let mut group = ConsumerGroup::new(group_id.into());
+        let result = group.stay(step, request);
+        assert_eq!(
+            result.is_err(),
+            group.members.is_empty(),
+            "a refusal writes nothing"
+        );
+        if result.is_ok() {
+            self.insert(Box::new(group));
+        }
+        result
     }
+}
 
+impl ConsumerGroup {
     /// A member joins, or says that it is there.
-    fn consumer_stay(
+    fn stay(
         &mut self,
         step: &mut Step<'_>,
         request: &ConsumerHeartbeat,
     ) -> Result<ConsumerHeartbeatResponse, Refusal> {
         let admission = self.admit(step, request)?;
-        let (group_id, member_id) = (&admission.group_id, &admission.member_id);
+        let member_id = &admission.member_id;
         let metadata = updated_metadata(&admission.before, request);
-        self.check_metadata(&admission, &metadata)?;
-        if let Some(former) = &admission.replaces {
-            self.replace_static_member(step, group_id, former, member_id, &admission.before);
-        }
-        let subscription_changed = self.update_consumer(step, &admission, metadata);
-        self.maybe_assign(step, group_id);
+        let subscription_changed = self.update_member(step, &admission, metadata)?;
+        self.maybe_assign(step);
         let reported = request.owned_partitions.as_deref();
-        self.reconcile_member(step, group_id, member_id, subscription_changed, reported)?;
-        self.restart_session(step, group_id, member_id);
-        Ok(self.heartbeat_response(&admission, request))
-    }
-
-    /// Refuses what a member says of itself where it is too much to be written down.
-    pub(super) fn check_metadata(
-        &self,
-        admission: &Admission,
-        metadata: &MemberMetadata,
-    ) -> Result<(), Refusal> {
-        if *metadata == admission.before.metadata {
-            return Ok(());
-        }
-        let member_id = Arc::clone(&admission.member_id);
-        let change = ConsumerChange::Member(member_id, Some(Box::new(metadata.clone())));
-        self.check_size(&admission.group_id, &change)
-    }
-
-    fn heartbeat_response(
-        &self,
-        admission: &Admission,
-        request: &ConsumerHeartbeat,
-    ) -> ConsumerHeartbeatResponse {
-        let group = self.consumer(&admission.group_id);
-        let member = group.and_then(|group| group.members.get(&admission.member_id));
-        let current = member.unwrap_or(&admission.before).current.clone();
+        self.reconcile_member(step, member_id, subscription_changed, reported)?;
+        self.restart_session(step, member_id);
+        let current = &self.member(member_id).current;
         let has_subscription =
             request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
         let is_full = request.rebalance_timeout_ms != -1
@@ -101,85 +97,63 @@ impl GroupCoordinator {
         let tell = request.member_epoch == 0
             || is_full
             || current.assigned != admission.before.current.assigned;
-        ConsumerHeartbeatResponse {
-            member_id: admission.member_id.to_string(),
+        Ok(ConsumerHeartbeatResponse {
+            member_id: member_id.to_string(),
             member_epoch: current.epoch,
-            heartbeat_interval_ms: self.config.times(&admission.group_id).heartbeat_interval_ms,
+            heartbeat_interval_ms: step.config.times(&self.id).heartbeat_interval_ms,
             assignment: tell.then(|| to_assignments(&current.assigned)),
-        }
+        })
     }
 
-    /// Finds group and member, makes a consumer group of a classic one where that is asked for and
-    /// allowed, and checks all that can be wrong.
+    /// Finds the member, and checks all that can be wrong.
     fn admit(
-        &mut self,
+        &self,
         step: &mut Step<'_>,
         request: &ConsumerHeartbeat,
     ) -> Result<Admission, Refusal> {
-        let joins = request.member_epoch == 0;
-        let group_id: Arc<str> = request.group_id.as_str().into();
-        match self.groups.get(&*group_id) {
-            // Kafka says GROUP_ID_NOT_FOUND, which ends a consumer. After a restore its group has offsets only.
-            None | Some(Group::Classic(_)) if !joins => {
-                return Err(unknown_member(&group_id, &request.member_id));
-            }
-            None => {
-                check_room(0, false, &self.config)?;
-                check_regex(None, request.subscribed_topic_regex.as_deref())?;
-            }
-            Some(Group::Consumer(_)) => {}
-            Some(Group::Classic(_)) => {
-                check_regex(None, request.subscribed_topic_regex.as_deref())?;
-                let metadata = updated_metadata(&Member::default(), request);
-                let member_id = request.member_id.as_str().into();
-                let joins = ConsumerChange::Member(member_id, Some(Box::new(metadata)));
-                self.check_size(&group_id, &joins)?;
-                self.upgrade(step, &group_id)?;
+        let member_id: Arc<str> = match request.member_id.as_str() {
+            "" => new_member_id(step.rng),
+            member_id => member_id.into(),
+        };
+        let is_member = self.members.contains_key(&member_id);
+        check_room(self.members.len(), is_member, step.config)?;
+        check_regex(Some(self), request.subscribed_topic_regex.as_deref())?;
+        let instance_id = request.instance_id.as_deref();
+        if request.member_epoch != 0 {
+            let (_, member) = self.sender(&member_id, instance_id)?;
+            check_epoch(
+                member,
+                request.member_epoch,
+                request.owned_partitions.as_deref(),
+            )?;
+            return Ok(self.admission(member_id, None));
+        }
+        let holder = instance_id.and_then(|id| self.static_members.get(id));
+        if let Some((instance_id, holder)) = instance_id.zip(holder) {
+            let member = self.member(holder);
+            // A classic member does not say that it leaves, so its successor need not wait for that. The holder itself has
+            // to leave as well, or to wait for the end of its session: nobody can tell it from another process.
+            if member.current.epoch != STATIC_LEAVE_EPOCH && !member.uses_classic_protocol() {
+                return Err(Refusal::new(
+                    ErrorCode::UnreleasedInstanceId,
+                    format!(
+                        "Static member {member_id} with instance id {instance_id} cannot join the \
+                         group because the instance id is owned by {holder} member."
+                    ),
+                ));
             }
         }
-        let member_id: Arc<str> = if request.member_id.is_empty() {
-            self.new_consumer_id()
-        } else {
-            request.member_id.as_str().into()
-        };
-        let Some(group) = self.consumer(&group_id) else {
-            return Ok(Admission {
-                group_id,
-                member_id,
-                before: Member::default(),
-                is_new: true,
-                replaces: None,
-            });
-        };
-        let is_member = group.members.contains_key(&member_id);
-        check_room(group.members.len(), is_member, &self.config)?;
-        check_regex(Some(group), request.subscribed_topic_regex.as_deref())?;
-        match &request.instance_id {
-            None => group.admit_dynamic(member_id, request),
-            Some(instance_id) => group.admit_static(member_id, instance_id, request),
-        }
+        Ok(self.admission(member_id, holder))
     }
 
     /// A member leaves for good, or a static member for a while.
-    fn consumer_leave(
+    fn leave_by_heartbeat(
         &mut self,
         step: &mut Step<'_>,
         request: &ConsumerHeartbeat,
     ) -> Result<ConsumerHeartbeatResponse, Refusal> {
-        let group_id: Arc<str> = request.group_id.as_str().into();
-        let group = match self.groups.get(&*group_id) {
-            Some(Group::Consumer(group)) => group,
-            Some(Group::Classic(_)) => return Err(not_a_consumer_group(&group_id)),
-            None => return Err(not_found(format!("Group {group_id} not found."))),
-        };
-        let (member_id, member) = match &request.instance_id {
-            None => group.known_member(&request.member_id)?,
-            Some(instance_id) => {
-                let holder = group.static_member(instance_id)?;
-                check_instance(&holder.0, &request.member_id, instance_id)?;
-                holder
-            }
-        };
+        let (member_id, member) =
+            self.sender(&request.member_id, request.instance_id.as_deref())?;
         if request.member_epoch == STATIC_LEAVE_EPOCH {
             let mut away = member.current.clone();
             away.epoch = STATIC_LEAVE_EPOCH;
@@ -193,9 +167,9 @@ impl GroupCoordinator {
                 *epoch = 0;
             }
             let change = ConsumerChange::CurrentMember(member_id, Some(away));
-            self.emit_change(step, &group_id, change);
+            self.emit(step, [change]);
         } else {
-            self.fence_members(step, &group_id, vec![member_id]);
+            self.fence_members(step, [member_id].into());
         }
         Ok(ConsumerHeartbeatResponse {
             member_id: request.member_id.clone(),
@@ -204,125 +178,47 @@ impl GroupCoordinator {
             assignment: None,
         })
     }
-}
 
-impl ConsumerGroup {
-    fn admit_dynamic(
-        &self,
-        member_id: Arc<str>,
-        request: &ConsumerHeartbeat,
-    ) -> Result<Admission, Refusal> {
-        let joins = request.member_epoch == 0;
-        let before = match self.members.get(&member_id) {
-            Some(member) => member.clone(),
-            None if joins => Member::default(),
-            None => return Err(unknown_member(&self.id, &member_id)),
-        };
-        let reported = request.owned_partitions.as_deref();
-        check_epoch(&before, request.member_epoch, reported)?;
-        Ok(Admission {
-            group_id: Arc::clone(&self.id),
-            is_new: !self.members.contains_key(&member_id),
-            member_id,
-            before,
-            replaces: None,
-        })
-    }
-
-    fn admit_static(
-        &self,
-        member_id: Arc<str>,
-        instance_id: &str,
-        request: &ConsumerHeartbeat,
-    ) -> Result<Admission, Refusal> {
-        if request.member_epoch != 0 {
-            let (holder, member) = self.static_member(instance_id)?;
-            check_instance(&holder, &member_id, instance_id)?;
-            check_epoch(
-                member,
-                request.member_epoch,
-                request.owned_partitions.as_deref(),
-            )?;
-            return Ok(self.admission(member_id, member.clone(), None));
+    /// Admits `member_id`. A static member that `replaces` another begins with all that the other has, at epoch 0.
+    pub(super) fn admission(&self, member_id: Arc<str>, replaces: Option<&Arc<str>>) -> Admission {
+        let known = self.members.get(replaces.unwrap_or(&member_id));
+        let mut before = known.cloned().unwrap_or_default();
+        if replaces.is_some() {
+            (before.current.epoch, before.current.previous_epoch) = (0, 0);
         }
-        let Some(holder) = self.static_members.get(instance_id) else {
-            let before = self.members.get(&member_id).cloned();
-            return Ok(Admission {
-                is_new: before.is_none(),
-                ..self.admission(member_id, before.unwrap_or_default(), None)
-            });
-        };
-        let Some(member) = self.members.get(holder) else {
-            return Ok(self.admission(member_id, Member::default(), None));
-        };
-        let is_away = member.current.epoch == STATIC_LEAVE_EPOCH;
-        // A classic member does not say that it leaves, so its successor need not wait for that. The holder itself has
-        // to leave as well, or to wait for the end of its session: nobody can tell it from another process.
-        if !is_away && !member.uses_classic_protocol() {
-            return Err(Refusal::new(
-                ErrorCode::UnreleasedInstanceId,
-                format!(
-                    "Static member {member_id} with instance id {instance_id} cannot join the \
-                     group because the instance id is owned by {holder} member."
-                ),
-            ));
-        }
-        let mut before = member.clone();
-        before.current.epoch = 0;
-        before.current.previous_epoch = 0;
-        Ok(self.admission(member_id, before, Some(Arc::clone(holder))))
-    }
-
-    fn admission(
-        &self,
-        member_id: Arc<str>,
-        before: Member,
-        replaces: Option<Arc<str>>,
-    ) -> Admission {
         Admission {
-            group_id: Arc::clone(&self.id),
             member_id,
             before,
-            is_new: false,
-            replaces,
+            is_new: known.is_none(),
+            replaces: replaces.cloned(),
         }
     }
 
-    /// The member of that id.
-    pub(super) fn known_member(&self, member_id: &str) -> Result<(Arc<str>, &Member), Refusal> {
+    /// The member that a request names, with its id.
+    ///
+    /// # Errors
+    /// UNKNOWN_MEMBER_ID; FENCED_INSTANCE_ID if another member holds the instance id.
+    pub(super) fn sender(
+        &self,
+        member_id: &str,
+        instance_id: Option<&str>,
+    ) -> Result<(Arc<str>, &Member), Refusal> {
+        if let Some(instance_id) = instance_id {
+            let holder = self.static_members.get(instance_id).ok_or_else(|| {
+                let text = format!("Instance id {instance_id} is unknown.");
+                Refusal::new(ErrorCode::UnknownMemberId, text)
+            })?;
+            if **holder != *member_id {
+                let text = format!(
+                    "Static member {member_id} with instance id {instance_id} was fenced by member {holder}."
+                );
+                return Err(Refusal::new(ErrorCode::FencedInstanceId, text));
+            }
+        }
         let found = self.members.get_key_value(member_id);
         let (id, member) = found.ok_or_else(|| unknown_member(&self.id, member_id))?;
         Ok((Arc::clone(id), member))
     }
-
-    /// The holder of that instance id.
-    pub(super) fn static_member(&self, instance_id: &str) -> Result<(Arc<str>, &Member), Refusal> {
-        let holder = self.static_members.get(instance_id);
-        holder
-            .and_then(|id| self.members.get_key_value(id))
-            .map(|(id, member)| (Arc::clone(id), member))
-            .ok_or_else(|| {
-                let text = format!("Instance id {instance_id} is unknown.");
-                Refusal::new(ErrorCode::UnknownMemberId, text)
-            })
-    }
-}
-
-/// Checks that `member_id` holds the instance id.
-pub(super) fn check_instance(
-    holder: &str,
-    member_id: &str,
-    instance_id: &str,
-) -> Result<(), Refusal> {
-    if holder == member_id {
-        return Ok(());
-    }
-    Err(Refusal::new(
-        ErrorCode::FencedInstanceId,
-        format!(
-            "Static member {member_id} with instance id {instance_id} was fenced by member {holder}."
-        ),
-    ))
 }
 
 /// What the member says of itself, with what this request does not mention as before.
@@ -347,18 +243,4 @@ fn updated_metadata(before: &Member, request: &ConsumerHeartbeat) -> MemberMetad
     metadata.client_host.clone_from(&request.client_host);
     metadata.classic = None;
     metadata
-}
-
-/// The member joins again.
-fn unknown_member(group_id: &str, member_id: &str) -> Refusal {
-    let text = format!("Member {member_id} is not a member of group {group_id}.");
-    Refusal::new(ErrorCode::UnknownMemberId, text)
-}
-
-fn not_found(text: String) -> Refusal {
-    Refusal::new(ErrorCode::GroupIdNotFound, text)
-}
-
-pub(super) fn not_a_consumer_group(group_id: &str) -> Refusal {
-    not_found(format!("Group {group_id} is not a consumer group."))
 }

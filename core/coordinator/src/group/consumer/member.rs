@@ -3,15 +3,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use chronik_model::TopicId;
 
 use crate::group::consumer::partitions::Owned;
-
-/// Epoch in heartbeats of members that leave.
-pub(crate) const LEAVE_EPOCH: i32 = -1;
-
-/// Epoch in heartbeats of static members that leave for a while, and of their current assignment
-/// until somebody takes the instance id over.
-pub(crate) const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// Where a member stands on its way to the target assignment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -108,7 +102,7 @@ impl MemberMetadata {
 /// What a member owns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CurrentAssignment {
-    /// Epoch expected in heartbeats; [`STATIC_LEAVE_EPOCH`] while a static member is away.
+    /// Epoch expected in heartbeats; -2 while a static member is away.
     pub(crate) epoch: i32,
     /// Epoch before that, accepted where the response that told the new one may have been lost.
     pub(crate) previous_epoch: i32,
@@ -133,6 +127,22 @@ impl Default for CurrentAssignment {
 }
 
 impl CurrentAssignment {
+    /// What the member owns or still has to give back.
+    pub(crate) fn held(&self) -> impl Iterator<Item = (TopicId, i32)> {
+        let topics = self.assigned.iter().chain(&self.pending_revocation);
+        topics.flat_map(|(topic, partitions)| partitions.keys().map(|p| (*topic, *p)))
+    }
+
+    /// Whether that partition is among [`Self::held`].
+    pub(crate) fn holds(&self, topic: TopicId, partition: i32) -> bool {
+        let has = |owned: &Owned| {
+            owned
+                .get(&topic)
+                .is_some_and(|it| it.contains_key(&partition))
+        };
+        has(&self.assigned) || has(&self.pending_revocation)
+    }
+
     /// Whether nothing is left to do towards the target of that epoch.
     pub(crate) fn is_reconciled_to(&self, target_epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == target_epoch

@@ -11,113 +11,91 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_model::{ErrorCode, TopicId};
 
-use crate::group::classic::record::{GroupMetadataValue, MemberMetadata as ClassicMemberRecord};
-use crate::group::classic::{ClassicGroup, Member as ClassicMember, start_session};
-use crate::group::config::GroupConfig;
-use crate::group::consumer::embedded::{
+use super::embedded::{
     self, Assignment, Named, PROTOCOL_TYPE, read_assignment, read_subscription, write_assignment,
 };
-use crate::group::consumer::member::{ClassicMetadata, CurrentAssignment, Member, MemberMetadata};
-use crate::group::consumer::partitions::{Target, with_epoch};
-use crate::group::consumer::record::{ConsumerChange, GroupEpoch, TargetEpoch};
-use crate::group::consumer::validate::check_room;
-use crate::group::consumer::{ConsumerGroup, MemberState, Refusal};
-use crate::group::coordinator::GroupCoordinator;
+use super::member::{ClassicMetadata, CurrentAssignment, Member, MemberMetadata};
+use super::partitions::with_epoch;
+use super::validate::{check_room, check_size};
+use super::{ConsumerChange, ConsumerGroup, MemberState, Refusal, TYPE_NAME, record_of};
+use crate::group::classic::record::{
+    self as classic, GroupMetadataValue, MemberMetadata as ClassicMemberRecord,
+};
+use crate::group::classic::{ClassicGroup, Member as ClassicMember};
+use crate::group::config::GroupConfig;
 use crate::group::epochs::metadata_hash::metadata_hash;
-use crate::group::record::CoordinatorRecord;
-use crate::group::step::Step;
+use crate::group::epochs::{GroupEpoch, Target, TargetEpoch};
+use crate::group::{Group, Groups, Step, most_voted};
 use crate::topics::Topics;
 
-impl GroupCoordinator {
+impl Groups {
     /// Makes a consumer group of a classic one. An empty group is removed, so that one of the other
     /// kind can be made in its place.
-    pub(super) fn upgrade(
-        &mut self,
-        step: &mut Step<'_>,
-        group_id: &Arc<str>,
-    ) -> Result<(), Refusal> {
-        let Some(group) = self.classic(group_id) else {
-            return Ok(());
+    pub(super) fn upgrade(&mut self, step: &mut Step<'_>, group_id: &str) -> Result<(), Refusal> {
+        let Some(group) = self.of_mut::<ClassicGroup>(group_id) else {
+            return Err(self.not_found(group_id, TYPE_NAME));
         };
         let mut changes = Vec::new();
-        let mut member_ids = Vec::new();
         if group.is_empty() {
-            check_room(0, false, &self.config)?;
+            check_room(0, false, step.config)?;
         } else {
-            check_upgrade(group_id, group, &self.config)?;
+            check_upgrade(group_id, group, step.config)?;
             changes = converted(group_id, group, step.topics)?;
             for change in &changes {
-                self.check_size(group_id, change)?;
+                check_size(step, group_id, change)?;
             }
-            member_ids.extend(group.members().keys().cloned());
         }
         // Who waits for the classic rebalance joins anew, and then is in the consumer group.
-        self.refuse_all(step, group_id, ErrorCode::RebalanceInProgress);
-        let tombstone = CoordinatorRecord::GroupMetadata {
-            group_id: Arc::clone(group_id),
-            value: None,
-        };
-        self.emit(step, tombstone);
-        self.emit_changes(step, group_id, changes);
-        for member_id in member_ids {
-            self.restart_session(step, group_id, &member_id);
+        group.refuse_all(step, ErrorCode::RebalanceInProgress);
+        let (group_id, members) = (Arc::clone(group.id()), group.member_count());
+        let mut records = group.tombstones();
+        records.extend(changes.into_iter().map(|it| record_of(&group_id, it)));
+        for record in records {
+            self.emit(step, record);
+        }
+        if let Some(group) = self.of::<ConsumerGroup>(&group_id) {
+            assert_eq!(group.member_count(), members, "all members stay");
+            group.start_timers(step);
         }
         Ok(())
     }
+}
 
-    /// Whether a consumer group turns classic when `leaving` leave.
-    pub(super) fn downgrades_without(&self, group_id: &str, leaving: &BTreeSet<Arc<str>>) -> bool {
-        self.consumer(group_id).is_some_and(|group| {
-            let known = leaving.iter().filter(|id| group.members.contains_key(*id));
-            let remaining = group.members.len() - known.count();
-            remaining > 0 && self.may_downgrade(group, leaving, remaining)
-        })
-    }
-
+impl ConsumerGroup {
     /// Whether all but `except` use the classic protocol, and a classic group of `members` members
     /// is allowed.
     pub(super) fn may_downgrade(
         &self,
-        group: &ConsumerGroup,
+        config: &GroupConfig,
         except: &BTreeSet<Arc<str>>,
         members: usize,
     ) -> bool {
-        let mut others = group.members.iter().filter(|(id, _)| !except.contains(*id));
-        self.config.allow_downgrade
-            && members <= self.config.max_size
+        let mut others = self.members.iter().filter(|(id, _)| !except.contains(*id));
+        config.allow_downgrade
+            && members <= config.max_size
             && others.all(|(_, member)| member.uses_classic_protocol())
     }
 
-    /// Makes a classic group of a consumer group, without those who leave. Says no where members'
+    /// Becomes a classic group without those who leave, which `rebalances` at once or not. Says no where members'
     /// own protocols can not be read, or are too large for the one record of a classic group.
     pub(super) fn downgrade(
         &mut self,
         step: &mut Step<'_>,
-        group_id: &Arc<str>,
         leaving: &BTreeSet<Arc<str>>,
+        rebalances: bool,
     ) -> bool {
-        let Some(group) = self.consumer(group_id) else {
+        let value = self.as_classic(leaving, step);
+        let Some(value) = value.filter(|it| step.fits(&classic::encode(&self.id, Some(it)))) else {
             return false;
         };
-        let Some(value) = group.as_classic(leaving, step) else {
-            return false;
-        };
-        let record = CoordinatorRecord::GroupMetadata {
-            group_id: Arc::clone(group_id),
-            value: Some(value),
-        };
-        if !self.fits(&record) {
-            return false;
+        self.emit(step, self.removals());
+        let mut group = ClassicGroup::new(Arc::clone(&self.id));
+        group.store(step, value);
+        group.start_sessions(step);
+        if rebalances {
+            group.prepare_rebalance(step);
         }
-        for tombstone in group.tombstones(group_id) {
-            self.emit(step, tombstone);
-        }
-        self.emit(step, record);
-        if let Some((group, timers)) = self.classic_mut(group_id) {
-            for member_id in group.members().keys() {
-                start_session(step, group, timers, member_id);
-            }
-        }
+        step.successor = Some(Box::new(group));
         true
     }
 }
@@ -282,12 +260,13 @@ impl ConsumerGroup {
                 id,
                 member,
                 classic,
-                (subscription, assignment),
+                subscription,
+                assignment,
             ));
         }
         Some(GroupMetadataValue {
             protocol_type: PROTOCOL_TYPE.to_owned(),
-            generation: self.epoch,
+            generation: self.epochs.group_epoch(),
             protocol: Some(protocol),
             leader: staying.first().map(|(id, _, _)| Arc::clone(id)),
             state_ms: step.now.wall_ms,
@@ -303,7 +282,7 @@ impl ConsumerGroup {
         topics: &dyn Topics,
     ) -> Option<Bytes> {
         let version = embedded::version(subscription).ok()?;
-        let target = self.targets.get(member_id).into_iter().flatten();
+        let target = self.epochs.targets().get(member_id).into_iter().flatten();
         let named = target.filter_map(|(topic, partitions)| {
             let name = topics.by_id(*topic)?.name.to_owned();
             Some((name, partitions.iter().copied().collect()))
@@ -316,7 +295,8 @@ fn classic_record(
     member_id: &Arc<str>,
     member: &Member,
     classic: &ClassicMetadata,
-    (subscription, assignment): (Bytes, Bytes),
+    subscription: Bytes,
+    assignment: Bytes,
 ) -> ClassicMemberRecord {
     let metadata = &member.metadata;
     ClassicMemberRecord {
@@ -344,15 +324,9 @@ fn chosen_protocol<'a>(members: &[&'a ClassicMetadata]) -> Option<&'a str> {
         let mut members = members.iter();
         members.all(|member| metadata_of(member, name).is_some())
     };
-    let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
-    for member in members {
-        let mut protocols = member.protocols.iter();
-        let (name, _) = protocols.find(|(name, _)| by_all(name))?;
-        *votes.entry(name).or_default() += 1;
-    }
-    let most = votes.values().copied().max()?;
-    votes
-        .into_iter()
-        .find(|(_, count)| *count == most)
-        .map(|(name, _)| name)
+    // A protocol that all support gets a vote of each member. Without one nobody votes.
+    most_voted(members.iter().filter_map(|member| {
+        let mut names = member.protocols.iter().map(|(name, _)| name.as_str());
+        names.find(|name| by_all(name))
+    }))
 }

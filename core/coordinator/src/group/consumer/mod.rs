@@ -17,6 +17,7 @@ mod describe;
 mod embedded;
 mod group;
 mod heartbeat;
+mod invariants;
 mod member;
 mod membership;
 mod migration;
@@ -29,149 +30,81 @@ mod validate;
 
 use std::sync::Arc;
 
-use chronik_model::ErrorCode;
-use chronik_model::ids::base64_url;
-
 pub(crate) use group::ConsumerGroup;
-pub(crate) use member::{ClassicMetadata, CurrentAssignment, MemberMetadata, MemberState};
-pub(crate) use partitions::{Owned, Target};
-pub(crate) use timers::ConsumerTimer;
+use member::{ClassicMetadata, CurrentAssignment, MemberMetadata, MemberState};
+use partitions::Owned;
+use record::{ConsumerChange, ConsumerRecord};
 
-use crate::group::Group;
-use crate::group::consumer::record::{ConsumerChange, ConsumerRecord};
-use crate::group::coordinator::GroupCoordinator;
-use crate::group::record::CoordinatorRecord;
-use crate::group::step::Step;
+use super::epochs::Target;
+use super::response::Refusal;
+use super::{ClassicApi, CoordinatorRecord, Group, GroupTimer, Step, Timers};
 
-/// A request is refused.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Refusal {
-    code: ErrorCode,
-    message: String,
+const TYPE_NAME: &str = "consumer";
+
+impl Group for ConsumerGroup {
+    fn id(&self) -> &Arc<str> {
+        &self.id
+    }
+
+    fn type_name(&self) -> &'static str {
+        TYPE_NAME
+    }
+
+    fn state_name(&self) -> &'static str {
+        let target_epoch = self.epochs.target_epoch();
+        let mut members = self.members.values();
+        if self.is_empty() {
+            "Empty"
+        } else if self.epochs.is_assigning() {
+            "Assigning"
+        } else if members.all(|member| member.current.is_reconciled_to(target_epoch)) {
+            "Stable"
+        } else {
+            "Reconciling"
+        }
+    }
+
+    fn protocol_type(&self) -> Option<&str> {
+        Some(embedded::PROTOCOL_TYPE)
+    }
+
+    fn member_count(&self) -> usize {
+        self.members.len()
+    }
+
+    fn is_empty(&self) -> bool {
+        self.members.is_empty()
+    }
+
+    fn tombstones(&self) -> Vec<CoordinatorRecord> {
+        let records = self.removals().into_iter();
+        records.map(|change| record_of(&self.id, change)).collect()
+    }
+
+    fn classic_api(&mut self) -> Option<&mut dyn ClassicApi> {
+        Some(self)
+    }
+
+    fn timer_due(&mut self, step: &mut Step<'_>, timer: GroupTimer) {
+        if let GroupTimer::Member(timer, member_id) = timer
+            && self.is_overdue(timer, &member_id)
+        {
+            self.fence_members(step, [member_id].into());
+        }
+    }
+
+    fn cancel_timers(&self, timers: &mut Timers) {
+        for member_id in self.members.keys() {
+            self.cancel_timers_of(member_id, timers);
+        }
+    }
+
+    fn invariants(&self, _timers: &Timers) {
+        self.check_indexes();
+    }
 }
 
-impl Refusal {
-    fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self {
-            code,
-            message: message.into(),
-        }
-    }
-
-    fn into_parts(self) -> (ErrorCode, String) {
-        (self.code, self.message)
-    }
-}
-
-impl ConsumerGroup {
-    /// The records that remove it, its offsets excepted.
-    pub(crate) fn tombstones(&self, group_id: &Arc<str>) -> Vec<CoordinatorRecord> {
-        let record = |change| {
-            CoordinatorRecord::Consumer(ConsumerRecord {
-                group_id: Arc::clone(group_id),
-                change,
-            })
-        };
-        self.removals().into_iter().map(record).collect()
-    }
-}
-
-impl GroupCoordinator {
-    /// The consumer group of that id.
-    fn consumer(&self, group_id: &str) -> Option<&ConsumerGroup> {
-        match self.groups.get(group_id)? {
-            Group::Consumer(group) => Some(group),
-            Group::Classic(_) => None,
-        }
-    }
-
-    fn consumer_mut(&mut self, group_id: &str) -> Option<&mut ConsumerGroup> {
-        match self.groups.get_mut(group_id)? {
-            Group::Consumer(group) => Some(group),
-            Group::Classic(_) => None,
-        }
-    }
-
-    /// Refuses a change that no batch has room for, as Kafka does: a group can hold more than one record.
-    fn check_size(&self, group_id: &Arc<str>, change: &ConsumerChange) -> Result<(), Refusal> {
-        let record = ConsumerRecord {
-            group_id: Arc::clone(group_id),
-            change: change.clone(),
-        };
-        if self.fits(&CoordinatorRecord::Consumer(record)) {
-            return Ok(());
-        }
-        let message = format!("What a member of group {group_id} says is larger than a record.");
-        Err(Refusal::new(ErrorCode::UnknownServerError, message))
-    }
-
-    fn emit_change(&mut self, step: &mut Step<'_>, group_id: &Arc<str>, change: ConsumerChange) {
-        let record = ConsumerRecord {
-            group_id: Arc::clone(group_id),
-            change,
-        };
-        self.emit(step, CoordinatorRecord::Consumer(record));
-    }
-
-    fn emit_changes(
-        &mut self,
-        step: &mut Step<'_>,
-        group_id: &Arc<str>,
-        changes: impl IntoIterator<Item = ConsumerChange>,
-    ) {
-        for change in changes {
-            self.emit_change(step, group_id, change);
-        }
-    }
-
-    /// Takes in a record of a consumer group that was written at that time, in ms.
-    ///
-    /// # Errors
-    /// A classic group with members is in its place.
-    pub(crate) fn apply_consumer(
-        &mut self,
-        record: ConsumerRecord,
-        written_ms: i64,
-    ) -> Result<(), String> {
-        let ConsumerRecord { group_id, change } = record;
-        match self.groups.get(&group_id) {
-            // A classic group that keeps offsets only is not backed by a record of its own.
-            Some(Group::Classic(group)) if group.protocol_type().is_none() => {
-                if change.is_tombstone() {
-                    return Ok(());
-                }
-                self.forget_group(&group_id);
-            }
-            Some(Group::Classic(_)) if change.is_tombstone() => return Ok(()),
-            Some(Group::Classic(_)) => {
-                return Err(format!("group {group_id} is not a consumer group"));
-            }
-            None if change.is_tombstone() => return Ok(()),
-            Some(Group::Consumer(_)) | None => {}
-        }
-        if matches!(change, ConsumerChange::Epoch(None)) {
-            self.forget_group(&group_id);
-            return Ok(());
-        }
-        if let ConsumerChange::Member(member_id, None) = &change {
-            self.cancel_timers(&group_id, member_id);
-        }
-        let entry = self.groups.entry(Arc::clone(&group_id));
-        let group = entry.or_insert_with(|| Group::Consumer(ConsumerGroup::new(group_id)));
-        if let Group::Consumer(group) = group {
-            group.apply(change, written_ms);
-        }
-        Ok(())
-    }
-
-    /// An id for a member that joins without one, in the form of Kafka's random ids.
-    fn new_consumer_id(&mut self) -> Arc<str> {
-        loop {
-            let id = base64_url(&self.rng.bytes16());
-            // One that looks like an option is a nuisance on command lines.
-            if !id.starts_with('-') {
-                return id.into();
-            }
-        }
-    }
+fn record_of(group_id: &Arc<str>, change: ConsumerChange) -> CoordinatorRecord {
+    let group_id = Arc::clone(group_id);
+    CoordinatorRecord::Consumer(ConsumerRecord { group_id, change })
 }

@@ -1,21 +1,28 @@
-//! Who may commit and fetch offsets of a consumer group.
+//! Who may commit and fetch offsets of a consumer group, and when they expire.
 
 use chronik_model::ErrorCode;
 
 use crate::group::consumer::ConsumerGroup;
 use crate::group::consumer::member::Member;
 use crate::group::request::{CommitOffsets, CommittedPartition, OffsetsFence};
+use crate::group::{OffsetRules, Step};
 
 /// First version of OffsetCommit that members of the consumer protocol may use.
 const COMMIT_BY_EPOCH: i16 = 9;
 
-impl ConsumerGroup {
-    /// Checks a whole commit.
-    ///
-    /// # Errors
-    /// UNKNOWN_MEMBER_ID; STALE_MEMBER_EPOCH, or ILLEGAL_GENERATION for a classic member;
-    /// UNSUPPORTED_VERSION.
-    pub(crate) fn check_commit(&self, request: &CommitOffsets) -> Result<(), ErrorCode> {
+impl OffsetRules for ConsumerGroup {
+    fn is_subscribed_to(&self, topic: &str) -> bool {
+        self.subscriptions.contains_key(topic)
+    }
+
+    /// A member need not commit what has not moved: its last commit may be older than the retention when it goes away for
+    /// a moment.
+    fn retention_base_ms(&self, commit_ms: i64) -> Option<i64> {
+        let emptied_ms = self.members.is_empty().then(|| self.epochs.written_ms());
+        emptied_ms.max(Some(commit_ms))
+    }
+
+    fn admit_commit(&self, _step: &mut Step<'_>, request: &CommitOffsets) -> Result<(), ErrorCode> {
         let epoch = request.fence.generation_or_epoch;
         // An administrator, or a consumer that assigns itself.
         if epoch < 0 && self.members.is_empty() {
@@ -31,21 +38,13 @@ impl ConsumerGroup {
         Ok(())
     }
 
-    /// Checks the member that a commit in a transaction names.
-    ///
-    /// # Errors
-    /// UNKNOWN_MEMBER_ID; ILLEGAL_GENERATION.
-    pub(crate) fn check_transactional_commit(&self, fence: &OffsetsFence) -> Result<(), ErrorCode> {
+    fn check_transactional_commit(&self, fence: &OffsetsFence) -> Result<(), ErrorCode> {
         let is_known = fence.generation_or_epoch <= self.fenced(fence)?.current.epoch;
         is_known.then_some(()).ok_or(ErrorCode::IllegalGeneration)
     }
 
-    /// Checks one partition of a commit that passed [`ConsumerGroup::check_commit`]: a member that
-    /// has not heard of its newest epoch may commit what it was given before (KIP-1251).
-    ///
-    /// # Errors
-    /// STALE_MEMBER_EPOCH, or ILLEGAL_GENERATION for a classic member.
-    pub(crate) fn check_commit_partition(
+    /// A member that has not heard of its newest epoch may commit what it was given before (KIP-1251).
+    fn check_commit_partition(
         &self,
         fence: &OffsetsFence,
         partition: &CommittedPartition,
@@ -66,11 +65,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Checks a fetch that says who asks.
-    ///
-    /// # Errors
-    /// UNKNOWN_MEMBER_ID; STALE_MEMBER_EPOCH, or ILLEGAL_GENERATION for a classic member.
-    pub(crate) fn check_fetch(&self, fence: &OffsetsFence) -> Result<(), ErrorCode> {
+    fn check_fetch(&self, fence: &OffsetsFence) -> Result<(), ErrorCode> {
         if fence.member_id.is_empty() && fence.generation_or_epoch < 0 {
             return Ok(());
         }
@@ -81,7 +76,9 @@ impl ConsumerGroup {
             Err(stale(member))
         }
     }
+}
 
+impl ConsumerGroup {
     fn fenced(&self, fence: &OffsetsFence) -> Result<&Member, ErrorCode> {
         let member = self.members.get(&*fence.member_id);
         member.ok_or(ErrorCode::UnknownMemberId)

@@ -1,13 +1,11 @@
 //! Sets of partitions by topic.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use chronik_model::TopicId;
 
+use crate::group::epochs::Target;
 use crate::group::request::TopicAssignment;
-
-/// Partitions that a member shall own. Topics without partitions are left out.
-pub(crate) type Target = BTreeMap<TopicId, BTreeSet<i32>>;
 
 /// Partitions that a member owns, each with the epoch at which it was given to the member
 /// (KIP-1251). Topics without partitions are left out.

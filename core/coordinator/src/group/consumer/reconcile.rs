@@ -9,7 +9,8 @@ use std::collections::BTreeSet;
 use chronik_model::{TopicId, mutant};
 
 use crate::group::consumer::member::{CurrentAssignment, MemberState};
-use crate::group::consumer::partitions::{Owned, Target, intersects};
+use crate::group::consumer::partitions::{Owned, intersects};
+use crate::group::epochs::Target;
 use crate::group::request::TopicAssignment;
 
 /// What a reconciliation depends on besides the member's own state.

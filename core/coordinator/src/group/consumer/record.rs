@@ -20,6 +20,7 @@ use chronik_model::codec::wire::{Reader, WireError, Writer};
 use crate::group::consumer::{
     ClassicMetadata, CurrentAssignment, MemberMetadata, MemberState, Owned, Target,
 };
+use crate::group::epochs::{GroupEpoch, TargetEpoch};
 use crate::outcome::Record;
 use crate::record::{RecordError, copied_bytes, decode_value, versioned};
 
@@ -36,24 +37,6 @@ const FLEXIBLE: bool = true;
 
 /// The only version that values have had so far.
 const VALUE_VERSION: i16 = 0;
-
-/// Value of the group's own record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct GroupEpoch {
-    /// Grows with everything that asks for a new assignment.
-    pub(crate) epoch: i32,
-    /// Of the subscribed topics, to see that they changed.
-    pub(crate) metadata_hash: i64,
-}
-
-/// Value of the target assignment's own record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct TargetEpoch {
-    /// Group epoch that the assignment was computed for.
-    pub(crate) epoch: i32,
-    /// When, in ms since the Unix epoch; 0 where unknown.
-    pub(crate) timestamp_ms: i64,
-}
 
 /// What a regular expression matched.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -95,21 +78,6 @@ pub(crate) enum ConsumerChange {
 }
 
 impl ConsumerRecord {
-    /// As bytes.
-    pub(crate) fn encode(&self) -> Record {
-        let (key_type, second) = self.change.key();
-        let key = versioned(key_type, false, |key| {
-            key.string(&self.group_id);
-            if let Some(second) = second {
-                key.string(second);
-            }
-        });
-        Record {
-            key,
-            value: self.change.encode_value(),
-        }
-    }
-
     /// From bytes: a key, of which the type `key_type` was read, and the value that `record` has.
     pub(crate) fn decode(
         key_type: i16,
@@ -149,6 +117,21 @@ impl ConsumerRecord {
 }
 
 impl ConsumerChange {
+    /// As a record of that group.
+    pub(crate) fn encode(&self, group_id: &str) -> Record {
+        let (key_type, second) = self.key();
+        let key = versioned(key_type, false, |key| {
+            key.string(group_id);
+            if let Some(second) = second {
+                key.string(second);
+            }
+        });
+        Record {
+            key,
+            value: self.encode_value(),
+        }
+    }
+
     /// Type of the key, and what follows the group in it.
     const fn key(&self) -> (i16, Option<&Arc<str>>) {
         match self {

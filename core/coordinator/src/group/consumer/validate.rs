@@ -3,15 +3,17 @@
 
 use chronik_model::ErrorCode;
 
+use crate::group::Step;
 use crate::group::config::GroupConfig;
-use crate::group::consumer::member::{LEAVE_EPOCH, Member, STATIC_LEAVE_EPOCH};
+use crate::group::consumer::member::Member;
 use crate::group::consumer::partitions::is_subset;
-use crate::group::consumer::{ConsumerGroup, Refusal};
+use crate::group::consumer::record::ConsumerChange;
+use crate::group::consumer::{ConsumerGroup, Refusal, TYPE_NAME};
+use crate::group::epochs::heartbeat::{
+    LEAVE_EPOCH, STATIC_LEAVE_EPOCH, check_id, check_member_epoch,
+};
 use crate::group::request::{ConsumerHeartbeat, TopicAssignment};
 use crate::pattern::Pattern;
-
-/// Longest id, in bytes: keys of records have no room for longer ones.
-const MAX_ID_BYTES: usize = 32_767;
 
 /// Checks what holds for every group.
 ///
@@ -30,10 +32,8 @@ pub(super) fn check_request(
     if request.group_id.is_empty() {
         return invalid("GroupId can't be empty.");
     }
-    if request.group_id.len() > MAX_ID_BYTES {
-        return invalid("GroupId is too long.");
-    }
-    check_member_id(&request.member_id)?;
+    check_id("GroupId", &request.group_id)?;
+    check_id("MemberId", &request.member_id)?;
     if is_empty(&request.instance_id) {
         return invalid("InstanceId can't be empty.");
     }
@@ -59,17 +59,6 @@ pub(super) fn check_request(
         )),
         Some(_) | None => Ok(()),
     }
-}
-
-/// Checks that a record can have this member in its key.
-pub(super) fn check_member_id(member_id: &str) -> Result<(), Refusal> {
-    if member_id.len() <= MAX_ID_BYTES {
-        return Ok(());
-    }
-    Err(Refusal::new(
-        ErrorCode::InvalidRequest,
-        "MemberId is too long.",
-    ))
 }
 
 fn check_join(request: &ConsumerHeartbeat) -> Result<(), Refusal> {
@@ -117,25 +106,23 @@ pub(super) fn check_epoch(
     reported: Option<&[TopicAssignment]>,
 ) -> Result<(), Refusal> {
     let current = &member.current;
-    let relation = if epoch == 0 || epoch == current.epoch {
+    check_member_epoch(TYPE_NAME, epoch, current.epoch, || {
+        epoch == current.previous_epoch
+            && reported.is_some_and(|reported| is_subset(reported, &current.assigned))
+    })
+}
+
+/// Refuses a change that no batch has room for, as Kafka does: a group can hold more than one record.
+pub(super) fn check_size(
+    step: &Step<'_>,
+    group_id: &str,
+    change: &ConsumerChange,
+) -> Result<(), Refusal> {
+    if step.fits(&change.encode(group_id)) {
         return Ok(());
-    } else if epoch > current.epoch {
-        "greater"
-    } else if epoch == current.previous_epoch
-        && reported.is_some_and(|reported| is_subset(reported, &current.assigned))
-    {
-        return Ok(());
-    } else {
-        "smaller"
-    };
-    Err(Refusal::new(
-        ErrorCode::FencedMemberEpoch,
-        format!(
-            "The consumer group member has a {relation} member epoch ({epoch}) than the one known \
-             by the group coordinator ({}). The member must abandon all its partitions and rejoin.",
-            current.epoch
-        ),
-    ))
+    }
+    let message = format!("What a member of group {group_id} says is larger than a record.");
+    Err(Refusal::new(ErrorCode::UnknownServerError, message))
 }
 
 /// Checks that a group has room for `member_id`.

@@ -4,44 +4,23 @@ use std::sync::Arc;
 
 use chronik_model::ErrorCode;
 
-use crate::group::Group;
-use crate::group::classic::{ClassicGroup, State};
-use crate::group::coordinator::GroupCoordinator;
+use crate::group::Groups;
 use crate::group::record::CoordinatorRecord;
 use crate::group::request::DeleteOffsets;
-use crate::group::response::GroupResponse;
-use crate::group::step::{Step, batch_bytes, record_bytes};
-use crate::outcome::Waiter;
+use crate::group::step::Step;
 
-impl GroupCoordinator {
+impl Groups {
     /// OffsetDelete. Offsets of topics that members read stay.
     pub(crate) fn delete_offsets(
         &mut self,
         step: &mut Step<'_>,
-        waiter: Waiter,
-        request: &DeleteOffsets,
-    ) {
-        let response = match self.delete_partitions(step, request) {
-            Ok(codes) => GroupResponse::DeleteOffsets(ErrorCode::None, codes),
-            Err(error) => GroupResponse::DeleteOffsets(error, Vec::new()),
-        };
-        step.reply(waiter, response);
-    }
-
-    fn delete_partitions(
-        &mut self,
-        step: &mut Step<'_>,
         request: &DeleteOffsets,
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
-        let known = self.groups.get_key_value(request.group_id.as_str());
-        let (group_id, group) = known.ok_or(ErrorCode::GroupIdNotFound)?;
-        if let Group::Classic(group) = group {
-            group.check_offset_delete()?;
-        }
-        let group_id = Arc::clone(group_id);
+        let group = (self.get(&request.group_id)).ok_or(ErrorCode::GroupIdNotFound)?;
+        group.check_offset_delete()?;
+        let group_id = Arc::clone(group.id());
         let mut codes = Vec::new();
         let mut records = Vec::new();
-        let mut bytes = batch_bytes(&step.out.records);
         for (topic, partitions) in &request.topics {
             if group.is_subscribed_to(topic) {
                 codes.resize(
@@ -62,33 +41,16 @@ impl GroupCoordinator {
                         value: None,
                     };
                     let encoded = record.encode();
-                    bytes = bytes.saturating_add(record_bytes(&encoded));
                     records.push((record, encoded));
                 }
             }
         }
-        if bytes > self.config.max_batch_bytes {
+        if !step.has_room_for(records.iter().map(|(_, encoded)| encoded)) {
             return Err(ErrorCode::UnknownServerError);
         }
         for (record, encoded) in records {
             self.emit_encoded(step, record, encoded);
         }
         Ok(codes)
-    }
-}
-
-impl ClassicGroup {
-    /// Of groups with members, only what consumers read is known.
-    fn check_offset_delete(&self) -> Result<(), ErrorCode> {
-        match self.state() {
-            State::Empty => Ok(()),
-            State::PreparingRebalance | State::CompletingRebalance | State::Stable => {
-                if self.is_of_consumers() {
-                    Ok(())
-                } else {
-                    Err(ErrorCode::NonEmptyGroup)
-                }
-            }
-        }
     }
 }

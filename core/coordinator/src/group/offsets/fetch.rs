@@ -6,37 +6,23 @@ use std::sync::Arc;
 use chronik_model::{ErrorCode, Offset, TopicId};
 
 use super::GroupOffsets;
-use crate::group::Group;
-use crate::group::coordinator::GroupCoordinator;
+use crate::group::Groups;
 use crate::group::offsets::record::OffsetValue;
 use crate::group::request::FetchOffsets;
 use crate::group::response::{FetchedOffset, FetchedTopic, GroupResponse};
-use crate::group::step::Step;
-use crate::outcome::Waiter;
 use crate::topics::Topics;
 
-impl GroupCoordinator {
+impl Groups {
     /// OffsetFetch. A group that does not exist has no offsets, and that is no error.
     pub(crate) fn fetch_offsets(
         &self,
-        step: &mut Step<'_>,
-        waiter: Waiter,
+        topics: &dyn Topics,
         request: &FetchOffsets,
-    ) {
-        let response = match self.check_fetch(request) {
-            Ok(()) => {
-                let fetched = self.fetched(step.topics, request);
-                GroupResponse::FetchOffsets(ErrorCode::None, fetched)
-            }
+    ) -> GroupResponse {
+        let fenced = self.get(&request.group_id).zip(request.fence.as_ref());
+        match fenced.map_or(Ok(()), |(group, fence)| group.check_fetch(fence)) {
+            Ok(()) => GroupResponse::FetchOffsets(ErrorCode::None, self.fetched(topics, request)),
             Err(error) => GroupResponse::FetchOffsets(error, Vec::new()),
-        };
-        step.reply(waiter, response);
-    }
-
-    fn check_fetch(&self, request: &FetchOffsets) -> Result<(), ErrorCode> {
-        match (self.groups.get(request.group_id.as_str()), &request.fence) {
-            (Some(Group::Consumer(group)), Some(fence)) => group.check_fetch(fence),
-            (Some(Group::Consumer(_) | Group::Classic(_)) | None, _) => Ok(()),
         }
     }
 
@@ -46,8 +32,7 @@ impl GroupCoordinator {
         let Some(wanted) = &request.topics else {
             let topic = |(topic, kept): (&Arc<str>, &BTreeMap<i32, OffsetValue>)| {
                 let kept = of_this_life(topics, topic, kept);
-                let named = (&**topic, id_of(topics, topic));
-                self.fetched_topic(request, named, kept.keys().copied(), &kept)
+                self.fetched_topic(topics, request, topic, kept.keys().copied(), &kept)
             };
             let fetched = offsets.iter().map(topic);
             return fetched
@@ -58,8 +43,9 @@ impl GroupCoordinator {
             let kept = offsets.get(topic.as_str());
             let kept = kept.map(|kept| of_this_life(topics, topic, kept));
             self.fetched_topic(
+                topics,
                 request,
-                (topic, id_of(topics, topic)),
+                topic,
                 wanted.iter().copied(),
                 &kept.unwrap_or_default(),
             )
@@ -69,8 +55,9 @@ impl GroupCoordinator {
 
     fn fetched_topic(
         &self,
+        topics: &dyn Topics,
         request: &FetchOffsets,
-        (topic, topic_id): (&str, TopicId),
+        topic: &str,
         wanted: impl Iterator<Item = i32>,
         kept: &BTreeMap<i32, &OffsetValue>,
     ) -> FetchedTopic {
@@ -93,7 +80,7 @@ impl GroupCoordinator {
         };
         FetchedTopic {
             topic: topic.to_owned(),
-            topic_id,
+            topic_id: id_of(topics, topic),
             partitions: wanted.map(offset).collect(),
         }
     }

@@ -113,6 +113,7 @@ impl Pending {
         let topics = self.by_group.get_mut(group_id)?;
         let partitions = topics.get_mut(topic)?;
         let list = partitions.get_mut(&partition)?;
+        assert!(!list.is_empty(), "an empty list makes offsets unstable");
         let result = change(list);
         if list.is_empty() {
             partitions.remove(&partition);

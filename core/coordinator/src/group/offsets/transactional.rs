@@ -5,18 +5,19 @@ use std::sync::Arc;
 use chronik_model::batch::ControlKind;
 use chronik_model::{ErrorCode, ProducerId};
 
-use crate::group::Group;
-use crate::group::coordinator::GroupCoordinator;
+use crate::group::Groups;
 use crate::group::record::CoordinatorRecord;
 use crate::group::request::{CommitOffsets, TransactionalCommit};
 use crate::group::response::GroupResponse;
 use crate::group::step::Step;
-use crate::outcome::Waiter;
 
-impl GroupCoordinator {
-    /// Takes in a marker of the partition. Returns the groups whose offsets have changed, some of them more than once:
-    /// their replies must wait until the marker is safe.
-    pub fn end_transaction(&mut self, producer_id: ProducerId, kind: ControlKind) -> Vec<Arc<str>> {
+impl Groups {
+    /// See [`crate::GroupCoordinator::end_transaction`].
+    pub(crate) fn end_transaction(
+        &mut self,
+        producer_id: ProducerId,
+        kind: ControlKind,
+    ) -> Vec<Arc<str>> {
         let mut groups = Vec::new();
         let is_committed = kind == ControlKind::Commit;
         for (key, valid) in self.pending.end(producer_id, is_committed) {
@@ -36,9 +37,8 @@ impl GroupCoordinator {
     pub(crate) fn commit_transactional(
         &mut self,
         step: &mut Step<'_>,
-        waiter: Waiter,
         request: &TransactionalCommit,
-    ) {
+    ) -> GroupResponse {
         assert!(
             step.out.records.is_empty(),
             "other records would become a part of the transaction"
@@ -62,7 +62,7 @@ impl GroupCoordinator {
                 code
             }
         });
-        step.reply(waiter, GroupResponse::CommitOffsets(codes.collect()));
+        GroupResponse::CommitOffsets(codes.collect())
     }
 
     /// Takes in a record of a transactional batch.
@@ -85,7 +85,6 @@ impl GroupCoordinator {
         Ok(())
     }
 
-    /// Unlike a plain commit, this one may come during a rebalance, and is no heartbeat.
     fn check_committer(&self, request: &CommitOffsets) -> Result<(), ErrorCode> {
         let fence = &request.fence;
         let (generation, instance_id) = (
@@ -94,17 +93,12 @@ impl GroupCoordinator {
         );
         // Before v3 a request names no member, and later ones need not. Only the producer's epoch fences those.
         let is_anonymous = generation < 0 && fence.member_id.is_empty() && instance_id.is_none();
-        match self.groups.get(request.group_id.as_str()) {
+        match self.get(&request.group_id) {
             _ if chronik_model::mutant!(ZombieCommitsOffsets) => Ok(()),
             None if generation < 0 => Ok(()),
             None => Err(ErrorCode::IllegalGeneration),
             Some(group) if is_anonymous || (generation < 0 && group.is_empty()) => Ok(()),
-            Some(Group::Consumer(group)) => group.check_transactional_commit(fence),
-            Some(Group::Classic(group)) => {
-                group.check_member(&fence.member_id, instance_id)?;
-                let is_current = generation == group.generation();
-                is_current.then_some(()).ok_or(ErrorCode::IllegalGeneration)
-            }
+            Some(group) => group.check_transactional_commit(fence),
         }
     }
 }

@@ -26,7 +26,7 @@ struct Topic {
     owners: Vec<Option<usize>>,
 }
 
-/// See the module.
+/// Divides the partitions among members with different subscriptions, as evenly as those allow.
 pub(super) fn assign(spec: &Spec<'_>) -> Vec<Target> {
     let mut topics = topics(spec);
     let mut loads = vec![0; spec.members.len()];

@@ -38,6 +38,18 @@ pub(crate) struct Spec<'a> {
 }
 
 impl Spec<'_> {
+    /// Whether every partition is in exactly one of `targets`, that of a subscriber.
+    fn is_divided_into(&self, targets: &[Target]) -> bool {
+        self.topics.iter().all(|(topic, count)| {
+            let members = self.members.iter().zip(targets);
+            let subscribers = members.filter(|(member, _)| member.topics.contains(topic));
+            let given = subscribers.filter_map(|(_, target)| target.get(topic));
+            let mut given: Vec<i32> = given.flatten().copied().collect();
+            given.sort_unstable();
+            given.into_iter().eq(0..*count)
+        })
+    }
+
     /// Whether everyone subscribes to the same topics.
     fn is_homogeneous(&self) -> bool {
         let mut members = self.members.iter();
@@ -71,11 +83,14 @@ impl Assignor {
 
     /// What each member shall own, in the order of [`Spec::members`].
     pub(crate) fn assign(self, spec: &Spec<'_>) -> Vec<Target> {
-        match self {
+        let targets = match self {
             Self::Uniform if spec.is_homogeneous() => uniform::assign(spec),
             Self::Uniform => balance::assign(spec),
             Self::Range => range::assign(spec),
-        }
+        };
+        assert_eq!(targets.len(), spec.members.len(), "each has a target");
+        debug_assert!(spec.is_divided_into(&targets), "{self:?}: {targets:?}");
+        targets
     }
 }
 

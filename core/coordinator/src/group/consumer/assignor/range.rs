@@ -19,7 +19,7 @@ struct Cut {
     longer: i32,
 }
 
-/// See the module.
+/// Gives each subscriber one run of the partitions of each topic.
 pub(super) fn assign(spec: &Spec<'_>) -> Vec<Target> {
     let mut order: Vec<usize> = (0..spec.members.len()).collect();
     order.sort_by_key(|index| {

@@ -11,7 +11,7 @@ use chronik_model::TopicId;
 use super::Spec;
 use crate::group::consumer::Target;
 
-/// See the module.
+/// Gives each member an even share of all partitions, and moves as few as possible.
 pub(super) fn assign(spec: &Spec<'_>) -> Vec<Target> {
     let members = spec.members.len();
     if members == 0 {
@@ -36,6 +36,7 @@ pub(super) fn assign(spec: &Spec<'_>) -> Vec<Target> {
             longer -= 1;
         }
     }
+    assert_eq!(longer, 0, "a partition would be left over");
     let mut rest = free.into_partitions();
     kept.into_iter()
         .map(|(mut target, limit, count)| {

@@ -1,0 +1,189 @@
+//! The groups of one partition by id, and how records change them.
+
+use std::any::Any;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use chronik_model::ErrorCode;
+
+use super::classic::ClassicGroup;
+use super::consumer::ConsumerGroup;
+use super::consumer::record::{ConsumerChange, ConsumerRecord};
+use super::offsets::{Offsets, Pending};
+use super::response::Refusal;
+use super::sweep::Sweep;
+use super::{ClassicApi, CoordinatorRecord, Group, Step, Timers};
+use crate::outcome::Record;
+
+/// Larger groups do not check their invariants. Each check looks at every member, so a rebalance would take quadratic time.
+const MAX_CHECKED_MEMBERS: usize = 64;
+
+/// All groups and their offsets.
+#[derive(Debug)]
+pub(crate) struct Groups {
+    pub(super) by_id: BTreeMap<Arc<str>, Box<dyn Group>>,
+    pub(super) offsets: Offsets,
+    pub(super) pending: Pending,
+    pub(super) sweeps: VecDeque<Sweep>,
+    /// See [`crate::Coordinator::expire_by`].
+    pub(super) expiry_ms: i64,
+}
+
+impl Groups {
+    pub(super) fn new() -> Self {
+        Self {
+            by_id: BTreeMap::new(),
+            offsets: Offsets::default(),
+            pending: Pending::default(),
+            sweeps: VecDeque::new(),
+            expiry_ms: i64::MAX,
+        }
+    }
+
+    /// The group of that id, whatever its protocol.
+    pub(super) fn get(&self, group_id: &str) -> Option<&dyn Group> {
+        self.by_id.get(group_id).map(AsRef::as_ref)
+    }
+
+    /// The group of that id, if it is a `G`.
+    pub(super) fn of<G: Group>(&self, group_id: &str) -> Option<&G> {
+        (self.get(group_id)? as &dyn Any).downcast_ref()
+    }
+
+    /// The same, to be changed.
+    pub(super) fn of_mut<G: Group>(&mut self, group_id: &str) -> Option<&mut G> {
+        downcast(self.by_id.get_mut(group_id)?.as_mut())
+    }
+
+    /// All groups that are a `G`, in the order of their ids.
+    pub(super) fn all_of<G: Group>(&mut self) -> impl Iterator<Item = &mut G> {
+        (self.by_id.values_mut()).filter_map(|group| downcast(group.as_mut()))
+    }
+
+    /// The group of that id, if it can have members of the classic protocol.
+    pub(super) fn classic_api(&mut self, group_id: &str) -> Option<&mut dyn ClassicApi> {
+        self.by_id.get_mut(group_id)?.classic_api()
+    }
+
+    /// The refusal of a request that has found no group of the type that it is for.
+    pub(super) fn not_found(&self, group_id: &str, type_name: &str) -> Refusal {
+        let message = match self.get(group_id) {
+            Some(_) => format!("Group {group_id} is not a {type_name} group."),
+            None => format!("Group {group_id} not found."),
+        };
+        Refusal::new(ErrorCode::GroupIdNotFound, message)
+    }
+
+    /// Adds a group whose records were emitted, in place of one whose tombstones were.
+    pub(super) fn insert(&mut self, group: Box<dyn Group>) {
+        let before = self.by_id.insert(Arc::clone(group.id()), group);
+        assert!(before.is_none_or(|it| it.is_empty()), "members are lost");
+    }
+
+    /// Follows each request or timer that may have changed a group.
+    pub(super) fn settle(&mut self, step: &mut Step<'_>, group_id: &str) {
+        if let Some(successor) = step.successor.take() {
+            assert_eq!(&**successor.id(), group_id, "a group keeps its id");
+            self.insert(successor);
+        }
+        if cfg!(debug_assertions)
+            && let Some(group) = self.get(group_id)
+            && group.member_count() <= MAX_CHECKED_MEMBERS
+        {
+            group.invariants(step.timers);
+        }
+    }
+
+    /// Emits a record: it will be appended, and holds at once.
+    pub(super) fn emit(&mut self, step: &mut Step<'_>, record: CoordinatorRecord) {
+        let encoded = record.encode();
+        self.emit_encoded(step, record, encoded);
+    }
+
+    /// Emits `record`, of which `encoded` are the bytes.
+    pub(super) fn emit_encoded(
+        &mut self,
+        step: &mut Step<'_>,
+        record: CoordinatorRecord,
+        encoded: Record,
+    ) {
+        step.out.emit(record.group_id(), encoded);
+        let applied = self.apply(record, step.now.wall_ms, step.timers);
+        debug_assert_eq!(applied, Ok(()), "records of our own can be applied");
+    }
+
+    /// Takes in a record that was written at that time, in ms. It may make a group, or remove one.
+    ///
+    /// # Errors
+    /// A group of another protocol is in its place.
+    pub(super) fn apply(
+        &mut self,
+        record: CoordinatorRecord,
+        written_ms: i64,
+        timers: &mut Timers,
+    ) -> Result<(), String> {
+        match record {
+            CoordinatorRecord::OffsetCommit {
+                group_id,
+                topic,
+                partition,
+                value,
+            } => self.apply_offset((group_id, topic, partition), value),
+            CoordinatorRecord::GroupMetadata { group_id, value } => match value {
+                Some(value) => (self.make(&group_id, ClassicGroup::new, timers)).install(value),
+                None => self.forget(&group_id, timers),
+            },
+            CoordinatorRecord::Consumer(ConsumerRecord { group_id, change }) => {
+                if self.of::<ConsumerGroup>(&group_id).is_none() {
+                    if change.is_tombstone() {
+                        return Ok(());
+                    }
+                    // A group that only keeps offsets gives way: it need not have a record to remove.
+                    if self.get(&group_id).and_then(Group::protocol_type).is_some() {
+                        return Err(format!("group {group_id} is not a consumer group"));
+                    }
+                }
+                if matches!(change, ConsumerChange::Epoch(None)) {
+                    self.forget(&group_id, timers);
+                } else {
+                    let group = self.make(&group_id, ConsumerGroup::new, timers);
+                    group.apply(change, written_ms, timers);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The id as its group has it. If there is no such group, one is made that only keeps offsets.
+    pub(super) fn keeper_of_offsets(&mut self, group_id: Arc<str>) -> Arc<str> {
+        if let Some(group) = self.get(&group_id) {
+            return Arc::clone(group.id());
+        }
+        self.insert(Box::new(ClassicGroup::new(Arc::clone(&group_id))));
+        group_id
+    }
+
+    /// The `G` of that id. If there is none, `new` makes one, which replaces any other group.
+    fn make<G: Group>(
+        &mut self,
+        group_id: &Arc<str>,
+        new: fn(Arc<str>) -> G,
+        timers: &mut Timers,
+    ) -> &mut G {
+        if self.of::<G>(group_id).is_none() {
+            self.forget(group_id, timers);
+            self.insert(Box::new(new(Arc::clone(group_id))));
+        }
+        self.of_mut(group_id).expect("it was found or made")
+    }
+
+    fn forget(&mut self, group_id: &str, timers: &mut Timers) {
+        if let Some(group) = self.by_id.remove(group_id) {
+            group.cancel_timers(timers);
+        }
+    }
+}
+
+fn downcast<G: Group>(group: &mut dyn Group) -> Option<&mut G> {
+    (group as &mut dyn Any).downcast_mut()
+}
