@@ -6,7 +6,7 @@ use chronik_model::Form;
 
 use crate::codec::{DecodeError, Writer};
 
-/// See the module. The numbers are stored.
+/// The reason for a fencing or an election. The numbers are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Cause {

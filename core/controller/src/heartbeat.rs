@@ -17,7 +17,7 @@ use crate::codec::{DecodeError, Reader, Writer};
 use crate::image::PartitionEpoch;
 use crate::request_codec::{REQUEST_FORMAT, check_format};
 
-/// See the module.
+/// One report of a broker to the controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heartbeat {
     /// The broker.

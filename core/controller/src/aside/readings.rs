@@ -9,7 +9,7 @@ pub(super) const DISK_FLOOR_US: u32 = 25_000;
 /// No node is slow that answers pings sooner, in microseconds. Nodes in other regions of a continent do.
 pub(super) const ANSWER_FLOOR_US: u32 = 100_000;
 
-/// See the module. A broker that writes nothing measures nothing.
+/// What one broker has measured of its disk and its peers. A broker that writes nothing measures nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Readings {
     /// Its disk is full.

@@ -18,7 +18,7 @@ const TOGETHER: Duration = Duration::from_millis(300);
 /// A verdict within this time of the node's return is a relapse, in ms.
 const RELAPSE_MS: u64 = 3_600_000;
 
-/// See the module.
+/// Judges the readings of all brokers: who is set aside, and who returns.
 #[derive(Debug, Default)]
 pub(crate) struct Triage {
     /// The last of each broker, and when they came.

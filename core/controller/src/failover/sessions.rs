@@ -15,7 +15,7 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(300);
 /// The former controller has at least this long to greet its successor.
 const LEAST_GRACE: Duration = Duration::from_secs(1);
 
-/// See the module.
+/// When the active controller last heard from each broker.
 #[derive(Debug)]
 pub(super) struct Sessions {
     timeout: Duration,

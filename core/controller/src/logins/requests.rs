@@ -55,7 +55,7 @@ pub(crate) fn decide(context: &Context<'_>, request: &LoginRequest) -> Outcome {
             by,
             expiry_ms,
         } => {
-            let changed = change(logins, now_ms, (*fingerprint, by), *expiry_ms);
+            let changed = change(logins, now_ms, *fingerprint, by, *expiry_ms);
             vec![changed.map(|record| records.push(record))]
         }
     };
@@ -140,7 +140,8 @@ fn create(
 fn change(
     logins: &Logins,
     now_ms: i64,
-    (fingerprint, by): (Fingerprint, &Principal),
+    fingerprint: Fingerprint,
+    by: &Principal,
     expiry_ms: Option<i64>,
 ) -> Result<LoginRecord, RequestError> {
     let refused = |code, message| Err(RequestError::new(code, message));

@@ -8,7 +8,7 @@ use super::{Member, Members};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::request_codec::{REQUEST_FORMAT, check_format};
 
-/// See the module.
+/// What a node says of itself and its cluster when it meets another.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hello {
     /// The node, with its directory, as a learner.

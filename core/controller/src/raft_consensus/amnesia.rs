@@ -8,7 +8,7 @@ use raft::{Progress, RawNode, StateRole};
 
 use crate::raft_storage::RaftStorage;
 
-/// See the module.
+/// Keeps a voter that may have lost entries from acting as if it had them.
 #[derive(Debug, Default)]
 pub(super) struct Amnesia {
     /// An append has succeeded in this life.

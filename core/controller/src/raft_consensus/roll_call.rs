@@ -21,7 +21,7 @@ const YIELD_TICKS: usize = 50;
 /// The `reject_hint` of an unproven voter's pre-vote. The library leaves that field 0.
 const UNPROVEN: u64 = 1;
 
-/// See the module.
+/// Holds back the pre-votes of unproven voters until the others have answered.
 #[derive(Debug, Default)]
 pub(super) struct RollCall {
     is_proven: bool,

@@ -16,7 +16,7 @@ use crate::raft_storage::RaftStorage;
 use crate::record::{DirectoryId, members_of_entry};
 use crate::snapshot::members_of_snapshot;
 
-/// See the module.
+/// The lists of members in the log, and what the Raft library was told of them.
 #[derive(Debug, Default)]
 pub(super) struct Seats {
     /// They vote while the log has no list.
