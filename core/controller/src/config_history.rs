@@ -19,7 +19,7 @@ pub(crate) const KEYS_PER_CHANGE: usize = 100;
 /// A longer value is not kept, and a longer name is cut: every snapshot has the whole history.
 const KEPT_TEXT_BYTES: usize = 1_024;
 
-/// See the module.
+/// The keys that the newest changes of configuration have set, up to [`KEPT_CONFIG_CHANGES`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConfigHistory {
     /// Oldest first.
@@ -69,6 +69,7 @@ impl ConfigHistory {
                 self.keys.pop_front();
             }
         }
+        assert!(self.keys.len() <= KEPT_CONFIG_CHANGES, "the history grows");
     }
 }
 

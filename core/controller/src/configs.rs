@@ -1,7 +1,5 @@
 //! AlterConfigs and IncrementalAlterConfigs (KIP-339) of topics, brokers and groups.
 
-use std::collections::BTreeSet;
-
 use chronik_model::{ErrorCode, NodeId, Principal};
 
 use crate::config_history::{ChangedKey, KEYS_PER_CHANGE, topic_id_of};
@@ -12,21 +10,15 @@ use crate::request::{
     AlterConfigs, ConfigChange, ConfigOp, ConfigResource, ConfigScope, ControllerReply,
     RequestError, ResourceChanges,
 };
-use crate::topics_create::repeated;
+use crate::topics_create::{once_each, repeated};
 
 /// Changes what can be changed; each resource succeeds or fails on its own.
 pub(crate) fn alter_configs(context: &Context<'_>, request: &AlterConfigs) -> Outcome {
-    let duplicates = repeated(request.resources.iter().map(|changes| &changes.resource));
     let mut records = Vec::new();
     let mut results = Vec::with_capacity(request.resources.len());
-    let mut seen = BTreeSet::new();
     let mut last_change = context.image.config_history().last_change();
-    for changes in request
-        .resources
-        .iter()
-        .filter(|changes| seen.insert(&changes.resource))
-    {
-        let altered = if duplicates.contains(&changes.resource) {
+    for (changes, is_repeated) in once_each(&request.resources, |changes| &changes.resource) {
+        let altered = if is_repeated {
             let message = "the resource is named more than once";
             Err(RequestError::new(ErrorCode::InvalidRequest, message))
         } else {
@@ -59,7 +51,7 @@ fn alter(
 ) -> Result<Vec<MetadataRecord>, RequestError> {
     let (target, current) = find(context, &request.resource)?;
     if let Some(change) = origin.reverts {
-        check_unchanged(context, change, (&request.resource, &target), current).map_err(|why| {
+        check_unchanged(context, change, &request.resource, &target, current).map_err(|why| {
             let message = format!("{why}; --force sets the old values all the same");
             RequestError::new(ErrorCode::InvalidRequest, message)
         })?;
@@ -116,7 +108,8 @@ fn alter(
 fn check_unchanged(
     context: &Context<'_>,
     change: u64,
-    (resource, target): (&ConfigResource, &ConfigTarget),
+    resource: &ConfigResource,
+    target: &ConfigTarget,
     current: &ConfigMap,
 ) -> Result<(), String> {
     let history = context.image.config_history();

@@ -237,6 +237,9 @@ impl Controller {
         self.steer(out);
         self.shed_role(out);
         self.snapshot_if_due(now.mono, out);
+        if cfg!(debug_assertions) {
+            self.invariants();
+        }
     }
 
     /// When [`ControllerInput::Due`] is wanted.
@@ -291,6 +294,23 @@ impl Controller {
     #[must_use]
     pub const fn is_active(&self) -> bool {
         self.active.is_some()
+    }
+
+    /// Checks what holds for the active controller between two steps.
+    fn invariants(&self) {
+        let Some(active) = &self.active else {
+            return;
+        };
+        assert!(!self.halted, "a controller that has halted decides");
+        let leading = self.consensus.leading_term();
+        assert_eq!(leading, Some(active.term), "only Raft's leader decides");
+        assert!(self.early.is_empty(), "a request is never decided");
+        let (applied, proposed) = (self.image.offset(), active.pending.offset());
+        let last = offset_of(self.consensus.last_index());
+        assert_eq!(proposed, last, "requests are decided on the whole log");
+        assert!(applied <= proposed, "more is committed than was proposed");
+        let awaited = active.waiting.back().map(|it| it.offset);
+        assert!(awaited <= Some(proposed), "a reply waits for no entry");
     }
 
     /// Appends one entry and makes its effects visible to later requests.
@@ -365,6 +385,11 @@ impl Controller {
     fn apply(&mut self, committed: &[Entry], out: &mut Vec<ControllerOutput>) {
         let mut image = (*self.image).clone();
         for entry in committed {
+            let previous = offset_of(entry.index.saturating_sub(1));
+            debug_assert!(
+                self.halted || previous == image.offset(),
+                "an entry is skipped"
+            );
             let replayed = replay(&mut image, entry, &mut self.delta);
             if let Err(reason) = replayed {
                 return self.halt(entry.index, &reason, out);
@@ -372,6 +397,11 @@ impl Controller {
             self.snapshots.entries += 1;
             self.snapshots.bytes += u64::try_from(entry.data.len()).unwrap_or(u64::MAX);
         }
+        assert!(image.level() >= self.image.level(), "the level falls");
+        assert!(
+            image.next_producer_id() >= self.image.next_producer_id(),
+            "producer ids would be handed out twice"
+        );
         self.image = Arc::new(image);
         self.publish(out);
         self.release_replies(out);
@@ -379,6 +409,9 @@ impl Controller {
 
     fn publish(&mut self, out: &mut Vec<ControllerOutput>) {
         let delta = Arc::new(std::mem::take(&mut self.delta));
+        if cfg!(debug_assertions) {
+            self.image.invariants(&delta);
+        }
         if delta.reset || !delta.broker_configs_changed.is_empty() {
             self.follow_overrides();
         }

@@ -15,7 +15,7 @@ use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Now, Offset, TopicPart
 use crate::aside::Triage;
 use crate::cause::Cause;
 use crate::heartbeat::{BrokerWish, Heartbeat, LogEnd, PartitionNews, PartitionReport};
-use crate::image::{MetadataImage, PartitionEpoch, PartitionImage};
+use crate::image::{BrokerImage, MetadataImage, PartitionEpoch, PartitionImage};
 use crate::moves::growth::Factors;
 use crate::record::MetadataRecord;
 use crate::request::{RegisterBroker, RequestError};
@@ -48,7 +48,7 @@ pub struct FailoverSettings {
     pub sets_nodes_aside: bool,
 }
 
-/// See the module.
+/// What the active controller knows beside the image, to fence brokers and elect leaders.
 #[derive(Debug)]
 pub(crate) struct Failover {
     settings: FailoverSettings,
@@ -102,7 +102,7 @@ impl Failover {
     }
 
     /// This node last heard from the former controller at this time.
-    pub(crate) fn succeed(&mut self, (node_id, heard): (NodeId, Mono)) {
+    pub(crate) fn succeed(&mut self, node_id: NodeId, heard: Mono) {
         self.sessions.succeed(node_id, heard);
     }
 
@@ -153,7 +153,7 @@ impl Failover {
             BrokerWish::Unfence | BrokerWish::Stay => {}
         }
         for report in &heartbeat.reports {
-            self.take_report(now, &mut draft, (node_id, broker.epoch), report);
+            self.take_report(now, &mut draft, broker, report);
         }
         draft.into_records()
     }
@@ -162,10 +162,10 @@ impl Failover {
         &mut self,
         now: Mono,
         draft: &mut Draft,
-        (from, broker_epoch): (NodeId, BrokerEpoch),
+        sender: &BrokerImage,
         report: &PartitionReport,
     ) {
-        let partition = report.partition;
+        let (from, broker_epoch, partition) = (sender.node_id, sender.epoch, report.partition);
         let state = draft.image().partition(partition);
         // The broker has yet to see the latest change, or that the topic is gone.
         let Some(state) = state.filter(|state| state.partition_epoch == report.partition_epoch)
@@ -223,7 +223,11 @@ impl Failover {
             let fenced = |node| brokers.broker(node).and_then(|broker| broker.fenced);
             for (partition, _) in image.partitions() {
                 draft.change(partition, |state, min_isr| {
-                    state.drop_fenced(min_isr, fenced)
+                    state.drop_fenced(min_isr, fenced);
+                    debug_assert!(
+                        state.leader.and_then(fenced).is_none(),
+                        "a fenced broker leads"
+                    );
                 });
             }
         }

@@ -13,7 +13,7 @@ const KEPT_ELECTIONS: usize = 100;
 /// Leaders that change alike within this time are one election: preferred leaders return in many steps.
 const SAME_ELECTION_MS: u64 = 10_000;
 
-/// See the module.
+/// The last elections, and when each broker was last fenced or unfenced.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct History {
     /// Oldest first.
@@ -98,6 +98,7 @@ impl History {
             self.elections.pop_front();
         }
         self.elections.push_back(new.clone());
+        assert!(self.elections.len() <= KEPT_ELECTIONS, "the history grows");
     }
 
     /// The events whose replay gives this history.

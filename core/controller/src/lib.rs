@@ -23,6 +23,7 @@ mod features;
 mod heartbeat;
 mod history;
 mod image;
+mod invariants;
 mod level;
 mod logins;
 mod members;

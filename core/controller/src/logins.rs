@@ -118,6 +118,11 @@ impl Logins {
             }
             LoginRecord::TokenRemoved(id) => self.remove_token(id),
         }
+        // Records may give two tokens one fingerprint.
+        assert!(
+            self.token_ids.len() <= self.tokens.len(),
+            "a fingerprint outlives its token"
+        );
     }
 
     /// Everything as records, for a snapshot.

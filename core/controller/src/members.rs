@@ -111,6 +111,10 @@ impl Members {
         next.nodes.retain(|other| other.node_id != member.node_id);
         next.nodes.push(member);
         next.nodes.sort_by_key(|member| member.node_id);
+        assert!(
+            next.nodes.len() <= MAX_MEMBERS.max(self.nodes.len()),
+            "no node could read the list"
+        );
         next
     }
 

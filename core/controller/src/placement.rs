@@ -171,6 +171,7 @@ pub(crate) fn partition_records(
         state.set_isr(min_isr, |node| image.live_epoch(node).is_some());
         state.leader = state.isr.first().copied();
         image.spare(&mut state, min_isr, LeaderEpoch::NONE);
+        debug_assert_eq!(state.broken_rule(), None, "{state:?}");
         MetadataRecord::PartitionCreated(PartitionRecord {
             topic_id,
             partition,

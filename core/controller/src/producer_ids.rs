@@ -16,6 +16,7 @@ pub(crate) fn allocate(context: &Context<'_>, request: &AllocateProducerIds) -> 
                 first: context.image.next_producer_id(),
                 count: request.count,
             };
+            assert!(block.first < next_producer_id, "the block stays free");
             Outcome {
                 records: vec![MetadataRecord::ProducerIdsReserved {
                     node_id: request.node_id,

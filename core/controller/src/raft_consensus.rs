@@ -206,6 +206,8 @@ impl RaftConsensus {
         self.unwritten = taken.hs().map(hard_state).or(self.unwritten);
         // Messages of a ready without anything to write wait for what was written before it.
         if taken.must_sync() {
+            assert!(out.sequence.is_none(), "a write would be lost");
+            assert!(taken.number() > self.written, "a sequence is used twice");
             self.written = taken.number();
             out.sequence = Some(self.written);
             out.hard_state = self.unwritten.take();
@@ -232,6 +234,10 @@ impl RaftConsensus {
         }
         out.entries
             .extend(taken.take_entries().into_iter().map(entry));
+        debug_assert!(
+            out.sequence.is_some() || (out.entries.is_empty() && out.snapshot.is_none()),
+            "the log changes without a write"
+        );
         let mut promises: Vec<_> = outgoing(taken.take_persisted_messages()).collect();
         let spared = self.seats.losing_vote(self.node.raft.raft_log.committed);
         let orders = outgoing(taken.take_messages())

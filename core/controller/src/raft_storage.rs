@@ -38,6 +38,7 @@ impl RaftStorage {
         );
         self.entries.truncate(self.position(first.index));
         self.entries.extend(entries.iter().cloned());
+        debug_assert!(self.is_consecutive(), "the entries have a gap");
     }
 
     pub(crate) fn compact(&mut self, snapshot: ConsensusSnapshot) {
@@ -47,12 +48,17 @@ impl RaftStorage {
         let kept = self.position(snapshot.index + 1).min(self.entries.len());
         self.entries.drain(..kept);
         self.snapshot = snapshot;
+        debug_assert!(self.is_consecutive(), "the entries follow the snapshot");
     }
 
     /// Starts anew after a peer's snapshot.
     pub(crate) fn install(&mut self, snapshot: ConsensusSnapshot) {
         self.entries.clear();
         self.snapshot = snapshot;
+    }
+
+    fn is_consecutive(&self) -> bool {
+        self.last() - self.snapshot.index == self.entries.len() as u64
     }
 
     fn position(&self, index: u64) -> usize {

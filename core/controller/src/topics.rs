@@ -13,16 +13,14 @@ use crate::request::{
     ControllerReply, CreatePartitions, DeleteTopics, DeletedTopic, NewPartitions, RequestError,
     TopicRef,
 };
-use crate::topics_create::{MAX_PARTITIONS_PER_REQUEST, check_partition_limit, repeated};
+use crate::topics_create::{MAX_PARTITIONS_PER_REQUEST, check_partition_limit, once_each};
 
 /// Deletes what can be deleted; each topic succeeds or fails on its own.
 pub(crate) fn delete_topics(context: &Context<'_>, request: &DeleteTopics) -> Outcome {
-    let duplicates = repeated(request.topics.iter());
     let mut deleted = BTreeSet::new();
     let mut results = Vec::with_capacity(request.topics.len());
-    let mut seen = BTreeSet::new();
-    for topic in request.topics.iter().filter(|topic| seen.insert(*topic)) {
-        let result = if duplicates.contains(topic) {
+    for (topic, is_repeated) in once_each(&request.topics, |topic| topic) {
+        let result = if is_repeated {
             Err(RequestError::new(
                 ErrorCode::InvalidRequest,
                 "the topic is named more than once",
@@ -89,16 +87,10 @@ pub(crate) fn create_partitions(
     rng: &mut Rng,
     request: &CreatePartitions,
 ) -> Outcome {
-    let duplicates = repeated(request.topics.iter().map(|topic| topic.name.as_str()));
     let (mut records, mut partitions) = (Vec::new(), 0);
     let mut results = Vec::with_capacity(request.topics.len());
-    let mut seen = BTreeSet::new();
-    for topic in request
-        .topics
-        .iter()
-        .filter(|topic| seen.insert(topic.name.as_str()))
-    {
-        let added = if duplicates.contains(topic.name.as_str()) {
+    for (topic, is_repeated) in once_each(&request.topics, |topic| &topic.name) {
+        let added = if is_repeated {
             let message = format!("topic {} is named more than once", topic.name);
             Err(RequestError::new(ErrorCode::InvalidRequest, message))
         } else {
@@ -156,6 +148,11 @@ fn add_partitions<'a>(
             chosen.clone()
         }
     };
+    assert_eq!(
+        i32::try_from(assignments.len()),
+        Ok(added),
+        "each new partition has replicas"
+    );
     Ok(partition_records(
         context.image,
         topic.id,

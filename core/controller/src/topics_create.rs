@@ -23,7 +23,6 @@ pub(crate) fn create_topics(
     rng: &mut Rng,
     request: &CreateTopics,
 ) -> Outcome {
-    let duplicates = repeated(request.topics.iter().map(|topic| topic.name.as_str()));
     let mut batch = Batch {
         context,
         rng,
@@ -33,13 +32,8 @@ pub(crate) fn create_topics(
         records: Vec::new(),
     };
     let mut results = Vec::with_capacity(request.topics.len());
-    let mut seen = BTreeSet::new();
-    for topic in request
-        .topics
-        .iter()
-        .filter(|topic| seen.insert(topic.name.as_str()))
-    {
-        let result = if duplicates.contains(topic.name.as_str()) {
+    for (topic, is_repeated) in once_each(&request.topics, |topic| &topic.name) {
+        let result = if is_repeated {
             let message = format!("topic {} is named more than once", topic.name);
             Err(RequestError::new(ErrorCode::InvalidRequest, message))
         } else {
@@ -47,10 +41,24 @@ pub(crate) fn create_topics(
         };
         results.push((topic.name.clone(), result));
     }
+    assert!(
+        !request.validate_only || batch.records.is_empty(),
+        "a dry run writes"
+    );
     Outcome {
         records: batch.records,
         reply: ControllerReply::CreateTopics(results),
     }
+}
+
+/// The first of `items` with each key, and whether another has that key too.
+pub(crate) fn once_each<'a, T, K: Ord + 'a>(
+    items: &'a [T],
+    key: fn(&T) -> &K,
+) -> impl Iterator<Item = (&'a T, bool)> {
+    let (duplicates, mut seen) = (repeated(items.iter().map(key)), BTreeSet::new());
+    let firsts = items.iter().filter(move |item| seen.insert(key(item)));
+    firsts.map(move |item| (item, duplicates.contains(key(item))))
 }
 
 /// The items that occur more than once.
@@ -76,9 +84,14 @@ impl Batch<'_> {
         let may_be_short = self.may_be_short(&name, topic);
         let assignments = self.layout(topic, may_be_short)?;
         let partitions = i32::try_from(assignments.len()).unwrap_or(i32::MAX);
+        assert!(partitions > 0, "a topic has a partition");
         let replicas = assignments.first().map_or(0, Vec::len);
         let is_short = may_be_short && replicas < Factors::new(self.context.settings).of(&name);
         self.partitions = self.partitions.saturating_add(partitions);
+        assert!(
+            self.partitions <= MAX_PARTITIONS_PER_REQUEST,
+            "the limit was checked"
+        );
         if let Some(key) = collision_key(name.as_str()) {
             self.collisions.insert(key, name.clone());
         }

@@ -37,6 +37,7 @@ impl Controller {
     }
 
     fn activate(&mut self, term: u64, out: &mut Vec<ControllerOutput>) {
+        assert!(self.active.is_none(), "replies that wait would be lost");
         let failover = self.config.settings.failover;
         self.active = Some(Active {
             term,
@@ -49,8 +50,10 @@ impl Controller {
             }),
             applicants: BTreeMap::new(),
         });
-        if let Some((predecessor, (failover, _))) = self.predecessor.take().zip(self.failover()) {
-            failover.succeed(predecessor);
+        if let Some(((node_id, heard), (failover, _))) =
+            self.predecessor.take().zip(self.failover())
+        {
+            failover.succeed(node_id, heard);
         }
         let mut records = Vec::from_iter(self.first_members());
         if self.image.cluster_id().is_none() {
@@ -60,8 +63,8 @@ impl Controller {
             self.propose(encode_batch(&records), &records, out);
         }
         if failover.is_some() {
-            let own = (self.config.node_id, term);
-            if let Some(record) = self.witness.elected(&self.image, own, &self.gone) {
+            let own = self.config.node_id;
+            if let Some(record) = self.witness.elected(&self.image, own, term, &self.gone) {
                 let records = [record];
                 self.propose(encode_batch(&records), &records, out);
             }

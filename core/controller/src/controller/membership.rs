@@ -118,6 +118,9 @@ impl Controller {
         let step = self.next_admission(&members).map(Step::Change);
         match step.or_else(|| next_step(&members, self.config.node_id, |it| self.health(it))) {
             Some(Step::Change(next)) => {
+                if cfg!(debug_assertions) {
+                    members.check_change(&next, self.config.node_id);
+                }
                 let records = [MetadataRecord::Members(next)];
                 self.propose(encode_batch(&records), &records, out);
             }

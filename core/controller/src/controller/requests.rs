@@ -6,6 +6,7 @@ use chronik_model::{Mono, Offset, mutant};
 use super::{Context, Controller, Outcome, offset_of};
 use crate::controller_io::ControllerOutput;
 use crate::failover::Failover;
+use crate::image::MetadataImage;
 use crate::logins::requests::LoginRequest;
 use crate::members::unregister::unregister;
 use crate::moves::requests::{elect_leaders, reassign};
@@ -131,6 +132,7 @@ impl Controller {
                 request,
                 ControllerRequest::RegisterBroker(_) | ControllerRequest::AllocateProducerIds(_)
             );
+            assert!(active.waiting.back().is_none_or(|it| it.offset <= offset));
             active.waiting.push_back(Waiting {
                 offset,
                 spread_until: self.now.plus_ms(if is_own { 0 } else { SPREAD_MS }),
@@ -192,6 +194,13 @@ impl Controller {
         }
         if active.pending.offset() <= applied {
             // Nothing is in flight: share the structure of the committed image again.
+            let summary =
+                |it: &MetadataImage| (it.level(), it.topic_count(), it.next_producer_id());
+            debug_assert_eq!(
+                summary(&active.pending),
+                summary(&self.image),
+                "replay differs from what was proposed"
+            );
             active.pending = (*self.image).clone();
         }
     }

@@ -33,6 +33,10 @@ impl Controller {
             term: self.image.term(),
             bytes: encode_snapshot(&self.image),
         };
+        debug_assert!(
+            snapshot.index <= self.consensus.last_index(),
+            "a snapshot is ahead of the log"
+        );
         self.snapshots = SnapshotProgress {
             writing: Some(snapshot.clone()),
             ..SnapshotProgress::default()

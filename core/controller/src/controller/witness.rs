@@ -13,7 +13,7 @@ use crate::record::MetadataRecord;
 /// Events that one entry takes beside its records. They stay below 10 KiB.
 const EVENTS_PER_ENTRY: usize = 32;
 
-/// See the module.
+/// Makes the history's events from the controller's inputs and records.
 #[derive(Debug, Default)]
 pub(super) struct Witness {
     wall_ms: i64,
@@ -38,7 +38,8 @@ impl Witness {
     pub(super) fn elected(
         &mut self,
         image: &MetadataImage,
-        (node_id, term): (NodeId, u64),
+        node_id: NodeId,
+        term: u64,
         gone: &BTreeMap<NodeId, Cause>,
     ) -> Option<MetadataRecord> {
         let office = Office::Controller(term);

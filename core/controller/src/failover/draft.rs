@@ -32,6 +32,8 @@ impl Draft {
     }
 
     pub(crate) fn set_fenced(&mut self, node_id: NodeId, fenced: Option<Cause>) {
+        let is_live = self.image.live_epoch(node_id).is_some();
+        assert_eq!(is_live, fenced.is_some(), "a broker changes its side");
         self.add(MetadataRecord::BrokerChanged { node_id, fenced });
     }
 
@@ -61,6 +63,9 @@ impl Draft {
             return;
         }
         assert_eq!(state.leader.is_none(), state.isr.is_empty(), "{state:?}");
+        if cfg!(debug_assertions) {
+            self.image.check_change(before, &state);
+        }
         state.partition_epoch = before.partition_epoch.next();
         self.add(MetadataRecord::PartitionChanged(PartitionRecord {
             topic_id: partition.topic_id,
