@@ -1,0 +1,110 @@
+//! Groups of the consumer protocol (KIP-848).
+//!
+//! A heartbeat is handled in three steps, each of which may make records. The member's *metadata* is
+//! brought up to date; the *group epoch* grows where members, subscriptions or topics changed
+//! (`membership`). A *target assignment* is computed for that epoch (`assignment`, `assignor`). And
+//! the member's *current assignment* goes one step towards the target (`reconcile`).
+//!
+//! Members of the classic protocol can be in such a group while its clients are moved from one
+//! protocol to the other (`classic_member`); `migration` makes one kind of group of the other.
+//!
+//! **Invariant**: no two members are told to own a partition at a time.
+
+mod assignment;
+mod assignor;
+mod classic_member;
+mod describe;
+mod embedded;
+mod group;
+mod heartbeat;
+mod invariants;
+mod member;
+mod membership;
+mod migration;
+mod offsets;
+mod partitions;
+mod reconcile;
+pub(crate) mod record;
+mod timers;
+mod validate;
+
+use std::sync::Arc;
+
+pub(crate) use group::ConsumerGroup;
+use member::{ClassicMetadata, CurrentAssignment, MemberMetadata, MemberState};
+use partitions::Owned;
+use record::{ConsumerChange, ConsumerRecord};
+
+use super::epochs::Target;
+use super::response::Refusal;
+use super::{ClassicApi, CoordinatorRecord, Group, GroupTimer, Step, Timers};
+
+const TYPE_NAME: &str = "consumer";
+
+impl Group for ConsumerGroup {
+    fn id(&self) -> &Arc<str> {
+        &self.id
+    }
+
+    fn type_name(&self) -> &'static str {
+        TYPE_NAME
+    }
+
+    fn state_name(&self) -> &'static str {
+        let target_epoch = self.epochs.target_epoch();
+        let mut members = self.members.values();
+        if self.is_empty() {
+            "Empty"
+        } else if self.epochs.is_assigning() {
+            "Assigning"
+        } else if members.all(|member| member.current.is_reconciled_to(target_epoch)) {
+            "Stable"
+        } else {
+            "Reconciling"
+        }
+    }
+
+    fn protocol_type(&self) -> Option<&str> {
+        Some(embedded::PROTOCOL_TYPE)
+    }
+
+    fn member_count(&self) -> usize {
+        self.members.len()
+    }
+
+    fn is_empty(&self) -> bool {
+        self.members.is_empty()
+    }
+
+    fn tombstones(&self) -> Vec<CoordinatorRecord> {
+        let records = self.removals().into_iter();
+        records.map(|change| record_of(&self.id, change)).collect()
+    }
+
+    fn classic_api(&mut self) -> Option<&mut dyn ClassicApi> {
+        Some(self)
+    }
+
+    fn timer_due(&mut self, step: &mut Step<'_>, timer: GroupTimer) {
+        if let GroupTimer::Member(timer, member_id) = timer
+            && self.is_overdue(timer, &member_id)
+        {
+            self.fence_members(step, [member_id].into());
+        }
+    }
+
+    fn cancel_timers(&self, timers: &mut Timers) {
+        for member_id in self.members.keys() {
+            self.cancel_timers_of(member_id, timers);
+        }
+    }
+
+    fn invariants(&self, _timers: &Timers) {
+        self.check_indexes();
+    }
+}
+
+fn record_of(group_id: &Arc<str>, change: ConsumerChange) -> CoordinatorRecord {
+    let group_id = Arc::clone(group_id);
+    CoordinatorRecord::Consumer(ConsumerRecord { group_id, change })
+}
