@@ -5,9 +5,9 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use chronik_runtime::log;
+use chronik_runtime::sync::lock;
 use chronik_security::audit::{AuditEvent, AuditKind, Bursts};
-
-use crate::hub::lock;
 
 const WINDOW: Duration = Duration::from_secs(5);
 
@@ -43,7 +43,7 @@ pub(crate) fn end_window() {
         line(&event, Some(repeats));
     }
     if unlisted > 0 {
-        tracing::info!(count = unlisted, "more refusals than are listed");
+        log!(INFO, count = unlisted, "more refusals than are listed");
     }
 }
 
@@ -56,7 +56,8 @@ fn line(event: &AuditEvent, repeats: Option<u64>) {
         AuditKind::LoggedIn => "logged in",
         AuditKind::LoginFailed => "login failed",
     };
-    tracing::info!(
+    log!(
+        INFO,
         principal = event.principal,
         host = event.host,
         api = event.api,

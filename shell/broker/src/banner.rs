@@ -7,8 +7,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use chronik_model::NodeId;
-
-use crate::config::{HostPort, Listener, Place, TlsPort};
+use chronik_runtime::log;
+use chronik_settings::{HostPort, Listener, Place, TlsPort};
 
 /// The end of the last line that a server logs when it starts.
 pub(crate) const STARTED: &str = "Kafka Server started";
@@ -52,7 +52,7 @@ impl Banner<'_> {
             // Nobody may be reading stderr; that is no reason not to serve.
             drop(writeln!(io::stderr(), "{self}"));
         } else {
-            tracing::info!(
+            log!(INFO,
                 version = env!("CARGO_PKG_VERSION"),
                 commit = crate::args::COMMIT,
                 node_id = self.node_id.0,
@@ -66,16 +66,16 @@ impl Banner<'_> {
             );
         }
         if self.has_authorizer {
-            tracing::info!("ACLs decide who may read and write");
+            log!(INFO, "ACLs decide who may read and write");
         } else {
-            tracing::info!("{}", Reach(self.listeners));
+            log!(INFO, "{}", Reach(self.listeners));
         }
         let id = self.node_id.0;
         for line in [
             format!("[BrokerLifecycleManager id={id}] Transitioning from RECOVERY to RUNNING"),
             format!("[KafkaRaftServer nodeId={id}] {STARTED}"),
         ] {
-            tracing::info!("{line}");
+            log!(INFO, "{line}");
             // Kafka logs to stdout, and some harnesses read only that.
             if self.in_container && has_own_stdout() {
                 let event = serde_json::json!({"level": "INFO", "message": line});

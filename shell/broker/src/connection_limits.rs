@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use chronik_model::config::NetworkSettings;
+use chronik_runtime::sync::lock;
 
-use crate::hub::lock;
 use crate::quotas::QuotaLedger;
 
 /// Connections that are open on all event loops.

@@ -25,21 +25,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use chronik_disk::filesystem::{free_bytes, total_bytes};
+use chronik_metrics::LoopCounters;
 use chronik_model::{ErrorCode, Mono, Now};
 use chronik_node::{
     CloseReason, ConnectionId, FetchParts, Frontend, FrontendInput, FrontendOutput, Message,
     Notice, PartitionAnswer, ShardId, ShardReply, ShardRequest, VolumeBytes,
 };
+use chronik_runtime::freeze::Role;
+use chronik_runtime::log;
+use chronik_runtime::repeats::RepeatLimit;
 use chronik_status::Want;
 use mio::event::Event;
 use mio::net::TcpListener;
 use mio::{Events, Interest, Poll, Token};
 
-use crate::disk::filesystem::{free_bytes, total_bytes};
-use crate::freeze::Role;
 use crate::hub::{Hub, LoopHandle, LoopMessage};
-use crate::logging::{self, RepeatLimit};
-use crate::metrics::LoopCounters;
+use crate::logging;
 use crate::search;
 use crate::status::Asker;
 use connection::Connection;
@@ -204,7 +206,7 @@ impl EventLoop {
             if let Err(error) = self.poll.poll(&mut events, timeout)
                 && error.kind() != io::ErrorKind::Interrupted
             {
-                tracing::error!(%error, "an event loop can not wait for its sockets");
+                log!(ERROR, %error, "an event loop can not wait for its sockets");
                 return;
             }
             let now = self.hub.clock.now();
@@ -348,7 +350,7 @@ impl EventLoop {
     fn log_close(&mut self, client: Option<String>, reason: String) {
         let now = std::time::Instant::now();
         if let Some(suppressed) = self.repeats.admit(reason.clone(), now) {
-            tracing::info!(client, %reason, suppressed, "connection closed");
+            log!(INFO, client, %reason, suppressed, "connection closed");
         }
     }
 
@@ -459,7 +461,7 @@ fn volume(data_dir: &Path) -> PartitionAnswer {
     match (total_bytes(data_dir), free_bytes(data_dir)) {
         (Ok(total), Ok(usable)) => PartitionAnswer::Volume(VolumeBytes { total, usable }),
         (Err(error), _) | (_, Err(error)) => {
-            tracing::warn!(%error, "the filesystem does not tell its size");
+            log!(WARN, %error, "the filesystem does not tell its size");
             PartitionAnswer::Failed(ErrorCode::KafkaStorageError)
         }
     }

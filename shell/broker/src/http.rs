@@ -17,13 +17,13 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use chronik_metrics::{Form, Metrics, is_locked_up};
 use chronik_status::{ClusterStatus, Question, Want};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
 use crate::console::Console;
-use crate::metrics::{Form, Metrics, is_locked_up};
 pub(crate) use guard::Guard;
 pub(crate) use server::{Caller, Door, Threads, start};
 

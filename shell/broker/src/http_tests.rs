@@ -3,15 +3,15 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
+use chronik_metrics::MetricsView;
+use chronik_metrics::{
+    GroupSample, GroupStats, JournalCounters, PartitionSample, PartitionStats, Sources, StoreSample,
+};
 use chronik_model::{Mono, Now};
+use chronik_settings::HostPort;
 use chronik_status::{Layout, Report, Survey};
 
 use super::*;
-use crate::config::HostPort;
-use crate::config::MetricsView;
-use crate::metrics::{
-    GroupSample, GroupStats, JournalCounters, PartitionSample, PartitionStats, Sources, StoreSample,
-};
 
 struct Nothing;
 
@@ -54,7 +54,7 @@ fn server(health: Alone) -> SocketAddr {
     let sources = Sources {
         loops: Vec::new(),
         listeners: Vec::new(),
-        journal: Arc::new(JournalCounters::new()),
+        journal: Arc::new(JournalCounters::default()),
         partitions: Arc::new(Nothing),
         groups: Arc::new(Nothing),
         store: Arc::new(StoreSample::default),
@@ -167,7 +167,7 @@ fn a_taken_port_is_an_error() {
     let sources = Sources {
         loops: Vec::new(),
         listeners: Vec::new(),
-        journal: Arc::new(JournalCounters::new()),
+        journal: Arc::new(JournalCounters::default()),
         partitions: Arc::new(Nothing),
         groups: Arc::new(Nothing),
         store: Arc::new(StoreSample::default),

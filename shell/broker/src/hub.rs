@@ -13,26 +13,28 @@ mod wishes;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::Sender;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
+use chronik_disk::pool::DiskPool;
+use chronik_metrics::ClusterCounters;
 use chronik_node::{
     Client, ClusterView, ConnectionId, DirectoryInput, FrontendId, FrontendInput, Message, Order,
     Quorum, QuorumInput, Shard, ShardOutputs, ShardReply,
 };
+use chronik_ports::tls::TlsStore;
+use chronik_runtime::clock::Clock;
+use chronik_runtime::log;
+use chronik_runtime::sync::{lock, try_lock};
 use chronik_storage::journal::JournalStart;
 
-use crate::clock::Clock;
 use crate::connection_limits::{OpenConnections, Pass};
-use crate::disk::pool::DiskPool;
 use crate::inbox::Inbox;
 use crate::journal::JournalHandle;
 use crate::links::{LinkThreads, LinksHandle};
 use crate::logins::LoginHandle;
 use crate::memory::{ColdReads, Doors, Lease, Memory};
-use crate::metrics::ClusterCounters;
 use crate::search::index::IndexHandle;
 use crate::status::StatusHandle;
-use crate::tls::TlsStore;
 
 /// What other threads hand to an event loop.
 #[derive(Debug)]
@@ -87,7 +89,7 @@ pub(crate) struct Hub {
     pub(crate) cluster: ClusterCounters,
     pub(crate) status: StatusHandle,
     pub(crate) search: IndexHandle,
-    pub(crate) tls: TlsStore,
+    pub(crate) tls: Arc<TlsStore>,
     pub(crate) logins: LoginHandle,
     cold_reads: ColdReads,
     quorum: Mutex<Option<Quorum>>,
@@ -134,20 +136,6 @@ impl std::fmt::Debug for Hub {
     }
 }
 
-/// Locks unless somebody else has.
-fn try_lock<T>(mutex: &Mutex<T>) -> Option<MutexGuard<'_, T>> {
-    match mutex.try_lock() {
-        Ok(guard) => Some(guard),
-        Err(TryLockError::Poisoned(guard)) => Some(guard.into_inner()),
-        Err(TryLockError::WouldBlock) => None,
-    }
-}
-
-/// Locks without regard to poisoning: a panic ends the process (see the panic hook of `main`).
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Hub {
     pub(crate) fn new(
         clock: Clock,
@@ -180,7 +168,7 @@ impl Hub {
             cluster: ClusterCounters::default(),
             status: StatusHandle::default(),
             search: IndexHandle::default(),
-            tls: TlsStore::default(),
+            tls: Arc::default(),
             logins: LoginHandle::default(),
             cold_reads: ColdReads::default(),
             quorum: Mutex::new(None),
@@ -216,6 +204,14 @@ impl Hub {
 
     pub(crate) fn loops(&self) -> &[Arc<LoopHandle>] {
         self.loops.get().map_or(&[], Vec::as_slice)
+    }
+
+    /// Gives every event loop work. Otherwise one that never returns from its wait for sockets would look idle.
+    pub(crate) fn probe_loops(&self) {
+        for handle in self.loops() {
+            handle.beat.call();
+            handle.wake();
+        }
     }
 
     pub(crate) fn set_links(&self, links: LinkThreads) {
@@ -269,10 +265,10 @@ impl Hub {
     /// Does what a step wants beside its replies and its disk operations.
     fn pass_on(&self, outputs: ShardOutputs) {
         for line in outputs.warnings {
-            tracing::warn!("{line}");
+            log!(WARN, "{line}");
         }
         for line in outputs.notes {
-            tracing::debug!("{line}");
+            log!(DEBUG, "{line}");
         }
         self.carry(outputs.messages);
     }
@@ -315,10 +311,10 @@ impl Hub {
         self.memory.set_limit(view.broker.memory_bytes);
         let most = view.broker.network.socket_request_max_bytes as u64;
         self.largest_request.fetch_max(most, Ordering::Relaxed);
+        self.tls.on_view(view);
         *lock(&self.view) = Some(Arc::clone(view));
         self.views.fetch_add(1, Ordering::Release);
         self.search.wake();
-        self.tls.wake();
         for handle in self.loops() {
             handle.send([LoopMessage::NewView]);
         }

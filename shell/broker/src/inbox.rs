@@ -3,8 +3,9 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::freeze::Beat;
-use crate::hub::lock;
+use chronik_runtime::freeze::Beat;
+use chronik_runtime::log;
+use chronik_runtime::sync::lock;
 
 /// The side of a polling thread that others see.
 #[derive(Debug)]
@@ -39,7 +40,7 @@ impl<M> Inbox<M> {
         }
         self.beat.call();
         if let Err(error) = self.waker.wake() {
-            tracing::error!(%error, "a thread can not be woken");
+            log!(ERROR, %error, "a thread can not be woken");
         }
     }
 

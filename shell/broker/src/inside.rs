@@ -17,8 +17,8 @@ use chronik_model::Principal;
 use chronik_node::Client;
 use chronik_security::authorizer::Authorizer;
 use chronik_security::sasl::{Accounts, Credentials, Mechanism};
+use chronik_settings::ServerConfig;
 
-use crate::config::ServerConfig;
 use crate::http::Caller;
 use crate::hub::{Hub, LoopMessage};
 

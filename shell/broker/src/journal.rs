@@ -11,22 +11,24 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
+use chronik_disk::filesystem::free_bytes;
+use chronik_disk::journal_files::JournalFiles;
+use chronik_disk::journal_writers::{JournalWriters, Written};
+use chronik_disk::spare::{FREE_SPACE_RESERVE_BYTES, Spare};
+use chronik_metrics::JournalCounters;
 use chronik_model::{Mono, Now};
 use chronik_node::{DirectoryInput, ShardInput, ShardReply};
+use chronik_runtime::freeze::{Beat, Role};
+use chronik_runtime::log;
+use chronik_runtime::sync::lock;
 use chronik_storage::disk::{DiskError, DiskErrorKind};
 use chronik_storage::journal::underway::SMALL_COMMIT_BYTES;
 use chronik_storage::journal::{
     Commit, Crossing, JournalStart, Ring, RingError, Traffic, Underway, Waiting,
 };
 
-use crate::disk::filesystem::free_bytes;
-use crate::disk::journal_files::JournalFiles;
-use crate::disk::journal_writers::{JournalWriters, Written};
-use crate::disk::spare::{FREE_SPACE_RESERVE_BYTES, Spare};
-use crate::freeze::{Beat, Role};
-use crate::hub::{Hub, lock};
+use crate::hub::Hub;
 use crate::memory::{Kind, Lease};
-use crate::metrics::JournalCounters;
 
 /// Free space is looked at whenever segments have taken this much. Another process may have taken most of it
 /// meanwhile, and to look costs a microsecond.
@@ -573,12 +575,17 @@ impl Journal {
         }
         self.disk_full = full;
         if full {
-            tracing::error!(
+            log!(
+                ERROR,
                 free_bytes = free,
                 "disk almost full: produce is refused, reads and deletes go on"
             );
         } else {
-            tracing::info!(free_bytes = free, "space is back: produce is accepted");
+            log!(
+                INFO,
+                free_bytes = free,
+                "space is back: produce is accepted"
+            );
         }
         self.tell_all(|| ShardInput::DiskFull(full));
     }

@@ -19,18 +19,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
+use chronik_metrics::LinkCounters;
 use chronik_model::Mono;
 use chronik_node::api::controller_endpoint;
 use chronik_node::{LinkId, Message, PeerAddress, Peers, PeersInput, PeersOutput};
+use chronik_ports::tls::Port;
+use chronik_runtime::log;
+use chronik_runtime::repeats::RepeatLimit;
 use mio::event::Event;
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token};
 
 use crate::hub::{Hub, HubEvent};
 use crate::inbox::Inbox;
-use crate::logging::RepeatLimit;
-use crate::metrics::LinkCounters;
-use crate::tls::Port;
 use connection::{Attempt, Connection, Progress, Read};
 pub(crate) use handle::{LinkThreads, LinksHandle, LinksMessage};
 use login::{LinkLogins, Login};
@@ -535,14 +536,14 @@ impl Links {
         let opened = connection.and_then(|connection| connection.address.as_ref());
         let Some(address) = attempt.or(opened).filter(|_| self.machine.misses(id)) else {
             // Other nodes come and go, and say themselves why.
-            tracing::debug!(%reason, "the connection of another node is closed");
+            log!(DEBUG, %reason, "the connection of another node is closed");
             return;
         };
         let now = self.hub.clock.mono();
         let stood = connection.map_or(Duration::ZERO, |connection| now.since(connection.since));
         let is_waiting = !self.hub.is_registered();
         if let Some(line) = self.troubles.note(address, reason, stood, is_waiting) {
-            tracing::warn!("{line}");
+            log!(WARN, "{line}");
         }
     }
 
@@ -559,7 +560,7 @@ impl Links {
 
     fn warn(&mut self, trouble: String) {
         if let Some(suppressed) = self.repeats.admit(trouble.clone(), Instant::now()) {
-            tracing::warn!(suppressed, "{trouble}");
+            log!(WARN, suppressed, "{trouble}");
         }
     }
 }

@@ -3,33 +3,28 @@
 mod args;
 mod audit;
 mod banner;
-mod clock;
-mod config;
 mod connection_limits;
 mod console;
 mod dev;
-mod disk;
 mod event_loop;
-mod freeze;
 mod http;
 mod hub;
 mod inbox;
 mod inside;
 mod journal;
+#[cfg(test)]
+mod key_tests;
 mod links;
-mod listen;
 mod logging;
 mod logins;
 #[cfg(test)]
 mod manual;
 mod memory;
-mod metrics;
 mod quotas;
 mod search;
 mod server;
 mod signals;
 mod status;
-mod tls;
 
 use std::fmt::Display;
 use std::io::Write;

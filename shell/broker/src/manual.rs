@@ -5,13 +5,23 @@
 mod apis;
 mod commands;
 mod errors;
+mod loggers;
 mod settings;
 mod shown;
 
 use std::path::{Path, PathBuf};
 
+/// The folders in `shell` that only the server is made of.
+pub(crate) const SERVER_CRATES: [&str; 6] =
+    ["broker", "disk", "metrics", "ports", "runtime", "settings"];
+
+#[test]
+fn the_manual_lists_every_metric() {
+    check_page("metrics.md", &chronik_metrics::manual_page());
+}
+
 /// Fails unless the page in `docs/reference` has this text, or writes it where somebody asks for that.
-pub(crate) fn check_page(name: &str, text: &str) {
+fn check_page(name: &str, text: &str) {
     const RENEW: &str = "UPDATE_DOCS=1 cargo xtask test server manual";
     let page = text.replacen(
         '\n',

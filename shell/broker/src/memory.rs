@@ -28,9 +28,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use chronik_node::ConnectionId;
+use chronik_runtime::sync::lock;
 use chronik_storage::store::Keep;
 
-use crate::hub::lock;
 pub(crate) use cold_reads::ColdReads;
 use lease::BatchKeeper;
 pub(crate) use lease::{Kind, Lease};

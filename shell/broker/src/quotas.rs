@@ -4,9 +4,8 @@ use std::sync::Mutex;
 
 use chronik_model::Mono;
 use chronik_node::SharedLedger;
+use chronik_runtime::sync::lock;
 use chronik_security::quotas::{Account, Ledger, Throttled};
-
-use crate::hub::lock;
 
 /// Accounts that the metrics name.
 const MOST_SHOWN: usize = 500;

@@ -15,6 +15,7 @@ use axum::http::{HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use chronik_node::Identity;
+use chronik_runtime::log;
 use chronik_search::elastic::{self, Answer};
 use percent_encoding::percent_decode_str;
 use tokio::sync::{Semaphore, oneshot};
@@ -56,9 +57,9 @@ pub(crate) fn serve(
 ) -> io::Result<SocketAddr> {
     let closed_to_network = guard.rules.closed_to_network.as_ref();
     if let Some(why) = &guard.rules.closed {
-        tracing::warn!("the search port serves nobody: {why}");
+        log!(WARN, "the search port serves nobody: {why}");
     } else if let Some(why) = closed_to_network.filter(|_| !door.0.is_loopback()) {
-        tracing::warn!("the search port serves only this machine: {why}");
+        log!(WARN, "the search port serves only this machine: {why}");
     }
     let node = format!("node-{}", identity.node_id.0);
     let port = Port {

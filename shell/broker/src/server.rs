@@ -22,14 +22,17 @@ use std::sync::mpsc::channel;
 use std::time::Instant;
 
 use chronik_node::Identity;
+use chronik_ports::tls;
+use chronik_runtime::clock::Clock;
+use chronik_runtime::log;
 use chronik_security::authorizer::Authorizer;
+use chronik_settings::ServerConfig;
+use chronik_settings::ServerFlags;
 
-use crate::args::{self, ServerFlags};
+use crate::args;
 use crate::banner::{Banner, Disk};
-use crate::clock::Clock;
-use crate::config::{self, ServerConfig};
 use crate::hub::HubEvent;
-use crate::{logging, signals, tls};
+use crate::{logging, signals};
 use directory::DataDirectory;
 use process::Process;
 use startup::Startup;
@@ -68,7 +71,7 @@ impl fmt::Display for Failure {
 /// Runs a server until it is told to stop.
 pub(crate) fn run(flags: &ServerFlags) -> ExitCode {
     let started = Instant::now();
-    let config = match config::load(flags) {
+    let config = match chronik_settings::load(flags) {
         Ok(config) => config,
         Err(failure) => {
             crate::complain(&failure);
@@ -83,10 +86,10 @@ pub(crate) fn run(flags: &ServerFlags) -> ExitCode {
         }
     };
     for note in &config.notes {
-        tracing::info!("{note}");
+        log!(INFO, "{note}");
     }
     for warning in &config.warnings {
-        tracing::warn!("{warning}");
+        log!(WARN, "{warning}");
     }
     service::notify(service::STARTING);
     let served = serve(config, started, to_people);
@@ -150,7 +153,7 @@ fn open_or_stay_alone<T>(
             return Err(cause);
         };
         *config = *alone;
-        open(config).inspect(|_| tracing::warn!("{}", config::stays_alone(&cause)))
+        open(config).inspect(|_| log!(WARN, "{}", chronik_settings::stays_alone(&cause)))
     })
 }
 
@@ -165,7 +168,7 @@ struct Running {
     metrics: std::net::SocketAddr,
     search: Option<std::net::SocketAddr>,
     /// Held until the end: one instance per directory.
-    _lock: crate::disk::lock::DirectoryLock,
+    _lock: chronik_disk::lock::DirectoryLock,
 }
 
 impl Running {

@@ -7,18 +7,19 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_disk::filesystem::{free_bytes, total_bytes};
+use chronik_metrics::JournalCounters;
 use chronik_model::{Mono, NodeId};
 use chronik_node::{FrontendInput, Message, PartitionAnswer, PeersInput, ShardReply, Ticket};
+use chronik_runtime::freeze;
+use chronik_runtime::sync::lock;
 use chronik_status::{
     ClusterStatus, Layout, Note, RaftReport, Report, ShardsReport, Survey, Vitals, Want,
 };
 use tokio::sync::oneshot;
 
 use crate::console::ActivityHandle;
-use crate::disk::filesystem::{free_bytes, total_bytes};
-use crate::freeze;
-use crate::hub::{Hub, lock};
-use crate::metrics::{self, JournalCounters};
+use crate::hub::Hub;
 
 /// A report waits this long for the locks of all shards, and tries this often.
 const SHARDS_PATIENCE: Duration = Duration::from_millis(100);
@@ -160,7 +161,7 @@ impl StatusThread {
                 continue;
             }
             if want == Want::Readiness {
-                freeze::probe_loops(&self.hub);
+                self.hub.probe_loops();
             }
             let own = report(self);
             self.refresh_layout();
@@ -275,7 +276,7 @@ impl StatusThread {
                 stale_stores: end.map(|_| ports.iter().filter(|it| it.is_stale).count()),
                 disk_bytes: total_bytes(&self.data_dir).unwrap_or(0),
                 disk_free_bytes: free_bytes(&self.data_dir).unwrap_or(0),
-                ..metrics::vitals(&self.journal)
+                ..chronik_metrics::vitals(&self.journal)
             };
             self.vitals = (now + VITALS_AGE, vitals);
         }

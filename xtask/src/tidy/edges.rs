@@ -31,22 +31,23 @@ const EDGES: &[(&str, &[&str])] = &[
             "status",
         ],
     ),
+    ("runtime", &["model", "status"]),
+    ("settings", &["model", "security", "node", "client", "tls"]),
+    (
+        "metrics",
+        &["model", "storage", "security", "status", "node", "runtime"],
+    ),
+    ("disk", &["model", "storage", "runtime"]),
+    (
+        "ports",
+        &["model", "node", "metrics", "runtime", "settings", "tls"],
+    ),
     // No `protocol`: the broker reads frames through `node`, and wire structs stop at its door.
     (
         "broker",
         &[
-            "model",
-            "storage",
-            "controller",
-            "security",
-            "status",
-            "search",
-            "node",
-            "client",
-            "cli",
-            "backup",
-            "console",
-            "tls",
+            "model", "storage", "security", "status", "search", "node", "backup", "cli", "client",
+            "console", "disk", "metrics", "ports", "runtime", "settings", "tls",
         ],
     ),
     (

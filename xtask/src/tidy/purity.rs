@@ -50,8 +50,8 @@ const UNSAFE_FILES: &[&str] = &[
     // Calls librdkafka where the safe wrapper costs more than the call.
     "shell/bench/src/librdkafka/native_calls.rs",
     // System calls that no library wraps.
-    "shell/broker/src/disk/lease.rs",
-    "shell/broker/src/disk/write_out.rs",
+    "shell/disk/src/lease.rs",
+    "shell/disk/src/write_out.rs",
     // Fills memory that was not zeroed first.
     "shell/broker/src/event_loop/receive.rs",
     // Wraps the system's allocator, to count what an input takes.

@@ -11,12 +11,13 @@ use std::time::Duration;
 use chronik_console::activity::{
     Answer, Answers, GroupSample, Note, Question, Recorder, STEP_MS, Sample, TopicSample,
 };
+use chronik_metrics::{GroupStats, JournalCounters, LoopCounters, PartitionStats, Sources};
 use chronik_model::{Mono, NodeId};
 use chronik_node::{Message, PeersInput, ShardGauges};
+use chronik_runtime::sync::lock;
 use chronik_status::LOOK_INTERVAL;
 
-use crate::hub::{Hub, lock};
-use crate::metrics::{GroupStats, JournalCounters, LoopCounters, PartitionStats, Sources};
+use crate::hub::Hub;
 
 /// A node that takes longer for its answer is left out.
 const PATIENCE: Duration = Duration::from_millis(1_500);

@@ -5,16 +5,17 @@ use std::time::Duration;
 
 use chronik_model::{Mono, Now};
 use chronik_node::{Client, ClusterView, ConnectionId, FrontendInput};
+use chronik_ports::tls::Channel;
+use chronik_runtime::log;
+use chronik_settings::Place;
 use mio::net::TcpStream;
 use mio::{Interest, Token};
 
 use super::EventLoop;
 use super::connection::Connection;
 use super::encrypted::Encrypted;
-use crate::config::Place;
 use crate::connection_limits::Pass;
 use crate::hub::LoopMessage;
-use crate::tls::Channel;
 
 /// How long to wait for files, or whatever else was missing to accept a connection.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
@@ -121,7 +122,7 @@ impl EventLoop {
                 .registry()
                 .register(&mut stream, Token(index as usize), interest)
         {
-            tracing::warn!(%error, "a connection can not be watched");
+            log!(WARN, %error, "a connection can not be watched");
             self.free.push(index);
             return None;
         }

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use chronik_ports::tls::Channel;
+
 use crate::memory::{Kind, Lease, Memory};
-use crate::tls::Channel;
 
 /// The TLS of a connection, with the memory of its buffers.
 #[derive(Debug)]

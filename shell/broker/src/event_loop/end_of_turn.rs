@@ -2,12 +2,12 @@
 
 use std::collections::VecDeque;
 
+use chronik_metrics::{AcksLabel, LoopCounters};
 use chronik_model::Now;
 use chronik_node::{Observation, ShardInput};
 
 use super::EventLoop;
 use super::connection::Flushed;
-use crate::metrics::{AcksLabel, LoopCounters};
 
 /// Requests of a turn that its loop may commit itself. Behind more of them others are likely to follow at once, which
 /// are better read while the journal's own thread writes.

@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 
 use chronik_model::{Mono, Now};
 use chronik_node::Client;
+use chronik_ports::tls::{Channel, HANDSHAKE_TIMEOUT, Port, failure_of};
+use chronik_runtime::log;
 use chronik_tls::TlsFailure;
 use mio::net::TcpStream;
 use mio::{Interest, Token};
@@ -18,7 +20,6 @@ use mio::{Interest, Token};
 use super::EventLoop;
 use crate::connection_limits::Pass;
 use crate::memory::{Kind, Lease};
-use crate::tls::{Channel, HANDSHAKE_TIMEOUT, Port, failure_of};
 
 /// The token of a handshake is this plus its number.
 pub(super) const FIRST_HANDSHAKE: usize = usize::MAX / 8;
@@ -141,7 +142,7 @@ impl EventLoop {
         let registry = self.poll.registry();
         if let Err(error) = registry.register(&mut stream, token, interest.add(Interest::WRITABLE))
         {
-            tracing::warn!(%error, "a connection can not be watched");
+            log!(WARN, %error, "a connection can not be watched");
             return;
         }
         let handshake = Handshake {
@@ -263,7 +264,7 @@ impl EventLoop {
                 .from
                 .map(|it| SocketAddr::new(it.ip().to_canonical(), it.port()));
             let client = from.map(tracing::field::display);
-            tracing::info!(client, listener, reason = %failure, suppressed, "TLS handshake failed");
+            log!(INFO, client, listener, reason = %failure, suppressed, "TLS handshake failed");
         }
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_model::Now;
 use chronik_node::{ConnectionId, FrontendInput, Pieces, ShardId, ShardRequest};
+use chronik_runtime::log;
 
 use super::EventLoop;
 use super::output::SMALL_PIECE_BYTES;
@@ -240,7 +241,7 @@ impl EventLoop {
             if self.frontend.accepts(id) || does_not_read && self.frontend.is_throttled(id) {
                 let reason = "memory is short, and this client does not move";
                 self.log_close(self.client(id), reason.to_owned());
-                tracing::debug!(bytes, "a stalled connection gives its memory back");
+                log!(DEBUG, bytes, "a stalled connection gives its memory back");
                 self.close(now, id);
             }
         }

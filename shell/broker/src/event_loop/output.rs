@@ -8,12 +8,11 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 
 use bytes::{Buf, BytesMut};
+use chronik_disk::file_io::read_ahead;
 use chronik_node::Piece;
+use chronik_ports::tls::Channel;
 use chronik_storage::request::FileRange;
 use rustix::net::{SendAncillaryBuffer, SendFlags};
-
-use crate::disk::file_io::read_ahead;
-use crate::tls::Channel;
 
 /// Pieces up to this size are copied together.
 pub(super) const SMALL_PIECE_BYTES: usize = 4096;
@@ -210,7 +209,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::disk::file_io::write_all_at;
+    use chronik_disk::file_io::write_all_at;
 
     fn memory(bytes: &[u8]) -> Piece {
         Piece::Memory(Bytes::copy_from_slice(bytes))

@@ -12,18 +12,18 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use chronik_model::{Mono, Now};
 use chronik_node::{ConnectionId, FrontendInput, PeerAddress, TunnelId, TunnelOrder};
+use chronik_ports::tls::Port;
+use chronik_settings::Place;
 use mio::event::Event;
 use mio::{Interest, Registry, Token};
 
 use super::{EventLoop, READ_BYTES};
-use crate::config::Place;
 use crate::connection_limits::Pass;
 use crate::hub::LoopMessage;
 use crate::links::connection::{Attempt, Connection, Progress, Read};
 use crate::links::login::Login;
 use crate::links::names::addresses;
 use crate::memory::{Kind, Lease};
-use crate::tls::Port;
 
 /// The token of a tunnel is this plus its number.
 pub(super) const FIRST_TUNNEL: usize = usize::MAX / 4;

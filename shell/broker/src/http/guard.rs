@@ -8,9 +8,9 @@ use chronik_console::{Head, Need, Rules};
 use chronik_model::Principal;
 use chronik_model::config::Layers;
 use chronik_security::sasl::Mechanism;
+use chronik_settings::{Place, ServerConfig};
 
 use super::Caller;
-use crate::config::{Place, ServerConfig};
 use crate::inside::{Asker, Inside};
 
 /// Two ports with the same values accept the same certificates.

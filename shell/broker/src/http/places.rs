@@ -6,10 +6,9 @@ use std::sync::{Arc, Mutex, Weak};
 use std::task::Waker;
 use std::time::Duration;
 
+use chronik_runtime::sync::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
-
-use crate::hub::lock;
 
 /// Scrapers, probes and a few people.
 const MAX_CONNECTIONS: usize = 64;

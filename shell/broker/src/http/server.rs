@@ -17,6 +17,10 @@ use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use axum::serve::{IncomingStream, Listener};
 use chronik_model::Principal;
+use chronik_ports::listen::listen;
+use chronik_ports::tls::{HANDSHAKE_TIMEOUT, Port};
+use chronik_runtime::log;
+use chronik_settings::HostPort;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 use tokio::runtime;
@@ -25,9 +29,6 @@ use tokio::time::{Instant, Sleep};
 
 use super::places::{Places, Seat};
 use super::transport::Transport;
-use crate::config::HostPort;
-use crate::listen::listen;
-use crate::tls::{HANDSHAKE_TIMEOUT, Port};
 
 /// Connections that may wait to be accepted.
 const BACKLOG: i32 = 128;
@@ -93,7 +94,7 @@ pub(crate) fn start(
     let run = move || {
         let served = runtime.block_on(serve_all(sockets, tls, app));
         if let Err(error) = served {
-            tracing::error!(%error, "HTTP is no longer served on {bound}");
+            log!(ERROR, %error, "HTTP is no longer served on {bound}");
         }
     };
     thread::Builder::new()

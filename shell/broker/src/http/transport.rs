@@ -8,13 +8,13 @@ use std::time::Instant;
 
 use bytes::BytesMut;
 use chronik_model::Principal;
+use chronik_ports::tls::{Channel, Port, failure_of};
+use chronik_runtime::log;
+use chronik_runtime::repeats::RepeatLimit;
+use chronik_runtime::sync::lock;
 use chronik_tls::RECORD_BYTES;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
-
-use crate::hub::lock;
-use crate::logging::RepeatLimit;
-use crate::tls::{Channel, Port, failure_of};
 
 /// The same trouble is logged once in this time.
 const REPEAT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(10);
@@ -131,6 +131,6 @@ fn log_failure(stream: &TcpStream, port: &Port, error: &io::Error) {
     let admitted = lock(&REPEATS).admit(failure.cause, Instant::now());
     if let Some(suppressed) = admitted {
         let client = stream.peer_addr().ok().map(tracing::field::display);
-        tracing::info!(client, listener = port.name(), reason = %failure, suppressed, "TLS handshake of HTTP failed");
+        log!(INFO, client, listener = port.name(), reason = %failure, suppressed, "TLS handshake of HTTP failed");
     }
 }

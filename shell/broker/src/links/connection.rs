@@ -7,12 +7,12 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use chronik_model::{Mono, Principal};
 use chronik_node::{FrameLimits, FrameReader, PeerAddress, Piece};
+use chronik_ports::tls::{Channel, HANDSHAKE_TIMEOUT, Port, failure_of};
 use mio::net::TcpStream;
 
 use super::login::Login;
 use crate::event_loop::output::Output;
 use crate::event_loop::receive::receive;
-use crate::tls::{Channel, HANDSHAKE_TIMEOUT, Port, failure_of};
 
 /// A node that takes no more than this is cut off: what waits for it is repeated on the next connection.
 const MAX_QUEUED_BYTES: usize = 64 << 20;

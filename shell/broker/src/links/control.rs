@@ -9,15 +9,17 @@ use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
 
 use chronik_client::waiting::Notice;
+use chronik_metrics::QuorumSample;
 use chronik_model::Mono;
 use chronik_node::{ClusterView, Message, PeersInput, Quorum, QuorumInput, ShardId, ShardInput};
+use chronik_runtime::freeze::{Beat, Role};
+use chronik_runtime::log;
+use chronik_runtime::sync::lock;
 use chronik_status::Pace;
 use mio::Events;
 
 use super::{EVENTS_PER_TURN, Links, LinksMessage, REPEAT_INTERVAL};
-use crate::freeze::{Beat, Role};
-use crate::hub::{Hub, lock};
-use crate::metrics::QuorumSample;
+use crate::hub::Hub;
 
 /// Nodes that are started together find each other before this.
 const FIRST_REPORT: Duration = Duration::from_secs(3);
@@ -88,7 +90,7 @@ impl Control {
         }
         if self.next_report.take_if(|at| *at <= now).is_some() && !self.hub.is_registered() {
             self.next_report = Some(now + REPEAT_INTERVAL);
-            tracing::info!("{}", self.waiting());
+            log!(INFO, "{}", self.waiting());
         }
     }
 

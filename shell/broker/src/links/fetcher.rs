@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use chronik_node::Message;
+use chronik_runtime::freeze::Role;
 use mio::Events;
 
 use super::{EVENTS_PER_TURN, Links};
-use crate::freeze::Role;
 
 /// Shards that share a fetcher. Their batches share its commits, and it copies far more than they can store.
 pub(crate) const SHARDS_PER_FETCHER: usize = 4;

@@ -4,11 +4,11 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use chronik_metrics::LinkCounters;
 use chronik_node::{PeersInput, QuorumInput};
 
 use super::fetcher::SHARDS_PER_FETCHER;
 use crate::inbox::Inbox;
-use crate::metrics::LinkCounters;
 
 /// What other threads hand to a thread with links.
 #[derive(Debug)]

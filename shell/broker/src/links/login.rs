@@ -10,11 +10,11 @@ use chronik_node::{
     ApiKey, Caller, CallerStep, Door, LOGIN_DEADLINE_MS, LoginFailure, LoginReport, LoginRules,
     Logins, Piece, Records, Verdict,
 };
+use chronik_runtime::clock::Clock;
 use chronik_security::authorizer::{Authorizer, Resource, Subject};
 use chronik_security::sasl::{Credentials, Entropy, KeySet};
 use mio::net::TcpStream;
 
-use crate::clock::Clock;
 use crate::event_loop::output::Output;
 use crate::hub::Hub;
 use crate::logins::{audit, seed};

@@ -1,23 +1,16 @@
 //! How much each part of this process logs: `log.level`, and what clients change while it runs.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use chronik_node::{LogLevel, LoggerChange, Loggers, ROOT_LOGGER};
+use chronik_node::{LogLevel, LoggerChange, Loggers};
+use chronik_runtime::log;
+use chronik_settings::parse_loggers;
 use tracing::Metadata;
 use tracing::subscriber::Interest;
 use tracing_subscriber::Registry;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::{Context, Filter};
 use tracing_subscriber::reload;
-
-/// Accepts a level, or `target=level` pairs separated by commas with at most one bare level.
-///
-/// # Errors
-/// Something else, in words for the operator.
-pub(crate) fn parse_level(text: &str) -> Result<String, String> {
-    parse(text).map(|_| text.to_owned())
-}
 
 /// All loggers of this process with the levels that hold now.
 pub(crate) fn loggers() -> Arc<Loggers> {
@@ -40,16 +33,16 @@ pub(crate) fn change_levels(changes: &[LoggerChange]) {
     });
     for LoggerChange { logger, level } in changes.iter().filter(|_| changed.is_ok()) {
         let level = level.map_or("that of the others", LogLevel::name);
-        tracing::info!(logger, level, "the level of a logger has changed");
+        log!(INFO, logger, level, "the level of a logger has changed");
     }
 }
 
 /// The filter of this process's log, which [`change_levels`] changes from now on.
 ///
 /// # Errors
-/// `text` is none that [`parse_level`] accepts.
+/// `text` is none that [`parse_loggers`] accepts.
 pub(super) fn filter(text: &str) -> Result<reload::Layer<Levels, Registry>, String> {
-    let (filter, handle) = reload::Layer::new(Levels::of(parse(text)?));
+    let (filter, handle) = reload::Layer::new(Levels::of(parse_loggers(text)?));
     // The first log is the one that is written.
     drop(FILTER.set(handle));
     Ok(filter)
@@ -103,85 +96,13 @@ const fn filter_of(level: LogLevel) -> LevelFilter {
     }
 }
 
-fn parse(text: &str) -> Result<Loggers, String> {
-    let known = LOGGERS.iter().map(|logger| ((*logger).to_owned(), None));
-    let mut own: BTreeMap<String, Option<LogLevel>> = known.collect();
-    // Where only some loggers are named, the others are silent.
-    let mut root = LogLevel::Off;
-    for item in text.split(',') {
-        match item.split_once('=') {
-            Some((ROOT_LOGGER, level)) => root = level_in(level)?,
-            Some((target, level)) => {
-                own.insert(target.trim().to_owned(), Some(level_in(level)?));
-            }
-            None => root = level_in(item)?,
-        }
-    }
-    Ok(Loggers::new(root, own))
-}
-
-fn level_in(text: &str) -> Result<LogLevel, String> {
-    match text.trim().to_ascii_lowercase().as_str() {
-        "off" => Ok(LogLevel::Off),
-        "error" => Ok(LogLevel::Error),
-        "warn" => Ok(LogLevel::Warn),
-        "info" => Ok(LogLevel::Info),
-        "debug" => Ok(LogLevel::Debug),
-        "trace" => Ok(LogLevel::Trace),
-        _ => Err(format!(
-            "{text:?} is none of off, error, warn, info, debug and trace"
-        )),
-    }
-}
-
-/// The parts of this program that log, and the program as a whole.
-const LOGGERS: &[&str] = &[
-    "chronik_server",
-    "chronik_server::audit",
-    "chronik_server::banner",
-    "chronik_server::disk",
-    "chronik_server::event_loop",
-    "chronik_server::freeze",
-    "chronik_server::http",
-    "chronik_server::hub",
-    "chronik_server::inbox",
-    "chronik_server::journal",
-    "chronik_server::links",
-    "chronik_server::logging",
-    "chronik_server::logins",
-    "chronik_server::search",
-    "chronik_server::server",
-    "chronik_server::tls",
-];
-
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-    use std::path::Path;
-
     use super::*;
 
     #[test]
-    fn levels_are_checked() {
-        let check = |text: &str, valid: bool| {
-            assert_eq!(parse_level(text).is_ok(), valid, "{text:?}");
-        };
-        check("info", true);
-        check("WARN", true);
-        check("off", true);
-        check("info,chronik_node=debug", true);
-        check("chronik_node=trace, chronik_storage=warn", true);
-        check("", false);
-        check("loud", false);
-        check("3", false);
-        check("info,loud", false);
-        check("chronik_node=", false);
-        check("chronik_node=loud", false);
-    }
-
-    #[test]
     fn the_filter_follows_the_loggers() {
-        let mut loggers = parse("warn, hyper=trace").unwrap();
+        let mut loggers = parse_loggers("warn, hyper=trace").unwrap();
         let check = |loggers: &Loggers, target: &str, level: tracing::Level, expected: bool| {
             let targets = Levels::of(loggers.clone()).targets;
             assert_eq!(
@@ -198,28 +119,5 @@ mod tests {
         });
         check(&loggers, "chronik_server::hub", tracing::Level::DEBUG, true);
         check(&loggers, "axum", tracing::Level::INFO, false);
-    }
-
-    #[test]
-    fn every_part_that_logs_is_a_logger() {
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-        let mut parts = BTreeSet::from(["chronik_server".to_owned()]);
-        let mut directories = vec![source.clone()];
-        while let Some(directory) = directories.pop() {
-            for entry in std::fs::read_dir(directory).unwrap() {
-                let path = entry.unwrap().path();
-                if path.is_dir() {
-                    directories.push(path);
-                } else if std::fs::read_to_string(&path)
-                    .unwrap()
-                    .contains("tracing::")
-                {
-                    let part = path.strip_prefix(&source).unwrap().iter().next().unwrap();
-                    let part = part.to_string_lossy();
-                    parts.insert(format!("chronik_server::{}", part.trim_end_matches(".rs")));
-                }
-            }
-        }
-        assert!(parts.iter().eq(LOGGERS), "{parts:#?}");
     }
 }

@@ -9,11 +9,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use chronik_node::FrontendInput;
+use chronik_runtime::log;
+use chronik_runtime::sync::lock;
 use chronik_security::sasl::KeySet;
+use chronik_settings::{Issuer, KeySource};
 use chronik_tls::{Http, system_roots, without_password};
 
-use crate::config::{Issuer, KeySource};
-use crate::hub::{Hub, LoopMessage, lock};
+use crate::hub::{Hub, LoopMessage};
 
 /// Of a JWKS file.
 const MAX_BYTES: u64 = 1 << 20;
@@ -80,12 +82,12 @@ fn insist(issuer: &Issuer) -> Arc<KeySet> {
         match read(&issuer.source) {
             Ok(keys) => {
                 if told.is_some() {
-                    tracing::info!("the keys for OAUTHBEARER are read again");
+                    log!(INFO, "the keys for OAUTHBEARER are read again");
                 }
                 return keys;
             }
             Err(reason) if told.as_ref() != Some(&reason) => {
-                tracing::warn!("{reason}. The last keys stay in use");
+                log!(WARN, "{reason}. The last keys stay in use");
                 told = Some(reason);
             }
             Err(_same) => {}
@@ -114,7 +116,8 @@ fn read(source: &KeySource) -> Result<Arc<KeySet>, String> {
 /// An issuer may withdraw all its keys, so that is no failure.
 fn warn_if_empty(keys: &KeySet) {
     if keys.is_empty() {
-        tracing::warn!(
+        log!(
+            WARN,
             "the issuer for OAUTHBEARER has no key for signatures of type RSA (from 2048 bits), P-256, P-384 or Ed25519. Every token is refused until it has one"
         );
     }

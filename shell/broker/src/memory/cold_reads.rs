@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
+use chronik_runtime::sync::lock;
 use chronik_storage::request::{DiskData, DiskDone, DiskOp, DiskRequest};
 
 use super::{Kind, Lease, Memory};
-use crate::hub::lock;
 
 /// Leases of reads under way, by shard and token.
 #[derive(Debug, Default)]

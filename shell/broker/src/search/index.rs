@@ -13,11 +13,13 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
+use chronik_metrics::IndexSample;
 use chronik_model::TopicPartition;
 use chronik_node::Ticket;
+use chronik_runtime::sync::lock;
 use chronik_search::index::{Question, Shelf, Slice};
 
-use crate::hub::{Hub, lock};
+use crate::hub::Hub;
 pub(crate) use indexer::Indexer;
 pub(crate) use lookups::{answer_lookups, ask};
 
@@ -55,15 +57,6 @@ struct LogIndex {
 struct Mail {
     has_news: bool,
     damaged: Vec<(TopicPartition, Slice)>,
-}
-
-/// The index of a node, for metrics.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct IndexSample {
-    /// Committed bytes of indexed topics that no slice covers.
-    pub(crate) unindexed_bytes: u64,
-    /// Bytes of all slices.
-    pub(crate) file_bytes: u64,
 }
 
 impl IndexHandle {
@@ -130,21 +123,19 @@ impl IndexHandle {
     }
 }
 
-impl IndexSample {
-    /// Looks at the logs as they are now, so a record counts as soon as it is committed.
-    pub(crate) fn take(hub: &Hub) -> Self {
-        let mut sample = Self::default();
-        let view = hub.view();
-        for partition in view.iter().flat_map(|view| logs::indexed(hub, view)) {
-            let index = hub.search.index_of(partition);
-            let slices = index.iter().flat_map(|it| it.shelf.slices());
-            sample.file_bytes += slices.map(Slice::file_bytes).sum::<u64>();
-            let unindexed = logs::with_log(hub, partition, |log| {
-                let shelf = index.and_then(|index| log.valid_part(&index));
-                shelf.unwrap_or_default().unindexed_bytes(log)
-            });
-            sample.unindexed_bytes += unindexed.unwrap_or(0);
-        }
-        sample
+/// Looks at the logs as they are now, so a record counts as soon as it is committed.
+pub(crate) fn sample(hub: &Hub) -> IndexSample {
+    let mut sample = IndexSample::default();
+    let view = hub.view();
+    for partition in view.iter().flat_map(|view| logs::indexed(hub, view)) {
+        let index = hub.search.index_of(partition);
+        let slices = index.iter().flat_map(|it| it.shelf.slices());
+        sample.file_bytes += slices.map(Slice::file_bytes).sum::<u64>();
+        let unindexed = logs::with_log(hub, partition, |log| {
+            let shelf = index.and_then(|index| log.valid_part(&index));
+            shelf.unwrap_or_default().unindexed_bytes(log)
+        });
+        sample.unindexed_bytes += unindexed.unwrap_or(0);
     }
+    sample
 }

@@ -5,14 +5,14 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use chronik_client::{BrokerAddress, CliError, Client, ClusterLogs, Login, Route};
+use chronik_metrics::JournalCounters;
+use chronik_runtime::clock::Clock;
 use chronik_search::elastic::{self, Answer, Host, Request};
+use chronik_settings::ServerConfig;
 
-use crate::clock::Clock;
-use crate::config::ServerConfig;
 use crate::hub::Hub;
 use crate::inside::{Asker, Inside};
 use crate::memory::{Kind, Memory};
-use crate::metrics::JournalCounters;
 
 /// A node that takes longer for one request counts as silent.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);

@@ -7,10 +7,10 @@ use std::sync::mpsc::channel;
 use chronik_client::waiting::Notice;
 use chronik_node::{Message, Peers, Quorum};
 use chronik_security::authorizer::Authorizer;
+use chronik_settings::{Place, ServerConfig};
 
 use super::process::spawn;
 use super::{Failure, listeners};
-use crate::config::{Place, ServerConfig};
 use crate::hub::Hub;
 use crate::links::control::{self, Control};
 use crate::links::fetcher::{self, SHARDS_PER_FETCHER};

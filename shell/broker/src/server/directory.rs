@@ -2,9 +2,15 @@
 
 use std::path::Path;
 
+use chronik_disk::filesystem::{size_ring, total_bytes};
+use chronik_disk::lock::DirectoryLock;
+use chronik_disk::os_disk::OsDisk;
+use chronik_disk::spare::Spare;
 use chronik_model::ids::base64_url;
 use chronik_model::{Level, Now};
 use chronik_node::{Rescue, Start, Started, seed};
+use chronik_runtime::log;
+use chronik_settings::{DEFAULT_NODE_ID, ServerConfig};
 use chronik_storage::checkpoint::CHECKPOINT_PATHS;
 use chronik_storage::disk::{Disk, DiskErrorKind, replace_file};
 use chronik_storage::journal::ring::{RING_DIRECTORY, ring_path};
@@ -12,11 +18,6 @@ use chronik_storage::meta_properties::{META_PROPERTIES_PATH, MetaProperties, Met
 
 use super::obstacles::{later_version, of_disk, of_start};
 use super::{Failure, disk_failure};
-use crate::config::{DEFAULT_NODE_ID, ServerConfig};
-use crate::disk::filesystem::{size_ring, total_bytes};
-use crate::disk::lock::DirectoryLock;
-use crate::disk::os_disk::OsDisk;
-use crate::disk::spare::Spare;
 
 /// A directory that this process owns.
 #[derive(Debug)]
@@ -68,8 +69,8 @@ impl DataDirectory {
             );
             return Err(Failure::new(Failure::CANNOT_CREATE, message));
         }
-        if let Err(error) = crate::disk::secrets::close_to_others(&path) {
-            tracing::warn!(%error, "others may read the files in metadata/ and journal/: give them mode 0600");
+        if let Err(error) = chronik_disk::secrets::close_to_others(&path) {
+            log!(WARN, %error, "others may read the files in metadata/ and journal/: give them mode 0600");
         }
         config.settle_node_id(chronik_model::NodeId(meta.node_id));
         Ok(Self {
@@ -97,10 +98,11 @@ impl DataDirectory {
         let started = started.map_err(|error| of_start(&error, has_peers))?;
         let report = &started.report;
         for warning in &report.warnings {
-            tracing::warn!("{warning}");
+            log!(WARN, "{warning}");
         }
         if report.frames > 0 || report.torn || report.rebuilt {
-            tracing::info!(
+            log!(
+                INFO,
                 frames = report.frames,
                 batches = report.batches,
                 torn = report.torn,

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_metrics::{GroupLag, GroupOffset, GroupSample, GroupStats};
 use chronik_model::{Offset, PartitionIndex, TopicId, TopicPartition};
 use chronik_node::{Ahead, ClusterView, CommittedOffset, GroupCursor, GroupStatus, ShardId};
 
 use crate::hub::Hub;
-use crate::metrics::{GroupLag, GroupOffset, GroupSample, GroupStats};
 
 /// Groups, offsets and members that are looked at before a shard's lock is given back.
 const STEP: usize = 1000;

@@ -2,8 +2,16 @@
 
 use std::sync::Arc;
 
+use chronik_disk::filesystem::{free_bytes, total_bytes};
+use chronik_metrics::{
+    ClusterSample, JournalCounters, PartitionSample, PartitionStats, QuorumSample, Replicas,
+    StoreSample,
+};
 use chronik_model::{NodeId, PartitionIndex};
-use chronik_node::{ShardGauges, TransactionGauges};
+use chronik_node::{QuorumInput, ShardGauges, TransactionGauges};
+use chronik_runtime::freeze;
+use chronik_runtime::sync::lock;
+use chronik_settings::ServerConfig;
 use chronik_status::{ClusterStatus, Want};
 use chronik_storage::compaction::CompactionStats;
 use chronik_storage::meta_properties::MetaProperties;
@@ -12,17 +20,9 @@ use tokio::sync::oneshot;
 
 use super::Failure;
 use super::process::spawn;
-use crate::config::ServerConfig;
-use crate::disk::filesystem::{free_bytes, total_bytes};
-use crate::freeze;
 use crate::http::Health;
-use crate::hub::{Hub, lock};
+use crate::hub::Hub;
 use crate::memory::Kind;
-use crate::metrics::{
-    ClusterSample, JournalCounters, PartitionSample, PartitionStats, QuorumSample, Replicas,
-    StoreSample,
-};
-use crate::search::index::IndexSample;
 use crate::status::{Asker, StatusThread};
 
 /// Partitions of all shards.
@@ -94,7 +94,7 @@ pub(super) fn store_sampler(
             memory_used_bytes: memory.used(),
             memory_limit_bytes: memory.limit(),
             memory_by_kind,
-            search: IndexSample::take(&hub),
+            search: crate::search::index::sample(&hub),
             throttled: hub.connections.quotas().throttled(hub.clock.mono()),
             tls: hub.tls.sample(),
             journal_used_bytes: hub.journal.used_files() * file_bytes,
@@ -152,7 +152,20 @@ pub(super) fn start(
     );
     spawn("status", move || status.run())?;
     let hub = Arc::clone(hub);
-    spawn("freeze", move || freeze::detect(&hub)).map(drop)
+    spawn("freeze", move || detect_freezes(&hub)).map(drop)
+}
+
+/// A node of a cluster tells its quorum, and never lets the detector sleep.
+fn detect_freezes(hub: &Hub) -> ! {
+    let on_change = |is_frozen| {
+        if hub.links().is_some() {
+            hub.step_quorum(QuorumInput::Frozen(is_frozen));
+        }
+    };
+    freeze::detect(on_change, || {
+        hub.status.activity.look(hub);
+        hub.links().inspect(|_| hub.probe_loops()).is_none()
+    })
 }
 
 impl Health for Hub {

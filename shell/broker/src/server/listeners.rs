@@ -2,9 +2,10 @@
 
 use std::net::TcpListener as StdListener;
 
+use chronik_ports::listen::{begin, listen};
+use chronik_settings::{ClusterConfig, HostPort, Listener, ServerConfig};
+
 use super::Failure;
-use crate::config::{ClusterConfig, HostPort, Listener, ServerConfig};
-use crate::listen::{begin, listen};
 
 /// Connections that may wait to be accepted, whatever `socket.listen.backlog.size` says.
 const MIN_BACKLOG: i32 = 1024;

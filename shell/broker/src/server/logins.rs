@@ -7,13 +7,14 @@ use std::time::{Duration, Instant};
 
 use chronik_cli::password_in;
 use chronik_node::{Asker, ControllerRequest, LoginRequest, LoginRules, Logins, QuorumInput};
+use chronik_runtime::log;
 use chronik_security::sasl::{
     DEFAULT_ITERATIONS, KeySet, Mechanism, ScramCredential, ScramHash, Secret,
 };
+use chronik_settings::ServerConfig;
 
 use super::Failure;
 use super::process::{Process, spawn};
-use crate::config::ServerConfig;
 use crate::hub::Hub;
 use crate::logins::{issuers, seed};
 
@@ -58,7 +59,10 @@ pub(super) fn settle(hub: &Hub, config: &ServerConfig, process: &mut Process) ->
     let is_bootstrapped = || holds(&Logins::is_bootstrapped);
     match &config.logins.bootstrap {
         Some(_) if is_bootstrapped() => {
-            tracing::info!("--bootstrap-user changes nothing: it has made its user before");
+            log!(
+                INFO,
+                "--bootstrap-user changes nothing: it has made its user before"
+            );
         }
         Some((user, file)) => {
             let request = match first_user(user, file.as_deref()) {
@@ -72,7 +76,8 @@ pub(super) fn settle(hub: &Hub, config: &ServerConfig, process: &mut Process) ->
                     return false;
                 }
             }
-            tracing::info!(
+            log!(
+                INFO,
                 user,
                 "the first user is there, with ACLs that allow everything"
             );

@@ -54,7 +54,7 @@ mod tests {
     use rustix::io::Errno;
 
     use super::*;
-    use crate::disk::file_io::{disk_error, sync_error};
+    use chronik_disk::file_io::{disk_error, sync_error};
 
     #[test]
     fn only_damage_is_a_reason_to_move_a_directory_away() {

@@ -3,6 +3,7 @@
 //! The usual limit is that of a login shell: 1,024, which a thousand partitions or clients reach. To run out of it looks
 //! like a broken disk, and a broken disk takes the data directory offline.
 
+use chronik_runtime::log;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::Failure;
@@ -45,7 +46,7 @@ impl OpenFiles {
             maximum,
         };
         if let Err(error) = setrlimit(Resource::Nofile, raised) {
-            tracing::warn!(%error, "the limit of open files can not be raised");
+            log!(WARN, %error, "the limit of open files can not be raised");
         }
         // No limit is `None`.
         let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);

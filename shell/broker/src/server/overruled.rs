@@ -3,8 +3,9 @@
 use chronik_model::calendar;
 use chronik_model::config::{ConfigSource, Layers, Overruled, overruled};
 use chronik_node::{ClusterView, ConfigResource};
+use chronik_runtime::log;
+use chronik_settings::ServerConfig;
 
-use crate::config::ServerConfig;
 use crate::hub::Hub;
 
 /// One warning for each overruled key.
@@ -16,7 +17,7 @@ pub(super) fn warn(hub: &Hub, config: &ServerConfig) {
         ..view.layers()
     };
     for one in overruled(&layers) {
-        tracing::warn!("{}", line(&view, one));
+        log!(WARN, "{}", line(&view, one));
     }
 }
 

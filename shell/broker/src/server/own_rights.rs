@@ -2,12 +2,13 @@
 
 use chronik_model::Principal;
 use chronik_node::Roles;
+use chronik_ports::tls::Loaded;
+use chronik_runtime::log;
 use chronik_security::authorizer::Authorizer;
 use chronik_security::sasl::Credentials;
+use chronik_settings::{Place, ServerConfig};
 
 use super::Failure;
-use crate::config::{Place, ServerConfig};
-use crate::tls::Loaded;
 
 /// Other nodes are taken to have the same settings. A node that does not vote may have its right by an ACL instead.
 ///
@@ -45,7 +46,7 @@ pub(super) fn check(config: &ServerConfig, stores: &Loaded) -> Result<(), Failur
         if place == Place::Quorum && cluster.roles != Roles::Broker {
             return Err(Failure::new(Failure::CONFIG, problem));
         }
-        tracing::warn!("unless an ACL allows it: {problem}");
+        log!(WARN, "unless an ACL allows it: {problem}");
     }
     Ok(())
 }

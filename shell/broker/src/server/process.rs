@@ -5,14 +5,15 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
 
+use chronik_disk::os_disk::OsDisk;
 use chronik_node::{Directory, DirectoryInput, Order, QuorumInput, Severity};
+use chronik_runtime::freeze::{Beat, Role, Watched};
+use chronik_runtime::log;
 use chronik_storage::journal::JournalStart;
 use chronik_storage::meta_properties::mark_level;
 use signal_hook::low_level;
 
 use super::{Failure, disk_failure};
-use crate::disk::os_disk::OsDisk;
-use crate::freeze::{Beat, Role, Watched};
 use crate::hub::{Hub, HubEvent, LoopMessage};
 use crate::journal::Journal;
 use crate::links::LinksMessage;
@@ -178,7 +179,7 @@ impl Process {
         }
         let closed = self.disk.close_files();
         closed.map_err(|error| disk_failure(&error))?;
-        tracing::info!("stopped");
+        log!(INFO, "stopped");
         Ok(())
     }
 
@@ -241,7 +242,7 @@ impl Process {
     }
 
     fn stop(&mut self) {
-        tracing::info!("stopping");
+        log!(INFO, "stopping");
         let deadline = self.hub.clock.mono() + self.shutdown_timeout;
         let frontends = u16::try_from(self.loops_left).expect("each loop has a frontend id");
         self.step(DirectoryInput::Stop {
@@ -253,8 +254,8 @@ impl Process {
     fn obey(&mut self, order: Order) {
         match order {
             Order::Serve => self.hub.set_registered(),
-            Order::Tell(Severity::Info, line) => tracing::info!("{line}"),
-            Order::Tell(Severity::Warning, line) => tracing::warn!("{line}"),
+            Order::Tell(Severity::Info, line) => log!(INFO, "{line}"),
+            Order::Tell(Severity::Warning, line) => log!(WARN, "{line}"),
             Order::Halt(reason) => {
                 // A controller that can not write gives up; that is the disk's fault.
                 let is_offline = self.directory.is_offline();
@@ -270,14 +271,14 @@ impl Process {
                 self.stop();
             }
             Order::Retire(line) => {
-                tracing::info!("{line}");
+                log!(INFO, "{line}");
                 end_at_last(self.shutdown_timeout);
                 self.stop();
             }
             Order::Write(write) => {
                 let written = write.carry_out(&mut self.disk);
                 let written = written.map_err(|error| {
-                    tracing::error!(%error, "a checkpoint can not be written");
+                    log!(ERROR, %error, "a checkpoint can not be written");
                     error.to_string()
                 });
                 self.step(DirectoryInput::Written(written));

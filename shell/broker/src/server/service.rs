@@ -7,6 +7,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
+use chronik_runtime::log;
+
 /// The process has its configuration.
 pub(super) const STARTING: &str = "STATUS=Recovering, or waiting for a majority of the cluster";
 /// Clients are served.
@@ -21,7 +23,7 @@ pub(super) fn notify(state: &str) {
     if let Some(socket) = std::env::var_os("NOTIFY_SOCKET")
         && let Err(error) = send(&socket, state)
     {
-        tracing::warn!(%error, "the service manager does not hear of this server: check NOTIFY_SOCKET");
+        log!(WARN, %error, "the service manager does not hear of this server: check NOTIFY_SOCKET");
     }
 }
 

@@ -7,10 +7,21 @@ use std::sync::mpsc::{Receiver, Sender};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use chronik_disk::file_io::disk_error;
+use chronik_disk::filesystem::FilesystemKind;
+use chronik_disk::journal_files::JournalFiles;
+use chronik_disk::pool::{self, DEFAULT_WORKERS, DiskPool};
+use chronik_disk::spare::Spare;
+use chronik_metrics::{JournalCounters, LoopCounters, Metrics, Sources};
 use chronik_model::config::{BrokerConfig, Layers};
 use chronik_node::{
     Endpoint, Frontend, FrontendConfig, FrontendId, Identity, Start, Started, index_bytes, seed,
 };
+use chronik_ports::tls::Loaded;
+use chronik_ports::tls::renewal::{self, Renewal};
+use chronik_runtime::clock::Clock;
+use chronik_runtime::log;
+use chronik_settings::{Listener, Place, ServerConfig};
 use chronik_storage::journal::ring::RING_DIRECTORY;
 use chronik_storage::meta_properties::MetaProperties;
 use chronik_storage::store::StoreLimits;
@@ -22,22 +33,12 @@ use super::process::{Process, spawn};
 use super::{
     Failure, Running, cluster, disk_failure, groups, health, logins, obstacles, overruled,
 };
-use crate::clock::Clock;
-use crate::config::{Listener, Place, ServerConfig};
 use crate::console::{ActivityThread, Console};
-use crate::disk::file_io::disk_error;
-use crate::disk::filesystem::FilesystemKind;
-use crate::disk::journal_files::JournalFiles;
-use crate::disk::pool::{self, DEFAULT_WORKERS, DiskPool};
-use crate::disk::spare::Spare;
 use crate::event_loop::{EventLoop, LoopConfig};
 use crate::hub::{Hub, HubEvent, LoopHandle};
 use crate::journal::{Journal, JournalHandle};
 use crate::memory::Memory;
-use crate::metrics::{JournalCounters, LoopCounters, Metrics, Sources};
 use crate::search::index::{Indexer, answer_lookups};
-use crate::tls::Loaded;
-use crate::tls::renewal::{self, Renewal};
 use crate::{http, logging, search};
 
 /// Requests of one connection that may wait for their replies.
@@ -74,7 +75,7 @@ impl Startup<'_> {
         start_tls(&hub, self.stores)?;
         let pool = start_pool(&hub, config, open_files.segments);
         hub.set_pool(pool.map_err(|error| disk_failure(&error))?);
-        let journal_counters = Arc::new(JournalCounters::new());
+        let journal_counters = Arc::new(JournalCounters::default());
         let journal = Journal::new(
             Arc::clone(&hub),
             started.ring,
@@ -110,7 +111,7 @@ impl Startup<'_> {
             return Ok(None);
         }
         // No client meets the stores of the start where live settings name others.
-        renewal::renew(&hub);
+        renewal::renew(&hub.tls);
         listeners::open(config, self.sockets.listeners.iter().map(|it| &it.1))?;
         let identity = Arc::new(joined(identity, &hub, config)?);
         let search = serve_search(&hub, config, &identity, journal_counters)?;
@@ -183,7 +184,7 @@ fn start_tls(hub: &Arc<Hub>, stores: Loaded) -> Result<(), Failure> {
             format!("certificates can not be watched: {error}"),
         )
     };
-    if let Some(renewal) = Renewal::new(hub).map_err(unwatched)? {
+    if let Some(renewal) = Renewal::new(&hub.tls).map_err(unwatched)? {
         spawn("renewal", move || renewal.run())?;
     }
     Ok(())
@@ -200,10 +201,10 @@ fn open_journal(
     match files.filesystem() {
         FilesystemKind::Direct => {}
         FilesystemKind::Buffered(reason) => {
-            tracing::info!(%reason, "journal writes are buffered and synced");
+            log!(INFO, %reason, "journal writes are buffered and synced");
         }
         FilesystemKind::NotDurable(reason) => {
-            tracing::warn!(%reason, "this data directory does not survive a power cut");
+            log!(WARN, %reason, "this data directory does not survive a power cut");
         }
     }
     Ok(files)
@@ -214,7 +215,7 @@ fn warn_of_unclaimed(hub: &Hub) {
     for index in 0..hub.shard_count() {
         let lines = hub.shard(index).map(|shard| shard.set_aside());
         for line in lines.unwrap_or_default() {
-            tracing::warn!("{line}");
+            log!(WARN, "{line}");
         }
     }
 }
@@ -370,7 +371,11 @@ fn serve_metrics(
         let activity = ActivityThread::new(hub, chronik_model::NodeId(meta.node_id), &sources);
         spawn("activity", move || activity.run())?;
     }
-    let metrics = Metrics::new(sources, config.metrics_view);
+    let view = chronik_metrics::MetricsView {
+        kafka_names: config.metrics_view.kafka_names,
+        partitions: config.metrics_view.partitions,
+    };
+    let metrics = Metrics::new(sources, view);
     let tls = hub.tls.at(Place::Metrics).cloned();
     http::serve((&config.metrics, tls), metrics, Arc::<Hub>::clone(hub), console).map_err(|error| {
         Failure::new(

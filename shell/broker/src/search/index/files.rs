@@ -7,6 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use chronik_model::TopicPartition;
+use chronik_runtime::log;
 use chronik_search::index::{Damaged, PAGE_BYTES, Page, Pages, Shelf, Slice};
 use rustix::io::Errno;
 
@@ -84,7 +85,7 @@ pub(super) fn remove(path: &Path) {
         .err()
         .filter(|it| it.kind() != io::ErrorKind::NotFound)
     {
-        tracing::warn!(%error, path = %path.display(), "a part of the search index can not be removed");
+        log!(WARN, %error, path = %path.display(), "a part of the search index can not be removed");
     }
 }
 

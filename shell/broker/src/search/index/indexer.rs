@@ -9,7 +9,10 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 
+use chronik_metrics::JournalCounters;
 use chronik_model::TopicPartition;
+use chronik_runtime::log;
+use chronik_runtime::sync::lock;
 use chronik_search::index::{Log, Schedule, Slice};
 use chronik_storage::log::Bookmark;
 
@@ -17,8 +20,7 @@ use super::jobs::{Bench, Job, Setback};
 use super::logs::{indexed, with_log};
 use super::pace::{DiskShort, Pace};
 use super::{LogIndex, files};
-use crate::hub::{Hub, lock};
-use crate::metrics::JournalCounters;
+use crate::hub::Hub;
 
 /// Between two rounds that have made nothing.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -105,7 +107,7 @@ impl Indexer {
         }
         self.pace.check_space(self.wanted_bytes.unwrap_or(0))?;
         if self.wanted_bytes.take().is_some() {
-            tracing::info!("space is back: the search index is built again");
+            log!(INFO, "space is back: the search index is built again");
         }
         for (partition, slice) in mail.damaged {
             self.discard(partition, &slice);
@@ -223,7 +225,7 @@ impl Indexer {
             Err(Setback::Failed(error)) => {
                 if !std::mem::replace(&mut tended.has_failed, true) {
                     let log = &tended.index.of;
-                    tracing::warn!(%log, %error, "the search index stays behind: searches scan the rest");
+                    log!(WARN, %log, %error, "the search index stays behind: searches scan the rest");
                 }
                 tended.schedule.note_failure(self.hub.clock.mono());
                 return Ok(Left::ForLater);
@@ -239,7 +241,7 @@ impl Indexer {
                 return Vec::new();
             }
             let path = index.folder.join(slice.file_name());
-            tracing::warn!(path = %path.display(), "a file of the search index is damaged or missing: it is built again");
+            log!(WARN, path = %path.display(), "a file of the search index is damaged or missing: it is built again");
             vec![slice.clone()]
         });
     }
@@ -263,7 +265,10 @@ impl Indexer {
     /// Removes every slice, so that producers have the space.
     fn give_way(&mut self) -> Left {
         if self.wanted_bytes.is_none() {
-            tracing::warn!("disk almost full: the search index is removed, and searches scan");
+            log!(
+                WARN,
+                "disk almost full: the search index is removed, and searches scan"
+            );
             let mut removed_bytes = 0;
             for partition in self.logs.keys().copied().collect::<Vec<_>>() {
                 self.change(partition, |index| {

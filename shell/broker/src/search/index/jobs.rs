@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_disk::file_io::{disk_error, read_ahead, read_at};
 use chronik_model::batch::batches;
 use chronik_model::{Offset, TopicPartition};
 use chronik_search::index::{
@@ -19,7 +20,6 @@ use super::LogIndex;
 use super::files::{NewFile, SliceFile, is_passing};
 use super::logs::{HeldLog, with_log};
 use super::pace::{DiskShort, Pace};
-use crate::disk::file_io::{disk_error, read_ahead, read_at};
 use crate::hub::Hub;
 use crate::memory::{Kind, Lease, Memory};
 

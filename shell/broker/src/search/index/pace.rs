@@ -6,9 +6,10 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::disk::filesystem::free_bytes;
+use chronik_disk::filesystem::free_bytes;
+use chronik_metrics::JournalCounters;
+
 use crate::hub::Hub;
-use crate::metrics::JournalCounters;
 
 /// While clients write, the indexer has one part in so many of all cores' time, and half a core at most.
 const CPU_PARTS: u32 = 40;

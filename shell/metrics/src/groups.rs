@@ -1,0 +1,156 @@
+//! Consumer groups: who is in them, and how far behind they are.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::text::{Label, Number, Series};
+
+/// A group at the moment of a scrape.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupSample {
+    /// Its id: any text that a client made up.
+    pub group: Arc<str>,
+    /// As the tools write it.
+    pub state: &'static str,
+    /// "classic" or "consumer".
+    pub group_type: &'static str,
+    /// Number of members.
+    pub members: u64,
+    /// What it committed, by topic and partition; only partitions that exist.
+    pub offsets: Vec<GroupOffset>,
+}
+
+/// A committed offset and what is ahead of it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupOffset {
+    /// Topic.
+    pub topic: Arc<str>,
+    /// Partition.
+    pub partition: i32,
+    /// Next offset to consume.
+    pub offset: i64,
+    /// `None` if this node has no replica of the partition.
+    pub lag: Option<GroupLag>,
+}
+
+/// What is ahead of a committed offset.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct GroupLag {
+    /// Records from there to the high watermark.
+    pub records: u64,
+    /// At least so long ago the first of them was made; 0 where none is left.
+    pub ms: u64,
+    /// The same as a time, in ms since 1970.
+    pub since_ms: Option<i64>,
+}
+
+/// Where groups are counted. Asked by the HTTP thread, once per scrape; it may take locks that the
+/// event loops hold only briefly, and must not make them wait.
+pub trait GroupStats: Send + Sync + 'static {
+    /// All groups that this node coordinates, in no order.
+    fn groups(&self) -> Vec<GroupSample>;
+}
+
+/// Groups of one scrape with their sums.
+#[derive(Debug)]
+pub(super) struct Groups(Vec<Summed>);
+
+#[derive(Debug)]
+struct Summed {
+    sample: GroupSample,
+    topics: BTreeMap<Arc<str>, TopicSum>,
+}
+
+/// All partitions of one topic.
+#[derive(Debug, Default)]
+struct TopicSum {
+    offset: i64,
+    /// The time is that of the partition that is furthest behind.
+    lag: Option<GroupLag>,
+}
+
+impl Groups {
+    pub(super) fn new(samples: Vec<GroupSample>) -> Self {
+        let mut groups: Vec<Summed> = samples.into_iter().map(Summed::of).collect();
+        groups.sort_unstable_by(|one, other| one.sample.group.cmp(&other.sample.group));
+        Self(groups)
+    }
+
+    pub(super) fn states(&self, out: &mut Series<'_>) {
+        for Summed { sample, .. } in &self.0 {
+            let labels = [&*sample.group, sample.group_type, sample.state];
+            out.put(&labels.map(Label::from), 1u64);
+        }
+    }
+
+    pub(super) fn members(&self, out: &mut Series<'_>) {
+        for Summed { sample, .. } in &self.0 {
+            out.put(&[(&*sample.group).into()], sample.members);
+        }
+    }
+
+    pub(super) fn topic_lag_records(&self, out: &mut Series<'_>) {
+        self.put_topics(out, |sum| Some(sum.lag?.records.into()));
+    }
+
+    pub(super) fn topic_lag_seconds(&self, out: &mut Series<'_>) {
+        self.put_topics(out, |sum| Some(seconds(sum.lag?.ms).into()));
+    }
+
+    pub(super) fn topic_offsets(&self, out: &mut Series<'_>) {
+        self.put_topics(out, |sum| Some(sum.offset.into()));
+    }
+
+    pub(super) fn lag_records(&self, out: &mut Series<'_>) {
+        self.put_partitions(out, |one| Some(one.lag?.records.into()));
+    }
+
+    pub(super) fn lag_seconds(&self, out: &mut Series<'_>) {
+        self.put_partitions(out, |one| Some(seconds(one.lag?.ms).into()));
+    }
+
+    pub(super) fn offsets(&self, out: &mut Series<'_>) {
+        self.put_partitions(out, |one| Some(one.offset.into()));
+    }
+
+    fn put_topics(&self, out: &mut Series<'_>, value: fn(&TopicSum) -> Option<Number>) {
+        for Summed { sample, topics } in &self.0 {
+            for (topic, sum) in topics {
+                if let Some(value) = value(sum) {
+                    out.put(&[(&*sample.group).into(), (&**topic).into()], value);
+                }
+            }
+        }
+    }
+
+    fn put_partitions(&self, out: &mut Series<'_>, value: fn(&GroupOffset) -> Option<Number>) {
+        for Summed { sample, .. } in &self.0 {
+            for one in &sample.offsets {
+                let (group, topic) = ((&*sample.group).into(), (&*one.topic).into());
+                if let Some(value) = value(one) {
+                    out.put(&[group, topic, one.partition.into()], value);
+                }
+            }
+        }
+    }
+}
+
+impl Summed {
+    fn of(sample: GroupSample) -> Self {
+        let mut topics: BTreeMap<Arc<str>, TopicSum> = BTreeMap::new();
+        for one in &sample.offsets {
+            let sum = topics.entry(Arc::clone(&one.topic)).or_default();
+            sum.offset = sum.offset.saturating_add(one.offset);
+            if let Some(lag) = one.lag {
+                let all = sum.lag.get_or_insert_default();
+                all.records = all.records.saturating_add(lag.records);
+                all.ms = all.ms.max(lag.ms);
+            }
+        }
+        Self { topics, sample }
+    }
+}
+
+fn seconds(ms: u64) -> f64 {
+    std::time::Duration::from_millis(ms).as_secs_f64()
+}

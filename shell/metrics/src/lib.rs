@@ -1,0 +1,242 @@
+//! Metrics: plain counters that each have one writer, gathered when somebody scrapes.
+
+mod averages;
+mod cluster;
+mod counters;
+mod family;
+mod groups;
+mod histogram;
+mod page;
+mod process;
+mod raft;
+mod requests;
+mod scrape;
+mod status;
+mod table;
+mod text;
+
+use std::fmt;
+use std::sync::{Arc, Mutex};
+
+use chronik_model::{Mono, Offset, PartitionIndex, TopicName};
+use chronik_node::{ShardGauges, TransactionGauges};
+use chronik_runtime::sync::lock;
+use chronik_security::quotas::{Account, Throttled};
+use chronik_status::ClusterStatus;
+use chronik_storage::compaction::CompactionStats;
+
+use averages::Averages;
+pub use cluster::{
+    ClusterCounters, ClusterSample, LinkCounters, LinkSample, PartitionChanges, QuorumSample,
+    Replicas,
+};
+pub use counters::{AcksLabel, JournalCounters, LoopCounters};
+pub use groups::{GroupLag, GroupOffset, GroupSample, GroupStats};
+pub use page::manual_page;
+pub use raft::RaftSample;
+use scrape::Scrape;
+pub use status::{is_locked_up, vitals};
+use table::TABLE;
+pub use text::Form;
+use text::Page;
+
+/// One partition at the moment of a scrape.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartitionSample {
+    /// Its topic.
+    pub topic: TopicName,
+    /// Its index.
+    pub partition: PartitionIndex,
+    /// First offset that can be read.
+    pub log_start: Offset,
+    /// Offset behind the last record.
+    pub log_end: Offset,
+    /// Offset behind the last record that consumers see.
+    pub high_watermark: Offset,
+    /// Bytes on disk.
+    pub bytes: u64,
+    /// Segments on disk.
+    pub segments: u64,
+    /// Whether it can not be read or written any more.
+    pub failed: bool,
+    /// Set if this node leads it.
+    pub led: Option<Replicas>,
+}
+
+/// The store at the moment of a scrape.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StoreSample {
+    /// Bytes of the memory budget in use.
+    pub memory_used_bytes: u64,
+    /// The search index.
+    pub search: IndexSample,
+    /// The accounts of quotas that were throttled lately.
+    pub throttled: Vec<(Account, Throttled)>,
+    /// The ports with TLS.
+    pub tls: Vec<TlsSample>,
+    /// The memory budget.
+    pub memory_limit_bytes: u64,
+    /// What memory is held for. Some of it under two names: batches are in the tail and in replies.
+    pub memory_by_kind: Vec<(&'static str, u64)>,
+    /// Bytes of the journal that can not be trimmed yet.
+    pub journal_used_bytes: u64,
+    /// Size of the journal ring.
+    pub journal_limit_bytes: u64,
+    /// Bytes that the disk of the data directory still has.
+    pub disk_free_bytes: u64,
+    /// Size of that disk.
+    pub disk_size_bytes: u64,
+    /// The sums of all shards.
+    pub shards: ShardGauges,
+    /// The transactions that this node coordinates or holds open.
+    pub transactions: TransactionGauges,
+    /// The metadata log.
+    pub raft: RaftSample,
+    /// What compactions have done.
+    pub compaction: CompactionStats,
+    /// Largest share of a log that could be compacted and was not yet.
+    pub max_dirty_percent: u64,
+    /// Whether the data directory is offline.
+    pub offline: bool,
+    /// This node.
+    pub node_id: i32,
+    /// Where clients reach it.
+    pub address: String,
+    /// Offset behind the last record of the metadata log.
+    pub metadata_end: i64,
+    /// Who leads the quorum.
+    pub quorum: QuorumSample,
+    /// Brokers, topics and partitions of the newest view.
+    pub cluster: ClusterSample,
+    /// ISR changes and unclean elections.
+    pub changes: PartitionChanges,
+    /// Traffic of the control thread.
+    pub control: LinkSample,
+    /// Bytes of the answers of leaders.
+    pub replica_bytes_in: u64,
+}
+
+/// One port at the moment of a scrape.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TlsSample {
+    /// Its listener name.
+    pub listener: String,
+    /// Store, subject and the end of validity in seconds since 1970. Of the trust store only the one that ends first.
+    pub certificates: Vec<(&'static str, String, i64)>,
+    /// How often new stores were taken.
+    pub renewals: u64,
+    /// How often new stores were refused.
+    pub failed_renewals: u64,
+    /// The last renewal has failed, so older stores are in use.
+    pub is_stale: bool,
+    /// Handshakes that failed since the start.
+    pub failed_handshakes: u64,
+}
+
+/// The index of a node, for metrics.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct IndexSample {
+    /// Committed bytes of indexed topics that no slice covers.
+    pub unindexed_bytes: u64,
+    /// Bytes of all slices.
+    pub file_bytes: u64,
+}
+
+/// Which metrics are shown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MetricsView {
+    /// Under the names of Kafka's exporters as well, `metrics.kafka.names.enable`.
+    pub kafka_names: bool,
+    /// One series for each partition, `metrics.partition.level`.
+    pub partitions: bool,
+}
+
+/// Where partitions are counted. Asked by the HTTP thread, once per scrape; it may take locks that
+/// the event loops hold only briefly, and must not make them wait.
+pub trait PartitionStats: Send + Sync + 'static {
+    /// All partitions that this node has a replica of, grouped by topic and in order.
+    fn partitions(&self) -> Vec<PartitionSample>;
+}
+
+/// The clock of the event loops.
+pub type Clock = Arc<dyn Fn() -> Mono + Send + Sync>;
+
+/// What is measured, and by whom.
+pub struct Sources {
+    /// One per event loop.
+    pub loops: Vec<Arc<LoopCounters>>,
+    /// Names of the listeners that they count connections of.
+    pub listeners: Vec<String>,
+    /// Of the journal thread.
+    pub journal: Arc<JournalCounters>,
+    /// All partitions.
+    pub partitions: Arc<dyn PartitionStats>,
+    /// All groups.
+    pub groups: Arc<dyn GroupStats>,
+    /// Asks the store.
+    pub store: Arc<dyn Fn() -> StoreSample + Send + Sync>,
+    /// The clock that the loops use.
+    pub clock: Clock,
+}
+
+impl fmt::Debug for Sources {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Sources")
+            .field("loops", &self.loops.len())
+            .finish_non_exhaustive()
+    }
+}
+
+/// Everything that is measured, ready to be written out. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Metrics(Arc<Shown>);
+
+#[derive(Debug)]
+struct Shown {
+    sources: Sources,
+    view: MetricsView,
+    averages: Mutex<Averages>,
+}
+
+impl Metrics {
+    /// Metrics of `sources`, as far as `view` shows them.
+    pub fn new(sources: Sources, view: MetricsView) -> Self {
+        let averages = Mutex::default();
+        Self(Arc::new(Shown {
+            sources,
+            view,
+            averages,
+        }))
+    }
+
+    /// Only the values of the status, which take no lock.
+    pub fn status_page(form: Form, status: &ClusterStatus) -> String {
+        let mut page = Page::new(form);
+        for family in status::STATUS {
+            family.write_status(&mut page, status);
+        }
+        page.finish()
+    }
+
+    /// All values of this moment.
+    pub fn page(&self, form: Form, status: &ClusterStatus) -> String {
+        let Shown {
+            sources,
+            view,
+            averages,
+        } = &*self.0;
+        let scrape = Scrape::take(sources, &mut lock(averages));
+        let mut page = Page::new(form);
+        for section in TABLE {
+            page.comment(section.question);
+            for family in section.families {
+                family.write(&mut page, &scrape, *view);
+                family.write_status(&mut page, status);
+            }
+        }
+        page.finish()
+    }
+}
+
+#[cfg(test)]
+mod tests;

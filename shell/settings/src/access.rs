@@ -1,0 +1,91 @@
+//! Checks of the authorizer's settings.
+
+use chronik_model::Principal;
+use chronik_model::config::Layers;
+use chronik_security::authorizer::{AUTHORIZER_CLASSES, Authorizer};
+use chronik_security::sasl::Mechanism;
+
+use super::failure::ConfigFailure;
+use super::settings::Settings;
+use super::{Listener, Place, ServerConfig};
+
+const CLASS: &str = "authorizer.class.name";
+const QUOTA_CLASS: &str = "client.quota.callback.class";
+const SUPER_USERS: &str = "super.users";
+const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+
+/// Another class has other rules, which would be missing without a word.
+pub(super) fn check_keys(settings: &Settings, failure: &mut ConfigFailure) {
+    let is_known = |class: &str| class.is_empty() || AUTHORIZER_CLASSES.contains(&class);
+    if let Some(class) = settings.get(CLASS).filter(|it| !is_known(it.value.trim())) {
+        let [standard, _] = AUTHORIZER_CLASSES;
+        failure.add_not_built(class.problem(&format!(
+            "no Java class is loaded here: the authorizer that is built in is {standard}"
+        )));
+    }
+    if let Some(class) = settings
+        .get(QUOTA_CLASS)
+        .filter(|it| !it.value.trim().is_empty())
+    {
+        failure.add_not_built(
+            class.problem(
+                "no Java class is loaded here: remove it, and set quotas with kafka-configs",
+            ),
+        );
+    }
+    if let Some(list) = settings.get(SUPER_USERS)
+        && let Some(item) = Authorizer::super_users(&list.value).find_map(Result::err)
+    {
+        failure.add(list.problem(&format!(
+            "{item:?} is no principal: write them as User:alice;User:bob"
+        )));
+    }
+}
+
+/// Warns of settings that protect less than they seem to.
+pub(super) fn warnings(config: &ServerConfig) -> Vec<String> {
+    let Some(authorizer) = Authorizer::of(&config.static_broker) else {
+        let is_set = |key: &&str| config.static_broker.contains_key(*key);
+        let idle = [SUPER_USERS, ALLOW_EVERYONE].into_iter().filter(is_set);
+        let warning =
+            |key| format!("{key} has no effect without {CLASS}: nobody's rights are checked");
+        return idle.map(warning).collect();
+    };
+    if !authorizer.is_super_user(&Principal::ANONYMOUS) {
+        return Vec::new();
+    }
+    let open = config.listeners.iter().enumerate().filter(|(index, _)| {
+        config.broker_listener() != Some(*index) && !config.asks_for_name(*index)
+    });
+    let warning = |(_, listener): (usize, &Listener)| {
+        format!(
+            "{SUPER_USERS} has User:ANONYMOUS, so whoever reaches the listener {} may do everything",
+            listener.name
+        )
+    };
+    open.map(warning).collect()
+}
+
+impl ServerConfig {
+    /// The listeners that are not only for brokers, by index.
+    pub fn for_clients(&self) -> impl Iterator<Item = usize> {
+        (0..self.listeners.len()).filter(|it| self.broker_listener() != Some(*it))
+    }
+
+    /// The mechanisms of a listener in their order; none without SASL.
+    pub fn mechanisms(&self, listener: usize) -> Vec<Mechanism> {
+        let rules = self.logins.listeners.get(&listener).into_iter();
+        rules
+            .flat_map(|(it, _)| it.mechanisms.keys().copied())
+            .collect()
+    }
+
+    /// Whether nobody gets in there without a login or a certificate, by the settings of the start.
+    pub fn asks_for_name(&self, listener: usize) -> bool {
+        let mut ports = self.tls.iter();
+        let port = ports.find(|it| it.places.contains(&Place::Listener(listener)));
+        let layers = Layers::of_static(&self.static_broker);
+        let client_auth = port.and_then(|it| it.value(&layers, "ssl.client.auth"));
+        client_auth.as_deref() == Some("required") || !self.mechanisms(listener).is_empty()
+    }
+}
