@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use chronik_disk::filesystem::{free_bytes, total_bytes};
+use chronik_http::ClientQuestion;
 use chronik_metrics::LoopCounters;
 use chronik_model::{ErrorCode, Mono, Now};
 use chronik_node::{
@@ -35,15 +36,12 @@ use chronik_node::{
 use chronik_runtime::freeze::Role;
 use chronik_runtime::log;
 use chronik_runtime::repeats::RepeatLimit;
-use chronik_status::Want;
 use mio::event::Event;
 use mio::net::TcpListener;
 use mio::{Events, Interest, Poll, Token};
 
 use crate::hub::{Hub, LoopHandle, LoopMessage};
 use crate::logging;
-use crate::search;
-use crate::status::Asker;
 use connection::Connection;
 use handshakes::{FIRST_HANDSHAKE, Handshakes};
 use tunnels::{FIRST_TUNNEL, Tunnels};
@@ -424,10 +422,10 @@ impl EventLoop {
                 }]));
             }
             FrontendOutput::Tunnel(id, order) => self.order_tunnel(id, order),
-            FrontendOutput::Status(ticket) => {
-                self.hub.status.ask(Want::Everything, Asker::Client(ticket))
+            FrontendOutput::Status(ticket) => self.hub.services.ask(ticket, ClientQuestion::Status),
+            FrontendOutput::Search(ticket, body) => {
+                self.hub.services.ask(ticket, ClientQuestion::Search(&body))
             }
-            FrontendOutput::Search(ticket, body) => search::index::ask(&self.hub, ticket, &body),
             FrontendOutput::Audit(it) => crate::audit::write(&it.events, it.unlisted),
             FrontendOutput::Notice(id, notice) => self.log_notice(id, &notice),
         }

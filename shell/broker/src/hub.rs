@@ -16,6 +16,7 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use chronik_disk::pool::DiskPool;
+use chronik_http::Service;
 use chronik_metrics::ClusterCounters;
 use chronik_node::{
     Client, ClusterView, ConnectionId, DirectoryInput, FrontendId, FrontendInput, Message, Order,
@@ -25,6 +26,7 @@ use chronik_ports::tls::TlsStore;
 use chronik_runtime::clock::Clock;
 use chronik_runtime::log;
 use chronik_runtime::sync::{lock, try_lock};
+use chronik_status::RaftReport;
 use chronik_storage::journal::JournalStart;
 
 use crate::connection_limits::{OpenConnections, Pass};
@@ -33,8 +35,7 @@ use crate::journal::JournalHandle;
 use crate::links::{LinkThreads, LinksHandle};
 use crate::logins::LoginHandle;
 use crate::memory::{ColdReads, Doors, Lease, Memory};
-use crate::search::index::IndexHandle;
-use crate::status::StatusHandle;
+use crate::seat::Services;
 
 /// What other threads hand to an event loop.
 #[derive(Debug)]
@@ -43,7 +44,7 @@ pub(crate) enum LoopMessage {
     Frontend(FrontendInput),
     /// A connection that another loop accepted.
     Accepted(mio::net::TcpStream, Client, Pass),
-    /// A connection of the search port or the console for one of its callers.
+    /// A connection of a service for one of its callers.
     Inside(mio::net::TcpStream, Client),
     /// The host of a tunnel has been looked up.
     Found(String, std::io::Result<Vec<std::net::IpAddr>>),
@@ -87,8 +88,9 @@ pub(crate) struct Hub {
     pub(crate) memory: Arc<Memory>,
     pub(crate) connections: Arc<OpenConnections>,
     pub(crate) cluster: ClusterCounters,
-    pub(crate) status: StatusHandle,
-    pub(crate) search: IndexHandle,
+    /// What the control thread saw in its last turn.
+    pub(crate) raft: Mutex<Option<RaftReport>>,
+    pub(crate) services: Services,
     pub(crate) tls: Arc<TlsStore>,
     pub(crate) logins: LoginHandle,
     cold_reads: ColdReads,
@@ -166,8 +168,8 @@ impl Hub {
             memory,
             connections: Arc::default(),
             cluster: ClusterCounters::default(),
-            status: StatusHandle::default(),
-            search: IndexHandle::default(),
+            raft: Mutex::default(),
+            services: Services::default(),
             tls: Arc::default(),
             logins: LoginHandle::default(),
             cold_reads: ColdReads::default(),
@@ -284,7 +286,9 @@ impl Hub {
                         handle.send([LoopMessage::Frontend(FrontendInput::Suspect(node_id))]);
                     }
                 }
-                Message::Status(from, note) => self.status.hear(from, &note),
+                Message::Status(from, note) => {
+                    self.services.all().for_each(|it| it.hear(from, &note))
+                }
                 Message::Published(view) => self.publish(&view),
                 Message::Quorum(input) => self.step_quorum(input),
                 Message::Directory(input) => self.tell_directory(input),
@@ -314,7 +318,7 @@ impl Hub {
         self.tls.on_view(view);
         *lock(&self.view) = Some(Arc::clone(view));
         self.views.fetch_add(1, Ordering::Release);
-        self.search.wake();
+        self.services.all().for_each(Service::on_view);
         for handle in self.loops() {
             handle.send([LoopMessage::NewView]);
         }

@@ -10,32 +10,60 @@ mod obstacles;
 mod open_files;
 mod overruled;
 mod own_rights;
+mod ports;
 mod process;
 pub(crate) mod recover;
 mod service;
 mod startup;
 
 use std::fmt;
+use std::io::{self, Read};
+use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use chronik_http::{Node, Port};
 use chronik_node::Identity;
 use chronik_ports::tls;
 use chronik_runtime::clock::Clock;
-use chronik_runtime::log;
-use chronik_security::authorizer::Authorizer;
-use chronik_settings::ServerConfig;
-use chronik_settings::ServerFlags;
+use chronik_runtime::{log, signals};
+use chronik_settings::{Place, ServerConfig, ServerFlags};
 
-use crate::args;
-use crate::banner::{Banner, Disk};
 use crate::hub::HubEvent;
-use crate::{logging, signals};
+use crate::logging;
 use directory::DataDirectory;
 use process::Process;
 use startup::Startup;
+
+/// What the program around a broker gives it.
+#[derive(Debug)]
+pub struct Program {
+    /// The commit of the sources, for the status.
+    pub commit: &'static str,
+    /// Makes all services, by their ports.
+    pub ports: fn(&Arc<dyn Node>, &ServerConfig) -> Vec<Port>,
+    /// Reads the password of `--bootstrap-user` as the commands read theirs.
+    pub read_password: fn(&mut dyn Read) -> io::Result<String>,
+    /// Tells that the server is ready.
+    pub announce: fn(&Ready<'_>),
+}
+
+/// A server that has begun to serve.
+#[derive(Debug)]
+pub struct Ready<'a> {
+    /// With the ports that were bound for Kafka's protocol.
+    pub config: &'a ServerConfig,
+    /// The node and its cluster.
+    pub identity: &'a Identity,
+    /// The ports for HTTP that are open.
+    pub bound: &'a [(Place, SocketAddr)],
+    /// The log is text, and not JSON.
+    pub to_people: bool,
+    /// The time since the start.
+    pub after: Duration,
+}
 
 /// Why a server does not run, and the exit status for that (sysexits where they fit).
 #[derive(Debug)]
@@ -69,19 +97,19 @@ impl fmt::Display for Failure {
 }
 
 /// Runs a server until it is told to stop.
-pub(crate) fn run(flags: &ServerFlags) -> ExitCode {
+pub fn run(flags: &ServerFlags, program: &Program) -> ExitCode {
     let started = Instant::now();
     let config = match chronik_settings::load(flags) {
         Ok(config) => config,
         Err(failure) => {
-            crate::complain(&failure);
+            chronik_runtime::complain(&failure);
             return ExitCode::from(failure.exit_status());
         }
     };
     let to_people = match logging::start(config.log_format, &config.log_level) {
-        Ok(to_people) => to_people || args::is_bare_cargo_run(),
+        Ok(to_people) => to_people,
         Err(error) => {
-            crate::complain(&error);
+            chronik_runtime::complain(&error);
             return ExitCode::from(Failure::RUNTIME);
         }
     };
@@ -92,18 +120,23 @@ pub(crate) fn run(flags: &ServerFlags) -> ExitCode {
         log!(WARN, "{warning}");
     }
     service::notify(service::STARTING);
-    let served = serve(config, started, to_people);
+    let served = serve(config, program, started, to_people);
     crate::audit::end_window();
     match served {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            crate::complain(&failure);
+            chronik_runtime::complain(&failure);
             ExitCode::from(failure.status)
         }
     }
 }
 
-fn serve(mut config: ServerConfig, started: Instant, to_people: bool) -> Result<(), Failure> {
+fn serve(
+    mut config: ServerConfig,
+    program: &Program,
+    started: Instant,
+    to_people: bool,
+) -> Result<(), Failure> {
     signals::outlive_hangups()
         .map_err(|error| Failure::new(Failure::RUNTIME, error.to_string()))?;
     let clock = Clock::start();
@@ -119,6 +152,7 @@ fn serve(mut config: ServerConfig, started: Instant, to_people: bool) -> Result<
     let (events_in, events) = channel();
     let startup = Startup {
         config: &config,
+        program,
         sockets,
         logins,
         stores,
@@ -138,7 +172,14 @@ fn serve(mut config: ServerConfig, started: Instant, to_people: bool) -> Result<
     let Some(running) = startup.run(directory)? else {
         return Ok(());
     };
-    running.announce(&config, started, to_people);
+    (program.announce)(&Ready {
+        config: &config,
+        identity: &running.identity,
+        bound: &running.bound,
+        to_people,
+        after: started.elapsed(),
+    });
+    service::notify(service::SERVING);
     running.process.run()
 }
 
@@ -165,30 +206,7 @@ fn disk_failure(error: &dyn fmt::Display) -> Failure {
 struct Running {
     process: Process,
     identity: Arc<Identity>,
-    metrics: std::net::SocketAddr,
-    search: Option<std::net::SocketAddr>,
+    bound: Vec<(Place, SocketAddr)>,
     /// Held until the end: one instance per directory.
     _lock: chronik_disk::lock::DirectoryLock,
-}
-
-impl Running {
-    fn announce(&self, config: &ServerConfig, started: Instant, to_people: bool) {
-        let banner = Banner {
-            program: &args::program(),
-            node_id: self.identity.node_id,
-            cluster_id: &self.identity.cluster_id,
-            data_dir: &config.data_dir,
-            disk: Disk::of(&config.data_dir).ok(),
-            listeners: &config.listeners,
-            http: Some(self.metrics),
-            has_console: config.console.is_on,
-            search: self.search,
-            tls: &config.tls,
-            has_authorizer: Authorizer::of(&config.static_broker).is_some(),
-            in_container: config.in_container,
-            ready_after: started.elapsed(),
-        };
-        banner.announce(to_people);
-        service::notify(service::SERVING);
-    }
 }

@@ -4,15 +4,16 @@
 
 mod recorder;
 mod series;
+mod thread;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub use recorder::{GroupSample, Recorder, Sample, TopicSample};
+pub(crate) use thread::Activity;
 
 /// The time between two samples, and between two values of a chart.
-pub const STEP_MS: i64 = 10_000;
+pub(crate) const STEP_MS: i64 = 10_000;
 /// The values of a chart.
 const STEPS: i64 = 360;
 /// Nothing is kept of a group with a longer id.
@@ -24,11 +25,11 @@ const NOTE_MARK: u8 = b'A';
 
 /// Of a node or a topic: records in, bytes in and bytes out, each per second; then bytes on disk.
 /// Of a group: lag in records and in seconds, members, and partitions that were not counted.
-pub type Reading = [f64; 4];
+pub(crate) type Reading = [f64; 4];
 
 /// What has a series.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Subject {
+pub(crate) enum Subject {
     /// The node that answers.
     Node,
     /// The partitions of a topic that it leads.
@@ -39,7 +40,7 @@ pub enum Subject {
 
 /// What a node is asked.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Question {
+pub(crate) struct Question {
     /// `None` in place of one that has no series anywhere.
     subjects: Vec<Option<Subject>>,
     /// Asks for the hour of the first subject. Its last step ends so many ms from now.
@@ -48,7 +49,7 @@ pub struct Question {
 
 /// What one node says.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Answer {
+pub(crate) struct Answer {
     /// For each subject.
     pub(crate) now: Vec<Option<Reading>>,
     /// Oldest first. `None` before the node's start.
@@ -57,16 +58,16 @@ pub struct Answer {
 
 /// What all nodes say.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Answers {
+pub(crate) struct Answers {
     /// By `node.id`.
-    pub by_node: BTreeMap<i32, Answer>,
+    pub(crate) by_node: BTreeMap<i32, Answer>,
     /// The brokers that have not answered.
-    pub silent: Vec<i32>,
+    pub(crate) silent: Vec<i32>,
 }
 
 /// What two nodes tell each other, with the number of the round. A note may be lost.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum Note {
+pub(crate) enum Note {
     /// A question.
     Ask(u64, Question),
     /// Its answer.
@@ -95,7 +96,7 @@ impl Question {
 impl Note {
     /// `None` if it is too large to be sent.
     #[must_use]
-    pub fn encode(&self) -> Option<Vec<u8>> {
+    pub(crate) fn encode(&self) -> Option<Vec<u8>> {
         let mut bytes = vec![NOTE_MARK];
         serde_json::to_writer(&mut bytes, self).ok()?;
         (bytes.len() <= MAX_NOTE_BYTES).then_some(bytes)
@@ -103,13 +104,13 @@ impl Note {
 
     /// Whether the bytes are meant as such a note. This reads one byte.
     #[must_use]
-    pub fn is_meant(bytes: &[u8]) -> bool {
+    pub(crate) fn is_meant(bytes: &[u8]) -> bool {
         bytes.first() == Some(&NOTE_MARK) && bytes.len() <= MAX_NOTE_BYTES
     }
 
     /// `None` for bytes that are damaged or of a later version.
     #[must_use]
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         serde_json::from_slice(bytes.strip_prefix(&[NOTE_MARK])?).ok()
     }
 }

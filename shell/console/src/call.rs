@@ -2,16 +2,14 @@
 
 use std::borrow::Cow;
 use std::fmt::Display;
-use std::time::Duration;
 
 use chronik_client::admin::Outcomes;
-use chronik_client::{CliError, Client, IfMissing, KeyValue, Partition, Topic, parse_topic};
+use chronik_client::{CliError, Client, IfMissing, KeyValue, Topic, parse_topic};
+use chronik_http::{Need, Problem, Visit};
 use chronik_model::{ErrorCode, TopicName};
 use serde_json::{Map, Value, json};
 
-use crate::activity::{Answers, Question};
-use crate::guard::Need;
-use crate::message::Problem;
+use crate::Console;
 use crate::shape::Field;
 use crate::shape::Shape::{Integer, Text};
 
@@ -30,30 +28,13 @@ pub(crate) const COMMAND: &[Field] = fields! {
     has "command": Text, "The command line that does the same.";
 };
 
-/// The node, as one request needs it.
-pub trait Host {
-    /// A client in the caller's name. It sees this node as the only broker, which hands its requests on.
-    ///
-    /// # Errors
-    /// Why the caller is not let in.
-    fn client(&self, timeout: Duration) -> Result<Client, String>;
-
-    /// Where the partitions of a topic really are. Nobody's rights are checked.
-    fn partitions(&self, topic: &TopicName) -> Vec<Partition>;
-
-    /// Asks all nodes, and waits a moment for them. Nobody's rights are checked.
-    fn activity(&self, question: &Question) -> Answers;
-
-    /// Is called after each read of records, and may wait to let producers work. `false` if the caller has gone.
-    fn pace(&mut self) -> bool;
-}
-
-/// See the module.
+/// What the handler of one request works with.
 pub(crate) struct Call<'a> {
     /// From path, query and body together.
     pub(crate) input: Input,
     pub(crate) client: Client,
-    pub(crate) host: &'a mut dyn Host,
+    pub(crate) console: &'a Console,
+    pub(crate) visit: &'a mut Visit,
     /// The most that the port gives this caller.
     pub(crate) most: Need,
 }

@@ -1,16 +1,18 @@
 //! From a request to its answer, in two steps. The first needs no body and does not block.
 
+use std::slice::from_ref;
 use std::time::Duration;
 
-use percent_encoding::percent_decode_str;
+use chronik_http::{
+    Access, GET_OR_HEAD, Need, Problem, Request, Response, Route as Row, Visit, decoded,
+};
 use serde_json::{Map, Value};
 
-use crate::call::{Call, Host, Input};
-use crate::guard::{Need, Rules};
-use crate::message::{Head, Problem, Response};
+use crate::call::{Call, Input};
+use crate::message::{json, ok};
 use crate::routes::{Handler, ROUTES, Route};
 use crate::shape::{Shape, check_fields};
-use crate::{docs, openapi};
+use crate::{Console, docs, openapi};
 
 /// How long the cluster has for one request. To create thousands of partitions takes longest.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,44 +27,59 @@ const FILES: [(&str, &str, &[u8]); 3] = [
     ("/console/icon.svg", "image/svg+xml", include_bytes!("../web/dist/icon.svg")),
 ];
 
-/// What the first step has come to.
+/// A request of the API that was let in.
 #[derive(Debug)]
-pub enum Begun {
-    /// A file, or a refusal.
-    Answered(Response),
-    /// The second step is due.
-    Work(Work),
-}
-
-/// A request that was let in.
-#[derive(Debug)]
-pub struct Work {
-    route: &'static Route,
+pub(crate) struct Admitted {
+    pub(crate) route: &'static Route,
     handler: Handler,
     input: Input,
     most: Need,
-    challenges: Vec<&'static str>,
 }
 
-/// The first step.
-#[must_use]
-pub fn begin(head: &Head<'_>, rules: &Rules) -> Begun {
-    if let Some(file) = file(head) {
-        return Begun::Answered(file);
-    }
-    match Work::admit(head, rules) {
-        Ok(work) => Begun::Work(work),
-        Err(problem) => Begun::Answered(challenge(problem, rules.challenges(head))),
+/// The rows for the port's table: the API, and then the pages. Those are the same on every server, so everybody gets them.
+pub(crate) fn routes() -> Vec<Row> {
+    let of_api =
+        served().map(|(it, _)| Row::new(from_ref(&it.method), it.path, Access::Guarded(it.need)));
+    let pages = FILES
+        .iter()
+        .map(|it| it.0)
+        .chain(["/openapi.json", "/docs"]);
+    let pages = pages.map(|path| Row {
+        // Programs get the index of the port there.
+        accepted: (path == "/").then_some("text/html"),
+        ..Row::new(GET_OR_HEAD, path, Access::Everybody)
+    });
+    of_api.chain(pages).collect()
+}
+
+pub(crate) fn page(path: &str) -> Option<Response> {
+    let file = || {
+        FILES
+            .iter()
+            .find(|it| it.0 == path)
+            .map(|it| ok(it.1, it.2))
+    };
+    match path {
+        "/" => file().map(|it| it.with("vary", "accept")),
+        "/openapi.json" => Some(json(&openapi::document())),
+        "/docs" => Some(ok(HTML, docs::page().into_bytes())),
+        _ => file(),
     }
 }
 
-impl Work {
-    fn admit(head: &Head<'_>, rules: &Rules) -> Result<Self, Problem> {
-        let (route, handler, mut input) = find(head)?;
-        let most = rules.admit(head)?;
-        if let Some(why) = route.need.refusal(most) {
-            return Err(Problem::new(403, why));
-        }
+fn served() -> impl Iterator<Item = (&'static Route, Handler)> {
+    ROUTES.iter().filter_map(|it| Some((it, it.handler?)))
+}
+
+impl Admitted {
+    /// The first step.
+    pub(crate) fn new(request: Request<'_>) -> Result<Self, Problem> {
+        let Request { head, most, .. } = request;
+        let (route, handler) = served().nth(request.route).ok_or_else(Problem::no_route)?;
+        let values = request.values.into_iter();
+        let mut input: Map<_, _> = values
+            .map(|(name, it)| (name.to_owned(), it.into()))
+            .collect();
         // A form of a foreign page can not send this type.
         let media = head
             .header("content-type")
@@ -87,38 +104,21 @@ impl Work {
             handler,
             input: Input(input),
             most,
-            challenges: rules.challenges(head),
         })
     }
 
-    /// Whether the second step needs the body.
-    #[must_use]
-    pub fn takes_body(&self) -> bool {
-        self.route.takes_body()
-    }
-
-    /// Whether it may take seconds, and holds records in memory.
-    #[must_use]
-    pub fn reads_records(&self) -> bool {
-        self.route.need == Need::Read
-    }
-
     /// The second step. It blocks.
-    #[must_use]
-    pub fn run(mut self, body: &[u8], host: &mut dyn Host) -> Response {
-        let challenges = std::mem::take(&mut self.challenges);
-        match self.answer(body, host) {
-            Ok(answer) => Response::json(&answer),
-            Err(problem) => challenge(problem, challenges),
-        }
-    }
-
-    fn answer(mut self, body: &[u8], host: &mut dyn Host) -> Result<Value, Problem> {
+    pub(crate) fn answer(
+        mut self,
+        body: &[u8],
+        console: &Console,
+        visit: &mut Visit,
+    ) -> Result<Value, Problem> {
         let timeout = match self.route.need {
             Need::Look | Need::Read => TIMEOUT,
             Need::Change => CHANGE_TIMEOUT,
         };
-        let mut client = host.client(timeout).map_err(|why| Problem::new(401, why))?;
+        let mut client = console.client(visit, timeout)?;
         // The node checks the credentials before any handler runs.
         client.nodes()?;
         let mut parameters = self.route.query.iter().copied().flatten();
@@ -138,64 +138,11 @@ impl Work {
         (self.handler)(&mut Call {
             input: self.input,
             client,
-            host,
+            console,
+            visit,
             most: self.most,
         })
     }
-}
-
-/// Where no header would get the caller in, it is not asked for one.
-fn challenge(mut problem: Problem, challenges: Vec<&'static str>) -> Response {
-    match problem.status {
-        401 if challenges.is_empty() => problem.status = 403,
-        401 => problem.challenges = challenges,
-        _ => {}
-    }
-    problem.into()
-}
-
-/// These are the same on every server, so everybody gets them.
-fn file(head: &Head<'_>) -> Option<Response> {
-    match head.path {
-        _ if !matches!(head.method, "GET" | "HEAD") => None,
-        "/openapi.json" => Some(Response::json(&openapi::document())),
-        "/docs" => Some(Response::ok(HTML, docs::page().into_bytes())),
-        path => {
-            let (_, content_type, bytes) = FILES.iter().find(|it| it.0 == path)?;
-            Some(Response::ok(content_type, *bytes))
-        }
-    }
-}
-
-/// The route, with the values in its path.
-fn find(head: &Head<'_>) -> Result<(&'static Route, Handler, Map<String, Value>), Problem> {
-    let mut methods = Vec::new();
-    for route in ROUTES {
-        let Some((values, handler)) = values_in(route.path, head.path).zip(route.handler) else {
-            continue;
-        };
-        if route.method == head.method {
-            return Ok((route, handler, values));
-        }
-        methods.push(route.method);
-    }
-    Err(match methods.is_empty() {
-        true => Problem::new(404, "there is no such route: see /docs"),
-        false => Problem::new(405, format!("this route takes {}", methods.join(" and "))),
-    })
-}
-
-fn values_in(pattern: &str, path: &str) -> Option<Map<String, Value>> {
-    let (mut values, mut parts) = (Map::new(), path.split('/'));
-    for wanted in pattern.split('/') {
-        let part = parts.next()?;
-        match wanted.strip_prefix('{') {
-            Some(name) => _ = values.insert(name.replace('}', ""), decoded(part).into()),
-            None if part == wanted => {}
-            None => return None,
-        }
-    }
-    parts.next().is_none().then_some(values)
 }
 
 /// An unknown one is refused: a misspelled `dry_run` would make the change.
@@ -217,8 +164,4 @@ fn parameters(route: &Route, query: &str) -> Result<Map<String, Value>, Problem>
     fields.iter_mut().for_each(|it| it.is_required = false);
     check_fields(&fields, &given).map_err(|why| Problem::new(400, why))?;
     Ok(given)
-}
-
-fn decoded(text: &str) -> String {
-    percent_decode_str(text).decode_utf8_lossy().into_owned()
 }

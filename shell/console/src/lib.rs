@@ -1,4 +1,4 @@
-//! The console: its files, its JSON API, and the last hour that its charts show. It has no socket and no thread.
+//! The console: its files, its JSON API, and the last hour that its charts show.
 //!
 //! The API is a Kafka client of its own node, and makes the calls that the commands make. So it has their answers, and the
 //! node checks logins, rights and quotas as it does for any client. Dispatch, the checks of input, `/openapi.json` and
@@ -9,17 +9,14 @@
 #[macro_use]
 mod shape;
 
-pub mod activity;
+mod activity;
 mod api;
 mod call;
 mod dispatch;
 mod docs;
-mod guard;
 mod message;
 mod openapi;
 mod routes;
+mod service;
 
-pub use call::Host;
-pub use dispatch::{Begun, Work, begin};
-pub use guard::{Need, Rules};
-pub use message::{Head, MAX_BODY_BYTES, Problem, Response};
+pub use service::Console;

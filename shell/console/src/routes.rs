@@ -1,11 +1,10 @@
 //! The one table of the API.
 
+use chronik_http::{Need, Problem};
 use serde_json::Value;
 
 use crate::api::{acls, cluster, groups, quotas, records, settings, topics, users};
 use crate::call::Call;
-use crate::guard::Need;
-use crate::message::Problem;
 use crate::shape::Field;
 use crate::shape::Shape::Flag;
 

@@ -162,6 +162,7 @@ pub trait PartitionStats: Send + Sync + 'static {
 pub type Clock = Arc<dyn Fn() -> Mono + Send + Sync>;
 
 /// What is measured, and by whom.
+#[derive(Clone)]
 pub struct Sources {
     /// One per event loop.
     pub loops: Vec<Arc<LoopCounters>>,

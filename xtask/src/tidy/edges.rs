@@ -42,12 +42,50 @@ const EDGES: &[(&str, &[&str])] = &[
         "ports",
         &["model", "node", "metrics", "runtime", "settings", "tls"],
     ),
+    (
+        "http",
+        &[
+            "model", "security", "status", "node", "client", "metrics", "ports", "runtime",
+            "settings", "tls",
+        ],
+    ),
     // No `protocol`: the broker reads frames through `node`, and wire structs stop at its door.
     (
         "broker",
         &[
-            "model", "storage", "security", "status", "search", "node", "backup", "cli", "client",
-            "console", "disk", "metrics", "ports", "runtime", "settings", "tls",
+            "model", "storage", "security", "status", "node", "client", "disk", "http", "metrics",
+            "ports", "runtime", "settings", "tls",
+        ],
+    ),
+    (
+        "console",
+        &[
+            "model", "status", "search", "node", "client", "http", "runtime", "settings",
+        ],
+    ),
+    (
+        "search-service",
+        &[
+            "model", "storage", "search", "node", "client", "disk", "http", "metrics", "runtime",
+            "settings",
+        ],
+    ),
+    (
+        "server",
+        &[
+            "model",
+            "security",
+            "node",
+            "backup",
+            "broker",
+            "cli",
+            "client",
+            "console",
+            "http",
+            "metrics",
+            "runtime",
+            "search-service",
+            "settings",
         ],
     ),
     (
@@ -59,7 +97,6 @@ const EDGES: &[(&str, &[&str])] = &[
         "backup",
         &["model", "protocol", "search", "client", "cli", "tls"],
     ),
-    ("console", &["model", "search", "client"]),
     ("bench", &["client", "protocol", "model"]),
     ("reference", &["model", "protocol"]),
     ("sim-disk", &["model", "storage"]),
@@ -176,10 +213,7 @@ fn drawn_edges(text: &str) -> Option<BTreeSet<Edge>> {
 
 /// A package's name in the drawing.
 fn short_name(package: &str) -> &str {
-    match package {
-        "chronik-server" => "broker",
-        _ => package.strip_prefix("chronik-").unwrap_or(package),
-    }
+    package.strip_prefix("chronik-").unwrap_or(package)
 }
 
 #[cfg(test)]
@@ -224,6 +258,9 @@ mod tests {
         check("chronik-model", "chronik-storage", Kind::Build, false);
         check("chronik-server", "chronik-node", Kind::Normal, true);
         check("chronik-server", "chronik-protocol", Kind::Normal, false);
+        check("chronik-broker", "chronik-protocol", Kind::Normal, false);
+        check("chronik-broker", "chronik-console", Kind::Normal, false);
+        check("chronik-console", "chronik-broker", Kind::Normal, false);
         check("chronik-cli", "chronik-node", Kind::Normal, false);
         check("chronik-storage", "chronik-sim-disk", Kind::Dev, true);
         check("chronik-storage", "chronik-sim-disk", Kind::Normal, false);

@@ -133,7 +133,7 @@ impl Hub {
             self.carry(outputs.messages.extract_if(.., is_for_quorum));
         }
         drop(shard);
-        self.search.note_step();
+        self.services.note_step();
         *replies = std::mem::take(&mut outputs.replies);
         if outputs.are_more_than_replies() {
             self.pass_on(outputs);
@@ -154,7 +154,7 @@ impl Hub {
         let mut queued = Vec::with_capacity(requests.len());
         let written_bytes = written_bytes(&requests);
         self.journal.segments_grow(written_bytes);
-        self.search.note_writes(written_bytes);
+        self.services.note_writes(written_bytes);
         for request in requests {
             if matches!(request.op, DiskOp::Write { urgent: true, .. }) {
                 immediate.push(Immediate::Urgent(request));

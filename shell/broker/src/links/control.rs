@@ -74,7 +74,7 @@ impl Control {
             self.answer_tools();
             self.carry();
             let report = self.quorum.report(self.hub.clock.mono(), &mut pace);
-            *lock(&self.hub.status.raft) = Some(report);
+            *lock(&self.hub.raft) = Some(report);
             self.links.flush();
             *lock(&self.hub.cluster.quorum) = QuorumSample {
                 leader: self.quorum.leader().filter(|_| !self.links.closed),

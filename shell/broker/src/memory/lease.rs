@@ -28,7 +28,7 @@ pub(crate) enum Kind {
     Replies,
     /// Requests that wait in tunnels.
     Forwarded,
-    /// What running queries of the search port may hold, and what the indexer does.
+    /// What services hold: running queries, and what the indexer works on.
     Searches,
     /// Handshakes of TLS that are not over, and frames of clients that have not logged in.
     Handshakes,

@@ -3,27 +3,21 @@
 use std::sync::Arc;
 
 use chronik_disk::filesystem::{free_bytes, total_bytes};
+use chronik_http::Service;
 use chronik_metrics::{
-    ClusterSample, JournalCounters, PartitionSample, PartitionStats, QuorumSample, Replicas,
+    ClusterSample, IndexSample, PartitionSample, PartitionStats, QuorumSample, Replicas,
     StoreSample,
 };
-use chronik_model::{NodeId, PartitionIndex};
+use chronik_model::PartitionIndex;
 use chronik_node::{QuorumInput, ShardGauges, TransactionGauges};
 use chronik_runtime::freeze;
 use chronik_runtime::sync::lock;
 use chronik_settings::ServerConfig;
-use chronik_status::{ClusterStatus, Want};
 use chronik_storage::compaction::CompactionStats;
 use chronik_storage::meta_properties::MetaProperties;
-use serde_json::{Value, json};
-use tokio::sync::oneshot;
 
-use super::Failure;
-use super::process::spawn;
-use crate::http::Health;
 use crate::hub::Hub;
 use crate::memory::Kind;
-use crate::status::{Asker, StatusThread};
 
 /// Partitions of all shards.
 #[derive(Debug)]
@@ -90,11 +84,11 @@ pub(super) fn store_sampler(
         let mut transactions = TransactionGauges::default();
         shards().for_each(|shard| shard.add_transaction_gauges(hub.clock.now(), &mut transactions));
         let raft = lock(&hub.cluster.raft).sample();
-        StoreSample {
+        let mut sample = StoreSample {
             memory_used_bytes: memory.used(),
             memory_limit_bytes: memory.limit(),
             memory_by_kind,
-            search: crate::search::index::sample(&hub),
+            search: IndexSample::default(),
             throttled: hub.connections.quotas().throttled(hub.clock.mono()),
             tls: hub.tls.sample(),
             journal_used_bytes: hub.journal.used_files() * file_bytes,
@@ -119,7 +113,11 @@ pub(super) fn store_sampler(
                 .map(|links| links.control.counters.sample())
                 .unwrap_or_default(),
             replica_bytes_in: fetchers.map(|one| one.counters.sample().bytes_in).sum(),
-        }
+        };
+        hub.services
+            .all()
+            .for_each(|it| it.add_metrics(&mut sample));
+        sample
     })
 }
 
@@ -134,55 +132,15 @@ fn quorum(hub: &Hub) -> QuorumSample {
     }
 }
 
-/// Starts the status thread and the freeze detector.
-pub(super) fn start(
-    hub: &Arc<Hub>,
-    config: &ServerConfig,
-    meta: &MetaProperties,
-    journal: &Arc<JournalCounters>,
-    seed: u64,
-) -> Result<(), Failure> {
-    let (node_id, data_dir) = (NodeId(meta.node_id), config.data_dir.clone());
-    let status = StatusThread::new(
-        Arc::clone(hub),
-        node_id,
-        data_dir,
-        Arc::clone(journal),
-        seed,
-    );
-    spawn("status", move || status.run())?;
-    let hub = Arc::clone(hub);
-    spawn("freeze", move || detect_freezes(&hub)).map(drop)
-}
-
 /// A node of a cluster tells its quorum, and never lets the detector sleep.
-fn detect_freezes(hub: &Hub) -> ! {
+pub(super) fn detect_freezes(hub: &Hub) -> ! {
     let on_change = |is_frozen| {
         if hub.links().is_some() {
             hub.step_quorum(QuorumInput::Frozen(is_frozen));
         }
     };
     freeze::detect(on_change, || {
-        hub.status.activity.look(hub);
+        hub.services.all().for_each(Service::on_look);
         hub.links().inspect(|_| hub.probe_loops()).is_none()
     })
-}
-
-impl Health for Hub {
-    fn ask(&self, want: Want, answer: oneshot::Sender<Arc<ClusterStatus>>) {
-        self.status.ask(want, Asker::Http(answer));
-    }
-
-    fn detail(&self, status: &ClusterStatus) -> Value {
-        let report = status.own_report();
-        json!({
-            "topics": self.view().map_or(0, |view| view.image.topic_count()),
-            "metadata_offset": report.map_or(0, |report| report.applied),
-            "unwritten_bytes": self.memory.unwritten(),
-            "offline": report.and_then(|report| report.shards.offline.as_ref())
-                .map(|reason| format!("data directory offline: {reason}")),
-            "controller": status.quorum.leader,
-            "term": status.quorum.term,
-        })
-    }
 }

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chronik_cli::password_in;
 use chronik_node::{Asker, ControllerRequest, LoginRequest, LoginRules, Logins, QuorumInput};
 use chronik_runtime::log;
 use chronik_security::sasl::{
@@ -13,8 +12,8 @@ use chronik_security::sasl::{
 };
 use chronik_settings::ServerConfig;
 
-use super::Failure;
 use super::process::{Process, spawn};
+use super::{Failure, Program};
 use crate::hub::Hub;
 use crate::logins::{issuers, seed};
 
@@ -53,7 +52,12 @@ pub(super) fn refresh_keys(hub: &Arc<Hub>, config: &ServerConfig) -> Result<(), 
 
 /// Makes the first user if that is asked for, and sees to it that somebody can get in. A node that can not do so stops:
 /// then the result is `false`, and [`Process::run`] finishes the stop.
-pub(super) fn settle(hub: &Hub, config: &ServerConfig, process: &mut Process) -> bool {
+pub(super) fn settle(
+    hub: &Hub,
+    config: &ServerConfig,
+    program: &Program,
+    process: &mut Process,
+) -> bool {
     let holds =
         |test: &dyn Fn(&Logins) -> bool| hub.view().is_some_and(|it| test(it.image.logins()));
     let is_bootstrapped = || holds(&Logins::is_bootstrapped);
@@ -65,7 +69,7 @@ pub(super) fn settle(hub: &Hub, config: &ServerConfig, process: &mut Process) ->
             );
         }
         Some((user, file)) => {
-            let request = match first_user(user, file.as_deref()) {
+            let request = match first_user(program, user, file.as_deref()) {
                 Ok(request) => request,
                 Err(reason) => return give_up(process, reason),
             };
@@ -119,16 +123,19 @@ fn has_way_in(config: &ServerConfig, logins: &Logins) -> bool {
         })
 }
 
-fn first_user(user: &str, file: Option<&Path>) -> Result<ControllerRequest, String> {
+fn first_user(
+    program: &Program,
+    user: &str,
+    file: Option<&Path>,
+) -> Result<ControllerRequest, String> {
     let password = match file {
         Some(path) => std::fs::File::open(path)
-            .and_then(password_in)
+            .and_then(|mut file| (program.read_password)(&mut file))
             .map_err(|error| format!("--bootstrap-password-file {}: {error}", path.display()))?,
         // A terminal would show it.
         None if std::io::stdin().is_terminal() => String::new(),
-        None => {
-            password_in(std::io::stdin()).map_err(|error| format!("standard input: {error}"))?
-        }
+        None => (program.read_password)(&mut std::io::stdin())
+            .map_err(|error| format!("standard input: {error}"))?,
     };
     if password.is_empty() {
         return Err("--bootstrap-user has no password: write it into the first line of --bootstrap-password-file, or pipe it to standard input".to_owned());

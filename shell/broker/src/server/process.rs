@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::thread::{Builder, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use chronik_disk::os_disk::OsDisk;
@@ -340,7 +340,7 @@ pub(super) fn end_at_last(shutdown_timeout: Duration) {
     const GRACE: Duration = Duration::from_secs(5);
     let end = move || {
         std::thread::sleep(shutdown_timeout.saturating_add(GRACE));
-        crate::complain(&"the stop takes too long; the next start replays the journal");
+        chronik_runtime::complain(&"the stop takes too long; the next start replays the journal");
         low_level::exit(i32::from(Failure::DISK));
     };
     // Where there is no thread to be had, a second signal ends the process.
@@ -352,6 +352,5 @@ pub(super) fn spawn(
     name: &str,
     run: impl FnOnce() + Send + 'static,
 ) -> Result<JoinHandle<()>, Failure> {
-    let thread = Builder::new().name(name.to_owned()).spawn(run);
-    thread.map_err(|error| Failure::new(Failure::RUNTIME, format!("no thread for {name}: {error}")))
+    chronik_runtime::spawn(name, run).map_err(|why| Failure::new(Failure::RUNTIME, why))
 }

@@ -4,21 +4,20 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use chronik_node::Losses;
-use chronik_settings::ServerConfig;
-use chronik_settings::ServerFlags;
+use chronik_settings::{ServerConfig, ServerFlags};
 
 use super::Failure;
 use super::directory::DataDirectory;
 use super::open_files::OpenFiles;
 
 /// Lists what may be lost. Only if that `is_accepted` does the next generation begin.
-pub(crate) fn run(flags: &ServerFlags, is_accepted: bool) -> ExitCode {
+pub fn run(flags: &ServerFlags, is_accepted: bool) -> ExitCode {
     let config = chronik_settings::load(flags)
         .map_err(|failure| Failure::new(failure.exit_status(), failure.to_string()));
     match config.and_then(|config| recover(config, is_accepted)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            crate::complain(&failure);
+            chronik_runtime::complain(&failure);
             ExitCode::from(failure.status)
         }
     }

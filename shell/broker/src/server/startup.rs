@@ -12,7 +12,7 @@ use chronik_disk::filesystem::FilesystemKind;
 use chronik_disk::journal_files::JournalFiles;
 use chronik_disk::pool::{self, DEFAULT_WORKERS, DiskPool};
 use chronik_disk::spare::Spare;
-use chronik_metrics::{JournalCounters, LoopCounters, Metrics, Sources};
+use chronik_metrics::LoopCounters;
 use chronik_model::config::{BrokerConfig, Layers};
 use chronik_node::{
     Endpoint, Frontend, FrontendConfig, FrontendId, Identity, Start, Started, index_bytes, seed,
@@ -21,9 +21,8 @@ use chronik_ports::tls::Loaded;
 use chronik_ports::tls::renewal::{self, Renewal};
 use chronik_runtime::clock::Clock;
 use chronik_runtime::log;
-use chronik_settings::{Listener, Place, ServerConfig};
+use chronik_settings::{Listener, ServerConfig};
 use chronik_storage::journal::ring::RING_DIRECTORY;
-use chronik_storage::meta_properties::MetaProperties;
 use chronik_storage::store::StoreLimits;
 
 use super::directory::{DataDirectory, adopt_cluster_id};
@@ -31,15 +30,13 @@ use super::listeners::{self, Sockets};
 use super::open_files::OpenFiles;
 use super::process::{Process, spawn};
 use super::{
-    Failure, Running, cluster, disk_failure, groups, health, logins, obstacles, overruled,
+    Failure, Program, Running, cluster, disk_failure, health, logins, obstacles, overruled, ports,
 };
-use crate::console::{ActivityThread, Console};
 use crate::event_loop::{EventLoop, LoopConfig};
 use crate::hub::{Hub, HubEvent, LoopHandle};
 use crate::journal::{Journal, JournalHandle};
+use crate::logging;
 use crate::memory::Memory;
-use crate::search::index::{Indexer, answer_lookups};
-use crate::{http, logging, search};
 
 /// Requests of one connection that may wait for their replies.
 const MAX_PIPELINED: usize = 256;
@@ -49,6 +46,7 @@ const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// What a broker is started with.
 pub(super) struct Startup<'a> {
     pub(super) config: &'a ServerConfig,
+    pub(super) program: &'a Program,
     pub(super) sockets: Sockets,
     pub(super) stores: Loaded,
     pub(super) logins: logins::Listeners,
@@ -61,7 +59,7 @@ pub(super) struct Startup<'a> {
 impl Startup<'_> {
     /// Recovers the directory, puts the machines together and lets them serve. `None` when a stop came first.
     pub(super) fn run(self, mut data: DataDirectory) -> Result<Option<Running>, Failure> {
-        let (config, clock) = (self.config, self.clock);
+        let (config, program, clock) = (self.config, self.program, self.clock);
         let open_files = OpenFiles::claim(data.meta.journal_files, DEFAULT_WORKERS, self.cores)?;
         let identity = identity(config, &data);
         // In a cluster one core is left to the fetchers and the journal. Each further shard has rounds of its own with every node.
@@ -75,27 +73,26 @@ impl Startup<'_> {
         start_tls(&hub, self.stores)?;
         let pool = start_pool(&hub, config, open_files.segments);
         hub.set_pool(pool.map_err(|error| disk_failure(&error))?);
-        let journal_counters = Arc::new(JournalCounters::default());
+        let sources = ports::sources(&hub, config, &data.meta);
+        let counters = sources.loops.clone();
         let journal = Journal::new(
             Arc::clone(&hub),
             started.ring,
             journal_files,
-            Arc::clone(&journal_counters),
+            Arc::clone(&sources.journal),
             config.data_dir.clone(),
             spare,
         );
-        let (meta, incarnation) = (data.meta.clone(), data.incarnation);
+        let seed = seed(data.incarnation);
         let (disk, lock) = data.into_parts();
         let directory = (started.directory, disk);
         let (events, timeout) = (self.events, config.shutdown_timeout);
         let mut process = Process::start(Arc::clone(&hub), directory, journal, events, timeout)?;
-        let counters: Vec<_> = (0..shards)
-            .map(|_| Arc::new(LoopCounters::new(self.config.listeners.len())))
-            .collect();
-        health::start(&hub, config, &meta, &journal_counters, seed(incarnation))?;
-        // Whoever finds the broker finds its metrics too, and a node that waits for its cluster says so.
-        let loops = counters.clone();
-        let metrics = serve_metrics(&hub, config, &meta, loops, Arc::clone(&journal_counters))?;
+        let all = ports::seat(&hub, config, program, sources, identity.node_id, seed);
+        let (early, late) = all.into_iter().partition(|it| it.is_early);
+        let watched = Arc::clone(&hub);
+        spawn("freeze", move || health::detect_freezes(&watched))?;
+        let mut bound = ports::open(&hub, early, &identity)?;
         let has_joined = if config.cluster.is_some() {
             let quorum = (started.quorum, started.messages);
             let sockets = (self.sockets.quorum, self.sockets.listeners.as_slice());
@@ -105,7 +102,7 @@ impl Startup<'_> {
             hub.start_quorum(started.quorum, started.messages);
             process.register(REGISTRATION_TIMEOUT).map(|()| true)?
         };
-        if !has_joined || !logins::settle(&hub, config, &mut process) {
+        if !has_joined || !logins::settle(&hub, config, program, &mut process) {
             process.run()?;
             drop(lock);
             return Ok(None);
@@ -114,13 +111,13 @@ impl Startup<'_> {
         renewal::renew(&hub.tls);
         listeners::open(config, self.sockets.listeners.iter().map(|it| &it.1))?;
         let identity = Arc::new(joined(identity, &hub, config)?);
-        let search = serve_search(&hub, config, &identity, journal_counters)?;
+        bound.extend(ports::open(&hub, late, &identity)?);
         let doors = Doors {
             listeners: self.sockets.listeners,
             logins: self.logins,
             broker_listener: config.broker_listener(),
             connections: open_files.connections,
-            seed: seed(incarnation),
+            seed,
             data_dir: self.config.data_dir.clone(),
         };
         process.set_loops(start_loops(&hub, &identity, doors, &counters)?);
@@ -130,8 +127,7 @@ impl Startup<'_> {
         Ok(Some(Running {
             process,
             identity,
-            metrics,
-            search,
+            bound,
             _lock: lock,
         }))
     }
@@ -346,73 +342,4 @@ fn start_loops(
         })
     };
     loops.into_iter().map(run).collect()
-}
-
-fn serve_metrics(
-    hub: &Arc<Hub>,
-    config: &ServerConfig,
-    meta: &MetaProperties,
-    loops: Vec<Arc<LoopCounters>>,
-    journal: Arc<JournalCounters>,
-) -> Result<std::net::SocketAddr, Failure> {
-    let clock = hub.clock;
-    let listeners = config.listeners.iter();
-    let sources = Sources {
-        loops,
-        listeners: listeners.map(|listener| listener.name.clone()).collect(),
-        journal,
-        partitions: Arc::new(health::Partitions(Arc::clone(hub))),
-        groups: Arc::new(groups::Groups(Arc::clone(hub))),
-        store: health::store_sampler(hub, config, meta),
-        clock: Arc::new(move || clock.mono()),
-    };
-    let console = Console::new(config, hub, &sources.journal).map(Arc::new);
-    if console.is_some() {
-        let activity = ActivityThread::new(hub, chronik_model::NodeId(meta.node_id), &sources);
-        spawn("activity", move || activity.run())?;
-    }
-    let view = chronik_metrics::MetricsView {
-        kafka_names: config.metrics_view.kafka_names,
-        partitions: config.metrics_view.partitions,
-    };
-    let metrics = Metrics::new(sources, view);
-    let tls = hub.tls.at(Place::Metrics).cloned();
-    http::serve((&config.metrics, tls), metrics, Arc::<Hub>::clone(hub), console).map_err(|error| {
-        Failure::new(
-            Failure::PORT_IN_USE,
-            format!(
-                "E0108 cannot serve metrics on {}: {error}. Stop what listens there, or choose another port with --metrics-port.",
-                config.metrics
-            ),
-        )
-    })
-}
-
-/// Starts the threads of the index, and the search port if there is one.
-fn serve_search(
-    hub: &Arc<Hub>,
-    config: &ServerConfig,
-    identity: &Identity,
-    journal: Arc<JournalCounters>,
-) -> Result<Option<std::net::SocketAddr>, Failure> {
-    let indexer = Indexer::new(
-        Arc::clone(hub),
-        Arc::clone(&journal),
-        config.data_dir.clone(),
-    );
-    spawn("indexer", move || indexer.run())?;
-    let for_lookups = Arc::clone(hub);
-    spawn("lookups", move || answer_lookups(&for_lookups))?;
-    let serve = |address| {
-        let queries = search::Queries::new(config, hub, journal);
-        let tls = hub.tls.at(Place::Search).cloned();
-        let guard = http::Guard::of_search(config);
-        search::serve((address, tls), guard, identity, queries).map_err(|error| {
-            let message = format!(
-                "E0108 cannot serve search on {address}: {error}. Stop what listens there, or choose another port with --search-port."
-            );
-            Failure::new(Failure::PORT_IN_USE, message)
-        })
-    };
-    config.search.as_ref().map(serve).transpose()
 }

@@ -11,50 +11,50 @@ const FEWEST_POINTS: usize = 4;
 
 /// A node at one moment.
 #[derive(Debug, Clone, Default)]
-pub struct Sample {
+pub(crate) struct Sample {
     /// When it was taken, in ms of the monotonic clock.
-    pub at_ms: i64,
+    pub(crate) at_ms: i64,
     /// The same moment, in ms since 1970.
-    pub wall_ms: i64,
+    pub(crate) wall_ms: i64,
     /// Nothing has happened between the last sample and this time of the monotonic clock.
-    pub quiet_ms: i64,
+    pub(crate) quiet_ms: i64,
     /// The topics of which it has a replica, by name.
-    pub topics: BTreeMap<String, TopicSample>,
+    pub(crate) topics: BTreeMap<String, TopicSample>,
     /// The groups that it coordinates, by id.
-    pub groups: BTreeMap<String, GroupSample>,
+    pub(crate) groups: BTreeMap<String, GroupSample>,
 }
 
 /// One node's share of a topic. Traffic counts from the start of the process.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct TopicSample {
+pub(crate) struct TopicSample {
     /// Records appended.
-    pub records_in: u64,
+    pub(crate) records_in: u64,
     /// Bytes of their batches.
-    pub bytes_in: u64,
+    pub(crate) bytes_in: u64,
     /// Bytes that consumers got.
-    pub bytes_out: u64,
+    pub(crate) bytes_out: u64,
     /// Bytes of the partitions that it leads.
-    pub led_bytes: u64,
+    pub(crate) led_bytes: u64,
     /// Bytes of all its replicas.
-    pub stored_bytes: u64,
+    pub(crate) stored_bytes: u64,
 }
 
 /// A group as its coordinator sees it.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct GroupSample {
+pub(crate) struct GroupSample {
     /// Records behind its committed offsets.
-    pub lag: u64,
+    pub(crate) lag: u64,
     /// The time of the oldest of them, in ms since 1970. Unlike an age it stays the same while nothing happens.
-    pub oldest_ms: Option<i64>,
+    pub(crate) oldest_ms: Option<i64>,
     /// Its members.
-    pub members: u64,
+    pub(crate) members: u64,
     /// Partitions of which this node has no replica.
-    pub not_counted: u64,
+    pub(crate) not_counted: u64,
 }
 
 /// See the module. A topic or a group that is gone is forgotten.
 #[derive(Debug, Default)]
-pub struct Recorder {
+pub(crate) struct Recorder {
     series: BTreeMap<Subject, Series>,
     /// From when until when the samples reach.
     first_ms: Option<i64>,
@@ -64,7 +64,7 @@ pub struct Recorder {
 
 impl Recorder {
     /// Takes a sample.
-    pub fn record(&mut self, sample: Sample) {
+    pub(crate) fn record(&mut self, sample: Sample) {
         let at_ms = sample.at_ms.max(self.last_ms);
         let span = (sample.quiet_ms.clamp(self.last_ms, at_ms), at_ms);
         let mut before = std::mem::take(&mut self.series);
@@ -121,7 +121,7 @@ impl Recorder {
 
     /// The answer at `now_ms` of the monotonic clock. It knows nothing after the last sample.
     #[must_use]
-    pub fn answer(&self, question: &Question, now_ms: i64) -> Answer {
+    pub(crate) fn answer(&self, question: &Question, now_ms: i64) -> Answer {
         let subjects = question.subjects.iter().map(Option::as_ref);
         let now = subjects.clone().map(|it| self.reading(it?, self.last_ms));
         let hour = subjects.take(1).flatten().zip(question.hour_ahead_ms);

@@ -3,11 +3,10 @@
 use chronik_client::admin::acls::{
     self, Acl, OPERATIONS, PATTERNS, PERMISSIONS, RESOURCE_TYPES, Selection,
 };
+use chronik_http::{Need, Problem};
 use serde_json::{Value, json};
 
 use crate::call::{COMMAND, Call, Command, Input, PAGE, PAGING, merged};
-use crate::guard::Need;
-use crate::message::Problem;
 use crate::routes::Route;
 use crate::shape::Shape::{Flag, List, Object, Text, Word};
 use crate::shape::{Field, Shape};

@@ -1,12 +1,11 @@
 //! The caller, and the cluster as a whole.
 
+use chronik_http::{Need, Problem};
 use serde_json::{Value, json};
 
 use super::figures::{Figures, HOUR, SILENT, TRAFFIC_NOW};
 use crate::activity::{Reading, STEP_MS, Subject};
 use crate::call::{Call, merged};
-use crate::guard::Need;
-use crate::message::Problem;
 use crate::routes::Route;
 use crate::shape::Field;
 use crate::shape::Shape::{Any, Flag, Integer, List, Number, Object, Text};
@@ -99,7 +98,7 @@ fn session(call: &mut Call<'_>) -> Result<Value, Problem> {
 fn activity(call: &mut Call<'_>) -> Result<Value, Problem> {
     let status = call.client.status()?;
     let status = status.ok_or_else(|| Problem::new(502, "the node has made no status"))?;
-    let figures = Figures::ask(call.host, vec![Subject::Node], true);
+    let figures = Figures::ask(call.console, vec![Subject::Node], true);
     let nodes = status.nodes.iter().filter_map(|node| {
         let vitals = node.report.as_ref()?.vitals;
         let answer = figures.answers.by_node.get(&node.id)?;

@@ -3,8 +3,9 @@
 use chronik_client::now_ms;
 use serde_json::{Map, Value, json};
 
+use crate::Console;
 use crate::activity::{Answers, Question, Reading, STEP_MS, Subject};
-use crate::call::{Host, merged};
+use crate::call::merged;
 use crate::shape::Field;
 use crate::shape::Shape::{Integer, List, Number, Object, OrNull, Table};
 
@@ -49,7 +50,7 @@ pub(super) struct Figures {
 
 impl Figures {
     /// About subjects of one kind. The hour is that of the first.
-    pub(super) fn ask(host: &dyn Host, subjects: Vec<Subject>, with_hour: bool) -> Self {
+    pub(super) fn ask(console: &Console, subjects: Vec<Subject>, with_hour: bool) -> Self {
         let names = match subjects.first() {
             Some(Subject::Group(_)) => LAG,
             Some(Subject::Node | Subject::Topic(_)) | None => TRAFFIC,
@@ -59,7 +60,7 @@ impl Figures {
         let ahead_ms = STEP_MS - now_ms.rem_euclid(STEP_MS);
         let question = Question::new(subjects, with_hour.then_some(ahead_ms));
         Self {
-            answers: host.activity(&question),
+            answers: console.activity().ask(&question),
             names,
             end_ms: now_ms + ahead_ms,
         }

@@ -4,14 +4,13 @@ use chronik_client::admin::groups::{self, Move, ResetTo, TopicSelection};
 use chronik_client::{
     Client, EARLIEST, IfMissing, LATEST, Topic, offsets_at_once, parse_offset, parse_topic,
 };
+use chronik_http::{Need, Problem};
 use chronik_model::PartitionIndex;
 use serde_json::{Value, json};
 
 use super::figures::{Figures, HOUR, LAG_NOW, SILENT};
 use crate::activity::Subject;
 use crate::call::{COMMAND, Call, Command, PAGE, PAGING, merged, outcome, parsed};
-use crate::guard::Need;
-use crate::message::Problem;
 use crate::routes::{DRY_RUN, Route};
 use crate::shape::Field;
 use crate::shape::Shape::{Integer, List, Object, Text, Word};
@@ -149,7 +148,7 @@ fn list(call: &mut Call<'_>) -> Result<Value, Problem> {
     groups.retain(|it| it.group.to_lowercase().contains(&part));
     let (groups, page) = call.input.page(groups);
     let subjects = groups.iter().map(|it| Subject::Group(it.group.clone()));
-    let figures = Figures::ask(call.host, subjects.collect(), false);
+    let figures = Figures::ask(call.console, subjects.collect(), false);
     let item = |(index, group)| merged([json!(group), figures.now(index)]);
     let items: Vec<_> = groups.iter().enumerate().map(item).collect();
     let command = Command::new("group list").fields();
@@ -171,7 +170,7 @@ fn describe(call: &mut Call<'_>) -> Result<Value, Problem> {
     group.partitions = partitions;
     group.members.truncate(MOST_MEMBERS);
     let command = Command::new("group describe").on(&[&name]).fields();
-    let figures = Figures::ask(call.host, vec![Subject::Group(name)], true);
+    let figures = Figures::ask(call.console, vec![Subject::Group(name)], true);
     Ok(merged([
         json!(group),
         parts,

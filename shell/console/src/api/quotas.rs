@@ -1,11 +1,10 @@
 //! Quotas of users, client ids and addresses.
 
 use chronik_client::admin::quotas::{self, Entity};
+use chronik_http::{Need, Problem};
 use serde_json::{Value, json};
 
 use crate::call::{COMMAND, Call, Change, Command, PAGE, PAGING, merged};
-use crate::guard::Need;
-use crate::message::Problem;
 use crate::routes::Route;
 use crate::shape::Field;
 use crate::shape::Shape::{List, Number, Object, OrNull, Table, Text};

@@ -6,17 +6,16 @@ use std::time::{Duration, Instant};
 use chronik_client::{
     ClusterLogs, NewRecord, WriteOptions, Writer, now_ms, parse_partition, record_json,
 };
+use chronik_http::{Need, Problem, Visit};
 use chronik_model::{Offset, PartitionIndex, TopicName};
 use chronik_search::index::{Candidates, Question};
 use chronik_search::{
-    Coverage, Covered, Cursor, Extent, Failure, Health, Logs, Operator, Order, Read, Step, Syntax,
-    Topic, Walk,
+    Coverage, Covered, Cursor, Extent, Failure, Health, Logs, Operator, Order, QueryError, Read,
+    Step, Syntax, Topic, Walk,
 };
 use serde_json::{Value, json};
 
-use crate::call::{COMMAND, Call, Command, Host, Input, merged, parsed};
-use crate::guard::Need;
-use crate::message::Problem;
+use crate::call::{COMMAND, Call, Command, Input, merged, parsed};
 use crate::routes::Route;
 use crate::shape::Field;
 use crate::shape::Shape::{Flag, Integer, List, LongText, Object, OrNull, Table, Text, Word};
@@ -172,11 +171,11 @@ fn search(call: &mut Call<'_>) -> Result<Value, Problem> {
     let mut logs = ClusterLogs::new(&mut call.client, chronik_client::Route::Bootstrap);
     let topics = [logs.learn_topic(topic)];
     let cursor = match input.word("next") {
-        Some(token) => Cursor::from_token(&token, &topics)?,
+        Some(token) => Cursor::from_token(&token, &topics).map_err(wrong)?,
         None if is_oldest_first => begin(input, Order::OldestFirst, &topics)?,
         None => begin(input, Order::NewestFirst, &topics)?,
     };
-    let (found, walk) = fill(cursor, input, &mut logs, call.host)?;
+    let (found, walk) = fill(cursor, input, &mut logs, call.visit)?;
     let next = (!walk.coverage().is_complete()).then(|| walk.cursor().token());
     Ok(merged([
         found,
@@ -191,7 +190,7 @@ fn tail(call: &mut Call<'_>) -> Result<Value, Problem> {
     let cursor = begin(&call.input, Order::NewestFirst, &topics)?;
     let after = call.input.list("after");
     let mut logs = After { logs, after };
-    let (found, walk) = fill(cursor, &call.input, &mut logs, call.host)?;
+    let (found, walk) = fill(cursor, &call.input, &mut logs, call.visit)?;
     let end = |it: &Covered| {
         let end = it
             .log
@@ -211,6 +210,10 @@ fn tail(call: &mut Call<'_>) -> Result<Value, Problem> {
     ]))
 }
 
+fn wrong(error: QueryError) -> Problem {
+    Problem::new(400, error.0)
+}
+
 fn words(input: &Input) -> &str {
     let words = input.text("query").trim();
     if words.is_empty() { "*" } else { words }
@@ -222,7 +225,7 @@ fn begin(input: &Input, order: Order, topics: &[Topic]) -> Result<Cursor, Proble
         fields: &["*"],
         now_ms: now_ms(),
     };
-    let (query, hints) = syntax.parse(words(input))?;
+    let (query, hints) = syntax.parse(words(input)).map_err(wrong)?;
     Ok(Cursor::new(query, order, topics).with_hints(hints))
 }
 
@@ -231,13 +234,13 @@ fn fill(
     cursor: Cursor,
     input: &Input,
     logs: &mut dyn Logs,
-    host: &mut dyn Host,
+    visit: &mut Visit,
 ) -> Result<(Value, Walk), Problem> {
     let limit = input
         .count("limit")
         .unwrap_or(PAGE_RECORDS.0)
         .clamp(1, PAGE_RECORDS.1);
-    let mut walk = Walk::open(cursor, logs)?;
+    let mut walk = Walk::open(cursor, logs).map_err(wrong)?;
     let (began, mut records, mut bytes, mut is_late) = (Instant::now(), Vec::new(), 0, false);
     while records.len() < limit && bytes < PAGE_BYTES {
         match walk.step(logs) {
@@ -247,7 +250,7 @@ fn fill(
                 bytes += record.to_string().len();
                 records.push(record);
             }
-            Step::Read if !host.pace() => return Err(Problem::new(408, "the caller has gone")),
+            Step::Read if !visit.pace() => return Err(Problem::new(408, "the caller has gone")),
             Step::Read if walk.has_moved() && began.elapsed() >= PAGE_TIME => {
                 walk.stop_reading();
                 is_late = true;

@@ -2,11 +2,10 @@
 
 use chronik_client::admin::configs::{self, Alteration, ConfigResource};
 use chronik_client::parse_topic;
+use chronik_http::{Need, Problem};
 use serde_json::{Value, json};
 
 use crate::call::{COMMAND, Call, Change, Command, PAGE, PAGING, merged, parsed};
-use crate::guard::Need;
-use crate::message::Problem;
 use crate::routes::{DRY_RUN, Route};
 use crate::shape::Field;
 use crate::shape::Shape::{Any, Flag, Integer, List, Object, Table, Text};

@@ -4,14 +4,13 @@ use std::str::FromStr;
 
 use chronik_client::admin::topics::{self, NewTopic};
 use chronik_client::{EARLIEST, LATEST, Partition, Topic, offsets_at_once, parse_topic};
+use chronik_http::{Need, Problem};
 use chronik_model::{ErrorCode, NodeId};
 use serde_json::{Value, json};
 
 use super::figures::{Figures, HOUR, SILENT, TRAFFIC_NOW};
 use crate::activity::Subject;
 use crate::call::{COMMAND, Call, Command, PAGE, PAGING, gone, merged, outcome, parsed};
-use crate::guard::Need;
-use crate::message::Problem;
 use crate::routes::Route;
 use crate::shape::Field;
 use crate::shape::Shape::{Flag, Integer, List, Object, Table, Text};
@@ -137,7 +136,7 @@ fn list(call: &mut Call<'_>) -> Result<Value, Problem> {
     let mut all = call.client.all_topics()?;
     all.retain(|it| (internal || !it.internal) && it.name.as_str().to_lowercase().contains(&part));
     let (topics, page) = call.input.page(all);
-    let figures = Figures::ask(call.host, topics.iter().map(subject).collect(), false);
+    let figures = Figures::ask(call.console, topics.iter().map(subject).collect(), false);
     let item = |(index, topic)| merged([summary(call, topic), figures.now(index)]);
     let items: Vec<_> = topics.iter().enumerate().map(item).collect();
     Ok(merged([json!({ "items": items }), page, figures.silent()]))
@@ -178,7 +177,7 @@ fn count<T: FromStr + Into<i64> + Copy>(
 
 fn describe(call: &mut Call<'_>) -> Result<Value, Problem> {
     let topic = call.topic()?;
-    let figures = Figures::ask(call.host, vec![subject(&topic)], true);
+    let figures = Figures::ask(call.console, vec![subject(&topic)], true);
     Ok(merged([summary(call, &topic), figures.whole()]))
 }
 
@@ -207,7 +206,7 @@ fn delete(call: &mut Call<'_>) -> Result<Value, Problem> {
 
 fn partitions(call: &mut Call<'_>) -> Result<Value, Problem> {
     let topic = call.topic()?;
-    let mut all = call.host.partitions(&topic.name);
+    let mut all = call.console.partitions(&topic.name);
     if call.input.flag("troubled") {
         all.retain(|it| it.leader.is_none() || is_under_replicated(it));
     }
@@ -239,7 +238,7 @@ fn partitions(call: &mut Call<'_>) -> Result<Value, Problem> {
 }
 
 fn summary(call: &Call<'_>, topic: &Topic) -> Value {
-    let partitions = call.host.partitions(&topic.name);
+    let partitions = call.console.partitions(&topic.name);
     json!({
         "topic": topic.name.as_str(),
         "id": topic.id.to_string(),

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use chronik_client::admin::users::{self, MECHANISMS, Salting};
+use chronik_http::{Need, Problem};
 use serde_json::{Value, json};
 
 use crate::call::{COMMAND, Call, Command, Input, PAGE, PAGING, merged};
-use crate::guard::Need;
-use crate::message::Problem;
 use crate::routes::Route;
 use crate::shape::Field;
 use crate::shape::Shape::{Integer, List, Object, Table, Text, Word};

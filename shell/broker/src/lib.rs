@@ -1,0 +1,24 @@
+//! The broker's IO: event loops, journal, links and memory, and how they start and stop. It names no service: the [`Program`]
+//! brings them.
+
+mod audit;
+mod connection_limits;
+mod event_loop;
+mod hub;
+mod inbox;
+mod journal;
+mod links;
+mod logging;
+mod logins;
+mod memory;
+mod quotas;
+mod report;
+mod seat;
+mod server;
+
+pub use server::recover::run as recover;
+pub use server::{Program, Ready, run};
+
+/// Here, and not in `main`: without LTO only the crate that declares it can inline its calls.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

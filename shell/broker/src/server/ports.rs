@@ -1,0 +1,89 @@
+//! Gives the services their node, starts them, and opens their ports.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+
+use chronik_http::{Node, Port};
+use chronik_metrics::{JournalCounters, LoopCounters, Sources};
+use chronik_model::NodeId;
+use chronik_node::Identity;
+use chronik_settings::{Place, ServerConfig};
+use chronik_storage::meta_properties::MetaProperties;
+
+use super::{Failure, Program, groups, health};
+use crate::hub::Hub;
+use crate::report::Reporter;
+use crate::seat::OwnNode;
+
+/// Where metrics are counted and sampled.
+pub(super) fn sources(hub: &Arc<Hub>, config: &ServerConfig, meta: &MetaProperties) -> Sources {
+    let (clock, listeners) = (hub.clock, &config.listeners);
+    let of_loop = |_| Arc::new(LoopCounters::new(listeners.len()));
+    Sources {
+        loops: hub.shard_numbers().map(of_loop).collect(),
+        listeners: listeners.iter().map(|it| it.name.clone()).collect(),
+        journal: Arc::new(JournalCounters::default()),
+        partitions: Arc::new(health::Partitions(Arc::clone(hub))),
+        groups: Arc::new(groups::Groups(Arc::clone(hub))),
+        store: health::store_sampler(hub, config, meta),
+        clock: Arc::new(move || clock.mono()),
+    }
+}
+
+/// Has the program make its services, and seats them. `seed` is another number with every start.
+pub(super) fn seat(
+    hub: &Arc<Hub>,
+    config: &ServerConfig,
+    program: &Program,
+    sources: Sources,
+    id: NodeId,
+    seed: u64,
+) -> Vec<Port> {
+    let reporter = Mutex::new(Reporter {
+        hub: Arc::clone(hub),
+        node_id: id,
+        commit: program.commit,
+        process: format!("{:08x}", seed >> 32),
+        data_dir: config.data_dir.clone(),
+        journal: Arc::clone(&sources.journal),
+        vitals: Default::default(),
+        offline: None,
+    });
+    let node: Arc<dyn Node> = Arc::new(OwnNode {
+        hub: Arc::clone(hub),
+        id,
+        seed,
+        sources,
+        reporter,
+    });
+    let ports = (program.ports)(&node, config);
+    let services = ports.iter().flat_map(|it| it.services.clone());
+    hub.services.seat(services.collect());
+    ports
+}
+
+/// Returns the addresses that were bound.
+pub(super) fn open(
+    hub: &Hub,
+    ports: Vec<Port>,
+    identity: &Identity,
+) -> Result<Vec<(Place, SocketAddr)>, Failure> {
+    let mut bound = Vec::new();
+    for port in ports {
+        for service in port.services.clone() {
+            (service.start(identity)).map_err(|why| Failure::new(Failure::RUNTIME, why))?;
+        }
+        let (name, place) = (port.name, port.place);
+        let Some(address) = port.address.clone() else {
+            continue;
+        };
+        let opened = port.open(&address, hub.tls.at(place).cloned()).map_err(|error| {
+            let message = format!(
+                "E0108 cannot serve {name} on {address}: {error}. Stop what listens there, or choose another port with --{name}-port."
+            );
+            Failure::new(Failure::PORT_IN_USE, message)
+        });
+        bound.push((place, opened?));
+    }
+    Ok(bound)
+}

@@ -1,0 +1,144 @@
+//! The console as a service: its routes, how many of its requests run at once, and what it takes from the node directly.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_client::{BrokerAddress, Client, Partition};
+use chronik_http::{
+    Begun, Inside, Lane, LaneLimits, Need, Node, Problem, QUERY_BYTES, Request, Response, Route,
+    Service, Visit,
+};
+use chronik_model::{NodeId, PartitionIndex, TopicName};
+use chronik_node::{Identity, PartitionImage};
+use chronik_runtime::spawn;
+use chronik_settings::ServerConfig;
+
+use crate::activity::Activity;
+use crate::dispatch::{self, Admitted};
+use crate::message;
+
+/// Requests that run or wait. Further ones are refused, so most connections of the port stay free for probes.
+const PLACES: usize = 24;
+/// Those that read records take seconds, so they have few of the places, and turns of their own.
+const READING_PLACES: usize = 8;
+const READING: usize = 2;
+/// Other requests that run at once.
+const RUNNING: usize = 4;
+
+/// The console's pages, its JSON API, and the thread of its charts.
+#[derive(Debug)]
+pub struct Console {
+    node: Arc<dyn Node>,
+    inside: Inside,
+    reading: Arc<Lane>,
+    others: Arc<Lane>,
+    activity: Activity,
+}
+
+impl Service for Console {
+    fn start(self: Arc<Self>, _identity: &Identity) -> Result<(), String> {
+        spawn("activity", move || self.activity.run()).map(drop)
+    }
+
+    fn routes(&self) -> Vec<Route> {
+        dispatch::routes()
+    }
+
+    fn begin(self: Arc<Self>, request: Request<'_>) -> Result<Begun, Problem> {
+        if let Some(page) = dispatch::page(request.head.path) {
+            return Ok(Begun::Answered(page));
+        }
+        let admitted = Admitted::new(request)?;
+        let lane = Arc::clone(match admitted.route.need {
+            Need::Read => &self.reading,
+            Need::Look | Need::Change => &self.others,
+        });
+        let work = lane.work(admitted.route.takes_body(), move |body, visit| {
+            Ok(message::json(&admitted.answer(&body, &self, visit)?))
+        });
+        Ok(Begun::Work(work))
+    }
+
+    /// Only pages take HEAD. They are no part of the API, so other methods find no route there.
+    fn refuse(&self, problem: Problem) -> Response {
+        match problem.methods.contains(&"HEAD") {
+            true => message::refusal(&Problem::no_route()),
+            false => message::refusal(&problem),
+        }
+    }
+
+    fn hear(&self, from: NodeId, note: &[u8]) {
+        self.activity.hear(from, note);
+    }
+
+    fn on_look(&self) {
+        self.activity.look();
+    }
+}
+
+impl Console {
+    /// Its line in the index of its port.
+    pub const INDEX: &str = "/docs     the JSON API; a browser gets the console here\n";
+
+    /// Its thread begins with [`Service::start`].
+    pub fn new(node: &Arc<dyn Node>, config: &ServerConfig) -> Self {
+        let limits = |places, running, memory_bytes| LaneLimits {
+            thread: "console",
+            places,
+            busy: "too many requests of the console run or wait: try again".to_owned(),
+            running,
+            memory_bytes,
+            takes_body_first: true,
+        };
+        let others = Lane::new(node, limits(PLACES, RUNNING, 0));
+        Self {
+            node: Arc::clone(node),
+            inside: Inside::new(config, node, true),
+            reading: others.within(limits(READING_PLACES, READING, QUERY_BYTES)),
+            others,
+            activity: Activity::new(node),
+        }
+    }
+
+    /// A client in the caller's name. It sees this node as the only broker, which hands its requests on.
+    pub(crate) fn client(&self, visit: &Visit, timeout: Duration) -> Result<Client, Problem> {
+        let login = self
+            .inside
+            .login(visit)
+            .map_err(|why| Problem::new(401, why))?;
+        // The login makes the connections. The address is for messages.
+        let own = BrokerAddress {
+            host: "localhost".to_owned(),
+            port: BrokerAddress::DEFAULT_PORT,
+        };
+        Ok(Client::for_brokers(vec![own], timeout).with_login(login))
+    }
+
+    /// Where the partitions of a topic really are. Nobody's rights are checked.
+    pub(crate) fn partitions(&self, topic: &TopicName) -> Vec<Partition> {
+        let Some(view) = self.node.view() else {
+            return Vec::new();
+        };
+        let partition = |(index, state): (i32, &PartitionImage)| {
+            let replicas = state.replicas.iter().copied();
+            Partition {
+                index: PartitionIndex(index),
+                leader: state.leader,
+                leader_epoch: state.leader_epoch,
+                replicas: state.replicas.clone(),
+                isr: state.isr.clone(),
+                offline: replicas
+                    .filter(|it| view.image.live_epoch(*it).is_none())
+                    .collect(),
+            }
+        };
+        let topic = view.image.topic_by_name(topic.as_str());
+        let states = topic.into_iter().flat_map(|it| &it.partitions);
+        (0..).zip(states).map(partition).collect()
+    }
+
+    /// The last hour of all nodes. Nobody's rights are checked.
+    pub(crate) const fn activity(&self) -> &Activity {
+        &self.activity
+    }
+}

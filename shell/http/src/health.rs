@@ -1,0 +1,148 @@
+//! The routes of metrics and health. A thread of its own writes the page of metrics.
+//!
+//! No handler here reads a body or takes a place in a lane.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use chronik_metrics::{Form, Metrics, is_locked_up};
+use chronik_status::{ClusterStatus, Question, Want};
+use serde_json::{Value, json};
+use tokio::sync::oneshot;
+use tokio::task::spawn_blocking;
+
+use crate::{Access, Begun, GET_OR_HEAD, Problem, Request, Response, Route, Service};
+
+const PATHS: [&str; 6] = [
+    "/",
+    "/metrics",
+    "/livez",
+    "/readyz",
+    "/healthz",
+    "/v1/cluster/status",
+];
+const INDEX: &str = "/metrics  for Prometheus\n/livez    200 while the process works\n\
+    /readyz   200 while clients are served\n/healthz  state in detail\n\
+    /v1/cluster/status  nodes, quorum, work and elections\n";
+
+/// Where the routes get their statuses. Neither call may block.
+pub trait Statuses: Debug + Send + Sync {
+    /// Has a status made and sent.
+    fn send(&self, want: Want, answer: oneshot::Sender<Arc<ClusterStatus>>);
+
+    /// Facts for people, as one JSON object.
+    fn detail(&self, status: &ClusterStatus) -> Value;
+}
+
+/// The service for scrapers and probes.
+#[derive(Debug)]
+pub struct Health {
+    /// What `/metrics` shows.
+    pub metrics: Metrics,
+    /// What the other routes show.
+    pub statuses: Arc<dyn Statuses>,
+    /// Lines for `/` about the other services of the port.
+    pub more_index: &'static str,
+}
+
+impl Service for Health {
+    fn routes(&self) -> Vec<Route> {
+        let route = |path| Route::new(GET_OR_HEAD, path, Access::Everybody);
+        PATHS.map(route).to_vec()
+    }
+
+    fn begin(self: Arc<Self>, request: Request<'_>) -> Result<Begun, Problem> {
+        let head = request.head;
+        Ok(match head.path {
+            "/" => {
+                let text = format!("{INDEX}{}", self.more_index).into_bytes();
+                let index = Response::new(200, "text/plain; charset=utf-8", text);
+                Begun::Answered(index.with("vary", "accept"))
+            }
+            "/metrics" => {
+                let accepted = head.headers.iter().filter(|it| it.0 == "accept");
+                let accepted: Vec<&str> = accepted.map(|it| it.1).collect();
+                Begun::Later(Box::pin(self.metrics(Form::wanted(&accepted.join(",")))))
+            }
+            "/livez" => Begun::Answered(verdict(&[], None)),
+            "/readyz" | "/healthz" => Begun::Later(Box::pin(self.ready(head.path == "/healthz"))),
+            _ => Begun::Later(Box::pin(self.cluster_status(head.query.to_owned()))),
+        })
+    }
+}
+
+impl Health {
+    async fn status(&self, want: Want) -> Arc<ClusterStatus> {
+        let (sender, answer) = oneshot::channel();
+        self.statuses.send(want, sender);
+        answer.await.expect("every question gets its status")
+    }
+
+    async fn metrics(self: Arc<Self>, form: Form) -> Response {
+        let status = self.status(Want::Everything).await;
+        let page = if is_locked_up(&status) {
+            Metrics::status_page(form, &status)
+        } else {
+            // A scrape waits for the locks of shards, and the other routes must not.
+            let page = spawn_blocking(move || self.metrics.page(form, &status)).await;
+            page.expect("a panic ends the process")
+        };
+        Response::new(200, form.content_type(), page.into_bytes()).with("vary", "accept")
+    }
+
+    async fn ready(self: Arc<Self>, in_detail: bool) -> Response {
+        let status = self.status(Want::Readiness).await;
+        let own = status.own().expect("a status has the node that made it");
+        let reasons: Vec<&str> = own.ready.blocked_by.iter().map(|it| &*it.message).collect();
+        verdict(&reasons, in_detail.then(|| self.statuses.detail(&status)))
+    }
+
+    /// The whole status, or with a question its verdict: 200 for yes, 503 for no.
+    async fn cluster_status(self: Arc<Self>, query: String) -> Response {
+        let status = self.status(Want::Everything).await;
+        if query.is_empty() {
+            return json(200, &json!(*status));
+        }
+        match question(&query, status.answered_by).map(|it| status.answer(it)) {
+            Some(Ok(verdict)) => json(if verdict.ok { 200 } else { 503 }, &json!(verdict)),
+            Some(Err(unknown)) => json(404, &json!({ "error": unknown })),
+            None => {
+                let error = "ask one of: ?safe_to_stop[=NODE], ?healed[=NODE], ?healed=all";
+                json(400, &json!({ "error": error }))
+            }
+        }
+    }
+}
+
+/// A question that names no node is about `own`.
+fn question(query: &str, own: i32) -> Option<Question> {
+    match query.split_once('=') {
+        None if query == "safe_to_stop" => Some(Question::SafeToStop(own)),
+        None if query == "healed" => Some(Question::Healed(Some(own))),
+        Some(("safe_to_stop", node)) => Some(Question::SafeToStop(node.parse().ok()?)),
+        Some(("healed", "all")) => Some(Question::Healed(None)),
+        Some(("healed", node)) => Some(Question::Healed(Some(node.parse().ok()?))),
+        Some(_) | None => None,
+    }
+}
+
+/// 200, or 503 with reasons.
+fn verdict(reasons: &[&str], detail: Option<Value>) -> Response {
+    let (code, status) = match reasons {
+        [] => (200, "ok"),
+        _ => (503, "unavailable"),
+    };
+    let mut body = json!({ "status": status, "reasons": reasons });
+    if let Some(detail) = detail {
+        body["detail"] = detail;
+    }
+    json(code, &body)
+}
+
+fn json(status: u16, body: &Value) -> Response {
+    Response::new(status, "application/json", format!("{body}\n").into_bytes())
+}
+
+#[cfg(test)]
+#[path = "health_tests.rs"]
+mod tests;

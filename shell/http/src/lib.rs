@@ -1,0 +1,30 @@
+//! The one door for HTTP, and the seat of services.
+//!
+//! A [`Service`] is a feature beside the broker, and sees the broker as a [`Node`]. A [`Port`] is a list of services. It finds
+//! each request in its table of [`Route`]s, asks its [`Guard`], and runs what blocks in a [`Lane`].
+
+mod admission;
+mod bodies;
+mod guard;
+mod health;
+mod inside;
+mod message;
+mod places;
+mod port;
+mod route;
+mod rules;
+mod server;
+mod service;
+mod status;
+mod transport;
+
+pub use admission::{Lane, LaneLimits, QUERY_BYTES, Visit, Work};
+pub use guard::Guard;
+pub use health::{Health, Statuses};
+pub use inside::Inside;
+pub use message::{Head, Problem, Response, decoded};
+pub use port::Port;
+pub use route::{Access, GET_OR_HEAD, Request, Route};
+pub use rules::{Need, Rules};
+pub use service::{Begun, ClientQuestion, Lease, Node, Service};
+pub use status::StatusService;

@@ -1,0 +1,159 @@
+//! What a service gives to its node, and what it gets.
+
+use std::fmt::Debug;
+use std::io;
+use std::net::TcpStream;
+use std::pin::Pin;
+use std::sync::{Arc, MutexGuard};
+
+use chronik_metrics::{Sources, StoreSample};
+use chronik_model::NodeId;
+use chronik_node::{Client, ClusterView, Identity, PartitionAnswer, Shard, Ticket};
+use chronik_runtime::clock::Clock;
+use chronik_status::Report;
+
+use crate::{Problem, Request, Response, Route, Work};
+
+/// A feature beside the broker. It implements the calls that it needs. None may block: the broker's own threads make them.
+pub trait Service: Debug + Send + Sync {
+    /// Starts its threads, before its port opens. They run until the process ends.
+    ///
+    /// # Errors
+    /// Why it can not run, in words for the operator.
+    fn start(self: Arc<Self>, _identity: &Identity) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Its rows in the table of its port.
+    fn routes(&self) -> Vec<Route> {
+        Vec::new()
+    }
+
+    /// Takes a request that the guard has let through, without its body.
+    ///
+    /// # Errors
+    /// The request is wrong.
+    fn begin(self: Arc<Self>, _request: Request<'_>) -> Result<Begun, Problem> {
+        Err(Problem::no_route())
+    }
+
+    /// Puts a problem into the form that its callers expect. By default that is the bare status.
+    fn refuse(&self, problem: Problem) -> Response {
+        let mut response = Response::empty(problem.status);
+        if !problem.methods.is_empty() {
+            response
+                .headers
+                .push(("allow", problem.methods.join(",").into()));
+        }
+        response
+    }
+
+    /// Takes a question of a Kafka client if it is for this service, which then owes it a [`Node::reply`].
+    fn ask(&self, _ticket: Ticket, _question: ClientQuestion<'_>) -> bool {
+        false
+    }
+
+    /// Another node has sent a note with [`Node::tell`]. Every service sees it, and ignores those of other services.
+    fn hear(&self, _from: NodeId, _note: &[u8]) {}
+
+    /// Adds its figures to a scrape. This call may wait for the locks of shards.
+    fn add_metrics(&self, _sample: &mut StoreSample) {}
+
+    /// Metadata was published.
+    fn on_view(&self) {}
+
+    /// A shard was stepped after a call of [`Node::watch_next_step`].
+    fn on_step(&self) {}
+
+    /// Comes about once a second while any thread of the node works, and never on an idle single server.
+    fn on_look(&self) {}
+}
+
+/// The broker, as its services see it.
+pub trait Node: Debug + Send + Sync {
+    /// Its `node.id`.
+    fn id(&self) -> NodeId;
+
+    /// Another number with every start.
+    fn seed(&self) -> u64;
+
+    /// The clock of its event loops.
+    fn clock(&self) -> Clock;
+
+    /// The newest metadata; `None` before the first.
+    fn view(&self) -> Option<Arc<ClusterView>>;
+
+    /// How many views were published.
+    fn views(&self) -> u64;
+
+    /// Whether it has joined its cluster.
+    fn is_registered(&self) -> bool;
+
+    /// A connection within the process, which the node treats as one of this client. See [`crate::Inside`].
+    ///
+    /// # Errors
+    /// The node does not serve yet, or has no more sockets.
+    fn connect(&self, client: Client) -> io::Result<TcpStream>;
+
+    /// Takes bytes of the memory budget, without waiting.
+    fn lease(&self, bytes: usize) -> Box<dyn Lease>;
+
+    /// The memory budget.
+    fn memory_limit_bytes(&self) -> u64;
+
+    /// Bytes of records that have yet to reach their segments.
+    fn unwritten_bytes(&self) -> u64;
+
+    /// Bytes that went to segments since the start.
+    fn written_bytes(&self) -> u64;
+
+    /// Its counters, and its samples of partitions and groups.
+    fn sources(&self) -> &Sources;
+
+    /// How many shards it has.
+    fn shard_count(&self) -> u16;
+
+    /// Locks a shard for a look. Producers wait meanwhile, so the look must be short.
+    fn shard(&self, index: u16) -> Option<MutexGuard<'_, Shard>>;
+
+    /// Has [`Service::on_step`] called once, after the next step of any shard.
+    fn watch_next_step(&self);
+
+    /// Gives every event loop work, so that one that stands still shows in later reports.
+    fn probe_loops(&self);
+
+    /// What it says of itself in a status. It waits for no shard for long.
+    fn report(&self) -> Report;
+
+    /// Sends a note to the services of another node. It may be lost.
+    fn tell(&self, to: NodeId, note: Vec<u8>);
+
+    /// Answers a [`ClientQuestion`].
+    fn reply(&self, ticket: Ticket, answer: PartitionAnswer);
+}
+
+/// A share of the memory budget, until it is dropped.
+pub trait Lease: Debug + Send {
+    /// Makes it larger, without waiting, or smaller.
+    fn resize(&mut self, bytes: u64);
+}
+
+/// A request in Kafka's protocol that a service answers.
+#[derive(Debug, Clone, Copy)]
+pub enum ClientQuestion<'a> {
+    /// The status of the cluster.
+    Status,
+    /// A lookup in the search index, with its body.
+    Search(&'a [u8]),
+}
+
+/// What a service makes of a request.
+#[expect(missing_debug_implementations, reason = "it holds code")]
+pub enum Begun {
+    /// It has the answer at once.
+    Answered(Response),
+    /// It waits for the answer on the port's thread, without blocking it.
+    Later(Pin<Box<dyn Future<Output = Response> + Send>>),
+    /// The answer needs a thread.
+    Work(Work),
+}

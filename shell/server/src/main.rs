@@ -1,0 +1,68 @@
+//! `chronik-server`: a Kafka-compatible event log, and its command line.
+
+mod args;
+mod banner;
+mod dev;
+#[cfg(test)]
+mod key_tests;
+#[cfg(test)]
+mod manual;
+mod services;
+
+use std::io::Write;
+use std::process::ExitCode;
+
+use chronik_broker::Program;
+
+use args::Invocation;
+
+const PROGRAM: Program = Program {
+    commit: args::COMMIT,
+    ports: services::ports,
+    read_password: |from| chronik_cli::password_in(from),
+    announce: banner::announce,
+};
+
+fn main() -> ExitCode {
+    match args::parse() {
+        Invocation::Serve(flags) => {
+            abort_on_panic();
+            chronik_broker::run(&flags, &PROGRAM)
+        }
+        Invocation::Recover(flags, is_accepted) => chronik_broker::recover(&flags, is_accepted),
+        Invocation::Dev(flags) => dev::run(&flags),
+        Invocation::DevNode(flags) => {
+            dev::end_with_parent();
+            abort_on_panic();
+            chronik_broker::run(&flags, &PROGRAM)
+        }
+        Invocation::Client(command, globals) => chronik_cli::run(
+            &command,
+            &globals,
+            &mut std::io::stdout(),
+            &mut std::io::stderr(),
+        ),
+        Invocation::Backup(command, globals) => {
+            chronik_backup::run(&command, &globals, dev::throwaway::start)
+        }
+        Invocation::Completions(shell) => print(&args::completions(shell)),
+        Invocation::Version => print(format!("chronik-server {}\n", args::VERSION_LINE).as_bytes()),
+    }
+}
+
+fn print(text: &[u8]) -> ExitCode {
+    match std::io::stdout().write_all(text) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(_) => ExitCode::FAILURE,
+    }
+}
+
+/// A machine that failed an assertion must not go on: what is on disk is safe, and the next start
+/// recovers from it.
+fn abort_on_panic() {
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        report(panic);
+        std::process::abort();
+    }));
+}

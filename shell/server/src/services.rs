@@ -1,0 +1,34 @@
+//! The list of services.
+
+use std::sync::Arc;
+
+use chronik_console::Console;
+use chronik_http::{Health, Node, Port, Service, StatusService};
+use chronik_metrics::{Metrics, MetricsView};
+use chronik_search_service::Search;
+use chronik_settings::ServerConfig;
+
+/// All services of a node, by their ports.
+pub(crate) fn ports(node: &Arc<dyn Node>, config: &ServerConfig) -> Vec<Port> {
+    let view = MetricsView {
+        kafka_names: config.metrics_view.kafka_names,
+        partitions: config.metrics_view.partitions,
+    };
+    let status = Arc::new(StatusService::new(node));
+    let mut health = Health {
+        metrics: Metrics::new(node.sources().clone(), view),
+        statuses: Arc::<StatusService>::clone(&status),
+        more_index: "",
+    };
+    let mut first: Vec<Arc<dyn Service>> = Vec::new();
+    if config.console.is_on {
+        first.push(Arc::new(Console::new(node, config)));
+        health.more_index = Console::INDEX;
+    }
+    first.push(Arc::new(health));
+    first.push(status);
+    vec![
+        Port::for_metrics(config, first),
+        Port::for_search(config, vec![Arc::new(Search::new(node, config))]),
+    ]
+}
