@@ -106,7 +106,7 @@ pub fn run(flags: &ServerFlags, program: &Program) -> ExitCode {
             return ExitCode::from(failure.exit_status());
         }
     };
-    let to_people = match logging::start(config.log_format, &config.log_level) {
+    let to_people = match logging::start(config.log.format, &config.log.level) {
         Ok(to_people) => to_people,
         Err(error) => {
             chronik_runtime::complain(&error);

@@ -139,7 +139,7 @@ fn host_names(config: &ServerConfig) -> Vec<String> {
     let listeners = config.listeners.iter();
     let addresses = listeners.flat_map(|it| [&it.advertised, &it.bind]);
     let addresses = addresses
-        .chain([&config.metrics])
+        .chain([&config.metrics.address])
         .chain(&config.search)
         .chain(config.cluster.iter().map(|it| &it.advertised));
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();

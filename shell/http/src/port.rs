@@ -43,7 +43,7 @@ impl Port {
             name: "metrics",
             thread: "http",
             place: Place::Metrics,
-            address: Some(config.metrics.clone()),
+            address: Some(config.metrics.address.clone()),
             is_early: true,
             guard: Guard::of_console(config),
             services,

@@ -11,8 +11,8 @@ use chronik_settings::ServerConfig;
 /// All services of a node, by their ports.
 pub(crate) fn ports(node: &Arc<dyn Node>, config: &ServerConfig) -> Vec<Port> {
     let view = MetricsView {
-        kafka_names: config.metrics_view.kafka_names,
-        partitions: config.metrics_view.partitions,
+        kafka_names: config.metrics.kafka_names,
+        partitions: config.metrics.partitions,
     };
     let status = Arc::new(StatusService::new(node));
     let mut health = Health {

@@ -11,7 +11,7 @@ use chronik_node::{ClusterStart, Listed, MAX_MEMBERS, PeerAddress, Roles};
 use super::cluster_file::{Addresses, ListedNode, Parsed};
 use super::failure::ConfigFailure;
 use super::settings::{Origin, Setting, Settings};
-use super::{HostPort, Listener, kraft, parsed};
+use super::{Given, HostPort, Listener, kraft, parsed};
 
 const TIMEOUT: &str = "formation.timeout.ms";
 
@@ -36,11 +36,12 @@ pub struct ClusterConfig {
 
 impl ClusterConfig {
     pub(super) fn new(
-        settings: &Settings,
+        given: &Given<'_>,
         list: Vec<Listed>,
         (bind, advertised): (HostPort, HostPort),
         broker_listener: Option<usize>,
     ) -> Self {
+        let settings = given.settings;
         let timeout = parsed(settings, TIMEOUT).and_then(|ms: i64| u64::try_from(ms).ok());
         Self {
             list,
@@ -49,7 +50,7 @@ impl ClusterConfig {
             broker_listener,
             roles: kraft::roles(settings),
             timeout: timeout.map(Duration::from_millis),
-            founds: false,
+            founds: given.flags.found,
         }
     }
 

@@ -9,7 +9,7 @@ use super::failure::ConfigFailure;
 use super::listeners::{self, items};
 use super::providers::World;
 use super::settings::{Setting, Settings};
-use super::{DEFAULT_NODE_ID, HostPort, Listener, ServerConfig, host_name};
+use super::{DEFAULT_NODE_ID, Given, HostPort, Listener, host_name};
 
 const VOTERS: &str = "controller.quorum.voters";
 const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
@@ -173,23 +173,24 @@ fn listed(item: &str, has_id: bool) -> Result<Listed, String> {
 /// # Errors
 /// The settings do not say it, or contradict each other.
 pub(super) fn resolve(
-    (settings, world): (&Settings, &World<'_>),
-    config: &mut ServerConfig,
+    given: &Given<'_>,
+    listeners: &mut [Listener],
     list: List,
 ) -> Result<ClusterConfig, ConfigFailure> {
+    let (settings, world) = (given.settings, &given.world);
     let (is_only_voter, mut list) = (list.is_only_voter(), list.nodes);
-    let node_id = config.node_id.ok_or_else(|| {
+    let node_id = given.node_id.ok_or_else(|| {
         ConfigFailure::invalid("node.id is missing: give each node of a cluster an id of its own")
     })?;
-    let brokers = broker_listener(settings, &config.listeners)?;
+    let brokers = broker_listener(settings, listeners)?;
     let is_remote = |it: &Listed| !HostPort::new(&it.quorum.host, 0).is_loopback();
     let is_spread = list.iter().any(is_remote);
-    let is_local = brokers.is_some_and(|index| config.listeners[index].local_only);
+    let is_local = brokers.is_some_and(|index| listeners[index].local_only);
     // Clients of the only voter keep `localhost`, as those of any single server.
     if is_local && is_spread && !is_only_voter {
-        advertise_host_name(&mut config.listeners, world);
+        advertise_host_name(listeners, world);
     }
-    let for_brokers = brokers.and_then(|index| config.listeners.get(index));
+    let for_brokers = brokers.and_then(|index| listeners.get(index));
     let (bind, advertised) = listeners::of_controller(settings);
     // Kafka's brokers call their controllers. Here the leader calls them, at any free port.
     let any_port = for_brokers
@@ -224,12 +225,7 @@ pub(super) fn resolve(
             brokers: None,
         }];
     }
-    Ok(ClusterConfig::new(
-        settings,
-        list,
-        (bind, advertised),
-        brokers,
-    ))
+    Ok(ClusterConfig::new(given, list, (bind, advertised), brokers))
 }
 
 /// As in Kafka, a listener without a host is advertised under the name of this machine, if others can use that.

@@ -29,7 +29,7 @@ fn check(text: &str, expected: &str) {
             };
             let clients = config.listeners.first().map(|it| it.advertised.to_string());
             let (clients, data) = (clients.unwrap_or_default(), config.data_dir.display());
-            format!("{kind}, {clients}, {data}, {}", config.metrics.port)
+            format!("{kind}, {clients}, {data}, {}", config.metrics.address.port)
         }
     };
     assert!(found.contains(expected), "{found}");

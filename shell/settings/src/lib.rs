@@ -10,16 +10,19 @@ mod environment;
 mod failure;
 mod flags;
 mod host_name;
+mod http;
 mod kraft;
 mod limits;
 mod listeners;
 mod log;
 mod logins;
+mod network;
 mod only_voter;
 mod properties;
 mod provided;
 mod providers;
 mod routing;
+mod server_config;
 mod settings;
 mod templates;
 mod tls;
@@ -33,7 +36,6 @@ use std::time::Duration;
 
 use chronik_model::NodeId;
 use chronik_model::config::{BrokerConfig, Effect, Layers, broker_key, is_key_of_kafka_3};
-use chronik_node::Roles;
 
 use address::LOCALHOST;
 pub use address::{Advertise, HostPort};
@@ -44,131 +46,17 @@ pub use console::ConsoleConfig;
 use environment::Environment;
 pub use failure::ConfigFailure;
 pub use flags::ServerFlags;
+pub use http::MetricsConfig;
+pub use limits::Limits;
 pub use listeners::Listener;
 use listeners::{Overrides, items};
-pub use log::{LOGGERS, LogFormat, parse_level, parse_loggers};
+pub use log::{LOGGERS, LogConfig, LogFormat, parse_level, parse_loggers};
 pub use logins::{Issuer, KeySource, LoginConfig};
+use network::{Network, Peers};
 pub use only_voter::stays_alone;
+pub use server_config::{DEFAULT_NODE_ID, ServerConfig};
 use settings::{Origin, Setting, Settings, is_known, is_of_others};
 pub use tls::{Place, TlsPort};
-
-/// Everything that a server needs to know to start.
-#[derive(Debug, Clone)]
-pub struct ServerConfig {
-    /// Number of this node; `None` to take that of the data directory, or of a new one
-    /// [`DEFAULT_NODE_ID`].
-    pub node_id: Option<NodeId>,
-    /// Id of the cluster; `None` to take that of the data directory, or to make one up.
-    pub cluster_id: Option<String>,
-    /// The one data directory.
-    pub data_dir: PathBuf,
-    /// Where Kafka clients connect; empty on a node that is no broker. The first is the one that flags speak of.
-    pub listeners: Vec<Listener>,
-    /// `None` for a single server.
-    pub cluster: Option<ClusterConfig>,
-    /// What the [only voter](only_voter) runs as if it can not open its side of a cluster.
-    pub alone: Option<Box<Self>>,
-    /// Where metrics and health are served over HTTP.
-    pub metrics: HostPort,
-    /// Where search is served over HTTP, if at all.
-    pub search: Option<HostPort>,
-    /// The listeners that speak TLS.
-    pub tls: Vec<TlsPort>,
-    /// The listeners that have SASL, and this node's own logins.
-    pub logins: LoginConfig,
-    /// Values of the broker's keys, for [`Layers::of_static`] and DescribeConfigs.
-    pub static_broker: BTreeMap<String, String>,
-    /// Memory budget of the process, `chronik.memory.bytes`.
-    pub memory_bytes: u64,
-    /// Largest request that is taken.
-    pub max_request_bytes: usize,
-    /// Size of the journal ring, `chronik.journal.bytes`; 0 to choose by the size of the disk.
-    pub journal_bytes: u64,
-    /// Level of logs, as [`crate::parse_level`] accepts it.
-    pub log_level: String,
-    /// Form of logs.
-    pub log_format: LogFormat,
-    /// Which metrics are shown.
-    pub metrics_view: MetricsView,
-    /// The keys of the console.
-    pub console: ConsoleConfig,
-    /// How long a graceful stop may take.
-    pub shutdown_timeout: Duration,
-    /// Whether this process is in a container.
-    pub in_container: bool,
-    /// What is worth one line at level info.
-    pub notes: Vec<String>,
-    /// What is worth one line at level warn.
-    pub warnings: Vec<String>,
-}
-
-/// Which metrics are shown.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct MetricsView {
-    /// Under the names of Kafka's exporters as well, `metrics.kafka.names.enable`.
-    pub kafka_names: bool,
-    /// One series for each partition, `metrics.partition.level`.
-    pub partitions: bool,
-}
-
-/// Node number of a new data directory when nobody chose one.
-pub const DEFAULT_NODE_ID: NodeId = NodeId(1);
-
-impl ServerConfig {
-    /// The id of a cluster that this node founds; `None` for a single server that may make one up.
-    pub fn first_cluster_id(&self) -> Option<String> {
-        let with_others = self.cluster.as_ref().filter(|_| self.alone.is_none());
-        self.cluster_id
-            .clone()
-            .or_else(|| with_others.map(ClusterConfig::default_id))
-    }
-
-    /// Which of `listeners` is for other brokers; a single server has none.
-    pub fn broker_listener(&self) -> Option<usize> {
-        self.cluster.as_ref()?;
-        self.listeners
-            .iter()
-            .position(|one| one.name == BROKER_LISTENER)
-    }
-
-    /// Puts the ports that were really bound in place of zeros, in the order of `listeners`, and
-    /// shows all addresses in the static configuration, as flags and defaults have made them.
-    pub fn bound(&mut self, ports: &[u16]) {
-        for (listener, port) in self.listeners.iter_mut().zip(ports) {
-            listener.bind.port = *port;
-            if listener.advertised.port == 0 {
-                listener.advertised.port = *port;
-            }
-        }
-        let show = |address: fn(&Listener) -> &HostPort| {
-            let all = self
-                .listeners
-                .iter()
-                .map(|one| format!("{}://{}", one.name, address(one)));
-            all.collect::<Vec<_>>().join(",")
-        };
-        let (listeners, advertised) = (show(|one| &one.bind), show(|one| &one.advertised));
-        self.static_broker.insert("listeners".to_owned(), listeners);
-        self.static_broker
-            .insert("advertised.listeners".to_owned(), advertised);
-        for (name, address) in [
-            ("metrics.listener", Some(&self.metrics)),
-            ("search.listener", self.search.as_ref()),
-        ] {
-            let shown = address.map(|it| (name.to_owned(), it.to_string()));
-            self.static_broker.extend(shown);
-        }
-    }
-
-    /// Shows the number that this node really has in the static configuration.
-    pub fn settle_node_id(&mut self, node_id: NodeId) {
-        self.node_id = Some(node_id);
-        for name in ["node.id", "broker.id"] {
-            self.static_broker
-                .insert(name.to_owned(), node_id.0.to_string());
-        }
-    }
-}
 
 /// Reads the configuration of this process.
 ///
@@ -189,21 +77,7 @@ fn load_from(
     read_file: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
 ) -> Result<ServerConfig, ConfigFailure> {
     let mut environment = environment::read(variables, read_file)?;
-    let mut settings = Settings::default();
-    let mut notes = Vec::new();
-    let mut cluster = None;
-    if let Some(path) = flags.config.clone().or_else(|| environment.config.take()) {
-        let node_id = chosen_node(flags, &environment);
-        let file = read_config(&path, read_file, node_id, &mut environment)?;
-        file.settings
-            .into_iter()
-            .for_each(|setting| settings.set(setting));
-        notes = file.notes;
-        cluster = file.cluster;
-    }
-    for setting in environment.settings.drain(..).chain(of_flags(flags)) {
-        settings.set(setting);
-    }
+    let (mut settings, mut notes, cluster) = gather(flags, &mut environment, read_file)?;
     let world = providers::World {
         variables,
         read_file,
@@ -226,46 +100,165 @@ fn load_from(
         Some(list) => list.shared_host(node_id(&settings, &mut ConfigFailure::default())),
         None => cluster.as_ref().and_then(|cluster| cluster.shared_host),
     };
-    let config = resolve(
-        &settings,
+    let (host, place) = (
+        host(&settings, flags, &environment),
+        shared_host.map_or(0, |it| it.place),
+    );
+    let overrides = Overrides {
+        kafka_port: flags.kafka_port.or(environment.kafka_port),
+        advertise: flags.advertise.clone().or(environment.advertise),
+        host,
+        has_quorum: list.is_some(),
+    };
+    let listeners = listeners::resolve(&settings, &overrides, &mut notes)
+        .map_err(|problems| failure.absorb(problems))
+        .unwrap_or_default();
+    let node_id = node_id(&settings, &mut failure);
+    let data_dir =
+        data_dir(&settings, &mut failure).unwrap_or_else(|| default_data_dir(shared_host));
+    failure.unless_any(())?;
+
+    let mut static_broker = settings.static_broker();
+    static_broker.insert("log.dirs".to_owned(), data_dir.display().to_string());
+    let default = HostPort::new(host, http::DEFAULT_METRICS_PORT.saturating_add(place));
+    let given = Given {
+        settings: &settings,
         flags,
-        environment,
-        (shared_host, list.is_some()),
+        world,
+        provided,
+        node_id,
+        data_dir,
+        metrics: MetricsConfig::of(
+            &settings,
+            flags.metrics_port.or(environment.metrics_port),
+            default,
+        ),
+        search: http::search_address(
+            &settings,
+            flags.search_port.or(environment.search_port),
+            &listeners,
+        ),
+        listeners,
+        broker: BrokerConfig::resolve(&Layers::of_static(&static_broker)),
+        static_broker,
+        in_container: environment.in_container,
         notes,
-        failure,
-    )?;
-    let complete = |nodes| complete((&settings, &world, &provided), flags, config.clone(), nodes);
-    match list {
-        Some(list) if list.is_only_voter() => {
-            let alone = complete((None, None))?;
-            Ok(only_voter::choose(alone, complete((None, Some(list)))))
+        warnings: environment.warnings,
+    };
+    given.choose(cluster, list)
+}
+
+/// What the sources say, checked, before it is known whether the server runs alone.
+struct Given<'a> {
+    settings: &'a Settings,
+    flags: &'a ServerFlags,
+    world: providers::World<'a>,
+    provided: Arc<provided::Provided>,
+    node_id: Option<NodeId>,
+    data_dir: PathBuf,
+    listeners: Vec<Listener>,
+    metrics: MetricsConfig,
+    search: Option<HostPort>,
+    static_broker: BTreeMap<String, String>,
+    broker: BrokerConfig,
+    in_container: bool,
+    notes: Vec<String>,
+    warnings: Vec<String>,
+}
+
+impl Given<'_> {
+    /// A cluster file or Kafka's keys may name other nodes.
+    fn choose(
+        &self,
+        cluster: Option<Cluster>,
+        list: Option<kraft::List>,
+    ) -> Result<ServerConfig, ConfigFailure> {
+        match (cluster, list) {
+            (Some(cluster), _) => self.build(Peers::File(Box::new(cluster))),
+            (None, Some(list)) if list.is_only_voter() => {
+                let alone = self.build(Peers::None)?;
+                Ok(only_voter::choose(alone, self.build(Peers::Keys(list))))
+            }
+            (None, list) => self.build(list.map_or(Peers::None, Peers::Keys)),
         }
-        list => complete((cluster, list)),
+    }
+
+    /// The one place that makes a [`ServerConfig`]. Each feature reads its own keys.
+    fn build(&self, peers: Peers) -> Result<ServerConfig, ConfigFailure> {
+        let settings = self.settings;
+        let limits = limits::resolve(settings, &self.broker)?;
+        let network = Network::of(self, peers)?;
+        let (tls, logins) = (
+            tls::resolve(self, &network)?,
+            logins::resolve(self, &network)?,
+        );
+        routing::check(self, &network)?;
+        let shutdown_ms = parsed(settings, "shutdown.timeout.ms").unwrap_or_default();
+        let config = ServerConfig {
+            node_id: self.node_id,
+            cluster_id: settings.text("cluster.id").map(str::to_owned),
+            data_dir: self.data_dir.clone(),
+            listeners: network.listeners,
+            cluster: network.cluster,
+            alone: None,
+            metrics: self.metrics.clone(),
+            search: self.search.clone(),
+            tls,
+            logins,
+            static_broker: self.static_broker.clone(),
+            limits,
+            log: LogConfig::of(settings),
+            console: ConsoleConfig::of(settings),
+            shutdown_timeout: Duration::from_millis(shutdown_ms),
+            in_container: self.in_container,
+            notes: self
+                .notes
+                .iter()
+                .cloned()
+                .chain(without_effect(settings))
+                .collect(),
+            warnings: Vec::new(),
+        };
+        Ok(ServerConfig {
+            warnings: self.warnings_of(&config),
+            ..config
+        })
+    }
+
+    fn warnings_of(&self, config: &ServerConfig) -> Vec<String> {
+        let mut all = self.warnings.clone();
+        all.extend(of_others(self.settings));
+        all.extend(tls::warnings(self.settings, config));
+        all.extend(logins::warnings(self.settings, config));
+        all.extend(unreachable_replicas(&self.static_broker).filter(|_| config.cluster.is_none()));
+        all.extend(access::warnings(config));
+        all.extend(routing::warning(self));
+        all
     }
 }
 
-/// Adds what depends on the other nodes, which a cluster file or Kafka's keys may name.
-fn complete(
-    (settings, world, provided): (&Settings, &providers::World<'_>, &Arc<provided::Provided>),
+/// The winning value of each key, with the notes and the cluster of the file.
+fn gather(
     flags: &ServerFlags,
-    mut config: ServerConfig,
-    (cluster, list): (Option<Cluster>, Option<kraft::List>),
-) -> Result<ServerConfig, ConfigFailure> {
-    let has_cluster_file = cluster.is_some();
-    if let Some(cluster) = cluster {
-        join(settings, &mut config, cluster)?;
-    } else if let Some(list) = list {
-        config.cluster = Some(kraft::resolve((settings, world), &mut config, list)?);
+    environment: &mut Environment,
+    read_file: provided::ReadFile<'_>,
+) -> Result<(Settings, Vec<String>, Option<Cluster>), ConfigFailure> {
+    let mut settings = Settings::default();
+    let mut notes = Vec::new();
+    let mut cluster = None;
+    if let Some(path) = flags.config.clone().or_else(|| environment.config.take()) {
+        let node_id = chosen_node(flags, environment);
+        let file = read_config(&path, read_file, node_id, environment)?;
+        file.settings
+            .into_iter()
+            .for_each(|setting| settings.set(setting));
+        notes = file.notes;
+        cluster = file.cluster;
     }
-    take_roles(&mut config, flags.found)?;
-    tls::resolve((settings, provided), &mut config, has_cluster_file)?;
-    logins::resolve((settings, world), flags, &mut config, has_cluster_file)?;
-    let unreachable =
-        unreachable_replicas(&config.static_broker).filter(|_| config.cluster.is_none());
-    config.warnings.extend(unreachable);
-    let open = access::warnings(&config);
-    config.warnings.extend(open);
-    routing::check(config)
+    for setting in environment.settings.drain(..).chain(of_flags(flags)) {
+        settings.set(setting);
+    }
+    Ok((settings, notes, cluster))
 }
 
 /// Fills in what the settings leave to providers and to Kafka's image. Returns what is wrong with the values that stay empty.
@@ -297,58 +290,6 @@ fn chosen_node(flags: &ServerFlags, environment: &Environment) -> Option<i32> {
     flags
         .node_id
         .or_else(|| variable.and_then(|setting| setting.value.parse().ok()))
-}
-
-/// Makes a server one of several.
-fn join(
-    settings: &Settings,
-    config: &mut ServerConfig,
-    cluster: Cluster,
-) -> Result<(), ConfigFailure> {
-    let name = &cluster.brokers.name;
-    if config.listeners.iter().any(|one| one.name == *name) {
-        return Err(ConfigFailure::invalid(format!(
-            "listeners: {name} is the listener for other nodes, which bind.wal stands for: choose another name"
-        )));
-    }
-    let (quorum, brokers) = ((cluster.quorum, cluster.advertised), config.listeners.len());
-    config.listeners.push(cluster.brokers);
-    config.cluster = Some(ClusterConfig::new(
-        settings,
-        cluster.list,
-        quorum,
-        Some(brokers),
-    ));
-    Ok(())
-}
-
-/// Only a node that may vote founds a cluster, and only a broker serves clients.
-fn take_roles(config: &mut ServerConfig, founds: bool) -> Result<(), ConfigFailure> {
-    match config
-        .cluster
-        .as_mut()
-        .filter(|it| it.roles != Roles::Broker)
-    {
-        Some(cluster) => {
-            cluster.founds = founds;
-            if cluster.roles == Roles::Controller {
-                if config.search.is_some() {
-                    return Err(ConfigFailure::invalid(
-                        "a node that is only a controller does not search: open the search port on a broker",
-                    ));
-                }
-                config.listeners.clear();
-                cluster.broker_listener = None;
-            }
-        }
-        None if founds => {
-            return Err(ConfigFailure::invalid(
-                "--found is for a node of a cluster that may vote: list the nodes in [[peers]] or controller.quorum.voters, and have controller in process.roles",
-            ));
-        }
-        None => {}
-    }
-    Ok(())
 }
 
 fn read_config(
@@ -395,78 +336,21 @@ fn of_flags(flags: &ServerFlags) -> impl Iterator<Item = Setting> {
         .filter_map(|(key, flag, value)| Some(Setting::new(key, &value?, Origin::Flag(flag))))
 }
 
-fn resolve(
-    settings: &Settings,
-    flags: &ServerFlags,
-    environment: Environment,
-    (shared_host, has_quorum): (Option<SharedHost>, bool),
-    mut notes: Vec<String>,
-    mut failure: ConfigFailure,
-) -> Result<ServerConfig, ConfigFailure> {
-    let advertise = flags.advertise.clone().or(environment.advertise);
+/// Where ports listen that name no host: on all addresses if anything says that others are to come.
+fn host(settings: &Settings, flags: &ServerFlags, environment: &Environment) -> &'static str {
     let is_for_others = environment.in_container
-        || advertise.is_some()
+        || flags.advertise.is_some()
+        || environment.advertise.is_some()
         || settings.text("listeners").is_some()
         || settings.text("advertised.listeners").is_some();
-    let host = if is_for_others { "" } else { LOCALHOST };
-    let overrides = Overrides {
-        kafka_port: flags.kafka_port.or(environment.kafka_port),
-        advertise,
-        host,
-        has_quorum,
-    };
-    let listeners = listeners::resolve(settings, &overrides, &mut notes)
-        .map_err(|problems| failure.absorb(problems))
-        .unwrap_or_default();
-    let node_id = node_id(settings, &mut failure);
-    let suffix = shared_host.and_then(|shared| shared.node_id);
-    let suffix = suffix.map(|id| format!("-{id}")).unwrap_or_default();
-    let data_dir = data_dir(settings, &mut failure)
-        .unwrap_or_else(|| format!("{DEFAULT_DATA_DIR}{suffix}").into());
-    let place = shared_host.map_or(0, |shared| shared.place);
-    failure.unless_any(())?;
+    if is_for_others { "" } else { LOCALHOST }
+}
 
-    let mut static_broker = settings.static_broker();
-    static_broker.insert("log.dirs".to_owned(), data_dir.display().to_string());
-    let broker = BrokerConfig::resolve(&Layers::of_static(&static_broker));
-    let max_request_bytes = limits::max_request_bytes(settings, &broker)?;
-    notes.extend(without_effect(settings));
-    let mut warnings = environment.warnings;
-    warnings.extend(of_others(settings));
-    let search_port = flags.search_port.or(environment.search_port);
-    Ok(ServerConfig {
-        node_id,
-        cluster_id: settings.text("cluster.id").map(str::to_owned),
-        data_dir,
-        search: search(settings, search_port, &listeners),
-        listeners,
-        cluster: None,
-        alone: None,
-        tls: Vec::new(),
-        logins: LoginConfig::default(),
-        metrics: metrics(
-            settings,
-            flags.metrics_port.or(environment.metrics_port),
-            HostPort::new(host, DEFAULT_METRICS_PORT.saturating_add(place)),
-        ),
-        memory_bytes: broker.memory_bytes,
-        max_request_bytes,
-        journal_bytes: broker.journal_bytes,
-        log_level: settings.text_or_default("log.level").to_owned(),
-        log_format: parsed(settings, "log.format").unwrap_or_default(),
-        metrics_view: MetricsView {
-            kafka_names: settings.is_on("metrics.kafka.names.enable"),
-            partitions: settings.is_on("metrics.partition.level"),
-        },
-        console: ConsoleConfig::of(settings),
-        shutdown_timeout: Duration::from_millis(
-            parsed(settings, "shutdown.timeout.ms").unwrap_or_default(),
-        ),
-        static_broker,
-        in_container: environment.in_container,
-        notes,
-        warnings,
-    })
+fn default_data_dir(shared_host: Option<SharedHost>) -> PathBuf {
+    match shared_host.and_then(|shared| shared.node_id) {
+        Some(id) => format!("{DEFAULT_DATA_DIR}-{id}").into(),
+        None => DEFAULT_DATA_DIR.into(),
+    }
 }
 
 fn node_id(settings: &Settings, failure: &mut ConfigFailure) -> Option<NodeId> {
@@ -509,29 +393,6 @@ fn data_dir(settings: &Settings, failure: &mut ConfigFailure) -> Option<PathBuf>
         failure.add(metadata.problem("metadata is kept in the one data directory: remove this"));
     }
     Some(PathBuf::from(&setting.value))
-}
-
-fn metrics(settings: &Settings, port: Option<u16>, default: HostPort) -> HostPort {
-    let mut address = parsed(settings, "metrics.listener").unwrap_or(default);
-    if let Some(port) = port {
-        address.port = port;
-    }
-    address
-}
-
-/// With only a port, search is open to those who reach the first listener: both give out the same records.
-fn search(settings: &Settings, port: Option<u16>, listeners: &[Listener]) -> Option<HostPort> {
-    let named: Option<HostPort> = parsed(settings, "search.listener");
-    let Some(port) = port else {
-        return named;
-    };
-    let address = named
-        .as_ref()
-        .or_else(|| listeners.first().map(|it| &it.bind));
-    Some(HostPort::new(
-        address.map_or(LOCALHOST, |it| &it.host),
-        port,
-    ))
 }
 
 /// A value of the process that [`Settings::check`] has let through, or its default.
@@ -585,7 +446,6 @@ const OF_LISTENERS: [&str; 4] = [
     "connection.failed.",
 ];
 const DEFAULT_DATA_DIR: &str = "./chronik-data";
-const DEFAULT_METRICS_PORT: u16 = 9990;
 
 #[cfg(test)]
 mod image_tests;

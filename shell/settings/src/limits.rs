@@ -14,14 +14,22 @@ const BATCH: &str = "message.max.bytes";
 /// Kafka's default. It stands in many a `server.properties`, where nobody means anything by it.
 const USUAL_REQUEST_BYTES: usize = 100 << 20;
 
-/// The largest request in bytes.
+/// What bounds a server's memory and its journal.
+#[derive(Debug, Clone, Copy)]
+pub struct Limits {
+    /// Memory budget of the process, `chronik.memory.bytes`.
+    pub memory_bytes: u64,
+    /// Largest request that is taken.
+    pub max_request_bytes: usize,
+    /// Size of the journal ring, `chronik.journal.bytes`; 0 to choose by the size of the disk.
+    pub journal_bytes: u64,
+}
+
+/// The limits that the settings ask for.
 ///
 /// # Errors
 /// Larger requests or batches were asked for than can ever be taken.
-pub(super) fn max_request_bytes(
-    settings: &Settings,
-    broker: &BrokerConfig,
-) -> Result<usize, ConfigFailure> {
+pub(super) fn resolve(settings: &Settings, broker: &BrokerConfig) -> Result<Limits, ConfigFailure> {
     let mut failure = ConfigFailure::default();
     let asked = broker.network.socket_request_max_bytes;
     let memory = usize::try_from(broker.memory_bytes).unwrap_or(usize::MAX);
@@ -43,5 +51,9 @@ pub(super) fn max_request_bytes(
             "a request has at most {most} bytes, and a batch comes in one: raise {REQUEST}, or lower this"
         )));
     }
-    failure.unless_any(most)
+    failure.unless_any(Limits {
+        memory_bytes: broker.memory_bytes,
+        max_request_bytes: most,
+        journal_bytes: broker.journal_bytes,
+    })
 }

@@ -5,6 +5,27 @@ use std::str::FromStr;
 
 use chronik_node::{LogLevel, Loggers, ROOT_LOGGER};
 
+use crate::parsed;
+use crate::settings::Settings;
+
+/// How the server logs at its start.
+#[derive(Debug, Clone)]
+pub struct LogConfig {
+    /// `log.level`, as [`parse_level`] accepts it.
+    pub level: String,
+    /// `log.format`.
+    pub format: LogFormat,
+}
+
+impl LogConfig {
+    pub(crate) fn of(settings: &Settings) -> Self {
+        Self {
+            level: settings.text_or_default("log.level").to_owned(),
+            format: parsed(settings, "log.format").unwrap_or_default(),
+        }
+    }
+}
+
 /// Form of logs, `log.format`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum LogFormat {

@@ -15,10 +15,9 @@ use chronik_security::sasl::{Credentials, JwtRules, LoginModule, Mechanism, Plai
 
 use super::failure::ConfigFailure;
 use super::listeners::{self, items};
-use super::providers::World;
+use super::network::Network;
 use super::settings::{Setting, Settings};
-use super::{BROKER_LISTENER, ServerConfig};
-use crate::ServerFlags;
+use super::{BROKER_LISTENER, Given, ServerConfig};
 use issuer::ALLOWED_URLS;
 pub use issuer::{Issuer, KeySource};
 use java::JavaOptions;
@@ -36,32 +35,24 @@ pub struct LoginConfig {
     pub bootstrap: Option<(String, Option<PathBuf>)>,
 }
 
-/// Fills in [`ServerConfig::logins`], and warns of what stays open.
+/// The logins of all ports.
 ///
 /// # Errors
 /// The settings are wrong, or a port would be less safe than they say.
-pub(super) fn resolve(
-    (settings, world): (&Settings, &World<'_>),
-    flags: &ServerFlags,
-    config: &mut ServerConfig,
-    has_cluster_file: bool,
-) -> Result<(), ConfigFailure> {
+pub(super) fn resolve(given: &Given<'_>, network: &Network) -> Result<LoginConfig, ConfigFailure> {
+    let (settings, flags) = (given.settings, given.flags);
     let protocols = listeners::protocols(settings);
-    let has_sasl = |name: &str| {
-        protocols
-            .get(name)
-            .is_some_and(|it| it.starts_with("SASL_"))
-    };
-    let brokers = config.cluster.as_ref().and_then(|it| it.broker_listener);
-    let quorum = (config.cluster.as_ref()).map(|_| listeners::controller_name(settings));
-    let java = JavaOptions::of(world);
+    let has_sasl = |name: &str| has_sasl(&protocols, name);
+    let brokers = network.cluster.as_ref().and_then(|it| it.broker_listener);
+    let quorum = (network.cluster.as_ref()).map(|_| listeners::controller_name(settings));
+    let java = JavaOptions::of(&given.world);
     let keys = |listener| Keys {
         settings,
         java: &java,
         listener,
     };
     let mut logins = LoginConfig::default();
-    for (index, listener) in config.listeners.iter().enumerate() {
+    for (index, listener) in network.listeners.iter().enumerate() {
         if has_sasl(&listener.name) {
             let keys = keys(&listener.name);
             logins.listeners.insert(index, keys.for_clients()?);
@@ -74,7 +65,7 @@ pub(super) fn resolve(
     logins.quorum = guarded.map(|name| keys(name).for_quorum()).transpose()?;
     let file = flags.bootstrap_password_file.clone();
     logins.bootstrap = flags.bootstrap_user.clone().map(|user| (user, file));
-    if let Some(quorum) = quorum.filter(|_| has_cluster_file) {
+    if let Some(quorum) = quorum.filter(|_| network.has_cluster_file) {
         // The file has no names for these two ports, so one of them is easily forgotten.
         let both = [BROKER_LISTENER, &quorum];
         let unnamed = both.into_iter().find(|it| !protocols.contains_key(*it));
@@ -84,17 +75,14 @@ pub(super) fn resolve(
             )));
         }
     }
-    check_nodes(settings, config, &logins)?;
-    let warnings = warnings(config, &logins, &protocols);
-    config.warnings.extend(warnings);
-    let unread = settings
-        .iter()
-        .filter(|it| is_misprefixed(&it.name, has_sasl));
-    config.warnings.extend(unread.map(|it| {
-        it.problem("it is not read: its prefix must name a listener with SASL, and may name a mechanism, both in small letters")
-    }));
-    config.logins = logins;
-    Ok(())
+    check_nodes(given, network, &logins)?;
+    Ok(logins)
+}
+
+fn has_sasl(protocols: &BTreeMap<String, String>, listener: &str) -> bool {
+    protocols
+        .get(listener)
+        .is_some_and(|it| it.starts_with("SASL_"))
 }
 
 /// Whether a key of SASL has a prefix that fits nothing. A check that it asks for would be missing.
@@ -320,12 +308,12 @@ impl<'a> Keys<'a> {
 }
 
 fn check_nodes(
-    settings: &Settings,
-    config: &ServerConfig,
+    given: &Given<'_>,
+    network: &Network,
     logins: &LoginConfig,
 ) -> Result<(), ConfigFailure> {
-    let is_broker = (config.cluster.as_ref()).is_some_and(|it| it.broker_listener.is_some());
-    let between = settings.get("security.inter.broker.protocol");
+    let is_broker = (network.cluster.as_ref()).is_some_and(|it| it.broker_listener.is_some());
+    let between = given.settings.get("security.inter.broker.protocol");
     if let Some(setting) = between.filter(|it| it.value.starts_with("SASL_"))
         && is_broker
         && logins.brokers.is_none()
@@ -335,7 +323,7 @@ fn check_nodes(
         )));
     }
     let own = logins.quorum.as_ref().map(|(own, _)| own);
-    match own.and_then(|own| lacks_rights(config, own)) {
+    match own.and_then(|own| lacks_rights(&given.static_broker, own)) {
         Some(user) => Err(ConfigFailure::invalid(format!(
             "this node logs in to the quorum as {user}, before any ACL is known: add {user} to super.users on every node"
         ))),
@@ -344,19 +332,14 @@ fn check_nodes(
 }
 
 /// The principal of these credentials, if there is an authorizer and it is no super user.
-fn lacks_rights(config: &ServerConfig, own: &Credentials) -> Option<Principal> {
-    let (authorizer, user) = (
-        Authorizer::of(&config.static_broker)?,
-        Principal::user(own.user()?),
-    );
+fn lacks_rights(values: &BTreeMap<String, String>, own: &Credentials) -> Option<Principal> {
+    let (authorizer, user) = (Authorizer::of(values)?, Principal::user(own.user()?));
     (!authorizer.is_super_user(&user)).then_some(user)
 }
 
-fn warnings(
-    config: &ServerConfig,
-    logins: &LoginConfig,
-    protocols: &BTreeMap<String, String>,
-) -> Vec<String> {
+/// Warns of what stays open.
+pub(super) fn warnings(settings: &Settings, config: &ServerConfig) -> Vec<String> {
+    let (logins, protocols) = (&config.logins, listeners::protocols(settings));
     let mut warnings = Vec::new();
     let mechanisms = config.static_broker.get("sasl.enabled.mechanisms");
     let asked = (logins.bootstrap.as_ref().map(|_| "--bootstrap-user")).or_else(|| {
@@ -390,7 +373,7 @@ fn warnings(
         }));
     }
     let own = logins.brokers.as_ref();
-    warnings.extend(own.and_then(|own| lacks_rights(config, own)).map(|user| {
+    warnings.extend(own.and_then(|own| lacks_rights(&config.static_broker, own)).map(|user| {
         format!("this node logs in to other brokers as {user}: add it to super.users, unless an ACL allows it ClusterAction")
     }));
     if let Some(cluster) = config
@@ -406,6 +389,10 @@ fn warnings(
             warnings.push("clients log in, and a port between nodes lets anybody in: keep it in a private network, or give it SASL or TLS in listener.security.protocol.map".to_owned());
         }
     }
+    let is_unread = |it: &&Setting| is_misprefixed(&it.name, |name| has_sasl(&protocols, name));
+    warnings.extend(settings.iter().filter(is_unread).map(|it| {
+        it.problem("it is not read: its prefix must name a listener with SASL, and may name a mechanism, both in small letters")
+    }));
     warnings
 }
 

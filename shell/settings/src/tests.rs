@@ -67,18 +67,12 @@ fn nothing_has_to_be_said() {
         config.listeners[0].advertised,
         HostPort::new("localhost", 9092)
     );
-    assert_eq!(config.metrics, HostPort::new("localhost", 9990));
-    assert_eq!(config.memory_bytes, 96 << 20);
-    assert_eq!(config.journal_bytes, 1 << 30);
-    assert_eq!(config.log_level, "info");
-    assert_eq!(config.log_format, LogFormat::Auto);
-    assert_eq!(
-        config.metrics_view,
-        MetricsView {
-            kafka_names: true,
-            partitions: true
-        }
-    );
+    assert_eq!(config.metrics.address, HostPort::new("localhost", 9990));
+    assert_eq!(config.limits.memory_bytes, 96 << 20);
+    assert_eq!(config.limits.journal_bytes, 1 << 30);
+    assert_eq!(config.log.level, "info");
+    assert_eq!(config.log.format, LogFormat::Auto);
+    assert!(config.metrics.kafka_names && config.metrics.partitions);
     assert_eq!(config.shutdown_timeout, Duration::from_secs(30));
     assert!(
         config.notes.is_empty() && config.warnings.is_empty(),
@@ -107,7 +101,7 @@ fn flag_beats_environment_beats_file() {
         let config = loaded(Some(file), variables, flags).unwrap();
         assert_eq!(config.node_id, Some(NodeId(id)));
         assert_eq!(config.data_dir, Path::new(dir));
-        assert_eq!(config.log_level, level);
+        assert_eq!(config.log.level, level);
         assert_eq!(config.static_broker["node.id"], id.to_string());
         assert_eq!(config.static_broker["log.dirs"], dir);
         assert_eq!(config.static_broker["num.partitions"], "1");
@@ -250,7 +244,7 @@ fn values_of_config_providers_are_not_printed() {
 #[test]
 fn requests_are_as_large_as_was_asked_for_or_the_start_says_why_not() {
     let check = |text: &str, expected: Result<usize, &str>| {
-        let found = properties(text).map(|config| config.max_request_bytes);
+        let found = properties(text).map(|config| config.limits.max_request_bytes);
         match (found, expected) {
             (Ok(found), Ok(expected)) => assert_eq!(found, expected, "{text}"),
             (Err(failure), Err(expected)) => {
@@ -293,15 +287,15 @@ fn a_cluster_file_with_one_node_is_a_single_server() {
         config.listeners[0].advertised,
         HostPort::new("example.org", 9093)
     );
-    assert_eq!(config.metrics, HostPort::new("127.0.0.1", 9991));
-    assert_eq!(config.memory_bytes, 50_000_000);
+    assert_eq!(config.metrics.address, HostPort::new("127.0.0.1", 9991));
+    assert_eq!(config.limits.memory_bytes, 50_000_000);
     assert_eq!(config.warnings.len(), 1, "{:?}", config.warnings);
     let flags = ServerFlags {
         metrics_port: Some(0),
         ..ServerFlags::default()
     };
     let config = loaded(Some(("node.toml", text)), &[], flags).unwrap();
-    assert_eq!(config.metrics, HostPort::new("127.0.0.1", 0));
+    assert_eq!(config.metrics.address, HostPort::new("127.0.0.1", 0));
 }
 
 #[test]
@@ -317,7 +311,7 @@ fn a_server_is_open_to_other_machines_only_where_it_is_told() {
     let check =
         |file: Option<(&str, &str)>, variable: &str, flags: ServerFlags, hosts: [&str; 2]| {
             let config = loaded(file, &[(variable, "example.org")], flags).unwrap();
-            let found = [&config.listeners[0].bind.host, &config.metrics.host];
+            let found = [&config.listeners[0].bind.host, &config.metrics.address.host];
             assert_eq!(found, hosts, "{file:?} {variable}");
         };
     let (local, open) = (["localhost"; 2], [""; 2]);
@@ -484,5 +478,5 @@ fn nodes_on_one_machine_have_defaults_of_their_own() {
     let text = format!("node_id = 3\n{}", [1, 2, 3].map(peer).concat());
     let config = loaded(Some(("node.toml", &text)), &[], ServerFlags::default()).unwrap();
     assert_eq!(config.data_dir, Path::new("./chronik-data-3"));
-    assert_eq!(config.metrics.port, 9992);
+    assert_eq!(config.metrics.address.port, 9992);
 }

@@ -9,9 +9,10 @@ use chronik_tls::{TlsError, TlsSettings};
 
 use super::cluster::BROKER_LISTENER;
 use super::failure::ConfigFailure;
+use super::network::Network;
 use super::provided::{Provided, ReadFile};
 use super::settings::Settings;
-use super::{ServerConfig, listeners};
+use super::{Given, ServerConfig, listeners};
 
 /// Names of the HTTP ports in `listener.security.protocol.map` and in prefixes, unless listeners for clients have them.
 const METRICS: &str = "METRICS";
@@ -108,20 +109,19 @@ impl TlsPort {
     }
 }
 
-/// Fills in [`ServerConfig::tls`], and warns of what stays open.
+/// The ports that speak TLS.
 ///
 /// # Errors
 /// A port would be less safe than the settings say.
-pub(super) fn resolve(
-    (settings, provided): (&Settings, &Arc<Provided>),
-    config: &mut ServerConfig,
-    has_cluster_file: bool,
-) -> Result<(), ConfigFailure> {
+pub(super) fn resolve(given: &Given<'_>, network: &Network) -> Result<Vec<TlsPort>, ConfigFailure> {
+    let settings = given.settings;
     let mut failure = ConfigFailure::default();
     check_builders(settings, &mut failure);
     let mut protocols = listeners::protocols(settings);
     let quorum = listeners::controller_name(settings);
-    if has_cluster_file && has_keys(settings, &["", &prefix(BROKER_LISTENER), &prefix(&quorum)]) {
+    if network.has_cluster_file
+        && has_keys(settings, &["", &prefix(BROKER_LISTENER), &prefix(&quorum)])
+    {
         for name in [BROKER_LISTENER, &quorum] {
             protocols
                 .entry(name.to_owned())
@@ -129,10 +129,10 @@ pub(super) fn resolve(
         }
     }
     let protocol = |name: &str| protocols.get(name).map(String::as_str);
-    let brokers = config.cluster.as_ref().and_then(|it| it.broker_listener);
+    let brokers = network.cluster.as_ref().and_then(|it| it.broker_listener);
     let mut ports = Vec::new();
-    for (index, listener) in config.listeners.iter().enumerate() {
-        let (name, is_for_nodes) = (&listener.name, config.broker_listener() == Some(index));
+    for (index, listener) in network.listeners.iter().enumerate() {
+        let (name, is_for_nodes) = (&listener.name, network.broker_listener() == Some(index));
         let port = TlsPort::of(name, protocol(name), Place::Listener(index), is_for_nodes);
         let Some(mut port) = port else { continue };
         if brokers == Some(index) {
@@ -141,7 +141,7 @@ pub(super) fn resolve(
         }
         ports.push(port);
     }
-    if let Some(cluster) = &config.cluster {
+    if let Some(cluster) = &network.cluster {
         let port = TlsPort::of(&quorum, protocol(&quorum), Place::Quorum, true);
         ports.extend(port.map(|port| TlsPort {
             dialled_as: Some(cluster.advertised.host.clone()),
@@ -154,14 +154,11 @@ pub(super) fn resolve(
     {
         failure.add(setting.problem("the listener between brokers speaks plain text: give it a key store, and this protocol in listener.security.protocol.map"));
     }
-    add_http(config, &protocols, &mut ports, &mut failure);
+    add_http(given, network, &protocols, &mut ports, &mut failure);
     for port in &mut ports {
-        port.provided = Arc::clone(provided);
+        port.provided = Arc::clone(&given.provided);
     }
-    config.tls = ports;
-    let warnings = warnings(settings, config);
-    config.warnings.extend(warnings);
-    failure.unless_any(())
+    failure.unless_any(ports)
 }
 
 /// Another class gives other principals, so that ACLs would apply to other clients than they were written for.
@@ -178,14 +175,15 @@ fn check_builders(settings: &Settings, failure: &mut ConfigFailure) {
 
 /// Unless the map names it, search is as well protected as the first listener: both give out the same records.
 fn add_http(
-    config: &ServerConfig,
+    given: &Given<'_>,
+    network: &Network,
     protocols: &BTreeMap<String, String>,
     ports: &mut Vec<TlsPort>,
     failure: &mut ConfigFailure,
 ) {
-    let search = config.search.as_ref().map(|_| (SEARCH, Place::Search));
+    let search = given.search.as_ref().map(|_| (SEARCH, Place::Search));
     for (name, place) in search.into_iter().chain([(METRICS, Place::Metrics)]) {
-        let is_taken = config.listeners.iter().any(|it| it.name == name);
+        let is_taken = network.listeners.iter().any(|it| it.name == name);
         match protocols.get(name).filter(|_| !is_taken).map(String::as_str) {
             Some("PLAINTEXT") => {}
             Some("SSL") => ports.extend(TlsPort::of(name, Some("SSL"), place, false)),
@@ -201,7 +199,8 @@ fn add_http(
     }
 }
 
-fn warnings(settings: &Settings, config: &ServerConfig) -> Vec<String> {
+/// Warns of what stays open.
+pub(super) fn warnings(settings: &Settings, config: &ServerConfig) -> Vec<String> {
     let at = |place| config.tls.iter().find(|it| it.places.contains(&place));
     let mut warnings = Vec::new();
     let is_for_clients = |index: &usize| config.broker_listener() != Some(*index);

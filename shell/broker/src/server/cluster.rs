@@ -27,7 +27,7 @@ pub(super) fn start(
 ) -> Result<(), Failure> {
     let notice = Notice::post(for_clients.iter().filter_map(|it| it.1.local_addr().ok()));
     listeners::open(config, &sockets)?;
-    let most = u32::try_from(config.max_request_bytes).unwrap_or(u32::MAX);
+    let most = u32::try_from(config.limits.max_request_bytes).unwrap_or(u32::MAX);
     let authorizer = Authorizer::of(&config.static_broker).map(Arc::new);
     if let Some(own) = &config.logins.brokers {
         hub.logins.brokers.get_or_init(|| own.clone());

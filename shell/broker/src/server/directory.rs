@@ -194,7 +194,7 @@ fn create_meta(
 ) -> Result<MetaProperties, Failure> {
     refuse_orphans(disk, path)?;
     let total = total_bytes(path).map_err(|error| disk_failure(&error))?;
-    let (journal_files, journal_file_bytes) = size_ring(total, config.journal_bytes);
+    let (journal_files, journal_file_bytes) = size_ring(total, config.limits.journal_bytes);
     let cluster_id = match config.first_cluster_id() {
         Some(cluster_id) => cluster_id,
         None => base64_url(&random()?),

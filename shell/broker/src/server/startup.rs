@@ -66,7 +66,7 @@ impl Startup<'_> {
         let shards = (self.cores - usize::from(config.cluster.is_some())).max(1);
         let start = start(config, &data, identity.clone(), shards);
         let (started, journal_files, spare) = recover(config, &mut data, start, clock)?;
-        let memory = Memory::new(config.memory_bytes, started.shards.len());
+        let memory = Memory::new(config.limits.memory_bytes, started.shards.len());
         let journal = JournalHandle::default();
         let hub = Hub::new(clock, started.shards, journal, memory, self.events_in);
         let hub = Arc::new(hub);
@@ -141,11 +141,11 @@ fn start(config: &ServerConfig, data: &DataDirectory, identity: Identity, shards
         incarnation: data.incarnation,
         shard_count: u16::try_from(shards).unwrap_or(u16::MAX),
         limits: StoreLimits {
-            index_bytes: index_bytes(config.memory_bytes, shards),
+            index_bytes: index_bytes(config.limits.memory_bytes, shards),
             journaled_batch_bytes: journaled_batch_bytes(data.meta.journal_file_bytes),
             ..StoreLimits::default()
         },
-        max_request_bytes: config.max_request_bytes,
+        max_request_bytes: config.limits.max_request_bytes,
         snapshots: None,
         cluster: config
             .cluster

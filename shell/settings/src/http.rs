@@ -1,0 +1,49 @@
+//! The keys of the two ports for HTTP.
+
+use crate::address::LOCALHOST;
+use crate::settings::Settings;
+use crate::{HostPort, Listener, parsed};
+
+pub(crate) const DEFAULT_METRICS_PORT: u16 = 9990;
+
+/// The port of metrics, health and the console, and which metrics it shows.
+#[derive(Debug, Clone)]
+pub struct MetricsConfig {
+    /// `metrics.listener`, or `--metrics-port`.
+    pub address: HostPort,
+    /// Under the names of Kafka's exporters as well, `metrics.kafka.names.enable`.
+    pub kafka_names: bool,
+    /// One series for each partition, `metrics.partition.level`.
+    pub partitions: bool,
+}
+
+impl MetricsConfig {
+    pub(crate) fn of(settings: &Settings, port: Option<u16>, default: HostPort) -> Self {
+        let mut address = parsed(settings, "metrics.listener").unwrap_or(default);
+        address.port = port.unwrap_or(address.port);
+        Self {
+            address,
+            kafka_names: settings.is_on("metrics.kafka.names.enable"),
+            partitions: settings.is_on("metrics.partition.level"),
+        }
+    }
+}
+
+/// With only a port, search is open to those who reach the first listener: both give out the same records.
+pub(crate) fn search_address(
+    settings: &Settings,
+    port: Option<u16>,
+    listeners: &[Listener],
+) -> Option<HostPort> {
+    let named: Option<HostPort> = parsed(settings, "search.listener");
+    let Some(port) = port else {
+        return named;
+    };
+    let address = named
+        .as_ref()
+        .or_else(|| listeners.first().map(|it| &it.bind));
+    Some(HostPort::new(
+        address.map_or(LOCALHOST, |it| &it.host),
+        port,
+    ))
+}
