@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use chronik_model::config::NetworkSettings;
+use chronik_node::Client;
 use chronik_runtime::sync::lock;
 
 use crate::quotas::QuotaLedger;
@@ -21,6 +22,14 @@ struct Counts {
     all: usize,
     brokers: usize,
     by_host: HashMap<Box<str>, usize>,
+}
+
+/// A connection within the limits, before an event loop serves it.
+#[derive(Debug)]
+pub(crate) struct Accepted {
+    pub(crate) stream: mio::net::TcpStream,
+    pub(crate) client: Client,
+    pub(crate) pass: Pass,
 }
 
 /// Counts one connection for as long as it is there.

@@ -70,7 +70,7 @@ pub(crate) struct LoopConfig {
     pub(crate) data_dir: PathBuf,
 }
 
-/// See the module.
+/// One thread that serves its share of the clients.
 pub(crate) struct EventLoop {
     config: LoopConfig,
     hub: Arc<Hub>,
@@ -284,7 +284,7 @@ impl EventLoop {
     fn message(&mut self, now: Now, message: LoopMessage) {
         match message {
             LoopMessage::Frontend(input) => self.step(now, input),
-            LoopMessage::Accepted(stream, peer, pass) => self.adopt(now, stream, peer, pass),
+            LoopMessage::Accepted(accepted) => self.adopt(now, accepted),
             LoopMessage::Inside(stream, client) => self.adopt_inside(now, stream, client),
             LoopMessage::Granted(id, lease) => self.granted(now, id, lease),
             LoopMessage::Found(host, found) => self.tunnels.found(&host, &found),

@@ -29,12 +29,12 @@ use chronik_runtime::sync::{lock, try_lock};
 use chronik_status::RaftReport;
 use chronik_storage::journal::JournalStart;
 
-use crate::connection_limits::{OpenConnections, Pass};
+use crate::connection_limits::{Accepted, OpenConnections};
 use crate::inbox::Inbox;
 use crate::journal::JournalHandle;
 use crate::links::{LinkThreads, LinksHandle};
 use crate::logins::LoginHandle;
-use crate::memory::{ColdReads, Doors, Lease, Memory};
+use crate::memory::{ColdReads, Lease, Memory, Waiters};
 use crate::seat::Services;
 
 /// What other threads hand to an event loop.
@@ -43,7 +43,7 @@ pub(crate) enum LoopMessage {
     /// For its frontend.
     Frontend(FrontendInput),
     /// A connection that another loop accepted.
-    Accepted(mio::net::TcpStream, Client, Pass),
+    Accepted(Accepted),
     /// A connection of a service for one of its callers.
     Inside(mio::net::TcpStream, Client),
     /// The host of a tunnel has been looked up.
@@ -78,7 +78,7 @@ struct Wishes {
     followers: AtomicBool,
 }
 
-/// See the module.
+/// What all threads of a broker share: the shards, the view, and the handles of the threads.
 pub(crate) struct Hub {
     pub(crate) clock: Clock,
     pub(crate) journal: JournalHandle,
@@ -193,12 +193,12 @@ impl Hub {
 
     pub(crate) fn set_loops(&self, loops: Vec<Arc<LoopHandle>>) {
         let fetchers = self.links().map(|links| links.fetchers.clone());
-        self.memory.set_doors(Box::new(LoopDoors {
+        self.memory.set_waiters(Box::new(WaitingLoops {
             loops: loops.clone(),
             fetchers: fetchers.unwrap_or_default(),
         }));
         drop(self.loops.set(loops));
-        // A fetcher may have waited for memory before there were doors.
+        // A fetcher may have waited for memory before the loops were there.
         for fetcher in self.links().iter().flat_map(|links| &links.fetchers) {
             fetcher.inbox.wake();
         }
@@ -343,12 +343,12 @@ impl Hub {
 
 /// Loops and fetchers, as the memory budget sees them.
 #[derive(Debug)]
-struct LoopDoors {
+struct WaitingLoops {
     loops: Vec<Arc<LoopHandle>>,
     fetchers: Vec<Arc<LinksHandle>>,
 }
 
-impl Doors for LoopDoors {
+impl Waiters for WaitingLoops {
     fn granted(&self, event_loop: usize, id: ConnectionId, lease: Lease) {
         if let Some(handle) = self.loops.get(event_loop) {
             handle.send([LoopMessage::Granted(id, lease)]);

@@ -34,12 +34,12 @@ use crate::hub::{Hub, HubEvent};
 use crate::inbox::Inbox;
 use connection::{Attempt, Connection, Progress, Read};
 pub(crate) use handle::{LinkThreads, LinksHandle, LinksMessage};
-use login::{LinkLogins, Login};
+use login::{LinkLogins, NodeLogin};
 use names::Names;
 pub(crate) use rights::NodeRights;
 use troubles::Troubles;
 
-/// See the module.
+/// The connections of one thread to other nodes, with the machine that they belong to.
 pub(crate) struct Links {
     hub: Arc<Hub>,
     handle: Arc<LinksHandle>,
@@ -370,7 +370,7 @@ impl Links {
         match Connection::new(socket, address, self.max_answer_bytes, now) {
             Ok(mut connection) => {
                 let own = self.logins.as_ref().map(|it| &it.own);
-                connection.login = own.map(|own| Login::calling(own, self.hub.clock));
+                connection.login = own.map(|own| NodeLogin::calling(own, self.hub.clock));
                 self.attempts.remove(&id);
                 self.connections.insert(id, connection);
                 self.news.push_back(PeersInput::Opened(id));
@@ -412,7 +412,7 @@ impl Links {
         let (socket, now) = ((stream, self.tls.as_deref()), self.hub.clock.mono());
         match Connection::new(socket, None, MAX_FRAME_BYTES, now) {
             Ok(mut connection) => {
-                let listen = |logins| Login::listening(logins, &self.hub, &connection.stream);
+                let listen = |logins| NodeLogin::listening(logins, &self.hub, &connection.stream);
                 connection.login = self.logins.as_ref().map(listen);
                 self.connections.insert(id, connection);
                 self.unread.insert(id);

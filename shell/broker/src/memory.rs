@@ -44,7 +44,7 @@ const MIN_REPLY_BYTES: u64 = 64 << 10;
 /// A reply is never longer than this, whatever the client and `fetch.max.bytes` allow.
 const MAX_REPLY_BYTES: u64 = 4 << 20;
 
-/// See the module.
+/// The accountant of the process's memory budget.
 #[derive(Debug)]
 pub(crate) struct Memory {
     limit: AtomicU64,
@@ -57,7 +57,7 @@ pub(crate) struct Memory {
     starving: AtomicBool,
     /// A loop holds fetches back until there is room.
     holding_back: AtomicBool,
-    doors: OnceLock<Box<dyn Doors>>,
+    waiters: OnceLock<Box<dyn Waiters>>,
 }
 
 /// What a shard holds, as it was after its last step.
@@ -83,7 +83,7 @@ pub(crate) struct ShardBytes {
 }
 
 /// Where those are told who waited. Called with no lock held that a loop takes.
-pub(crate) trait Doors: std::fmt::Debug + Send + Sync {
+pub(crate) trait Waiters: std::fmt::Debug + Send + Sync {
     /// A request that stood in line may be read now.
     fn granted(&self, event_loop: usize, id: ConnectionId, lease: Lease);
     /// There is room again: loops that starve may try.
@@ -101,13 +101,13 @@ impl Memory {
             queueing: AtomicBool::new(false),
             starving: AtomicBool::new(false),
             holding_back: AtomicBool::new(false),
-            doors: OnceLock::new(),
+            waiters: OnceLock::new(),
         })
     }
 
     /// Says where those are told who wait.
-    pub(crate) fn set_doors(&self, doors: Box<dyn Doors>) {
-        drop(self.doors.set(doors));
+    pub(crate) fn set_waiters(&self, waiters: Box<dyn Waiters>) {
+        drop(self.waiters.set(waiters));
     }
 
     /// The whole budget.
@@ -200,7 +200,7 @@ impl Memory {
         self.producing().saturating_sub(large) >= self.produce_share()
     }
 
-    /// Whether more records may be taken in, from producers or from leaders. If not, [`Doors::room`] follows.
+    /// Whether more records may be taken in, from producers or from leaders. If not, [`Waiters::room`] follows.
     pub(crate) fn has_room_for_appends(&self) -> bool {
         if self.is_short() {
             self.starve();
@@ -283,7 +283,7 @@ impl Memory {
         Arc::new(BatchKeeper(Arc::clone(self)))
     }
 
-    /// Takes memory for a large request, or puts it in line; then [`Doors::granted`] follows.
+    /// Takes memory for a large request, or puts it in line; then [`Waiters::granted`] follows.
     pub(crate) fn reserve(
         self: &Arc<Self>,
         event_loop: usize,
@@ -327,9 +327,9 @@ impl Memory {
         let fed = starving && self.starving.swap(false, Ordering::SeqCst);
         let released = holding_back && self.holding_back.swap(false, Ordering::SeqCst);
         if (fed || released)
-            && let Some(doors) = self.doors.get()
+            && let Some(waiters) = self.waiters.get()
         {
-            doors.room();
+            waiters.room();
         }
     }
 
@@ -344,8 +344,8 @@ impl Memory {
         self.queueing.store(!line.is_empty(), Ordering::SeqCst);
         drop(line);
         for (waiter, lease) in granted {
-            if let Some(doors) = self.doors.get() {
-                doors.granted(waiter.event_loop, waiter.id, lease);
+            if let Some(waiters) = self.waiters.get() {
+                waiters.granted(waiter.event_loop, waiter.id, lease);
             }
         }
     }

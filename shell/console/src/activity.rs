@@ -40,7 +40,7 @@ pub(crate) enum Subject {
 
 /// What a node is asked.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Question {
+pub(crate) struct ActivityQuestion {
     /// `None` in place of one that has no series anywhere.
     subjects: Vec<Option<Subject>>,
     /// Asks for the hour of the first subject. Its last step ends so many ms from now.
@@ -49,7 +49,7 @@ pub(crate) struct Question {
 
 /// What one node says.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Answer {
+pub(crate) struct ActivityAnswer {
     /// For each subject.
     pub(crate) now: Vec<Option<Reading>>,
     /// Oldest first. `None` before the node's start.
@@ -58,9 +58,9 @@ pub(crate) struct Answer {
 
 /// What all nodes say.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Answers {
+pub(crate) struct ActivityAnswers {
     /// By `node.id`.
-    pub(crate) by_node: BTreeMap<i32, Answer>,
+    pub(crate) by_node: BTreeMap<i32, ActivityAnswer>,
     /// The brokers that have not answered.
     pub(crate) silent: Vec<i32>,
 }
@@ -69,9 +69,9 @@ pub(crate) struct Answers {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Note {
     /// A question.
-    Ask(u64, Question),
+    Ask(u64, ActivityQuestion),
     /// Its answer.
-    Tell(u64, Answer),
+    Tell(u64, ActivityAnswer),
 }
 
 impl Subject {
@@ -83,7 +83,7 @@ impl Subject {
     }
 }
 
-impl Question {
+impl ActivityQuestion {
     pub(crate) fn new(subjects: Vec<Subject>, hour_ahead_ms: Option<i64>) -> Self {
         let kept = |it: Subject| it.is_kept().then_some(it);
         Self {

@@ -23,7 +23,7 @@ macro_rules! fields {
     };
 }
 
-/// See the module.
+/// The type of a JSON value in a request or an answer.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Shape {
     Text,

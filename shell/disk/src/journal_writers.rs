@@ -19,7 +19,7 @@ use super::staging::Staging;
 /// The number of a commit, and how its write has ended.
 pub type Written = (u64, Result<(), DiskError>);
 
-/// See the module. Each thread ends with this.
+/// The threads that write overlapping commits. Each thread ends with this.
 #[derive(Debug, Default)]
 pub struct JournalWriters {
     /// The longest unused one first. It is free, as no more commits are under way than there are threads.

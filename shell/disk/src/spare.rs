@@ -31,7 +31,7 @@ const LEFT_AFTER_START_BYTES: u64 = 8 * MIB;
 /// Unit of `st_blocks`.
 const STAT_BLOCK_BYTES: u64 = 512;
 
-/// See the module. Where the filesystem can not allocate ahead, there is none.
+/// The space that is set aside on the data disk. Where the filesystem can not allocate ahead, there is none.
 #[derive(Debug)]
 pub struct Spare {
     data_dir: PathBuf,

@@ -10,7 +10,7 @@ use axum::body::{Body, Bytes};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::bodies::{self, Bodies};
-use crate::inside::Asker;
+use crate::inside::HttpCaller;
 use crate::{Node, Problem, Response};
 
 /// What a query holds with records of a usual size: a read, hits that wait, and a page.
@@ -64,7 +64,7 @@ pub struct Work {
 /// One request while it runs.
 #[derive(Debug)]
 pub struct Visit {
-    pub(crate) asker: Asker,
+    pub(crate) caller: HttpCaller,
     node: Arc<dyn Node>,
     /// It is closed when the caller goes.
     answer: oneshot::Sender<Answered>,
@@ -129,7 +129,7 @@ impl Lane {
 
 impl Work {
     /// When the caller goes, this future is dropped, and [`Visit::pace`] tells the job.
-    pub(crate) async fn run(self, asker: Asker, body: Body) -> Answered {
+    pub(crate) async fn run(self, caller: HttpCaller, body: Body) -> Answered {
         let Self {
             lane,
             takes_body,
@@ -148,7 +148,7 @@ impl Work {
         let serve = move || {
             let lease = lane.node.lease(lane.limits.memory_bytes + body.len());
             let mut visit = Visit {
-                asker,
+                caller,
                 node: Arc::clone(&lane.node),
                 answer,
                 began: Instant::now(),

@@ -9,8 +9,8 @@ use chronik_model::config::Layers;
 use chronik_security::sasl::Mechanism;
 use chronik_settings::{Place, ServerConfig};
 
-use crate::inside::{Asker, Inside};
-use crate::server::Caller;
+use crate::inside::{HttpCaller, Inside};
+use crate::server::Remote;
 use crate::{Head, Need, Rules};
 
 /// Two ports with the same values accept the same certificates.
@@ -65,12 +65,12 @@ impl Guard {
     }
 
     /// A request as the rules see it, and who asks.
-    pub(crate) fn read<'a>(&self, request: &'a Parts) -> (Head<'a>, Asker) {
-        let caller = request.extensions.get::<ConnectInfo<Caller>>();
-        let ConnectInfo(caller) = caller.expect("the port names each caller");
-        let mut asker = Asker::new(caller, &request.headers);
+    pub(crate) fn read<'a>(&self, request: &'a Parts) -> (Head<'a>, HttpCaller) {
+        let remote = request.extensions.get::<ConnectInfo<Remote>>();
+        let ConnectInfo(remote) = remote.expect("the port names each caller");
+        let mut caller = HttpCaller::new(remote, &request.headers);
         if !self.trusts_certificates {
-            asker.principal = Principal::ANONYMOUS;
+            caller.principal = Principal::ANONYMOUS;
         }
         let headers = request.headers.iter();
         let headers = headers.map(|(name, it)| (name.as_str(), it.to_str().unwrap_or_default()));
@@ -80,11 +80,11 @@ impl Guard {
             query: request.uri.query().unwrap_or_default(),
             is_http_1_0: request.version == Version::HTTP_10,
             headers: headers.collect(),
-            address: caller.address,
-            has_certificate: asker.principal != Principal::ANONYMOUS,
+            address: remote.address,
+            has_certificate: caller.principal != Principal::ANONYMOUS,
         };
-        asker.set_local(self.rules.is_local(&head));
-        (head, asker)
+        caller.set_local(self.rules.is_local(&head));
+        (head, caller)
     }
 
     /// What holds for both ports. `name` is that of `port` in `listener.security.protocol.map`.

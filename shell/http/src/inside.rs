@@ -16,12 +16,12 @@ use chronik_security::authorizer::Authorizer;
 use chronik_security::sasl::{Accounts, Credentials, Mechanism};
 use chronik_settings::ServerConfig;
 
-use crate::server::Caller;
+use crate::server::Remote;
 use crate::{Node, Visit};
 
 /// Who asks.
 #[derive(Debug)]
-pub(crate) struct Asker {
+pub(crate) struct HttpCaller {
     address: IpAddr,
     /// It is known to be on this machine, so it could use a listener on loopback.
     is_local: bool,
@@ -31,16 +31,16 @@ pub(crate) struct Asker {
     authorization: Option<HeaderValue>,
 }
 
-impl Asker {
-    pub(crate) fn new(caller: &Caller, headers: &HeaderMap) -> Self {
+impl HttpCaller {
+    pub(crate) fn new(remote: &Remote, headers: &HeaderMap) -> Self {
         let mut authorization = headers.get(header::AUTHORIZATION).cloned();
         authorization
             .iter_mut()
             .for_each(|it| it.set_sensitive(true));
         Self {
-            address: caller.address,
+            address: remote.address,
             is_local: false,
-            principal: caller.principal(),
+            principal: remote.principal(),
             authorization,
         }
     }
@@ -117,21 +117,21 @@ impl Inside {
     /// # Errors
     /// What the caller must show.
     pub fn login(&self, visit: &Visit) -> Result<Login, String> {
-        let asker = &visit.asker;
-        let principal = asker.principal.clone();
-        let no_strangers = match asker.is_local {
+        let caller = &visit.caller;
+        let principal = caller.principal.clone();
+        let no_strangers = match caller.is_local {
             true => self.no_local_strangers,
             false => self.no_strangers,
         };
         let credentials = match (self.mechanisms.is_empty(), no_strangers) {
-            (false, _) => Some(self.credentials(asker.authorization.as_ref())?),
+            (false, _) => Some(self.credentials(caller.authorization.as_ref())?),
             (true, Some(reason)) if principal == Principal::ANONYMOUS => return Err(reason.into()),
             (true, _) => None,
         };
         let client = Client {
             principal,
             is_confined: self.is_cluster,
-            ..Client::anonymous(self.listener, &asker.address.to_string())
+            ..Client::anonymous(self.listener, &caller.address.to_string())
         };
         let node = Arc::clone(&self.node);
         Ok(Login::new(None, credentials).through(move || node.connect(client.clone())))

@@ -17,7 +17,7 @@ const GRACE: Duration = Duration::from_millis(250);
 /// How often a connection that waits looks for one that may make way.
 const LOOK_INTERVAL: Duration = Duration::from_millis(25);
 
-/// See the module.
+/// The limit on the connections of one port.
 #[derive(Debug)]
 pub(super) struct Places {
     free: Arc<Semaphore>,
@@ -27,12 +27,12 @@ pub(super) struct Places {
 /// The place of one connection. It is free when this is dropped.
 #[derive(Debug)]
 pub(super) struct Seat {
-    state: Mutex<State>,
+    state: Mutex<Occupancy>,
     _permit: OwnedSemaphorePermit,
 }
 
 #[derive(Debug)]
-struct State {
+struct Occupancy {
     active_at: Instant,
     is_handled: bool,
     must_leave: bool,
@@ -60,7 +60,7 @@ impl Places {
             }
         };
         let seat = Arc::new(Seat {
-            state: Mutex::new(State {
+            state: Mutex::new(Occupancy {
                 active_at: Instant::now(),
                 is_handled: false,
                 must_leave: false,

@@ -83,12 +83,12 @@ async fn answer(
     request: axum::extract::Request,
 ) -> axum::response::Response {
     let (parts, body) = request.into_parts();
-    let (head, asker) = table.guard.read(&parts);
+    let (head, caller) = table.guard.read(&parts);
     let (service, admitted) = table.admit(&head);
     let answered = match admitted.and_then(|request| Arc::clone(service).begin(request)) {
         Ok(Begun::Answered(response)) => Ok(response),
         Ok(Begun::Later(response)) => Ok(response.await),
-        Ok(Begun::Work(work)) => work.run(asker, body).await,
+        Ok(Begun::Work(work)) => work.run(caller, body).await,
         Err(problem) => Err(problem),
     };
     let response = answered.unwrap_or_else(|mut problem| {

@@ -35,13 +35,13 @@ const BACKLOG: i32 = 128;
 
 /// Who is at the other end of a connection. Requests have it as their `ConnectInfo`.
 #[derive(Debug, Clone)]
-pub(crate) struct Caller {
+pub(crate) struct Remote {
     pub(crate) address: IpAddr,
     principal: Arc<OnceLock<Principal>>,
     seat: Arc<Seat>,
 }
 
-impl Caller {
+impl Remote {
     /// That of its certificate; anonymous without one.
     pub(crate) fn principal(&self) -> Principal {
         self.principal
@@ -51,7 +51,7 @@ impl Caller {
     }
 }
 
-impl Connected<IncomingStream<'_, Bounded>> for Caller {
+impl Connected<IncomingStream<'_, Bounded>> for Remote {
     fn connect_info(incoming: IncomingStream<'_, Bounded>) -> Self {
         Self {
             address: incoming.remote_addr().ip().to_canonical(),
@@ -108,7 +108,7 @@ async fn serve_all(
         served.spawn(
             axum::serve(
                 listener,
-                app.clone().into_make_service_with_connect_info::<Caller>(),
+                app.clone().into_make_service_with_connect_info::<Remote>(),
             )
             .into_future(),
         );
@@ -120,11 +120,11 @@ async fn serve_all(
 }
 
 async fn keep_seat(
-    ConnectInfo(caller): ConnectInfo<Caller>,
+    ConnectInfo(remote): ConnectInfo<Remote>,
     request: Request,
     next: Next,
 ) -> Response {
-    caller.seat.keep_during(next.run(request)).await
+    remote.seat.keep_during(next.run(request)).await
 }
 
 /// Accepts one connection more than there are places; others wait in the backlog.

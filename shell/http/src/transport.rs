@@ -19,7 +19,7 @@ use tokio::net::TcpStream;
 /// The same trouble is logged once in this time.
 const REPEAT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(10);
 
-/// See the module.
+/// The socket of one HTTP connection, with its TLS session if it has one.
 #[derive(Debug)]
 pub(super) struct Transport {
     stream: TcpStream,

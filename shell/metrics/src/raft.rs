@@ -11,7 +11,7 @@ use super::histogram::{Histogram, HistogramSnapshot, LATENCY_NANOS};
 /// More entries than this are not timed while the quorum is stuck.
 const MOST_TIMED: usize = 10_000;
 
-/// See the module.
+/// The times that entries of the metadata log take until they are committed and applied.
 #[derive(Debug, Default)]
 pub struct RaftWatch {
     proposed: Stopwatch,

@@ -16,7 +16,7 @@ use super::requests::{OTHER, api_name};
 use super::text::Series;
 use super::{PartitionSample, Replicas, Sources, StoreSample};
 
-/// See the module.
+/// The counters and samples of one scrape.
 #[derive(Debug)]
 pub(super) struct Scrape {
     pub(super) now: Mono,

@@ -32,7 +32,7 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Largest store. Java's own list of all public authorities has 200 kB.
 const MAX_STORE_BYTES: u64 = 16 << 20;
 
-/// See the module. Without TLS it stays empty.
+/// The current certificates of all ports. Without TLS it stays empty.
 #[derive(Debug, Default)]
 pub struct TlsStore {
     loaded: OnceLock<Loaded>,

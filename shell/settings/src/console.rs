@@ -4,7 +4,7 @@ use super::settings::Settings;
 
 pub(super) const HOSTS: &str = "console.hosts";
 
-/// See the module.
+/// The values of the `console.*` keys.
 #[derive(Debug, Clone)]
 pub struct ConsoleConfig {
     /// Its pages and its API are served.

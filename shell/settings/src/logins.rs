@@ -22,7 +22,7 @@ use issuer::ALLOWED_URLS;
 pub use issuer::{Issuer, KeySource};
 use java::JavaOptions;
 
-/// See the module.
+/// The SASL settings of all ports.
 #[derive(Debug, Clone, Default)]
 pub struct LoginConfig {
     /// The listeners with SASL by their index, each with the issuer of its bearer tokens if it takes any.

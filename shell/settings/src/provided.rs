@@ -14,7 +14,7 @@ pub(crate) type ReadFile<'a> = &'a dyn Fn(&Path) -> io::Result<Vec<u8>>;
 /// Parts of the names of the keys that are read again.
 const OF_STORES: [&str; 3] = ["ssl.keystore.", "ssl.truststore.", "ssl.key.password"];
 
-/// See the module. Its `Debug` shows nothing: variables hold secrets.
+/// What a renewal needs to read provided values again. Its `Debug` shows nothing: variables hold secrets.
 #[derive(Default)]
 pub(super) struct Provided {
     /// As they were written.

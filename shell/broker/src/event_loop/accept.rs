@@ -14,7 +14,7 @@ use mio::{Interest, Token};
 use super::EventLoop;
 use super::connection::Connection;
 use super::encrypted::Encrypted;
-use crate::connection_limits::Pass;
+use crate::connection_limits::Accepted;
 use crate::hub::LoopMessage;
 
 /// How long to wait for files, or whatever else was missing to accept a connection.
@@ -55,29 +55,31 @@ impl EventLoop {
                     continue;
                 }
             };
+            let accepted = Accepted {
+                stream,
+                client,
+                pass,
+            };
             let turn = self.next_loop % self.config.loop_count.max(1);
             self.next_loop = turn + 1;
             if turn == self.config.index {
-                self.adopt(now, stream, client, pass);
+                self.adopt(now, accepted);
             } else if let Some(other) = self.hub.loops().get(turn) {
-                other.send([LoopMessage::Accepted(stream, client, pass)]);
+                other.send([LoopMessage::Accepted(accepted)]);
             }
         }
     }
 
     /// Takes a connection that was accepted.
-    pub(super) fn adopt(&mut self, now: Now, stream: TcpStream, client: Client, pass: Pass) {
+    pub(super) fn adopt(&mut self, now: Now, accepted: Accepted) {
         self.catch_up(now);
-        let held_until = self.frontend.count_connection(now, &client);
-        let port = self.hub.tls.at(Place::Listener(client.listener));
+        let held_until = self.frontend.count_connection(now, &accepted.client);
+        let port = self.hub.tls.at(Place::Listener(accepted.client.listener));
         // One that is above its quota is never read, so it costs no handshake.
         if let Some(port) = port.filter(|_| held_until.is_none()).cloned() {
-            return self.begin_handshake(now, stream, (client, pass), port);
+            return self.begin_handshake(now, accepted, port);
         }
-        if let Some((id, until)) = self
-            .serve(now, stream, (client, pass), None)
-            .zip(held_until)
-        {
+        if let Some((id, until)) = self.serve(now, accepted, None).zip(held_until) {
             self.frontend.turn_away(id, until);
         }
     }
@@ -87,7 +89,17 @@ impl EventLoop {
         let Some(view) = self.hub.view() else { return };
         let most = self.config.max_connections;
         match (self.hub.connections).enter(&client.host, most, &view.broker.network) {
-            Ok(pass) => _ = self.serve(now, stream, (client, pass), None),
+            Ok(pass) => {
+                _ = self.serve(
+                    now,
+                    Accepted {
+                        stream,
+                        client,
+                        pass,
+                    },
+                    None,
+                )
+            }
             Err(reason) => self.log_close(Some(client.host.into()), format!("refused: {reason}")),
         }
     }
@@ -96,10 +108,14 @@ impl EventLoop {
     pub(super) fn serve(
         &mut self,
         now: Now,
-        mut stream: TcpStream,
-        (client, pass): (Client, Pass),
+        accepted: Accepted,
         channel: Option<Box<Channel>>,
     ) -> Option<ConnectionId> {
+        let Accepted {
+            mut stream,
+            client,
+            pass,
+        } = accepted;
         // The client may know of a new limit from another loop.
         self.catch_up(now);
         let index = self.free.pop().unwrap_or_else(|| {

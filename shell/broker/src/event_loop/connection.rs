@@ -27,7 +27,7 @@ const LONGEST_MS: usize = 20_000;
 /// Of a request that has not begun, no more is read while others stand in line for memory.
 const FIRST_BYTES: usize = 8 << 10;
 
-/// See the module.
+/// A client's socket, with its partial request and its unsent replies.
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) id: ConnectionId,

@@ -10,15 +10,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chronik_model::{Mono, Now};
-use chronik_node::Client;
 use chronik_ports::tls::{Channel, HANDSHAKE_TIMEOUT, Port, failure_of};
 use chronik_runtime::log;
 use chronik_tls::TlsFailure;
-use mio::net::TcpStream;
 use mio::{Interest, Token};
 
 use super::EventLoop;
-use crate::connection_limits::Pass;
+use crate::connection_limits::Accepted;
 use crate::memory::{Kind, Lease};
 
 /// The token of a handshake is this plus its number.
@@ -34,7 +32,7 @@ const SHORT_GRACE: Duration = Duration::from_millis(150);
 /// Reads of a refused connection, of which nothing is kept.
 const MAX_LAST_READS: u8 = 32;
 
-/// See the module.
+/// The TLS handshakes of one event loop.
 #[derive(Debug, Default)]
 pub(super) struct Handshakes {
     /// The oldest first.
@@ -53,12 +51,10 @@ pub(super) struct Handshakes {
 
 #[derive(Debug)]
 struct Handshake {
-    stream: TcpStream,
+    accepted: Accepted,
     from: Option<SocketAddr>,
-    client: Client,
-    pass: Pass,
     port: Arc<Port>,
-    state: State,
+    state: HandshakeState,
     deadline: Mono,
     /// When its first bytes were read.
     began: Option<Mono>,
@@ -67,7 +63,7 @@ struct Handshake {
 }
 
 #[derive(Debug)]
-enum State {
+enum HandshakeState {
     /// Nothing has come. A probe of the port ends here, and is no failure.
     Silent,
     Shaking(Box<Channel>),
@@ -97,8 +93,10 @@ impl Handshakes {
             && !std::mem::replace(&mut handshake.is_due, true)
         {
             match handshake.state {
-                State::Silent => self.new.push_back(number),
-                State::Shaking(_) | State::Refused { .. } => self.due.push_back(number),
+                HandshakeState::Silent => self.new.push_back(number),
+                HandshakeState::Shaking(_) | HandshakeState::Refused { .. } => {
+                    self.due.push_back(number)
+                }
             }
         }
     }
@@ -129,29 +127,24 @@ impl Handshakes {
 }
 
 impl EventLoop {
-    pub(super) fn begin_handshake(
-        &mut self,
-        now: Now,
-        mut stream: TcpStream,
-        (client, pass): (Client, Pass),
-        port: Arc<Port>,
-    ) {
+    pub(super) fn begin_handshake(&mut self, now: Now, mut accepted: Accepted, port: Arc<Port>) {
         self.handshakes.accepted += 1;
         let number = self.handshakes.accepted;
         let (token, interest) = (Token(FIRST_HANDSHAKE + number), Interest::READABLE);
         let registry = self.poll.registry();
-        if let Err(error) = registry.register(&mut stream, token, interest.add(Interest::WRITABLE))
-        {
+        if let Err(error) = registry.register(
+            &mut accepted.stream,
+            token,
+            interest.add(Interest::WRITABLE),
+        ) {
             log!(WARN, %error, "a connection can not be watched");
             return;
         }
         let handshake = Handshake {
-            from: stream.peer_addr().ok(),
-            stream,
-            client,
-            pass,
+            from: accepted.stream.peer_addr().ok(),
+            accepted,
             port,
-            state: State::Silent,
+            state: HandshakeState::Silent,
             deadline: now.mono + HANDSHAKE_TIMEOUT,
             began: None,
             is_due: false,
@@ -206,7 +199,9 @@ impl EventLoop {
 
     fn give_up(&mut self, number: usize, cause: &'static str) {
         let handshake = self.handshakes.remove(number);
-        if let Some(handshake) = handshake.filter(|it| !matches!(it.state, State::Refused { .. })) {
+        if let Some(handshake) =
+            handshake.filter(|it| !matches!(it.state, HandshakeState::Refused { .. }))
+        {
             self.log_failure(&handshake, &TlsFailure::new(cause, ""));
         }
     }
@@ -223,28 +218,31 @@ impl EventLoop {
             .is_some_and(|it| it.kind() == io::ErrorKind::WouldBlock);
         if let Some(error) = error.filter(|_| !is_blocked) {
             let Some(failure) = failure_of(&error) else {
-                if matches!(handshake.state, State::Shaking(_)) {
+                if matches!(handshake.state, HandshakeState::Shaking(_)) {
                     let cause = "the client has left during the handshake: it may not accept this port's certificate";
                     self.log_failure(&handshake, &TlsFailure::new(cause, ""));
                 }
                 return;
             };
             self.log_failure(&handshake, failure);
-            handshake.state = State::Refused { reads: 0 };
-            drop(handshake.stream.shutdown(Shutdown::Write));
+            handshake.state = HandshakeState::Refused { reads: 0 };
+            drop(handshake.accepted.stream.shutdown(Shutdown::Write));
         }
         let held = match handshake.state {
-            State::Shaking(channel) if !channel.is_handshaking() => {
-                drop(self.poll.registry().deregister(&mut handshake.stream));
-                handshake.client.principal = channel.principal().clone();
-                let caller = (handshake.client, handshake.pass);
-                self.serve(now, handshake.stream, caller, Some(channel));
+            HandshakeState::Shaking(channel) if !channel.is_handshaking() => {
+                drop(
+                    self.poll
+                        .registry()
+                        .deregister(&mut handshake.accepted.stream),
+                );
+                handshake.accepted.client.principal = channel.principal().clone();
+                self.serve(now, handshake.accepted, Some(channel));
                 return;
             }
-            State::Shaking(ref channel) => {
+            HandshakeState::Shaking(ref channel) => {
                 STATE_BYTES + channel.unread_bytes() + channel.unsent_bytes()
             }
-            State::Silent | State::Refused { .. } => 0,
+            HandshakeState::Silent | HandshakeState::Refused { .. } => 0,
         };
         handshake.lease.resize(held as u64);
         handshake.began = handshake.began.or(Some(now.mono)).filter(|_| held > 0);
@@ -273,17 +271,17 @@ impl Handshake {
     /// Reads once.
     fn step(&mut self) -> io::Result<()> {
         match &mut self.state {
-            State::Silent if self.stream.peek(&mut [0])? == 0 => {
+            HandshakeState::Silent if self.accepted.stream.peek(&mut [0])? == 0 => {
                 Err(io::ErrorKind::UnexpectedEof.into())
             }
-            State::Silent => {
+            HandshakeState::Silent => {
                 let channel = self.port.accept().map_err(io::Error::other)?;
-                self.state = State::Shaking(Box::new(channel));
+                self.state = HandshakeState::Shaking(Box::new(channel));
                 self.step()
             }
-            State::Shaking(channel) => channel.shake(&self.stream),
-            State::Refused { reads } => {
-                if self.stream.read(&mut [0; 4096])? == 0 || *reads == MAX_LAST_READS {
+            HandshakeState::Shaking(channel) => channel.shake(&self.accepted.stream),
+            HandshakeState::Refused { reads } => {
+                if self.accepted.stream.read(&mut [0; 4096])? == 0 || *reads == MAX_LAST_READS {
                     return Err(io::ErrorKind::UnexpectedEof.into());
                 }
                 *reads += 1;

@@ -26,7 +26,7 @@ thread_local! {
     static GATHERED: RefCell<Vec<u8>> = RefCell::new(vec![0; Channel::WRITE_BYTES]);
 }
 
-/// See the module.
+/// The bytes that one connection has yet to send, in order.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     pieces: VecDeque<Piece>,

@@ -21,7 +21,7 @@ use super::{EventLoop, READ_BYTES};
 use crate::connection_limits::Pass;
 use crate::hub::LoopMessage;
 use crate::links::connection::{Attempt, Connection, Progress, Read};
-use crate::links::login::Login;
+use crate::links::login::NodeLogin;
 use crate::links::names::addresses;
 use crate::memory::{Kind, Lease};
 
@@ -34,7 +34,7 @@ const CHECK: Duration = Duration::from_millis(10);
 /// The largest answer to a Fetch, with room for a first batch that is larger than was asked for.
 const MAX_ANSWER_BYTES: u32 = 128 << 20;
 
-/// See the module.
+/// The tunnels of one event loop.
 #[derive(Debug, Default)]
 pub(super) struct Tunnels {
     by_number: BTreeMap<usize, Tunnel>,
@@ -53,7 +53,7 @@ pub(super) struct Tunnels {
 #[derive(Debug)]
 struct Tunnel {
     id: TunnelId,
-    state: State,
+    state: TunnelState,
     /// Frames that the connection has not got yet.
     frames: Vec<Bytes>,
     /// Of all unsent bytes.
@@ -64,7 +64,7 @@ struct Tunnel {
 }
 
 #[derive(Debug)]
-enum State {
+enum TunnelState {
     Resolving(PeerAddress),
     Connecting(Attempt),
     Open(Connection),
@@ -88,7 +88,7 @@ impl Tunnels {
     pub(super) fn ready(&mut self, number: usize, event: &Event) {
         if let Some(tunnel) = self.by_number.get_mut(&number) {
             tunnel.is_readable |= event.is_readable();
-            if let State::Open(connection) = &mut tunnel.state {
+            if let TunnelState::Open(connection) = &mut tunnel.state {
                 connection.hung_up |= event.is_read_closed() || event.is_error();
             }
             self.due.insert(number);
@@ -99,11 +99,11 @@ impl Tunnels {
     pub(super) fn found(&mut self, host: &str, found: &io::Result<Vec<IpAddr>>) {
         for number in self.names.remove(host).unwrap_or_default() {
             if let Some(tunnel) = self.by_number.get_mut(&number)
-                && let State::Resolving(address) = &tunnel.state
+                && let TunnelState::Resolving(address) = &tunnel.state
             {
                 tunnel.state = match found {
-                    Ok(found) => State::connecting(address, found),
-                    Err(error) => State::Failed(format!("{host}: {error}")),
+                    Ok(found) => TunnelState::connecting(address, found),
+                    Err(error) => TunnelState::Failed(format!("{host}: {error}")),
                 };
                 self.due.insert(number);
             }
@@ -124,7 +124,7 @@ impl EventLoop {
             }
             (TunnelOrder::Finish, Some(tunnel)) => tunnel.is_finishing = true,
             (TunnelOrder::Abort(reason), Some(tunnel)) => {
-                tunnel.state = State::Failed(reason.to_owned())
+                tunnel.state = TunnelState::Failed(reason.to_owned())
             }
             // It has just ended, and the frontend is about to hear of that.
             (_, None) => {}
@@ -171,11 +171,11 @@ impl EventLoop {
             .connections
             .enter_tunnel(self.config.max_connections);
         let state = match (&pass, address.host.parse::<IpAddr>()) {
-            (Err(reason), _) => State::Failed(reason.clone()),
-            (Ok(_), Ok(ip)) => State::connecting(&address, &[ip]),
+            (Err(reason), _) => TunnelState::Failed(reason.clone()),
+            (Ok(_), Ok(ip)) => TunnelState::connecting(&address, &[ip]),
             (Ok(_), Err(_)) => {
                 self.look_up(id.number, &address.host);
-                State::Resolving(address)
+                TunnelState::Resolving(address)
             }
         };
         let tunnel = Tunnel {
@@ -214,10 +214,10 @@ impl EventLoop {
         let (id, mut answers) = (tunnel.id, Vec::new());
         let port = self.hub.tls.at(Place::Brokers).map(Arc::as_ref);
         tunnel.connect(now.mono, self.poll.registry(), port);
-        if let (State::Open(connection), Some(own)) =
+        if let (TunnelState::Open(connection), Some(own)) =
             (&mut tunnel.state, self.hub.logins.brokers.get())
         {
-            (connection.login).get_or_insert_with(|| Login::calling(own, self.hub.clock));
+            (connection.login).get_or_insert_with(|| NodeLogin::calling(own, self.hub.clock));
         }
         let result = tunnel.exchange(now.mono, &mut tunnels.scratch, &mut answers);
         if tunnel.state.has_deadline() {
@@ -248,7 +248,7 @@ impl EventLoop {
     }
 }
 
-impl State {
+impl TunnelState {
     fn connecting(address: &PeerAddress, found: &[IpAddr]) -> Self {
         let mut attempt = Attempt::new(address.clone());
         let found = found.iter().rev();
@@ -268,19 +268,19 @@ impl State {
 impl Tunnel {
     /// Tries the node's addresses in turn.
     fn connect(&mut self, now: Mono, registry: &Registry, port: Option<&Port>) {
-        let State::Connecting(attempt) = &mut self.state else {
+        let TunnelState::Connecting(attempt) = &mut self.state else {
             return;
         };
         match attempt.progress() {
             Progress::Connected(stream) => {
                 let address = Some(attempt.address.clone());
                 let opened = Connection::new((stream, port), address, MAX_ANSWER_BYTES, now);
-                self.state = opened.map_or_else(State::Failed, |connection| {
+                self.state = opened.map_or_else(TunnelState::Failed, |connection| {
                     let _patient = rustix::net::sockopt::set_tcp_user_timeout(
                         &connection.stream,
                         SEND_TIMEOUT_MS,
                     );
-                    State::Open(connection)
+                    TunnelState::Open(connection)
                 });
                 return;
             }
@@ -299,7 +299,8 @@ impl Tunnel {
                 Err(error) => attempt.failures.add(&error),
             }
         }
-        self.state = State::Failed(format!("{}: {}", attempt.address, attempt.failures.reason));
+        self.state =
+            TunnelState::Failed(format!("{}: {}", attempt.address, attempt.failures.reason));
     }
 
     /// Reads what has come and writes what waits.
@@ -313,9 +314,9 @@ impl Tunnel {
         answers: &mut Vec<Bytes>,
     ) -> Result<(), String> {
         let connection = match &mut self.state {
-            State::Open(connection) => connection,
-            State::Failed(reason) => return Err(reason.clone()),
-            State::Resolving(_) | State::Connecting(_) => return Ok(()),
+            TunnelState::Open(connection) => connection,
+            TunnelState::Failed(reason) => return Err(reason.clone()),
+            TunnelState::Resolving(_) | TunnelState::Connecting(_) => return Ok(()),
         };
         while self.is_readable {
             scratch.clear();

@@ -10,7 +10,7 @@ use chronik_node::{FrameLimits, FrameReader, PeerAddress, Piece};
 use chronik_ports::tls::{Channel, HANDSHAKE_TIMEOUT, Port, failure_of};
 use mio::net::TcpStream;
 
-use super::login::Login;
+use super::login::NodeLogin;
 use crate::event_loop::output::Output;
 use crate::event_loop::receive::receive;
 
@@ -149,7 +149,7 @@ pub(crate) struct Connection {
     /// `None` for plain text. Frames wait in the output until its handshake is over.
     tls: Option<Box<Channel>>,
     /// Set before the first frame, if the listener has SASL.
-    pub(crate) login: Option<Box<Login>>,
+    pub(crate) login: Option<Box<NodeLogin>>,
     reader: FrameReader,
     output: Output,
 }

@@ -24,7 +24,7 @@ use crate::hub::Hub;
 /// Nodes that are started together find each other before this.
 const FIRST_REPORT: Duration = Duration::from_secs(3);
 
-/// See the module.
+/// The state of the thread that steps the quorum.
 pub(crate) struct Control {
     hub: Arc<Hub>,
     links: Links,

@@ -29,8 +29,8 @@ pub(crate) struct LinkLogins {
     pub(crate) authorizer: Option<Arc<Authorizer>>,
 }
 
-/// See the module.
-pub(crate) struct Login {
+/// One SASL exchange with another node, on either side.
+pub(crate) struct NodeLogin {
     clock: Clock,
     /// When to give up, while a login is under way or has just failed.
     deadline: Option<Mono>,
@@ -53,7 +53,7 @@ struct Listening {
     last_words: Option<Bytes>,
 }
 
-impl Login {
+impl NodeLogin {
     /// Of a connection that this node has opened. It begins with the first frame that is sent.
     pub(crate) fn calling(own: &Credentials, clock: Clock) -> Box<Self> {
         Box::new(Self {
@@ -183,7 +183,7 @@ impl Login {
     }
 }
 
-impl std::fmt::Debug for Login {
+impl std::fmt::Debug for NodeLogin {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Login until {:?}", self.deadline)
     }

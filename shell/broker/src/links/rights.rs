@@ -9,7 +9,7 @@ use chronik_security::authorizer::{Authorizer, Decision, Resource, Subject};
 use super::connection::Connection;
 use crate::hub::Hub;
 
-/// See the module.
+/// The authorizer that checks the callers of the quorum's listener, if there is one.
 #[derive(Debug, Default)]
 pub(crate) struct NodeRights(pub(crate) Option<Arc<Authorizer>>);
 

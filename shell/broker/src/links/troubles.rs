@@ -12,7 +12,7 @@ const HEALTHY_AFTER: Duration = Duration::from_secs(30);
 /// Most lines about one absence.
 const MAX_LINES: usize = 4;
 
-/// See the module.
+/// The failures of connections to other nodes that the log has told of.
 #[derive(Debug)]
 pub(super) struct Troubles {
     nodes: Vec<Peer>,

@@ -23,7 +23,7 @@ struct Told {
     room: AtomicU64,
 }
 
-impl Doors for Arc<Told> {
+impl Waiters for Arc<Told> {
     fn granted(&self, _event_loop: usize, id: ConnectionId, lease: Lease) {
         lock(&self.granted).push((id, lease));
     }
@@ -36,7 +36,7 @@ impl Doors for Arc<Told> {
 fn memory(limit: u64) -> (Arc<Memory>, Arc<Told>) {
     let memory = Memory::new(limit, 2);
     let told = Arc::new(Told::default());
-    memory.set_doors(Box::new(Arc::clone(&told)));
+    memory.set_waiters(Box::new(Arc::clone(&told)));
     (memory, told)
 }
 
@@ -93,7 +93,7 @@ fn a_request_that_needs_everything_waits_until_the_last_one_is_written() {
 fn a_grant_that_nobody_takes_goes_to_the_next() {
     #[derive(Debug)]
     struct Gone(Mutex<Vec<u32>>);
-    impl Doors for Arc<Gone> {
+    impl Waiters for Arc<Gone> {
         fn granted(&self, _event_loop: usize, id: ConnectionId, lease: Lease) {
             lock(&self.0).push(id.index);
             drop(lease);
@@ -102,7 +102,7 @@ fn a_grant_that_nobody_takes_goes_to_the_next() {
     }
     let memory = Memory::new(LIMIT, 1);
     let gone = Arc::new(Gone(Mutex::default()));
-    memory.set_doors(Box::new(Arc::clone(&gone)));
+    memory.set_waiters(Box::new(Arc::clone(&gone)));
     let first = memory.reserve(0, id(1), 60 * MIB).unwrap();
     for index in 2..5 {
         assert!(memory.reserve(0, id(index), 60 * MIB).is_none());

@@ -19,7 +19,7 @@ pub(super) struct Groups(pub(super) Arc<Hub>);
 
 /// A committed offset, and where it goes.
 #[derive(Debug, Clone, Copy)]
-struct Question {
+struct LagQuestion {
     partition: TopicPartition,
     offset: Offset,
     group: usize,
@@ -68,16 +68,16 @@ impl Groups {
         &self,
         view: &ClusterView,
         groups: &[GroupStatus],
-    ) -> BTreeMap<ShardId, Vec<Question>> {
+    ) -> BTreeMap<ShardId, Vec<LagQuestion>> {
         let shards = u16::try_from(self.0.shard_count()).unwrap_or(u16::MAX);
-        let mut questions: BTreeMap<ShardId, Vec<Question>> = BTreeMap::new();
+        let mut questions: BTreeMap<ShardId, Vec<LagQuestion>> = BTreeMap::new();
         for (group, status) in groups.iter().enumerate() {
             for (index, committed) in status.offsets.iter().enumerate() {
                 let Some(partition) = partition_of(view, committed) else {
                     continue;
                 };
                 let of_shard = questions.entry(ShardId::of(partition, shards)).or_default();
-                of_shard.push(Question {
+                of_shard.push(LagQuestion {
                     partition,
                     offset: committed.offset,
                     group,
@@ -88,7 +88,7 @@ impl Groups {
         questions
     }
 
-    fn ask(&self, shard: ShardId, questions: &[Question], answers: &mut [Vec<Option<Ahead>>]) {
+    fn ask(&self, shard: ShardId, questions: &[LagQuestion], answers: &mut [Vec<Option<Ahead>>]) {
         for step in questions.chunks(STEP) {
             let Some(shard) = self.0.shard(usize::from(shard.0)) else {
                 return;

@@ -18,7 +18,7 @@ use crate::hub::{Hub, HubEvent, LoopMessage};
 use crate::journal::Journal;
 use crate::links::LinksMessage;
 
-/// See the module.
+/// The main thread's state: the directory's machine, its disk, and the threads that a stop waits for.
 pub(super) struct Process {
     hub: Arc<Hub>,
     directory: Directory,

@@ -112,7 +112,7 @@ impl Startup<'_> {
         listeners::open(config, self.sockets.listeners.iter().map(|it| &it.1))?;
         let identity = Arc::new(joined(identity, &hub, config)?);
         bound.extend(ports::open(&hub, late, &identity)?);
-        let doors = Doors {
+        let parts = LoopParts {
             listeners: self.sockets.listeners,
             logins: self.logins,
             broker_listener: config.broker_listener(),
@@ -120,7 +120,7 @@ impl Startup<'_> {
             seed,
             data_dir: self.config.data_dir.clone(),
         };
-        process.set_loops(start_loops(&hub, &identity, doors, &counters)?);
+        process.set_loops(start_loops(&hub, &identity, parts, &counters)?);
         logins::refresh_keys(&hub, config)?;
         warn_of_unclaimed(&hub);
         overruled::warn(&hub, config);
@@ -266,7 +266,7 @@ fn joined(mut identity: Identity, hub: &Hub, config: &ServerConfig) -> Result<Id
 }
 
 /// What event loops need beside the hub.
-struct Doors {
+struct LoopParts {
     listeners: Vec<(usize, StdListener)>,
     logins: logins::Listeners,
     broker_listener: Option<usize>,
@@ -280,7 +280,7 @@ struct Doors {
 fn start_loops(
     hub: &Arc<Hub>,
     identity: &Arc<Identity>,
-    doors: Doors,
+    parts: LoopParts,
     counters: &[Arc<LoopCounters>],
 ) -> Result<Vec<JoinHandle<()>>, Failure> {
     let broken =
@@ -298,23 +298,23 @@ fn start_loops(
             shard_count: u16::try_from(hub.shard_count()).unwrap_or(u16::MAX),
             identity: Arc::clone(identity),
             max_pipelined: MAX_PIPELINED,
-            seed: doors.seed,
+            seed: parts.seed,
             loggers: logging::loggers(),
         };
         let config = LoopConfig {
             index,
             loop_count: counters.len(),
-            broker_listener: doors.broker_listener,
+            broker_listener: parts.broker_listener,
             max_frame_bytes: u32::try_from(view.max_request_bytes()).unwrap_or(u32::MAX),
-            max_connections: doors.connections.saturating_mul(counters.len()),
-            data_dir: doors.data_dir.clone(),
+            max_connections: parts.connections.saturating_mul(counters.len()),
+            data_dir: parts.data_dir.clone(),
             idle: network
                 .connections_max_idle_ms
                 .and_then(|ms| u64::try_from(ms).ok())
                 .map(Duration::from_millis),
         };
         let mut frontend = Frontend::new(frontend, Arc::clone(&view))
-            .with_logins(doors.logins.clone(), crate::logins::seed());
+            .with_logins(parts.logins.clone(), crate::logins::seed());
         frontend.share_ledger(hub.connections.quotas());
         loops.push(EventLoop::new(
             config,
@@ -326,7 +326,7 @@ fn start_loops(
         ));
     }
     hub.set_loops(loops.iter().map(EventLoop::handle).collect());
-    let listeners = doors.listeners;
+    let listeners = parts.listeners;
     let listeners = listeners
         .into_iter()
         .map(|(index, socket)| (index, mio::net::TcpListener::from_std(socket)))

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::series::{Series, Values};
-use super::{Answer, Question, Reading, STEP_MS, STEPS, Subject};
+use super::{ActivityAnswer, ActivityQuestion, Reading, STEP_MS, STEPS, Subject};
 
 /// Points of all series together, 40 bytes each. A series keeps four in any case.
 const MAX_POINTS: usize = 100_000;
@@ -52,7 +52,7 @@ pub(crate) struct GroupSample {
     pub(crate) not_counted: u64,
 }
 
-/// See the module. A topic or a group that is gone is forgotten.
+/// The series of this node, its topics and its groups. A topic or a group that is gone is forgotten.
 #[derive(Debug, Default)]
 pub(crate) struct Recorder {
     series: BTreeMap<Subject, Series>,
@@ -121,7 +121,7 @@ impl Recorder {
 
     /// The answer at `now_ms` of the monotonic clock. It knows nothing after the last sample.
     #[must_use]
-    pub(crate) fn answer(&self, question: &Question, now_ms: i64) -> Answer {
+    pub(crate) fn answer(&self, question: &ActivityQuestion, now_ms: i64) -> ActivityAnswer {
         let subjects = question.subjects.iter().map(Option::as_ref);
         let now = subjects.clone().map(|it| self.reading(it?, self.last_ms));
         let hour = subjects.take(1).flatten().zip(question.hour_ahead_ms);
@@ -130,7 +130,7 @@ impl Recorder {
             let ends = (0..STEPS).rev().map(move |back| end_ms - back * STEP_MS);
             ends.map(move |end_ms| self.reading(subject, end_ms.min(self.last_ms)))
         });
-        Answer {
+        ActivityAnswer {
             now: now.collect(),
             hour: hour.collect(),
         }
@@ -184,7 +184,10 @@ mod tests {
 
     /// One figure of each step since the start.
     fn hour(recorder: &Recorder, subject: Subject, figure: usize) -> Vec<f64> {
-        let answer = recorder.answer(&Question::new(vec![subject], Some(0)), recorder.last_ms);
+        let answer = recorder.answer(
+            &ActivityQuestion::new(vec![subject], Some(0)),
+            recorder.last_ms,
+        );
         assert_eq!(answer.hour.len(), 360);
         answer.hour.iter().flatten().map(|it| it[figure]).collect()
     }

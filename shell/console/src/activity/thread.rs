@@ -15,7 +15,7 @@ use chronik_runtime::sync::lock;
 use chronik_status::LOOK_INTERVAL;
 
 use super::recorder::{GroupSample, Recorder, Sample, TopicSample};
-use super::{Answer, Answers, Note, Question, STEP_MS};
+use super::{ActivityAnswer, ActivityAnswers, ActivityQuestion, Note, STEP_MS};
 
 /// A node that takes longer for its answer is left out.
 const PATIENCE: Duration = Duration::from_millis(1_500);
@@ -34,7 +34,7 @@ pub(crate) struct Activity {
     mail: Mutex<Mail>,
     wake: Condvar,
     /// The answers so far, for each question of this node that is open.
-    rounds: Mutex<BTreeMap<u64, BTreeMap<i32, Answer>>>,
+    rounds: Mutex<BTreeMap<u64, BTreeMap<i32, ActivityAnswer>>>,
     answered: Condvar,
 }
 
@@ -95,9 +95,9 @@ impl Activity {
     }
 
     /// Asks every broker that is not fenced, and waits for them.
-    pub(crate) fn ask(&self, question: &Question) -> Answers {
+    pub(crate) fn ask(&self, question: &ActivityQuestion) -> ActivityAnswers {
         let Some(view) = self.node.view() else {
-            return Answers::default();
+            return ActivityAnswers::default();
         };
         let round = self.next_round.fetch_add(1, Ordering::Relaxed);
         lock(&self.rounds).insert(round, BTreeMap::new());
@@ -108,7 +108,7 @@ impl Activity {
             .filter(is_asked)
             .filter(|id| self.send(*id, &note))
             .count();
-        let is_open = |rounds: &mut BTreeMap<u64, BTreeMap<i32, Answer>>| {
+        let is_open = |rounds: &mut BTreeMap<u64, BTreeMap<i32, ActivityAnswer>>| {
             rounds.get(&round).is_some_and(|it| it.len() < asked)
         };
         let waited = self
@@ -120,7 +120,7 @@ impl Activity {
             .remove(&round);
         let by_node = by_node.expect("a round is ended by who began it");
         let ids = view.image.brokers().map(|it| it.node_id.0);
-        Answers {
+        ActivityAnswers {
             silent: ids.filter(|id| !by_node.contains_key(id)).collect(),
             by_node,
         }
@@ -191,7 +191,7 @@ impl Sampler<'_> {
         Some(std::mem::take(&mut mail.notes))
     }
 
-    fn answer(&mut self, question: &Question) -> Answer {
+    fn answer(&mut self, question: &ActivityQuestion) -> ActivityAnswer {
         let clock = self.activity.node.clock();
         if self.sampled.is_none_or(|at| at + FRESH <= clock.mono()) {
             self.sample();

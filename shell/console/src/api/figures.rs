@@ -4,7 +4,7 @@ use chronik_client::now_ms;
 use serde_json::{Map, Value, json};
 
 use crate::Console;
-use crate::activity::{Answers, Question, Reading, STEP_MS, Subject};
+use crate::activity::{ActivityAnswers, ActivityQuestion, Reading, STEP_MS, Subject};
 use crate::call::merged;
 use crate::shape::Field;
 use crate::shape::Shape::{Integer, List, Number, Object, OrNull, Table};
@@ -43,7 +43,7 @@ const SERIES: &[Field] = fields! {
 
 /// What the nodes have said about some subjects.
 pub(super) struct Figures {
-    pub(super) answers: Answers,
+    pub(super) answers: ActivityAnswers,
     names: &'static [Field],
     end_ms: i64,
 }
@@ -58,7 +58,7 @@ impl Figures {
         // Steps end at round times, so that a chart keeps its form from one answer to the next.
         let now_ms = now_ms();
         let ahead_ms = STEP_MS - now_ms.rem_euclid(STEP_MS);
-        let question = Question::new(subjects, with_hour.then_some(ahead_ms));
+        let question = ActivityQuestion::new(subjects, with_hour.then_some(ahead_ms));
         Self {
             answers: console.activity().ask(&question),
             names,

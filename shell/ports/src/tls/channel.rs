@@ -25,7 +25,7 @@ thread_local! {
     static WIRE: RefCell<Vec<u8>> = RefCell::new(vec![0; MAX_INCOMING_BYTES + READ_BYTES]);
 }
 
-/// See the module.
+/// The TLS session of one socket.
 #[derive(Debug)]
 pub struct Channel {
     session: Session,

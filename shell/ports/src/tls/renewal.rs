@@ -28,7 +28,7 @@ const SETTLE: Duration = Duration::from_millis(20);
 /// How often to look while stores are refused, or files can not be watched. A certificate may just not be valid yet.
 const RETRY: Duration = Duration::from_secs(10);
 
-/// See the module.
+/// The state of the thread that watches the stores.
 #[derive(Debug)]
 pub struct Renewal {
     store: Arc<TlsStore>,

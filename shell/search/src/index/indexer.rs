@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// After the disk was short, it must have room for the index that was removed, a quarter more, and this.
 const RETURN_BYTES: u64 = 64 << 20;
 
-/// See the module.
+/// The state of the thread that keeps the indexes up to date.
 #[derive(Debug)]
 pub(crate) struct Indexer {
     indexes: Arc<Indexes>,

@@ -23,7 +23,7 @@ const RESERVE_BYTES: u64 = 320 << 20;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct DiskShort;
 
-/// See the module.
+/// The indexer's account of its CPU time and of the free disk space.
 #[derive(Debug)]
 pub(super) struct Pace {
     node: Arc<dyn Node>,

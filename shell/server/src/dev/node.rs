@@ -14,7 +14,7 @@ use crate::banner::STARTED;
 /// How long a node that has ended stays away: long enough to look at the cluster without it.
 pub(super) const RESTART_AFTER: Duration = Duration::from_secs(10);
 
-/// See the module.
+/// The child process of one node.
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) id: u16,

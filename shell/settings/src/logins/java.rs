@@ -10,7 +10,7 @@ use crate::providers::World;
 
 const SECTION: &str = "KafkaServer";
 
-/// See the module.
+/// The Java system properties in the environment.
 pub(super) struct JavaOptions<'a> {
     options: chronik_client::JavaOptions,
     world: &'a World<'a>,
