@@ -118,6 +118,15 @@ def test_a_dry_run_speaks_to_people(lab: Lab):
         assert refused.returncode == 1 and why in refused.stderr, refused
 
 
+def test_a_key_that_only_the_start_reads_is_refused(lab: Lab):
+    history = config(lab.node, "history")
+    for whose in (["--broker-default"], ["--broker", "1"]):
+        refused = run(lab.node, "config", "set", *whose, "console.enable=false")
+        assert refused.returncode == 1, refused
+        assert "Cannot update these configs dynamically: console.enable" in refused.stderr
+    assert config(lab.node, "history") == history
+
+
 def on_terminal(command: list[str], answer: bytes, *, by_ssh: bool = False) -> tuple[int, str]:
     """Runs a command as an interactive shell or `ssh -t` does, and answers its question. Gives status and output."""
     terminal, its_end = pty.openpty()

@@ -88,7 +88,7 @@ pub fn describe_group(
 /// All keys of a broker and of its process, and whatever else is set, in alphabetical order.
 #[must_use]
 pub fn describe_broker(layers: &Layers<'_>) -> Vec<DescribedConfig> {
-    // A live value under the name of a key of the process does nothing, and is shown like that of any unknown key.
+    // An older version may have stored a live value for a key of the process. It does nothing, and is shown as that of an unknown key.
     let is_of_start = |key: &&ConfigKey| !layers.is_live(key.name);
     let plain = broker_keys()
         .filter(|key| !key.internal || layers.get(key.name).is_some())

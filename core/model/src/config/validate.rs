@@ -7,7 +7,7 @@ use std::fmt;
 use super::topic_config::TopicConfig;
 use super::{
     ConfigKey, ConfigType, Layers, UpdateMode, Validator, begins_like_a_broker_key, broker_key,
-    topic_key,
+    process_key, topic_key,
 };
 
 /// Why a value or a change is refused, in the words that Kafka's tools know.
@@ -139,7 +139,7 @@ pub fn check_dynamic_update(
     value: &str,
     scope: UpdateScope,
 ) -> Result<(), ConfigError> {
-    let Some(key) = broker_key(name) else {
+    let Some(key) = broker_key(name).or_else(|| process_key(name)) else {
         return if begins_like_a_broker_key(name) {
             Err(ConfigError::UnknownBrokerKey(name.to_owned()))
         } else {
@@ -583,5 +583,15 @@ mod tests {
         );
         check("log.retention.weeks", "1", Broker, false);
         check("no.such.key", "1", Broker, true);
+    }
+
+    #[test]
+    fn a_key_of_the_process_is_read_only() {
+        for name in crate::config::process_keys().map(|key| key.name) {
+            for scope in [UpdateScope::Broker, UpdateScope::ClusterDefault] {
+                let refusal = ConfigError::ReadOnly(name.to_owned());
+                assert_eq!(check_dynamic_update(name, "false", scope), Err(refusal));
+            }
+        }
     }
 }
