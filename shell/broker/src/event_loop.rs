@@ -25,23 +25,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use chronik_disk::filesystem::{free_bytes, total_bytes};
+use chronik_http::ClientQuestion;
+use chronik_metrics::LoopCounters;
 use chronik_model::{ErrorCode, Mono, Now};
 use chronik_node::{
     CloseReason, ConnectionId, FetchParts, Frontend, FrontendInput, FrontendOutput, Message,
     Notice, PartitionAnswer, ShardId, ShardReply, ShardRequest, VolumeBytes,
 };
-use chronik_status::Want;
+use chronik_runtime::freeze::Role;
+use chronik_runtime::log;
+use chronik_runtime::repeats::RepeatLimit;
 use mio::event::Event;
 use mio::net::TcpListener;
 use mio::{Events, Interest, Poll, Token};
 
-use crate::disk::filesystem::{free_bytes, total_bytes};
-use crate::freeze::Role;
 use crate::hub::{Hub, LoopHandle, LoopMessage};
-use crate::logging::{self, RepeatLimit};
-use crate::metrics::LoopCounters;
-use crate::search;
-use crate::status::Asker;
+use crate::logging;
 use connection::Connection;
 use handshakes::{FIRST_HANDSHAKE, Handshakes};
 use tunnels::{FIRST_TUNNEL, Tunnels};
@@ -70,7 +70,7 @@ pub(crate) struct LoopConfig {
     pub(crate) data_dir: PathBuf,
 }
 
-/// See the module.
+/// One thread that serves its share of the clients.
 pub(crate) struct EventLoop {
     config: LoopConfig,
     hub: Arc<Hub>,
@@ -204,7 +204,7 @@ impl EventLoop {
             if let Err(error) = self.poll.poll(&mut events, timeout)
                 && error.kind() != io::ErrorKind::Interrupted
             {
-                tracing::error!(%error, "an event loop can not wait for its sockets");
+                log!(ERROR, %error, "an event loop can not wait for its sockets");
                 return;
             }
             let now = self.hub.clock.now();
@@ -284,7 +284,7 @@ impl EventLoop {
     fn message(&mut self, now: Now, message: LoopMessage) {
         match message {
             LoopMessage::Frontend(input) => self.step(now, input),
-            LoopMessage::Accepted(stream, peer, pass) => self.adopt(now, stream, peer, pass),
+            LoopMessage::Accepted(accepted) => self.adopt(now, accepted),
             LoopMessage::Inside(stream, client) => self.adopt_inside(now, stream, client),
             LoopMessage::Granted(id, lease) => self.granted(now, id, lease),
             LoopMessage::Found(host, found) => self.tunnels.found(&host, &found),
@@ -348,7 +348,7 @@ impl EventLoop {
     fn log_close(&mut self, client: Option<String>, reason: String) {
         let now = std::time::Instant::now();
         if let Some(suppressed) = self.repeats.admit(reason.clone(), now) {
-            tracing::info!(client, %reason, suppressed, "connection closed");
+            log!(INFO, client, %reason, suppressed, "connection closed");
         }
     }
 
@@ -422,10 +422,10 @@ impl EventLoop {
                 }]));
             }
             FrontendOutput::Tunnel(id, order) => self.order_tunnel(id, order),
-            FrontendOutput::Status(ticket) => {
-                self.hub.status.ask(Want::Everything, Asker::Client(ticket))
+            FrontendOutput::Status(ticket) => self.hub.services.ask(ticket, ClientQuestion::Status),
+            FrontendOutput::Search(ticket, body) => {
+                self.hub.services.ask(ticket, ClientQuestion::Search(&body))
             }
-            FrontendOutput::Search(ticket, body) => search::index::ask(&self.hub, ticket, &body),
             FrontendOutput::Audit(it) => crate::audit::write(&it.events, it.unlisted),
             FrontendOutput::Notice(id, notice) => self.log_notice(id, &notice),
         }
@@ -459,7 +459,7 @@ fn volume(data_dir: &Path) -> PartitionAnswer {
     match (total_bytes(data_dir), free_bytes(data_dir)) {
         (Ok(total), Ok(usable)) => PartitionAnswer::Volume(VolumeBytes { total, usable }),
         (Err(error), _) | (_, Err(error)) => {
-            tracing::warn!(%error, "the filesystem does not tell its size");
+            log!(WARN, %error, "the filesystem does not tell its size");
             PartitionAnswer::Failed(ErrorCode::KafkaStorageError)
         }
     }

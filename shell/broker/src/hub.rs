@@ -13,26 +13,29 @@ mod wishes;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::Sender;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
+use chronik_disk::pool::DiskPool;
+use chronik_http::Service;
+use chronik_metrics::ClusterCounters;
 use chronik_node::{
     Client, ClusterView, ConnectionId, DirectoryInput, FrontendId, FrontendInput, Message, Order,
     Quorum, QuorumInput, Shard, ShardOutputs, ShardReply,
 };
+use chronik_ports::tls::TlsStore;
+use chronik_runtime::clock::Clock;
+use chronik_runtime::log;
+use chronik_runtime::sync::{lock, try_lock};
+use chronik_status::RaftReport;
 use chronik_storage::journal::JournalStart;
 
-use crate::clock::Clock;
-use crate::connection_limits::{OpenConnections, Pass};
-use crate::disk::pool::DiskPool;
+use crate::connection_limits::{Accepted, OpenConnections};
 use crate::inbox::Inbox;
 use crate::journal::JournalHandle;
 use crate::links::{LinkThreads, LinksHandle};
 use crate::logins::LoginHandle;
-use crate::memory::{ColdReads, Doors, Lease, Memory};
-use crate::metrics::ClusterCounters;
-use crate::search::index::IndexHandle;
-use crate::status::StatusHandle;
-use crate::tls::TlsStore;
+use crate::memory::{ColdReads, Lease, Memory, Waiters};
+use crate::seat::Services;
 
 /// What other threads hand to an event loop.
 #[derive(Debug)]
@@ -40,8 +43,8 @@ pub(crate) enum LoopMessage {
     /// For its frontend.
     Frontend(FrontendInput),
     /// A connection that another loop accepted.
-    Accepted(mio::net::TcpStream, Client, Pass),
-    /// A connection of the search port or the console for one of its callers.
+    Accepted(Accepted),
+    /// A connection of a service for one of its callers.
     Inside(mio::net::TcpStream, Client),
     /// The host of a tunnel has been looked up.
     Found(String, std::io::Result<Vec<std::net::IpAddr>>),
@@ -75,7 +78,7 @@ struct Wishes {
     followers: AtomicBool,
 }
 
-/// See the module.
+/// What all threads of a broker share: the shards, the view, and the handles of the threads.
 pub(crate) struct Hub {
     pub(crate) clock: Clock,
     pub(crate) journal: JournalHandle,
@@ -85,9 +88,10 @@ pub(crate) struct Hub {
     pub(crate) memory: Arc<Memory>,
     pub(crate) connections: Arc<OpenConnections>,
     pub(crate) cluster: ClusterCounters,
-    pub(crate) status: StatusHandle,
-    pub(crate) search: IndexHandle,
-    pub(crate) tls: TlsStore,
+    /// What the control thread saw in its last turn.
+    pub(crate) raft: Mutex<Option<RaftReport>>,
+    pub(crate) services: Services,
+    pub(crate) tls: Arc<TlsStore>,
     pub(crate) logins: LoginHandle,
     cold_reads: ColdReads,
     quorum: Mutex<Option<Quorum>>,
@@ -134,20 +138,6 @@ impl std::fmt::Debug for Hub {
     }
 }
 
-/// Locks unless somebody else has.
-fn try_lock<T>(mutex: &Mutex<T>) -> Option<MutexGuard<'_, T>> {
-    match mutex.try_lock() {
-        Ok(guard) => Some(guard),
-        Err(TryLockError::Poisoned(guard)) => Some(guard.into_inner()),
-        Err(TryLockError::WouldBlock) => None,
-    }
-}
-
-/// Locks without regard to poisoning: a panic ends the process (see the panic hook of `main`).
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Hub {
     pub(crate) fn new(
         clock: Clock,
@@ -178,9 +168,9 @@ impl Hub {
             memory,
             connections: Arc::default(),
             cluster: ClusterCounters::default(),
-            status: StatusHandle::default(),
-            search: IndexHandle::default(),
-            tls: TlsStore::default(),
+            raft: Mutex::default(),
+            services: Services::default(),
+            tls: Arc::default(),
             logins: LoginHandle::default(),
             cold_reads: ColdReads::default(),
             quorum: Mutex::new(None),
@@ -203,12 +193,12 @@ impl Hub {
 
     pub(crate) fn set_loops(&self, loops: Vec<Arc<LoopHandle>>) {
         let fetchers = self.links().map(|links| links.fetchers.clone());
-        self.memory.set_doors(Box::new(LoopDoors {
+        self.memory.set_waiters(Box::new(WaitingLoops {
             loops: loops.clone(),
             fetchers: fetchers.unwrap_or_default(),
         }));
         drop(self.loops.set(loops));
-        // A fetcher may have waited for memory before there were doors.
+        // A fetcher may have waited for memory before the loops were there.
         for fetcher in self.links().iter().flat_map(|links| &links.fetchers) {
             fetcher.inbox.wake();
         }
@@ -216,6 +206,14 @@ impl Hub {
 
     pub(crate) fn loops(&self) -> &[Arc<LoopHandle>] {
         self.loops.get().map_or(&[], Vec::as_slice)
+    }
+
+    /// Gives every event loop work. Otherwise one that never returns from its wait for sockets would look idle.
+    pub(crate) fn probe_loops(&self) {
+        for handle in self.loops() {
+            handle.beat.call();
+            handle.wake();
+        }
     }
 
     pub(crate) fn set_links(&self, links: LinkThreads) {
@@ -269,10 +267,10 @@ impl Hub {
     /// Does what a step wants beside its replies and its disk operations.
     fn pass_on(&self, outputs: ShardOutputs) {
         for line in outputs.warnings {
-            tracing::warn!("{line}");
+            log!(WARN, "{line}");
         }
         for line in outputs.notes {
-            tracing::debug!("{line}");
+            log!(DEBUG, "{line}");
         }
         self.carry(outputs.messages);
     }
@@ -288,7 +286,9 @@ impl Hub {
                         handle.send([LoopMessage::Frontend(FrontendInput::Suspect(node_id))]);
                     }
                 }
-                Message::Status(from, note) => self.status.hear(from, &note),
+                Message::Status(from, note) => {
+                    self.services.all().for_each(|it| it.hear(from, &note))
+                }
                 Message::Published(view) => self.publish(&view),
                 Message::Quorum(input) => self.step_quorum(input),
                 Message::Directory(input) => self.tell_directory(input),
@@ -315,10 +315,10 @@ impl Hub {
         self.memory.set_limit(view.broker.memory_bytes);
         let most = view.broker.network.socket_request_max_bytes as u64;
         self.largest_request.fetch_max(most, Ordering::Relaxed);
+        self.tls.on_view(view);
         *lock(&self.view) = Some(Arc::clone(view));
         self.views.fetch_add(1, Ordering::Release);
-        self.search.wake();
-        self.tls.wake();
+        self.services.all().for_each(Service::on_view);
         for handle in self.loops() {
             handle.send([LoopMessage::NewView]);
         }
@@ -343,12 +343,12 @@ impl Hub {
 
 /// Loops and fetchers, as the memory budget sees them.
 #[derive(Debug)]
-struct LoopDoors {
+struct WaitingLoops {
     loops: Vec<Arc<LoopHandle>>,
     fetchers: Vec<Arc<LinksHandle>>,
 }
 
-impl Doors for LoopDoors {
+impl Waiters for WaitingLoops {
     fn granted(&self, event_loop: usize, id: ConnectionId, lease: Lease) {
         if let Some(handle) = self.loops.get(event_loop) {
             handle.send([LoopMessage::Granted(id, lease)]);

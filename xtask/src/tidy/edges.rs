@@ -72,22 +72,61 @@ const EDGES: &[(&str, &[&str])] = &[
             "quorum",
         ],
     ),
+    ("runtime", &["model", "status"]),
+    ("settings", &["model", "security", "node", "client", "tls"]),
+    (
+        "metrics",
+        &["model", "storage", "security", "status", "node", "runtime"],
+    ),
+    ("disk", &["model", "storage", "runtime"]),
+    (
+        "ports",
+        &["model", "node", "metrics", "runtime", "settings", "tls"],
+    ),
+    (
+        "http",
+        &[
+            "model", "security", "status", "node", "client", "metrics", "ports", "runtime",
+            "settings", "tls",
+        ],
+    ),
     // No `protocol`: the broker reads frames through `node`, and wire structs stop at its door.
     (
         "broker",
         &[
+            "model", "storage", "security", "status", "node", "client", "disk", "http", "metrics",
+            "ports", "runtime", "settings", "tls",
+        ],
+    ),
+    (
+        "console",
+        &[
+            "model", "status", "search", "node", "client", "http", "runtime", "settings",
+        ],
+    ),
+    (
+        "search-service",
+        &[
+            "model", "storage", "search", "node", "client", "disk", "http", "metrics", "runtime",
+            "settings",
+        ],
+    ),
+    (
+        "server",
+        &[
             "model",
-            "storage",
-            "controller",
             "security",
-            "status",
-            "search",
             "node",
-            "client",
-            "cli",
             "backup",
+            "broker",
+            "cli",
+            "client",
             "console",
-            "tls",
+            "http",
+            "metrics",
+            "runtime",
+            "search-service",
+            "settings",
         ],
     ),
     (
@@ -99,7 +138,6 @@ const EDGES: &[(&str, &[&str])] = &[
         "backup",
         &["model", "protocol", "search", "client", "cli", "tls"],
     ),
-    ("console", &["model", "search", "client"]),
     ("bench", &["client", "protocol", "model"]),
     ("reference", &["model", "protocol"]),
     ("sim-disk", &["model", "storage"]),
@@ -225,10 +263,7 @@ fn drawn_edges(text: &str) -> Option<BTreeSet<Edge>> {
 
 /// A package's name in the drawing.
 fn short_name(package: &str) -> &str {
-    match package {
-        "chronik-server" => "broker",
-        _ => package.strip_prefix("chronik-").unwrap_or(package),
-    }
+    package.strip_prefix("chronik-").unwrap_or(package)
 }
 
 #[cfg(test)]
@@ -274,6 +309,9 @@ mod tests {
         check("chronik-server", "chronik-node", Kind::Normal, true);
         check("chronik-server", "chronik-protocol", Kind::Normal, false);
         check("chronik-shard", "chronik-frontend", Kind::Dev, false);
+        check("chronik-broker", "chronik-protocol", Kind::Normal, false);
+        check("chronik-broker", "chronik-console", Kind::Normal, false);
+        check("chronik-console", "chronik-broker", Kind::Normal, false);
         check("chronik-cli", "chronik-node", Kind::Normal, false);
         check("chronik-storage", "chronik-sim-disk", Kind::Dev, true);
         check("chronik-storage", "chronik-sim-disk", Kind::Normal, false);

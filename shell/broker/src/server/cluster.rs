@@ -7,10 +7,10 @@ use std::sync::mpsc::channel;
 use chronik_client::waiting::Notice;
 use chronik_node::{Message, Peers, Quorum};
 use chronik_security::authorizer::Authorizer;
+use chronik_settings::{Place, ServerConfig};
 
 use super::process::spawn;
 use super::{Failure, listeners};
-use crate::config::{Place, ServerConfig};
 use crate::hub::Hub;
 use crate::links::control::{self, Control};
 use crate::links::fetcher::{self, SHARDS_PER_FETCHER};
@@ -27,7 +27,7 @@ pub(super) fn start(
 ) -> Result<(), Failure> {
     let notice = Notice::post(for_clients.iter().filter_map(|it| it.1.local_addr().ok()));
     listeners::open(config, &sockets)?;
-    let most = u32::try_from(config.max_request_bytes).unwrap_or(u32::MAX);
+    let most = u32::try_from(config.limits.max_request_bytes).unwrap_or(u32::MAX);
     let authorizer = Authorizer::of(&config.static_broker).map(Arc::new);
     if let Some(own) = &config.logins.brokers {
         hub.logins.brokers.get_or_init(|| own.clone());

@@ -3,8 +3,9 @@
 use chronik_client::now_ms;
 use serde_json::{Map, Value, json};
 
-use crate::activity::{Answers, Question, Reading, STEP_MS, Subject};
-use crate::call::{Host, merged};
+use crate::Console;
+use crate::activity::{ActivityAnswers, ActivityQuestion, Reading, STEP_MS, Subject};
+use crate::call::merged;
 use crate::shape::Field;
 use crate::shape::Shape::{Integer, List, Number, Object, OrNull, Table};
 
@@ -42,14 +43,14 @@ const SERIES: &[Field] = fields! {
 
 /// What the nodes have said about some subjects.
 pub(super) struct Figures {
-    pub(super) answers: Answers,
+    pub(super) answers: ActivityAnswers,
     names: &'static [Field],
     end_ms: i64,
 }
 
 impl Figures {
     /// About subjects of one kind. The hour is that of the first.
-    pub(super) fn ask(host: &dyn Host, subjects: Vec<Subject>, with_hour: bool) -> Self {
+    pub(super) fn ask(console: &Console, subjects: Vec<Subject>, with_hour: bool) -> Self {
         let names = match subjects.first() {
             Some(Subject::Group(_)) => LAG,
             Some(Subject::Node | Subject::Topic(_)) | None => TRAFFIC,
@@ -57,9 +58,9 @@ impl Figures {
         // Steps end at round times, so that a chart keeps its form from one answer to the next.
         let now_ms = now_ms();
         let ahead_ms = STEP_MS - now_ms.rem_euclid(STEP_MS);
-        let question = Question::new(subjects, with_hour.then_some(ahead_ms));
+        let question = ActivityQuestion::new(subjects, with_hour.then_some(ahead_ms));
         Self {
-            answers: host.activity(&question),
+            answers: console.activity().ask(&question),
             names,
             end_ms: now_ms + ahead_ms,
         }

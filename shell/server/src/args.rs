@@ -1,0 +1,283 @@
+//! The command line of `chronik-server`.
+//!
+//! Server flags are taken before and after `standalone` and `start`; client commands come from
+//! `chronik_cli` and keep their own flags, some of which have the same names (`topic create
+//! --config retention.ms=1000`). That is why the server flags are not global in clap's sense.
+
+use std::path::PathBuf;
+
+use chronik_backup::BackupCommand;
+use chronik_cli::{ClientCommand, GlobalArgs};
+use chronik_settings::ServerFlags;
+use clap::error::ErrorKind;
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap_complete::Shell;
+
+use crate::dev::DevFlags;
+
+/// A Kafka-compatible event log that acknowledges only what is on disk.
+#[derive(Debug, Parser)]
+#[command(
+    name = "chronik-server",
+    version = VERSION_LINE,
+    subcommand_required = true,
+    arg_required_else_help = true,
+    after_help = EXAMPLES
+)]
+pub(crate) struct Cli {
+    /// Server flags in front of the command.
+    #[command(flatten)]
+    server: ServerFlags,
+    /// Flags of the client commands.
+    #[command(flatten, next_help_heading = "Options of client commands")]
+    client: GlobalArgs,
+    #[command(subcommand)]
+    command: Command,
+}
+
+/// What to do.
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Run a server on its own, with nothing to configure.
+    Standalone(ServerFlags),
+    /// Run a server from a cluster file or a server.properties.
+    Start(ServerFlags),
+    /// Run a cluster on this machine, for trying out and for tests.
+    Dev(DevFlags),
+    /// What `dev` runs for each node, and `backup drill` for its broker.
+    #[command(hide = true)]
+    DevNode(ServerFlags),
+    /// Print a script that completes commands and options in your shell, such as: source <(chronik completions bash).
+    Completions {
+        /// The shell.
+        shell: Shell,
+    },
+    /// Print the version.
+    Version,
+    #[command(flatten)]
+    Client(ClientCommand),
+    #[command(subcommand)]
+    Backup(BackupCommand),
+}
+
+/// A command line that was understood.
+#[derive(Debug)]
+pub(crate) enum Invocation {
+    /// Run a server.
+    Serve(ServerFlags),
+    /// Run a cluster on this machine.
+    Dev(DevFlags),
+    /// Run a server that ends with the `dev` that started it.
+    DevNode(ServerFlags),
+    /// Make a stopped node the only voter, if the loss of data is accepted.
+    Recover(ServerFlags, bool),
+    /// Run a client command.
+    Client(ClientCommand, GlobalArgs),
+    /// Run a command of `backup`.
+    Backup(BackupCommand, GlobalArgs),
+    /// Print [`completions`].
+    Completions(Shell),
+    /// Print [`VERSION_LINE`] behind the name of the program.
+    Version,
+}
+
+/// Reads the command line of this process. Help and mistakes are printed and end the process, with
+/// status 0 or 2.
+pub(crate) fn parse() -> Invocation {
+    if is_bare_cargo_run() {
+        return Invocation::Serve(ServerFlags::default());
+    }
+    understand(&command().get_matches()).unwrap_or_else(|error| error.exit())
+}
+
+/// Whether `cargo run` has started this process without arguments, which means `standalone`. Started in any other way it
+/// prints its help: scripts may rely on that.
+pub(crate) fn is_bare_cargo_run() -> bool {
+    let package = std::env::var_os("CARGO_PKG_NAME");
+    std::env::args_os().len() == 1 && package.is_some_and(|name| name == env!("CARGO_PKG_NAME"))
+}
+
+/// This program as it was called, for commands that a person is to type.
+pub(crate) fn program() -> String {
+    let called = std::env::args_os().next().unwrap_or_default();
+    called.display().to_string()
+}
+
+/// The script that completes this program, under the name by which it was called.
+pub(crate) fn completions(shell: Shell) -> Vec<u8> {
+    let (called, mut script) = (program(), Vec::new());
+    let name = called.rsplit('/').next().unwrap_or_default();
+    clap_complete::generate(shell, &mut command(), name, &mut script);
+    script
+}
+
+/// Make a stopped node the only voter, after more than half of the voters are lost for good.
+///
+/// It works on the node's data directory and lists what may be lost. All other nodes then need empty data directories.
+#[derive(Debug, Parser)]
+#[command(name = "recover")]
+struct Recover {
+    /// Carry it out. Without this flag nothing is changed.
+    #[arg(long)]
+    accept_data_loss: bool,
+    /// The configuration file with which the node is started.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// The node's data directory.
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Number of the node, if the file does not say it.
+    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
+    node_id: Option<i32>,
+}
+
+/// `cluster recover` stands among client commands, but only the server can read a data directory.
+pub(crate) fn command() -> clap::Command {
+    Cli::command().mut_subcommand("cluster", |cluster| cluster.subcommand(Recover::command()))
+}
+
+/// What a parsed command line asks for.
+///
+/// # Errors
+/// Its flags do not go with its command.
+pub(crate) fn understand(matches: &clap::ArgMatches) -> Result<Invocation, clap::Error> {
+    let cluster = matches.subcommand_matches("cluster");
+    let Some(recover) = cluster.and_then(|cluster| cluster.subcommand_matches("recover")) else {
+        return invocation(Cli::from_arg_matches(matches)?);
+    };
+    let Recover {
+        accept_data_loss,
+        config,
+        data_dir,
+        node_id,
+    } = Recover::from_arg_matches(recover)?;
+    let flags = ServerFlags {
+        config,
+        data_dir,
+        node_id,
+        ..ServerFlags::default()
+    };
+    Ok(Invocation::Recover(
+        flags.over(ServerFlags::from_arg_matches(matches)?),
+        accept_data_loss,
+    ))
+}
+
+fn invocation(cli: Cli) -> Result<Invocation, clap::Error> {
+    match cli.command {
+        Command::Standalone(flags) | Command::Start(flags) => {
+            Ok(Invocation::Serve(flags.over(cli.server)))
+        }
+        Command::Dev(_) if cli.server != ServerFlags::default() => Err(Cli::command().error(
+            ErrorKind::ArgumentConflict,
+            "`dev` takes its flags behind the command: see `dev --help`",
+        )),
+        Command::Dev(flags) => Ok(Invocation::Dev(flags)),
+        Command::DevNode(flags) => Ok(Invocation::DevNode(flags)),
+        Command::Completions { shell } => Ok(Invocation::Completions(shell)),
+        Command::Version => Ok(Invocation::Version),
+        Command::Client(_) | Command::Backup(_) if cli.server != ServerFlags::default() => Err(Cli::command().error(
+            ErrorKind::ArgumentConflict,
+            "server flags such as --kafka-port go with `standalone` or `start`; client commands \
+             find their cluster with --brokers",
+        )),
+        Command::Client(command) => Ok(Invocation::Client(command, cli.client)),
+        Command::Backup(command) => Ok(Invocation::Backup(command, cli.client)),
+    }
+}
+
+/// The commit of the sources, with `-dirty` if they differ from it, or `unknown`.
+pub(crate) const COMMIT: &str = env!("BUILT_FROM");
+
+/// Our version, the release of Kafka whose protocol is spoken, and [`COMMIT`]. Scripts count its words, so new ones go last.
+pub(crate) const VERSION_LINE: &str = concat!(
+    env!("CARGO_PKG_VERSION"),
+    " (Kafka protocol 4.3) commit ",
+    env!("BUILT_FROM")
+);
+
+const EXAMPLES: &str = "\
+Examples:
+  chronik-server standalone
+  chronik-server --kafka-port 9192 --data-dir /var/lib/chronik standalone
+  chronik-server start --config server.properties
+  chronik-server dev --nodes 3
+  echo hi | chronik-server produce hello
+  chronik-server consume hello --from-beginning";
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    fn parsed(line: &str) -> Result<Invocation, clap::Error> {
+        let words = std::iter::once("chronik-server").chain(line.split_whitespace());
+        understand(&command().try_get_matches_from(words)?)
+    }
+
+    fn flags(line: &str) -> ServerFlags {
+        match parsed(line) {
+            Ok(Invocation::Serve(flags)) => flags,
+            other => panic!("{line}: {other:?}"),
+        }
+    }
+
+    #[test]
+    fn the_definition_is_consistent() {
+        command().debug_assert();
+    }
+
+    #[test]
+    fn server_flags_stand_on_either_side() {
+        let expected = flags("standalone --kafka-port 9192 --data-dir /d --node-id 3");
+        assert_eq!(expected.kafka_port, Some(9192));
+        assert_eq!(expected.data_dir.as_deref(), Some(Path::new("/d")));
+        assert_eq!(expected.node_id, Some(3));
+        for line in [
+            "--kafka-port 9192 --data-dir /d --node-id 3 standalone",
+            "--kafka-port 9192 start --data-dir /d --node-id 3",
+            "--kafka-port 1 standalone --kafka-port 9192 --data-dir /d --node-id 3",
+        ] {
+            assert_eq!(flags(line), expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn commands_as_documented() {
+        let wanted = flags("--kafka-port 9092 --metrics-port 9990 --search-port 6080 standalone");
+        assert_eq!(
+            (wanted.kafka_port, wanted.metrics_port),
+            (Some(9092), Some(9990))
+        );
+        assert_eq!(wanted.search_port, Some(6080));
+        let started = flags("start --config node1.toml --log-level debug --data-dir d --node-id 1");
+        assert_eq!(started.config.as_deref(), Some(Path::new("node1.toml")));
+        assert!(matches!(parsed("version"), Ok(Invocation::Version)));
+        assert!(matches!(
+            parsed("produce hello"),
+            Ok(Invocation::Client(..))
+        ));
+        let created = parsed("topic create t --config retention.ms=1000");
+        assert!(matches!(created, Ok(Invocation::Client(..))), "{created:?}");
+    }
+
+    #[test]
+    fn mistakes_are_named() {
+        let check = |line: &str, hint: &str| {
+            let error = parsed(line).expect_err(line);
+            assert_eq!(error.exit_code(), 2, "{line}");
+            assert!(error.to_string().contains(hint), "{line}: {error}");
+        };
+        check("standalone --kafka-prot 9092", "--kafka-port");
+        check("dev --nodes 0", "1..=9");
+        check("--kafka-port 1 dev", "dev --help");
+        check("standalon", "standalone");
+        check("standalone --kafka-port 70000", "70000");
+        check("standalone --node-id -1", "-1");
+        check("standalone --advertise 0.0.0.0", "0.0.0.0");
+        check("standalone --log-level loud", "loud");
+        check("--kafka-port 1 produce hello", "--brokers");
+        check("produce hello --kafka-port 1", "--kafka-port");
+    }
+}
