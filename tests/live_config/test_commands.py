@@ -5,6 +5,7 @@ import pty
 import select
 import shlex
 import subprocess
+import sys
 from collections.abc import Iterator
 from datetime import datetime
 
@@ -16,6 +17,7 @@ from clients import kafka_tools
 from clients.deadline import Deadline, wait_until
 from clients.harness import ChronikBroker, server_binary
 from clients.serving import scratch, serve
+from clients.tools import require_tool
 from differential.scenarios.settings import TOPIC, change, resource
 from live_config.lab import EFFECT_S, HOUR_MS, Lab, config, now_ms, paused, run
 
@@ -163,6 +165,19 @@ def test_only_a_person_is_asked_and_only_before_records_are_deleted(lab: Lab):
     piped = run(lab.node, "config", "set", "--topic", topic, "retention.ms=1")
     assert (piped.returncode, piped.stdout, piped.stderr) == (0, SAID_TO_SCRIPTS, "")
     start_moves_to(27)
+
+
+def test_a_person_in_a_pid_namespace_is_asked_and_a_script_is_not(lab: Lab):
+    topic = lab.topic(SEGMENTS)
+    fill(lab, topic)
+    inside = [require_tool("unshare"), *(["--map-root-user"] if os.geteuid() else []), "--pid", "--fork"]
+    as_job = [sys.executable, "-c", "import os, sys; os.setpgid(0, 0); os.execv(sys.argv[1], sys.argv[1:])"]
+    setting = [str(server_binary()), "config", "set", "--topic", topic, "-X", lab.node.bootstrap, "retention.ms=1"]
+
+    # The session began outside of the namespace. For the script, so did the process group.
+    status, shown = on_terminal([*inside, *as_job, *setting], b"n\n")
+    assert status == 3 and shown.endswith("nothing was changed\n"), shown
+    assert on_terminal([*inside, *setting], b"n\n") == (0, SAID_TO_SCRIPTS)
 
 
 @pytest.mark.gate

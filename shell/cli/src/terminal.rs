@@ -5,7 +5,6 @@ use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
 use std::path::Path;
 
 use chronik_client::CliError;
-use rustix::process::{getpgrp, getpid, getsid};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
 /// Longer than any answer.
@@ -16,9 +15,14 @@ const MAX_PASSWORD_BYTES: u64 = 4096;
 /// terminal alone does not tell. But only an interactive shell gives each command a process group of its own, and stays the
 /// leader of the session. Under `ssh -t` or `docker exec -t` the command leads the session itself.
 pub(crate) fn is_typed() -> bool {
-    // These calls panic in a PID namespace whose session began outside of it, so a script does not get to them.
-    let is_job = || getpgrp() == getpid() && getsid(None).is_ok_and(|session| session != getpid());
-    io::stdin().is_terminal() && io::stdout().is_terminal() && is_job()
+    // In a PID namespace, a group or session that began outside of it has the id 0. rustix panics on that.
+    #[expect(unsafe_code, reason = "system calls without a sound wrapper")]
+    // SAFETY: the calls take no memory.
+    let (process, group, session) = unsafe { (libc::getpid(), libc::getpgrp(), libc::getsid(0)) };
+    io::stdin().is_terminal()
+        && io::stdout().is_terminal()
+        && group == process
+        && session != process
 }
 
 /// Shows the warning and waits for a yes.

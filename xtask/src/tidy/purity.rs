@@ -54,6 +54,8 @@ const UNSAFE_FILES: &[&str] = &[
     "shell/broker/src/disk/write_out.rs",
     // Fills memory that was not zeroed first.
     "shell/broker/src/event_loop/receive.rs",
+    // Asks for ids that are 0 in a PID namespace, where rustix panics.
+    "shell/cli/src/terminal.rs",
     // Wraps the system's allocator, to count what an input takes.
     "tools/hostile/src/allocator.rs",
     // Wraps mimalloc, to count what a soak holds.
