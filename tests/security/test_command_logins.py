@@ -254,6 +254,7 @@ def test_errors_say_what_to_do(site: Site, topic: str):
     ]:
         said = site.run(listener, properties, "topic", "list", status=1)
         assert expected in said and said.count("\n") == 1, (listener, properties)
+        assert "Start a single server" not in said, said
 
     def by_name(properties: Properties) -> subprocess.CompletedProcess:
         words = [

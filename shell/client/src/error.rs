@@ -140,12 +140,17 @@ impl CliError {
             let line = waiting::ask(address)?;
             Some(format!("The node at {address} runs and says: {line}"))
         });
+        // Such a reason is about a port that has accepted the connection.
+        let next = match reasons.iter().any(|it| it.contains("security.protocol")) {
+            true => "Check the port, and the protocol of its listener",
+            false => NOBODY,
+        };
         reasons.dedup();
         let brokers: Vec<String> = addresses.iter().map(ToString::to_string).collect();
         Self::Unreachable {
             brokers: brokers.join(","),
             reason: reasons.join("; "),
-            next: waits.unwrap_or_else(|| NOBODY.to_owned()),
+            next: waits.unwrap_or_else(|| next.to_owned()),
         }
     }
 
