@@ -3,12 +3,13 @@
 import base64
 import shlex
 import subprocess
+from contextlib import closing
 from urllib.parse import urlencode
 
 import pytest
-from acls import AUTHORIZER
+from acls import AUTHORIZER, PREFIXED, Acl, grant
 from consoles import FROM_NETWORK, MARKUP, PATIENCE_S, SMALL_JOURNAL, Api, escaped
-from logins import ADMIN, FAILED, SHA_256, SHA_512, Login, bootstrap, round_trip, sasl_listener
+from logins import ADMIN, FAILED, SHA_256, SHA_512, Login, Session, bootstrap, round_trip, sasl_listener
 from playwright.sync_api import expect
 
 from clients.harness import ChronikBroker, server_binary
@@ -39,14 +40,16 @@ def api_of(server: ChronikBroker, login: Login) -> Api:
     return Api(server, {"Authorization": "Basic " + base64.b64encode(f"{login.user}:{login.secret}".encode()).decode()})
 
 
-def test_the_routes_answer_as_described_and_name_their_commands(guarded: ChronikBroker):
-    api, properties = api_of(guarded, ADMIN), guarded.root / "admin.properties"
+def repeat(server: ChronikBroker, answer: dict) -> None:
+    """Runs the command that an answer names."""
+    properties = server.root / "admin.properties"
     properties.write_text("".join(f"{key}={value}\n" for key, value in ADMIN.java().items()))
+    words = [server_binary(), "-X", server.bootstrap, "--command-config", properties]
+    subprocess.run([*words, *shlex.split(answer["command"])[1:]], check=True, timeout=PATIENCE_S)
 
-    def repeat(answer: dict) -> None:
-        words = [server_binary(), "-X", guarded.bootstrap, "--command-config", properties]
-        subprocess.run([*words, *shlex.split(answer["command"])[1:]], check=True, timeout=PATIENCE_S)
 
+def test_the_routes_answer_as_described_and_name_their_commands(guarded: ChronikBroker):
+    api = api_of(guarded, ADMIN)
     assert "first-one" not in str(api.ask("POST", "users", {"user": "ann", "password": "first-one"}))
     api.ask("PATCH", "users/ann", {"password": ANN.secret, "mechanism": SHA_512, "iterations": 4096})
     assert api.get("users?q=ANN")["items"] == [{"user": "ann", "mechanisms": {SHA_512: 4096}}]
@@ -64,16 +67,16 @@ def test_the_routes_answer_as_described_and_name_their_commands(guarded: Chronik
         assert ann.ask(method, path, body, 403)["code"] == "CLUSTER_AUTHORIZATION_FAILED", path
     deleted = api.ask("DELETE", f"acls?{urlencode(first)}")
     assert api.get("acls?q=ann")["items"] == others
-    repeat(created)
+    repeat(guarded, created)
     assert api.get("acls?q=ann")["items"] == created["items"]
-    repeat(deleted)
+    repeat(guarded, deleted)
     assert api.get("acls?q=ann")["items"] == others
 
     entity = {"user": "ann", "client-id": None}
     done = api.ask("PATCH", "quotas", {"entity": entity, "set": {"consumer_byte_rate": "1M"}})
     api.ask("PATCH", "quotas", {"entity": entity, "delete": ["consumer_byte_rate"]})
     assert api.get("quotas")["items"] == []
-    repeat(done)
+    repeat(guarded, done)
     assert api.get("quotas?q=ann")["items"] == [{"entity": entity, "key": "consumer_byte_rate", "value": 1 << 20}]
 
     for method, path, body, status, words in [
@@ -92,6 +95,18 @@ def test_the_routes_answer_as_described_and_name_their_commands(guarded: Chronik
         assert words in api.ask(method, path, body, status)["detail"], path
     api.ask("DELETE", "users/ann")
     assert ANN.attempt(guarded.port).code == FAILED
+
+
+def test_the_command_for_a_prefixed_acl_on_the_cluster_leaves_the_literal_one(guarded: ChronikBroker):
+    api = api_of(guarded, ADMIN)
+    both = [Acl("ann", "Alter", "Cluster"), Acl("ann", "Alter", "Cluster", pattern=PREFIXED)]
+    with closing(Session(guarded)) as admin:
+        grant(admin, *both)
+        literal, prefixed = api.get("acls?q=ann")["items"]
+        deleted = api.ask("DELETE", f"acls?{urlencode(prefixed)}")
+        grant(admin, *both)
+    repeat(guarded, deleted)
+    assert api.get("acls?q=ann")["items"] == [literal]
 
 
 def test_a_stranger_and_a_foreign_page_change_nothing(new_broker):

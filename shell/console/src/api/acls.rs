@@ -153,7 +153,10 @@ fn delete(call: &mut Call<'_>) -> Result<Value, Problem> {
     acls::delete(&mut call.client, &items)?;
     let command = command("acl delete", input).option("operation", input.word("operation"));
     let command = match input.text("resource_type") {
-        "cluster" => command.flag("cluster", true),
+        // `acl create` makes no prefixed ACL on the cluster, so `acl delete` would ask.
+        "cluster" => {
+            (command.flag("cluster", true)).flag("yes", input.text("pattern") == "prefixed")
+        }
         "user" => command.option("user-principal", input.word("name")),
         other => command.option(other, input.word("name")),
     };

@@ -132,6 +132,10 @@ impl Selection {
         };
         let is_resource = match self.resources().next() {
             None => self.pattern.is_none_or(has_pattern),
+            // The cluster comes last. Where it is the only resource, a prefix can be meant for no other.
+            Some(("cluster", name, _)) => {
+                is_named(("cluster", name, self.pattern.unwrap_or("literal")))
+            }
             Some(_) => self.resources().any(is_named),
         };
         is_whose
