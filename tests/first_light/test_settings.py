@@ -84,6 +84,10 @@ def test_keys_of_plug_ins_are_warned_of(new_broker):
         assert key in warning
 
 
+def test_a_class_for_quotas_is_refused_with_the_command_that_sets_them(new_broker):
+    assert "chronik quota set" in refusal(new_broker(properties={"client.quota.callback.class": "a.b.C"}))
+
+
 def test_a_misspelt_key_of_a_listener_is_refused(new_broker):
     broker = new_broker(properties={"listener.name.plaintext.max.conections": "5"})
 

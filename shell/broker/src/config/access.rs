@@ -27,11 +27,9 @@ pub(super) fn check_keys(settings: &Settings, failure: &mut ConfigFailure) {
         .get(QUOTA_CLASS)
         .filter(|it| !it.value.trim().is_empty())
     {
-        failure.add_not_built(
-            class.problem(
-                "no Java class is loaded here: remove it, and set quotas with kafka-configs",
-            ),
-        );
+        failure.add_not_built(class.problem(
+            "no Java class is loaded here: remove it, and set quotas with: chronik quota set",
+        ));
     }
     if let Some(list) = settings.get(SUPER_USERS)
         && let Some(item) = Authorizer::super_users(&list.value).find_map(Result::err)
