@@ -76,7 +76,7 @@ def test_fields_are_found_behind_a_frame_and_values_without_any_are_counted(port
     assert (offsets, remarks["records_unparsed"]) == ([1, 0], 1)
     assert everywhere(port, topic, "NOT status:failed")[0] == [3, 2]
     done = run(port.broker.bootstrap, topic, "status:failed")
-    assert "2 records. Complete, with exceptions: 1 of 1 partitions\n  No JSON in 1 value" in done.stderr
+    assert "2 records. Complete, with exceptions: 1 of 1 partition\n  No JSON in 1 value" in done.stderr
 
 
 @pytest.mark.gate

@@ -162,6 +162,7 @@ fn summary(walk: &Walk, printed: u64, args: &SearchArgs) -> String {
     let open: Vec<_> = partitions.iter().filter(|it| !it.is_complete()).collect();
     let records = if printed == 1 { "record" } else { "records" };
     let (done, all) = (partitions.len() - open.len(), partitions.len());
+    let plural = if all == 1 { "" } else { "s" };
     let notes = walk.notes();
     let verdict = match (open.is_empty(), notes.is_empty()) {
         (true, true) => "Complete",
@@ -172,7 +173,7 @@ fn summary(walk: &Walk, printed: u64, args: &SearchArgs) -> String {
     let since = since.map(|it| format!(", back to {}", calendar::format(*it.start())));
     let since = since.unwrap_or_default();
     let mut lines = vec![format!(
-        "{printed} {records}. {verdict}: {done} of {all} partitions{since}"
+        "{printed} {records}. {verdict}: {done} of {all} partition{plural}{since}"
     )];
     lines.extend(open.iter().take(NAMED_PARTITIONS).map(|it| {
         let (topic, index) = (&it.topic, it.partition.0);
