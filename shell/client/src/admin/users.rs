@@ -232,3 +232,6 @@ fn alter(
     });
     answer.map(drop)
 }
+
+#[cfg(test)]
+mod tests;
