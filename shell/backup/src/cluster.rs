@@ -128,9 +128,5 @@ fn check(code: i16, message: Option<&str>, what: impl FnOnce() -> String) -> Res
 
 /// Trouble that no error code tells.
 fn passing(what: String, why: &str) -> Trouble {
-    Trouble::Passing(CliError::Refused {
-        what,
-        why: why.to_owned(),
-        next: "".into(),
-    })
+    Trouble::Passing(CliError::cannot(what, why))
 }

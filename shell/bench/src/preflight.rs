@@ -193,14 +193,7 @@ fn led_topic(args: &Args, client: &mut Client, wait: &mut Wait<'_>) -> Result<To
 
 /// The advice of other commands is of no use here.
 fn advised(error: CliError) -> CliError {
-    let CliError::Refused { what, why, .. } = error else {
-        return error;
-    };
-    CliError::Refused {
-        what,
-        why,
-        next: ". One that is not there is created with --create-topic".into(),
-    }
+    error.advising(". One that is not there is created with --create-topic")
 }
 
 /// A topic that was there already may differ from what is asked for.

@@ -339,11 +339,10 @@ impl PartitionReader<'_> {
 
     fn unreadable(&self, error: &BatchError) -> Failure {
         let (topic, index, next) = (self.topic, self.index.0, self.next);
-        Failure::Cluster(CliError::Refused {
-            what: format!("read {topic} [{index}] back from offset {next}"),
-            why: error.to_string(),
-            next: "".into(),
-        })
+        Failure::Cluster(CliError::cannot(
+            format!("read {topic} [{index}] back from offset {next}"),
+            error,
+        ))
     }
 }
 

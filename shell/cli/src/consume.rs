@@ -269,14 +269,12 @@ impl Consumer<'_> {
             return Ok(());
         };
         let (printed, topic, seconds) = (self.printed, &self.args.topic, limit.as_secs_f64());
-        Err(CliError::Refused {
-            what: format!("read {count} records from {topic}"),
-            why: format!("{printed} arrived, and none for {seconds} s"),
-            next: match self.args.start() {
-                StartOffset::Latest => ". Older records need --from-beginning".into(),
-                StartOffset::Earliest | StartOffset::At(_) => "".into(),
-            },
-        })
+        let next = match self.args.start() {
+            StartOffset::Latest => ". Older records need --from-beginning",
+            StartOffset::Earliest | StartOffset::At(_) => "",
+        };
+        let why = format!("{printed} arrived, and none for {seconds} s");
+        Err(CliError::cannot(format!("read {count} records from {topic}"), why).advising(next))
     }
 
     /// Asks every leader once; whether records came.
@@ -452,10 +450,11 @@ fn unreadable(
     index: PartitionIndex,
     offset: Offset,
 ) -> impl Fn(BatchError) -> CliError + Copy {
-    move |error| CliError::Refused {
-        what: format!("read {topic} [{}] from offset {offset}", index.0),
-        why: error.to_string(),
-        next: "".into(),
+    move |error| {
+        CliError::cannot(
+            format!("read {topic} [{}] from offset {offset}", index.0),
+            error,
+        )
     }
 }
 

@@ -127,10 +127,9 @@ impl SearchArgs {
                 .expect("clap asks for a query or a token");
             return Ok(Cursor::from_token(token, &all)?);
         };
-        let missing = |name: &str| CliError::Refused {
-            what: format!("search {}", plain(name)),
-            why: "there is no such topic".to_owned(),
-            next: ". See what is there with: topic list".into(),
+        let missing = |name: &str| {
+            CliError::cannot(format!("search {}", plain(name)), "there is no such topic")
+                .advising(". See what is there with: topic list")
         };
         let topics = select(all, list, false).map_err(|name| missing(&name))?;
         if topics.is_empty() {
@@ -211,8 +210,7 @@ fn verdict(walk: &Walk, has_count: bool, is_strict: bool) -> Result<(), CliError
         }
         None => return Ok(()),
     };
-    let next = "".into();
-    Err(CliError::Refused { what, why, next })
+    Err(CliError::cannot(what, why))
 }
 
 /// Standard output is for the records alone. Nobody may be reading this.

@@ -424,12 +424,9 @@ impl Client {
 }
 
 fn no_such_topic(name: &TopicName) -> CliError {
-    CliError::Refused {
-        what: format!("find topic {name}"),
-        why: "it is not in the cluster".to_owned(),
-        next: format!(". See what is there with: topic list; create it with: topic create {name}")
-            .into(),
-    }
+    CliError::cannot(format!("find topic {name}"), "it is not in the cluster").advising(format!(
+        ". See what is there with: topic list; create it with: topic create {name}"
+    ))
 }
 
 /// The error about a partition beyond the topic's last.
@@ -473,11 +470,7 @@ fn topic_of(topic: &MetadataResponseTopic) -> Result<Topic, CliError> {
     if code != ErrorCode::None.code() && !is_unknown_topic(code) {
         return Err(CliError::refused(what(), code, None));
     }
-    let name = TopicName::new(name).map_err(|error| CliError::Refused {
-        what: what(),
-        why: error.to_string(),
-        next: "".into(),
-    })?;
+    let name = TopicName::new(name).map_err(|error| CliError::cannot(what(), error))?;
     let mut partitions: Vec<_> = topic.partitions.iter().map(partition_of).collect();
     partitions.sort_by_key(|partition| partition.index);
     let id = TopicId(topic.topic_id.into_bytes());

@@ -1,6 +1,7 @@
 //! What goes wrong, each in one line: what, where, why, and what to do next.
 
 use std::borrow::Cow;
+use std::fmt::Display;
 use std::io;
 
 use chronik_model::ErrorCode;
@@ -113,6 +114,8 @@ pub enum CliError {
         what: String,
         /// The cluster's message and the name of its code.
         why: String,
+        /// The cluster's code; none if it is this client that has found the fault.
+        code: Option<ErrorCode>,
         /// A sentence of advice with its leading ". ", or nothing.
         next: Cow<'static, str>,
     },
@@ -167,12 +170,24 @@ impl CliError {
         Self::Refused {
             what: what.into(),
             why,
+            code: known,
             next: known.map_or("", advice).into(),
         }
     }
 
-    /// The same refusal with other advice, which begins with ". ".
-    pub(crate) fn advising(mut self, advice: &'static str) -> Self {
+    /// A refusal that no error code tells. `what` ends the word "cannot".
+    pub fn cannot(what: impl Into<String>, why: impl Display) -> Self {
+        Self::Refused {
+            what: what.into(),
+            why: why.to_string(),
+            code: None,
+            next: "".into(),
+        }
+    }
+
+    /// The same refusal with other advice, which begins with ". ". Any other error stays as it is.
+    #[must_use]
+    pub fn advising(mut self, advice: impl Into<Cow<'static, str>>) -> Self {
         if let Self::Refused { next, .. } = &mut self {
             *next = advice.into();
         }
@@ -181,13 +196,11 @@ impl CliError {
 
     /// The code of a refusal that [`Self::refused`] has made.
     #[must_use]
-    pub fn code(&self) -> Option<ErrorCode> {
-        let Self::Refused { why, .. } = self else {
+    pub const fn code(&self) -> Option<ErrorCode> {
+        let Self::Refused { code, .. } = self else {
             return None;
         };
-        let name = why.trim_end_matches(')').rsplit('(').next()?;
-        let mut codes = (-1..=i16::from(u8::MAX)).filter_map(ErrorCode::from_code);
-        codes.find(|code| code.name() == name)
+        *code
     }
 
     /// Whether nothing was sent, so that the same request may be sent again without harm.

@@ -255,11 +255,7 @@ impl<'a> Acknowledged<'a> {
 }
 
 fn not_built(error: &BuildError) -> CliError {
-    CliError::Refused {
-        what: "build a batch".to_owned(),
-        why: error.to_string(),
-        next: "".into(),
-    }
+    CliError::cannot("build a batch", error)
 }
 
 const fn codec(compression: CompressionArg) -> Codec {

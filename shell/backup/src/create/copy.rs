@@ -327,11 +327,7 @@ impl Copy<'_> {
     }
 
     fn unreadable(&self, why: impl Display) -> BackupError {
-        BackupError::Cluster(chronik_client::CliError::Refused {
-            what: "read it".to_owned(),
-            why: why.to_string(),
-            next: "".into(),
-        })
+        BackupError::Cluster(chronik_client::CliError::cannot("read it", why))
     }
 }
 

@@ -95,11 +95,11 @@ impl Work<'_> {
                 }
                 (true, false) => return self.admin.set_cordon(nodes, false),
                 (false, _) if self.patience.is_some_and(|it| began.elapsed() >= it) => {
-                    return Err(CliError::Refused {
-                        what: format!("add {}", name_nodes(&absent)),
-                        why: "--timeout has passed before it served".to_owned(),
-                        next: ". Start it with a cluster file that lists a member".into(),
-                    });
+                    return Err(CliError::cannot(
+                        format!("add {}", name_nodes(&absent)),
+                        "--timeout has passed before it served",
+                    )
+                    .advising(". Start it with a cluster file that lists a member"));
                 }
                 (false, _) => self.progress.pause(|| {
                     format!(
@@ -132,11 +132,14 @@ impl Work<'_> {
     fn demote(&mut self, nodes: &[NodeId], pace: Pace) -> Result<Table, CliError> {
         let layout = self.admin.layout()?;
         layout.check_members(nodes)?;
-        let moves = plan::demote(&layout, nodes).map_err(|stuck| CliError::Refused {
-            what: format!("take the leaders off {}", name_nodes(nodes)),
-            why: format!("no other replica of {} is in sync", name_places(&stuck)),
-            next: ". Start the nodes that are down, or move the replicas: leave out --leaders-only"
-                .into(),
+        let moves = plan::demote(&layout, nodes).map_err(|stuck| {
+            CliError::cannot(
+                format!("take the leaders off {}", name_nodes(nodes)),
+                format!("no other replica of {} is in sync", name_places(&stuck)),
+            )
+            .advising(
+                ". Start the nodes that are down, or move the replicas: leave out --leaders-only",
+            )
         })?;
         if pace.dry_run {
             return Ok(preview(&layout, &moves));
@@ -351,11 +354,7 @@ fn check_costs(
 }
 
 fn cannot_empty(nodes: &[NodeId], why: String, next: &'static str) -> CliError {
-    CliError::Refused {
-        what: format!("move the replicas off {}", name_nodes(nodes)),
-        why,
-        next: next.into(),
-    }
+    CliError::cannot(format!("move the replicas off {}", name_nodes(nodes)), why).advising(next)
 }
 
 fn preview(layout: &Layout, moves: &Moves) -> Table {

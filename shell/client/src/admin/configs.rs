@@ -129,11 +129,10 @@ pub fn entries(
         .iter()
         .find(|key| !entries.iter().any(|entry| entry.key == **key))
     {
-        Some(missing) => Err(CliError::Refused {
-            what: what(),
-            why: format!("there is no key {missing}"),
-            next: ". See the keys with: config get".into(),
-        }),
+        Some(missing) => Err(
+            CliError::cannot(what(), format!("there is no key {missing}"))
+                .advising(". See the keys with: config get"),
+        ),
         None => Ok(entries),
     }
 }

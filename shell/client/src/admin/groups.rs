@@ -92,11 +92,7 @@ fn committed(client: &mut Client, group: &str) -> Result<Vec<Committed>, CliErro
     }
     let mut found = Vec::new();
     for topic in &answer.topics {
-        let name = TopicName::new(&topic.name).map_err(|error| CliError::Refused {
-            what: what(),
-            why: error.to_string(),
-            next: "".into(),
-        })?;
+        let name = TopicName::new(&topic.name).map_err(|error| CliError::cannot(what(), error))?;
         for partition in &topic.partitions {
             if partition.error_code != ErrorCode::None.code() {
                 return Err(CliError::refused(what(), partition.error_code, None));

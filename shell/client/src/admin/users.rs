@@ -182,11 +182,7 @@ fn salted(
     iterations: u32,
 ) -> Result<ScramCredentialUpsertion, CliError> {
     let mut random = [0; 32];
-    getrandom::fill(&mut random).map_err(|error| CliError::Refused {
-        what: "make a salt".to_owned(),
-        why: error.to_string(),
-        next: "".into(),
-    })?;
+    getrandom::fill(&mut random).map_err(|error| CliError::cannot("make a salt", error))?;
     // A salt of another form than the server's own would tell a stranger that this user exists.
     let salt = ScramCredential::of_password(hash, &[], &random, 1).salt;
     let (algorithm, length) = match hash {

@@ -61,10 +61,8 @@ pub fn history(
 /// # Errors
 /// As [`history`], and [`CliError::Refused`] where the history lacks the change or its values.
 pub fn reversal(client: &mut Client, number: u64, force: bool) -> Result<Alteration, CliError> {
-    let refused = |why: String, next: &'static str| CliError::Refused {
-        what: format!("revert change {number}"),
-        why,
-        next: next.into(),
+    let refused = |why: String, next: &'static str| {
+        CliError::cannot(format!("revert change {number}"), why).advising(next)
     };
     let mut keys = fetch(client)?;
     keys.retain(|it| it.change == number);
@@ -91,24 +89,21 @@ pub fn reversal(client: &mut Client, number: u64, force: bool) -> Result<Alterat
 fn fetch(client: &mut Client) -> Result<Vec<Change>, CliError> {
     let response = client.call(Target::Controller, &asking(&Question::History))?;
     let Some(Answer::History(changes)) = answer_in(&response) else {
-        return Err(CliError::Refused {
-            what: "read the history of configuration".to_owned(),
-            why: "these brokers keep none".to_owned(),
-            next: ". It takes Chronik in this version or a later one".into(),
-        });
+        return Err(CliError::cannot(
+            "read the history of configuration",
+            "these brokers keep none",
+        )
+        .advising(". It takes Chronik in this version or a later one"));
     };
     Ok(changes)
 }
 
 fn resource_of(resource: &Resource) -> Result<ConfigResource, CliError> {
     Ok(match resource {
-        Resource::Topic(name) => {
-            ConfigResource::Topic(TopicName::new(name).map_err(|error| CliError::Refused {
-                what: "read the history of configuration".to_owned(),
-                why: error.to_string(),
-                next: "".into(),
-            })?)
-        }
+        Resource::Topic(name) => ConfigResource::Topic(
+            TopicName::new(name)
+                .map_err(|error| CliError::cannot("read the history of configuration", error))?,
+        ),
         Resource::Broker(Some(id)) => ConfigResource::Broker(NodeId(*id)),
         Resource::Broker(None) => ConfigResource::BrokerDefault,
         Resource::Group(group_id) => ConfigResource::Group(group_id.clone()),

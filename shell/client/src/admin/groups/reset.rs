@@ -211,11 +211,11 @@ fn commit(group: &str, moves: &[Move], client: &mut Client) -> Result<(), CliErr
     match failed {
         None => Ok(()),
         // A group with members answers so: they would overwrite what is set here.
-        Some(code) if code == ErrorCode::UnknownMemberId.code() => Err(CliError::Refused {
-            what: format!("reset the offsets of group {group}"),
-            why: "it has members".to_owned(),
-            next: ". Stop its consumers first; see them with: group describe".into(),
-        }),
+        Some(code) if code == ErrorCode::UnknownMemberId.code() => Err(CliError::cannot(
+            format!("reset the offsets of group {group}"),
+            "it has members",
+        )
+        .advising(". Stop its consumers first; see them with: group describe")),
         Some(code) => {
             let what = format!("reset the offsets of group {group}");
             Err(CliError::refused(what, code, None))
