@@ -9,7 +9,7 @@ mod settings;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_client::{BrokerAddress, CliError, Client, Login, Retry, Target, Topic, is_transient};
+use chronik_client::{BrokerAddress, CliError, Client, Login, Retry, Target, Topic};
 use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
 use chronik_protocol::messages::MetadataRequest;
 
@@ -28,27 +28,6 @@ pub(crate) struct Cluster {
     hidden_leaders: BTreeMap<TopicId, Vec<Option<NodeId>>>,
 }
 
-/// Why one attempt has failed.
-#[derive(Debug)]
-enum Trouble {
-    /// Time or new metadata may help.
-    Passing(CliError),
-    Lasting(CliError),
-}
-
-impl From<CliError> for Trouble {
-    fn from(error: CliError) -> Self {
-        if matches!(
-            error,
-            CliError::Login { .. } | CliError::Unsupported { .. } | CliError::Malformed { .. }
-        ) {
-            Self::Lasting(error)
-        } else {
-            Self::Passing(error)
-        }
-    }
-}
-
 impl Cluster {
     /// `timeout` is for one request. An operation is repeated for three times as long.
     pub(crate) fn new(bootstrap: Vec<BrokerAddress>, login: Login, timeout: Duration) -> Self {
@@ -61,7 +40,7 @@ impl Cluster {
 
     /// Makes more clients of the cluster, one for each thread. They also know the brokers that this one was told of.
     pub(crate) fn others(&mut self) -> Result<impl Fn() -> Self + Sync + use<>, CliError> {
-        let told = self.patiently(None, |it| Ok(it.client.brokers()?))?;
+        let told = self.patiently(None, |it| it.client.brokers())?;
         let told = told.into_values().filter(|it| !self.bootstrap.contains(it));
         let addresses: Vec<_> = self.bootstrap.iter().cloned().chain(told).collect();
         let (login, timeout) = (self.client.login().clone(), self.client.timeout());
@@ -80,53 +59,44 @@ impl Cluster {
 
     /// Every topic, by name.
     pub(crate) fn topics(&mut self) -> Result<Vec<Topic>, CliError> {
-        self.patiently(None, |it| Ok(it.client.all_topics()?))
+        self.patiently(None, |it| it.client.all_topics())
     }
 
     fn retry(&self) -> Retry {
         Retry::within(3 * self.client.timeout())
     }
 
-    /// Repeats `attempt` while its trouble may pass, each time with new leaders of `topic`.
+    /// Repeats `attempt` while its error may pass, each time with new leaders of `topic`.
     fn patiently<T>(
         &mut self,
         topic: Option<&TopicName>,
-        mut attempt: impl FnMut(&mut Self) -> Result<T, Trouble>,
+        mut attempt: impl FnMut(&mut Self) -> Result<T, CliError>,
     ) -> Result<T, CliError> {
-        let mut retry = self.retry();
-        loop {
-            match attempt(self) {
-                Ok(done) => return Ok(done),
-                Err(Trouble::Passing(_)) if retry.again() => {}
-                Err(Trouble::Passing(error) | Trouble::Lasting(error)) => return Err(error),
+        self.retry().run(may_pass, |is_repeat| {
+            if is_repeat {
+                self.hidden_leaders.clear();
+                self.client.forget_controller();
+                topic.inspect(|it| self.client.forget_topic(it));
             }
-            self.hidden_leaders.clear();
-            self.client.forget_controller();
-            topic
-                .into_iter()
-                .for_each(|it| self.client.forget_topic(it));
-        }
+            attempt(self)
+        })
     }
 }
 
-/// Turns an error code into trouble. `what` ends the words "cannot".
-fn check(code: i16, message: Option<&str>, what: impl FnOnce() -> String) -> Result<(), Trouble> {
+/// Whether time or new metadata may help. A refusal without a code is about a leader or an answer that is missing.
+fn may_pass(error: &CliError) -> bool {
     const UNDECIDED: [ErrorCode; 2] = [
         ErrorCode::RequestTimedOut,
         ErrorCode::NotEnoughReplicasAfterAppend,
     ];
-    if code == ErrorCode::None.code() {
-        return Ok(());
+    if let CliError::Refused {
+        code: Some(code), ..
+    } = error
+    {
+        return error.is_transient() || UNDECIDED.iter().any(|it| it.code() == *code);
     }
-    let error = CliError::refused(what(), code, message);
-    if is_transient(code) || UNDECIDED.iter().any(|it| it.code() == code) {
-        Err(Trouble::Passing(error))
-    } else {
-        Err(Trouble::Lasting(error))
-    }
-}
-
-/// Trouble that no error code tells.
-fn passing(what: String, why: &str) -> Trouble {
-    Trouble::Passing(CliError::cannot(what, why))
+    !matches!(
+        error,
+        CliError::Login { .. } | CliError::Unsupported { .. } | CliError::Malformed { .. }
+    )
 }

@@ -339,10 +339,8 @@ impl PartitionReader<'_> {
 
     fn unreadable(&self, error: &BatchError) -> Failure {
         let (topic, index, next) = (self.topic, self.index.0, self.next);
-        Failure::Cluster(CliError::cannot(
-            format!("read {topic} [{index}] back from offset {next}"),
-            error,
-        ))
+        let what = format!("read {topic} [{index}] back from offset {next}");
+        Failure::Cluster(CliError::cannot(what, error))
     }
 }
 

@@ -451,10 +451,8 @@ fn unreadable(
     offset: Offset,
 ) -> impl Fn(BatchError) -> CliError + Copy {
     move |error| {
-        CliError::cannot(
-            format!("read {topic} [{}] from offset {offset}", index.0),
-            error,
-        )
+        let what = format!("read {topic} [{}] from offset {offset}", index.0);
+        CliError::cannot(what, error)
     }
 }
 

@@ -13,7 +13,7 @@ use chronik_protocol::messages::StrBytes;
 
 use crate::api::Api;
 use crate::client::{Client, Target};
-use crate::error::{CliError, is_transient};
+use crate::error::{CliError, check};
 use crate::retry::Retry;
 
 /// The name of each topic or group of a request, and what became of it.
@@ -30,17 +30,13 @@ fn settle<A: Api>(
     request: &A,
     verdicts: impl Fn(&A::Response) -> Vec<Verdict>,
 ) -> Result<A::Response, CliError> {
-    let mut retry = Retry::within(client.timeout());
-    loop {
+    Retry::within(client.timeout()).run(CliError::is_transient, |_| {
         let answer = client.call(Target::Any, request)?;
-        let mut all = verdicts(&answer).into_iter();
-        let Some((code, message)) = all.find(|it| it.0 != ErrorCode::None.code()) else {
-            return Ok(answer);
-        };
-        if !is_transient(code) || !retry.again() {
-            return Err(CliError::refused(what, code, message.as_deref()));
+        for (code, message) in verdicts(&answer) {
+            check(code, message.as_deref(), what)?;
         }
-    }
+        Ok(answer)
+    })
 }
 
 fn outcome(
@@ -49,10 +45,7 @@ fn outcome(
     code: i16,
     message: Option<&str>,
 ) -> (String, Result<(), CliError>) {
-    let result = match code == ErrorCode::None.code() {
-        true => Ok(()),
-        false => Err(CliError::refused(format!("{verb} {name}"), code, message)),
-    };
+    let result = check(code, message, format_args!("{verb} {name}"));
     (name.to_owned(), result)
 }
 

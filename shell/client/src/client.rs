@@ -281,6 +281,25 @@ impl Client {
         }
     }
 
+    /// Asks the leader of a partition, and again while the leader is moving or the error `may_pass`.
+    pub(crate) fn ask_leader<T>(
+        &mut self,
+        name: &TopicName,
+        index: PartitionIndex,
+        may_pass: fn(&CliError) -> bool,
+        ask: impl Fn(&mut Self, Target) -> Result<T, CliError>,
+    ) -> Result<T, CliError> {
+        // The outer error is that of the search for a leader, which has waited already.
+        let passes = |it: &Result<Result<T, CliError>, CliError>| matches!(it, Ok(Err(it)) if it.is_transient() || may_pass(it));
+        Retry::within(self.timeout).repeat(passes, |is_repeat| {
+            if is_repeat {
+                self.forget_topic(name);
+            }
+            let leader = self.leader(name, index)?;
+            Ok(ask(self, Target::Broker(leader)))
+        })?
+    }
+
     /// Makes the next look at this topic ask the cluster: its leaders have moved.
     pub fn forget_topic(&mut self, name: &TopicName) {
         self.topics.remove(name);
@@ -424,9 +443,8 @@ impl Client {
 }
 
 fn no_such_topic(name: &TopicName) -> CliError {
-    CliError::cannot(format!("find topic {name}"), "it is not in the cluster").advising(format!(
-        ". See what is there with: topic list; create it with: topic create {name}"
-    ))
+    let next = format!(". See what is there with: topic list; create it with: topic create {name}");
+    CliError::cannot(format!("find topic {name}"), "it is not in the cluster").advising(next)
 }
 
 /// The error about a partition beyond the topic's last.

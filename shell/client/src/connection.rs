@@ -18,7 +18,7 @@ use chronik_protocol::throttle::throttle_time;
 
 use crate::api::{Api, Versions};
 use crate::args::BrokerAddress;
-use crate::error::CliError;
+use crate::error::{CliError, check};
 use crate::login::Login;
 use crate::stream::Stream;
 pub use entry::Opened;
@@ -133,10 +133,8 @@ impl Connection {
         if answer.error_code == ErrorCode::UnsupportedVersion.code() {
             answer = self.ask_versions(ApiVersionsRequest::VERSIONS.min, timeout)?;
         }
-        if answer.error_code != ErrorCode::None.code() {
-            let what = format!("agree on versions with {}", self.address);
-            return Err(CliError::refused(what, answer.error_code, None));
-        }
+        let what = format_args!("agree on versions with {}", self.address);
+        check(answer.error_code, None, what)?;
         let entry = |api: &chronik_protocol::messages::api_versions_response::ApiVersion| {
             (
                 api.api_key,

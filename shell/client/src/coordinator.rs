@@ -1,13 +1,13 @@
 //! The way to the coordinator of a group.
 
-use chronik_model::{ErrorCode, NodeId};
+use chronik_model::NodeId;
 use chronik_protocol::messages::{
     ConsumerProtocolAssignment, Decodable, FindCoordinatorRequest, GroupId, StrBytes,
 };
 
 use crate::api::Api;
 use crate::client::{Client, Target};
-use crate::error::{CliError, is_transient};
+use crate::error::{CliError, check, is_transient};
 use crate::retry::Retry;
 
 /// A group's name as the generated structs want it.
@@ -19,18 +19,12 @@ pub fn wire_group(group: &str) -> GroupId {
 pub(crate) fn find_coordinator(client: &mut Client, group: &str) -> Result<NodeId, CliError> {
     let mut request = FindCoordinatorRequest::default();
     request.key = StrBytes::from_string(group.to_owned());
-    let mut retry = Retry::within(client.timeout());
-    loop {
+    let what = format!("find the coordinator of group {group}");
+    Retry::within(client.timeout()).run(CliError::is_transient, |_| {
         let answer = client.ask_any(&request)?;
-        if answer.error_code == ErrorCode::None.code() {
-            return Ok(NodeId(answer.node_id.0));
-        }
-        if !is_transient(answer.error_code) || !retry.again() {
-            let what = format!("find the coordinator of group {group}");
-            let message = answer.error_message.as_deref();
-            return Err(CliError::refused(what, answer.error_code, message));
-        }
-    }
+        check(answer.error_code, answer.error_message.as_deref(), &what)?;
+        Ok(NodeId(answer.node_id.0))
+    })
 }
 
 /// Asks the group's coordinator, and again while it is moving or loading; `codes` are those of the
@@ -41,20 +35,14 @@ pub fn call_coordinator<A: Api>(
     request: &A,
     codes: impl Fn(&A::Response) -> Vec<i16>,
 ) -> Result<A::Response, CliError> {
-    let mut retry = Retry::within(client.timeout());
-    loop {
+    let is_moving = |outcome: &Result<A::Response, CliError>| match outcome {
+        Ok(answer) => codes(answer).into_iter().any(is_transient),
+        Err(error) => error.nothing_was_sent(),
+    };
+    Retry::within(client.timeout()).repeat(is_moving, |_| {
         let coordinator = find_coordinator(client, group)?;
-        match client.call(Target::Broker(coordinator), request) {
-            Ok(answer) => {
-                let moving = codes(&answer).iter().any(|code| is_transient(*code));
-                if !moving || !retry.again() {
-                    return Ok(answer);
-                }
-            }
-            Err(error) if error.nothing_was_sent() && retry.again() => {}
-            Err(error) => return Err(error),
-        }
-    }
+        client.call(Target::Broker(coordinator), request)
+    })
 }
 
 /// Partitions in the bytes that consumers send each other, two bytes of version first. Bytes that

@@ -115,7 +115,7 @@ pub enum CliError {
         /// The cluster's message and the name of its code.
         why: String,
         /// The cluster's code; none if it is this client that has found the fault.
-        code: Option<ErrorCode>,
+        code: Option<i16>,
         /// A sentence of advice with its leading ". ", or nothing.
         next: Cow<'static, str>,
     },
@@ -170,7 +170,7 @@ impl CliError {
         Self::Refused {
             what: what.into(),
             why,
-            code: known,
+            code: Some(code),
             next: known.map_or("", advice).into(),
         }
     }
@@ -196,11 +196,17 @@ impl CliError {
 
     /// The code of a refusal that [`Self::refused`] has made.
     #[must_use]
-    pub const fn code(&self) -> Option<ErrorCode> {
+    pub fn code(&self) -> Option<ErrorCode> {
         let Self::Refused { code, .. } = self else {
             return None;
         };
-        *code
+        code.and_then(ErrorCode::from_code)
+    }
+
+    /// Whether the cluster has refused with a code that [`is_transient`].
+    #[must_use]
+    pub fn is_transient(&self) -> bool {
+        self.code().is_some_and(|code| TRANSIENT.contains(&code))
     }
 
     /// Whether nothing was sent, so that the same request may be sent again without harm.
@@ -238,6 +244,17 @@ impl CliError {
 impl From<QueryError> for CliError {
     fn from(error: QueryError) -> Self {
         Self::Usage(plain(&error.0).into_owned())
+    }
+}
+
+/// Turns the error code of an answer into a refusal. `what` ends the word "cannot".
+///
+/// # Errors
+/// [`CliError::Refused`] for every code but `NONE`.
+pub fn check(code: i16, message: Option<&str>, what: impl Display) -> Result<(), CliError> {
+    match code == ErrorCode::None.code() {
+        true => Ok(()),
+        false => Err(CliError::refused(what.to_string(), code, message)),
     }
 }
 

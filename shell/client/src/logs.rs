@@ -242,13 +242,8 @@ impl<'a> ClusterLogs<'a> {
 
 impl Logs for ClusterLogs<'_> {
     fn topics(&mut self) -> Result<Vec<Topic>, String> {
-        let mut retry = Retry::within(PATIENCE);
-        loop {
-            match self.learn_topics() {
-                Err(_) if retry.again() => {}
-                learned => return learned.map_err(|error| error.to_string()),
-            }
-        }
+        let learned = Retry::within(PATIENCE).run(|_| true, |_| self.learn_topics());
+        learned.map_err(|error| error.to_string())
     }
 
     fn health(&mut self, topics: &[Topic]) -> Result<Health, String> {

@@ -8,8 +8,7 @@ use chronik_protocol::messages::{BrokerId, ListOffsetsRequest};
 
 use crate::args::Isolation;
 use crate::client::{Client, IfMissing, Partition, Target, wire_name};
-use crate::error::{CliError, is_transient};
-use crate::retry::Retry;
+use crate::error::{CliError, check};
 
 /// The high watermark.
 pub const LATEST: i64 = -1;
@@ -42,39 +41,15 @@ pub fn list_offset_as(
 ) -> Result<Offset, CliError> {
     let mut request = list_offsets_request(topic, &[index], timestamp);
     request.isolation_level = isolation.code();
-    let mut retry = Retry::within(client.timeout());
-    loop {
-        let leader = client.leader(topic, index)?;
-        let code = match client.call(Target::Broker(leader), &request) {
-            Ok(answer) => {
-                let found = answer
-                    .topics
-                    .first()
-                    .and_then(|topic| topic.partitions.first());
-                match found {
-                    Some(found) if found.error_code == ErrorCode::None.code() => {
-                        return Ok(Offset(found.offset));
-                    }
-                    Some(found) => found.error_code,
-                    None => ErrorCode::UnknownServerError.code(),
-                }
-            }
-            // Asking twice does no harm.
-            Err(error) if !error.nothing_was_sent() && !error.is_nobody() => return Err(error),
-            Err(error) => {
-                if !retry.again() {
-                    return Err(error);
-                }
-                client.forget_topic(topic);
-                continue;
-            }
-        };
-        if !is_transient(code) || !retry.again() {
-            let what = format!("find the offsets of {topic} [{}]", index.0);
-            return Err(CliError::refused(what, code, None));
-        }
-        client.forget_topic(topic);
-    }
+    // Asking twice does no harm.
+    client.ask_leader(topic, index, CliError::is_nobody, |client, leader| {
+        let answer = client.call(leader, &request)?;
+        let found = answer.topics.iter().flat_map(|it| &it.partitions).next();
+        let left_out = (ErrorCode::UnknownServerError.code(), -1);
+        let (code, offset) = found.map_or(left_out, |it| (it.error_code, it.offset));
+        let what = format_args!("find the offsets of {topic} [{}]", index.0);
+        check(code, None, what).map(|()| Offset(offset))
+    })
 }
 
 /// [`list_offset`] for many partitions, with one request to each leader and no second attempt. A partition without an

@@ -3,6 +3,8 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::error::CliError;
+
 /// The attempts of one operation.
 #[derive(Debug)]
 pub struct Retry {
@@ -18,6 +20,31 @@ impl Retry {
             deadline: Instant::now() + timeout,
             pause: FIRST_PAUSE,
         }
+    }
+
+    /// Repeats `attempt` while its error `may_pass`. The attempt is told whether it is a repetition.
+    ///
+    /// # Errors
+    /// That of the last attempt.
+    pub fn run<T>(
+        self,
+        may_pass: impl Fn(&CliError) -> bool,
+        attempt: impl FnMut(bool) -> Result<T, CliError>,
+    ) -> Result<T, CliError> {
+        self.repeat(|outcome| outcome.as_ref().is_err_and(&may_pass), attempt)
+    }
+
+    /// The same for any outcome, such as an answer with several codes. Returns the last.
+    pub(crate) fn repeat<T>(
+        mut self,
+        may_pass: impl Fn(&T) -> bool,
+        mut attempt: impl FnMut(bool) -> T,
+    ) -> T {
+        let mut outcome = attempt(false);
+        while may_pass(&outcome) && self.again() {
+            outcome = attempt(true);
+        }
+        outcome
     }
 
     /// Pauses before another attempt; `false`, without a pause, when the time is used up.

@@ -11,10 +11,9 @@ use chronik_protocol::messages::{ProduceRequest, ProduceResponse};
 use serde::Serialize;
 
 use crate::args::{Acks, CompressionArg, KeyValue};
-use crate::client::{Client, IfMissing, Target, no_such_partition, wire_name};
-use crate::error::{CliError, is_transient};
+use crate::client::{Client, IfMissing, no_such_partition, wire_name};
+use crate::error::{CliError, check};
 use crate::partitioner::Partitioner;
-use crate::retry::Retry;
 use crate::time::now_ms;
 
 /// Batches under way to one topic.
@@ -167,36 +166,19 @@ impl<'a> Writer<'a> {
         let bytes = batch.finish().map_err(|error| not_built(&error))?;
         let request = self.request(index, Bytes::from(bytes));
         self.partitioner.batch_sent();
-        let mut retry = Retry::within(self.client.timeout());
-        loop {
-            let leader = self.client.leader(&self.topic, index)?;
-            let outcome = match self.options.acks {
-                Acks::None => self
-                    .client
-                    .send(Target::Broker(leader), &request)
-                    .map(|()| None),
-                Acks::All | Acks::Leader => {
-                    self.client.call(Target::Broker(leader), &request).map(Some)
-                }
-            };
-            match outcome {
-                Ok(None) => return Ok(written),
-                Ok(Some(answer)) => {
-                    let answer = Acknowledged::of(&answer);
-                    if answer.code == ErrorCode::None.code() {
-                        written.base_offset = Some(answer.base_offset.0);
-                        return Ok(written);
-                    }
-                    if !is_transient(answer.code) || !retry.again() {
-                        let what = format!("write to {} [{}]", self.topic, index.0);
-                        return Err(CliError::refused(what, answer.code, answer.message));
-                    }
-                }
-                Err(error) if error.nothing_was_sent() && retry.again() => {}
-                Err(error) => return Err(error),
+        let (topic, acks) = (&self.topic, self.options.acks);
+        let write = |client: &mut Client, leader| {
+            if acks == Acks::None {
+                return client.send(leader, &request).map(|()| None);
             }
-            self.client.forget_topic(&self.topic);
-        }
+            let answer = client.call(leader, &request)?;
+            let answer = Acknowledged::of(&answer);
+            let what = format_args!("write to {topic} [{}]", index.0);
+            check(answer.code, answer.message, what).map(|()| Some(answer.base_offset.0))
+        };
+        let may_pass = CliError::nothing_was_sent;
+        written.base_offset = self.client.ask_leader(topic, index, may_pass, write)?;
+        Ok(written)
     }
 
     fn request(&self, index: PartitionIndex, batch: Bytes) -> ProduceRequest {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_client::{CliError, Target, call_coordinator, wire_group};
+use chronik_client::{CliError, Target, call_coordinator, check, wire_group};
 use chronik_model::batch::partition_for_group;
 use chronik_model::{ErrorCode, PartitionIndex};
 use chronik_protocol::messages::offset_commit_request::{
@@ -12,7 +12,7 @@ use chronik_protocol::messages::{
     self, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest, StrBytes,
 };
 
-use super::{Cluster, OFFSETS_TOPIC, Trouble, check, passing};
+use super::{Cluster, OFFSETS_TOPIC};
 use crate::snapshot::Committed;
 
 /// Most offsets of one commit, which becomes one batch.
@@ -30,8 +30,8 @@ impl Cluster {
             if before == it.coordinators()? {
                 Ok(groups)
             } else {
-                Err(passing(
-                    "list the groups".to_owned(),
+                Err(CliError::cannot(
+                    "list the groups",
                     "their coordinators keep moving",
                 ))
             }
@@ -48,17 +48,17 @@ impl Cluster {
     }
 
     /// The leader epochs of the offsets' partitions, if the coordinator of each answers.
-    fn coordinators(&mut self) -> Result<Vec<i32>, Trouble> {
+    fn coordinators(&mut self) -> Result<Vec<i32>, CliError> {
         let topics = self.client.all_topics()?;
         let Some(topic) = topics.iter().find(|it| it.name.as_str() == OFFSETS_TOPIC) else {
             return Ok(Vec::new());
         };
         let groups = group_of_each(topic.partitions.len());
         for (partition, group) in topic.partitions.iter().zip(groups.values()) {
-            let what = || format!("list the groups of {OFFSETS_TOPIC} [{}]", partition.index.0);
+            let what = &format!("list the groups of {OFFSETS_TOPIC} [{}]", partition.index.0);
             let leader = partition
                 .leader
-                .ok_or_else(|| passing(what(), "it has no leader"))?;
+                .ok_or_else(|| CliError::cannot(what, "it has no leader"))?;
             let answer = self
                 .client
                 .call(Target::Broker(leader), &all_offsets_of(group))?;
@@ -71,7 +71,7 @@ impl Cluster {
             .collect())
     }
 
-    fn listed_groups(&mut self) -> Result<BTreeMap<String, bool>, Trouble> {
+    fn listed_groups(&mut self) -> Result<BTreeMap<String, bool>, CliError> {
         let mut groups = BTreeMap::new();
         for node in self.client.nodes()? {
             groups.extend(self.groups_of(Target::Broker(node))?);
@@ -79,9 +79,9 @@ impl Cluster {
         Ok(groups)
     }
 
-    fn groups_of(&mut self, broker: Target) -> Result<Vec<(String, bool)>, Trouble> {
+    fn groups_of(&mut self, broker: Target) -> Result<Vec<(String, bool)>, CliError> {
         let answer = self.client.call(broker, &ListGroupsRequest::default())?;
-        check(answer.error_code, None, || "list the groups".to_owned())?;
+        check(answer.error_code, None, "list the groups")?;
         let groups = answer.groups.into_iter().map(|group| {
             let is_idle = matches!(&*group.group_state, "Empty" | "Dead");
             (group.group_id.to_string(), !is_idle)
@@ -91,7 +91,7 @@ impl Cluster {
 
     /// Everything that a group has committed, by topic and partition.
     pub(crate) fn committed(&mut self, group: &str) -> Result<Vec<Committed>, CliError> {
-        let what = || format!("read the offsets of group {group}");
+        let what = &format!("read the offsets of group {group}");
         let request = all_offsets_of(group);
         self.patiently(None, |it| {
             let answer = call_coordinator(&mut it.client, group, &request, |_| Vec::new())?;
@@ -145,7 +145,7 @@ impl Cluster {
             self.patiently(None, |it| {
                 let answer = call_coordinator(&mut it.client, group, &request, |_| Vec::new())?;
                 let mut partitions = answer.topics.iter().flat_map(|it| &it.partitions);
-                let what = || format!("restore the offsets of group {group}");
+                let what = &format!("restore the offsets of group {group}");
                 partitions.try_for_each(|it| check(it.error_code, None, what))
             })?;
         }

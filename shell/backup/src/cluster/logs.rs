@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_client::{
     Aborted, CliError, EARLIEST, Fetched, IfMissing, Isolation, LATEST, Reader, Target, Topic,
-    list_offsets_request, wire_name,
+    check, list_offsets_request, wire_name,
 };
 use chronik_model::{NodeId, Offset, PartitionIndex, TopicName};
 use chronik_protocol::messages::offset_for_leader_epoch_request::{
@@ -14,7 +14,7 @@ use chronik_protocol::messages::offset_for_leader_epoch_request::{
 };
 use chronik_protocol::messages::{BrokerId, OffsetForLeaderEpochRequest};
 
-use super::{Cluster, Trouble, check, passing};
+use super::Cluster;
 
 const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
@@ -130,14 +130,14 @@ impl Cluster {
         (topic, index): Named<'_>,
         timestamp: i64,
     ) -> Result<i64, CliError> {
-        let what = || format!("read the offsets of {topic} [{index}]");
+        let what = &format!("read the offsets of {topic} [{index}]");
         let mut request = list_offsets_request(topic, &[PartitionIndex(index)], timestamp);
         request.isolation_level = READ_COMMITTED;
         self.patiently(Some(topic), |it| {
             let leader = it.leader((topic, index))?;
             let answer = it.client.call(leader, &request)?;
             let found = answer.topics.iter().flat_map(|it| &it.partitions).next();
-            let found = found.ok_or_else(|| passing(what(), "its leader leaves it out"))?;
+            let found = found.ok_or_else(|| CliError::cannot(what, "its leader leaves it out"))?;
             check(found.error_code, None, what).map(|()| found.offset)
         })
     }
@@ -149,7 +149,7 @@ impl Cluster {
         from: i64,
         may_be_empty: bool,
     ) -> Result<Read, CliError> {
-        let what = || format!("read {topic} [{index}] from offset {from}");
+        let what = &format!("read {topic} [{index}] from offset {from}");
         let from = (PartitionIndex(index), Offset(from));
         self.patiently(Some(topic), |it| {
             let leader = it.leader((topic, index))?;
@@ -163,11 +163,11 @@ impl Cluster {
                     Ok(Read::Nothing)
                 }
                 Some(Fetched::Batches { .. }) => {
-                    Err(passing(what(), "its leader sends no records"))
+                    Err(CliError::cannot(what, "its leader sends no records"))
                 }
                 Some(Fetched::OutOfRange) => Ok(Read::OutOfRange),
                 Some(Fetched::Refused(code)) => check(code, None, what).map(|()| Read::Nothing),
-                None => Err(passing(what(), "its leader leaves it out")),
+                None => Err(CliError::cannot(what, "its leader leaves it out")),
             }
         })
     }
@@ -178,7 +178,7 @@ impl Cluster {
         (topic, index): Named<'_>,
         (epoch, end): (i32, i64),
     ) -> Result<bool, CliError> {
-        let what = || format!("compare {topic} [{index}] with its backup");
+        let what = &format!("compare {topic} [{index}] with its backup");
         let partition = OffsetForLeaderPartition::default()
             .with_partition(index)
             .with_current_leader_epoch(-1)
@@ -193,18 +193,19 @@ impl Cluster {
             let leader = it.leader((topic, index))?;
             let answer = it.client.call(leader, &request)?;
             let found = answer.topics.iter().flat_map(|it| &it.partitions).next();
-            let found = found.ok_or_else(|| passing(what(), "its leader leaves it out"))?;
+            let found = found.ok_or_else(|| CliError::cannot(what, "its leader leaves it out"))?;
             check(found.error_code, None, what)?;
             Ok(found.leader_epoch == epoch && found.end_offset >= end)
         })
     }
 
-    fn leader(&mut self, (topic, index): Named<'_>) -> Result<Target, Trouble> {
+    fn leader(&mut self, (topic, index): Named<'_>) -> Result<Target, CliError> {
         let known = self.client.topic(topic, IfMissing::Fail)?;
         let partition = usize::try_from(index)
             .ok()
             .and_then(|it| known.partitions.get(it));
         let leader = partition.and_then(|it| it.leader).map(Target::Broker);
-        leader.ok_or_else(|| passing(format!("read {topic} [{index}]"), "it has no leader"))
+        leader
+            .ok_or_else(|| CliError::cannot(format!("read {topic} [{index}]"), "it has no leader"))
     }
 }

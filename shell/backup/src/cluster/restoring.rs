@@ -1,7 +1,9 @@
 //! The steps of Chronik's Restore request.
 
+use std::fmt::Display;
+
 use bytes::Bytes;
-use chronik_client::{CliError, Target};
+use chronik_client::{CliError, Target, check};
 use chronik_model::{ErrorCode, Offset, TopicId, TopicName, TopicPartition};
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
@@ -9,7 +11,7 @@ use chronik_protocol::own::restore::{
     BeginRestore, DescribedTopic, RestoreRequest, RestoreResponse,
 };
 
-use super::{Cluster, OFFSETS_TOPIC, Trouble, check, passing};
+use super::{Cluster, OFFSETS_TOPIC};
 
 /// A partition that is being restored, with the name of its topic.
 pub(crate) type Closed<'a> = (&'a TopicName, TopicPartition);
@@ -33,7 +35,7 @@ impl Cluster {
         &mut self,
         begin: &BeginRestore,
     ) -> Result<Option<DescribedTopic>, CliError> {
-        let what = || format!("restore topic {}", begin.topic);
+        let what = &format!("restore topic {}", begin.topic);
         let request = RestoreRequest::Begin(begin.clone());
         self.patiently(None, |it| {
             let answer = it.ask(Target::Any, &request)?;
@@ -42,10 +44,10 @@ impl Cluster {
                 match it.describe_once(&begin.topic)? {
                     Some(topic) if topic.origin == Some(begin.origin) => return Ok(Some(topic)),
                     Some(_) => {}
-                    None => return Err(passing(what(), "it comes and goes")),
+                    None => return Err(CliError::cannot(what, "it comes and goes")),
                 }
             }
-            check(answer.error_code, answer.message.as_deref(), what)?;
+            accepted(&answer, what)?;
             Ok(answer.topic)
         })
     }
@@ -65,9 +67,7 @@ impl Cluster {
         };
         self.patiently(None, |it| {
             let answer = it.ask_leader(closed, &request)?;
-            check(answer.error_code, answer.message.as_deref(), || {
-                restoring(closed)
-            })?;
+            accepted(&answer, restoring(closed))?;
             Ok(answer.offset.0)
         })
     }
@@ -83,10 +83,7 @@ impl Cluster {
             if answer.error_code == ErrorCode::OffsetOutOfRange.code() {
                 return Ok(false);
             }
-            check(answer.error_code, answer.message.as_deref(), || {
-                restoring(closed)
-            })
-            .map(|()| true)
+            accepted(&answer, restoring(closed)).map(|()| true)
         })
     }
 
@@ -95,16 +92,13 @@ impl Cluster {
         let request = RestoreRequest::Finish(topics);
         self.patiently(None, |it| {
             let answer = it.ask(Target::Any, &request)?;
-            let what = || "open the restored topics".to_owned();
-            check(answer.error_code, answer.message.as_deref(), what)
+            accepted(&answer, "open the restored topics")
         })
     }
 
-    fn describe_once(&mut self, name: &str) -> Result<Option<DescribedTopic>, Trouble> {
+    fn describe_once(&mut self, name: &str) -> Result<Option<DescribedTopic>, CliError> {
         let answer = self.ask(Target::Any, &RestoreRequest::Describe(name.to_owned()))?;
-        check(answer.error_code, answer.message.as_deref(), || {
-            format!("find topic {name}")
-        })?;
+        accepted(&answer, format!("find topic {name}"))?;
         Ok(answer.topic)
     }
 
@@ -112,7 +106,7 @@ impl Cluster {
         &mut self,
         closed: Closed<'_>,
         request: &RestoreRequest,
-    ) -> Result<RestoreResponse, Trouble> {
+    ) -> Result<RestoreResponse, CliError> {
         let (
             name,
             TopicPartition {
@@ -124,7 +118,8 @@ impl Cluster {
             let topic = self
                 .describe_once(name.as_str())?
                 .filter(|it| it.id == topic_id);
-            let topic = topic.ok_or_else(|| passing(restoring(closed), "its topic is gone"))?;
+            let topic =
+                topic.ok_or_else(|| CliError::cannot(restoring(closed), "its topic is gone"))?;
             self.hidden_leaders.insert(topic_id, topic.leaders);
         }
         let leaders = self
@@ -132,7 +127,8 @@ impl Cluster {
             .get(&topic_id)
             .zip(usize::try_from(partition.0).ok());
         let leader = leaders.and_then(|(leaders, index)| *leaders.get(index)?);
-        let leader = leader.ok_or_else(|| passing(restoring(closed), "it has no leader"))?;
+        let leader =
+            leader.ok_or_else(|| CliError::cannot(restoring(closed), "it has no leader"))?;
         self.ask(Target::Broker(leader), request)
     }
 
@@ -140,13 +136,17 @@ impl Cluster {
         &mut self,
         target: Target,
         request: &RestoreRequest,
-    ) -> Result<RestoreResponse, Trouble> {
+    ) -> Result<RestoreResponse, CliError> {
         let request = OwnRequest::<{ ApiKey::Restore.code() }>(request.encode());
         let answer = RestoreResponse::decode(&self.client.call(target, &request)?.0);
-        answer.map_err(|error| passing("read the answer to Restore".to_owned(), &error.to_string()))
+        answer.map_err(|error| CliError::cannot("read the answer to Restore", error))
     }
 }
 
 fn restoring((name, partition): Closed<'_>) -> String {
     format!("restore {name} [{}]", partition.partition.0)
+}
+
+fn accepted(answer: &RestoreResponse, what: impl Display) -> Result<(), CliError> {
+    check(answer.error_code, answer.message.as_deref(), what)
 }

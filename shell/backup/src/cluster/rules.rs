@@ -1,6 +1,6 @@
 //! ACLs and quotas.
 
-use chronik_client::{CliError, Target};
+use chronik_client::{CliError, Target, check};
 use chronik_model::ErrorCode;
 use chronik_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use chronik_protocol::messages::create_acls_request::AclCreation;
@@ -10,7 +10,7 @@ use chronik_protocol::messages::{
 };
 use serde_json::Number;
 
-use super::{Cluster, check, passing};
+use super::Cluster;
 use crate::snapshot::{Acl, Quota};
 
 /// In a filter of ACLs this number matches every type, pattern, operation and permission.
@@ -36,8 +36,8 @@ impl Cluster {
                 return Ok(Err("its user lacked Describe on the cluster".to_owned()));
             }
             if answer.error_code != ErrorCode::SecurityDisabled.code() {
-                let what = || "read the ACLs".to_owned();
-                check(answer.error_code, answer.error_message.as_deref(), what)?;
+                let message = answer.error_message.as_deref();
+                check(answer.error_code, message, "read the ACLs")?;
             }
             let all = answer.resources.iter().flat_map(|resource| {
                 resource.acls.iter().map(|acl| Acl {
@@ -67,8 +67,8 @@ impl Cluster {
                     "its user lacked DescribeConfigs on the cluster".to_owned()
                 ));
             }
-            let what = || "read the quotas".to_owned();
-            check(answer.error_code, answer.error_message.as_deref(), what)?;
+            let message = answer.error_message.as_deref();
+            check(answer.error_code, message, "read the quotas")?;
             let all = answer.entries.into_iter().flatten().map(|entry| {
                 let parts = entry.entity.into_iter();
                 let values = entry.values.into_iter();
@@ -109,8 +109,8 @@ impl Cluster {
         self.patiently(None, |it| {
             let results = it.client.call(Target::Any, &request)?.results;
             if results.len() != acls.len() {
-                return Err(passing(
-                    "create ACLs".to_owned(),
+                return Err(CliError::cannot(
+                    "create ACLs",
                     "the broker leaves some out",
                 ));
             }
@@ -118,7 +118,7 @@ impl Cluster {
                 if result.error_code == ErrorCode::SecurityDisabled.code() {
                     return Ok(false);
                 }
-                let what = || format!("create the ACL of {} on {}", acl.principal, acl.name);
+                let what = &format!("create the ACL of {} on {}", acl.principal, acl.name);
                 check(result.error_code, result.error_message.as_deref(), what)?;
             }
             Ok(true)
@@ -127,7 +127,7 @@ impl Cluster {
 
     /// Sets all values of the entity, or none.
     pub(crate) fn set_quota(&mut self, quota: &Quota) -> Result<(), CliError> {
-        let what = || format!("set the quotas of {}", quota.title());
+        let what = &format!("set the quotas of {}", quota.title());
         let entity = quota.entity.iter().map(|(kind, name)| {
             EntityData::default()
                 .with_entity_type(text(kind))
@@ -143,7 +143,7 @@ impl Cluster {
         let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
         self.patiently(None, |it| {
             let result = it.client.call(Target::Any, &request)?.entries.pop();
-            let result = result.ok_or_else(|| passing(what(), "the broker does not say"))?;
+            let result = result.ok_or_else(|| CliError::cannot(what, "the broker does not say"))?;
             check(result.error_code, result.error_message.as_deref(), what)
         })
     }

@@ -1,6 +1,6 @@
 //! Settings of topics, and those for all brokers.
 
-use chronik_client::{CliError, Target};
+use chronik_client::{CliError, Target, check};
 use chronik_model::TopicName;
 use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_protocol::messages::incremental_alter_configs_request::{
@@ -10,7 +10,7 @@ use chronik_protocol::messages::{
     DescribeConfigsRequest, IncrementalAlterConfigsRequest, StrBytes,
 };
 
-use super::{Cluster, check, passing};
+use super::Cluster;
 use crate::snapshot::Settings;
 
 /// Whose settings.
@@ -40,7 +40,7 @@ impl Owner<'_> {
 impl Cluster {
     /// The values that are set on the owner, and those that it has from elsewhere. Brokers tell no secrets.
     pub(crate) fn settings(&mut self, owner: Owner<'_>) -> Result<(Settings, Settings), CliError> {
-        let what = || format!("read the settings of {}", owner.title());
+        let what = &format!("read the settings of {}", owner.title());
         let (kind, name, own_source) = owner.on_wire();
         let resource = DescribeConfigsResource::default()
             .with_resource_type(kind)
@@ -49,7 +49,8 @@ impl Cluster {
         let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
         self.patiently(None, |it| {
             let result = it.client.call(Target::Any, &request)?.results.pop();
-            let result = result.ok_or_else(|| passing(what(), "the broker leaves them out"))?;
+            let result =
+                result.ok_or_else(|| CliError::cannot(what, "the broker leaves them out"))?;
             check(result.error_code, result.error_message.as_deref(), what)?;
             let (mut own, mut others) = (Settings::new(), Settings::new());
             for config in result.configs {
@@ -70,7 +71,7 @@ impl Cluster {
 
     /// Sets all of the values, or none.
     pub(crate) fn set(&mut self, owner: Owner<'_>, settings: &Settings) -> Result<(), CliError> {
-        let what = || format!("change the settings of {}", owner.title());
+        let what = &format!("change the settings of {}", owner.title());
         let (kind, name, _) = owner.on_wire();
         let configs = settings.iter().map(|(key, value)| {
             AlterableConfig::default()
@@ -84,7 +85,7 @@ impl Cluster {
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
         self.patiently(None, |it| {
             let result = it.client.call(Target::Any, &request)?.responses.pop();
-            let result = result.ok_or_else(|| passing(what(), "the broker does not say"))?;
+            let result = result.ok_or_else(|| CliError::cannot(what, "the broker does not say"))?;
             check(result.error_code, result.error_message.as_deref(), what)
         })
     }

@@ -95,11 +95,11 @@ impl Work<'_> {
                 }
                 (true, false) => return self.admin.set_cordon(nodes, false),
                 (false, _) if self.patience.is_some_and(|it| began.elapsed() >= it) => {
-                    return Err(CliError::cannot(
-                        format!("add {}", name_nodes(&absent)),
-                        "--timeout has passed before it served",
-                    )
-                    .advising(". Start it with a cluster file that lists a member"));
+                    let what = format!("add {}", name_nodes(&absent));
+                    let error = CliError::cannot(what, "--timeout has passed before it served");
+                    return Err(
+                        error.advising(". Start it with a cluster file that lists a member")
+                    );
                 }
                 (false, _) => self.progress.pause(|| {
                     format!(
@@ -133,13 +133,11 @@ impl Work<'_> {
         let layout = self.admin.layout()?;
         layout.check_members(nodes)?;
         let moves = plan::demote(&layout, nodes).map_err(|stuck| {
-            CliError::cannot(
-                format!("take the leaders off {}", name_nodes(nodes)),
-                format!("no other replica of {} is in sync", name_places(&stuck)),
-            )
-            .advising(
-                ". Start the nodes that are down, or move the replicas: leave out --leaders-only",
-            )
+            let what = format!("take the leaders off {}", name_nodes(nodes));
+            let why = format!("no other replica of {} is in sync", name_places(&stuck));
+            let next =
+                ". Start the nodes that are down, or move the replicas: leave out --leaders-only";
+            CliError::cannot(what, why).advising(next)
         })?;
         if pace.dry_run {
             return Ok(preview(&layout, &moves));

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use chronik_client::{CliError, Client, Connection, Retry, Target, is_transient, plain};
-use chronik_model::{ErrorCode, Level, NodeId};
+use chronik_client::{CliError, Client, Connection, Retry, Target, check, plain};
+use chronik_model::{Level, NodeId};
 use chronik_protocol::messages::update_features_request::FeatureUpdateKey;
 use chronik_protocol::messages::{StrBytes, UpdateFeaturesRequest};
 use chronik_status::ClusterStatus;
@@ -99,20 +99,9 @@ fn raise(client: &mut Client, node: NodeId, level: Level, dry_run: bool) -> Resu
         .with_feature_updates(vec![update])
         .with_timeout_ms(client.broker_timeout_ms())
         .with_validate_only(dry_run);
-    let mut retry = Retry::within(client.timeout());
-    loop {
+    Retry::within(client.timeout()).run(CliError::is_transient, |_| {
         let answer = client.call(Target::Broker(node), &request)?;
-        let code = answer.error_code;
-        if code == ErrorCode::None.code() {
-            return Ok(());
-        }
-        let may_pass = is_transient(code) || code == ErrorCode::NotController.code();
-        if !(may_pass && retry.again()) {
-            return Err(CliError::refused(
-                "finish the upgrade",
-                code,
-                answer.error_message.as_deref(),
-            ));
-        }
-    }
+        let message = answer.error_message.as_deref();
+        check(answer.error_code, message, "finish the upgrade")
+    })
 }

@@ -19,7 +19,7 @@ use chronik_status::config::{Answer, CONFIG_TAG, Question};
 use serde::Serialize;
 
 use crate::client::{Client, Target};
-use crate::error::CliError;
+use crate::error::{CliError, check};
 use crate::retry::Retry;
 pub use dry_run::Forecast;
 pub use history::{HistoryEntry, history, reversal};
@@ -102,19 +102,11 @@ pub fn entries(
     keys: &[String],
 ) -> Result<Vec<ConfigEntry>, CliError> {
     let request = question_about(resource, keys, &Question::Counts);
-    let what = || format!("read the configuration of {}", title(resource));
+    let what = &format!("read the configuration of {}", title(resource));
     let answer = client.call(target(resource), &request)?;
-    let Some(result) = answer.results.first() else {
-        return Err(CliError::refused(
-            what(),
-            ErrorCode::UnknownServerError.code(),
-            None,
-        ));
-    };
-    if result.error_code != ErrorCode::None.code() {
-        let message = result.error_message.as_deref();
-        return Err(CliError::refused(what(), result.error_code, message));
-    }
+    let left_out = || CliError::refused(what, ErrorCode::UnknownServerError.code(), None);
+    let result = answer.results.first().ok_or_else(left_out)?;
+    check(result.error_code, result.error_message.as_deref(), what)?;
     let counts = match answer_in(&answer) {
         Some(Answer::Counts(counts)) => counts,
         Some(Answer::History(_) | Answer::DryRun(_)) | None => BTreeMap::new(),
@@ -125,16 +117,14 @@ pub fn entries(
         .map(|config| entry_of(config, &counts))
         .collect();
     entries.sort_by(|a, b| a.key.cmp(&b.key));
-    match keys
+    if let Some(missing) = keys
         .iter()
-        .find(|key| !entries.iter().any(|entry| entry.key == **key))
+        .find(|key| !entries.iter().any(|it| it.key == **key))
     {
-        Some(missing) => Err(
-            CliError::cannot(what(), format!("there is no key {missing}"))
-                .advising(". See the keys with: config get"),
-        ),
-        None => Ok(entries),
+        let error = CliError::cannot(what, format!("there is no key {missing}"));
+        return Err(error.advising(". See the keys with: config get"));
     }
+    Ok(entries)
 }
 
 /// A request for these keys of a resource, or for all, with a question that only Chronik answers.
@@ -216,27 +206,17 @@ fn send_alteration(
     request: &IncrementalAlterConfigsRequest,
     client: &mut Client,
 ) -> Result<(), CliError> {
-    let what = || format!("change the configuration of {}", title(resource));
-    let mut retry = Retry::within(client.timeout());
-    loop {
-        let answer = client.call(target(resource), request)?;
-        let Some(result) = answer.responses.first() else {
-            return Err(CliError::refused(
-                what(),
-                ErrorCode::UnknownServerError.code(),
-                None,
-            ));
-        };
-        if result.error_code == ErrorCode::None.code() {
-            return Ok(());
+    let what = format!("change the configuration of {}", title(resource));
+    let has_moved = |error: &CliError| error.code() == Some(ErrorCode::NotController);
+    Retry::within(client.timeout()).run(has_moved, |is_repeat| {
+        if is_repeat {
+            client.forget_controller();
         }
-        let moved = result.error_code == ErrorCode::NotController.code();
-        if !moved || !retry.again() {
-            let message = result.error_message.as_deref();
-            return Err(CliError::refused(what(), result.error_code, message));
+        match client.call(target(resource), request)?.responses.first() {
+            Some(it) => check(it.error_code, it.error_message.as_deref(), &what),
+            None => check(ErrorCode::UnknownServerError.code(), None, &what),
         }
-        client.forget_controller();
-    }
+    })
 }
 
 fn entry_of(

@@ -3,7 +3,7 @@
 mod describe;
 mod reset;
 
-use chronik_model::{ErrorCode, TopicName};
+use chronik_model::TopicName;
 use chronik_protocol::messages::{
     DeleteGroupsRequest, ListGroupsRequest, OffsetFetchRequest, StrBytes,
 };
@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::{Outcomes, outcome, text};
 use crate::client::{Client, Target};
 use crate::coordinator::{call_coordinator, wire_group};
-use crate::error::CliError;
+use crate::error::{CliError, check};
 pub use describe::{Group, GroupMember, Position, describe};
 pub use reset::{Move, ResetTo, TopicSelection, reset};
 
@@ -40,10 +40,8 @@ pub fn list(client: &mut Client, states: &[String]) -> Result<Vec<ListedGroup>, 
     let mut groups = Vec::new();
     for node in client.nodes()? {
         let answer = client.call(Target::Broker(node), &request)?;
-        if answer.error_code != ErrorCode::None.code() {
-            let what = format!("list the groups of broker {}", node.0);
-            return Err(CliError::refused(what, answer.error_code, None));
-        }
+        let what = format!("list the groups of broker {}", node.0);
+        check(answer.error_code, None, what)?;
         groups.extend(answer.groups.iter().map(|it| ListedGroup {
             group: it.group_id.to_string(),
             r#type: told(&it.group_type),
@@ -86,17 +84,13 @@ fn committed(client: &mut Client, group: &str) -> Result<Vec<Committed>, CliErro
     request.group_id = wire_group(group);
     request.topics = None;
     let answer = call_coordinator(client, group, &request, |answer| vec![answer.error_code])?;
-    let what = || format!("read the offsets of group {group}");
-    if answer.error_code != ErrorCode::None.code() {
-        return Err(CliError::refused(what(), answer.error_code, None));
-    }
+    let what = &format!("read the offsets of group {group}");
+    check(answer.error_code, None, what)?;
     let mut found = Vec::new();
     for topic in &answer.topics {
-        let name = TopicName::new(&topic.name).map_err(|error| CliError::cannot(what(), error))?;
+        let name = TopicName::new(&topic.name).map_err(|error| CliError::cannot(what, error))?;
         for partition in &topic.partitions {
-            if partition.error_code != ErrorCode::None.code() {
-                return Err(CliError::refused(what(), partition.error_code, None));
-            }
+            check(partition.error_code, None, what)?;
             if partition.committed_offset >= 0 {
                 found.push(Committed {
                     topic: name.clone(),

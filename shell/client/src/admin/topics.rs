@@ -168,20 +168,16 @@ fn call_controller<A: Api>(
     request: &A,
     codes: impl Fn(&A::Response) -> Vec<i16>,
 ) -> Result<A::Response, CliError> {
-    let mut retry = Retry::within(client.timeout());
-    loop {
-        match client.call(Target::Controller, request) {
-            Ok(answer) => {
-                let moved = codes(&answer).contains(&ErrorCode::NotController.code());
-                if !moved || !retry.again() {
-                    return Ok(answer);
-                }
-            }
-            Err(error) if error.nothing_was_sent() && retry.again() => {}
-            Err(error) => return Err(error),
+    let has_moved = |outcome: &Result<A::Response, CliError>| match outcome {
+        Ok(answer) => codes(answer).contains(&ErrorCode::NotController.code()),
+        Err(error) => error.nothing_was_sent(),
+    };
+    Retry::within(client.timeout()).repeat(has_moved, |is_repeat| {
+        if is_repeat {
+            client.forget_controller();
         }
-        client.forget_controller();
-    }
+        client.call(Target::Controller, request)
+    })
 }
 
 /// Lets the broker choose the number of partitions or replicas (KIP-464).

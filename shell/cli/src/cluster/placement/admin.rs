@@ -9,7 +9,7 @@ use std::time::Duration;
 use chronik_client::admin::configs::{
     ConfigResource, OPERATION_DELETE, OPERATION_SET, entries, resource_type,
 };
-use chronik_client::{CliError, Client, Retry, Target, is_transient};
+use chronik_client::{CliError, Client, Retry, Target, check};
 use chronik_model::{ErrorCode, NodeId};
 use chronik_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -51,21 +51,6 @@ pub(super) struct Admin<'a> {
     avoided: Vec<NodeId>,
     /// Nodes that a dry run has not really uncordoned.
     assumed_open: Vec<NodeId>,
-}
-
-/// Why an attempt failed.
-struct Failure {
-    error: CliError,
-    may_pass: bool,
-}
-
-impl From<CliError> for Failure {
-    fn from(error: CliError) -> Self {
-        // `Usage` is the client's word for a node that has just left the metadata.
-        let may_pass =
-            error.is_nobody() || matches!(error, CliError::TimedOut { .. } | CliError::Usage(_));
-        Self { error, may_pass }
-    }
 }
 
 impl<'a> Admin<'a> {
@@ -146,9 +131,9 @@ impl<'a> Admin<'a> {
             let what = format!("change the cordon of node {}", node.0);
             self.attempt(|client, to| {
                 let results = client.call(to, &request)?.responses;
-                results.iter().try_for_each(|it| {
-                    check(&what, it.error_code, it.error_message.as_deref(), &[])
-                })
+                results
+                    .iter()
+                    .try_for_each(|it| check(it.error_code, it.error_message.as_deref(), &what))
             })?;
             self.await_cordon(*node, is_cordoned);
         }
@@ -195,12 +180,7 @@ impl<'a> Admin<'a> {
                 .with_election_type(election as i8)
                 .with_topic_partitions(Some(topics.collect()));
             self.attempt(|client, to| {
-                check(
-                    "elect leaders",
-                    client.call(to, &request)?.error_code,
-                    None,
-                    &[],
-                )
+                check(client.call(to, &request)?.error_code, None, "elect leaders")
             })?;
         }
         Ok(())
@@ -211,12 +191,10 @@ impl<'a> Admin<'a> {
         let what = format!("remove node {}", node.0);
         self.attempt(|client, to| {
             let answer = client.call(to, &request)?;
-            check(
-                &what,
-                answer.error_code,
-                answer.error_message.as_deref(),
-                &[ErrorCode::BrokerIdNotRegistered],
-            )
+            if answer.error_code == ErrorCode::BrokerIdNotRegistered.code() {
+                return Ok(());
+            }
+            check(answer.error_code, answer.error_message.as_deref(), &what)
         })
     }
 
@@ -234,7 +212,7 @@ impl<'a> Admin<'a> {
                 .clone()
                 .map(|it| it.error_code)
                 .chain([answer.error_code]);
-            codes.try_for_each(|code| check("describe the quorum", code, None, &[]))?;
+            codes.try_for_each(|code| check(code, None, "describe the quorum"))?;
             let mut members = quorums.flat_map(|it| it.current_voters.iter().chain(&it.observers));
             Ok(members.any(|it| it.replica_id.0 == node.0))
         })
@@ -242,18 +220,16 @@ impl<'a> Admin<'a> {
 
     fn attempt<T>(
         &mut self,
-        ask: impl Fn(&mut Client, Target) -> Result<T, Failure>,
+        ask: impl Fn(&mut Client, Target) -> Result<T, CliError>,
     ) -> Result<T, CliError> {
-        let mut retry = Retry::within(self.client.timeout().max(PATIENCE));
-        loop {
-            match self.target().and_then(|to| ask(self.client, to)) {
-                Err(failure) if failure.may_pass && retry.again() => self.asked = None,
-                answer => return answer.map_err(|failure| failure.error),
-            }
-        }
+        Retry::within(self.client.timeout().max(PATIENCE)).run(may_pass, |is_repeat| {
+            self.asked.take_if(|_| is_repeat);
+            let to = self.target()?;
+            ask(self.client, to)
+        })
     }
 
-    fn target(&mut self) -> Result<Target, Failure> {
+    fn target(&mut self) -> Result<Target, CliError> {
         if self.asked.is_none() {
             self.asked = self
                 .client
@@ -265,17 +241,13 @@ impl<'a> Admin<'a> {
     }
 }
 
-fn nodes(client: &mut Client, to: Target) -> Result<BTreeMap<NodeId, Node>, Failure> {
+fn nodes(client: &mut Client, to: Target) -> Result<BTreeMap<NodeId, Node>, CliError> {
     let answer = client.call(
         to,
         &DescribeClusterRequest::default().with_include_fenced_brokers(true),
     )?;
-    check(
-        "describe the cluster",
-        answer.error_code,
-        answer.error_message.as_deref(),
-        &[],
-    )?;
+    let message = answer.error_message.as_deref();
+    check(answer.error_code, message, "describe the cluster")?;
     let mut nodes = BTreeMap::new();
     for broker in answer.brokers {
         let (id, is_live) = (NodeId(broker.broker_id.0), !broker.is_fenced);
@@ -304,19 +276,14 @@ fn is_cordoned(client: &mut Client, node: NodeId) -> Result<bool, CliError> {
 
 /// Metadata does not tell which replicas come and go. The moves are listed before and after it, so that none is missed which
 /// ends or begins in between.
-fn partitions(client: &mut Client, to: Target) -> Result<BTreeMap<Place, Placed>, Failure> {
+fn partitions(client: &mut Client, to: Target) -> Result<BTreeMap<Place, Placed>, CliError> {
     let list = |client: &mut Client| {
         let answer = client.call(
             to,
             &ListPartitionReassignmentsRequest::default().with_topics(None),
         )?;
-        check(
-            "list the moves",
-            answer.error_code,
-            answer.error_message.as_deref(),
-            &[],
-        )
-        .map(|()| answer.topics)
+        let message = answer.error_message.as_deref();
+        check(answer.error_code, message, "list the moves").map(|()| answer.topics)
     };
     let ids = |brokers: &[BrokerId]| brokers.iter().map(|it| NodeId(it.0)).collect();
     let before = list(client)?;
@@ -366,41 +333,27 @@ fn reassign(
     client: &mut Client,
     to: Target,
     request: &AlterPartitionReassignmentsRequest,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let answer = client.call(to, request)?;
-    check(
-        "move replicas",
-        answer.error_code,
-        answer.error_message.as_deref(),
-        &[],
-    )?;
+    let message = answer.error_message.as_deref();
+    check(answer.error_code, message, "move replicas")?;
     for topic in answer.responses {
         for result in topic.partitions {
             let what = format!("move {}", place(&topic.name, result.partition_index));
-            check(
-                &what,
-                result.error_code,
-                result.error_message.as_deref(),
-                &[ErrorCode::UnknownTopicOrPartition],
-            )?;
+            if result.error_code != ErrorCode::UnknownTopicOrPartition.code() {
+                check(result.error_code, result.error_message.as_deref(), what)?;
+            }
         }
     }
     Ok(())
 }
 
-fn check(
-    what: &str,
-    code: i16,
-    message: Option<&str>,
-    harmless: &[ErrorCode],
-) -> Result<(), Failure> {
-    if code == ErrorCode::None.code() || harmless.iter().any(|it| it.code() == code) {
-        return Ok(());
-    }
-    Err(Failure {
-        error: CliError::refused(what, code, message),
-        may_pass: is_transient(code) || code == ErrorCode::RequestTimedOut.code(),
-    })
+fn may_pass(error: &CliError) -> bool {
+    // `Usage` is the client's word for a node that has just left the metadata.
+    matches!(error, CliError::TimedOut { .. } | CliError::Usage(_))
+        || error.is_nobody()
+        || error.is_transient()
+        || error.code() == Some(ErrorCode::RequestTimedOut)
 }
 
 fn place(topic: &TopicName, index: i32) -> Place {

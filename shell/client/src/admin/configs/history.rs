@@ -89,11 +89,8 @@ pub fn reversal(client: &mut Client, number: u64, force: bool) -> Result<Alterat
 fn fetch(client: &mut Client) -> Result<Vec<Change>, CliError> {
     let response = client.call(Target::Controller, &asking(&Question::History))?;
     let Some(Answer::History(changes)) = answer_in(&response) else {
-        return Err(CliError::cannot(
-            "read the history of configuration",
-            "these brokers keep none",
-        )
-        .advising(". It takes Chronik in this version or a later one"));
+        let error = CliError::cannot(READ, "these brokers keep none");
+        return Err(error.advising(". It takes Chronik in this version or a later one"));
     };
     Ok(changes)
 }
@@ -101,11 +98,12 @@ fn fetch(client: &mut Client) -> Result<Vec<Change>, CliError> {
 fn resource_of(resource: &Resource) -> Result<ConfigResource, CliError> {
     Ok(match resource {
         Resource::Topic(name) => ConfigResource::Topic(
-            TopicName::new(name)
-                .map_err(|error| CliError::cannot("read the history of configuration", error))?,
+            TopicName::new(name).map_err(|error| CliError::cannot(READ, error))?,
         ),
         Resource::Broker(Some(id)) => ConfigResource::Broker(NodeId(*id)),
         Resource::Broker(None) => ConfigResource::BrokerDefault,
         Resource::Group(group_id) => ConfigResource::Group(group_id.clone()),
     })
 }
+
+const READ: &str = "read the history of configuration";

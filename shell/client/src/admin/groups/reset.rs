@@ -208,18 +208,15 @@ fn commit(group: &str, moves: &[Move], client: &mut Client) -> Result<(), CliErr
     let failed = partitions
         .map(|partition| partition.error_code)
         .find(|code| *code != ErrorCode::None.code());
+    let what = format!("reset the offsets of group {group}");
     match failed {
         None => Ok(()),
         // A group with members answers so: they would overwrite what is set here.
-        Some(code) if code == ErrorCode::UnknownMemberId.code() => Err(CliError::cannot(
-            format!("reset the offsets of group {group}"),
-            "it has members",
-        )
-        .advising(". Stop its consumers first; see them with: group describe")),
-        Some(code) => {
-            let what = format!("reset the offsets of group {group}");
-            Err(CliError::refused(what, code, None))
+        Some(code) if code == ErrorCode::UnknownMemberId.code() => {
+            let next = ". Stop its consumers first; see them with: group describe";
+            Err(CliError::cannot(what, "it has members").advising(next))
         }
+        Some(code) => Err(CliError::refused(what, code, None)),
     }
 }
 
