@@ -13,7 +13,7 @@ use chronik_client::{BrokerAddress, CliError, Client, Login, Retry, Target, Topi
 use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
 use chronik_protocol::messages::MetadataRequest;
 
-pub(crate) use logs::{Mark, Read};
+pub(crate) use logs::Read;
 pub(crate) use settings::Owner;
 
 /// Where a cluster keeps its groups.

@@ -8,13 +8,13 @@ mod reuse;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use chronik_client::now_ms;
+use chronik_client::{EARLIEST, LATEST, LogMark, now_ms};
 use chronik_model::{TopicId, calendar};
 use serde_json::json;
 
 use crate::args::CreateArgs;
 use crate::backup::Backup;
-use crate::cluster::{Cluster, Mark, Owner};
+use crate::cluster::{Cluster, Owner};
 use crate::error::BackupError;
 use crate::report::{Report, count, size};
 use crate::snapshot::{BACKUP_FORMAT_VERSION, Committed, Group, Partition, Snapshot, Topic};
@@ -45,7 +45,7 @@ pub(crate) fn run(
     let (found, unselected) = select(args, cluster, &mut notes)?;
     let time_ms = now_ms();
     // Asked first, so that only an open transaction makes a high watermark lie behind a stable end.
-    let high_watermarks = cluster.offsets(&found, Mark::HighWatermark, false);
+    let high_watermarks = cluster.offsets(&found, LogMark::uncommitted(LATEST), false);
     let extents = extents(cluster, &found);
     let topics = found.iter().map(|topic| describe(cluster, topic));
     let mut snapshot = Snapshot {
@@ -197,11 +197,11 @@ fn extents(
     cluster: &mut Cluster,
     topics: &[chronik_client::Topic],
 ) -> Vec<Vec<Result<(i64, i64), String>>> {
-    let ends = cluster.offsets(topics, Mark::StableEnd, true);
+    let ends = cluster.offsets(topics, LogMark::committed(LATEST), true);
     // Patience has run out once already if an end is missing.
     let starts = cluster.offsets(
         topics,
-        Mark::Start,
+        LogMark::committed(EARLIEST),
         ends.iter().flatten().all(Result::is_ok),
     );
     let extent = |(start, end): (Result<i64, _>, Result<i64, _>)| {

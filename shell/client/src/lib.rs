@@ -39,7 +39,7 @@ pub use login::{Login, LoginArgs, SaslExchange, SaslStep, TLS_SCRATCH_BYTES, Tls
 pub use logs::{ClusterLogs, Route};
 pub use member::{Member, Standing};
 pub use offsets::{
-    EARLIEST, LATEST, list_offset, list_offset_as, list_offsets_request, offsets_at_once,
+    EARLIEST, LATEST, ListedOffsets, LogMark, list_offset, list_offset_as, offsets_at_once,
 };
 pub use output::{plain, record_json};
 pub use reader::{Fetched, Reader, aborted_in};

@@ -13,7 +13,7 @@ use chronik_search::{Extent, Failure, Health, Logs, Read, Topic};
 use crate::args::Isolation;
 use crate::client::{Client, IfMissing, Target};
 use crate::error::{CliError, is_transient};
-use crate::offsets::{EARLIEST, LATEST, list_offsets_request};
+use crate::offsets::{EARLIEST, LATEST, LogMark};
 use crate::reader::{Fetched, Reader};
 use crate::retry::Retry;
 
@@ -149,12 +149,12 @@ impl<'a> ClusterLogs<'a> {
         true
     }
 
-    /// The offset of a time, or of [`EARLIEST`] or [`LATEST`], in each of the partitions.
+    /// The offset of the mark in each of the partitions.
     fn offsets(
         &mut self,
         topic: &TopicName,
         partitions: &[PartitionIndex],
-        question: (i64, Isolation),
+        mark: LogMark,
     ) -> Vec<Result<Offset, Failure>> {
         let unanswered = Err(Trouble::Passing("its leader has left it out".to_owned()));
         let mut found: BTreeMap<_, _> = partitions
@@ -173,7 +173,7 @@ impl<'a> ClusterLogs<'a> {
             }
             for (leader, indexes) in by_leader {
                 for indexes in indexes.chunks(PARTITIONS_AT_ONCE) {
-                    found.extend(self.ask_offsets(leader, topic, indexes, question));
+                    found.extend(self.ask_offsets(leader, topic, indexes, mark));
                 }
             }
             if !found.values().any(is_open) || !self.again(topic) {
@@ -190,25 +190,14 @@ impl<'a> ClusterLogs<'a> {
         leader: Option<NodeId>,
         topic: &TopicName,
         indexes: &[PartitionIndex],
-        (timestamp, isolation): (i64, Isolation),
+        mark: LogMark,
     ) -> Vec<(PartitionIndex, Result<Offset, Trouble>)> {
-        let mut request = list_offsets_request(topic, indexes, timestamp);
-        request.isolation_level = isolation.code();
-        let answer = match self.call(leader, |client, target| client.call(target, &request)) {
-            Ok(answer) => answer,
-            Err(trouble) => {
-                return indexes
-                    .iter()
-                    .map(|it| (*it, Err(trouble.clone())))
-                    .collect();
-            }
-        };
-        let answered = answer.topics.iter().flat_map(|it| &it.partitions);
-        let answered = answered.map(|it| {
-            let offset = check(it.error_code).map(|()| Offset(it.offset));
-            (PartitionIndex(it.partition_index), offset)
-        });
-        answered.collect()
+        let ask = |client: &mut Client, target| mark.ask(client, target, topic, indexes);
+        let read = |(index, offset): (_, Result<_, _>)| (index, offset.map_err(refusal));
+        match self.call(leader, ask) {
+            Ok(told) => told.into_iter().map(read).collect(),
+            Err(why) => indexes.iter().map(|it| (*it, Err(why.clone()))).collect(),
+        }
     }
 
     /// `None` if the offset is out of range.
@@ -231,7 +220,7 @@ impl<'a> ClusterLogs<'a> {
                 Ok(Some(Read::Batches(bytes, aborted)))
             }
             Some(Fetched::OutOfRange) => Ok(None),
-            Some(Fetched::Refused(code)) => check(code).map(|()| None),
+            Some(Fetched::Refused(code)) => Err(refusal(code)),
             Some(Fetched::Batches { .. }) | None => Err(Trouble::Passing(format!(
                 "its leader has no records at offset {}",
                 from.1
@@ -278,13 +267,13 @@ impl Logs for ClusterLogs<'_> {
         partitions: &[PartitionIndex],
         since_ms: Option<i64>,
     ) -> Vec<Result<Extent, Failure>> {
-        let mut ask = |time, isolation| self.offsets(topic, partitions, (time, isolation));
-        let starts = ask(EARLIEST, Isolation::ReadCommitted);
+        let mut ask = |mark| self.offsets(topic, partitions, mark);
+        let starts = ask(LogMark::committed(EARLIEST));
         // Asked before the stable ends, so that only an open transaction puts a high watermark behind one.
-        let written = ask(LATEST, Isolation::ReadUncommitted);
-        let ends = ask(LATEST, Isolation::ReadCommitted);
+        let written = ask(LogMark::uncommitted(LATEST));
+        let ends = ask(LogMark::committed(LATEST));
         // Asked last: if no record is that young now, none before the end was.
-        let since = since_ms.map_or_else(|| starts.clone(), |ms| ask(ms, Isolation::ReadCommitted));
+        let since = since_ms.map_or_else(|| starts.clone(), |ms| ask(LogMark::committed(ms)));
         let answers = starts.into_iter().zip(ends).zip(since).zip(written);
         let extents = answers.map(|(((start, end), since), written)| {
             let (start, written, end, since) = (start?, written?, end?, since?);
@@ -310,7 +299,7 @@ impl Logs for ClusterLogs<'_> {
                 Ok(Some(read)) => return Ok(read),
                 Ok(None) => {
                     let start = self
-                        .offsets(topic, &[partition], (EARLIEST, Isolation::ReadCommitted))
+                        .offsets(topic, &[partition], LogMark::committed(EARLIEST))
                         .pop();
                     return start
                         .expect("one partition was asked for")
@@ -352,14 +341,11 @@ impl From<Trouble> for Failure {
     }
 }
 
-fn check(code: i16) -> Result<(), Trouble> {
-    if code == ErrorCode::None.code() {
-        return Ok(());
-    }
+fn refusal(code: i16) -> Trouble {
     let why = CliError::refused("read it", code, None).to_string();
-    Err(match is_transient(code) {
+    match is_transient(code) {
         true => Trouble::Passing(why),
         false if code == ErrorCode::TopicAuthorizationFailed.code() => Trouble::Denied(why),
         false => Trouble::Lasting(why),
-    })
+    }
 }

@@ -8,12 +8,78 @@ use chronik_protocol::messages::{BrokerId, ListOffsetsRequest};
 
 use crate::args::Isolation;
 use crate::client::{Client, IfMissing, Partition, Target, wire_name};
-use crate::error::{CliError, check};
+use crate::error::CliError;
 
 /// The high watermark.
 pub const LATEST: i64 = -1;
 /// The log start offset.
 pub const EARLIEST: i64 = -2;
+
+/// A place in a log, which its leader turns into an offset.
+#[derive(Debug, Clone, Copy)]
+pub struct LogMark {
+    /// A time in ms, or [`LATEST`] or [`EARLIEST`].
+    pub timestamp: i64,
+    /// Under `read_committed`, the log ends at its last stable offset.
+    pub isolation: Isolation,
+}
+
+/// The offsets that a leader has told, and the error codes of the other partitions that it has answered for.
+pub type ListedOffsets = Vec<(PartitionIndex, Result<Offset, i16>)>;
+
+impl LogMark {
+    /// The mark for a reader of committed records.
+    #[must_use]
+    pub const fn committed(timestamp: i64) -> Self {
+        Self {
+            timestamp,
+            isolation: Isolation::ReadCommitted,
+        }
+    }
+
+    /// The mark for a reader of all records.
+    #[must_use]
+    pub const fn uncommitted(timestamp: i64) -> Self {
+        Self {
+            timestamp,
+            isolation: Isolation::ReadUncommitted,
+        }
+    }
+
+    /// Asks one leader, once.
+    ///
+    /// # Errors
+    /// Those of [`Client::call`].
+    pub fn ask(
+        self,
+        client: &mut Client,
+        leader: Target,
+        topic: &TopicName,
+        indexes: &[PartitionIndex],
+    ) -> Result<ListedOffsets, CliError> {
+        let partitions = indexes.iter().map(|index| {
+            ListOffsetsPartition::default()
+                .with_partition_index(index.0)
+                .with_timestamp(self.timestamp)
+        });
+        let topic = ListOffsetsTopic::default()
+            .with_name(wire_name(topic))
+            .with_partitions(partitions.collect());
+        let request = ListOffsetsRequest::default()
+            .with_replica_id(BrokerId(-1))
+            .with_isolation_level(self.isolation.code())
+            .with_topics(vec![topic]);
+        let topics = client.call(leader, &request)?.topics.into_iter();
+        let told = topics.flat_map(|it| it.partitions).map(|it| {
+            let offset = (it.error_code == ErrorCode::None.code()).then_some(Offset(it.offset));
+            (
+                PartitionIndex(it.partition_index),
+                offset.ok_or(it.error_code),
+            )
+        });
+        Ok(told.collect())
+    }
+}
 
 /// The offset for a time in ms, or for [`LATEST`] or [`EARLIEST`]; -1 where no record is that young.
 ///
@@ -39,16 +105,16 @@ pub fn list_offset_as(
     timestamp: i64,
     isolation: Isolation,
 ) -> Result<Offset, CliError> {
-    let mut request = list_offsets_request(topic, &[index], timestamp);
-    request.isolation_level = isolation.code();
+    let mark = LogMark {
+        timestamp,
+        isolation,
+    };
+    let what = &format!("find the offsets of {topic} [{}]", index.0);
     // Asking twice does no harm.
     client.ask_leader(topic, index, CliError::is_nobody, |client, leader| {
-        let answer = client.call(leader, &request)?;
-        let found = answer.topics.iter().flat_map(|it| &it.partitions).next();
-        let left_out = (ErrorCode::UnknownServerError.code(), -1);
-        let (code, offset) = found.map_or(left_out, |it| (it.error_code, it.offset));
-        let what = format_args!("find the offsets of {topic} [{}]", index.0);
-        check(code, None, what).map(|()| Offset(offset))
+        let told = mark.ask(client, leader, topic, &[index])?.pop();
+        let told = told.map_or_else(|| Err(ErrorCode::UnknownServerError.code()), |it| it.1);
+        told.map_err(|code| CliError::refused(what, code, None))
     })
 }
 
@@ -68,12 +134,10 @@ pub fn offsets_at_once(
     }
     let mut found = BTreeMap::new();
     for (leader, indexes) in by_leader {
-        let request = list_offsets_request(topic, &indexes, timestamp);
-        let answer = client.call(Target::Broker(leader), &request);
-        let topics = answer.into_iter().flat_map(|it| it.topics);
-        let told = topics.flat_map(|it| it.partitions);
-        let told = told.filter(|it| it.error_code == ErrorCode::None.code());
-        found.extend(told.map(|it| (PartitionIndex(it.partition_index), Offset(it.offset))));
+        let mark = LogMark::uncommitted(timestamp);
+        let told = mark.ask(client, Target::Broker(leader), topic, &indexes);
+        let told = told.into_iter().flatten();
+        found.extend(told.filter_map(|(index, offset)| Some((index, offset.ok()?))));
     }
     found
 }
@@ -97,24 +161,4 @@ impl KnownOffsets {
         let known = self.0.entry((name.clone(), timestamp)).or_insert_with(ask);
         known.get(&index).copied()
     }
-}
-
-/// Asks for the same time in these partitions.
-pub fn list_offsets_request(
-    topic: &TopicName,
-    indexes: &[PartitionIndex],
-    timestamp: i64,
-) -> ListOffsetsRequest {
-    let mut wanted = ListOffsetsTopic::default();
-    wanted.name = wire_name(topic);
-    for index in indexes {
-        let mut partition = ListOffsetsPartition::default();
-        partition.partition_index = index.0;
-        partition.timestamp = timestamp;
-        wanted.partitions.push(partition);
-    }
-    let mut request = ListOffsetsRequest::default();
-    request.replica_id = BrokerId(-1);
-    request.topics = vec![wanted];
-    request
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_client::{
-    Aborted, CliError, EARLIEST, Fetched, IfMissing, Isolation, LATEST, Reader, Target, Topic,
-    check, list_offsets_request, wire_name,
+    Aborted, CliError, Fetched, IfMissing, Isolation, LogMark, Reader, Target, Topic, check,
+    wire_name,
 };
 use chronik_model::{NodeId, Offset, PartitionIndex, TopicName};
 use chronik_protocol::messages::offset_for_leader_epoch_request::{
@@ -16,8 +16,6 @@ use chronik_protocol::messages::{BrokerId, OffsetForLeaderEpochRequest};
 
 use super::Cluster;
 
-const READ_UNCOMMITTED: i8 = 0;
-const READ_COMMITTED: i8 = 1;
 const READER: Reader = Reader {
     isolation: Isolation::ReadCommitted,
     // As much as a consumer asks of one partition by default.
@@ -29,15 +27,6 @@ const PARTITIONS_AT_ONCE: usize = 1_000;
 
 /// A partition by the name of its topic.
 pub(crate) type Named<'a> = (&'a TopicName, i32);
-
-/// A place in a log.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Mark {
-    Start,
-    /// Where the first open transaction begins; without one, the high watermark.
-    StableEnd,
-    HighWatermark,
-}
 
 /// What a Fetch has found.
 #[derive(Debug)]
@@ -54,7 +43,7 @@ impl Cluster {
     pub(crate) fn offsets(
         &mut self,
         topics: &[Topic],
-        mark: Mark,
+        mark: LogMark,
         is_patient: bool,
     ) -> Vec<Vec<Result<i64, String>>> {
         let unanswered = |it: &Topic| vec![Err("it has no leader".to_owned()); it.partitions.len()];
@@ -78,12 +67,7 @@ impl Cluster {
     }
 
     /// Asks once for the offsets that are not known yet.
-    fn ask_offsets(&mut self, topic: &Topic, mark: Mark, found: &mut [Result<i64, String>]) {
-        let (timestamp, isolation_level) = match mark {
-            Mark::Start => (EARLIEST, READ_COMMITTED),
-            Mark::StableEnd => (LATEST, READ_COMMITTED),
-            Mark::HighWatermark => (LATEST, READ_UNCOMMITTED),
-        };
+    fn ask_offsets(&mut self, topic: &Topic, mark: LogMark, found: &mut [Result<i64, String>]) {
         let mut by_leader: BTreeMap<NodeId, Vec<PartitionIndex>> = BTreeMap::new();
         for (partition, _) in topic
             .partitions
@@ -102,23 +86,15 @@ impl Cluster {
         };
         for (leader, indexes) in &by_leader {
             for indexes in indexes.chunks(PARTITIONS_AT_ONCE) {
-                let mut request = list_offsets_request(&topic.name, indexes, timestamp);
-                request.isolation_level = isolation_level;
-                let answer = self.client.call(Target::Broker(*leader), &request);
-                if let Err(error) = &answer {
-                    indexes
-                        .iter()
-                        .for_each(|it| note(it.0, Err(error.to_string())));
+                let leader = Target::Broker(*leader);
+                let told = mark.ask(&mut self.client, leader, &topic.name, indexes);
+                if let Err(why) = told.as_ref().map_err(ToString::to_string) {
+                    indexes.iter().for_each(|it| note(it.0, Err(why.clone())));
                 }
-                for it in answer
-                    .iter()
-                    .flat_map(|it| &it.topics)
-                    .flat_map(|it| &it.partitions)
-                {
-                    let refused =
-                        || CliError::refused("read its offsets", it.error_code, None).to_string();
-                    let offset = (it.error_code == 0 && it.offset >= 0).then_some(it.offset);
-                    note(it.partition_index, offset.ok_or_else(refused));
+                for (index, offset) in told.into_iter().flatten() {
+                    let offset = offset.and_then(|it| (it.0 >= 0).then_some(it.0).ok_or(0));
+                    let refused = |code| CliError::refused("read its offsets", code, None);
+                    note(index.0, offset.map_err(|code| refused(code).to_string()));
                 }
             }
         }
@@ -131,14 +107,14 @@ impl Cluster {
         timestamp: i64,
     ) -> Result<i64, CliError> {
         let what = &format!("read the offsets of {topic} [{index}]");
-        let mut request = list_offsets_request(topic, &[PartitionIndex(index)], timestamp);
-        request.isolation_level = READ_COMMITTED;
+        let (mark, indexes) = (LogMark::committed(timestamp), [PartitionIndex(index)]);
         self.patiently(Some(topic), |it| {
             let leader = it.leader((topic, index))?;
-            let answer = it.client.call(leader, &request)?;
-            let found = answer.topics.iter().flat_map(|it| &it.partitions).next();
-            let found = found.ok_or_else(|| CliError::cannot(what, "its leader leaves it out"))?;
-            check(found.error_code, None, what).map(|()| found.offset)
+            match mark.ask(&mut it.client, leader, topic, &indexes)?.pop() {
+                Some((_, Ok(offset))) => Ok(offset.0),
+                Some((_, Err(code))) => Err(CliError::refused(what, code, None)),
+                None => Err(CliError::cannot(what, "its leader leaves it out")),
+            }
         })
     }
 
