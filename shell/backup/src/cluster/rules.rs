@@ -1,20 +1,16 @@
 //! ACLs and quotas.
 
+use chronik_client::admin::acls::request_for_all;
+use chronik_client::admin::quotas::Entity;
 use chronik_client::{CliError, Target, check};
 use chronik_model::ErrorCode;
-use chronik_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use chronik_protocol::messages::alter_client_quotas_request::OpData;
 use chronik_protocol::messages::create_acls_request::AclCreation;
-use chronik_protocol::messages::{
-    AlterClientQuotasRequest, CreateAclsRequest, DescribeAclsRequest, DescribeClientQuotasRequest,
-    StrBytes,
-};
+use chronik_protocol::messages::{CreateAclsRequest, DescribeClientQuotasRequest, StrBytes};
 use serde_json::Number;
 
 use super::Cluster;
 use crate::snapshot::{Acl, Quota};
-
-/// In a filter of ACLs this number matches every type, pattern, operation and permission.
-const ANY: i8 = 1;
 
 /// What was read; or why the client may not read it, which ends no backup.
 pub(crate) type Seen<T> = Result<Vec<T>, String>;
@@ -22,14 +18,7 @@ pub(crate) type Seen<T> = Result<Vec<T>, String>;
 impl Cluster {
     /// All ACLs, in order. There are none without an authorizer.
     pub(crate) fn acls(&mut self) -> Result<Seen<Acl>, CliError> {
-        let request = DescribeAclsRequest::default()
-            .with_resource_type_filter(ANY)
-            .with_resource_name_filter(None)
-            .with_pattern_type_filter(ANY)
-            .with_principal_filter(None)
-            .with_host_filter(None)
-            .with_operation(ANY)
-            .with_permission_type(ANY);
+        let request = request_for_all();
         let read = self.patiently(None, |it| {
             let answer = it.client.call(Target::Any, &request)?;
             if answer.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
@@ -70,17 +59,10 @@ impl Cluster {
             let message = answer.error_message.as_deref();
             check(answer.error_code, message, "read the quotas")?;
             let all = answer.entries.into_iter().flatten().map(|entry| {
-                let parts = entry.entity.into_iter();
+                let Entity(entity) = Entity::of(&entry);
                 let values = entry.values.into_iter();
                 Quota {
-                    entity: parts
-                        .map(|it| {
-                            (
-                                it.entity_type.to_string(),
-                                it.entity_name.map(|it| it.to_string()),
-                            )
-                        })
-                        .collect(),
+                    entity,
                     values: values
                         .filter_map(|it| Some((it.key.to_string(), Number::from_f64(it.value)?)))
                         .collect(),
@@ -128,19 +110,11 @@ impl Cluster {
     /// Sets all values of the entity, or none.
     pub(crate) fn set_quota(&mut self, quota: &Quota) -> Result<(), CliError> {
         let what = &format!("set the quotas of {}", quota.title());
-        let entity = quota.entity.iter().map(|(kind, name)| {
-            EntityData::default()
-                .with_entity_type(text(kind))
-                .with_entity_name(name.as_deref().map(text))
-        });
         let operations = quota.values.iter().map(|(key, value)| {
             let value = value.as_f64().unwrap_or_default();
             OpData::default().with_key(text(key)).with_value(value)
         });
-        let entry = EntryData::default()
-            .with_entity(entity.collect())
-            .with_ops(operations.collect());
-        let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
+        let request = Entity(quota.entity.clone()).request(operations.collect());
         self.patiently(None, |it| {
             let result = it.client.call(Target::Any, &request)?.entries.pop();
             let result = result.ok_or_else(|| CliError::cannot(what, "the broker does not say"))?;

@@ -87,15 +87,7 @@ pub struct Acl {
 /// or without Describe on the cluster.
 pub fn list(client: &mut Client, selection: &Selection) -> Result<Vec<Acl>, CliError> {
     selection.check_principals().map_err(CliError::Usage)?;
-    let request = DescribeAclsRequest::default()
-        .with_resource_type_filter(ANY)
-        .with_resource_name_filter(None)
-        .with_pattern_type_filter(ANY)
-        .with_principal_filter(None)
-        .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY);
-    let answer = settle(client, "list the ACLs", &request, |it| {
+    let answer = settle(client, "list the ACLs", &request_for_all(), |it| {
         vec![(it.error_code, it.error_message.clone())]
     })?;
     let all = answer.resources.iter().flat_map(|resource| {
@@ -112,6 +104,19 @@ pub fn list(client: &mut Client, selection: &Selection) -> Result<Vec<Acl>, CliE
     let mut found: Vec<_> = all.filter(|it| selection.finds(it)).collect();
     found.sort();
     Ok(found)
+}
+
+/// The request that lists every ACL.
+#[must_use]
+pub fn request_for_all() -> DescribeAclsRequest {
+    DescribeAclsRequest::default()
+        .with_resource_type_filter(ANY)
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(ANY)
+        .with_principal_filter(None)
+        .with_host_filter(None)
+        .with_operation(ANY)
+        .with_permission_type(ANY)
 }
 
 /// Creates the ACLs that the selection spells out, and returns them. One that exists is no error.

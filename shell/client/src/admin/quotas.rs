@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use chronik_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use chronik_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+use chronik_protocol::messages::{
+    AlterClientQuotasRequest, DescribeClientQuotasRequest, describe_client_quotas_response,
+};
 use chronik_security::quotas::{EntityType, Key, Name};
 use serde::Serialize;
 use serde_json::Number;
@@ -41,13 +43,7 @@ pub fn list(client: &mut Client, wanted: &Entity) -> Result<Vec<Quota>, CliError
     })?;
     let (wanted, mut found) = (wanted.canonical(), Vec::new());
     for entry in answer.entries.into_iter().flatten() {
-        let parts = entry.entity.iter().map(|it| {
-            (
-                it.entity_type.to_string(),
-                it.entity_name.as_ref().map(ToString::to_string),
-            )
-        });
-        let entity = Entity(parts.collect());
+        let entity = Entity::of(&entry);
         let known = entity.canonical();
         if wanted
             .0
@@ -142,16 +138,7 @@ fn alter(
     entity: &Entity,
     changes: Vec<OpData>,
 ) -> Result<(), CliError> {
-    let parts = entity.0.iter().map(|(kind, name)| {
-        EntityData::default()
-            .with_entity_type(text(kind))
-            .with_entity_name(name.as_deref().map(text))
-    });
-    let entry = EntryData::default()
-        .with_entity(parts.collect())
-        .with_ops(changes);
-    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
-    let answer = settle(client, what, &request, |answer| {
+    let answer = settle(client, what, &entity.request(changes), |answer| {
         let entries = answer.entries.iter();
         entries
             .map(|it| (it.error_code, it.error_message.clone()))
@@ -161,6 +148,30 @@ fn alter(
 }
 
 impl Entity {
+    /// The entity of one entry of an answer.
+    #[must_use]
+    pub fn of(entry: &describe_client_quotas_response::EntryData) -> Self {
+        let parts = entry.entity.iter().map(|it| {
+            let name = it.entity_name.as_ref().map(ToString::to_string);
+            (it.entity_type.to_string(), name)
+        });
+        Self(parts.collect())
+    }
+
+    /// The request that makes all of these changes, or none.
+    #[must_use]
+    pub fn request(&self, changes: Vec<OpData>) -> AlterClientQuotasRequest {
+        let parts = self.0.iter().map(|(kind, name)| {
+            EntityData::default()
+                .with_entity_type(text(kind))
+                .with_entity_name(name.as_deref().map(text))
+        });
+        let entry = EntryData::default()
+            .with_entity(parts.collect())
+            .with_ops(changes);
+        AlterClientQuotasRequest::default().with_entries(vec![entry])
+    }
+
     fn check(&self) -> Result<(), CliError> {
         if self.0.is_empty() {
             let why = "say whose quota it is, such as --user, --client-id or --ip";
