@@ -49,6 +49,8 @@ pub struct ClusterLogs<'a> {
     silent: BTreeMap<NodeId, String>,
     /// Nodes that have no index of a topic, or do not know the request for it.
     unindexed: BTreeSet<(NodeId, TopicName)>,
+    /// See [`Self::after`].
+    after: BTreeMap<PartitionIndex, Offset>,
 }
 
 /// Why a leader has not answered as it should.
@@ -73,7 +75,14 @@ impl<'a> ClusterLogs<'a> {
             is_last_attempt: false,
             silent: BTreeMap::new(),
             unindexed: BTreeSet::new(),
+            after: BTreeMap::new(),
         }
+    }
+
+    /// The same logs for a search in one topic, to which nothing before these offsets is of interest.
+    #[must_use]
+    pub fn after(self, after: BTreeMap<PartitionIndex, Offset>) -> Self {
+        Self { after, ..self }
     }
 
     /// Every topic; their leaders are noted.
@@ -275,11 +284,13 @@ impl Logs for ClusterLogs<'_> {
         // Asked last: if no record is that young now, none before the end was.
         let since = since_ms.map_or_else(|| starts.clone(), |ms| ask(LogMark::committed(ms)));
         let answers = starts.into_iter().zip(ends).zip(since).zip(written);
-        let extents = answers.map(|(((start, end), since), written)| {
+        let extents = answers.zip(partitions).map(|(answer, index)| {
+            let (((start, end), since), written) = answer;
             let (start, written, end, since) = (start?, written?, end?, since?);
+            let since = if since < Offset::ZERO { end } else { since };
             Ok(Extent {
                 log: start..end,
-                since: if since < Offset::ZERO { end } else { since },
+                since: self.after.get(index).map_or(since, |it| since.max(*it)),
                 written,
             })
         });

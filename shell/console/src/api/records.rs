@@ -1,17 +1,14 @@
 //! Records of one topic. A tail is a search, newest first, that leaves out what the last one has covered.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use chronik_client::{
     ClusterLogs, NewRecord, WriteOptions, Writer, now_ms, parse_partition, record_json,
 };
-use chronik_model::{Offset, PartitionIndex, TopicName};
-use chronik_search::index::{Candidates, Question};
-use chronik_search::{
-    Coverage, Covered, Cursor, Extent, Failure, Health, Logs, Operator, Order, Read, Step, Syntax,
-    Topic, Walk,
-};
+use chronik_model::{Offset, PartitionIndex};
+use chronik_search::{Coverage, Covered, Cursor, Logs, Operator, Order, Step, Syntax, Topic, Walk};
 use serde_json::{Value, json};
 
 use crate::call::{COMMAND, Call, Command, Host, Input, merged, parsed};
@@ -189,8 +186,11 @@ fn tail(call: &mut Call<'_>) -> Result<Value, Problem> {
     let mut logs = ClusterLogs::new(&mut call.client, chronik_client::Route::Bootstrap);
     let topics = [logs.learn_topic(topic)];
     let cursor = begin(&call.input, Order::NewestFirst, &topics)?;
-    let after = call.input.list("after");
-    let mut logs = After { logs, after };
+    let indexes = (0..).map(PartitionIndex).take(topics[0].partitions);
+    let known = indexes.zip(call.input.list("after"));
+    let known = known.filter_map(|(index, end)| Some((index, Offset(end.as_i64()?))));
+    let known: BTreeMap<_, _> = known.collect();
+    let mut logs = logs.after(known.clone());
     let (found, walk) = fill(cursor, &call.input, &mut logs, call.host)?;
     let end = |it: &Covered| {
         let end = it
@@ -198,7 +198,7 @@ fn tail(call: &mut Call<'_>) -> Result<Value, Problem> {
             .as_ref()
             .filter(|_| it.failure.is_none())
             .map(|log| log.end);
-        end.or_else(|| logs.known_end(it.partition))
+        end.or_else(|| known.get(&it.partition).copied())
             .map(|end| end.0)
     };
     let partitions = walk.coverage().partitions;
@@ -291,57 +291,4 @@ fn told(coverage: &Coverage, is_late: bool) -> Value {
         "offsets_searched": offsets(|it| &it.searched),
         "failures": failures,
     })
-}
-
-/// Logs in which nothing before the given offsets is of interest.
-struct After<'a> {
-    logs: ClusterLogs<'a>,
-    /// By partition.
-    after: &'a [Value],
-}
-
-impl After<'_> {
-    fn known_end(&self, partition: PartitionIndex) -> Option<Offset> {
-        let end = self.after.get(usize::try_from(partition.0).ok()?)?;
-        end.as_i64().map(Offset)
-    }
-}
-
-impl Logs for After<'_> {
-    fn topics(&mut self) -> Result<Vec<Topic>, String> {
-        self.logs.topics()
-    }
-
-    fn health(&mut self, topics: &[Topic]) -> Result<Health, String> {
-        self.logs.health(topics)
-    }
-
-    fn extents(
-        &mut self,
-        topic: &TopicName,
-        partitions: &[PartitionIndex],
-        since_ms: Option<i64>,
-    ) -> Vec<Result<Extent, Failure>> {
-        let mut extents = self.logs.extents(topic, partitions, since_ms);
-        for (extent, partition) in extents.iter_mut().zip(partitions) {
-            if let (Ok(extent), Some(end)) = (extent, self.known_end(*partition)) {
-                extent.since = extent.since.max(end);
-            }
-        }
-        extents
-    }
-
-    fn read(
-        &mut self,
-        topic: &TopicName,
-        partition: PartitionIndex,
-        from: Offset,
-        max_bytes: usize,
-    ) -> Result<Read, Failure> {
-        self.logs.read(topic, partition, from, max_bytes)
-    }
-
-    fn candidates(&mut self, topic: &TopicName, question: &Question) -> Option<Candidates> {
-        self.logs.candidates(topic, question)
-    }
 }
