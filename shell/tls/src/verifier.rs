@@ -202,6 +202,43 @@ fn parsed<'a>(all: &'a [CertificateDer<'_>]) -> Vec<Certificate<'a>> {
     all.iter().filter_map(|it| Certificate::parse(it)).collect()
 }
 
+/// The methods that rustls asks of the verifiers of servers and of clients alike.
+macro_rules! signature_checks {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            der: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            let certificate = Certificate::parse(der).ok_or(CertificateError::BadEncoding)?;
+            let schemes = self.algorithms.mapping.iter();
+            let mut algorithms = schemes
+                .filter(|it| it.0 == signed.scheme)
+                .flat_map(|it| it.1);
+            if algorithms.any(|it| certificate.is_signer(*it, message, signed.signature())) {
+                return Ok(HandshakeSignatureValid::assertion());
+            }
+            Err(CertificateError::BadSignature.into())
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            der: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            let certificate = Certificate::parse(der).ok_or(CertificateError::BadEncoding)?;
+            let key = certificate.key_info.into();
+            verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            self.algorithms.supported_schemes()
+        }
+    };
+}
+
 impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
@@ -234,37 +271,7 @@ impl ServerCertVerifier for Verifier {
         Err(about(TlsFailure::WRONG_HOST, &leaf, &more).into())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        der: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let certificate = Certificate::parse(der).ok_or(CertificateError::BadEncoding)?;
-        let schemes = self.algorithms.mapping.iter();
-        let mut algorithms = schemes
-            .filter(|it| it.0 == signed.scheme)
-            .flat_map(|it| it.1);
-        if algorithms.any(|it| certificate.is_signer(*it, message, signed.signature())) {
-            return Ok(HandshakeSignatureValid::assertion());
-        }
-        Err(CertificateError::BadSignature.into())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        der: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let certificate = Certificate::parse(der).ok_or(CertificateError::BadEncoding)?;
-        let key = certificate.key_info.into();
-        verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+    signature_checks!();
 }
 
 impl ClientCertVerifier for Verifier {
@@ -286,25 +293,5 @@ impl ClientCertVerifier for Verifier {
         Ok(ClientCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        der: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        ServerCertVerifier::verify_tls12_signature(self, message, der, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        der: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        ServerCertVerifier::verify_tls13_signature(self, message, der, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+    signature_checks!();
 }
