@@ -9,7 +9,9 @@ mod settings;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_client::{BrokerAddress, CliError, Client, Login, Retry, Target, Topic};
+use chronik_client::{
+    BrokerAddress, Client, ClientError, ClientResult, Login, Retry, Target, Topic,
+};
 use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
 use chronik_protocol::messages::MetadataRequest;
 
@@ -39,7 +41,7 @@ impl Cluster {
     }
 
     /// Makes more clients of the cluster, one for each thread. They also know the brokers that this one was told of.
-    pub(crate) fn others(&mut self) -> Result<impl Fn() -> Self + Sync + use<>, CliError> {
+    pub(crate) fn others(&mut self) -> ClientResult<impl Fn() -> Self + Sync + use<>> {
         let told = self.patiently(None, |it| it.client.brokers())?;
         let told = told.into_values().filter(|it| !self.bootstrap.contains(it));
         let addresses: Vec<_> = self.bootstrap.iter().cloned().chain(told).collect();
@@ -48,7 +50,7 @@ impl Cluster {
     }
 
     /// The cluster's id, and how many brokers serve. It is asked once only: a wrong address should fail at once.
-    pub(crate) fn introduce(&mut self) -> Result<(String, usize), CliError> {
+    pub(crate) fn introduce(&mut self) -> ClientResult<(String, usize)> {
         let request = MetadataRequest::default()
             .with_topics(Some(Vec::new()))
             .with_allow_auto_topic_creation(false);
@@ -58,7 +60,7 @@ impl Cluster {
     }
 
     /// Every topic, by name.
-    pub(crate) fn topics(&mut self) -> Result<Vec<Topic>, CliError> {
+    pub(crate) fn topics(&mut self) -> ClientResult<Vec<Topic>> {
         self.patiently(None, |it| it.client.all_topics())
     }
 
@@ -70,8 +72,8 @@ impl Cluster {
     fn patiently<T>(
         &mut self,
         topic: Option<&TopicName>,
-        mut attempt: impl FnMut(&mut Self) -> Result<T, CliError>,
-    ) -> Result<T, CliError> {
+        mut attempt: impl FnMut(&mut Self) -> ClientResult<T>,
+    ) -> ClientResult<T> {
         self.retry().run(may_pass, |is_repeat| {
             if is_repeat {
                 self.hidden_leaders.clear();
@@ -84,12 +86,12 @@ impl Cluster {
 }
 
 /// Whether time or new metadata may help. A refusal without a code is about a leader or an answer that is missing.
-fn may_pass(error: &CliError) -> bool {
+fn may_pass(error: &ClientError) -> bool {
     const UNDECIDED: [ErrorCode; 2] = [
         ErrorCode::RequestTimedOut,
         ErrorCode::NotEnoughReplicasAfterAppend,
     ];
-    if let CliError::Refused {
+    if let ClientError::Refused {
         code: Some(code), ..
     } = error
     {
@@ -97,6 +99,6 @@ fn may_pass(error: &CliError) -> bool {
     }
     !matches!(
         error,
-        CliError::Login { .. } | CliError::Unsupported { .. } | CliError::Malformed { .. }
+        ClientError::Login { .. } | ClientError::Unsupported { .. } | ClientError::Malformed { .. }
     )
 }

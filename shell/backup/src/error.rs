@@ -2,14 +2,14 @@
 
 use std::io;
 
-use chronik_client::CliError;
+use chronik_client::ClientError;
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BackupError {
     /// The cluster can not be reached, or has refused.
     #[error(transparent)]
-    Cluster(#[from] CliError),
+    Cluster(#[from] ClientError),
     /// The directory or the bucket can not be reached, or has refused.
     #[error("cannot {what}: {why}")]
     Storage { what: String, why: String },

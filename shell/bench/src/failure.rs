@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use chronik_client::CliError;
+use chronik_client::ClientError;
 
 /// What keeps a run from being made, or from ending well.
 #[derive(Debug, thiserror::Error)]
@@ -17,7 +17,7 @@ pub(crate) enum Failure {
     Unreachable(String),
     /// The cluster said no.
     #[error(transparent)]
-    Cluster(#[from] CliError),
+    Cluster(#[from] ClientError),
     /// A file of results can not be written or read.
     #[error("{path}: {error}")]
     File {
@@ -47,23 +47,23 @@ impl Failure {
     /// Its exit status.
     pub(crate) const fn status(&self) -> Status {
         match self {
-            Self::Usage(_) | Self::Cluster(CliError::Usage(_)) => Status::Usage,
+            Self::Usage(_) | Self::Cluster(ClientError::Usage(_)) => Status::Usage,
             Self::Unreachable(_)
             | Self::Cluster(
-                CliError::Unreachable { .. }
-                | CliError::Connect { .. }
-                | CliError::TimedOut { .. }
-                | CliError::Lost { .. },
+                ClientError::Unreachable { .. }
+                | ClientError::Connect { .. }
+                | ClientError::TimedOut { .. }
+                | ClientError::Lost { .. },
             ) => Status::Unreachable,
             Self::Cluster(
-                CliError::Unsupported { .. }
-                | CliError::Login { .. }
-                | CliError::Malformed { .. }
-                | CliError::Refused { .. }
-                | CliError::Several { .. }
-                | CliError::No(_)
-                | CliError::Input(_)
-                | CliError::Output(_),
+                ClientError::Unsupported { .. }
+                | ClientError::Login { .. }
+                | ClientError::Malformed { .. }
+                | ClientError::Refused { .. }
+                | ClientError::Several { .. }
+                | ClientError::No(_)
+                | ClientError::Input(_)
+                | ClientError::Output(_),
             )
             | Self::File { .. }
             | Self::Interrupted

@@ -7,7 +7,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use chronik_client::{
-    BrokerAddress, CliError, Client, Connection, IfMissing, LATEST, Login, Target, Topic,
+    BrokerAddress, Client, ClientError, Connection, IfMissing, LATEST, Login, Target, Topic,
     is_transient, list_offset, wire_name,
 };
 use chronik_model::{ErrorCode, NodeId};
@@ -82,7 +82,7 @@ fn bootstrap(
         for address in addresses {
             match Connection::open(address, login, wait.attempt()) {
                 Ok(_) => answering.push(address.clone()),
-                Err(error @ CliError::Login { .. }) => return Err(error.into()),
+                Err(error @ ClientError::Login { .. }) => return Err(error.into()),
                 Err(error) => problems.push(format!("{address}: {}", reason(&error))),
             }
         }
@@ -108,7 +108,7 @@ fn advertised(
         let connection = loop {
             match Connection::open(address, &plan.login, wait.attempt()) {
                 Ok(connection) => break connection,
-                Err(error @ CliError::Login { .. }) => return Err(error.into()),
+                Err(error @ ClientError::Login { .. }) => return Err(error.into()),
                 Err(error) => wait.pause(&format!(
                     "broker {}, which is advertised as {address}: {}",
                     node.0,
@@ -161,7 +161,7 @@ fn create_topic(args: &Args, client: &mut Client, wait: &mut Wait<'_>) -> Result
             return Ok(());
         }
         let message = topic.error_message.as_deref();
-        let refused = CliError::refused(format!("create topic {}", args.topic), code, message);
+        let refused = ClientError::refused(format!("create topic {}", args.topic), code, message);
         if !is_transient(code) {
             return Err(refused.into());
         }
@@ -192,7 +192,7 @@ fn led_topic(args: &Args, client: &mut Client, wait: &mut Wait<'_>) -> Result<To
 }
 
 /// The advice of other commands is of no use here.
-fn advised(error: CliError) -> CliError {
+fn advised(error: ClientError) -> ClientError {
     error.advising(". One that is not there is created with --create-topic")
 }
 
@@ -273,20 +273,20 @@ impl<'a> Wait<'a> {
 }
 
 /// A connection's problem without the advice, which is for other commands.
-fn reason(error: &CliError) -> String {
+fn reason(error: &ClientError) -> String {
     match error {
-        CliError::Connect { reason, .. } | CliError::Lost { reason, .. } => reason.clone(),
-        CliError::TimedOut { seconds, .. } => format!("no answer within {seconds:.1} s"),
-        CliError::Usage(_)
-        | CliError::Unreachable { .. }
-        | CliError::Unsupported { .. }
-        | CliError::Login { .. }
-        | CliError::Malformed { .. }
-        | CliError::Refused { .. }
-        | CliError::Several { .. }
-        | CliError::No(_)
-        | CliError::Input(_)
-        | CliError::Output(_) => error.to_string(),
+        ClientError::Connect { reason, .. } | ClientError::Lost { reason, .. } => reason.clone(),
+        ClientError::TimedOut { seconds, .. } => format!("no answer within {seconds:.1} s"),
+        ClientError::Usage(_)
+        | ClientError::Unreachable { .. }
+        | ClientError::Unsupported { .. }
+        | ClientError::Login { .. }
+        | ClientError::Malformed { .. }
+        | ClientError::Refused { .. }
+        | ClientError::Several { .. }
+        | ClientError::No(_)
+        | ClientError::Input(_)
+        | ClientError::Output(_) => error.to_string(),
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use chronik_client::{
-    Acks, CliError, Client, EARLIEST, Fetched, Isolation, LATEST, Reader, Target, is_transient,
+    Acks, Client, ClientError, EARLIEST, Fetched, Isolation, LATEST, Reader, Target, is_transient,
     list_offset,
 };
 use chronik_model::batch::{BatchError, BatchView, batches, records};
@@ -223,7 +223,7 @@ impl<'a> ReadBack<'a> {
                 && is_transient(code)
             {
                 let what = format!("confirm the end of {topic} [{}]", index.0);
-                return Err(CliError::refused(what, code, None).into());
+                return Err(ClientError::refused(what, code, None).into());
             }
         }
         Ok(())
@@ -279,7 +279,7 @@ impl PartitionReader<'_> {
                 Ok(Some(Fetched::OutOfRange)) => self.skip_deleted()?,
                 Ok(Some(Fetched::Refused(code))) if !is_transient(code) => {
                     let what = format!("read {} [{}] back", self.topic, self.index.0);
-                    return Err(CliError::refused(what, code, None).into());
+                    return Err(ClientError::refused(what, code, None).into());
                 }
                 Ok(Some(Fetched::Refused(_))) => self.wait_for_another_leader(),
                 Ok(None) => {}
@@ -340,7 +340,7 @@ impl PartitionReader<'_> {
     fn unreadable(&self, error: &BatchError) -> Failure {
         let (topic, index, next) = (self.topic, self.index.0, self.next);
         let what = format!("read {topic} [{index}] back from offset {next}");
-        Failure::Cluster(CliError::cannot(what, error))
+        Failure::Cluster(ClientError::cannot(what, error))
     }
 }
 

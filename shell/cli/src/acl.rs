@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use chronik_client::admin::acls::{self, Acl, Selection};
-use chronik_client::{CliError, Client};
+use chronik_client::{Client, ClientError, ClientResult};
 use clap::{Args, Subcommand};
 
 use crate::args::OutputFormat;
@@ -46,7 +46,7 @@ pub(crate) fn run(
     client: &mut Client,
     format: OutputFormat,
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let shown = match command {
         AclCommand::Create(selection) => acls::create(client, selection)?,
         AclCommand::List(selection) => {
@@ -64,10 +64,10 @@ fn delete(
     client: &mut Client,
     format: OutputFormat,
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     if args.selection == Selection::default() {
         let why = "say which ACLs to delete, such as --principal User:ann or --topic orders";
-        return Err(CliError::Usage(why.to_owned()));
+        return Err(ClientError::Usage(why.to_owned()));
     }
     let found = acls::list(client, &args.selection)?;
     let (table, is_text) = (table(&found), format == OutputFormat::Table);
@@ -92,7 +92,7 @@ fn delete(
         // A closed pipe must not turn a refusal into a success.
         let written = table.write(format, out);
         if !is_text || !terminal::is_typed() {
-            return Err(CliError::No(format!(
+            return Err(ClientError::No(format!(
                 "nothing was changed: your options leave something open, and find {counted}. Add --yes to delete what is listed"
             )));
         }

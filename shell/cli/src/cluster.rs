@@ -6,7 +6,7 @@ mod upgrade;
 
 use std::io::Write;
 
-use chronik_client::{CliError, Client};
+use chronik_client::{Client, ClientResult};
 use clap::Subcommand;
 
 use crate::args::GlobalArgs;
@@ -28,7 +28,7 @@ pub(crate) fn run(
     client: &mut Client,
     globals: &GlobalArgs,
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     match command {
         ClusterCommand::Placement(command) => placement::run(command, client, globals, out),
         ClusterCommand::Upgrade(args) => upgrade::run(*args, client, globals, out),

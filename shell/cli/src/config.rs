@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use chronik_client::admin::configs::{self, Alteration};
-use chronik_client::{CliError, Client};
+use chronik_client::{Client, ClientResult};
 use clap::Args;
 
 use crate::args::{ConfigCommand, OutputFormat, ResourceArgs};
@@ -41,7 +41,7 @@ pub(crate) fn run(
     client: &mut Client,
     format: OutputFormat,
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let alteration = |of: &ResourceArgs, values| Alteration {
         resource: of.resource(),
         values,
@@ -114,7 +114,7 @@ fn alter(
     client: &mut Client,
     format: OutputFormat,
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     if manner.dry_run || (!manner.yes && format == OutputFormat::Table && terminal::is_typed()) {
         let forecast = alteration.dry_run(client)?;
         let lines = forecast.lines().join("\n");

@@ -7,8 +7,8 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use chronik_client::{
-    CliError, Client, EARLIEST, Fetched, IfMissing, LATEST, Member, Reader, Retry, Standing,
-    Target, is_transient, list_offset_as, no_such_partition,
+    Client, ClientError, ClientResult, EARLIEST, Fetched, IfMissing, LATEST, Member, Reader, Retry,
+    Standing, Target, is_transient, list_offset_as, no_such_partition,
 };
 use chronik_model::batch::{BatchError, BatchView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
@@ -25,7 +25,7 @@ pub(crate) fn run(
     client: &mut Client,
     globals: &GlobalArgs,
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let format = match globals.output {
         OutputFormat::Json => RecordFormat::Json,
         OutputFormat::Table => args.format,
@@ -47,7 +47,7 @@ pub(crate) fn run(
     };
     consumer.join()?;
     let read = consumer.read(globals.timeout);
-    if read.as_ref().is_err_and(CliError::is_nobody) {
+    if read.as_ref().is_err_and(ClientError::is_nobody) {
         // Nor is anybody there to be told how far it came.
         consumer.member = None;
     }
@@ -92,7 +92,7 @@ impl Position {
 
 impl Consumer<'_> {
     /// Joins the group if there is one, and finds out where to read.
-    fn join(&mut self) -> Result<(), CliError> {
+    fn join(&mut self) -> ClientResult<()> {
         let Some(mut member) = self.member.take() else {
             return self.find_positions();
         };
@@ -101,7 +101,7 @@ impl Consumer<'_> {
         joined
     }
 
-    fn join_as(&mut self, member: &mut Member) -> Result<(), CliError> {
+    fn join_as(&mut self, member: &mut Member) -> ClientResult<()> {
         self.client.topic(&self.args.topic, IfMissing::Fail)?;
         let partitions = member.join(self.client)?;
         // Among them may be new ones.
@@ -123,7 +123,7 @@ impl Consumer<'_> {
     }
 
     /// Stays in the group: heartbeats, commits what was printed, and joins again when told to. Whether it did that.
-    fn keep_membership(&mut self) -> Result<bool, CliError> {
+    fn keep_membership(&mut self) -> ClientResult<bool> {
         let Some(mut member) = self.member.take() else {
             return Ok(false);
         };
@@ -135,7 +135,7 @@ impl Consumer<'_> {
         }
     }
 
-    fn stay(&mut self, member: &mut Member) -> Result<Standing, CliError> {
+    fn stay(&mut self, member: &mut Member) -> ClientResult<Standing> {
         let standing = member.heartbeat(self.client)?;
         if standing == Standing::Member && Instant::now() < self.next_commit {
             return Ok(standing);
@@ -147,7 +147,7 @@ impl Consumer<'_> {
         })
     }
 
-    fn commit(&mut self, member: &mut Member) -> Result<Standing, CliError> {
+    fn commit(&mut self, member: &mut Member) -> ClientResult<Standing> {
         self.next_commit = Instant::now() + COMMIT_INTERVAL;
         let changed = self
             .positions
@@ -170,7 +170,7 @@ impl Consumer<'_> {
         Ok(standing)
     }
 
-    fn leave(&mut self) -> Result<(), CliError> {
+    fn leave(&mut self) -> ClientResult<()> {
         let flushed = self.out.flush();
         let Some(mut member) = self.member.take() else {
             return Ok(flushed?);
@@ -184,7 +184,7 @@ impl Consumer<'_> {
         committed
     }
 
-    fn find_positions(&mut self) -> Result<(), CliError> {
+    fn find_positions(&mut self) -> ClientResult<()> {
         let topic = self.client.topic(&self.args.topic, IfMissing::Fail)?;
         let all: Vec<_> = topic
             .partitions
@@ -208,11 +208,7 @@ impl Consumer<'_> {
     }
 
     /// Starts a partition where its group left off, or else where the arguments say.
-    fn start_at(
-        &mut self,
-        index: PartitionIndex,
-        committed: Option<Offset>,
-    ) -> Result<(), CliError> {
+    fn start_at(&mut self, index: PartitionIndex, committed: Option<Offset>) -> ClientResult<()> {
         let end = match self.args.exit_at_end {
             true => Some(self.list_offset(index, LATEST)?),
             false => None,
@@ -233,7 +229,7 @@ impl Consumer<'_> {
         Ok(())
     }
 
-    fn read(&mut self, idle_limit: Option<Duration>) -> Result<(), CliError> {
+    fn read(&mut self, idle_limit: Option<Duration>) -> ClientResult<()> {
         let mut last_record = Instant::now();
         loop {
             if self.is_done() || self.at_end() {
@@ -264,7 +260,7 @@ impl Consumer<'_> {
     }
 
     /// Running out of time is a failure only for those who wanted a number of records.
-    fn ended_idle(&self, limit: Duration) -> Result<(), CliError> {
+    fn ended_idle(&self, limit: Duration) -> ClientResult<()> {
         let Some(count) = self.args.count else {
             return Ok(());
         };
@@ -274,11 +270,11 @@ impl Consumer<'_> {
             StartOffset::Earliest | StartOffset::At(_) => "",
         };
         let why = format!("{printed} arrived, and none for {seconds} s");
-        Err(CliError::cannot(format!("read {count} records from {topic}"), why).advising(next))
+        Err(ClientError::cannot(format!("read {count} records from {topic}"), why).advising(next))
     }
 
     /// Asks every leader once; whether records came.
-    fn read_round(&mut self, wait: Duration) -> Result<bool, CliError> {
+    fn read_round(&mut self, wait: Duration) -> ClientResult<bool> {
         let mut by_leader: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
         let unfinished = self.positions.iter().filter(|(_, it)| !it.is_at_end());
         for (index, position) in unfinished {
@@ -308,7 +304,8 @@ impl Consumer<'_> {
                     }
                 }
                 // Reading twice does no harm: any broken connection may be tried again. The first partition stands for all.
-                Err(CliError::Connect { .. } | CliError::Lost { .. }) if self.pause(from[0].0) => {}
+                Err(ClientError::Connect { .. } | ClientError::Lost { .. })
+                    if self.pause(from[0].0) => {}
                 Err(error) => return Err(error),
             }
             if self.is_interrupted() {
@@ -318,7 +315,7 @@ impl Consumer<'_> {
         Ok(found)
     }
 
-    fn list_offset(&mut self, index: PartitionIndex, timestamp: i64) -> Result<Offset, CliError> {
+    fn list_offset(&mut self, index: PartitionIndex, timestamp: i64) -> ClientResult<Offset> {
         list_offset_as(
             self.client,
             &self.args.topic,
@@ -329,7 +326,7 @@ impl Consumer<'_> {
     }
 
     /// Prints what a partition sent and moves its position; whether there were records.
-    fn take(&mut self, index: PartitionIndex, fetched: Fetched) -> Result<bool, CliError> {
+    fn take(&mut self, index: PartitionIndex, fetched: Fetched) -> ClientResult<bool> {
         let Some(mut position) = self.positions.get(&index).copied() else {
             return Ok(false);
         };
@@ -366,7 +363,7 @@ impl Consumer<'_> {
         index: PartitionIndex,
         position: Position,
         batch: &BatchView<'_>,
-    ) -> Result<Offset, CliError> {
+    ) -> ClientResult<Offset> {
         let behind = batch.header().next_offset();
         if batch.header().is_control() {
             return Ok(behind);
@@ -395,7 +392,7 @@ impl Consumer<'_> {
 
     /// An offset given by the person is wrong; one reached by reading was deleted by retention,
     /// and reading goes on with the oldest record there is.
-    fn out_of_range(&mut self, index: PartitionIndex, position: Position) -> Result<(), CliError> {
+    fn out_of_range(&mut self, index: PartitionIndex, position: Position) -> ClientResult<()> {
         let start = self.list_offset(index, EARLIEST)?;
         if position.started {
             self.positions.insert(
@@ -409,18 +406,18 @@ impl Consumer<'_> {
         }
         let end = self.list_offset(index, LATEST)?;
         let (topic, index, next) = (&self.args.topic, index.0, position.next);
-        Err(CliError::Usage(format!(
+        Err(ClientError::Usage(format!(
             "offset {next} is outside of {topic} [{index}], which has {start} to {end}. Start at \
              one of these, or at --offset earliest or latest"
         )))
     }
 
     /// Pauses after a code that passes; fails with every other, or when the time is used up.
-    fn try_again(&mut self, index: PartitionIndex, code: i16) -> Result<(), CliError> {
+    fn try_again(&mut self, index: PartitionIndex, code: i16) -> ClientResult<()> {
         if is_transient(code) && self.pause(index) {
             return Ok(());
         }
-        Err(CliError::refused(
+        Err(ClientError::refused(
             format!("read topic {}", self.args.topic),
             code,
             None,
@@ -449,10 +446,10 @@ fn unreadable(
     topic: &TopicName,
     index: PartitionIndex,
     offset: Offset,
-) -> impl Fn(BatchError) -> CliError + Copy {
+) -> impl Fn(BatchError) -> ClientError + Copy {
     move |error| {
         let what = format!("read {topic} [{}] from offset {offset}", index.0);
-        CliError::cannot(what, error)
+        ClientError::cannot(what, error)
     }
 }
 

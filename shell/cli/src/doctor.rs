@@ -5,7 +5,9 @@ use std::io::{self, Write};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use chronik_client::{BrokerAddress, CliError, Connection, Login, ask_status, now_ms, plain};
+use chronik_client::{
+    BrokerAddress, ClientError, ClientResult, Connection, Login, ask_status, now_ms, plain,
+};
 use chronik_protocol::messages::MetadataRequest;
 use chronik_status::{ClusterStatus, Finding, Level, examine};
 use serde_json::json;
@@ -31,13 +33,9 @@ struct Visit {
     clock_distance_ms: u64,
 }
 
-type Visited = (BrokerAddress, Result<Visit, CliError>);
+type Visited = (BrokerAddress, ClientResult<Visit>);
 
-pub(crate) fn run(
-    globals: &GlobalArgs,
-    login: &Login,
-    out: &mut dyn Write,
-) -> Result<(), CliError> {
+pub(crate) fn run(globals: &GlobalArgs, login: &Login, out: &mut dyn Write) -> ClientResult<()> {
     let findings = diagnose(&globals.brokers, login, globals.request_timeout());
     let problems = findings
         .iter()
@@ -48,7 +46,7 @@ pub(crate) fn run(
         OutputFormat::Table => findings.iter().try_for_each(|it| write(it, out)),
     };
     if problems > 0 {
-        return Err(CliError::No(format!("problems found: {problems}")));
+        return Err(ClientError::No(format!("problems found: {problems}")));
     }
     Ok(written?)
 }
@@ -99,12 +97,12 @@ fn diagnose(bootstrap: &[BrokerAddress], login: &Login, timeout: Duration) -> Ve
 fn of_seed((address, visit): &Visited, cluster_id: &str) -> Finding {
     const CHECK: &str = "bootstrap";
     match visit {
-        Err(CliError::Login { why, .. }) => Finding::problem(
+        Err(ClientError::Login { why, .. }) => Finding::problem(
             CHECK,
             format!("{address}: {why}"),
             "Give --command-config the client properties that this port needs.",
         ),
-        Err(error @ CliError::Refused { .. }) => Finding::problem(
+        Err(error @ ClientError::Refused { .. }) => Finding::problem(
             CHECK,
             format!("{address}: {}", why(error)),
             "Log in as a principal with this right, by --command-config.",
@@ -205,7 +203,7 @@ fn visit_all(addresses: &[BrokerAddress], login: &Login, timeout: Duration) -> V
     all
 }
 
-fn visit(address: &BrokerAddress, login: &Login, timeout: Duration) -> Result<Visit, CliError> {
+fn visit(address: &BrokerAddress, login: &Login, timeout: Duration) -> ClientResult<Visit> {
     let began = Instant::now();
     let mut connection = Connection::open(address, login, timeout)?;
     let metadata = connection.call(
@@ -228,12 +226,12 @@ fn visit(address: &BrokerAddress, login: &Login, timeout: Duration) -> Result<Vi
 }
 
 /// The failure without its own advice.
-fn why(error: &CliError) -> String {
-    if let CliError::Connect { reason, .. } | CliError::Lost { reason, .. } = error {
+fn why(error: &ClientError) -> String {
+    if let ClientError::Connect { reason, .. } | ClientError::Lost { reason, .. } = error {
         reason.clone()
-    } else if let CliError::TimedOut { api, seconds, .. } = error {
+    } else if let ClientError::TimedOut { api, seconds, .. } = error {
         format!("it accepts connections, but does not answer {api} within {seconds} s")
-    } else if let CliError::Malformed { reason, .. } = error {
+    } else if let ClientError::Malformed { reason, .. } = error {
         format!("the answer is not Kafka's protocol ({reason})")
     } else {
         error.to_string()

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use chronik_client::admin::groups::{self, Group};
-use chronik_client::{CliError, Client};
+use chronik_client::{Client, ClientResult};
 use serde_json::json;
 
 use crate::args::{GroupCommand, OutputFormat};
@@ -15,7 +15,7 @@ pub(crate) fn run(
     client: &mut Client,
     format: OutputFormat,
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     match command {
         GroupCommand::List { state } => {
             let groups = groups::list(client, state)?;

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use chronik_client::admin::Outcomes;
-use chronik_client::{CliError, plain};
+use chronik_client::{ClientError, ClientResult, plain};
 use chronik_model::ErrorCode;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -132,7 +132,7 @@ pub(crate) fn write_outcomes(
     excuse: Option<(ErrorCode, &str)>,
     format: OutputFormat,
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let (mut table, mut failures) = (Table::new([what, "result"]), Vec::new());
     for (name, outcome) in outcomes {
         match (outcome, excuse) {
@@ -150,7 +150,7 @@ pub(crate) fn write_outcomes(
     match failures.into_iter().next() {
         None => Ok(()),
         Some(first) if more == 0 => Err(first),
-        Some(first) => Err(CliError::Several {
+        Some(first) => Err(ClientError::Several {
             first: Box::new(first),
             more,
         }),

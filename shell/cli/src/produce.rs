@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Read, Write};
 
 use bytes::Bytes;
-use chronik_client::{CliError, Client, NewRecord, WriteOptions, Writer, Written};
+use chronik_client::{Client, ClientError, ClientResult, NewRecord, WriteOptions, Writer, Written};
 use serde_json::json;
 
 use crate::args::{OutputFormat, ProduceArgs};
@@ -15,7 +15,7 @@ pub(crate) fn run(
     input: impl Read,
     format: OutputFormat,
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let options = WriteOptions {
         acks: args.acks,
         compression: args.compression,
@@ -30,13 +30,15 @@ pub(crate) fn run(
     };
     match feed(args, input, &mut producer) {
         // What stands before the faulty line is sent, so that its number says where to go on.
-        Err(error @ (CliError::Usage(_) | CliError::Input(_))) => producer.flush().and(Err(error)),
+        Err(error @ (ClientError::Usage(_) | ClientError::Input(_))) => {
+            producer.flush().and(Err(error))
+        }
         Err(error) => Err(error),
         Ok(()) => producer.flush(),
     }
 }
 
-fn feed(args: &ProduceArgs, input: impl Read, producer: &mut Producer<'_>) -> Result<(), CliError> {
+fn feed(args: &ProduceArgs, input: impl Read, producer: &mut Producer<'_>) -> ClientResult<()> {
     let source = RecordSource::new(args);
     for value in &args.values {
         let bytes = Bytes::copy_from_slice(value.as_bytes());
@@ -77,7 +79,7 @@ impl RecordSource {
     }
 
     /// `place` names the line for the person who has to mend it.
-    fn record(&self, line: Bytes, place: impl Fn() -> String) -> Result<NewRecord, CliError> {
+    fn record(&self, line: Bytes, place: impl Fn() -> String) -> ClientResult<NewRecord> {
         let Some(separator) = &self.separator else {
             return Ok(NewRecord {
                 key: self.key.clone(),
@@ -89,7 +91,7 @@ impl RecordSource {
             .position(|window| window == separator);
         let Some(at) = found else {
             let (place, separator) = (place(), String::from_utf8_lossy(separator));
-            return Err(CliError::Usage(format!(
+            return Err(ClientError::Usage(format!(
                 "{place} has no key separator '{separator}'; what stands before it was written"
             )));
         };
@@ -111,12 +113,12 @@ struct Producer<'a> {
 }
 
 impl Producer<'_> {
-    fn add(&mut self, record: &NewRecord) -> Result<(), CliError> {
+    fn add(&mut self, record: &NewRecord) -> ClientResult<()> {
         let written = self.writer.add(record)?;
         written.map_or(Ok(()), |it| self.report(&it))
     }
 
-    fn report(&mut self, batch: &Written) -> Result<(), CliError> {
+    fn report(&mut self, batch: &Written) -> ClientResult<()> {
         match self.format {
             OutputFormat::Table if !self.verbose => Ok(()),
             OutputFormat::Table => {
@@ -132,7 +134,7 @@ impl Producer<'_> {
         }
     }
 
-    fn flush(&mut self) -> Result<(), CliError> {
+    fn flush(&mut self) -> ClientResult<()> {
         while let Some(written) = self.writer.send_next()? {
             self.report(&written)?;
         }
@@ -142,12 +144,12 @@ impl Producer<'_> {
     fn write(
         &mut self,
         write: impl FnOnce(&mut dyn Write) -> std::io::Result<()>,
-    ) -> Result<(), CliError> {
+    ) -> ClientResult<()> {
         let written = match &mut self.out {
             Some(out) => write(&mut **out),
             None => Ok(()),
         };
-        match written.map_err(CliError::from) {
+        match written.map_err(ClientError::from) {
             Err(error) if error.is_broken_pipe() => {
                 self.out = None;
                 Ok(())
@@ -158,19 +160,19 @@ impl Producer<'_> {
 }
 
 /// The next line without its line feed; `None` at the end of the input.
-fn read_line(input: &mut impl BufRead, number: u64) -> Result<Option<Bytes>, CliError> {
+fn read_line(input: &mut impl BufRead, number: u64) -> ClientResult<Option<Bytes>> {
     let mut line = Vec::new();
     let mut limited = input.take(MAX_LINE_BYTES + 1);
     let read = limited
         .read_until(b'\n', &mut line)
-        .map_err(CliError::Input)?;
+        .map_err(ClientError::Input)?;
     if read == 0 {
         return Ok(None);
     }
     if line.last() == Some(&b'\n') {
         line.pop();
     } else if limited.limit() == 0 {
-        return Err(CliError::Usage(format!(
+        return Err(ClientError::Usage(format!(
             "line {number} is longer than {MAX_LINE_BYTES} bytes; send smaller records"
         )));
     }

@@ -1,7 +1,7 @@
 use std::io::Cursor;
 
 use bytes::Bytes;
-use chronik_client::CliError;
+use chronik_client::ClientError;
 use clap::Parser;
 
 use super::{RecordSource, read_line};
@@ -40,7 +40,9 @@ fn lines_become_keys_and_values() {
 #[test]
 fn a_line_without_the_separator_is_named() {
     let error = source("-K :").record(Bytes::from_static(b"ab"), || "line 7".to_owned());
-    assert!(matches!(error, Err(CliError::Usage(text)) if text.starts_with("line 7 has no key")));
+    assert!(
+        matches!(error, Err(ClientError::Usage(text)) if text.starts_with("line 7 has no key"))
+    );
 }
 
 #[test]

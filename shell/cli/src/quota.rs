@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use chronik_client::admin::quotas::{self, Entity};
-use chronik_client::{CliError, Client, KeyValue};
+use chronik_client::{Client, ClientResult, KeyValue};
 use chronik_model::ErrorCode;
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -89,7 +89,7 @@ pub(crate) fn run(
     client: &mut Client,
     format: OutputFormat,
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let shown = match command {
         QuotaCommand::Set { entity, values } => quotas::set(client, &entity.entity(), values)?,
         QuotaCommand::List(wanted) => quotas::list(client, &wanted.entity())?,

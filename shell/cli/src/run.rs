@@ -3,7 +3,7 @@
 use std::io::{self, BufWriter, Write};
 use std::process::ExitCode;
 
-use chronik_client::{CliError, Client};
+use chronik_client::{Client, ClientResult};
 
 use crate::args::{ClientCommand, GlobalArgs};
 use crate::{acl, cluster, config, consume, doctor, group, produce, quota, search, topic, user};
@@ -37,11 +37,7 @@ pub fn run(
     }
 }
 
-fn execute(
-    command: &ClientCommand,
-    globals: &GlobalArgs,
-    out: &mut dyn Write,
-) -> Result<(), CliError> {
+fn execute(command: &ClientCommand, globals: &GlobalArgs, out: &mut dyn Write) -> ClientResult<()> {
     let mut client = Client::for_brokers(globals.brokers.clone(), globals.request_timeout())
         .with_login(globals.login.load()?);
     match command {

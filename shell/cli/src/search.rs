@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::ops::{Range, RangeInclusive};
 use std::time::{Duration, Instant};
 
-use chronik_client::{CliError, Client, ClusterLogs, Route, now_ms, plain};
+use chronik_client::{Client, ClientError, ClientResult, ClusterLogs, Route, now_ms, plain};
 use chronik_model::{Offset, calendar};
 use chronik_search::{
     Covered, Cursor, Hints, Operator, Order, Query, QueryError, Step, Syntax, Topic, Walk,
@@ -62,7 +62,7 @@ pub(crate) fn run(
     client: &mut Client,
     globals: &GlobalArgs,
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let began = Instant::now();
     let query = args.query()?;
     let mut logs = ClusterLogs::new(client, Route::Leader);
@@ -119,7 +119,7 @@ impl SearchArgs {
         Ok(Some((query, hints)))
     }
 
-    fn cursor(&self, query: Option<(Query, Hints)>, all: Vec<Topic>) -> Result<Cursor, CliError> {
+    fn cursor(&self, query: Option<(Query, Hints)>, all: Vec<Topic>) -> ClientResult<Cursor> {
         let (Some((query, hints)), Some(list)) = (query, &self.topics) else {
             let token = self
                 .next
@@ -128,7 +128,7 @@ impl SearchArgs {
             return Ok(Cursor::from_token(token, &all)?);
         };
         let missing = |name: &str| {
-            CliError::cannot(format!("search {}", plain(name)), "there is no such topic")
+            ClientError::cannot(format!("search {}", plain(name)), "there is no such topic")
                 .advising(". See what is there with: topic list")
         };
         let topics = select(all, list, false).map_err(|name| missing(&name))?;
@@ -198,7 +198,7 @@ fn summary(walk: &Walk, printed: u64, args: &SearchArgs) -> String {
     lines.join("\n")
 }
 
-fn verdict(walk: &Walk, has_count: bool, is_strict: bool) -> Result<(), CliError> {
+fn verdict(walk: &Walk, has_count: bool, is_strict: bool) -> ClientResult<()> {
     let coverage = walk.coverage();
     let (what, why) = match coverage.failures().next() {
         Some((covered, failure)) => (format!("search {}", covered.name()), failure.to_owned()),
@@ -210,7 +210,7 @@ fn verdict(walk: &Walk, has_count: bool, is_strict: bool) -> Result<(), CliError
         }
         None => return Ok(()),
     };
-    Err(CliError::cannot(what, why))
+    Err(ClientError::cannot(what, why))
 }
 
 /// Standard output is for the records alone. Nobody may be reading this.

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
 use std::path::Path;
 
-use chronik_client::CliError;
+use chronik_client::{ClientError, ClientResult};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
 /// Longer than any answer.
@@ -28,24 +28,24 @@ pub(crate) fn is_typed() -> bool {
 /// Shows the warning and waits for a yes.
 ///
 /// # Errors
-/// [`CliError::No`] for any other answer.
-pub(crate) fn ask(warning: &str, out: &mut dyn Write) -> Result<(), CliError> {
+/// [`ClientError::No`] for any other answer.
+pub(crate) fn ask(warning: &str, out: &mut dyn Write) -> ClientResult<()> {
     write!(out, "{warning} Go on? [y/N] ")?;
     out.flush()?;
     let mut answer = String::new();
     let mut input = io::stdin().lock().take(MAX_ANSWER_BYTES);
-    input.read_line(&mut answer).map_err(CliError::Input)?;
+    input.read_line(&mut answer).map_err(ClientError::Input)?;
     match answer.trim().to_ascii_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err(CliError::No("nothing was changed".to_owned())),
+        _ => Err(ClientError::No("nothing was changed".to_owned())),
     }
 }
 
 /// The first line of the file, or else of standard input. A terminal is asked twice, and shows nothing of it.
 ///
 /// # Errors
-/// [`CliError::Usage`] if it can not be read, or the two differ.
-pub(crate) fn password(file: Option<&Path>) -> Result<String, CliError> {
+/// [`ClientError::Usage`] if it can not be read, or the two differ.
+pub(crate) fn password(file: Option<&Path>) -> ClientResult<String> {
     let (source, read) = match file {
         Some(path) => (
             format!("--password-file {}", path.display()),
@@ -55,10 +55,10 @@ pub(crate) fn password(file: Option<&Path>) -> Result<String, CliError> {
         None => ("standard input".to_owned(), password_in(io::stdin())),
     };
     match read {
-        Ok(password) if password.is_empty() => Err(CliError::Usage(format!(
+        Ok(password) if password.is_empty() => Err(ClientError::Usage(format!(
             "{source}: the first line is empty. Type the password, pipe it in, or name a --password-file"
         ))),
-        read => read.map_err(|error| CliError::Usage(format!("{source}: {error}"))),
+        read => read.map_err(|error| ClientError::Usage(format!("{source}: {error}"))),
     }
 }
 

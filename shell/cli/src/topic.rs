@@ -4,7 +4,7 @@ use std::io::Write;
 
 use chronik_client::admin::configs::{self, ConfigEntry, ConfigResource};
 use chronik_client::admin::topics::{self, Log};
-use chronik_client::{CliError, Client, IfMissing, Topic, plain};
+use chronik_client::{Client, ClientResult, IfMissing, Topic, plain};
 use chronik_model::{ErrorCode, NodeId, TopicName};
 use serde_json::{Value, json};
 
@@ -17,7 +17,7 @@ pub(crate) fn run(
     client: &mut Client,
     format: OutputFormat,
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     match command {
         TopicCommand::Create(args) => {
             let outcomes = topics::create(client, &args.topics, &args.new)?;
@@ -51,7 +51,7 @@ fn list(
     client: &mut Client,
     format: OutputFormat,
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let mut table = Table::new(["topic", "partitions", "replicas"]);
     for topic in client.all_topics()? {
         if internal || !topic.internal {
@@ -71,7 +71,7 @@ fn describe(
     client: &mut Client,
     format: OutputFormat,
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let mut described = Vec::with_capacity(names.len());
     for name in names {
         let topic = client.topic(name, IfMissing::Fail)?;
@@ -105,7 +105,7 @@ fn write_topic(
     entries: &[ConfigEntry],
     logs: &[Log],
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     writeln!(out, "topic       {}", topic.name)?;
     writeln!(out, "id          {}", topic.id)?;
     writeln!(out, "partitions  {}", topic.partitions.len())?;

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use chronik_client::admin::users::{self, Salting};
-use chronik_client::{CliError, Client};
+use chronik_client::{Client, ClientResult};
 use chronik_model::ErrorCode;
 use clap::{Args, Subcommand};
 
@@ -58,7 +58,7 @@ pub(crate) fn run(
     client: &mut Client,
     format: OutputFormat,
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let (done, outcomes, excuse) = match command {
         UserCommand::Create {
             args,

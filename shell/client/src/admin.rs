@@ -13,11 +13,11 @@ use chronik_protocol::messages::StrBytes;
 
 use crate::api::Api;
 use crate::client::{Client, Target};
-use crate::error::{CliError, check};
+use crate::error::{ClientError, ClientResult, check};
 use crate::retry::Retry;
 
 /// The name of each topic or group of a request, and what became of it.
-pub type Outcomes = Vec<(String, Result<(), CliError>)>;
+pub type Outcomes = Vec<(String, ClientResult<()>)>;
 
 /// An error code of an answer, and the broker's words about it.
 type Verdict = (i16, Option<StrBytes>);
@@ -29,8 +29,8 @@ fn settle<A: Api>(
     what: &str,
     request: &A,
     verdicts: impl Fn(&A::Response) -> Vec<Verdict>,
-) -> Result<A::Response, CliError> {
-    Retry::within(client.timeout()).run(CliError::is_transient, |_| {
+) -> ClientResult<A::Response> {
+    Retry::within(client.timeout()).run(ClientError::is_transient, |_| {
         let answer = client.call(Target::Any, request)?;
         for (code, message) in verdicts(&answer) {
             check(code, message.as_deref(), what)?;
@@ -39,19 +39,14 @@ fn settle<A: Api>(
     })
 }
 
-fn outcome(
-    verb: &str,
-    name: &str,
-    code: i16,
-    message: Option<&str>,
-) -> (String, Result<(), CliError>) {
+fn outcome(verb: &str, name: &str, code: i16, message: Option<&str>) -> (String, ClientResult<()>) {
     let result = check(code, message, format_args!("{verb} {name}"));
     (name.to_owned(), result)
 }
 
 /// The refusal to do `what` to something that is not there.
-fn not_found(what: &str, why: &str, next: &'static str) -> CliError {
-    CliError::refused(what, ErrorCode::ResourceNotFound.code(), Some(why)).advising(next)
+fn not_found(what: &str, why: &str, next: &'static str) -> ClientError {
+    ClientError::refused(what, ErrorCode::ResourceNotFound.code(), Some(why)).advising(next)
 }
 
 fn text(text: &str) -> StrBytes {

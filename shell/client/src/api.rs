@@ -127,7 +127,7 @@ apis! {
     IncrementalAlterConfigsRequest => IncrementalAlterConfigsResponse, changes IncrementalAlterConfigs 0..=1;
 }
 
-/// Chronik's own requests may all be repeated. A broker that lacks one gives [`crate::CliError::Unsupported`].
+/// Chronik's own requests may all be repeated. A broker that lacks one gives [`crate::ClientError::Unsupported`].
 impl<const KEY: i16> Api for OwnRequest<KEY> {
     type Response = OwnResponse;
     const KEY: i16 = KEY;

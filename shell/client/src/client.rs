@@ -15,7 +15,7 @@ use chronik_status::ClusterStatus;
 use crate::api::Api;
 use crate::args::BrokerAddress;
 use crate::connection::Connection;
-use crate::error::{CliError, is_transient, is_unknown_topic};
+use crate::error::{ClientError, ClientResult, is_transient, is_unknown_topic};
 use crate::login::Login;
 use crate::retry::Retry;
 
@@ -134,7 +134,7 @@ impl Client {
     ///
     /// # Errors
     /// No connection, none in time, or an answer that makes no sense.
-    pub fn call<A: Api>(&mut self, target: Target, request: &A) -> Result<A::Response, CliError> {
+    pub fn call<A: Api>(&mut self, target: Target, request: &A) -> ClientResult<A::Response> {
         self.call_within(target, request, self.timeout)
     }
 
@@ -144,7 +144,7 @@ impl Client {
         target: Target,
         request: &A,
         timeout: Duration,
-    ) -> Result<A::Response, CliError> {
+    ) -> ClientResult<A::Response> {
         self.answered_last = None;
         let answer = self.connection(target)?.call(request, timeout);
         if answer.is_err() {
@@ -156,16 +156,12 @@ impl Client {
     }
 
     /// Whether the broker knows requests of this kind.
-    pub(crate) fn serves<A: Api>(
-        &mut self,
-        target: Target,
-        _request: &A,
-    ) -> Result<bool, CliError> {
+    pub(crate) fn serves<A: Api>(&mut self, target: Target, _request: &A) -> ClientResult<bool> {
         Ok(self.connection(target)?.version_of::<A>().is_ok())
     }
 
     /// Sends a request that is not answered.
-    pub(crate) fn send<A: Api>(&mut self, target: Target, request: &A) -> Result<(), CliError> {
+    pub(crate) fn send<A: Api>(&mut self, target: Target, request: &A) -> ClientResult<()> {
         let timeout = self.timeout;
         let sent = self.connection(target)?.send(request, timeout);
         if sent.is_err() {
@@ -178,7 +174,7 @@ impl Client {
     ///
     /// # Errors
     /// Those of [`Self::call`].
-    pub fn nodes(&mut self) -> Result<Vec<NodeId>, CliError> {
+    pub fn nodes(&mut self) -> ClientResult<Vec<NodeId>> {
         self.refresh_brokers()?;
         Ok(self.brokers.keys().copied().collect())
     }
@@ -187,7 +183,7 @@ impl Client {
     ///
     /// # Errors
     /// Those of [`Self::call`].
-    pub fn brokers(&mut self) -> Result<BTreeMap<NodeId, BrokerAddress>, CliError> {
+    pub fn brokers(&mut self) -> ClientResult<BTreeMap<NodeId, BrokerAddress>> {
         self.refresh_brokers()?;
         Ok(self.brokers.clone())
     }
@@ -195,8 +191,8 @@ impl Client {
     /// The status that any broker makes; `None` from one that has none.
     ///
     /// # Errors
-    /// Those of [`Self::call`], and [`CliError::Refused`] without Describe on the cluster.
-    pub fn status(&mut self) -> Result<Option<ClusterStatus>, CliError> {
+    /// Those of [`Self::call`], and [`ClientError::Refused`] without Describe on the cluster.
+    pub fn status(&mut self) -> ClientResult<Option<ClusterStatus>> {
         let timeout = self.timeout;
         let seed = self.seed()?;
         let address = seed.address().clone();
@@ -204,7 +200,7 @@ impl Client {
     }
 
     /// Every topic of the cluster.
-    pub fn all_topics(&mut self) -> Result<Vec<Topic>, CliError> {
+    pub fn all_topics(&mut self) -> ClientResult<Vec<Topic>> {
         let answer = self.metadata(None, IfMissing::Fail)?;
         let mut topics = Vec::with_capacity(answer.topics.len());
         for topic in &answer.topics {
@@ -217,8 +213,8 @@ impl Client {
     /// A topic, from memory or from the cluster; one that was created a moment ago is waited for.
     ///
     /// # Errors
-    /// Those of [`Self::call`], and [`CliError::Refused`] for a topic that is not there.
-    pub fn topic(&mut self, name: &TopicName, if_missing: IfMissing) -> Result<Topic, CliError> {
+    /// Those of [`Self::call`], and [`ClientError::Refused`] for a topic that is not there.
+    pub fn topic(&mut self, name: &TopicName, if_missing: IfMissing) -> ClientResult<Topic> {
         if let Some(topic) = self.topics.get(name) {
             return Ok(topic.clone());
         }
@@ -244,15 +240,19 @@ impl Client {
             if is_unknown_topic(error) {
                 return Err(no_such_topic(name));
             }
-            return Err(CliError::refused(format!("find topic {name}"), error, None));
+            return Err(ClientError::refused(
+                format!("find topic {name}"),
+                error,
+                None,
+            ));
         }
     }
 
     /// The leader of a partition; waits for an election to end, and for brokers that were there before.
     ///
     /// # Errors
-    /// Those of [`Self::topic`], and [`CliError::Refused`] without a leader in time.
-    pub fn leader(&mut self, name: &TopicName, index: PartitionIndex) -> Result<NodeId, CliError> {
+    /// Those of [`Self::topic`], and [`ClientError::Refused`] without a leader in time.
+    pub fn leader(&mut self, name: &TopicName, index: PartitionIndex) -> ClientResult<NodeId> {
         let mut retry = Retry::within(self.timeout);
         loop {
             let topic = match self.topic(name, IfMissing::Fail) {
@@ -276,7 +276,7 @@ impl Client {
             if !retry.again() {
                 let what = format!("find the leader of {name} [{}]", index.0);
                 let code = ErrorCode::LeaderNotAvailable.code();
-                return Err(CliError::refused(what, code, None));
+                return Err(ClientError::refused(what, code, None));
             }
         }
     }
@@ -286,11 +286,14 @@ impl Client {
         &mut self,
         name: &TopicName,
         index: PartitionIndex,
-        may_pass: fn(&CliError) -> bool,
-        ask: impl Fn(&mut Self, Target) -> Result<T, CliError>,
-    ) -> Result<T, CliError> {
+        may_pass: fn(&ClientError) -> bool,
+        ask: impl Fn(&mut Self, Target) -> ClientResult<T>,
+    ) -> ClientResult<T> {
         // The outer error is that of the search for a leader, which has waited already.
-        let passes = |it: &Result<Result<T, CliError>, CliError>| matches!(it, Ok(Err(it)) if it.is_transient() || may_pass(it));
+        let passes = |outcome: &ClientResult<ClientResult<T>>| match outcome {
+            Ok(Err(error)) => error.is_transient() || may_pass(error),
+            Ok(Ok(_)) | Err(_) => false,
+        };
         Retry::within(self.timeout).repeat(passes, |is_repeat| {
             if is_repeat {
                 self.forget_topic(name);
@@ -315,7 +318,7 @@ impl Client {
         &mut self,
         topic: Option<&TopicName>,
         if_missing: IfMissing,
-    ) -> Result<MetadataResponse, CliError> {
+    ) -> ClientResult<MetadataResponse> {
         let mut request = MetadataRequest::default();
         request.topics = topic.map(|name| {
             let mut topic = MetadataRequestTopic::default();
@@ -333,10 +336,10 @@ impl Client {
 
     /// Asks whoever answers. The kept connection may lead to a broker that died since: another one
     /// is asked then, so the request must be harmless to repeat.
-    pub fn ask_any<A: Api>(&mut self, request: &A) -> Result<A::Response, CliError> {
+    pub fn ask_any<A: Api>(&mut self, request: &A) -> ClientResult<A::Response> {
         let kept = self.seed.is_some();
         match self.call(Target::Any, request) {
-            Err(CliError::Lost { .. } | CliError::TimedOut { .. }) if kept => {
+            Err(ClientError::Lost { .. } | ClientError::TimedOut { .. }) if kept => {
                 self.call(Target::Any, request)
             }
             answer => answer,
@@ -363,7 +366,7 @@ impl Client {
         self.brokers = brokers;
     }
 
-    fn connection(&mut self, target: Target) -> Result<&mut Connection, CliError> {
+    fn connection(&mut self, target: Target) -> ClientResult<&mut Connection> {
         match target {
             Target::Any => self.seed(),
             Target::Controller => {
@@ -379,7 +382,7 @@ impl Client {
         }
     }
 
-    fn seed(&mut self) -> Result<&mut Connection, CliError> {
+    fn seed(&mut self) -> ClientResult<&mut Connection> {
         let kept = self.seed.take().map(Connection::reuse).transpose()?;
         let seed = match kept.flatten() {
             Some(seed) => seed,
@@ -397,7 +400,7 @@ impl Client {
         self.bootstrap.iter().chain(told).cloned().collect()
     }
 
-    fn broker(&mut self, node: NodeId) -> Result<&mut Connection, CliError> {
+    fn broker(&mut self, node: NodeId) -> ClientResult<&mut Connection> {
         let kept = self.connections.remove(&node).map(Connection::reuse);
         let connection = match kept.transpose()?.flatten() {
             Some(connection) => connection,
@@ -406,21 +409,21 @@ impl Client {
         Ok(self.connections.entry(node).or_insert(connection))
     }
 
-    fn address(&mut self, node: NodeId) -> Result<BrokerAddress, CliError> {
+    fn address(&mut self, node: NodeId) -> ClientResult<BrokerAddress> {
         if !self.brokers.contains_key(&node) {
             self.refresh_brokers()?;
         }
         self.brokers.get(&node).cloned().ok_or_else(|| {
             let known: Vec<_> = self.brokers.keys().map(|node| node.0.to_string()).collect();
             let (id, known) = (node.0, known.join(", "));
-            CliError::Usage(format!(
+            ClientError::Usage(format!(
                 "broker {id} is not in the cluster; there are: {known}"
             ))
         })
     }
 
     /// Asks for no topic at all: only the brokers and the controller matter.
-    fn refresh_brokers(&mut self) -> Result<(), CliError> {
+    fn refresh_brokers(&mut self) -> ClientResult<()> {
         let mut request = MetadataRequest::default();
         request.topics = Some(Vec::new());
         request.allow_auto_topic_creation = false;
@@ -442,15 +445,15 @@ impl Client {
     }
 }
 
-fn no_such_topic(name: &TopicName) -> CliError {
+fn no_such_topic(name: &TopicName) -> ClientError {
     let next = format!(". See what is there with: topic list; create it with: topic create {name}");
-    CliError::cannot(format!("find topic {name}"), "it is not in the cluster").advising(next)
+    ClientError::cannot(format!("find topic {name}"), "it is not in the cluster").advising(next)
 }
 
 /// The error about a partition beyond the topic's last.
-pub fn no_such_partition(topic: &Topic, index: PartitionIndex) -> CliError {
+pub fn no_such_partition(topic: &Topic, index: PartitionIndex) -> ClientError {
     let (name, count) = (&topic.name, topic.partitions.len());
-    CliError::Usage(format!(
+    ClientError::Usage(format!(
         "topic {name} has no partition {}: it has {count}, counted from 0",
         index.0
     ))
@@ -466,29 +469,29 @@ fn bootstrap(
     addresses: &[BrokerAddress],
     login: &Login,
     timeout: Duration,
-) -> Result<Connection, CliError> {
+) -> ClientResult<Connection> {
     let mut reasons: Vec<String> = Vec::new();
     let mut refusal = None;
     for address in addresses {
         match Connection::open(address, login, timeout) {
             Ok(connection) => return Ok(connection),
-            Err(CliError::Connect { reason, .. }) => reasons.push(reason),
-            Err(error @ CliError::Login { .. }) => refusal = refusal.or(Some(error)),
+            Err(ClientError::Connect { reason, .. }) => reasons.push(reason),
+            Err(error @ ClientError::Login { .. }) => refusal = refusal.or(Some(error)),
             Err(error) if addresses.len() == 1 => return Err(error),
             Err(error) => reasons.push(error.to_string()),
         }
     }
-    Err(refusal.unwrap_or_else(|| CliError::unreachable(addresses, reasons)))
+    Err(refusal.unwrap_or_else(|| ClientError::unreachable(addresses, reasons)))
 }
 
-fn topic_of(topic: &MetadataResponseTopic) -> Result<Topic, CliError> {
+fn topic_of(topic: &MetadataResponseTopic) -> ClientResult<Topic> {
     let name = topic.name.as_ref().map_or("", |name| name.as_str());
     let what = || format!("read the metadata of topic {name:?}");
     let code = topic.error_code;
     if code != ErrorCode::None.code() && !is_unknown_topic(code) {
-        return Err(CliError::refused(what(), code, None));
+        return Err(ClientError::refused(what(), code, None));
     }
-    let name = TopicName::new(name).map_err(|error| CliError::cannot(what(), error))?;
+    let name = TopicName::new(name).map_err(|error| ClientError::cannot(what(), error))?;
     let mut partitions: Vec<_> = topic.partitions.iter().map(partition_of).collect();
     partitions.sort_by_key(|partition| partition.index);
     let id = TopicId(topic.topic_id.into_bytes());

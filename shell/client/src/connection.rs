@@ -18,7 +18,7 @@ use chronik_protocol::throttle::throttle_time;
 
 use crate::api::{Api, Versions};
 use crate::args::BrokerAddress;
-use crate::error::{CliError, check};
+use crate::error::{ClientError, ClientResult, check};
 use crate::login::Login;
 use crate::stream::Stream;
 pub use entry::Opened;
@@ -68,15 +68,15 @@ impl Connection {
     /// was idle for long. Another one will do then.
     ///
     /// # Errors
-    /// [`CliError::Lost`] where that may be the answer to a request that has no other.
-    pub(crate) fn reuse(self) -> Result<Option<Self>, CliError> {
+    /// [`ClientError::Lost`] where that may be the answer to a request that has no other.
+    pub(crate) fn reuse(self) -> ClientResult<Option<Self>> {
         if self.stream.is_open() {
             return Ok(Some(self));
         }
         if self.trusted.is_none_or(|at| at.elapsed() > MAY_BE_IDLE) {
             return Ok(None);
         }
-        Err(CliError::Lost {
+        Err(ClientError::Lost {
             address: self.address,
             api: "Produce without acknowledgement",
             reason: "the broker closed it, which is how it refuses".to_owned(),
@@ -87,12 +87,8 @@ impl Connection {
     /// Sends `request` in the highest common version and waits for the answer.
     ///
     /// # Errors
-    /// The connection is of no use after any error but [`CliError::Unsupported`].
-    pub fn call<A: Api>(
-        &mut self,
-        request: &A,
-        timeout: Duration,
-    ) -> Result<A::Response, CliError> {
+    /// The connection is of no use after any error but [`ClientError::Unsupported`].
+    pub fn call<A: Api>(&mut self, request: &A, timeout: Duration) -> ClientResult<A::Response> {
         let version = self.version_of::<A>()?;
         self.get_ready(timeout)?;
         let deadline = Instant::now() + timeout;
@@ -101,7 +97,7 @@ impl Connection {
             .and_then(|()| self.read_answer(deadline))
             .map_err(|error| self.broken::<A>(&error, timeout));
         let answer = match answer {
-            Err(lost @ CliError::Lost { .. }) if !self.is_served => {
+            Err(lost @ ClientError::Lost { .. }) if !self.is_served => {
                 return Err(self.lacks_login().unwrap_or(lost));
             }
             answer => answer?,
@@ -117,7 +113,7 @@ impl Connection {
     ///
     /// # Errors
     /// As [`Self::call`].
-    pub(crate) fn send<A: Api>(&mut self, request: &A, timeout: Duration) -> Result<(), CliError> {
+    pub(crate) fn send<A: Api>(&mut self, request: &A, timeout: Duration) -> ClientResult<()> {
         let version = self.version_of::<A>()?;
         self.get_ready(timeout)?;
         self.trusted = Some(Instant::now());
@@ -127,7 +123,7 @@ impl Connection {
 
     /// Asks with the newest form first; a broker that does not know it answers
     /// `UNSUPPORTED_VERSION` in the oldest form, which every broker understands (KIP-511).
-    fn learn_versions(&mut self, timeout: Duration) -> Result<(), CliError> {
+    fn learn_versions(&mut self, timeout: Duration) -> ClientResult<()> {
         let newest = ApiVersionsRequest::VERSIONS.max;
         let mut answer = self.ask_versions(newest, timeout)?;
         if answer.error_code == ErrorCode::UnsupportedVersion.code() {
@@ -152,7 +148,7 @@ impl Connection {
         &mut self,
         version: i16,
         timeout: Duration,
-    ) -> Result<ApiVersionsResponse, CliError> {
+    ) -> ClientResult<ApiVersionsResponse> {
         let mut request = ApiVersionsRequest::default();
         if version >= 3 {
             request.client_software_name = StrBytes::from_static_str(OWN_CLIENT);
@@ -174,12 +170,12 @@ impl Connection {
     /// The version in which both sides speak an API.
     ///
     /// # Errors
-    /// [`CliError::Unsupported`].
-    pub fn version_of<A: Api>(&self) -> Result<i16, CliError> {
+    /// [`ClientError::Unsupported`].
+    pub fn version_of<A: Api>(&self) -> ClientResult<i16> {
         let theirs = self.broker_versions.get(&A::KEY).copied();
         theirs
             .and_then(|theirs| A::VERSIONS.highest_common(theirs))
-            .ok_or_else(|| CliError::Unsupported {
+            .ok_or_else(|| ClientError::Unsupported {
                 address: self.address.clone(),
                 api: A::NAME,
                 theirs: theirs.map_or_else(|| "none".to_owned(), |theirs| theirs.to_string()),
@@ -209,32 +205,32 @@ impl Connection {
         }
     }
 
-    fn decode<A: Api>(&self, answer: Bytes, version: i16) -> Result<A::Response, CliError> {
-        decode_answer::<A>(answer, version).map_err(|reason| CliError::Malformed {
+    fn decode<A: Api>(&self, answer: Bytes, version: i16) -> ClientResult<A::Response> {
+        decode_answer::<A>(answer, version).map_err(|reason| ClientError::Malformed {
             address: self.address.clone(),
             api: A::NAME,
             reason,
         })
     }
 
-    fn broken<A: Api>(&self, error: &io::Error, timeout: Duration) -> CliError {
+    fn broken<A: Api>(&self, error: &io::Error, timeout: Duration) -> ClientError {
         let (address, api) = (self.address.clone(), A::NAME);
         if let Some(failure) = self.failure_of_tls(error) {
             failure
         } else if is_timeout(error) {
-            CliError::TimedOut {
+            ClientError::TimedOut {
                 address,
                 api,
                 seconds: timeout.as_secs_f64(),
             }
         } else if error.kind() == io::ErrorKind::InvalidData {
-            CliError::Malformed {
+            ClientError::Malformed {
                 address,
                 api,
                 reason: error.to_string(),
             }
         } else {
-            CliError::Lost {
+            ClientError::Lost {
                 address,
                 api,
                 reason: describe(error),
@@ -350,7 +346,7 @@ const LONGEST_THROTTLE: Duration = Duration::from_secs(120);
 const LENGTH_BYTES: usize = 4;
 const CORRELATION_ID_BYTES: usize = 4;
 const CLIENT_ID: &str = "chronik-cli";
-/// The reason of [`CliError::Connect`] where nothing listens.
+/// The reason of [`ClientError::Connect`] where nothing listens.
 pub(crate) const REFUSED: &str = "connection refused";
 const CLOSED: &str = "the other side closed the connection";
 

@@ -7,7 +7,7 @@ use chronik_protocol::messages::{
 
 use crate::api::Api;
 use crate::client::{Client, Target};
-use crate::error::{CliError, check, is_transient};
+use crate::error::{ClientError, ClientResult, check, is_transient};
 use crate::retry::Retry;
 
 /// A group's name as the generated structs want it.
@@ -16,11 +16,11 @@ pub fn wire_group(group: &str) -> GroupId {
 }
 
 /// The broker that coordinates the group.
-pub(crate) fn find_coordinator(client: &mut Client, group: &str) -> Result<NodeId, CliError> {
+pub(crate) fn find_coordinator(client: &mut Client, group: &str) -> ClientResult<NodeId> {
     let mut request = FindCoordinatorRequest::default();
     request.key = StrBytes::from_string(group.to_owned());
     let what = format!("find the coordinator of group {group}");
-    Retry::within(client.timeout()).run(CliError::is_transient, |_| {
+    Retry::within(client.timeout()).run(ClientError::is_transient, |_| {
         let answer = client.ask_any(&request)?;
         check(answer.error_code, answer.error_message.as_deref(), &what)?;
         Ok(NodeId(answer.node_id.0))
@@ -34,8 +34,8 @@ pub fn call_coordinator<A: Api>(
     group: &str,
     request: &A,
     codes: impl Fn(&A::Response) -> Vec<i16>,
-) -> Result<A::Response, CliError> {
-    let is_moving = |outcome: &Result<A::Response, CliError>| match outcome {
+) -> ClientResult<A::Response> {
+    let is_moving = |outcome: &ClientResult<A::Response>| match outcome {
         Ok(answer) => codes(answer).into_iter().any(is_transient),
         Err(error) => error.nothing_was_sent(),
     };

@@ -12,9 +12,12 @@ use crate::connection::REFUSED;
 use crate::output::plain;
 use crate::waiting;
 
-/// Why a command failed.
+/// The result of a call of the client, or of a command.
+pub type ClientResult<T> = Result<T, ClientError>;
+
+/// Why a call of the client, or a command, has failed.
 #[derive(Debug, thiserror::Error)]
-pub enum CliError {
+pub enum ClientError {
     /// The arguments contradict each other or the cluster.
     #[error("{0}")]
     Usage(String),
@@ -107,7 +110,7 @@ pub enum CliError {
         /// What is wrong.
         reason: String,
     },
-    /// The cluster said no.
+    /// The cluster said no, or this client has found that it cannot go on.
     #[error("cannot {what}: {why}{next}")]
     Refused {
         /// What was asked, as the end of "cannot".
@@ -135,7 +138,7 @@ pub enum CliError {
     Output(#[from] io::Error),
 }
 
-impl CliError {
+impl ClientError {
     /// None of `addresses` has answered, each for the reason at its place in `reasons`.
     pub fn unreachable(addresses: &[BrokerAddress], mut reasons: Vec<String>) -> Self {
         let mut refused = addresses.iter().zip(&reasons).filter(|it| it.1 == REFUSED);
@@ -241,7 +244,7 @@ impl CliError {
     }
 }
 
-impl From<QueryError> for CliError {
+impl From<QueryError> for ClientError {
     fn from(error: QueryError) -> Self {
         Self::Usage(plain(&error.0).into_owned())
     }
@@ -250,11 +253,11 @@ impl From<QueryError> for CliError {
 /// Turns the error code of an answer into a refusal. `what` ends the word "cannot".
 ///
 /// # Errors
-/// [`CliError::Refused`] for every code but `NONE`.
-pub fn check(code: i16, message: Option<&str>, what: impl Display) -> Result<(), CliError> {
+/// [`ClientError::Refused`] for every code but `NONE`.
+pub fn check(code: i16, message: Option<&str>, what: impl Display) -> ClientResult<()> {
     match code == ErrorCode::None.code() {
         true => Ok(()),
-        false => Err(CliError::refused(what.to_string(), code, message)),
+        false => Err(ClientError::refused(what.to_string(), code, message)),
     }
 }
 
@@ -369,14 +372,14 @@ const ADVICE: &[(ErrorCode, &str)] = &[
 
 #[cfg(test)]
 mod tests {
-    use super::{CliError, is_transient};
+    use super::{ClientError, is_transient};
     use chronik_model::ErrorCode;
 
     #[test]
     fn refusals_say_what_why_and_what_next_in_one_line() {
         let check = |code: i16, message: Option<&str>, expected: &str| {
             assert_eq!(
-                CliError::refused("do it", code, message).to_string(),
+                ClientError::refused("do it", code, message).to_string(),
                 expected
             );
         };
@@ -394,7 +397,7 @@ mod tests {
 
     #[test]
     fn a_refusal_knows_its_code() {
-        let code = |code, message| CliError::refused("do it", code, message).code();
+        let code = |code, message| ClientError::refused("do it", code, message).code();
         assert_eq!(code(7, None), Some(ErrorCode::RequestTimedOut));
         assert_eq!(code(7, Some("(NONE)")), Some(ErrorCode::RequestTimedOut));
         assert_eq!(code(9999, None), None);

@@ -17,7 +17,7 @@ use chronik_tls::client_config;
 use clap::Args;
 use rustls::ClientConfig;
 
-use crate::error::CliError;
+use crate::error::{ClientError, ClientResult};
 use crate::java::JavaOptions;
 use properties::Properties;
 pub use sasl::{SaslExchange, SaslStep};
@@ -67,8 +67,8 @@ impl LoginArgs {
     /// Reads the file, the stores that it names, and Java's JAAS file if it names no user. Warnings go to stderr.
     ///
     /// # Errors
-    /// [`CliError::Usage`] with the file and what to change in it.
-    pub fn load(&self) -> Result<Login, CliError> {
+    /// [`ClientError::Usage`] with the file and what to change in it.
+    pub fn load(&self) -> ClientResult<Login> {
         let Some(path) = &self.command_config else {
             return Ok(Login::default());
         };
@@ -77,7 +77,9 @@ impl LoginArgs {
         let login = read_file(path)
             .and_then(|bytes| Properties::parse(&bytes, &mut warn))
             .and_then(|properties| Login::of(&properties, &java));
-        login.map_err(|why| CliError::Usage(format!("--command-config {}: {why}", path.display())))
+        login.map_err(|why| {
+            ClientError::Usage(format!("--command-config {}: {why}", path.display()))
+        })
     }
 }
 

@@ -12,7 +12,7 @@ use chronik_search::{Extent, Failure, Health, Logs, Read, Topic};
 
 use crate::args::Isolation;
 use crate::client::{Client, IfMissing, Target};
-use crate::error::{CliError, is_transient};
+use crate::error::{ClientError, ClientResult, is_transient};
 use crate::offsets::{EARLIEST, LATEST, LogMark};
 use crate::reader::{Fetched, Reader};
 use crate::retry::Retry;
@@ -86,7 +86,7 @@ impl<'a> ClusterLogs<'a> {
     }
 
     /// Every topic; their leaders are noted.
-    pub fn learn_topics(&mut self) -> Result<Vec<Topic>, CliError> {
+    pub fn learn_topics(&mut self) -> ClientResult<Vec<Topic>> {
         let topics = self.client.all_topics()?;
         Ok(topics.into_iter().map(|it| self.learn_topic(it)).collect())
     }
@@ -122,7 +122,7 @@ impl<'a> ClusterLogs<'a> {
     fn call<T>(
         &mut self,
         leader: Option<NodeId>,
-        ask: impl FnOnce(&mut Client, Target) -> Result<T, CliError>,
+        ask: impl FnOnce(&mut Client, Target) -> ClientResult<T>,
     ) -> Result<T, Trouble> {
         let leader = leader.ok_or_else(|| Trouble::Passing("it has no leader".to_owned()))?;
         if let Some(why) = self.silent.get(&leader) {
@@ -353,7 +353,7 @@ impl From<Trouble> for Failure {
 }
 
 fn refusal(code: i16) -> Trouble {
-    let why = CliError::refused("read it", code, None).to_string();
+    let why = ClientError::refused("read it", code, None).to_string();
     match is_transient(code) {
         true => Trouble::Passing(why),
         false if code == ErrorCode::TopicAuthorizationFailed.code() => Trouble::Denied(why),

@@ -23,7 +23,7 @@ use chronik_protocol::messages::{
 use crate::api::Api;
 use crate::client::{Client, Target, wire_name};
 use crate::coordinator::{assignment, find_coordinator, wire_group};
-use crate::error::{CliError, is_transient};
+use crate::error::{ClientError, ClientResult, is_transient};
 use crate::retry::Retry;
 
 /// A member of a group that reads one topic.
@@ -63,7 +63,7 @@ impl Member {
     }
 
     /// Joins, again after a rebalance, and returns the partitions that are this member's now.
-    pub fn join(&mut self, client: &mut Client) -> Result<Vec<PartitionIndex>, CliError> {
+    pub fn join(&mut self, client: &mut Client) -> ClientResult<Vec<PartitionIndex>> {
         // A rebalance may be followed by another: each round is bounded, and so is the sum of short ones.
         let mut retry = Retry::within(REBALANCE_TIMEOUT * 4);
         loop {
@@ -76,7 +76,7 @@ impl Member {
                 Ok(partitions) => return Ok(partitions),
                 Err(code) if self.rejoins(code) && retry.again() => {}
                 Err(code) => {
-                    return Err(CliError::refused(
+                    return Err(ClientError::refused(
                         format!("join group {}", self.group),
                         code,
                         None,
@@ -97,10 +97,7 @@ impl Member {
         is_transient(code) || REJOIN.iter().any(|known| known.code() == code)
     }
 
-    fn join_once(
-        &mut self,
-        client: &mut Client,
-    ) -> Result<Result<Vec<PartitionIndex>, i16>, CliError> {
+    fn join_once(&mut self, client: &mut Client) -> ClientResult<Result<Vec<PartitionIndex>, i16>> {
         let mut request = JoinGroupRequest::default();
         request.group_id = wire_group(&self.group);
         request.session_timeout_ms = millis(SESSION_TIMEOUT);
@@ -128,7 +125,7 @@ impl Member {
         &mut self,
         client: &mut Client,
         joined: JoinGroupResponse,
-    ) -> Result<Result<Vec<PartitionIndex>, i16>, CliError> {
+    ) -> ClientResult<Result<Vec<PartitionIndex>, i16>> {
         let mut request = SyncGroupRequest::default();
         request.group_id = wire_group(&self.group);
         request.generation_id = self.generation;
@@ -172,7 +169,7 @@ impl Member {
     }
 
     /// Tells the coordinator that this member lives, when it is time to.
-    pub fn heartbeat(&mut self, client: &mut Client) -> Result<Standing, CliError> {
+    pub fn heartbeat(&mut self, client: &mut Client) -> ClientResult<Standing> {
         if self.has_to_rejoin() || Instant::now() < self.next_heartbeat {
             return Ok(self.standing);
         }
@@ -185,7 +182,7 @@ impl Member {
         self.standing("stay in", code)
     }
 
-    fn standing(&mut self, what: &str, code: i16) -> Result<Standing, CliError> {
+    fn standing(&mut self, what: &str, code: i16) -> ClientResult<Standing> {
         if code == ErrorCode::None.code() {
             return Ok(Standing::Member);
         }
@@ -194,7 +191,7 @@ impl Member {
             return Ok(self.standing);
         }
         let what = format!("{what} group {}", self.group);
-        Err(CliError::refused(what, code, None))
+        Err(ClientError::refused(what, code, None))
     }
 
     /// The offsets that the group has committed for some partitions of the topic.
@@ -202,7 +199,7 @@ impl Member {
         &mut self,
         client: &mut Client,
         partitions: &[PartitionIndex],
-    ) -> Result<BTreeMap<PartitionIndex, Offset>, CliError> {
+    ) -> ClientResult<BTreeMap<PartitionIndex, Offset>> {
         let mut topic = OffsetFetchRequestTopic::default();
         topic.name = wire_name(&self.topic);
         topic.partition_indexes = partitions.iter().map(|index| index.0).collect();
@@ -215,7 +212,7 @@ impl Member {
         let failed = [answer.error_code].into_iter().chain(errors);
         if let Some(code) = failed.into_iter().find(|code| *code != 0) {
             let what = format!("read the offsets of group {}", self.group);
-            return Err(CliError::refused(what, code, None));
+            return Err(ClientError::refused(what, code, None));
         }
         let found = found.filter(|partition| partition.committed_offset >= 0);
         let offsets = found.map(|partition| {
@@ -230,7 +227,7 @@ impl Member {
         &mut self,
         client: &mut Client,
         offsets: &BTreeMap<PartitionIndex, Offset>,
-    ) -> Result<Standing, CliError> {
+    ) -> ClientResult<Standing> {
         let mut topic = OffsetCommitRequestTopic::default();
         topic.name = wire_name(&self.topic);
         for (index, offset) in offsets {
@@ -264,7 +261,7 @@ impl Member {
     }
 
     /// Asks the coordinator, which is looked up again when it can not be reached.
-    fn ask<A: Api>(&mut self, client: &mut Client, request: &A) -> Result<A::Response, CliError> {
+    fn ask<A: Api>(&mut self, client: &mut Client, request: &A) -> ClientResult<A::Response> {
         let timeout = client.timeout();
         self.ask_for(client, request, timeout)
     }
@@ -275,12 +272,12 @@ impl Member {
         client: &mut Client,
         request: &A,
         timeout: Duration,
-    ) -> Result<A::Response, CliError> {
+    ) -> ClientResult<A::Response> {
         let mut retry = Retry::within(client.timeout());
         loop {
             let began = Instant::now();
             let answer = self.ask_once(client, request, timeout.max(client.timeout()));
-            let is_lost = matches!(answer, Err(CliError::Lost { .. }));
+            let is_lost = matches!(answer, Err(ClientError::Lost { .. }));
             if is_lost && began.elapsed() > client.timeout() {
                 // The time went by in waiting for an answer that was held back.
                 retry = Retry::within(client.timeout());
@@ -298,7 +295,7 @@ impl Member {
         client: &mut Client,
         request: &A,
         timeout: Duration,
-    ) -> Result<A::Response, CliError> {
+    ) -> ClientResult<A::Response> {
         let coordinator = match self.coordinator {
             Some(coordinator) => coordinator,
             None => find_coordinator(client, &self.group)?,

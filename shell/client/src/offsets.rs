@@ -8,7 +8,7 @@ use chronik_protocol::messages::{BrokerId, ListOffsetsRequest};
 
 use crate::args::Isolation;
 use crate::client::{Client, IfMissing, Partition, Target, wire_name};
-use crate::error::CliError;
+use crate::error::{ClientError, ClientResult};
 
 /// The high watermark.
 pub const LATEST: i64 = -1;
@@ -56,7 +56,7 @@ impl LogMark {
         leader: Target,
         topic: &TopicName,
         indexes: &[PartitionIndex],
-    ) -> Result<ListedOffsets, CliError> {
+    ) -> ClientResult<ListedOffsets> {
         let partitions = indexes.iter().map(|index| {
             ListOffsetsPartition::default()
                 .with_partition_index(index.0)
@@ -90,7 +90,7 @@ pub fn list_offset(
     topic: &TopicName,
     index: PartitionIndex,
     timestamp: i64,
-) -> Result<Offset, CliError> {
+) -> ClientResult<Offset> {
     list_offset_as(client, topic, index, timestamp, Isolation::ReadUncommitted)
 }
 
@@ -104,17 +104,17 @@ pub fn list_offset_as(
     index: PartitionIndex,
     timestamp: i64,
     isolation: Isolation,
-) -> Result<Offset, CliError> {
+) -> ClientResult<Offset> {
     let mark = LogMark {
         timestamp,
         isolation,
     };
     let what = &format!("find the offsets of {topic} [{}]", index.0);
     // Asking twice does no harm.
-    client.ask_leader(topic, index, CliError::is_nobody, |client, leader| {
+    client.ask_leader(topic, index, ClientError::is_nobody, |client, leader| {
         let told = mark.ask(client, leader, topic, &[index])?.pop();
         let told = told.map_or_else(|| Err(ErrorCode::UnknownServerError.code()), |it| it.1);
-        told.map_err(|code| CliError::refused(what, code, None))
+        told.map_err(|code| ClientError::refused(what, code, None))
     })
 }
 

@@ -11,7 +11,7 @@ use chronik_search::Aborted;
 
 use crate::args::Isolation;
 use crate::client::{Client, Target, wire_name};
-use crate::error::CliError;
+use crate::error::ClientResult;
 
 /// How partitions are read. It asks once: how long to wait for another leader is its caller's choice.
 #[derive(Debug, Clone, Copy)]
@@ -53,7 +53,7 @@ impl Reader {
         leader: Target,
         topic: &TopicName,
         from: (PartitionIndex, Offset),
-    ) -> Result<Option<Fetched>, CliError> {
+    ) -> ClientResult<Option<Fetched>> {
         let mut all = self.read_all(client, leader, topic, &[from])?;
         Ok(all.pop().map(|(_, fetched)| fetched))
     }
@@ -68,7 +68,7 @@ impl Reader {
         leader: Target,
         topic: &TopicName,
         from: &[(PartitionIndex, Offset)],
-    ) -> Result<Vec<(PartitionIndex, Fetched)>, CliError> {
+    ) -> ClientResult<Vec<(PartitionIndex, Fetched)>> {
         let partitions = from.iter().map(|(index, offset)| {
             FetchPartition::default()
                 .with_partition(index.0)

@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::error::CliError;
+use crate::error::{ClientError, ClientResult};
 
 /// The attempts of one operation.
 #[derive(Debug)]
@@ -28,9 +28,9 @@ impl Retry {
     /// That of the last attempt.
     pub fn run<T>(
         self,
-        may_pass: impl Fn(&CliError) -> bool,
-        attempt: impl FnMut(bool) -> Result<T, CliError>,
-    ) -> Result<T, CliError> {
+        may_pass: impl Fn(&ClientError) -> bool,
+        attempt: impl FnMut(bool) -> ClientResult<T>,
+    ) -> ClientResult<T> {
         self.repeat(|outcome| outcome.as_ref().is_err_and(&may_pass), attempt)
     }
 

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::args::{Acks, CompressionArg, KeyValue};
 use crate::client::{Client, IfMissing, no_such_partition, wire_name};
-use crate::error::{CliError, check};
+use crate::error::{ClientError, ClientResult, check};
 use crate::partitioner::Partitioner;
 use crate::time::now_ms;
 
@@ -65,12 +65,12 @@ impl<'a> Writer<'a> {
     /// A writer to this topic, which brokers may create for it.
     ///
     /// # Errors
-    /// Those of [`Client::topic`], and [`CliError::Usage`] for a partition that is not there.
+    /// Those of [`Client::topic`], and [`ClientError::Usage`] for a partition that is not there.
     pub fn new(
         client: &'a mut Client,
         topic: &TopicName,
         options: WriteOptions,
-    ) -> Result<Self, CliError> {
+    ) -> ClientResult<Self> {
         let topic = client.topic(topic, IfMissing::Create)?;
         if let Some(fixed) = options.partition
             && !topic.partitions.iter().any(|it| it.index == fixed)
@@ -92,7 +92,7 @@ impl<'a> Writer<'a> {
     ///
     /// # Errors
     /// As [`Self::send_next`].
-    pub fn add(&mut self, record: &NewRecord) -> Result<Option<Written>, CliError> {
+    pub fn add(&mut self, record: &NewRecord) -> ClientResult<Option<Written>> {
         let (mut partition, mut written) = (self.partition_of(record), None);
         let size = self.size_bound(record);
         let waiting = self.pending.get(&partition);
@@ -147,8 +147,8 @@ impl<'a> Writer<'a> {
     /// Sends one of the batches that wait; `None` when all are written.
     ///
     /// # Errors
-    /// Those of [`Client::leader`] and [`Client::call`], and [`CliError::Refused`].
-    pub fn send_next(&mut self) -> Result<Option<Written>, CliError> {
+    /// Those of [`Client::leader`] and [`Client::call`], and [`ClientError::Refused`].
+    pub fn send_next(&mut self) -> ClientResult<Option<Written>> {
         let next = self.pending.pop_first();
         next.map(|(index, batch)| self.send(index, batch))
             .transpose()
@@ -156,7 +156,7 @@ impl<'a> Writer<'a> {
 
     /// Sends one batch to the leader, and again while the leader is moving. After a lost
     /// connection it is not sent again: the records could end up in the log twice.
-    fn send(&mut self, index: PartitionIndex, batch: BatchBuilder) -> Result<Written, CliError> {
+    fn send(&mut self, index: PartitionIndex, batch: BatchBuilder) -> ClientResult<Written> {
         let mut written = Written {
             topic: self.topic.to_string(),
             partition: index.0,
@@ -176,7 +176,7 @@ impl<'a> Writer<'a> {
             let what = format_args!("write to {topic} [{}]", index.0);
             check(answer.code, answer.message, what).map(|()| Some(answer.base_offset.0))
         };
-        let may_pass = CliError::nothing_was_sent;
+        let may_pass = ClientError::nothing_was_sent;
         written.base_offset = self.client.ask_leader(topic, index, may_pass, write)?;
         Ok(written)
     }
@@ -236,8 +236,8 @@ impl<'a> Acknowledged<'a> {
     }
 }
 
-fn not_built(error: &BuildError) -> CliError {
-    CliError::cannot("build a batch", error)
+fn not_built(error: &BuildError) -> ClientError {
+    ClientError::cannot("build a batch", error)
 }
 
 const fn codec(compression: CompressionArg) -> Codec {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_client::{CliError, Target, call_coordinator, check, wire_group};
+use chronik_client::{ClientError, ClientResult, Target, call_coordinator, check, wire_group};
 use chronik_model::batch::partition_for_group;
 use chronik_model::{ErrorCode, PartitionIndex};
 use chronik_protocol::messages::offset_commit_request::{
@@ -23,14 +23,14 @@ impl Cluster {
     ///
     /// A broker lists the groups that it coordinates, and says nothing of those that have no coordinator at the moment.
     /// So the list counts only if every partition of the offsets had the same leader before and after.
-    pub(crate) fn groups(&mut self) -> Result<BTreeMap<String, bool>, CliError> {
+    pub(crate) fn groups(&mut self) -> ClientResult<BTreeMap<String, bool>> {
         self.patiently(None, |it| {
             let before = it.coordinators()?;
             let groups = it.listed_groups()?;
             if before == it.coordinators()? {
                 Ok(groups)
             } else {
-                Err(CliError::cannot(
+                Err(ClientError::cannot(
                     "list the groups",
                     "their coordinators keep moving",
                 ))
@@ -48,7 +48,7 @@ impl Cluster {
     }
 
     /// The leader epochs of the offsets' partitions, if the coordinator of each answers.
-    fn coordinators(&mut self) -> Result<Vec<i32>, CliError> {
+    fn coordinators(&mut self) -> ClientResult<Vec<i32>> {
         let topics = self.client.all_topics()?;
         let Some(topic) = topics.iter().find(|it| it.name.as_str() == OFFSETS_TOPIC) else {
             return Ok(Vec::new());
@@ -58,7 +58,7 @@ impl Cluster {
             let what = &format!("list the groups of {OFFSETS_TOPIC} [{}]", partition.index.0);
             let leader = partition
                 .leader
-                .ok_or_else(|| CliError::cannot(what, "it has no leader"))?;
+                .ok_or_else(|| ClientError::cannot(what, "it has no leader"))?;
             let answer = self
                 .client
                 .call(Target::Broker(leader), &all_offsets_of(group))?;
@@ -71,7 +71,7 @@ impl Cluster {
             .collect())
     }
 
-    fn listed_groups(&mut self) -> Result<BTreeMap<String, bool>, CliError> {
+    fn listed_groups(&mut self) -> ClientResult<BTreeMap<String, bool>> {
         let mut groups = BTreeMap::new();
         for node in self.client.nodes()? {
             groups.extend(self.groups_of(Target::Broker(node))?);
@@ -79,7 +79,7 @@ impl Cluster {
         Ok(groups)
     }
 
-    fn groups_of(&mut self, broker: Target) -> Result<Vec<(String, bool)>, CliError> {
+    fn groups_of(&mut self, broker: Target) -> ClientResult<Vec<(String, bool)>> {
         let answer = self.client.call(broker, &ListGroupsRequest::default())?;
         check(answer.error_code, None, "list the groups")?;
         let groups = answer.groups.into_iter().map(|group| {
@@ -90,7 +90,7 @@ impl Cluster {
     }
 
     /// Everything that a group has committed, by topic and partition.
-    pub(crate) fn committed(&mut self, group: &str) -> Result<Vec<Committed>, CliError> {
+    pub(crate) fn committed(&mut self, group: &str) -> ClientResult<Vec<Committed>> {
         let what = &format!("read the offsets of group {group}");
         let request = all_offsets_of(group);
         self.patiently(None, |it| {
@@ -117,7 +117,7 @@ impl Cluster {
     }
 
     /// Commits for a group without members. The offsets have no leader epoch: it would be another cluster's.
-    pub(crate) fn commit(&mut self, group: &str, offsets: &[Committed]) -> Result<(), CliError> {
+    pub(crate) fn commit(&mut self, group: &str, offsets: &[Committed]) -> ClientResult<()> {
         let partition = |it: &Committed| {
             OffsetCommitRequestPartition::default()
                 .with_partition_index(it.partition)

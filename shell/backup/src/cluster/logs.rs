@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_client::{
-    Aborted, CliError, Fetched, IfMissing, Isolation, LogMark, Reader, Target, Topic, check,
-    wire_name,
+    Aborted, ClientError, ClientResult, Fetched, IfMissing, Isolation, LogMark, Reader, Target,
+    Topic, check, wire_name,
 };
 use chronik_model::{NodeId, Offset, PartitionIndex, TopicName};
 use chronik_protocol::messages::offset_for_leader_epoch_request::{
@@ -93,7 +93,7 @@ impl Cluster {
                 }
                 for (index, offset) in told.into_iter().flatten() {
                     let offset = offset.and_then(|it| (it.0 >= 0).then_some(it.0).ok_or(0));
-                    let refused = |code| CliError::refused("read its offsets", code, None);
+                    let refused = |code| ClientError::refused("read its offsets", code, None);
                     note(index.0, offset.map_err(|code| refused(code).to_string()));
                 }
             }
@@ -105,15 +105,15 @@ impl Cluster {
         &mut self,
         (topic, index): Named<'_>,
         timestamp: i64,
-    ) -> Result<i64, CliError> {
+    ) -> ClientResult<i64> {
         let what = &format!("read the offsets of {topic} [{index}]");
         let (mark, indexes) = (LogMark::committed(timestamp), [PartitionIndex(index)]);
         self.patiently(Some(topic), |it| {
             let leader = it.leader((topic, index))?;
             match mark.ask(&mut it.client, leader, topic, &indexes)?.pop() {
                 Some((_, Ok(offset))) => Ok(offset.0),
-                Some((_, Err(code))) => Err(CliError::refused(what, code, None)),
-                None => Err(CliError::cannot(what, "its leader leaves it out")),
+                Some((_, Err(code))) => Err(ClientError::refused(what, code, None)),
+                None => Err(ClientError::cannot(what, "its leader leaves it out")),
             }
         })
     }
@@ -124,7 +124,7 @@ impl Cluster {
         (topic, index): Named<'_>,
         from: i64,
         may_be_empty: bool,
-    ) -> Result<Read, CliError> {
+    ) -> ClientResult<Read> {
         let what = &format!("read {topic} [{index}] from offset {from}");
         let from = (PartitionIndex(index), Offset(from));
         self.patiently(Some(topic), |it| {
@@ -139,11 +139,11 @@ impl Cluster {
                     Ok(Read::Nothing)
                 }
                 Some(Fetched::Batches { .. }) => {
-                    Err(CliError::cannot(what, "its leader sends no records"))
+                    Err(ClientError::cannot(what, "its leader sends no records"))
                 }
                 Some(Fetched::OutOfRange) => Ok(Read::OutOfRange),
                 Some(Fetched::Refused(code)) => check(code, None, what).map(|()| Read::Nothing),
-                None => Err(CliError::cannot(what, "its leader leaves it out")),
+                None => Err(ClientError::cannot(what, "its leader leaves it out")),
             }
         })
     }
@@ -153,7 +153,7 @@ impl Cluster {
         &mut self,
         (topic, index): Named<'_>,
         (epoch, end): (i32, i64),
-    ) -> Result<bool, CliError> {
+    ) -> ClientResult<bool> {
         let what = &format!("compare {topic} [{index}] with its backup");
         let partition = OffsetForLeaderPartition::default()
             .with_partition(index)
@@ -169,19 +169,21 @@ impl Cluster {
             let leader = it.leader((topic, index))?;
             let answer = it.client.call(leader, &request)?;
             let found = answer.topics.iter().flat_map(|it| &it.partitions).next();
-            let found = found.ok_or_else(|| CliError::cannot(what, "its leader leaves it out"))?;
+            let found =
+                found.ok_or_else(|| ClientError::cannot(what, "its leader leaves it out"))?;
             check(found.error_code, None, what)?;
             Ok(found.leader_epoch == epoch && found.end_offset >= end)
         })
     }
 
-    fn leader(&mut self, (topic, index): Named<'_>) -> Result<Target, CliError> {
+    fn leader(&mut self, (topic, index): Named<'_>) -> ClientResult<Target> {
         let known = self.client.topic(topic, IfMissing::Fail)?;
         let partition = usize::try_from(index)
             .ok()
             .and_then(|it| known.partitions.get(it));
         let leader = partition.and_then(|it| it.leader).map(Target::Broker);
-        leader
-            .ok_or_else(|| CliError::cannot(format!("read {topic} [{index}]"), "it has no leader"))
+        leader.ok_or_else(|| {
+            ClientError::cannot(format!("read {topic} [{index}]"), "it has no leader")
+        })
     }
 }

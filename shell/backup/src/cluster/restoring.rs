@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use bytes::Bytes;
-use chronik_client::{CliError, Target, check};
+use chronik_client::{ClientError, ClientResult, Target, check};
 use chronik_model::{ErrorCode, Offset, TopicId, TopicName, TopicPartition};
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
@@ -18,23 +18,20 @@ pub(crate) type Closed<'a> = (&'a TopicName, TopicPartition);
 
 impl Cluster {
     /// Whether the cluster is one of Chronik that can restore.
-    pub(crate) fn can_restore(&mut self) -> Result<bool, CliError> {
+    pub(crate) fn can_restore(&mut self) -> ClientResult<bool> {
         match self.describe(OFFSETS_TOPIC) {
-            Err(CliError::Unsupported { .. }) => Ok(false),
+            Err(ClientError::Unsupported { .. }) => Ok(false),
             answer => answer.map(|_| true),
         }
     }
 
     /// The topic with this name, if there is one.
-    pub(crate) fn describe(&mut self, name: &str) -> Result<Option<DescribedTopic>, CliError> {
+    pub(crate) fn describe(&mut self, name: &str) -> ClientResult<Option<DescribedTopic>> {
         self.patiently(None, |it| it.describe_once(name))
     }
 
     /// Creates a topic for a restore, or only asks whether that could be done. Returns it unless the request only asks.
-    pub(crate) fn begin(
-        &mut self,
-        begin: &BeginRestore,
-    ) -> Result<Option<DescribedTopic>, CliError> {
+    pub(crate) fn begin(&mut self, begin: &BeginRestore) -> ClientResult<Option<DescribedTopic>> {
         let what = &format!("restore topic {}", begin.topic);
         let request = RestoreRequest::Begin(begin.clone());
         self.patiently(None, |it| {
@@ -44,7 +41,7 @@ impl Cluster {
                 match it.describe_once(&begin.topic)? {
                     Some(topic) if topic.origin == Some(begin.origin) => return Ok(Some(topic)),
                     Some(_) => {}
-                    None => return Err(CliError::cannot(what, "it comes and goes")),
+                    None => return Err(ClientError::cannot(what, "it comes and goes")),
                 }
             }
             accepted(&answer, what)?;
@@ -58,7 +55,7 @@ impl Cluster {
         closed: Closed<'_>,
         (begin, at): (i64, i64),
         records: Bytes,
-    ) -> Result<i64, CliError> {
+    ) -> ClientResult<i64> {
         let request = RestoreRequest::Append {
             partition: closed.1,
             begin: Offset(begin),
@@ -73,7 +70,7 @@ impl Cluster {
     }
 
     /// Moves the log start on all replicas in sync. `false` if the leader's log ends before that.
-    pub(crate) fn trim(&mut self, closed: Closed<'_>, start: i64) -> Result<bool, CliError> {
+    pub(crate) fn trim(&mut self, closed: Closed<'_>, start: i64) -> ClientResult<bool> {
         let request = RestoreRequest::Trim {
             partition: closed.1,
             start: Offset(start),
@@ -88,7 +85,7 @@ impl Cluster {
     }
 
     /// Opens the topics to clients.
-    pub(crate) fn finish(&mut self, topics: Vec<TopicId>) -> Result<(), CliError> {
+    pub(crate) fn finish(&mut self, topics: Vec<TopicId>) -> ClientResult<()> {
         let request = RestoreRequest::Finish(topics);
         self.patiently(None, |it| {
             let answer = it.ask(Target::Any, &request)?;
@@ -96,7 +93,7 @@ impl Cluster {
         })
     }
 
-    fn describe_once(&mut self, name: &str) -> Result<Option<DescribedTopic>, CliError> {
+    fn describe_once(&mut self, name: &str) -> ClientResult<Option<DescribedTopic>> {
         let answer = self.ask(Target::Any, &RestoreRequest::Describe(name.to_owned()))?;
         accepted(&answer, format!("find topic {name}"))?;
         Ok(answer.topic)
@@ -106,7 +103,7 @@ impl Cluster {
         &mut self,
         closed: Closed<'_>,
         request: &RestoreRequest,
-    ) -> Result<RestoreResponse, CliError> {
+    ) -> ClientResult<RestoreResponse> {
         let (
             name,
             TopicPartition {
@@ -119,7 +116,7 @@ impl Cluster {
                 .describe_once(name.as_str())?
                 .filter(|it| it.id == topic_id);
             let topic =
-                topic.ok_or_else(|| CliError::cannot(restoring(closed), "its topic is gone"))?;
+                topic.ok_or_else(|| ClientError::cannot(restoring(closed), "its topic is gone"))?;
             self.hidden_leaders.insert(topic_id, topic.leaders);
         }
         let leaders = self
@@ -128,18 +125,14 @@ impl Cluster {
             .zip(usize::try_from(partition.0).ok());
         let leader = leaders.and_then(|(leaders, index)| *leaders.get(index)?);
         let leader =
-            leader.ok_or_else(|| CliError::cannot(restoring(closed), "it has no leader"))?;
+            leader.ok_or_else(|| ClientError::cannot(restoring(closed), "it has no leader"))?;
         self.ask(Target::Broker(leader), request)
     }
 
-    fn ask(
-        &mut self,
-        target: Target,
-        request: &RestoreRequest,
-    ) -> Result<RestoreResponse, CliError> {
+    fn ask(&mut self, target: Target, request: &RestoreRequest) -> ClientResult<RestoreResponse> {
         let request = OwnRequest::<{ ApiKey::Restore.code() }>(request.encode());
         let answer = RestoreResponse::decode(&self.client.call(target, &request)?.0);
-        answer.map_err(|error| CliError::cannot("read the answer to Restore", error))
+        answer.map_err(|error| ClientError::cannot("read the answer to Restore", error))
     }
 }
 
@@ -147,6 +140,6 @@ fn restoring((name, partition): Closed<'_>) -> String {
     format!("restore {name} [{}]", partition.partition.0)
 }
 
-fn accepted(answer: &RestoreResponse, what: impl Display) -> Result<(), CliError> {
+fn accepted(answer: &RestoreResponse, what: impl Display) -> ClientResult<()> {
     check(answer.error_code, answer.message.as_deref(), what)
 }

@@ -2,7 +2,7 @@
 
 use chronik_client::admin::acls::request_for_all;
 use chronik_client::admin::quotas::Entity;
-use chronik_client::{CliError, Target, check};
+use chronik_client::{ClientError, ClientResult, Target, check};
 use chronik_model::ErrorCode;
 use chronik_protocol::messages::alter_client_quotas_request::OpData;
 use chronik_protocol::messages::create_acls_request::AclCreation;
@@ -17,7 +17,7 @@ pub(crate) type Seen<T> = Result<Vec<T>, String>;
 
 impl Cluster {
     /// All ACLs, in order. There are none without an authorizer.
-    pub(crate) fn acls(&mut self) -> Result<Seen<Acl>, CliError> {
+    pub(crate) fn acls(&mut self) -> ClientResult<Seen<Acl>> {
         let request = request_for_all();
         let read = self.patiently(None, |it| {
             let answer = it.client.call(Target::Any, &request)?;
@@ -47,7 +47,7 @@ impl Cluster {
     }
 
     /// All quotas, in the order of their entities.
-    pub(crate) fn quotas(&mut self) -> Result<Seen<Quota>, CliError> {
+    pub(crate) fn quotas(&mut self) -> ClientResult<Seen<Quota>> {
         let request = DescribeClientQuotasRequest::default();
         let read = self.patiently(None, |it| {
             let answer = it.client.call(Target::Any, &request)?;
@@ -76,7 +76,7 @@ impl Cluster {
     }
 
     /// Creates those that are not there. Returns `false` if the cluster has no authorizer.
-    pub(crate) fn create_acls(&mut self, acls: &[Acl]) -> Result<bool, CliError> {
+    pub(crate) fn create_acls(&mut self, acls: &[Acl]) -> ClientResult<bool> {
         let creations = acls.iter().map(|acl| {
             AclCreation::default()
                 .with_resource_type(acl.resource_type)
@@ -91,7 +91,7 @@ impl Cluster {
         self.patiently(None, |it| {
             let results = it.client.call(Target::Any, &request)?.results;
             if results.len() != acls.len() {
-                return Err(CliError::cannot(
+                return Err(ClientError::cannot(
                     "create ACLs",
                     "the broker leaves some out",
                 ));
@@ -108,7 +108,7 @@ impl Cluster {
     }
 
     /// Sets all values of the entity, or none.
-    pub(crate) fn set_quota(&mut self, quota: &Quota) -> Result<(), CliError> {
+    pub(crate) fn set_quota(&mut self, quota: &Quota) -> ClientResult<()> {
         let what = &format!("set the quotas of {}", quota.title());
         let operations = quota.values.iter().map(|(key, value)| {
             let value = value.as_f64().unwrap_or_default();
@@ -117,15 +117,16 @@ impl Cluster {
         let request = Entity(quota.entity.clone()).request(operations.collect());
         self.patiently(None, |it| {
             let result = it.client.call(Target::Any, &request)?.entries.pop();
-            let result = result.ok_or_else(|| CliError::cannot(what, "the broker does not say"))?;
+            let result =
+                result.ok_or_else(|| ClientError::cannot(what, "the broker does not say"))?;
             check(result.error_code, result.error_message.as_deref(), what)
         })
     }
 }
 
-fn none_if_unsupported<T>(read: Result<Seen<T>, CliError>) -> Result<Seen<T>, CliError> {
+fn none_if_unsupported<T>(read: ClientResult<Seen<T>>) -> ClientResult<Seen<T>> {
     match read {
-        Err(CliError::Unsupported { .. }) => Ok(Ok(Vec::new())),
+        Err(ClientError::Unsupported { .. }) => Ok(Ok(Vec::new())),
         read => read,
     }
 }

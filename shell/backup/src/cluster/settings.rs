@@ -1,6 +1,6 @@
 //! Settings of topics, and those for all brokers.
 
-use chronik_client::{CliError, Target, check};
+use chronik_client::{ClientError, ClientResult, Target, check};
 use chronik_model::TopicName;
 use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_protocol::messages::incremental_alter_configs_request::{
@@ -39,7 +39,7 @@ impl Owner<'_> {
 
 impl Cluster {
     /// The values that are set on the owner, and those that it has from elsewhere. Brokers tell no secrets.
-    pub(crate) fn settings(&mut self, owner: Owner<'_>) -> Result<(Settings, Settings), CliError> {
+    pub(crate) fn settings(&mut self, owner: Owner<'_>) -> ClientResult<(Settings, Settings)> {
         let what = &format!("read the settings of {}", owner.title());
         let (kind, name, own_source) = owner.on_wire();
         let resource = DescribeConfigsResource::default()
@@ -50,7 +50,7 @@ impl Cluster {
         self.patiently(None, |it| {
             let result = it.client.call(Target::Any, &request)?.results.pop();
             let result =
-                result.ok_or_else(|| CliError::cannot(what, "the broker leaves them out"))?;
+                result.ok_or_else(|| ClientError::cannot(what, "the broker leaves them out"))?;
             check(result.error_code, result.error_message.as_deref(), what)?;
             let (mut own, mut others) = (Settings::new(), Settings::new());
             for config in result.configs {
@@ -70,7 +70,7 @@ impl Cluster {
     }
 
     /// Sets all of the values, or none.
-    pub(crate) fn set(&mut self, owner: Owner<'_>, settings: &Settings) -> Result<(), CliError> {
+    pub(crate) fn set(&mut self, owner: Owner<'_>, settings: &Settings) -> ClientResult<()> {
         let what = &format!("change the settings of {}", owner.title());
         let (kind, name, _) = owner.on_wire();
         let configs = settings.iter().map(|(key, value)| {
@@ -85,7 +85,8 @@ impl Cluster {
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
         self.patiently(None, |it| {
             let result = it.client.call(Target::Any, &request)?.responses.pop();
-            let result = result.ok_or_else(|| CliError::cannot(what, "the broker does not say"))?;
+            let result =
+                result.ok_or_else(|| ClientError::cannot(what, "the broker does not say"))?;
             check(result.error_code, result.error_message.as_deref(), what)
         })
     }

@@ -327,7 +327,7 @@ impl Copy<'_> {
     }
 
     fn unreadable(&self, why: impl Display) -> BackupError {
-        BackupError::Cluster(chronik_client::CliError::cannot("read it", why))
+        BackupError::Cluster(chronik_client::ClientError::cannot("read it", why))
     }
 }
 

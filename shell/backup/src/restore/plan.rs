@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_client::CliError;
+use chronik_client::{ClientError, ClientResult};
 use chronik_model::{LeaderEpoch, TopicName};
 use chronik_protocol::own::restore::{BeginRestore, Origin};
 
@@ -199,7 +199,7 @@ impl<'a> Plan<'a> {
 }
 
 /// The offsets of a group that the cluster does not have.
-pub(super) fn lacking(group: &Group, cluster: &mut Cluster) -> Result<Vec<Committed>, CliError> {
+pub(super) fn lacking(group: &Group, cluster: &mut Cluster) -> ClientResult<Vec<Committed>> {
     let present = cluster.committed(&group.name)?;
     let lacking = group
         .offsets
@@ -253,7 +253,7 @@ fn check_creation(
         ..begin.clone()
     };
     match cluster.begin(&question) {
-        Err(CliError::Refused { what, why, .. }) if why.contains("INVALID_CONFIG") => {
+        Err(ClientError::Refused { what, why, .. }) if why.contains("INVALID_CONFIG") => {
             Err(Usage(format!(
                 "cannot {what}: {why}. Change that setting with --set KEY=VALUE, or leave it out with --unset KEY"
             )))

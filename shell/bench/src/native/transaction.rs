@@ -5,7 +5,9 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use chronik_client::{Api, CliError, Client, Target, is_transient, now_ms, wire_name};
+use chronik_client::{
+    Api, Client, ClientError, ClientResult, Target, is_transient, now_ms, wire_name,
+};
 use chronik_model::batch::{BatchBuilder, BatchSpec, BuildError, ProducerState};
 use chronik_model::compression::Codec;
 use chronik_model::{ErrorCode, NodeId, PartitionIndex, ProducerEpoch, ProducerId, TopicName};
@@ -96,7 +98,7 @@ impl Transactor for Transactional {
 }
 
 impl Transactional {
-    fn init(&mut self) -> Result<(), CliError> {
+    fn init(&mut self) -> ClientResult<()> {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(self.id.clone()))
             .with_transaction_timeout_ms(TIMEOUT_MS);
@@ -133,7 +135,7 @@ impl Transactional {
         }
     }
 
-    fn produce(&mut self, batch: Bytes) -> Result<(), CliError> {
+    fn produce(&mut self, batch: Bytes) -> ClientResult<()> {
         let data = PartitionProduceData::default()
             .with_index(self.partition.0)
             .with_records(Some(batch));
@@ -159,7 +161,7 @@ impl Transactional {
         whom: Whom,
         request: &A,
         code: fn(&A::Response) -> i16,
-    ) -> Result<A::Response, CliError> {
+    ) -> ClientResult<A::Response> {
         let began = Instant::now();
         loop {
             let target = self.find(whom);
@@ -167,10 +169,10 @@ impl Transactional {
             let (error, pause) = match answer.map(|answer| (code(&answer), answer)) {
                 Ok((0, answer)) => return Ok(answer),
                 Ok((code, _)) => {
-                    let error = CliError::refused(format!("get {} done", A::NAME), code, None);
+                    let error = ClientError::refused(format!("get {} done", A::NAME), code, None);
                     (error, pause_after(code))
                 }
-                Err(error @ (CliError::Connect { .. } | CliError::Lost { .. })) => {
+                Err(error @ (ClientError::Connect { .. } | ClientError::Lost { .. })) => {
                     (error, Some(MOVED_PAUSE))
                 }
                 Err(error) => (error, None),
@@ -185,7 +187,7 @@ impl Transactional {
         }
     }
 
-    fn find(&mut self, whom: Whom) -> Result<Target, CliError> {
+    fn find(&mut self, whom: Whom) -> ClientResult<Target> {
         let node = match (whom, self.coordinator) {
             (Whom::Anybody, _) => return Ok(Target::Any),
             (Whom::Leader, _) => self.client.leader(&self.topic, self.partition)?,

@@ -14,7 +14,7 @@ mod tests;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-use chronik_client::{CliError, Client};
+use chronik_client::{Client, ClientError, ClientResult};
 use chronik_model::NodeId;
 use serde_json::json;
 
@@ -36,7 +36,7 @@ pub(super) fn run(
     client: &mut Client,
     globals: &GlobalArgs,
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let mut work = Work {
         admin: Admin::connect(client)?,
         progress: Progress::default(),
@@ -50,7 +50,7 @@ pub(super) fn run(
         PlacementCommand::Drain { nodes, leaders_only: true, pace, .. } => work.demote(&nodes.ids, *pace),
         PlacementCommand::Drain { nodes, costs, pace, .. } => work.drain(&nodes.ids, None, *costs, *pace),
         PlacementCommand::Remove { nodes, costs, pace } => work.remove(&nodes.ids, None, *costs, *pace),
-        PlacementCommand::Replace { old, new, .. } if old == new => Err(CliError::Usage(
+        PlacementCommand::Replace { old, new, .. } if old == new => Err(ClientError::Usage(
             "a node does not replace itself. To replace its disk, start it with an empty data directory".to_owned(),
         )),
         PlacementCommand::Replace { old, new, costs, pace } => work.remove(&[*old], Some(*new), *costs, *pace),
@@ -67,19 +67,19 @@ struct Work<'a> {
 }
 
 impl Work<'_> {
-    fn cordon(&mut self, nodes: &[NodeId], is_cordoned: bool) -> Result<Table, CliError> {
+    fn cordon(&mut self, nodes: &[NodeId], is_cordoned: bool) -> ClientResult<Table> {
         self.admin.layout()?.check_members(nodes)?;
         self.admin.set_cordon(nodes, is_cordoned)?;
         self.nodes()
     }
 
-    fn add(&mut self, nodes: &[NodeId], pace: Pace) -> Result<Table, CliError> {
+    fn add(&mut self, nodes: &[NodeId], pace: Pace) -> ClientResult<Table> {
         self.welcome(nodes, pace)?;
         self.balance(pace)
     }
 
     /// Waits until the nodes serve, and opens them for replicas.
-    fn welcome(&mut self, nodes: &[NodeId], pace: Pace) -> Result<(), CliError> {
+    fn welcome(&mut self, nodes: &[NodeId], pace: Pace) -> ClientResult<()> {
         let began = Instant::now();
         loop {
             let layout = self.admin.layout()?;
@@ -96,7 +96,7 @@ impl Work<'_> {
                 (true, false) => return self.admin.set_cordon(nodes, false),
                 (false, _) if self.patience.is_some_and(|it| began.elapsed() >= it) => {
                     let what = format!("add {}", name_nodes(&absent));
-                    let error = CliError::cannot(what, "--timeout has passed before it served");
+                    let error = ClientError::cannot(what, "--timeout has passed before it served");
                     return Err(
                         error.advising(". Start it with a cluster file that lists a member")
                     );
@@ -111,7 +111,7 @@ impl Work<'_> {
         }
     }
 
-    fn balance(&mut self, pace: Pace) -> Result<Table, CliError> {
+    fn balance(&mut self, pace: Pace) -> ClientResult<Table> {
         let layout = self.admin.layout()?;
         let mut moves = plan::balance(&layout);
         if pace.dry_run {
@@ -129,7 +129,7 @@ impl Work<'_> {
         self.nodes()
     }
 
-    fn demote(&mut self, nodes: &[NodeId], pace: Pace) -> Result<Table, CliError> {
+    fn demote(&mut self, nodes: &[NodeId], pace: Pace) -> ClientResult<Table> {
         let layout = self.admin.layout()?;
         layout.check_members(nodes)?;
         let moves = plan::demote(&layout, nodes).map_err(|stuck| {
@@ -137,7 +137,7 @@ impl Work<'_> {
             let why = format!("no other replica of {} is in sync", name_places(&stuck));
             let next =
                 ". Start the nodes that are down, or move the replicas: leave out --leaders-only";
-            CliError::cannot(what, why).advising(next)
+            ClientError::cannot(what, why).advising(next)
         })?;
         if pace.dry_run {
             return Ok(preview(&layout, &moves));
@@ -155,7 +155,7 @@ impl Work<'_> {
         heir: Option<NodeId>,
         costs: Costs,
         pace: Pace,
-    ) -> Result<Table, CliError> {
+    ) -> ClientResult<Table> {
         let layout = self.admin.layout()?;
         // An earlier run may have removed some of them.
         let (members, others): (Vec<NodeId>, Vec<NodeId>) =
@@ -203,7 +203,7 @@ impl Work<'_> {
         heir: Option<NodeId>,
         costs: Costs,
         pace: Pace,
-    ) -> Result<Table, CliError> {
+    ) -> ClientResult<Table> {
         self.admin.avoid(nodes);
         let layout = self.admin.layout()?;
         layout.check_members(nodes)?;
@@ -236,7 +236,7 @@ impl Work<'_> {
         &mut self,
         is_watched: impl Fn(&Place, &Placed) -> bool,
         lost: &[Place],
-    ) -> Result<Layout, CliError> {
+    ) -> ClientResult<Layout> {
         let mut lost = lost.to_vec();
         loop {
             let layout = self.admin.layout()?;
@@ -261,7 +261,7 @@ impl Work<'_> {
         &mut self,
         layout: &Layout,
         is_meant: impl Fn(&Place) -> bool,
-    ) -> Result<(), CliError> {
+    ) -> ClientResult<()> {
         let displaced = layout.places(|place, placed| is_meant(place) && placed.is_displaced());
         let step = displaced
             .len()
@@ -275,7 +275,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    fn nodes(&mut self) -> Result<Table, CliError> {
+    fn nodes(&mut self) -> ClientResult<Table> {
         let layout = self.admin.layout()?;
         let mut table = Table::new(["node", "rack", "live", "cordoned", "replicas", "leaders"]);
         for (id, node) in &layout.nodes {
@@ -304,7 +304,7 @@ fn check_costs(
     nodes: &[NodeId],
     plan: &Evacuation,
     costs: Costs,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let open = layout.open_nodes(nodes);
     if open.is_empty() {
         let why = "no other node takes replicas".to_owned();
@@ -351,8 +351,8 @@ fn check_costs(
     Err(cannot_empty(nodes, unaccepted.join(". Also, "), ""))
 }
 
-fn cannot_empty(nodes: &[NodeId], why: String, next: &'static str) -> CliError {
-    CliError::cannot(format!("move the replicas off {}", name_nodes(nodes)), why).advising(next)
+fn cannot_empty(nodes: &[NodeId], why: String, next: &'static str) -> ClientError {
+    ClientError::cannot(format!("move the replicas off {}", name_nodes(nodes)), why).advising(next)
 }
 
 fn preview(layout: &Layout, moves: &Moves) -> Table {

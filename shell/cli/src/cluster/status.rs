@@ -6,7 +6,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use chronik_client::{
-    BrokerAddress, CliError, Connection, Login, ask_status, parse_duration, plain,
+    BrokerAddress, ClientError, ClientResult, Connection, Login, ask_status, parse_duration, plain,
 };
 use chronik_status::{ClusterStatus, Question, Reason, Verdict};
 use clap::Args;
@@ -45,7 +45,7 @@ pub(crate) fn run(
     globals: &GlobalArgs,
     login: &Login,
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let mut nodes = Nodes {
         addresses: globals.brokers.clone(),
         login: login.clone(),
@@ -67,20 +67,23 @@ pub(crate) fn run(
     };
     // A closed pipe must not turn a "no" into a success.
     if !verdict.ok {
-        return Err(CliError::No(sentence(question, &verdict)));
+        return Err(ClientError::No(sentence(question, &verdict)));
     }
     Ok(written?)
 }
 
 /// Asks until the answer is yes, or the wait is over. Meanwhile standard error says what blocks.
-fn decide(nodes: &mut Nodes, question: Question, args: &StatusArgs) -> Result<Verdict, CliError> {
+fn decide(nodes: &mut Nodes, question: Question, args: &StatusArgs) -> ClientResult<Verdict> {
     let began = Instant::now();
     let (mut told, mut next_line) = (String::new(), Duration::ZERO);
     loop {
         let mut progress = String::new();
         let verdict = nodes.status().and_then(|status| {
             progress = text::progress(&status);
-            let blockers = &status.answer(question).map_err(CliError::Usage)?.blocked_by;
+            let blockers = &status
+                .answer(question)
+                .map_err(ClientError::Usage)?
+                .blocked_by;
             let counts = |reason| !(args.accept_downtime && reason == Reason::NoSpare);
             Ok(Verdict::from_iter(
                 blockers.iter().filter(|it| counts(it.reason)).cloned(),
@@ -88,7 +91,7 @@ fn decide(nodes: &mut Nodes, question: Question, args: &StatusArgs) -> Result<Ve
         });
         let line = match &verdict {
             _ if args.wait.is_none_or(|wait| wait <= began.elapsed()) => return verdict,
-            Err(CliError::Usage(_) | CliError::Login { .. }) => return verdict,
+            Err(ClientError::Usage(_) | ClientError::Login { .. }) => return verdict,
             Ok(it) if it.ok || needs_downtime(it) => return verdict,
             Ok(it) => format!("{it}{progress}"),
             Err(error) => error.to_string(),
@@ -137,7 +140,7 @@ struct Nodes {
 
 impl Nodes {
     /// The first status that is current, or else any: a node that is cut off knows least.
-    fn status(&mut self) -> Result<ClusterStatus, CliError> {
+    fn status(&mut self) -> ClientResult<ClusterStatus> {
         let timeout = self.timeout / u32::try_from(self.addresses.len()).unwrap_or(1).clamp(1, 3);
         let (mut doubtful, mut reasons) = (None, Vec::new());
         for address in self.addresses.clone() {
@@ -146,16 +149,16 @@ impl Nodes {
                 Ok(Some(status)) if status.current.ok => return Ok(status),
                 Ok(Some(status)) => doubtful = Some(status),
                 Ok(None) => {
-                    return Err(CliError::Usage(format!(
+                    return Err(ClientError::Usage(format!(
                         "{address} has no cluster status: it is another kind of broker, or an older Chronik. Use: topic describe"
                     )));
                 }
-                Err(CliError::Connect { reason, .. }) => reasons.push(reason),
+                Err(ClientError::Connect { reason, .. }) => reasons.push(reason),
                 Err(error) if self.addresses.len() == 1 => return Err(error),
                 Err(error) => reasons.push(error.to_string()),
             }
             self.addresses.rotate_left(1);
         }
-        doubtful.ok_or_else(|| CliError::unreachable(&self.addresses, reasons))
+        doubtful.ok_or_else(|| ClientError::unreachable(&self.addresses, reasons))
     }
 }

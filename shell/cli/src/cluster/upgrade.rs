@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use chronik_client::{CliError, Client, Connection, Retry, Target, check, plain};
+use chronik_client::{Client, ClientError, ClientResult, Connection, Retry, Target, check, plain};
 use chronik_model::{Level, NodeId};
 use chronik_protocol::messages::update_features_request::FeatureUpdateKey;
 use chronik_protocol::messages::{StrBytes, UpdateFeaturesRequest};
@@ -29,7 +29,7 @@ pub(crate) fn run(
     client: &mut Client,
     globals: &GlobalArgs,
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let (node, status, before) = survey(client)?;
     let builds = status.builds();
     let newest = builds
@@ -73,7 +73,7 @@ pub(crate) fn run(
 }
 
 /// The first node that knows levels, its status, and the level. Any other node drops what the reports say of them.
-fn survey(client: &mut Client) -> Result<(NodeId, ClusterStatus, u8), CliError> {
+fn survey(client: &mut Client) -> ClientResult<(NodeId, ClusterStatus, u8)> {
     let mut failure = None;
     for (node, address) in client.brokers()? {
         let connection = Connection::open(&address, client.login(), client.timeout());
@@ -86,12 +86,12 @@ fn survey(client: &mut Client) -> Result<(NodeId, ClusterStatus, u8), CliError> 
         }
     }
     Err(failure.unwrap_or_else(|| {
-        CliError::Usage("no node knows chronik.version: restart the nodes in turn with the new version of Chronik first".to_owned())
+        ClientError::Usage("no node knows chronik.version: restart the nodes in turn with the new version of Chronik first".to_owned())
     }))
 }
 
 /// Asks again while the controller changes: a raise may be repeated.
-fn raise(client: &mut Client, node: NodeId, level: Level, dry_run: bool) -> Result<(), CliError> {
+fn raise(client: &mut Client, node: NodeId, level: Level, dry_run: bool) -> ClientResult<()> {
     let update = FeatureUpdateKey::default()
         .with_feature(StrBytes::from_static_str(Level::FEATURE))
         .with_max_version_level(level.0.into());
@@ -99,7 +99,7 @@ fn raise(client: &mut Client, node: NodeId, level: Level, dry_run: bool) -> Resu
         .with_feature_updates(vec![update])
         .with_timeout_ms(client.broker_timeout_ms())
         .with_validate_only(dry_run);
-    Retry::within(client.timeout()).run(CliError::is_transient, |_| {
+    Retry::within(client.timeout()).run(ClientError::is_transient, |_| {
         let answer = client.call(Target::Broker(node), &request)?;
         let message = answer.error_message.as_deref();
         check(answer.error_code, message, "finish the upgrade")

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::words::{Word, Words};
 use super::{not_found, settle, text};
 use crate::client::Client;
-use crate::error::CliError;
+use crate::error::{ClientError, ClientResult};
 pub use selection::Selection;
 
 /// Kafka's `AclPermissionType`.
@@ -83,10 +83,10 @@ pub struct Acl {
 /// The ACLs that the selection finds, by principal and resource.
 ///
 /// # Errors
-/// Those of [`Client::call`]; [`CliError::Usage`] for a principal that is none; [`CliError::Refused`] without an authorizer,
+/// Those of [`Client::call`]; [`ClientError::Usage`] for a principal that is none; [`ClientError::Refused`] without an authorizer,
 /// or without Describe on the cluster.
-pub fn list(client: &mut Client, selection: &Selection) -> Result<Vec<Acl>, CliError> {
-    selection.check_principals().map_err(CliError::Usage)?;
+pub fn list(client: &mut Client, selection: &Selection) -> ClientResult<Vec<Acl>> {
+    selection.check_principals().map_err(ClientError::Usage)?;
     let answer = settle(client, "list the ACLs", &request_for_all(), |it| {
         vec![(it.error_code, it.error_message.clone())]
     })?;
@@ -122,10 +122,10 @@ pub fn request_for_all() -> DescribeAclsRequest {
 /// Creates the ACLs that the selection spells out, and returns them. One that exists is no error.
 ///
 /// # Errors
-/// Those of [`Client::call`]; [`CliError::Usage`] as [`Selection::acls`]; [`CliError::Refused`] without an authorizer, or
+/// Those of [`Client::call`]; [`ClientError::Usage`] as [`Selection::acls`]; [`ClientError::Refused`] without an authorizer, or
 /// without Alter on the cluster.
-pub fn create(client: &mut Client, selection: &Selection) -> Result<Vec<Acl>, CliError> {
-    let acls = selection.acls().map_err(CliError::Usage)?;
+pub fn create(client: &mut Client, selection: &Selection) -> ClientResult<Vec<Acl>> {
+    let acls = selection.acls().map_err(ClientError::Usage)?;
     for some in acls.chunks(AT_ONCE) {
         let creations = some.iter().map(|acl| {
             AclCreation::default()
@@ -151,8 +151,8 @@ pub fn create(client: &mut Client, selection: &Selection) -> Result<Vec<Acl>, Cl
 /// Deletes exactly these ACLs, and never another one.
 ///
 /// # Errors
-/// Those of [`Client::call`]; [`CliError::Refused`] without Alter on the cluster, and with `RESOURCE_NOT_FOUND` for an empty list.
-pub fn delete(client: &mut Client, acls: &[Acl]) -> Result<(), CliError> {
+/// Those of [`Client::call`]; [`ClientError::Refused`] without Alter on the cluster, and with `RESOURCE_NOT_FOUND` for an empty list.
+pub fn delete(client: &mut Client, acls: &[Acl]) -> ClientResult<()> {
     const WHAT: &str = "delete the ACLs";
     if acls.is_empty() {
         return Err(not_found(

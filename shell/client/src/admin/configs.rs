@@ -19,7 +19,7 @@ use chronik_status::config::{Answer, CONFIG_TAG, Question};
 use serde::Serialize;
 
 use crate::client::{Client, Target};
-use crate::error::{CliError, check};
+use crate::error::{ClientError, ClientResult, check};
 use crate::retry::Retry;
 pub use dry_run::Forecast;
 pub use history::{HistoryEntry, history, reversal};
@@ -95,16 +95,16 @@ impl ConfigEntry {
 /// The configuration of a resource in the order of the keys; all keys when none are given.
 ///
 /// # Errors
-/// Those of [`Client::call`], and [`CliError::Refused`] for a resource or a key that is not there.
+/// Those of [`Client::call`], and [`ClientError::Refused`] for a resource or a key that is not there.
 pub fn entries(
     client: &mut Client,
     resource: &ConfigResource,
     keys: &[String],
-) -> Result<Vec<ConfigEntry>, CliError> {
+) -> ClientResult<Vec<ConfigEntry>> {
     let request = question_about(resource, keys, &Question::Counts);
     let what = &format!("read the configuration of {}", title(resource));
     let answer = client.call(target(resource), &request)?;
-    let left_out = || CliError::refused(what, ErrorCode::UnknownServerError.code(), None);
+    let left_out = || ClientError::refused(what, ErrorCode::UnknownServerError.code(), None);
     let result = answer.results.first().ok_or_else(left_out)?;
     check(result.error_code, result.error_message.as_deref(), what)?;
     let counts = match answer_in(&answer) {
@@ -121,7 +121,7 @@ pub fn entries(
         .iter()
         .find(|key| !entries.iter().any(|it| it.key == **key))
     {
-        let error = CliError::cannot(what, format!("there is no key {missing}"));
+        let error = ClientError::cannot(what, format!("there is no key {missing}"));
         return Err(error.advising(". See the keys with: config get"));
     }
     Ok(entries)
@@ -155,8 +155,8 @@ impl Alteration {
     /// Makes the change.
     ///
     /// # Errors
-    /// Those of [`Client::call`], and [`CliError::Refused`].
-    pub fn apply(&self, client: &mut Client) -> Result<Vec<Altered>, CliError> {
+    /// Those of [`Client::call`], and [`ClientError::Refused`].
+    pub fn apply(&self, client: &mut Client) -> ClientResult<Vec<Altered>> {
         send_alteration(&self.resource, &self.request(), client)?;
         let altered = self.values.iter().map(|(key, value)| Altered {
             key: key.clone(),
@@ -169,7 +169,7 @@ impl Alteration {
     ///
     /// # Errors
     /// As [`Self::apply`].
-    pub fn dry_run(&self, client: &mut Client) -> Result<Forecast, CliError> {
+    pub fn dry_run(&self, client: &mut Client) -> ClientResult<Forecast> {
         let request = self.request().with_validate_only(true);
         send_alteration(&self.resource, &request, client)?;
         Forecast::gather(self, client)
@@ -205,9 +205,9 @@ fn send_alteration(
     resource: &ConfigResource,
     request: &IncrementalAlterConfigsRequest,
     client: &mut Client,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let what = format!("change the configuration of {}", title(resource));
-    let has_moved = |error: &CliError| error.code() == Some(ErrorCode::NotController);
+    let has_moved = |error: &ClientError| error.code() == Some(ErrorCode::NotController);
     Retry::within(client.timeout()).run(has_moved, |is_repeat| {
         if is_repeat {
             client.forget_controller();

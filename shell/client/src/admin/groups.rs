@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::{Outcomes, outcome, text};
 use crate::client::{Client, Target};
 use crate::coordinator::{call_coordinator, wire_group};
-use crate::error::{CliError, check};
+use crate::error::{ClientError, ClientResult, check};
 pub use describe::{Group, GroupMember, Position, describe};
 pub use reset::{Move, ResetTo, TopicSelection, reset};
 
@@ -32,8 +32,8 @@ pub struct ListedGroup {
 /// The groups in these states, or without any all, by id.
 ///
 /// # Errors
-/// Those of [`Client::call`], and [`CliError::Refused`] by any broker.
-pub fn list(client: &mut Client, states: &[String]) -> Result<Vec<ListedGroup>, CliError> {
+/// Those of [`Client::call`], and [`ClientError::Refused`] by any broker.
+pub fn list(client: &mut Client, states: &[String]) -> ClientResult<Vec<ListedGroup>> {
     let request =
         ListGroupsRequest::default().with_states_filter(states.iter().map(|it| text(it)).collect());
     let told = |cell: &StrBytes| (!cell.is_empty()).then(|| cell.to_string());
@@ -57,7 +57,7 @@ pub fn list(client: &mut Client, states: &[String]) -> Result<Vec<ListedGroup>, 
 ///
 /// # Errors
 /// Those of [`call_coordinator`].
-pub fn delete(client: &mut Client, groups: &[String]) -> Result<Outcomes, CliError> {
+pub fn delete(client: &mut Client, groups: &[String]) -> ClientResult<Outcomes> {
     let mut outcomes = Vec::new();
     for group in groups {
         let request = DeleteGroupsRequest::default().with_groups_names(vec![wire_group(group)]);
@@ -79,7 +79,7 @@ struct Committed {
 }
 
 /// Everything that a group has committed, by topic and partition.
-fn committed(client: &mut Client, group: &str) -> Result<Vec<Committed>, CliError> {
+fn committed(client: &mut Client, group: &str) -> ClientResult<Vec<Committed>> {
     let mut request = OffsetFetchRequest::default();
     request.group_id = wire_group(group);
     request.topics = None;
@@ -88,7 +88,7 @@ fn committed(client: &mut Client, group: &str) -> Result<Vec<Committed>, CliErro
     check(answer.error_code, None, what)?;
     let mut found = Vec::new();
     for topic in &answer.topics {
-        let name = TopicName::new(&topic.name).map_err(|error| CliError::cannot(what, error))?;
+        let name = TopicName::new(&topic.name).map_err(|error| ClientError::cannot(what, error))?;
         for partition in &topic.partitions {
             check(partition.error_code, None, what)?;
             if partition.committed_offset >= 0 {

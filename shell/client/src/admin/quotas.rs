@@ -14,7 +14,7 @@ use serde_json::Number;
 use super::{not_found, settle, text};
 use crate::args::{KeyValue, parse_rate};
 use crate::client::Client;
-use crate::error::CliError;
+use crate::error::{ClientError, ClientResult};
 use crate::output::plain;
 
 /// Whose quota: a name for `user`, for `client-id`, for both, or for `ip`. `None` is the default of its type.
@@ -35,8 +35,8 @@ pub struct Quota {
 /// The quotas of the entities that have all parts of `wanted`, by entity and key.
 ///
 /// # Errors
-/// Those of [`Client::call`], and [`CliError::Refused`] without DescribeConfigs on the cluster.
-pub fn list(client: &mut Client, wanted: &Entity) -> Result<Vec<Quota>, CliError> {
+/// Those of [`Client::call`], and [`ClientError::Refused`] without DescribeConfigs on the cluster.
+pub fn list(client: &mut Client, wanted: &Entity) -> ClientResult<Vec<Quota>> {
     let request = DescribeClientQuotasRequest::default();
     let answer = settle(client, "list the quotas", &request, |it| {
         vec![(it.error_code, it.error_message.clone())]
@@ -61,13 +61,9 @@ pub fn list(client: &mut Client, wanted: &Entity) -> Result<Vec<Quota>, CliError
 /// Sets all these values or none, and returns them. Rates of bytes may end in K, M or G.
 ///
 /// # Errors
-/// Those of [`Client::call`]; [`CliError::Usage`] for an empty entity or a value that is no number; [`CliError::Refused`]
+/// Those of [`Client::call`]; [`ClientError::Usage`] for an empty entity or a value that is no number; [`ClientError::Refused`]
 /// for a wrong key, or without AlterConfigs on the cluster.
-pub fn set(
-    client: &mut Client,
-    entity: &Entity,
-    values: &[KeyValue],
-) -> Result<Vec<Quota>, CliError> {
+pub fn set(client: &mut Client, entity: &Entity, values: &[KeyValue]) -> ClientResult<Vec<Quota>> {
     entity.check()?;
     let (mut quotas, mut changes) = (Vec::new(), Vec::new());
     for KeyValue { key, value } in values {
@@ -83,7 +79,7 @@ pub fn set(
             .ok_or_else(|| "expected a number above zero".to_owned()),
         };
         let number = number
-            .map_err(|why| CliError::Usage(format!("{}={}: {why}", plain(key), plain(value))))?;
+            .map_err(|why| ClientError::Usage(format!("{}={}: {why}", plain(key), plain(value))))?;
         quotas.extend(entity.quota(key, number));
         changes.push(OpData::default().with_key(text(key)).with_value(number));
     }
@@ -99,17 +95,13 @@ pub fn set(
 /// Removes these keys of exactly this entity, or without keys all of them. Returns what they were.
 ///
 /// # Errors
-/// Those of [`list`] and [`set`]; [`CliError::Usage`] for a key that no quota has; `RESOURCE_NOT_FOUND` if none of them is set.
-pub fn delete(
-    client: &mut Client,
-    entity: &Entity,
-    keys: &[String],
-) -> Result<Vec<Quota>, CliError> {
+/// Those of [`list`] and [`set`]; [`ClientError::Usage`] for a key that no quota has; `RESOURCE_NOT_FOUND` if none of them is set.
+pub fn delete(client: &mut Client, entity: &Entity, keys: &[String]) -> ClientResult<Vec<Quota>> {
     entity.check()?;
     let known = Key::ALL.map(Key::name);
     if let Some(wrong) = keys.iter().find(|it| !known.contains(&it.as_str())) {
         let (wrong, known) = (plain(wrong), known.join(", "));
-        return Err(CliError::Usage(format!(
+        return Err(ClientError::Usage(format!(
             "there is no quota {wrong}; there are: {known}"
         )));
     }
@@ -137,7 +129,7 @@ fn alter(
     what: &str,
     entity: &Entity,
     changes: Vec<OpData>,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let answer = settle(client, what, &entity.request(changes), |answer| {
         let entries = answer.entries.iter();
         entries
@@ -172,10 +164,10 @@ impl Entity {
         AlterClientQuotasRequest::default().with_entries(vec![entry])
     }
 
-    fn check(&self) -> Result<(), CliError> {
+    fn check(&self) -> ClientResult<()> {
         if self.0.is_empty() {
             let why = "say whose quota it is, such as --user, --client-id or --ip";
-            return Err(CliError::Usage(why.to_owned()));
+            return Err(ClientError::Usage(why.to_owned()));
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ use super::{Outcomes, outcome};
 use crate::api::Api;
 use crate::args::KeyValue;
 use crate::client::{Client, Target, Topic, wire_name};
-use crate::error::CliError;
+use crate::error::{ClientError, ClientResult};
 use crate::offsets::{EARLIEST, LATEST, list_offset};
 use crate::retry::Retry;
 
@@ -36,11 +36,7 @@ pub struct NewTopic {
 ///
 /// # Errors
 /// Those of [`Client::call`].
-pub fn create(
-    client: &mut Client,
-    names: &[TopicName],
-    new: &NewTopic,
-) -> Result<Outcomes, CliError> {
+pub fn create(client: &mut Client, names: &[TopicName], new: &NewTopic) -> ClientResult<Outcomes> {
     let request = CreateTopicsRequest::default()
         .with_topics(names.iter().map(|name| creatable(name, new)).collect())
         .with_timeout_ms(client.broker_timeout_ms());
@@ -62,7 +58,7 @@ pub fn create(
 ///
 /// # Errors
 /// Those of [`Client::call`].
-pub fn delete(client: &mut Client, names: &[TopicName]) -> Result<Outcomes, CliError> {
+pub fn delete(client: &mut Client, names: &[TopicName]) -> ClientResult<Outcomes> {
     let request = DeleteTopicsRequest::default()
         .with_topic_names(names.iter().map(wire_name).collect())
         .with_timeout_ms(client.broker_timeout_ms());
@@ -96,7 +92,7 @@ pub struct Log {
 ///
 /// # Errors
 /// Those of [`list_offset`].
-pub fn logs(client: &mut Client, topic: &Topic) -> Result<Vec<Log>, CliError> {
+pub fn logs(client: &mut Client, topic: &Topic) -> ClientResult<Vec<Log>> {
     let mut sizes = Sizes::new();
     let leaders: BTreeSet<NodeId> = topic
         .partitions
@@ -123,7 +119,7 @@ pub fn logs(client: &mut Client, topic: &Topic) -> Result<Vec<Log>, CliError> {
 type Sizes = BTreeMap<(NodeId, PartitionIndex), i64>;
 
 /// Bytes of the topic's partitions on one broker. A broker that does not tell is no failure.
-fn sizes_at(topic: &Topic, node: NodeId, client: &mut Client) -> Result<Sizes, CliError> {
+fn sizes_at(topic: &Topic, node: NodeId, client: &mut Client) -> ClientResult<Sizes> {
     let mut wanted = DescribableLogDirTopic::default();
     wanted.topic = wire_name(&topic.name);
     wanted.partitions = topic.partitions.iter().map(|it| it.index.0).collect();
@@ -131,7 +127,7 @@ fn sizes_at(topic: &Topic, node: NodeId, client: &mut Client) -> Result<Sizes, C
     request.topics = Some(vec![wanted]);
     let answer = match client.call(Target::Broker(node), &request) {
         Ok(answer) => answer,
-        Err(CliError::Unsupported { .. }) => return Ok(Sizes::new()),
+        Err(ClientError::Unsupported { .. }) => return Ok(Sizes::new()),
         Err(error) if error.is_nobody() => return Ok(Sizes::new()),
         Err(error) => return Err(error),
     };
@@ -167,8 +163,8 @@ fn call_controller<A: Api>(
     client: &mut Client,
     request: &A,
     codes: impl Fn(&A::Response) -> Vec<i16>,
-) -> Result<A::Response, CliError> {
-    let has_moved = |outcome: &Result<A::Response, CliError>| match outcome {
+) -> ClientResult<A::Response> {
+    let has_moved = |outcome: &ClientResult<A::Response>| match outcome {
         Ok(answer) => codes(answer).contains(&ErrorCode::NotController.code()),
         Err(error) => error.nothing_was_sent(),
     };

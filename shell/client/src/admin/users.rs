@@ -20,7 +20,7 @@ use serde::Serialize;
 use super::words::{Word, Words};
 use super::{not_found, settle, text};
 use crate::client::Client;
-use crate::error::CliError;
+use crate::error::{ClientError, ClientResult};
 use crate::output::plain;
 
 /// Kafka's `ScramMechanism`.
@@ -57,8 +57,8 @@ pub struct Salting {
 /// The credentials of all users, by name.
 ///
 /// # Errors
-/// Those of [`Client::call`], and [`CliError::Refused`] without Describe on the cluster.
-pub fn list(client: &mut Client) -> Result<Vec<Credential>, CliError> {
+/// Those of [`Client::call`], and [`ClientError::Refused`] without Describe on the cluster.
+pub fn list(client: &mut Client) -> ClientResult<Vec<Credential>> {
     let request = DescribeUserScramCredentialsRequest::default().with_users(None);
     let answer = settle(client, "list the users", &request, |it| {
         vec![(it.error_code, it.error_message.clone())]
@@ -84,11 +84,11 @@ pub fn create(
     user: &str,
     password: &str,
     salting: &Salting,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let what = format!("create user {}", plain(user));
     if !credentials_of(client, user)?.is_empty() {
         let code = ErrorCode::DuplicateResource.code();
-        let error = CliError::refused(what, code, Some("it exists already"));
+        let error = ClientError::refused(what, code, Some("it exists already"));
         return Err(error.advising(". Change its password with: user set-password"));
     }
     store(client, &what, (user, password), salting, &[])
@@ -97,14 +97,14 @@ pub fn create(
 /// Gives a user a new password. The old one is valid under no mechanism afterwards.
 ///
 /// # Errors
-/// Those of [`Client::call`]; [`CliError::Usage`] for an empty password or wrong iterations; [`CliError::Refused`] without
+/// Those of [`Client::call`]; [`ClientError::Usage`] for an empty password or wrong iterations; [`ClientError::Refused`] without
 /// Alter on the cluster, and with `RESOURCE_NOT_FOUND`. A request changes one mechanism: the error names the first that failed.
 pub fn set_password(
     client: &mut Client,
     user: &str,
     password: &str,
     salting: &Salting,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let what = format!("set the password of user {}", plain(user));
     let old = existing(client, &what, user)?;
     store(client, &what, (user, password), salting, &old)
@@ -113,19 +113,19 @@ pub fn set_password(
 /// Removes all credentials of a user. Its ACLs and quotas stay.
 ///
 /// # Errors
-/// Those of [`Client::call`]; [`CliError::Refused`] without Alter on the cluster, and with `RESOURCE_NOT_FOUND`.
-pub fn delete(client: &mut Client, user: &str) -> Result<(), CliError> {
+/// Those of [`Client::call`]; [`ClientError::Refused`] without Alter on the cluster, and with `RESOURCE_NOT_FOUND`.
+pub fn delete(client: &mut Client, user: &str) -> ClientResult<()> {
     let what = format!("delete user {}", plain(user));
     let old = existing(client, &what, user)?;
     old.iter().try_for_each(|it| remove(client, &what, it))
 }
 
-fn credentials_of(client: &mut Client, user: &str) -> Result<Vec<Credential>, CliError> {
+fn credentials_of(client: &mut Client, user: &str) -> ClientResult<Vec<Credential>> {
     let all = list(client)?.into_iter();
     Ok(all.filter(|it| it.user == user).collect())
 }
 
-fn existing(client: &mut Client, what: &str, user: &str) -> Result<Vec<Credential>, CliError> {
+fn existing(client: &mut Client, what: &str, user: &str) -> ClientResult<Vec<Credential>> {
     let found = credentials_of(client, user)?;
     if found.is_empty() {
         let next = ". See the users of SCRAM with: user list";
@@ -140,16 +140,16 @@ fn store(
     (user, password): (&str, &str),
     salting: &Salting,
     old: &[Credential],
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     if password.is_empty() {
-        return Err(CliError::Usage("the password is empty".to_owned()));
+        return Err(ClientError::Usage("the password is empty".to_owned()));
     }
     if salting
         .iterations
         .is_some_and(|it| !ITERATIONS.contains(&it))
     {
         let (least, most) = ITERATIONS.into_inner();
-        return Err(CliError::Usage(format!(
+        return Err(ClientError::Usage(format!(
             "iterations must be from {least} to {most}"
         )));
     }
@@ -180,9 +180,9 @@ fn salted(
     hash: ScramHash,
     password: &str,
     iterations: u32,
-) -> Result<ScramCredentialUpsertion, CliError> {
+) -> ClientResult<ScramCredentialUpsertion> {
     let mut random = [0; 32];
-    getrandom::fill(&mut random).map_err(|error| CliError::cannot("make a salt", error))?;
+    getrandom::fill(&mut random).map_err(|error| ClientError::cannot("make a salt", error))?;
     // A salt of another form than the server's own would tell a stranger that this user exists.
     let salt = ScramCredential::of_password(hash, &[], &random, 1).salt;
     let (algorithm, length) = match hash {
@@ -205,7 +205,7 @@ fn salted(
         .with_salted_password(salted.into()))
 }
 
-fn remove(client: &mut Client, what: &str, old: &Credential) -> Result<(), CliError> {
+fn remove(client: &mut Client, what: &str, old: &Credential) -> ClientResult<()> {
     let deletion = ScramCredentialDeletion::default()
         .with_name(text(&old.user))
         .with_mechanism(MECHANISMS.code(old.mechanism));
@@ -217,7 +217,7 @@ fn alter(
     client: &mut Client,
     what: &str,
     request: &AlterUserScramCredentialsRequest,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let answer = settle(client, what, request, |answer| {
         let results = answer.results.iter();
         results

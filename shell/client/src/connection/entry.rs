@@ -8,7 +8,7 @@ use chronik_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest, 
 
 use super::{Connection, describe, is_timeout, read_frame};
 use crate::args::BrokerAddress;
-use crate::error::CliError;
+use crate::error::{ClientError, ClientResult};
 use crate::login::{Login, SaslExchange, SaslStep, Tls, explain, failure_of, protocol_name};
 use crate::stream::Stream;
 
@@ -30,13 +30,9 @@ impl Connection {
     /// Connects, asks for the broker's versions and logs in, each within `timeout`.
     ///
     /// # Errors
-    /// [`CliError::Connect`] when there is no connection; [`CliError::Login`]; as [`Self::call`] afterwards.
-    pub fn open(
-        address: &BrokerAddress,
-        login: &Login,
-        timeout: Duration,
-    ) -> Result<Self, CliError> {
-        let unconnected = |reason| CliError::Connect {
+    /// [`ClientError::Connect`] when there is no connection; [`ClientError::Login`]; as [`Self::call`] afterwards.
+    pub fn open(address: &BrokerAddress, login: &Login, timeout: Duration) -> ClientResult<Self> {
+        let unconnected = |reason| ClientError::Connect {
             address: address.clone(),
             reason,
         };
@@ -63,7 +59,7 @@ impl Connection {
         };
         // A connection that is lost by now is as good as none: nothing was asked yet.
         let as_none = |error, hint| {
-            let CliError::Lost { reason, .. } = error else {
+            let ClientError::Lost { reason, .. } = error else {
                 return error;
             };
             unconnected(format!("{reason}{hint}"))
@@ -85,7 +81,7 @@ impl Connection {
     }
 
     /// Waits for as long as a quota asks for, and logs in again if the session is about to end.
-    pub(super) fn get_ready(&mut self, timeout: Duration) -> Result<(), CliError> {
+    pub(super) fn get_ready(&mut self, timeout: Duration) -> ClientResult<()> {
         if let Some(until) = self.throttled.take() {
             std::thread::sleep(until.saturating_duration_since(Instant::now()));
         }
@@ -96,7 +92,7 @@ impl Connection {
     }
 
     /// A broker with SASL tells its versions to everybody, and hangs up at the next request. Another connection asks it why.
-    pub(super) fn lacks_login(&self) -> Option<CliError> {
+    pub(super) fn lacks_login(&self) -> Option<ClientError> {
         self.version_of::<SaslHandshakeRequest>().ok()?;
         let mut probe = Self::open(&self.address, &self.login, PROBE_TIME).ok()?;
         probe.is_served = true;
@@ -109,7 +105,7 @@ impl Connection {
     }
 
     /// The error, if TLS is what has failed.
-    pub(super) fn failure_of_tls(&self, error: &io::Error) -> Option<CliError> {
+    pub(super) fn failure_of_tls(&self, error: &io::Error) -> Option<ClientError> {
         if error.get_ref().is_some_and(|inner| inner.is::<SpeaksTls>()) {
             let protocol = if self.login.has_sasl() {
                 "SASL_SSL"
@@ -123,7 +119,7 @@ impl Connection {
         failure_of(error).map(|failure| self.refused(explain(failure)))
     }
 
-    fn log_in(&mut self, timeout: Duration) -> Result<(), CliError> {
+    fn log_in(&mut self, timeout: Duration) -> ClientResult<()> {
         let begun = SaslExchange::begin(&self.login).map_err(|why| self.refused(why))?;
         let Some((mut exchange, mut frame)) = begun else {
             return Ok(());
@@ -145,9 +141,9 @@ impl Connection {
         }
     }
 
-    fn refused(&self, why: String) -> CliError {
+    fn refused(&self, why: String) -> ClientError {
         let address = self.address.clone();
-        CliError::Login { address, why }
+        ClientError::Login { address, why }
     }
 }
 

@@ -12,7 +12,7 @@ use chronik_protocol::messages::{
 };
 
 use crate::client::{Client, IfMissing};
-use crate::error::CliError;
+use crate::error::{ClientError, ClientResult};
 
 type Assignment = BTreeMap<String, Vec<i32>>;
 
@@ -20,7 +20,7 @@ type Assignment = BTreeMap<String, Vec<i32>>;
 pub(super) fn by_range(
     client: &mut Client,
     members: &[JoinGroupResponseMember],
-) -> Result<Vec<(StrBytes, Bytes)>, CliError> {
+) -> ClientResult<Vec<(StrBytes, Bytes)>> {
     let mut subscribers: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for member in members {
         for topic in subscribed(&member.metadata) {
@@ -75,7 +75,7 @@ fn subscribed(metadata: &Bytes) -> Vec<String> {
 }
 
 /// A topic that is not there has no partitions to assign.
-fn partition_count(client: &mut Client, topic: &str) -> Result<i32, CliError> {
+fn partition_count(client: &mut Client, topic: &str) -> ClientResult<i32> {
     let Ok(name) = TopicName::new(topic) else {
         return Ok(0);
     };
@@ -83,7 +83,7 @@ fn partition_count(client: &mut Client, topic: &str) -> Result<i32, CliError> {
     client.forget_topic(&name);
     match client.topic(&name, IfMissing::Fail) {
         Ok(topic) => Ok(i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)),
-        Err(CliError::Refused { .. }) => Ok(0),
+        Err(ClientError::Refused { .. }) => Ok(0),
         Err(error) => Err(error),
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use chronik_client::admin::configs::{
     ConfigResource, OPERATION_DELETE, OPERATION_SET, entries, resource_type,
 };
-use chronik_client::{CliError, Client, Retry, Target, check};
+use chronik_client::{Client, ClientError, ClientResult, Retry, Target, check};
 use chronik_model::{ErrorCode, NodeId};
 use chronik_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -55,7 +55,7 @@ pub(super) struct Admin<'a> {
 
 impl<'a> Admin<'a> {
     /// Fails at once if there is no cluster at the bootstrap addresses.
-    pub(super) fn connect(client: &'a mut Client) -> Result<Self, CliError> {
+    pub(super) fn connect(client: &'a mut Client) -> ClientResult<Self> {
         client.nodes()?;
         Ok(Self {
             client,
@@ -76,7 +76,7 @@ impl<'a> Admin<'a> {
         self.assumed_open = nodes.to_vec();
     }
 
-    pub(super) fn layout(&mut self) -> Result<Layout, CliError> {
+    pub(super) fn layout(&mut self) -> ClientResult<Layout> {
         let (mut nodes, partitions) =
             self.attempt(|client, to| Ok((nodes(client, to)?, partitions(client, to)?)))?;
         for (id, node) in &mut nodes {
@@ -109,11 +109,7 @@ impl<'a> Admin<'a> {
         sizes
     }
 
-    pub(super) fn set_cordon(
-        &mut self,
-        nodes: &[NodeId],
-        is_cordoned: bool,
-    ) -> Result<(), CliError> {
+    pub(super) fn set_cordon(&mut self, nodes: &[NodeId], is_cordoned: bool) -> ClientResult<()> {
         let change = AlterableConfig::default()
             .with_name(StrBytes::from_static_str(CORDON))
             .with_config_operation(if is_cordoned {
@@ -152,7 +148,7 @@ impl<'a> Admin<'a> {
         layout: &Layout,
         moves: &Moves,
         throttle: Option<u64>,
-    ) -> Result<(), CliError> {
+    ) -> ClientResult<()> {
         // A plan that keeps the replication factor must not undo a change that began meanwhile.
         let changes_factor = moves
             .iter()
@@ -169,7 +165,7 @@ impl<'a> Admin<'a> {
     }
 
     /// Asks for elections. A partition that has no candidate at the moment keeps its leader.
-    pub(super) fn elect(&mut self, election: Election, places: &[Place]) -> Result<(), CliError> {
+    pub(super) fn elect(&mut self, election: Election, places: &[Place]) -> ClientResult<()> {
         for chunk in places.chunks(PARTITIONS_PER_REQUEST) {
             let topics = chunk.chunk_by(|a, b| a.topic == b.topic).map(|places| {
                 TopicPartitions::default()
@@ -186,7 +182,7 @@ impl<'a> Admin<'a> {
         Ok(())
     }
 
-    pub(super) fn unregister(&mut self, node: NodeId) -> Result<(), CliError> {
+    pub(super) fn unregister(&mut self, node: NodeId) -> ClientResult<()> {
         let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(node.0));
         let what = format!("remove node {}", node.0);
         self.attempt(|client, to| {
@@ -199,7 +195,7 @@ impl<'a> Admin<'a> {
     }
 
     /// Whether the node still votes on the metadata, or copies it.
-    pub(super) fn is_in_quorum(&mut self, node: NodeId) -> Result<bool, CliError> {
+    pub(super) fn is_in_quorum(&mut self, node: NodeId) -> ClientResult<bool> {
         let name = StrBytes::from_static_str(chronik_model::TopicName::CLUSTER_METADATA);
         let topic = TopicData::default()
             .with_topic_name(TopicName(name))
@@ -220,8 +216,8 @@ impl<'a> Admin<'a> {
 
     fn attempt<T>(
         &mut self,
-        ask: impl Fn(&mut Client, Target) -> Result<T, CliError>,
-    ) -> Result<T, CliError> {
+        ask: impl Fn(&mut Client, Target) -> ClientResult<T>,
+    ) -> ClientResult<T> {
         Retry::within(self.client.timeout().max(PATIENCE)).run(may_pass, |is_repeat| {
             self.asked.take_if(|_| is_repeat);
             let to = self.target()?;
@@ -229,7 +225,7 @@ impl<'a> Admin<'a> {
         })
     }
 
-    fn target(&mut self) -> Result<Target, CliError> {
+    fn target(&mut self) -> ClientResult<Target> {
         if self.asked.is_none() {
             self.asked = self
                 .client
@@ -241,7 +237,7 @@ impl<'a> Admin<'a> {
     }
 }
 
-fn nodes(client: &mut Client, to: Target) -> Result<BTreeMap<NodeId, Node>, CliError> {
+fn nodes(client: &mut Client, to: Target) -> ClientResult<BTreeMap<NodeId, Node>> {
     let answer = client.call(
         to,
         &DescribeClusterRequest::default().with_include_fenced_brokers(true),
@@ -265,7 +261,7 @@ fn nodes(client: &mut Client, to: Target) -> Result<BTreeMap<NodeId, Node>, CliE
     Ok(nodes)
 }
 
-fn is_cordoned(client: &mut Client, node: NodeId) -> Result<bool, CliError> {
+fn is_cordoned(client: &mut Client, node: NodeId) -> ClientResult<bool> {
     let entries = entries(client, &ConfigResource::Broker(node), &[CORDON.to_owned()])?;
     Ok(entries
         .iter()
@@ -276,7 +272,7 @@ fn is_cordoned(client: &mut Client, node: NodeId) -> Result<bool, CliError> {
 
 /// Metadata does not tell which replicas come and go. The moves are listed before and after it, so that none is missed which
 /// ends or begins in between.
-fn partitions(client: &mut Client, to: Target) -> Result<BTreeMap<Place, Placed>, CliError> {
+fn partitions(client: &mut Client, to: Target) -> ClientResult<BTreeMap<Place, Placed>> {
     let list = |client: &mut Client| {
         let answer = client.call(
             to,
@@ -333,7 +329,7 @@ fn reassign(
     client: &mut Client,
     to: Target,
     request: &AlterPartitionReassignmentsRequest,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let answer = client.call(to, request)?;
     let message = answer.error_message.as_deref();
     check(answer.error_code, message, "move replicas")?;
@@ -348,9 +344,9 @@ fn reassign(
     Ok(())
 }
 
-fn may_pass(error: &CliError) -> bool {
+fn may_pass(error: &ClientError) -> bool {
     // `Usage` is the client's word for a node that has just left the metadata.
-    matches!(error, CliError::TimedOut { .. } | CliError::Usage(_))
+    matches!(error, ClientError::TimedOut { .. } | ClientError::Usage(_))
         || error.is_nobody()
         || error.is_transient()
         || error.code() == Some(ErrorCode::RequestTimedOut)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use chronik_client::{CliError, plain};
+use chronik_client::{ClientError, ClientResult, plain};
 use chronik_model::NodeId;
 
 /// See the module.
@@ -67,12 +67,12 @@ impl Layout {
         found.map(|(place, _)| place.clone()).collect()
     }
 
-    pub(super) fn check_members(&self, nodes: &[NodeId]) -> Result<(), CliError> {
+    pub(super) fn check_members(&self, nodes: &[NodeId]) -> ClientResult<()> {
         let Some(stranger) = nodes.iter().find(|it| !self.nodes.contains_key(it)) else {
             return Ok(());
         };
         let members: Vec<_> = self.nodes.keys().copied().collect();
-        Err(CliError::Usage(format!(
+        Err(ClientError::Usage(format!(
             "node {} is not in the cluster, which has {}",
             stranger.0,
             name_nodes(&members)

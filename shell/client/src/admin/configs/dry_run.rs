@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{Alteration, answer_in, question_about, target, words};
 use crate::client::{Client, Target};
-use crate::error::CliError;
+use crate::error::ClientResult;
 use crate::output::plain;
 
 /// What a change would do.
@@ -33,7 +33,7 @@ impl Forecast {
     ///
     /// # Errors
     /// The first broker that is asked does not answer. Others are only named.
-    pub(super) fn gather(alteration: &Alteration, client: &mut Client) -> Result<Self, CliError> {
+    pub(super) fn gather(alteration: &Alteration, client: &mut Client) -> ClientResult<Self> {
         let (resource, values) = (&alteration.resource, &alteration.values);
         let keys: Vec<String> = values.iter().map(|(key, _)| key.clone()).collect();
         let request = question_about(
@@ -227,7 +227,7 @@ fn ask_leader(
     client: &mut Client,
     leader: NodeId,
     request: &DescribeConfigsRequest,
-) -> Result<Option<Answer>, CliError> {
+) -> ClientResult<Option<Answer>> {
     let target = match client.nodes()?.contains(&leader) {
         true => Target::Broker(leader),
         false => Target::Any,

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::{Alteration, ConfigResource, HIDDEN, answer_in, asking, title};
 use crate::client::{Client, Target};
-use crate::error::CliError;
+use crate::error::{ClientError, ClientResult};
 
 /// One key of a change.
 #[derive(Debug, Serialize)]
@@ -30,11 +30,11 @@ pub struct HistoryEntry {
 /// The changes of one resource, or of all, oldest first.
 ///
 /// # Errors
-/// Those of [`Client::call`], and [`CliError::Refused`] by brokers without a history.
+/// Those of [`Client::call`], and [`ClientError::Refused`] by brokers without a history.
 pub fn history(
     client: &mut Client,
     wanted: Option<&ConfigResource>,
-) -> Result<Vec<HistoryEntry>, CliError> {
+) -> ClientResult<Vec<HistoryEntry>> {
     let mut entries = Vec::new();
     for change in fetch(client)? {
         let resource = resource_of(&change.resource)?;
@@ -59,10 +59,10 @@ pub fn history(
 /// What sets the keys of a change to what they were before it; with `force` also where they have changed since.
 ///
 /// # Errors
-/// As [`history`], and [`CliError::Refused`] where the history lacks the change or its values.
-pub fn reversal(client: &mut Client, number: u64, force: bool) -> Result<Alteration, CliError> {
+/// As [`history`], and [`ClientError::Refused`] where the history lacks the change or its values.
+pub fn reversal(client: &mut Client, number: u64, force: bool) -> ClientResult<Alteration> {
     let refused = |why: String, next: &'static str| {
-        CliError::cannot(format!("revert change {number}"), why).advising(next)
+        ClientError::cannot(format!("revert change {number}"), why).advising(next)
     };
     let mut keys = fetch(client)?;
     keys.retain(|it| it.change == number);
@@ -86,19 +86,19 @@ pub fn reversal(client: &mut Client, number: u64, force: bool) -> Result<Alterat
     })
 }
 
-fn fetch(client: &mut Client) -> Result<Vec<Change>, CliError> {
+fn fetch(client: &mut Client) -> ClientResult<Vec<Change>> {
     let response = client.call(Target::Controller, &asking(&Question::History))?;
     let Some(Answer::History(changes)) = answer_in(&response) else {
-        let error = CliError::cannot(READ, "these brokers keep none");
+        let error = ClientError::cannot(READ, "these brokers keep none");
         return Err(error.advising(". It takes Chronik in this version or a later one"));
     };
     Ok(changes)
 }
 
-fn resource_of(resource: &Resource) -> Result<ConfigResource, CliError> {
+fn resource_of(resource: &Resource) -> ClientResult<ConfigResource> {
     Ok(match resource {
         Resource::Topic(name) => ConfigResource::Topic(
-            TopicName::new(name).map_err(|error| CliError::cannot(READ, error))?,
+            TopicName::new(name).map_err(|error| ClientError::cannot(READ, error))?,
         ),
         Resource::Broker(Some(id)) => ConfigResource::Broker(NodeId(*id)),
         Resource::Broker(None) => ConfigResource::BrokerDefault,

@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::{Committed, committed};
 use crate::client::{Client, IfMissing};
 use crate::coordinator::{assignment, call_coordinator, wire_group};
-use crate::error::CliError;
+use crate::error::{ClientError, ClientResult};
 use crate::offsets::{KnownOffsets, LATEST, list_offset};
 
 /// A group as either protocol tells it.
@@ -71,8 +71,8 @@ pub struct Position {
 /// A group with its members and its lag.
 ///
 /// # Errors
-/// Those of [`call_coordinator`] and [`list_offset`], and [`CliError::Refused`] for a group that is not there.
-pub fn describe(client: &mut Client, name: &str) -> Result<Group, CliError> {
+/// Those of [`call_coordinator`] and [`list_offset`], and [`ClientError::Refused`] for a group that is not there.
+pub fn describe(client: &mut Client, name: &str) -> ClientResult<Group> {
     let mut group = ask(client, name)?;
     let offsets = committed(client, name)?;
     group.partitions = positions(client, &group, &offsets)?;
@@ -86,7 +86,7 @@ fn count<S: serde::Serializer>(partitions: &[(String, i32)], to: S) -> Result<S:
 
 /// Asks in the classic way first, which every broker knows; groups of the new protocol (KIP-848)
 /// are not there for it.
-fn ask(client: &mut Client, name: &str) -> Result<Group, CliError> {
+fn ask(client: &mut Client, name: &str) -> ClientResult<Group> {
     let mut request = DescribeGroupsRequest::default();
     request.groups = vec![wire_group(name)];
     let answer = call_coordinator(client, name, &request, |answer| {
@@ -95,24 +95,24 @@ fn ask(client: &mut Client, name: &str) -> Result<Group, CliError> {
     let what = || format!("describe group {name}");
     let missing = ErrorCode::GroupIdNotFound.code();
     let Some(group) = answer.groups.into_iter().next() else {
-        return Err(CliError::refused(what(), missing, None));
+        return Err(ClientError::refused(what(), missing, None));
     };
     if group.error_code == ErrorCode::None.code() && &*group.group_state != "Dead" {
         return Ok(of_classic(name, &group));
     }
     if group.error_code != ErrorCode::None.code() && group.error_code != missing {
         let message = group.error_message.as_deref();
-        return Err(CliError::refused(what(), group.error_code, message));
+        return Err(ClientError::refused(what(), group.error_code, message));
     }
     match describe_consumer(client, name) {
         Ok(group) => Ok(group),
         // An older broker has no such groups, so there is none of that name.
-        Err(CliError::Unsupported { .. }) => Err(CliError::refused(what(), missing, None)),
+        Err(ClientError::Unsupported { .. }) => Err(ClientError::refused(what(), missing, None)),
         Err(error) => Err(error),
     }
 }
 
-fn describe_consumer(client: &mut Client, name: &str) -> Result<Group, CliError> {
+fn describe_consumer(client: &mut Client, name: &str) -> ClientResult<Group> {
     let mut request = ConsumerGroupDescribeRequest::default();
     request.group_ids = vec![wire_group(name)];
     let answer = call_coordinator(client, name, &request, |answer| {
@@ -123,9 +123,9 @@ fn describe_consumer(client: &mut Client, name: &str) -> Result<Group, CliError>
         Some(group) => {
             let message = group.error_message.as_deref();
             let what = format!("describe group {name}");
-            Err(CliError::refused(what, group.error_code, message))
+            Err(ClientError::refused(what, group.error_code, message))
         }
-        None => Err(CliError::refused(
+        None => Err(ClientError::refused(
             format!("describe group {name}"),
             ErrorCode::GroupIdNotFound.code(),
             None,
@@ -185,7 +185,7 @@ fn positions(
     client: &mut Client,
     group: &Group,
     offsets: &[Committed],
-) -> Result<Vec<Position>, CliError> {
+) -> ClientResult<Vec<Position>> {
     let mut known: BTreeMap<_, (Option<i64>, Option<&GroupMember>)> = BTreeMap::new();
     for offset in offsets {
         let key = (offset.topic.to_string(), offset.partition);
@@ -220,7 +220,7 @@ fn end_of(
     ends: &mut KnownOffsets,
     topic: &str,
     partition: i32,
-) -> Result<Option<i64>, CliError> {
+) -> ClientResult<Option<i64>> {
     let Ok(name) = TopicName::new(topic) else {
         return Ok(None);
     };
@@ -232,7 +232,7 @@ fn end_of(
             .partitions
             .iter()
             .any(|known| known.index.0 == partition),
-        Err(CliError::Refused { .. }) => false,
+        Err(ClientError::Refused { .. }) => false,
         Err(error) => return Err(error),
     };
     if !exists {

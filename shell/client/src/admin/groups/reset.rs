@@ -14,7 +14,7 @@ use crate::admin::text;
 use crate::args::{parse_partition, parse_topic};
 use crate::client::{Client, IfMissing, no_such_partition};
 use crate::coordinator::{call_coordinator, wire_group};
-use crate::error::CliError;
+use crate::error::{ClientError, ClientResult};
 use crate::offsets::{EARLIEST, KnownOffsets, LATEST, list_offset};
 use crate::time::now_ms;
 
@@ -78,15 +78,15 @@ pub struct Move {
 /// Moves the group in these topics, or without any in all partitions that it has committed. Unless `execute`, it only says how.
 ///
 /// # Errors
-/// Those of [`call_coordinator`] and [`list_offset`]; [`CliError::Usage`] for a partition that is not there, or has nothing to
-/// shift; [`CliError::Refused`] for a group with members.
+/// Those of [`call_coordinator`] and [`list_offset`]; [`ClientError::Usage`] for a partition that is not there, or has nothing to
+/// shift; [`ClientError::Refused`] for a group with members.
 pub fn reset(
     client: &mut Client,
     group: &str,
     topics: &[TopicSelection],
     to: ResetTo,
     execute: bool,
-) -> Result<Vec<Move>, CliError> {
+) -> ClientResult<Vec<Move>> {
     let offsets = committed(client, group)?;
     let selected = select(topics, &offsets, client)?;
     // One time for all partitions.
@@ -116,7 +116,7 @@ fn select(
     topics: &[TopicSelection],
     offsets: &[Committed],
     client: &mut Client,
-) -> Result<Vec<(TopicName, PartitionIndex)>, CliError> {
+) -> ClientResult<Vec<(TopicName, PartitionIndex)>> {
     if topics.is_empty() {
         let all = offsets
             .iter()
@@ -149,7 +149,7 @@ fn target(
     known: &mut KnownOffsets,
     (topic, partition): (&TopicName, PartitionIndex),
     from: Option<i64>,
-) -> Result<Offset, CliError> {
+) -> ClientResult<Offset> {
     let mut offset_at = |time_ms| {
         let found = known.get(client, (topic, partition), time_ms);
         found.map_or_else(|| list_offset(client, topic, partition, time_ms), Ok)
@@ -169,7 +169,7 @@ fn target(
         ResetTo::Age(age_ms) => since(now_ms.saturating_sub(age_ms)),
         ResetTo::Shift(by) => match from {
             Some(from) => Ok(within(from.saturating_add(by))),
-            None => Err(CliError::Usage(format!(
+            None => Err(ClientError::Usage(format!(
                 "{topic} [{}] has no committed offset to shift: use --to-earliest, --to-latest or \
                  --to-offset",
                 partition.0
@@ -178,7 +178,7 @@ fn target(
     }
 }
 
-fn commit(group: &str, moves: &[Move], client: &mut Client) -> Result<(), CliError> {
+fn commit(group: &str, moves: &[Move], client: &mut Client) -> ClientResult<()> {
     let mut request = OffsetCommitRequest::default();
     request.group_id = wire_group(group);
     request.generation_id_or_member_epoch = NO_GENERATION;
@@ -214,9 +214,9 @@ fn commit(group: &str, moves: &[Move], client: &mut Client) -> Result<(), CliErr
         // A group with members answers so: they would overwrite what is set here.
         Some(code) if code == ErrorCode::UnknownMemberId.code() => {
             let next = ". Stop its consumers first; see them with: group describe";
-            Err(CliError::cannot(what, "it has members").advising(next))
+            Err(ClientError::cannot(what, "it has members").advising(next))
         }
-        Some(code) => Err(CliError::refused(what, code, None)),
+        Some(code) => Err(ClientError::refused(what, code, None)),
     }
 }
 
