@@ -36,7 +36,7 @@ const NOTHING: Extent = Extent {
     written: Offset::ZERO,
 };
 
-/// See the module.
+/// A search under way, with its place in each partition.
 #[derive(Debug)]
 pub struct Walk {
     /// Without its places, which are in the lanes.

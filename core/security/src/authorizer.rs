@@ -87,7 +87,7 @@ impl Authorizer {
         self.super_users.contains(principal)
     }
 
-    /// See the module.
+    /// Allows or refuses one operation, by the rules at the head of this file.
     #[must_use]
     pub fn decide<'a>(
         &self,

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::hanging::HangingTransaction;
 use crate::status::Node;
 
-/// See the module.
+/// What one node says of itself at one time.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     /// Of the program.

@@ -56,7 +56,7 @@ pub enum Want {
     Everything,
 }
 
-/// See the module. `A` says where an answer goes.
+/// The rounds in which one node asks all nodes for their reports. `A` says where an answer goes.
 #[derive(Debug)]
 pub struct Survey<A> {
     own: Node,

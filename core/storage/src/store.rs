@@ -137,7 +137,7 @@ pub struct Append<'a> {
     pub append_time_ms: Option<i64>,
 }
 
-/// See the module.
+/// The logs of one shard, and the disk operations that they wait for.
 #[derive(Debug)]
 pub struct LogStore {
     limits: StoreLimits,

@@ -16,7 +16,7 @@ const DATA: &str = "data";
 /// Has an empty file whose name is the highest number that `prune` has removed behind a snapshot that stays.
 const PRUNED: &str = "pruned";
 
-/// See the module.
+/// One backup: the snapshots and data files of a store.
 #[derive(Debug)]
 pub(crate) struct Backup {
     /// As it was given, without a slash at the end.

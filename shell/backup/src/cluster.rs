@@ -21,7 +21,7 @@ pub(crate) use settings::Owner;
 /// Where a cluster keeps its groups.
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-/// See the module.
+/// The client of the cluster that is backed up or restored.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     client: Client,

@@ -14,7 +14,7 @@ use crate::snapshot::{Snapshot, Topic};
 /// excluded from every run must not make each restore read them all.
 const NEAR_SNAPSHOTS: usize = 100;
 
-/// See the module.
+/// For each topic that a snapshot leaves out, another snapshot that has it, if there is one.
 #[derive(Debug)]
 pub(crate) struct Elsewhere<'a>(BTreeMap<&'a str, Option<u64>>);
 

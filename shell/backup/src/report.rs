@@ -12,7 +12,7 @@ use crate::error::BackupError;
 /// Most topics that one note names. The JSON has all.
 const NAMED_TOPICS: usize = 20;
 
-/// See the module.
+/// The outcome of one backup command, as text and as JSON.
 #[derive(Debug)]
 pub(crate) struct Report {
     /// One line for people.

@@ -20,7 +20,7 @@ const NAME_CHARACTERS: usize = 180;
 /// Values by key.
 pub(crate) type Settings = BTreeMap<String, String>;
 
-/// See the module.
+/// The topics, groups and settings of a cluster at one time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Snapshot {
     pub(crate) format: u32,

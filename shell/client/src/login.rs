@@ -38,7 +38,7 @@ pub struct LoginArgs {
     pub command_config: Option<PathBuf>,
 }
 
-/// See the module. The default is plain text without a login. Clones share their tokens.
+/// The TLS and SASL settings of a client. The default is plain text without a login. Clones share their tokens.
 #[derive(Debug, Clone, Default)]
 pub struct Login {
     tls: Option<Arc<ClientConfig>>,

@@ -33,7 +33,7 @@ pub enum Route {
     Bootstrap,
 }
 
-/// See the module.
+/// The [`Logs`] that one search reads through a client.
 #[derive(Debug)]
 pub struct ClusterLogs<'a> {
     client: &'a mut Client,

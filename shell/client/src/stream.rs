@@ -9,7 +9,7 @@ use bytes::{Buf, BytesMut};
 use crate::args::BrokerAddress;
 use crate::login::{Login, TLS_SCRATCH_BYTES, Tls};
 
-/// See the module.
+/// A socket with a deadline, and its TLS session if it has one.
 #[derive(Debug)]
 pub(crate) struct Stream {
     socket: WithDeadline,

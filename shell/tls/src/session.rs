@@ -19,7 +19,7 @@ pub const fn encrypted_bytes(plain: usize) -> usize {
     plain + (plain / RECORD_BYTES + 4) * 64
 }
 
-/// See the module.
+/// One TLS session, of a client or of a server.
 pub struct Session {
     side: Side,
     /// No byte of the other end has been looked at.

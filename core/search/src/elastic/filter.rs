@@ -12,7 +12,7 @@ const MAX_LIST_BYTES: usize = 1 << 10;
 /// What is left of some paths at a place in the answer. An empty one has arrived.
 type Paths<'a> = BTreeSet<&'a str>;
 
-/// See the module.
+/// The paths of one `filter_path`.
 #[derive(Debug)]
 pub(super) struct Filter<'a> {
     /// `None` for everything.

@@ -7,7 +7,7 @@ use crate::query::QueryError;
 /// Below this, a float has every whole number.
 const EXACT_FLOATS: f64 = 9e15;
 
-/// See the module.
+/// The keys of a JSON object that are not taken yet.
 #[derive(Debug)]
 pub(super) struct Object {
     /// What errors call it.

@@ -28,7 +28,7 @@ pub struct Limits {
     pub unpacked_bytes: usize,
 }
 
-/// See the module. Its memory serves one slice after the other.
+/// Builds slices from batches. Its memory serves one slice after the other.
 #[derive(Debug)]
 pub struct Builder {
     limits: Limits,

@@ -18,7 +18,7 @@ const RECENT: usize = 1 << 14;
 /// How many entries each bin has, or would have if it had room.
 pub(super) type Counts = [usize; BINS];
 
-/// See the module.
+/// The pairs of term and block of the slice that is being built.
 #[derive(Debug)]
 pub(super) struct Entries {
     /// All bins, and one more for the sort. The last place of a bin takes the entries that find no room.

@@ -6,7 +6,7 @@ use super::pages::{Damaged, PageReader, Pages};
 use super::slice::Slice;
 use super::terms::TERM_BITS;
 
-/// See the module.
+/// A reader of the terms and blocks of one slice.
 pub(super) struct SliceReader<'a, P> {
     slice: &'a Slice,
     stream: PageReader<P>,

@@ -13,7 +13,7 @@ const QUIET: Duration = Duration::from_millis(500);
 /// No record waits longer. A log also rests this long after a failure.
 const LONGEST_WAIT: Duration = Duration::from_secs(30);
 
-/// See the module. There is one for each log.
+/// Decides when the next slice is built. There is one for each log.
 #[derive(Debug, Default)]
 pub struct Schedule {
     /// The high watermark, and since when it stands there.

@@ -28,7 +28,7 @@ pub trait Log {
     fn bytes_from(&self, offset: Offset) -> u64;
 }
 
-/// See the module. The slices are in order, and do not overlap.
+/// The slices of one log. The slices are in order, and do not overlap.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Shelf {
     slices: Vec<Slice>,

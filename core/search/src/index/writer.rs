@@ -20,7 +20,7 @@ pub(super) struct Origin {
     pub(super) log_bytes: u64,
 }
 
-/// See the module.
+/// The writer of one slice.
 pub(super) struct SliceWriter<'a> {
     stream: PageWriter<'a>,
     slice: Slice,

@@ -42,7 +42,7 @@ impl Stride {
     };
 }
 
-/// See the module.
+/// The offsets of one partition that are being read, and their hits so far.
 #[derive(Debug)]
 pub(super) struct Window {
     is_backwards: bool,

@@ -12,7 +12,7 @@ const ANY: i8 = 1;
 /// As the pattern type: all ACLs that apply to a resource of this name.
 const MATCH: i8 = 2;
 
-/// See the module. Strings are compared exactly, so `*` finds only ACLs that have `*`.
+/// Selects ACLs by their fields. Strings are compared exactly, so `*` finds only ACLs that have `*`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AclFilter(AclFields<Option<String>>);
 

@@ -9,7 +9,7 @@ use imbl::OrdMap;
 
 use super::{Acl, AclFilter, Pattern, RESOURCE_TYPES, WILDCARD};
 
-/// See the module. A clone shares its structure.
+/// All ACLs of a cluster, by resource and principal. A clone shares its structure.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Acls(OrdMap<(ResourceType, Pattern), ByName>);
 

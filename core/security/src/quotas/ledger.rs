@@ -48,7 +48,7 @@ pub struct Throttled {
     pub last: Mono,
 }
 
-/// See the module.
+/// The quota accounts of one broker.
 #[derive(Debug, Default)]
 pub struct Ledger {
     buckets: BTreeMap<Account, Bucket>,

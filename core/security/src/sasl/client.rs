@@ -123,7 +123,7 @@ impl Credentials {
     }
 }
 
-/// See the module.
+/// One SASL login, at the client.
 #[derive(Debug)]
 pub struct ClientLogin(State);
 

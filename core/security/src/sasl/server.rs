@@ -78,7 +78,7 @@ pub enum Step {
     Done(Vec<u8>, Admitted),
 }
 
-/// See the module.
+/// One SASL login, at the server.
 #[derive(Debug)]
 pub struct ServerLogin {
     mechanism: Mechanism,

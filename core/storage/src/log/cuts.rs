@@ -36,7 +36,7 @@ pub enum CutState {
     Cutting(usize),
 }
 
-/// See the module.
+/// The truncations and resets of one log that wait to be carried out.
 #[derive(Debug, Default)]
 pub struct Cuts {
     pending: VecDeque<Cut>,

@@ -37,7 +37,7 @@ const MAX_INDEX_ENTRIES: u64 = 16_384;
 /// was set right.
 const CLOCK_ADJUSTMENT_MS: i64 = 1_000;
 
-/// See the module.
+/// One partition's log: its segments, its tail and its producers.
 #[derive(Debug)]
 #[expect(
     clippy::partial_pub_fields,

@@ -9,7 +9,7 @@ use chronik_model::Offset;
 
 use super::PartitionLog;
 
-/// See the module.
+/// The offsets up to which one log is journaled, written and synced.
 #[derive(Debug)]
 pub(crate) struct Progress {
     committed: Offset,

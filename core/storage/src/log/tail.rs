@@ -13,7 +13,7 @@ use chronik_model::Offset;
 
 use super::segment::TailRun;
 
-/// See the module.
+/// The newest batches of one log, in memory.
 #[derive(Debug, Default)]
 pub(crate) struct Tail {
     /// Batches that are durable in the journal, or go past it.

@@ -38,7 +38,7 @@ pub enum InTransaction {
     First,
 }
 
-/// See the module.
+/// The open and the aborted transactions of one log.
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
     /// The state at the log end, unless the log is being reread.

@@ -18,7 +18,7 @@ pub(super) struct LoadedIndex {
     pub(super) bytes: usize,
 }
 
-/// See the module.
+/// The cache of the indexes of closed segments.
 #[derive(Debug, Default)]
 pub(super) struct Indexes {
     loaded: VecDeque<LoadedIndex>,

@@ -10,7 +10,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::Pending;
 use crate::request::{DiskOp, DiskRequest, DiskToken};
 
-/// See the module.
+/// The disk operations of one store that have not completed.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     /// Requests that the host has not taken yet.

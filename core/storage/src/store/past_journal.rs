@@ -21,7 +21,7 @@ pub trait Keep: std::fmt::Debug + Send + Sync {
     fn keep(&self, bytes: Bytes) -> Bytes;
 }
 
-/// See the module.
+/// Batches that go to their segments without the journal.
 #[derive(Debug, Default)]
 pub(super) struct PastJournal {
     /// Logs that got something since the last end of a turn.

@@ -20,7 +20,7 @@ pub(super) struct Doomed {
     pub(super) replaced_by: Option<u32>,
 }
 
-/// See the module.
+/// The files of one store that wait for their removal.
 #[derive(Debug, Default)]
 pub(super) struct Removals {
     /// Deleted logs that still have files. Each has its entry for checkpoints until its DELETE is durable.

@@ -21,7 +21,7 @@ struct Buffer {
     shares: Vec<Share>,
 }
 
-/// See the module.
+/// The buffers that hold the tails of one store, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Resident {
     buffers: VecDeque<Buffer>,

@@ -9,7 +9,7 @@ use rustc_hash::FxHashMap;
 
 use crate::log::{LogSlot, PartitionLog};
 
-/// See the module.
+/// The logs of one store, by slot.
 #[derive(Debug)]
 pub(super) struct Slots {
     logs: Vec<Option<PartitionLog>>,

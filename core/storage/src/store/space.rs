@@ -3,7 +3,7 @@
 //! **Invariants:** the promised bytes are the unwritten bytes of all logs. A write that found no space is reported to
 //! the store's owner, and retried when the owner asks.
 
-/// See the module.
+/// What one store knows of the room on its disk.
 #[derive(Debug, Default)]
 pub(super) struct Space {
     /// Bytes that are appended, but not in the segment files.

@@ -11,7 +11,7 @@ use crate::select::{Boundary, Selected};
 /// Bytes of one read.
 const WALK_BYTES: usize = 512 << 10;
 
-/// See the module.
+/// A pass of the store over the batches of one log.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Walk {
     /// All batches that end below were seen.

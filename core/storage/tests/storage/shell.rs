@@ -47,7 +47,7 @@ impl Counts {
     }
 }
 
-/// See the module.
+/// Drives a store and its ring, from one recovery to the next.
 #[derive(Debug)]
 pub(crate) struct Shell {
     pub(crate) disk: SimDisk,

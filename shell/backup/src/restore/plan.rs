@@ -15,7 +15,7 @@ use crate::error::BackupError::{self, Usage};
 use crate::report::count;
 use crate::snapshot::{Committed, Group, Snapshot, Topic};
 
-/// See the module.
+/// The topics and groups of one restore, checked against the cluster.
 #[derive(Debug)]
 pub(super) struct Plan<'a> {
     pub(super) options: &'a RestoreOptions,

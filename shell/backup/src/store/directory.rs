@@ -9,7 +9,7 @@ use tempfile::NamedTempFile;
 
 use super::{MAX_FILE_BYTES, Store};
 
-/// See the module.
+/// A store in a local directory.
 #[derive(Debug)]
 pub(super) struct Directory(pub(super) PathBuf);
 

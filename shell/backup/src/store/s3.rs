@@ -30,7 +30,7 @@ use transport::Transport;
 /// A body leaves in pieces of this size, and each shows that the server still reads.
 const PIECE_BYTES: usize = 16 << 10;
 
-/// See the module.
+/// A store in a bucket of S3.
 #[derive(Debug)]
 pub(super) struct Bucket {
     s3: AmazonS3,

@@ -9,7 +9,7 @@ use mio::net::TcpStream;
 
 const LARGE_RECORD_BYTES: usize = 8 << 10;
 
-/// See the module.
+/// The TLS session and the SASL login of one connection.
 #[derive(Debug)]
 pub(super) struct Secured {
     login: Login,

@@ -28,7 +28,7 @@ const BUILT_IN: [(&str, &str); 3] = [
 ];
 const JAAS_FILE: &str = "java.security.auth.login.config";
 
-/// See the module. `Debug` shows no value.
+/// Java's system properties from the environment. `Debug` shows no value.
 #[derive(Default)]
 pub struct JavaOptions {
     /// Each with the variable that it is from.

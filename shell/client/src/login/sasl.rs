@@ -18,7 +18,7 @@ const VERSION: i16 = 1;
 /// Java's client also keeps its highest numbers for a login.
 const CORRELATION_ID: i32 = i32::MAX;
 
-/// See the module. An error is a sentence that says why the login has failed, and what to do.
+/// One SASL login as Kafka's requests. An error is a sentence that says why the login has failed, and what to do.
 #[derive(Debug)]
 pub struct SaslExchange {
     login: Login,

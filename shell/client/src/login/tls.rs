@@ -9,7 +9,7 @@ use rustls::ClientConfig;
 /// Least room for [`Tls::receive`]: the largest message of a handshake, and as much again.
 pub const TLS_SCRATCH_BYTES: usize = 128 << 10;
 
-/// See the module. A failure of TLS is an [`io::Error`] around a [`TlsFailure`].
+/// The client's side of one TLS session. A failure of TLS is an [`io::Error`] around a [`TlsFailure`].
 #[derive(Debug)]
 pub struct Tls {
     session: Session,

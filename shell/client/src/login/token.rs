@@ -21,7 +21,7 @@ const URL_KEY: &str = "sasl.oauthbearer.token.endpoint.url";
 /// What a form leaves as it is.
 const FORM: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
-/// See the module.
+/// The source of a client's bearer tokens.
 #[derive(Debug)]
 pub(super) struct Tokens {
     source: Source,

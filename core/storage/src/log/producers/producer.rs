@@ -14,7 +14,7 @@ const MAX_ENTRIES: usize = 64;
 /// expiration, a broker that is started daily would forget nobody.
 const GRACE_AFTER_START_MS: i64 = 3_600_000;
 
-/// See the module. The two sorts are kept apart, so that markers do not push batches out of the window.
+/// The newest batches and markers of one producer. The two sorts are kept apart, so that markers do not push batches out of the window.
 #[derive(Debug, Clone, Default, Eq)]
 pub(super) struct Producer {
     pub(super) batches: VecDeque<RememberedBatch>,

@@ -7,7 +7,7 @@ use super::ledger::Ledger;
 use crate::codec::{Reader, Truncated};
 use crate::log::PartitionLog;
 
-/// See the module. It may be ahead of the recovery point, or behind it.
+/// What a checkpoint keeps of the transactions of one log. It may be ahead of the recovery point, or behind it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransactionsCheckpoint {
     pub(super) ledger: Ledger,

@@ -35,7 +35,7 @@ pub(crate) struct Event {
     pub(super) marker: Option<EndTxnMarker>,
 }
 
-/// See the module.
+/// The transactions of one log, as of one offset.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Ledger {
     /// By first offset.

@@ -15,7 +15,7 @@ use super::{Transactions, TransactionsCheckpoint};
 use crate::log::PartitionLog;
 use crate::log::placement::NewBatch;
 
-/// See the module.
+/// A pass over the batches of a log that learns its transactions again.
 #[derive(Debug)]
 pub(super) struct Reread {
     /// The ledger has all batches that end below this offset.

@@ -6,7 +6,7 @@ use object_store::aws::AmazonS3Builder;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-/// See the module.
+/// The settings for S3 that the environment gives.
 pub(super) struct Environment {
     /// It has keys. Without any, the library would ask the cloud's metadata address for some.
     pub(super) builder: AmazonS3Builder,

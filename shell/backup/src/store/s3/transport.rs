@@ -22,7 +22,7 @@ use crate::store::MAX_FILE_BYTES;
 /// Time for the bytes of one request and its answer. A data file takes that long at 28 kB/s.
 const TRANSFER_TIME: Duration = Duration::from_secs(300);
 
-/// See the module.
+/// The HTTP client that `object_store` sends its requests through.
 #[derive(Debug, Clone)]
 pub(super) struct Transport {
     http: Arc<Http>,

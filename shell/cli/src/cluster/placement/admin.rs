@@ -43,7 +43,7 @@ pub(super) enum Election {
     Unclean = 1,
 }
 
-/// See the module.
+/// The client of the placement commands.
 pub(super) struct Admin<'a> {
     client: &'a mut Client,
     asked: Option<NodeId>,

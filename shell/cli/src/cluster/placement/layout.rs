@@ -6,7 +6,7 @@ use std::fmt;
 use chronik_client::{ClientError, ClientResult, plain};
 use chronik_model::NodeId;
 
-/// See the module.
+/// Which node holds which replica.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Layout {
     pub(super) nodes: BTreeMap<NodeId, Node>,
