@@ -18,7 +18,7 @@ mod server;
 mod tests;
 mod tokens;
 
-pub use client::{ClientError, ClientLogin, Credentials};
+pub use client::{ClientLogin, ClientLoginError, Credentials};
 pub use entropy::Entropy;
 pub use jaas::{JaasError, LoginModule, jaas_sections};
 pub use jwks::{KeySet, KeySetError};

@@ -71,7 +71,7 @@ impl Entry<'_> {
             let latency = self.now_ns.saturating_sub(sent_ns).max(1);
             self.tally.latency.saturating_record_n(latency, records);
             if self.keeps_answers {
-                self.tally.answers.push(Answer {
+                self.tally.answers.push(TimedAnswer {
                     sent_ns: sent_ns - self.measure_from_ns,
                     latency_ns: latency,
                     records,
@@ -156,7 +156,7 @@ pub(crate) struct InTime {
 
 /// One good answer.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Answer {
+pub(crate) struct TimedAnswer {
     /// When its records were sent, since the measurement began.
     pub(crate) sent_ns: u64,
     /// How long it took.
@@ -171,7 +171,7 @@ pub(crate) struct Tally {
     /// In nanoseconds; empty where the mode has no latency.
     pub(crate) latency: Histogram<u64>,
     /// Each single one, where they are kept. Sums leave them out.
-    pub(crate) answers: Vec<Answer>,
+    pub(crate) answers: Vec<TimedAnswer>,
     /// Answered well, without those of the warm-up.
     pub(crate) records: u64,
     /// Bytes of their values.

@@ -173,8 +173,8 @@ impl Ledger {
     }
 
     /// How many accounts take memory.
-    #[must_use]
-    pub fn accounts(&self) -> usize {
+    #[cfg(test)]
+    pub(super) fn accounts(&self) -> usize {
         self.buckets.len()
     }
 

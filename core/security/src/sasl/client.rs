@@ -26,7 +26,7 @@ enum Kind {
 
 /// Why a client can not log in.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ClientError {
+pub enum ClientLoginError {
     /// The login module lacks this option.
     #[error("the login module needs the option {0}")]
     MissingOption(&'static str),
@@ -47,7 +47,7 @@ pub enum ClientError {
     Refused(String),
 }
 
-impl ClientError {
+impl ClientLoginError {
     pub(super) fn refused(words: &str) -> Self {
         let words = words.chars().filter(|c| !c.is_control());
         Self::Refused(words.take(MAX_QUOTED_CHARS).collect())
@@ -59,7 +59,11 @@ impl Credentials {
     ///
     /// # Errors
     /// The mechanism is OAUTHBEARER.
-    pub fn password(mechanism: Mechanism, user: &str, password: &str) -> Result<Self, ClientError> {
+    pub fn password(
+        mechanism: Mechanism,
+        user: &str,
+        password: &str,
+    ) -> Result<Self, ClientLoginError> {
         Self::of(mechanism, user, password, false)
     }
 
@@ -67,8 +71,12 @@ impl Credentials {
     ///
     /// # Errors
     /// An option is missing, or the mechanism is OAUTHBEARER.
-    pub fn of_module(mechanism: Mechanism, module: &LoginModule) -> Result<Self, ClientError> {
-        let option = |name| module.option(name).ok_or(ClientError::MissingOption(name));
+    pub fn of_module(mechanism: Mechanism, module: &LoginModule) -> Result<Self, ClientLoginError> {
+        let option = |name| {
+            module
+                .option(name)
+                .ok_or(ClientLoginError::MissingOption(name))
+        };
         let is_token = option("tokenauth").is_ok_and(|it| it.eq_ignore_ascii_case("true"));
         Self::of(
             mechanism,
@@ -108,7 +116,7 @@ impl Credentials {
         user: &str,
         password: &str,
         is_token: bool,
-    ) -> Result<Self, ClientError> {
+    ) -> Result<Self, ClientLoginError> {
         let (name, password) = (user.to_owned(), Secret::new(password));
         match mechanism {
             Mechanism::Plain => Ok(Self(Kind::Plain(name, password))),
@@ -118,7 +126,7 @@ impl Credentials {
                 password: Password::new(password),
                 is_token,
             })),
-            Mechanism::OAuthBearer => Err(ClientError::NeedsToken),
+            Mechanism::OAuthBearer => Err(ClientLoginError::NeedsToken),
         }
     }
 }
@@ -163,19 +171,19 @@ impl ClientLogin {
     ///
     /// # Errors
     /// Why the login has failed. The connection is of no use then.
-    pub fn step(&mut self, answer: &[u8]) -> Result<Option<Vec<u8>>, ClientError> {
+    pub fn step(&mut self, answer: &[u8]) -> Result<Option<Vec<u8>>, ClientLoginError> {
         let state = std::mem::replace(&mut self.0, State::Over);
-        let answer = str::from_utf8(answer).or(Err(ClientError::Malformed))?;
+        let answer = str::from_utf8(answer).or(Err(ClientLoginError::Malformed))?;
         match state {
             State::Told if answer.is_empty() => Ok(None),
-            State::Told => Err(ClientError::refused(answer)),
+            State::Told => Err(ClientLoginError::refused(answer)),
             State::Greeted(scram) => {
                 let (message, expected) = scram.prove(answer)?;
                 self.0 = State::Proved(expected);
                 Ok(Some(message))
             }
             State::Proved(expected) => verify(&expected, answer).map(|()| None),
-            State::Over => Err(ClientError::Malformed),
+            State::Over => Err(ClientLoginError::Malformed),
         }
     }
 }

@@ -164,16 +164,16 @@ fn a_client_believes_no_server_without_the_password() {
     let challenge = |iterations: u32| format!("r={}x,s=AAAA,i={iterations}", "0".repeat(25));
     let mut login = begin();
     assert!(login.step(challenge(4096).as_bytes()).is_ok());
-    assert_eq!(login.step(b"v=AAAA"), Err(ClientError::Impostor));
+    assert_eq!(login.step(b"v=AAAA"), Err(ClientLoginError::Impostor));
     assert_eq!(
         begin().step(b"r=x,s=AAAA,i=4096"),
-        Err(ClientError::Impostor)
+        Err(ClientLoginError::Impostor)
     );
     assert_eq!(
         begin().step(challenge(1).as_bytes()),
-        Err(ClientError::Iterations(1))
+        Err(ClientLoginError::Iterations(1))
     );
-    assert_eq!(begin().step(b""), Err(ClientError::Malformed));
+    assert_eq!(begin().step(b""), Err(ClientLoginError::Malformed));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use chronik_model::{LogId, Offset};
 
-use super::read::Question;
+use super::read::IndexLookup;
 use super::{Completion, LogStore, Pending};
 use crate::log::segment::{IndexState, TailRun};
 use crate::log::{LogSlot, Newest, PartitionLog, SegmentId};
@@ -80,7 +80,7 @@ impl LogStore {
             }
             if segment.index_state == IndexState::OnDisk {
                 let query = *query;
-                let question = Question::Timestamp { after, query };
+                let question = IndexLookup::Timestamp { after, query };
                 self.load_index(slot, segment.id(), question, ticket);
                 return Err(OnDisk);
             }

@@ -3,7 +3,7 @@
 use chronik_model::{LogId, Offset};
 
 use super::ReadRequest;
-use super::read::{Question, WantedRange};
+use super::read::{IndexLookup, WantedRange};
 use super::transactions::Job;
 use crate::log::{LogSlot, SegmentId};
 use crate::select::{TimestampHit, TimestampQuery};
@@ -70,14 +70,14 @@ pub(super) enum Pending {
         slot: LogSlot,
         log_id: LogId,
         segment: SegmentId,
-        question: Question,
+        question: IndexLookup,
         ticket: u64,
     },
     /// A read or lookup whose log was truncated meanwhile. Its result is dropped, and the question is asked again.
     Outdated {
         slot: LogSlot,
         log_id: LogId,
-        question: Question,
+        question: IndexLookup,
         ticket: u64,
     },
     /// Reads or writes for the transactions of a log.
@@ -102,7 +102,7 @@ impl Pending {
                 request,
                 ticket,
                 ..
-            } => (slot, log_id, Question::Read(request), ticket),
+            } => (slot, log_id, IndexLookup::Read(request), ticket),
             Self::Timestamp {
                 slot,
                 log_id,
@@ -112,7 +112,7 @@ impl Pending {
             } => (
                 slot,
                 log_id,
-                Question::Timestamp { after: None, query },
+                IndexLookup::Timestamp { after: None, query },
                 ticket,
             ),
             Self::Index {
@@ -142,8 +142,8 @@ impl Pending {
         };
         if log_id == truncated {
             let bound = match &mut question {
-                Question::Read(request) => &mut request.bound,
-                Question::Timestamp { query, .. } => &mut query.bound,
+                IndexLookup::Read(request) => &mut request.bound,
+                IndexLookup::Timestamp { query, .. } => &mut query.bound,
             };
             *bound = end.min(*bound);
             *self = Self::Outdated {

@@ -27,7 +27,7 @@ pub struct ReadRequest {
 
 /// What waits for the index of a segment, which tells where in it to look.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Question {
+pub(super) enum IndexLookup {
     Read(ReadRequest),
     /// In segments behind `after` only.
     Timestamp {
@@ -189,7 +189,7 @@ impl LogStore {
         let segment = log.segment_of(request.from).expect("a log has a segment");
         let (id, base) = (segment.id(), segment.base_offset);
         if needs_index(segment, request) {
-            self.load_index(slot, id, Question::Read(*request), ticket);
+            self.load_index(slot, id, IndexLookup::Read(*request), ticket);
             return;
         }
         let next = log.segments.iter().rev().map(|later| later.base_offset);
@@ -281,14 +281,14 @@ impl LogStore {
         &mut self,
         slot: LogSlot,
         segment: SegmentId,
-        question: Question,
+        question: IndexLookup,
         ticket: u64,
     ) {
         let log = self.held(slot);
         let (log_id, file) = (log.log_id, log.file_of(segment));
         let read_bytes = match question {
-            Question::Read(request) => request.max_bytes,
-            Question::Timestamp { .. } => 0,
+            IndexLookup::Read(request) => request.max_bytes,
+            IndexLookup::Timestamp { .. } => 0,
         };
         let pending = Pending::Index {
             slot,
@@ -313,16 +313,16 @@ impl LogStore {
         &mut self,
         slot: LogSlot,
         log_id: LogId,
-        question: &Question,
+        question: &IndexLookup,
         ticket: u64,
     ) -> Option<Completion> {
         let is_gone = self.same_log(slot, log_id).is_none();
         match question {
-            Question::Read(request) if is_gone => {
+            IndexLookup::Read(request) if is_gone => {
                 Some(read_completion(request.from, &[], request.from, ticket))
             }
-            Question::Read(request) => self.read_again(slot, request, ticket),
-            Question::Timestamp { after, query } => {
+            IndexLookup::Read(request) => self.read_again(slot, request, ticket),
+            IndexLookup::Timestamp { after, query } => {
                 let found = if is_gone {
                     None
                 } else {

@@ -13,7 +13,7 @@ use chronik_protocol::messages::{
 use chronik_protocol::{ApiKey, RequestHeader};
 
 use super::connection::{Pending, invalid};
-use super::event_loop::{Answer, Load};
+use super::event_loop::{Load, LoadAnswer};
 use super::produce::name_of;
 use crate::driver::{Range, Setup};
 
@@ -92,7 +92,7 @@ impl Load for Consuming {
         connection: usize,
         _request: &Pending,
         frame: &Bytes,
-    ) -> io::Result<Answer> {
+    ) -> io::Result<LoadAnswer> {
         let decoded = decode_response(frame, ApiKey::Fetch.code(), self.version);
         let (_, answer): (i32, FetchResponse) = decoded.map_err(invalid)?;
         let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
@@ -125,8 +125,8 @@ impl Load for Consuming {
         }
         Ok(match refused {
             // What the others brought counts; it is not asked for again.
-            Some(reason) if records == 0 => Answer::Refused(reason),
-            Some(_) | None => Answer::Read { records, bytes },
+            Some(reason) if records == 0 => LoadAnswer::Refused(reason),
+            Some(_) | None => LoadAnswer::Read { records, bytes },
         })
     }
 }

@@ -29,13 +29,17 @@ pub(super) trait Load {
     ///
     /// # Errors
     /// An answer that makes no sense.
-    fn answer(&mut self, connection: usize, request: &Pending, frame: &Bytes)
-    -> io::Result<Answer>;
+    fn answer(
+        &mut self,
+        connection: usize,
+        request: &Pending,
+        frame: &Bytes,
+    ) -> io::Result<LoadAnswer>;
 }
 
 /// What an answer says.
 #[derive(Debug)]
-pub(super) enum Answer {
+pub(super) enum LoadAnswer {
     /// All records of the request are acknowledged.
     Good {
         /// Bytes of their values.
@@ -182,12 +186,14 @@ impl EventLoop {
             let now_ns = run.now_ns();
             let mut entry = recorder.entry(now_ns);
             match answer {
-                Answer::Good { bytes } => entry.answered(pending.sent_ns, pending.records, bytes),
-                Answer::Read { records, bytes } => {
+                LoadAnswer::Good { bytes } => {
+                    entry.answered(pending.sent_ns, pending.records, bytes)
+                }
+                LoadAnswer::Read { records, bytes } => {
                     let counted = gate.pass(run, now_ns, records);
                     entry.received(counted, bytes * counted / records.max(1));
                 }
-                Answer::Refused(reason) => {
+                LoadAnswer::Refused(reason) => {
                     entry.failed(pending.records.max(1), &Problem::Refused(reason));
                     if let Some(sent) = sent.get_mut(number).filter(|_| remembers) {
                         let after = pending.first + pending.records;

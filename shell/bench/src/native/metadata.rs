@@ -11,7 +11,7 @@ use chronik_protocol::messages::{
 use chronik_protocol::{ApiKey, RequestHeader};
 
 use super::connection::{Pending, invalid};
-use super::event_loop::{Answer, Load};
+use super::event_loop::{Load, LoadAnswer};
 use super::produce::name_of;
 use crate::driver::Setup;
 use crate::failure::Failure;
@@ -61,13 +61,13 @@ impl Load for Asking {
         _connection: usize,
         _request: &Pending,
         frame: &Bytes,
-    ) -> io::Result<Answer> {
+    ) -> io::Result<LoadAnswer> {
         let decoded = decode_response(frame, ApiKey::Metadata.code(), self.version);
         let (_, answer): (i32, MetadataResponse) = decoded.map_err(invalid)?;
         let code = answer.topics.first().map_or(0, |topic| topic.error_code);
         Ok(match code {
-            0 => Answer::Good { bytes: 0 },
-            code => Answer::Refused(name_of(code)),
+            0 => LoadAnswer::Good { bytes: 0 },
+            code => LoadAnswer::Refused(name_of(code)),
         })
     }
 }

@@ -13,7 +13,7 @@ use chronik_protocol::messages::{ProduceRequest, encode_request};
 use chronik_protocol::{ApiKey, Reader, RequestHeader, WireError};
 
 use super::connection::{Pending, invalid};
-use super::event_loop::{Answer, Load};
+use super::event_loop::{Load, LoadAnswer};
 use super::partition_of;
 use crate::driver::Setup;
 use crate::failure::Failure;
@@ -130,13 +130,13 @@ impl Load for Producing {
         _connection: usize,
         request: &Pending,
         frame: &Bytes,
-    ) -> io::Result<Answer> {
+    ) -> io::Result<LoadAnswer> {
         let code = error_code(frame, self.template.version).map_err(invalid)?;
         Ok(match code {
-            0 => Answer::Good {
+            0 => LoadAnswer::Good {
                 bytes: request.records * self.bytes_per_record,
             },
-            code => Answer::Refused(name_of(code)),
+            code => LoadAnswer::Refused(name_of(code)),
         })
     }
 }

@@ -7,7 +7,7 @@ use base64::prelude::BASE64_STANDARD as BASE64;
 
 use super::{ITERATIONS, ScramCredential, escape, xor};
 use crate::sasl::entropy::word;
-use crate::sasl::{ClientError, ScramHash, Secret};
+use crate::sasl::{ClientLoginError, ScramHash, Secret};
 
 /// A server that asks for more could keep the client busy for minutes.
 const MAX_ITERATIONS: u32 = 1 << 20;
@@ -72,13 +72,16 @@ impl Greeted {
     }
 
     /// The client's last message, and the server's signature that must follow.
-    pub(in crate::sasl) fn prove(&self, challenge: &str) -> Result<(Vec<u8>, Secret), ClientError> {
-        let (nonce, salt, iterations) = parse(challenge).ok_or(ClientError::Malformed)?;
+    pub(in crate::sasl) fn prove(
+        &self,
+        challenge: &str,
+    ) -> Result<(Vec<u8>, Secret), ClientLoginError> {
+        let (nonce, salt, iterations) = parse(challenge).ok_or(ClientLoginError::Malformed)?;
         if nonce.strip_prefix(&self.nonce).is_none_or(str::is_empty) {
-            return Err(ClientError::Impostor);
+            return Err(ClientLoginError::Impostor);
         }
         if !(*ITERATIONS.start()..=MAX_ITERATIONS).contains(&iterations) {
-            return Err(ClientError::Iterations(iterations));
+            return Err(ClientLoginError::Iterations(iterations));
         }
         let hash = self.hash;
         let salted = self.password.salted(&(hash, salt, iterations));
@@ -97,19 +100,19 @@ impl Greeted {
 }
 
 /// Checks the server's last message.
-pub(in crate::sasl) fn verify(expected: &Secret, message: &str) -> Result<(), ClientError> {
+pub(in crate::sasl) fn verify(expected: &Secret, message: &str) -> Result<(), ClientLoginError> {
     if let Some(error) = message.strip_prefix("e=") {
-        return Err(ClientError::refused(error));
+        return Err(ClientLoginError::refused(error));
     }
     let signature = message
         .split(',')
         .next()
         .and_then(|it| it.strip_prefix("v="));
     let signature = signature.and_then(|it| BASE64.decode(it).ok());
-    if expected.matches(&signature.ok_or(ClientError::Malformed)?) {
+    if expected.matches(&signature.ok_or(ClientLoginError::Malformed)?) {
         Ok(())
     } else {
-        Err(ClientError::Impostor)
+        Err(ClientLoginError::Impostor)
     }
 }
 
