@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::ops::{Range, RangeInclusive};
 use std::time::{Duration, Instant};
 
-use chronik_client::{CliError, Client, ClusterLogs, Route, now_ms, plain};
+use chronik_client::{Client, ClientError, ClientResult, ClusterLogs, Route, now_ms, plain};
 use chronik_model::{Offset, calendar};
 use chronik_search::{
     Covered, Cursor, Hints, Operator, Order, Query, QueryError, Step, Syntax, Topic, Walk,
@@ -62,7 +62,7 @@ pub(crate) fn run(
     client: &mut Client,
     globals: &GlobalArgs,
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> ClientResult<()> {
     let began = Instant::now();
     let query = args.query()?;
     let mut logs = ClusterLogs::new(client, Route::Leader);
@@ -119,7 +119,7 @@ impl SearchArgs {
         Ok(Some((query, hints)))
     }
 
-    fn cursor(&self, query: Option<(Query, Hints)>, all: Vec<Topic>) -> Result<Cursor, CliError> {
+    fn cursor(&self, query: Option<(Query, Hints)>, all: Vec<Topic>) -> ClientResult<Cursor> {
         let (Some((query, hints)), Some(list)) = (query, &self.topics) else {
             let token = self
                 .next
@@ -127,10 +127,9 @@ impl SearchArgs {
                 .expect("clap asks for a query or a token");
             return Ok(Cursor::from_token(token, &all)?);
         };
-        let missing = |name: &str| CliError::Refused {
-            what: format!("search {}", plain(name)),
-            why: "there is no such topic".to_owned(),
-            next: ". See what is there with: topic list".into(),
+        let missing = |name: &str| {
+            ClientError::cannot(format!("search {}", plain(name)), "there is no such topic")
+                .advising(". See what is there with: topic list")
         };
         let topics = select(all, list, false).map_err(|name| missing(&name))?;
         if topics.is_empty() {
@@ -162,6 +161,7 @@ fn summary(walk: &Walk, printed: u64, args: &SearchArgs) -> String {
     let open: Vec<_> = partitions.iter().filter(|it| !it.is_complete()).collect();
     let records = if printed == 1 { "record" } else { "records" };
     let (done, all) = (partitions.len() - open.len(), partitions.len());
+    let plural = if all == 1 { "" } else { "s" };
     let notes = walk.notes();
     let verdict = match (open.is_empty(), notes.is_empty()) {
         (true, true) => "Complete",
@@ -172,7 +172,7 @@ fn summary(walk: &Walk, printed: u64, args: &SearchArgs) -> String {
     let since = since.map(|it| format!(", back to {}", calendar::format(*it.start())));
     let since = since.unwrap_or_default();
     let mut lines = vec![format!(
-        "{printed} {records}. {verdict}: {done} of {all} partitions{since}"
+        "{printed} {records}. {verdict}: {done} of {all} partition{plural}{since}"
     )];
     lines.extend(open.iter().take(NAMED_PARTITIONS).map(|it| {
         let (topic, index) = (&it.topic, it.partition.0);
@@ -198,7 +198,7 @@ fn summary(walk: &Walk, printed: u64, args: &SearchArgs) -> String {
     lines.join("\n")
 }
 
-fn verdict(walk: &Walk, has_count: bool, is_strict: bool) -> Result<(), CliError> {
+fn verdict(walk: &Walk, has_count: bool, is_strict: bool) -> ClientResult<()> {
     let coverage = walk.coverage();
     let (what, why) = match coverage.failures().next() {
         Some((covered, failure)) => (format!("search {}", covered.name()), failure.to_owned()),
@@ -210,8 +210,7 @@ fn verdict(walk: &Walk, has_count: bool, is_strict: bool) -> Result<(), CliError
         }
         None => return Ok(()),
     };
-    let next = "".into();
-    Err(CliError::Refused { what, why, next })
+    Err(ClientError::cannot(what, why))
 }
 
 /// Standard output is for the records alone. Nobody may be reading this.

@@ -4,8 +4,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
 use std::path::Path;
 
-use chronik_client::CliError;
-use rustix::process::{getpgrp, getpid, getsid};
+use chronik_client::{ClientError, ClientResult};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
 /// Longer than any answer.
@@ -16,32 +15,37 @@ const MAX_PASSWORD_BYTES: u64 = 4096;
 /// terminal alone does not tell. But only an interactive shell gives each command a process group of its own, and stays the
 /// leader of the session. Under `ssh -t` or `docker exec -t` the command leads the session itself.
 pub(crate) fn is_typed() -> bool {
-    // These calls panic in a PID namespace whose session began outside of it, so a script does not get to them.
-    let is_job = || getpgrp() == getpid() && getsid(None).is_ok_and(|session| session != getpid());
-    io::stdin().is_terminal() && io::stdout().is_terminal() && is_job()
+    // In a PID namespace, a group or session that began outside of it has the id 0. rustix panics on that.
+    #[expect(unsafe_code, reason = "system calls without a sound wrapper")]
+    // SAFETY: the calls take no memory.
+    let (process, group, session) = unsafe { (libc::getpid(), libc::getpgrp(), libc::getsid(0)) };
+    io::stdin().is_terminal()
+        && io::stdout().is_terminal()
+        && group == process
+        && session != process
 }
 
 /// Shows the warning and waits for a yes.
 ///
 /// # Errors
-/// [`CliError::No`] for any other answer.
-pub(crate) fn ask(warning: &str, out: &mut dyn Write) -> Result<(), CliError> {
+/// [`ClientError::No`] for any other answer.
+pub(crate) fn ask(warning: &str, out: &mut dyn Write) -> ClientResult<()> {
     write!(out, "{warning} Go on? [y/N] ")?;
     out.flush()?;
     let mut answer = String::new();
     let mut input = io::stdin().lock().take(MAX_ANSWER_BYTES);
-    input.read_line(&mut answer).map_err(CliError::Input)?;
+    input.read_line(&mut answer).map_err(ClientError::Input)?;
     match answer.trim().to_ascii_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err(CliError::No("nothing was changed".to_owned())),
+        _ => Err(ClientError::No("nothing was changed".to_owned())),
     }
 }
 
 /// The first line of the file, or else of standard input. A terminal is asked twice, and shows nothing of it.
 ///
 /// # Errors
-/// [`CliError::Usage`] if it can not be read, or the two differ.
-pub(crate) fn password(file: Option<&Path>) -> Result<String, CliError> {
+/// [`ClientError::Usage`] if it can not be read, or the two differ.
+pub(crate) fn password(file: Option<&Path>) -> ClientResult<String> {
     let (source, read) = match file {
         Some(path) => (
             format!("--password-file {}", path.display()),
@@ -51,10 +55,10 @@ pub(crate) fn password(file: Option<&Path>) -> Result<String, CliError> {
         None => ("standard input".to_owned(), password_in(io::stdin())),
     };
     match read {
-        Ok(password) if password.is_empty() => Err(CliError::Usage(format!(
+        Ok(password) if password.is_empty() => Err(ClientError::Usage(format!(
             "{source}: the first line is empty. Type the password, pipe it in, or name a --password-file"
         ))),
-        read => read.map_err(|error| CliError::Usage(format!("{source}: {error}"))),
+        read => read.map_err(|error| ClientError::Usage(format!("{source}: {error}"))),
     }
 }
 

@@ -13,11 +13,11 @@ use chronik_protocol::messages::StrBytes;
 
 use crate::api::Api;
 use crate::client::{Client, Target};
-use crate::error::{CliError, is_transient};
+use crate::error::{ClientError, ClientResult, check};
 use crate::retry::Retry;
 
 /// The name of each topic or group of a request, and what became of it.
-pub type Outcomes = Vec<(String, Result<(), CliError>)>;
+pub type Outcomes = Vec<(String, ClientResult<()>)>;
 
 /// An error code of an answer, and the broker's words about it.
 type Verdict = (i16, Option<StrBytes>);
@@ -29,36 +29,24 @@ fn settle<A: Api>(
     what: &str,
     request: &A,
     verdicts: impl Fn(&A::Response) -> Vec<Verdict>,
-) -> Result<A::Response, CliError> {
-    let mut retry = Retry::within(client.timeout());
-    loop {
+) -> ClientResult<A::Response> {
+    Retry::within(client.timeout()).run(ClientError::is_transient, |_| {
         let answer = client.call(Target::Any, request)?;
-        let mut all = verdicts(&answer).into_iter();
-        let Some((code, message)) = all.find(|it| it.0 != ErrorCode::None.code()) else {
-            return Ok(answer);
-        };
-        if !is_transient(code) || !retry.again() {
-            return Err(CliError::refused(what, code, message.as_deref()));
+        for (code, message) in verdicts(&answer) {
+            check(code, message.as_deref(), what)?;
         }
-    }
+        Ok(answer)
+    })
 }
 
-fn outcome(
-    verb: &str,
-    name: &str,
-    code: i16,
-    message: Option<&str>,
-) -> (String, Result<(), CliError>) {
-    let result = match code == ErrorCode::None.code() {
-        true => Ok(()),
-        false => Err(CliError::refused(format!("{verb} {name}"), code, message)),
-    };
+fn outcome(verb: &str, name: &str, code: i16, message: Option<&str>) -> (String, ClientResult<()>) {
+    let result = check(code, message, format_args!("{verb} {name}"));
     (name.to_owned(), result)
 }
 
 /// The refusal to do `what` to something that is not there.
-fn not_found(what: &str, why: &str, next: &'static str) -> CliError {
-    CliError::refused(what, ErrorCode::ResourceNotFound.code(), Some(why)).advising(next)
+fn not_found(what: &str, why: &str, next: &'static str) -> ClientError {
+    ClientError::refused(what, ErrorCode::ResourceNotFound.code(), Some(why)).advising(next)
 }
 
 fn text(text: &str) -> StrBytes {

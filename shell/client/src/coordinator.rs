@@ -1,13 +1,13 @@
 //! The way to the coordinator of a group.
 
-use chronik_model::{ErrorCode, NodeId};
+use chronik_model::NodeId;
 use chronik_protocol::messages::{
     ConsumerProtocolAssignment, Decodable, FindCoordinatorRequest, GroupId, StrBytes,
 };
 
 use crate::api::Api;
 use crate::client::{Client, Target};
-use crate::error::{CliError, is_transient};
+use crate::error::{ClientError, ClientResult, check, is_transient};
 use crate::retry::Retry;
 
 /// A group's name as the generated structs want it.
@@ -16,21 +16,15 @@ pub fn wire_group(group: &str) -> GroupId {
 }
 
 /// The broker that coordinates the group.
-pub(crate) fn find_coordinator(client: &mut Client, group: &str) -> Result<NodeId, CliError> {
+pub(crate) fn find_coordinator(client: &mut Client, group: &str) -> ClientResult<NodeId> {
     let mut request = FindCoordinatorRequest::default();
     request.key = StrBytes::from_string(group.to_owned());
-    let mut retry = Retry::within(client.timeout());
-    loop {
+    let what = format!("find the coordinator of group {group}");
+    Retry::within(client.timeout()).run(ClientError::is_transient, |_| {
         let answer = client.ask_any(&request)?;
-        if answer.error_code == ErrorCode::None.code() {
-            return Ok(NodeId(answer.node_id.0));
-        }
-        if !is_transient(answer.error_code) || !retry.again() {
-            let what = format!("find the coordinator of group {group}");
-            let message = answer.error_message.as_deref();
-            return Err(CliError::refused(what, answer.error_code, message));
-        }
-    }
+        check(answer.error_code, answer.error_message.as_deref(), &what)?;
+        Ok(NodeId(answer.node_id.0))
+    })
 }
 
 /// Asks the group's coordinator, and again while it is moving or loading; `codes` are those of the
@@ -40,21 +34,15 @@ pub fn call_coordinator<A: Api>(
     group: &str,
     request: &A,
     codes: impl Fn(&A::Response) -> Vec<i16>,
-) -> Result<A::Response, CliError> {
-    let mut retry = Retry::within(client.timeout());
-    loop {
+) -> ClientResult<A::Response> {
+    let is_moving = |outcome: &ClientResult<A::Response>| match outcome {
+        Ok(answer) => codes(answer).into_iter().any(is_transient),
+        Err(error) => error.nothing_was_sent(),
+    };
+    Retry::within(client.timeout()).repeat(is_moving, |_| {
         let coordinator = find_coordinator(client, group)?;
-        match client.call(Target::Broker(coordinator), request) {
-            Ok(answer) => {
-                let moving = codes(&answer).iter().any(|code| is_transient(*code));
-                if !moving || !retry.again() {
-                    return Ok(answer);
-                }
-            }
-            Err(error) if error.nothing_was_sent() && retry.again() => {}
-            Err(error) => return Err(error),
-        }
-    }
+        client.call(Target::Broker(coordinator), request)
+    })
 }
 
 /// Partitions in the bytes that consumers send each other, two bytes of version first. Bytes that

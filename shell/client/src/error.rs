@@ -1,6 +1,7 @@
 //! What goes wrong, each in one line: what, where, why, and what to do next.
 
 use std::borrow::Cow;
+use std::fmt::Display;
 use std::io;
 
 use chronik_model::ErrorCode;
@@ -11,9 +12,12 @@ use crate::connection::REFUSED;
 use crate::output::plain;
 use crate::waiting;
 
-/// Why a command failed.
+/// The result of a call of the client, or of a command.
+pub type ClientResult<T> = Result<T, ClientError>;
+
+/// Why a call of the client, or a command, has failed.
 #[derive(Debug, thiserror::Error)]
-pub enum CliError {
+pub enum ClientError {
     /// The arguments contradict each other or the cluster.
     #[error("{0}")]
     Usage(String),
@@ -106,13 +110,15 @@ pub enum CliError {
         /// What is wrong.
         reason: String,
     },
-    /// The cluster said no.
+    /// The cluster said no, or this client has found that it cannot go on.
     #[error("cannot {what}: {why}{next}")]
     Refused {
         /// What was asked, as the end of "cannot".
         what: String,
         /// The cluster's message and the name of its code.
         why: String,
+        /// The cluster's code; none if it is this client that has found the fault.
+        code: Option<i16>,
         /// A sentence of advice with its leading ". ", or nothing.
         next: Cow<'static, str>,
     },
@@ -132,7 +138,7 @@ pub enum CliError {
     Output(#[from] io::Error),
 }
 
-impl CliError {
+impl ClientError {
     /// None of `addresses` has answered, each for the reason at its place in `reasons`.
     pub fn unreachable(addresses: &[BrokerAddress], mut reasons: Vec<String>) -> Self {
         let mut refused = addresses.iter().zip(&reasons).filter(|it| it.1 == REFUSED);
@@ -140,12 +146,17 @@ impl CliError {
             let line = waiting::ask(address)?;
             Some(format!("The node at {address} runs and says: {line}"))
         });
+        // Such a reason is about a port that has accepted the connection.
+        let next = match reasons.iter().any(|it| it.contains("security.protocol")) {
+            true => "Check the port, and the protocol of its listener",
+            false => NOBODY,
+        };
         reasons.dedup();
         let brokers: Vec<String> = addresses.iter().map(ToString::to_string).collect();
         Self::Unreachable {
             brokers: brokers.join(","),
             reason: reasons.join("; "),
-            next: waits.unwrap_or_else(|| NOBODY.to_owned()),
+            next: waits.unwrap_or_else(|| next.to_owned()),
         }
     }
 
@@ -162,12 +173,24 @@ impl CliError {
         Self::Refused {
             what: what.into(),
             why,
+            code: Some(code),
             next: known.map_or("", advice).into(),
         }
     }
 
-    /// The same refusal with other advice, which begins with ". ".
-    pub(crate) fn advising(mut self, advice: &'static str) -> Self {
+    /// A refusal that no error code tells. `what` ends the word "cannot".
+    pub fn cannot(what: impl Into<String>, why: impl Display) -> Self {
+        Self::Refused {
+            what: what.into(),
+            why: why.to_string(),
+            code: None,
+            next: "".into(),
+        }
+    }
+
+    /// The same refusal with other advice, which begins with ". ". Any other error stays as it is.
+    #[must_use]
+    pub fn advising(mut self, advice: impl Into<Cow<'static, str>>) -> Self {
         if let Self::Refused { next, .. } = &mut self {
             *next = advice.into();
         }
@@ -177,12 +200,16 @@ impl CliError {
     /// The code of a refusal that [`Self::refused`] has made.
     #[must_use]
     pub fn code(&self) -> Option<ErrorCode> {
-        let Self::Refused { why, .. } = self else {
+        let Self::Refused { code, .. } = self else {
             return None;
         };
-        let name = why.trim_end_matches(')').rsplit('(').next()?;
-        let mut codes = (-1..=i16::from(u8::MAX)).filter_map(ErrorCode::from_code);
-        codes.find(|code| code.name() == name)
+        code.and_then(ErrorCode::from_code)
+    }
+
+    /// Whether the cluster has refused with a code that [`is_transient`].
+    #[must_use]
+    pub fn is_transient(&self) -> bool {
+        self.code().is_some_and(|code| TRANSIENT.contains(&code))
     }
 
     /// Whether nothing was sent, so that the same request may be sent again without harm.
@@ -217,9 +244,20 @@ impl CliError {
     }
 }
 
-impl From<QueryError> for CliError {
+impl From<QueryError> for ClientError {
     fn from(error: QueryError) -> Self {
         Self::Usage(plain(&error.0).into_owned())
+    }
+}
+
+/// Turns the error code of an answer into a refusal. `what` ends the word "cannot".
+///
+/// # Errors
+/// [`ClientError::Refused`] for every code but `NONE`.
+pub fn check(code: i16, message: Option<&str>, what: impl Display) -> ClientResult<()> {
+    match code == ErrorCode::None.code() {
+        true => Ok(()),
+        false => Err(ClientError::refused(what.to_string(), code, message)),
     }
 }
 
@@ -334,14 +372,14 @@ const ADVICE: &[(ErrorCode, &str)] = &[
 
 #[cfg(test)]
 mod tests {
-    use super::{CliError, is_transient};
+    use super::{ClientError, is_transient};
     use chronik_model::ErrorCode;
 
     #[test]
     fn refusals_say_what_why_and_what_next_in_one_line() {
         let check = |code: i16, message: Option<&str>, expected: &str| {
             assert_eq!(
-                CliError::refused("do it", code, message).to_string(),
+                ClientError::refused("do it", code, message).to_string(),
                 expected
             );
         };
@@ -359,7 +397,7 @@ mod tests {
 
     #[test]
     fn a_refusal_knows_its_code() {
-        let code = |code, message| CliError::refused("do it", code, message).code();
+        let code = |code, message| ClientError::refused("do it", code, message).code();
         assert_eq!(code(7, None), Some(ErrorCode::RequestTimedOut));
         assert_eq!(code(7, Some("(NONE)")), Some(ErrorCode::RequestTimedOut));
         assert_eq!(code(9999, None), None);

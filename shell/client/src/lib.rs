@@ -33,13 +33,15 @@ pub use chronik_search::Aborted;
 pub use client::{Client, IfMissing, Partition, Target, Topic, no_such_partition, wire_name};
 pub use connection::{Connection, Opened};
 pub use coordinator::{call_coordinator, wire_group};
-pub use error::{CliError, is_transient, is_unknown_topic};
+pub use error::{
+    ClientError, ClientError as CliError, ClientResult, check, is_transient, is_unknown_topic,
+};
 pub use java::{JavaOptions, NoProperty, Property, read_properties};
 pub use login::{Login, LoginArgs, SaslExchange, SaslStep, TLS_SCRATCH_BYTES, Tls};
 pub use logs::{ClusterLogs, Route};
 pub use member::{Member, Standing};
 pub use offsets::{
-    EARLIEST, LATEST, list_offset, list_offset_as, list_offsets_request, offsets_at_once,
+    EARLIEST, LATEST, ListedOffsets, LogMark, list_offset, list_offset_as, offsets_at_once,
 };
 pub use output::{plain, record_json};
 pub use reader::{Fetched, Reader, aborted_in};

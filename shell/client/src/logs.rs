@@ -12,8 +12,8 @@ use chronik_search::{Extent, Failure, Health, Logs, Read, Topic};
 
 use crate::args::Isolation;
 use crate::client::{Client, IfMissing, Target};
-use crate::error::{CliError, is_transient};
-use crate::offsets::{EARLIEST, LATEST, list_offsets_request};
+use crate::error::{ClientError, ClientResult, is_transient};
+use crate::offsets::{EARLIEST, LATEST, LogMark};
 use crate::reader::{Fetched, Reader};
 use crate::retry::Retry;
 
@@ -33,7 +33,7 @@ pub enum Route {
     Bootstrap,
 }
 
-/// See the module.
+/// The [`Logs`] that one search reads through a client.
 #[derive(Debug)]
 pub struct ClusterLogs<'a> {
     client: &'a mut Client,
@@ -49,6 +49,8 @@ pub struct ClusterLogs<'a> {
     silent: BTreeMap<NodeId, String>,
     /// Nodes that have no index of a topic, or do not know the request for it.
     unindexed: BTreeSet<(NodeId, TopicName)>,
+    /// See [`Self::after`].
+    after: BTreeMap<PartitionIndex, Offset>,
 }
 
 /// Why a leader has not answered as it should.
@@ -73,11 +75,18 @@ impl<'a> ClusterLogs<'a> {
             is_last_attempt: false,
             silent: BTreeMap::new(),
             unindexed: BTreeSet::new(),
+            after: BTreeMap::new(),
         }
     }
 
+    /// The same logs for a search in one topic, to which nothing before these offsets is of interest.
+    #[must_use]
+    pub fn after(self, after: BTreeMap<PartitionIndex, Offset>) -> Self {
+        Self { after, ..self }
+    }
+
     /// Every topic; their leaders are noted.
-    pub fn learn_topics(&mut self) -> Result<Vec<Topic>, CliError> {
+    pub fn learn_topics(&mut self) -> ClientResult<Vec<Topic>> {
         let topics = self.client.all_topics()?;
         Ok(topics.into_iter().map(|it| self.learn_topic(it)).collect())
     }
@@ -113,7 +122,7 @@ impl<'a> ClusterLogs<'a> {
     fn call<T>(
         &mut self,
         leader: Option<NodeId>,
-        ask: impl FnOnce(&mut Client, Target) -> Result<T, CliError>,
+        ask: impl FnOnce(&mut Client, Target) -> ClientResult<T>,
     ) -> Result<T, Trouble> {
         let leader = leader.ok_or_else(|| Trouble::Passing("it has no leader".to_owned()))?;
         if let Some(why) = self.silent.get(&leader) {
@@ -149,12 +158,12 @@ impl<'a> ClusterLogs<'a> {
         true
     }
 
-    /// The offset of a time, or of [`EARLIEST`] or [`LATEST`], in each of the partitions.
+    /// The offset of the mark in each of the partitions.
     fn offsets(
         &mut self,
         topic: &TopicName,
         partitions: &[PartitionIndex],
-        question: (i64, Isolation),
+        mark: LogMark,
     ) -> Vec<Result<Offset, Failure>> {
         let unanswered = Err(Trouble::Passing("its leader has left it out".to_owned()));
         let mut found: BTreeMap<_, _> = partitions
@@ -173,7 +182,7 @@ impl<'a> ClusterLogs<'a> {
             }
             for (leader, indexes) in by_leader {
                 for indexes in indexes.chunks(PARTITIONS_AT_ONCE) {
-                    found.extend(self.ask_offsets(leader, topic, indexes, question));
+                    found.extend(self.ask_offsets(leader, topic, indexes, mark));
                 }
             }
             if !found.values().any(is_open) || !self.again(topic) {
@@ -190,25 +199,14 @@ impl<'a> ClusterLogs<'a> {
         leader: Option<NodeId>,
         topic: &TopicName,
         indexes: &[PartitionIndex],
-        (timestamp, isolation): (i64, Isolation),
+        mark: LogMark,
     ) -> Vec<(PartitionIndex, Result<Offset, Trouble>)> {
-        let mut request = list_offsets_request(topic, indexes, timestamp);
-        request.isolation_level = isolation.code();
-        let answer = match self.call(leader, |client, target| client.call(target, &request)) {
-            Ok(answer) => answer,
-            Err(trouble) => {
-                return indexes
-                    .iter()
-                    .map(|it| (*it, Err(trouble.clone())))
-                    .collect();
-            }
-        };
-        let answered = answer.topics.iter().flat_map(|it| &it.partitions);
-        let answered = answered.map(|it| {
-            let offset = check(it.error_code).map(|()| Offset(it.offset));
-            (PartitionIndex(it.partition_index), offset)
-        });
-        answered.collect()
+        let ask = |client: &mut Client, target| mark.ask(client, target, topic, indexes);
+        let read = |(index, offset): (_, Result<_, _>)| (index, offset.map_err(refusal));
+        match self.call(leader, ask) {
+            Ok(told) => told.into_iter().map(read).collect(),
+            Err(why) => indexes.iter().map(|it| (*it, Err(why.clone()))).collect(),
+        }
     }
 
     /// `None` if the offset is out of range.
@@ -231,7 +229,7 @@ impl<'a> ClusterLogs<'a> {
                 Ok(Some(Read::Batches(bytes, aborted)))
             }
             Some(Fetched::OutOfRange) => Ok(None),
-            Some(Fetched::Refused(code)) => check(code).map(|()| None),
+            Some(Fetched::Refused(code)) => Err(refusal(code)),
             Some(Fetched::Batches { .. }) | None => Err(Trouble::Passing(format!(
                 "its leader has no records at offset {}",
                 from.1
@@ -242,13 +240,8 @@ impl<'a> ClusterLogs<'a> {
 
 impl Logs for ClusterLogs<'_> {
     fn topics(&mut self) -> Result<Vec<Topic>, String> {
-        let mut retry = Retry::within(PATIENCE);
-        loop {
-            match self.learn_topics() {
-                Err(_) if retry.again() => {}
-                learned => return learned.map_err(|error| error.to_string()),
-            }
-        }
+        let learned = Retry::within(PATIENCE).run(|_| true, |_| self.learn_topics());
+        learned.map_err(|error| error.to_string())
     }
 
     fn health(&mut self, topics: &[Topic]) -> Result<Health, String> {
@@ -283,19 +276,21 @@ impl Logs for ClusterLogs<'_> {
         partitions: &[PartitionIndex],
         since_ms: Option<i64>,
     ) -> Vec<Result<Extent, Failure>> {
-        let mut ask = |time, isolation| self.offsets(topic, partitions, (time, isolation));
-        let starts = ask(EARLIEST, Isolation::ReadCommitted);
+        let mut ask = |mark| self.offsets(topic, partitions, mark);
+        let starts = ask(LogMark::committed(EARLIEST));
         // Asked before the stable ends, so that only an open transaction puts a high watermark behind one.
-        let written = ask(LATEST, Isolation::ReadUncommitted);
-        let ends = ask(LATEST, Isolation::ReadCommitted);
+        let written = ask(LogMark::uncommitted(LATEST));
+        let ends = ask(LogMark::committed(LATEST));
         // Asked last: if no record is that young now, none before the end was.
-        let since = since_ms.map_or_else(|| starts.clone(), |ms| ask(ms, Isolation::ReadCommitted));
+        let since = since_ms.map_or_else(|| starts.clone(), |ms| ask(LogMark::committed(ms)));
         let answers = starts.into_iter().zip(ends).zip(since).zip(written);
-        let extents = answers.map(|(((start, end), since), written)| {
+        let extents = answers.zip(partitions).map(|(answer, index)| {
+            let (((start, end), since), written) = answer;
             let (start, written, end, since) = (start?, written?, end?, since?);
+            let since = if since < Offset::ZERO { end } else { since };
             Ok(Extent {
                 log: start..end,
-                since: if since < Offset::ZERO { end } else { since },
+                since: self.after.get(index).map_or(since, |it| since.max(*it)),
                 written,
             })
         });
@@ -315,7 +310,7 @@ impl Logs for ClusterLogs<'_> {
                 Ok(Some(read)) => return Ok(read),
                 Ok(None) => {
                     let start = self
-                        .offsets(topic, &[partition], (EARLIEST, Isolation::ReadCommitted))
+                        .offsets(topic, &[partition], LogMark::committed(EARLIEST))
                         .pop();
                     return start
                         .expect("one partition was asked for")
@@ -357,14 +352,11 @@ impl From<Trouble> for Failure {
     }
 }
 
-fn check(code: i16) -> Result<(), Trouble> {
-    if code == ErrorCode::None.code() {
-        return Ok(());
-    }
-    let why = CliError::refused("read it", code, None).to_string();
-    Err(match is_transient(code) {
+fn refusal(code: i16) -> Trouble {
+    let why = ClientError::refused("read it", code, None).to_string();
+    match is_transient(code) {
         true => Trouble::Passing(why),
         false if code == ErrorCode::TopicAuthorizationFailed.code() => Trouble::Denied(why),
         false => Trouble::Lasting(why),
-    })
+    }
 }

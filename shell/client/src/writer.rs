@@ -11,10 +11,9 @@ use chronik_protocol::messages::{ProduceRequest, ProduceResponse};
 use serde::Serialize;
 
 use crate::args::{Acks, CompressionArg, KeyValue};
-use crate::client::{Client, IfMissing, Target, no_such_partition, wire_name};
-use crate::error::{CliError, is_transient};
+use crate::client::{Client, IfMissing, no_such_partition, wire_name};
+use crate::error::{ClientError, ClientResult, check};
 use crate::partitioner::Partitioner;
-use crate::retry::Retry;
 use crate::time::now_ms;
 
 /// Batches under way to one topic.
@@ -66,12 +65,12 @@ impl<'a> Writer<'a> {
     /// A writer to this topic, which brokers may create for it.
     ///
     /// # Errors
-    /// Those of [`Client::topic`], and [`CliError::Usage`] for a partition that is not there.
+    /// Those of [`Client::topic`], and [`ClientError::Usage`] for a partition that is not there.
     pub fn new(
         client: &'a mut Client,
         topic: &TopicName,
         options: WriteOptions,
-    ) -> Result<Self, CliError> {
+    ) -> ClientResult<Self> {
         let topic = client.topic(topic, IfMissing::Create)?;
         if let Some(fixed) = options.partition
             && !topic.partitions.iter().any(|it| it.index == fixed)
@@ -93,7 +92,7 @@ impl<'a> Writer<'a> {
     ///
     /// # Errors
     /// As [`Self::send_next`].
-    pub fn add(&mut self, record: &NewRecord) -> Result<Option<Written>, CliError> {
+    pub fn add(&mut self, record: &NewRecord) -> ClientResult<Option<Written>> {
         let (mut partition, mut written) = (self.partition_of(record), None);
         let size = self.size_bound(record);
         let waiting = self.pending.get(&partition);
@@ -148,8 +147,8 @@ impl<'a> Writer<'a> {
     /// Sends one of the batches that wait; `None` when all are written.
     ///
     /// # Errors
-    /// Those of [`Client::leader`] and [`Client::call`], and [`CliError::Refused`].
-    pub fn send_next(&mut self) -> Result<Option<Written>, CliError> {
+    /// Those of [`Client::leader`] and [`Client::call`], and [`ClientError::Refused`].
+    pub fn send_next(&mut self) -> ClientResult<Option<Written>> {
         let next = self.pending.pop_first();
         next.map(|(index, batch)| self.send(index, batch))
             .transpose()
@@ -157,7 +156,7 @@ impl<'a> Writer<'a> {
 
     /// Sends one batch to the leader, and again while the leader is moving. After a lost
     /// connection it is not sent again: the records could end up in the log twice.
-    fn send(&mut self, index: PartitionIndex, batch: BatchBuilder) -> Result<Written, CliError> {
+    fn send(&mut self, index: PartitionIndex, batch: BatchBuilder) -> ClientResult<Written> {
         let mut written = Written {
             topic: self.topic.to_string(),
             partition: index.0,
@@ -167,36 +166,19 @@ impl<'a> Writer<'a> {
         let bytes = batch.finish().map_err(|error| not_built(&error))?;
         let request = self.request(index, Bytes::from(bytes));
         self.partitioner.batch_sent();
-        let mut retry = Retry::within(self.client.timeout());
-        loop {
-            let leader = self.client.leader(&self.topic, index)?;
-            let outcome = match self.options.acks {
-                Acks::None => self
-                    .client
-                    .send(Target::Broker(leader), &request)
-                    .map(|()| None),
-                Acks::All | Acks::Leader => {
-                    self.client.call(Target::Broker(leader), &request).map(Some)
-                }
-            };
-            match outcome {
-                Ok(None) => return Ok(written),
-                Ok(Some(answer)) => {
-                    let answer = Acknowledged::of(&answer);
-                    if answer.code == ErrorCode::None.code() {
-                        written.base_offset = Some(answer.base_offset.0);
-                        return Ok(written);
-                    }
-                    if !is_transient(answer.code) || !retry.again() {
-                        let what = format!("write to {} [{}]", self.topic, index.0);
-                        return Err(CliError::refused(what, answer.code, answer.message));
-                    }
-                }
-                Err(error) if error.nothing_was_sent() && retry.again() => {}
-                Err(error) => return Err(error),
+        let (topic, acks) = (&self.topic, self.options.acks);
+        let write = |client: &mut Client, leader| {
+            if acks == Acks::None {
+                return client.send(leader, &request).map(|()| None);
             }
-            self.client.forget_topic(&self.topic);
-        }
+            let answer = client.call(leader, &request)?;
+            let answer = Acknowledged::of(&answer);
+            let what = format_args!("write to {topic} [{}]", index.0);
+            check(answer.code, answer.message, what).map(|()| Some(answer.base_offset.0))
+        };
+        let may_pass = ClientError::nothing_was_sent;
+        written.base_offset = self.client.ask_leader(topic, index, may_pass, write)?;
+        Ok(written)
     }
 
     fn request(&self, index: PartitionIndex, batch: Bytes) -> ProduceRequest {
@@ -254,12 +236,8 @@ impl<'a> Acknowledged<'a> {
     }
 }
 
-fn not_built(error: &BuildError) -> CliError {
-    CliError::Refused {
-        what: "build a batch".to_owned(),
-        why: error.to_string(),
-        next: "".into(),
-    }
+fn not_built(error: &BuildError) -> ClientError {
+    ClientError::cannot("build a batch", error)
 }
 
 const fn codec(compression: CompressionArg) -> Codec {

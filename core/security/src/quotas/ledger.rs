@@ -48,7 +48,7 @@ pub struct Throttled {
     pub last: Mono,
 }
 
-/// See the module.
+/// The quota accounts of one broker.
 #[derive(Debug, Default)]
 pub struct Ledger {
     buckets: BTreeMap<Account, Bucket>,
@@ -173,8 +173,8 @@ impl Ledger {
     }
 
     /// How many accounts take memory.
-    #[must_use]
-    pub fn accounts(&self) -> usize {
+    #[cfg(test)]
+    pub(super) fn accounts(&self) -> usize {
         self.buckets.len()
     }
 

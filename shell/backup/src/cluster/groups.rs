@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_client::{CliError, Target, call_coordinator, wire_group};
+use chronik_client::{ClientError, ClientResult, Target, call_coordinator, check, wire_group};
 use chronik_model::batch::partition_for_group;
 use chronik_model::{ErrorCode, PartitionIndex};
 use chronik_protocol::messages::offset_commit_request::{
@@ -12,7 +12,7 @@ use chronik_protocol::messages::{
     self, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest, StrBytes,
 };
 
-use super::{Cluster, OFFSETS_TOPIC, Trouble, check, passing};
+use super::{Cluster, OFFSETS_TOPIC};
 use crate::snapshot::Committed;
 
 /// Most offsets of one commit, which becomes one batch.
@@ -23,15 +23,15 @@ impl Cluster {
     ///
     /// A broker lists the groups that it coordinates, and says nothing of those that have no coordinator at the moment.
     /// So the list counts only if every partition of the offsets had the same leader before and after.
-    pub(crate) fn groups(&mut self) -> Result<BTreeMap<String, bool>, CliError> {
+    pub(crate) fn groups(&mut self) -> ClientResult<BTreeMap<String, bool>> {
         self.patiently(None, |it| {
             let before = it.coordinators()?;
             let groups = it.listed_groups()?;
             if before == it.coordinators()? {
                 Ok(groups)
             } else {
-                Err(passing(
-                    "list the groups".to_owned(),
+                Err(ClientError::cannot(
+                    "list the groups",
                     "their coordinators keep moving",
                 ))
             }
@@ -48,17 +48,17 @@ impl Cluster {
     }
 
     /// The leader epochs of the offsets' partitions, if the coordinator of each answers.
-    fn coordinators(&mut self) -> Result<Vec<i32>, Trouble> {
+    fn coordinators(&mut self) -> ClientResult<Vec<i32>> {
         let topics = self.client.all_topics()?;
         let Some(topic) = topics.iter().find(|it| it.name.as_str() == OFFSETS_TOPIC) else {
             return Ok(Vec::new());
         };
         let groups = group_of_each(topic.partitions.len());
         for (partition, group) in topic.partitions.iter().zip(groups.values()) {
-            let what = || format!("list the groups of {OFFSETS_TOPIC} [{}]", partition.index.0);
+            let what = &format!("list the groups of {OFFSETS_TOPIC} [{}]", partition.index.0);
             let leader = partition
                 .leader
-                .ok_or_else(|| passing(what(), "it has no leader"))?;
+                .ok_or_else(|| ClientError::cannot(what, "it has no leader"))?;
             let answer = self
                 .client
                 .call(Target::Broker(leader), &all_offsets_of(group))?;
@@ -71,7 +71,7 @@ impl Cluster {
             .collect())
     }
 
-    fn listed_groups(&mut self) -> Result<BTreeMap<String, bool>, Trouble> {
+    fn listed_groups(&mut self) -> ClientResult<BTreeMap<String, bool>> {
         let mut groups = BTreeMap::new();
         for node in self.client.nodes()? {
             groups.extend(self.groups_of(Target::Broker(node))?);
@@ -79,9 +79,9 @@ impl Cluster {
         Ok(groups)
     }
 
-    fn groups_of(&mut self, broker: Target) -> Result<Vec<(String, bool)>, Trouble> {
+    fn groups_of(&mut self, broker: Target) -> ClientResult<Vec<(String, bool)>> {
         let answer = self.client.call(broker, &ListGroupsRequest::default())?;
-        check(answer.error_code, None, || "list the groups".to_owned())?;
+        check(answer.error_code, None, "list the groups")?;
         let groups = answer.groups.into_iter().map(|group| {
             let is_idle = matches!(&*group.group_state, "Empty" | "Dead");
             (group.group_id.to_string(), !is_idle)
@@ -90,8 +90,8 @@ impl Cluster {
     }
 
     /// Everything that a group has committed, by topic and partition.
-    pub(crate) fn committed(&mut self, group: &str) -> Result<Vec<Committed>, CliError> {
-        let what = || format!("read the offsets of group {group}");
+    pub(crate) fn committed(&mut self, group: &str) -> ClientResult<Vec<Committed>> {
+        let what = &format!("read the offsets of group {group}");
         let request = all_offsets_of(group);
         self.patiently(None, |it| {
             let answer = call_coordinator(&mut it.client, group, &request, |_| Vec::new())?;
@@ -117,7 +117,7 @@ impl Cluster {
     }
 
     /// Commits for a group without members. The offsets have no leader epoch: it would be another cluster's.
-    pub(crate) fn commit(&mut self, group: &str, offsets: &[Committed]) -> Result<(), CliError> {
+    pub(crate) fn commit(&mut self, group: &str, offsets: &[Committed]) -> ClientResult<()> {
         let partition = |it: &Committed| {
             OffsetCommitRequestPartition::default()
                 .with_partition_index(it.partition)
@@ -145,7 +145,7 @@ impl Cluster {
             self.patiently(None, |it| {
                 let answer = call_coordinator(&mut it.client, group, &request, |_| Vec::new())?;
                 let mut partitions = answer.topics.iter().flat_map(|it| &it.partitions);
-                let what = || format!("restore the offsets of group {group}");
+                let what = &format!("restore the offsets of group {group}");
                 partitions.try_for_each(|it| check(it.error_code, None, what))
             })?;
         }

@@ -1,7 +1,9 @@
 //! The steps of Chronik's Restore request.
 
+use std::fmt::Display;
+
 use bytes::Bytes;
-use chronik_client::{CliError, Target};
+use chronik_client::{ClientError, ClientResult, Target, check};
 use chronik_model::{ErrorCode, Offset, TopicId, TopicName, TopicPartition};
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
@@ -9,31 +11,28 @@ use chronik_protocol::own::restore::{
     BeginRestore, DescribedTopic, RestoreRequest, RestoreResponse,
 };
 
-use super::{Cluster, OFFSETS_TOPIC, Trouble, check, passing};
+use super::{Cluster, OFFSETS_TOPIC};
 
 /// A partition that is being restored, with the name of its topic.
 pub(crate) type Closed<'a> = (&'a TopicName, TopicPartition);
 
 impl Cluster {
     /// Whether the cluster is one of Chronik that can restore.
-    pub(crate) fn can_restore(&mut self) -> Result<bool, CliError> {
+    pub(crate) fn can_restore(&mut self) -> ClientResult<bool> {
         match self.describe(OFFSETS_TOPIC) {
-            Err(CliError::Unsupported { .. }) => Ok(false),
+            Err(ClientError::Unsupported { .. }) => Ok(false),
             answer => answer.map(|_| true),
         }
     }
 
     /// The topic with this name, if there is one.
-    pub(crate) fn describe(&mut self, name: &str) -> Result<Option<DescribedTopic>, CliError> {
+    pub(crate) fn describe(&mut self, name: &str) -> ClientResult<Option<DescribedTopic>> {
         self.patiently(None, |it| it.describe_once(name))
     }
 
     /// Creates a topic for a restore, or only asks whether that could be done. Returns it unless the request only asks.
-    pub(crate) fn begin(
-        &mut self,
-        begin: &BeginRestore,
-    ) -> Result<Option<DescribedTopic>, CliError> {
-        let what = || format!("restore topic {}", begin.topic);
+    pub(crate) fn begin(&mut self, begin: &BeginRestore) -> ClientResult<Option<DescribedTopic>> {
+        let what = &format!("restore topic {}", begin.topic);
         let request = RestoreRequest::Begin(begin.clone());
         self.patiently(None, |it| {
             let answer = it.ask(Target::Any, &request)?;
@@ -42,10 +41,10 @@ impl Cluster {
                 match it.describe_once(&begin.topic)? {
                     Some(topic) if topic.origin == Some(begin.origin) => return Ok(Some(topic)),
                     Some(_) => {}
-                    None => return Err(passing(what(), "it comes and goes")),
+                    None => return Err(ClientError::cannot(what, "it comes and goes")),
                 }
             }
-            check(answer.error_code, answer.message.as_deref(), what)?;
+            accepted(&answer, what)?;
             Ok(answer.topic)
         })
     }
@@ -56,7 +55,7 @@ impl Cluster {
         closed: Closed<'_>,
         (begin, at): (i64, i64),
         records: Bytes,
-    ) -> Result<i64, CliError> {
+    ) -> ClientResult<i64> {
         let request = RestoreRequest::Append {
             partition: closed.1,
             begin: Offset(begin),
@@ -65,15 +64,13 @@ impl Cluster {
         };
         self.patiently(None, |it| {
             let answer = it.ask_leader(closed, &request)?;
-            check(answer.error_code, answer.message.as_deref(), || {
-                restoring(closed)
-            })?;
+            accepted(&answer, restoring(closed))?;
             Ok(answer.offset.0)
         })
     }
 
     /// Moves the log start on all replicas in sync. `false` if the leader's log ends before that.
-    pub(crate) fn trim(&mut self, closed: Closed<'_>, start: i64) -> Result<bool, CliError> {
+    pub(crate) fn trim(&mut self, closed: Closed<'_>, start: i64) -> ClientResult<bool> {
         let request = RestoreRequest::Trim {
             partition: closed.1,
             start: Offset(start),
@@ -83,28 +80,22 @@ impl Cluster {
             if answer.error_code == ErrorCode::OffsetOutOfRange.code() {
                 return Ok(false);
             }
-            check(answer.error_code, answer.message.as_deref(), || {
-                restoring(closed)
-            })
-            .map(|()| true)
+            accepted(&answer, restoring(closed)).map(|()| true)
         })
     }
 
     /// Opens the topics to clients.
-    pub(crate) fn finish(&mut self, topics: Vec<TopicId>) -> Result<(), CliError> {
+    pub(crate) fn finish(&mut self, topics: Vec<TopicId>) -> ClientResult<()> {
         let request = RestoreRequest::Finish(topics);
         self.patiently(None, |it| {
             let answer = it.ask(Target::Any, &request)?;
-            let what = || "open the restored topics".to_owned();
-            check(answer.error_code, answer.message.as_deref(), what)
+            accepted(&answer, "open the restored topics")
         })
     }
 
-    fn describe_once(&mut self, name: &str) -> Result<Option<DescribedTopic>, Trouble> {
+    fn describe_once(&mut self, name: &str) -> ClientResult<Option<DescribedTopic>> {
         let answer = self.ask(Target::Any, &RestoreRequest::Describe(name.to_owned()))?;
-        check(answer.error_code, answer.message.as_deref(), || {
-            format!("find topic {name}")
-        })?;
+        accepted(&answer, format!("find topic {name}"))?;
         Ok(answer.topic)
     }
 
@@ -112,7 +103,7 @@ impl Cluster {
         &mut self,
         closed: Closed<'_>,
         request: &RestoreRequest,
-    ) -> Result<RestoreResponse, Trouble> {
+    ) -> ClientResult<RestoreResponse> {
         let (
             name,
             TopicPartition {
@@ -124,7 +115,8 @@ impl Cluster {
             let topic = self
                 .describe_once(name.as_str())?
                 .filter(|it| it.id == topic_id);
-            let topic = topic.ok_or_else(|| passing(restoring(closed), "its topic is gone"))?;
+            let topic =
+                topic.ok_or_else(|| ClientError::cannot(restoring(closed), "its topic is gone"))?;
             self.hidden_leaders.insert(topic_id, topic.leaders);
         }
         let leaders = self
@@ -132,21 +124,22 @@ impl Cluster {
             .get(&topic_id)
             .zip(usize::try_from(partition.0).ok());
         let leader = leaders.and_then(|(leaders, index)| *leaders.get(index)?);
-        let leader = leader.ok_or_else(|| passing(restoring(closed), "it has no leader"))?;
+        let leader =
+            leader.ok_or_else(|| ClientError::cannot(restoring(closed), "it has no leader"))?;
         self.ask(Target::Broker(leader), request)
     }
 
-    fn ask(
-        &mut self,
-        target: Target,
-        request: &RestoreRequest,
-    ) -> Result<RestoreResponse, Trouble> {
+    fn ask(&mut self, target: Target, request: &RestoreRequest) -> ClientResult<RestoreResponse> {
         let request = OwnRequest::<{ ApiKey::Restore.code() }>(request.encode());
         let answer = RestoreResponse::decode(&self.client.call(target, &request)?.0);
-        answer.map_err(|error| passing("read the answer to Restore".to_owned(), &error.to_string()))
+        answer.map_err(|error| ClientError::cannot("read the answer to Restore", error))
     }
 }
 
 fn restoring((name, partition): Closed<'_>) -> String {
     format!("restore {name} [{}]", partition.partition.0)
+}
+
+fn accepted(answer: &RestoreResponse, what: impl Display) -> ClientResult<()> {
+    check(answer.error_code, answer.message.as_deref(), what)
 }

@@ -1,43 +1,32 @@
 //! ACLs and quotas.
 
-use chronik_client::{CliError, Target};
+use chronik_client::admin::acls::request_for_all;
+use chronik_client::admin::quotas::Entity;
+use chronik_client::{ClientError, ClientResult, Target, check};
 use chronik_model::ErrorCode;
-use chronik_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use chronik_protocol::messages::alter_client_quotas_request::OpData;
 use chronik_protocol::messages::create_acls_request::AclCreation;
-use chronik_protocol::messages::{
-    AlterClientQuotasRequest, CreateAclsRequest, DescribeAclsRequest, DescribeClientQuotasRequest,
-    StrBytes,
-};
+use chronik_protocol::messages::{CreateAclsRequest, DescribeClientQuotasRequest, StrBytes};
 use serde_json::Number;
 
-use super::{Cluster, check, passing};
+use super::Cluster;
 use crate::snapshot::{Acl, Quota};
-
-/// In a filter of ACLs this number matches every type, pattern, operation and permission.
-const ANY: i8 = 1;
 
 /// What was read; or why the client may not read it, which ends no backup.
 pub(crate) type Seen<T> = Result<Vec<T>, String>;
 
 impl Cluster {
     /// All ACLs, in order. There are none without an authorizer.
-    pub(crate) fn acls(&mut self) -> Result<Seen<Acl>, CliError> {
-        let request = DescribeAclsRequest::default()
-            .with_resource_type_filter(ANY)
-            .with_resource_name_filter(None)
-            .with_pattern_type_filter(ANY)
-            .with_principal_filter(None)
-            .with_host_filter(None)
-            .with_operation(ANY)
-            .with_permission_type(ANY);
+    pub(crate) fn acls(&mut self) -> ClientResult<Seen<Acl>> {
+        let request = request_for_all();
         let read = self.patiently(None, |it| {
             let answer = it.client.call(Target::Any, &request)?;
             if answer.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
                 return Ok(Err("its user lacked Describe on the cluster".to_owned()));
             }
             if answer.error_code != ErrorCode::SecurityDisabled.code() {
-                let what = || "read the ACLs".to_owned();
-                check(answer.error_code, answer.error_message.as_deref(), what)?;
+                let message = answer.error_message.as_deref();
+                check(answer.error_code, message, "read the ACLs")?;
             }
             let all = answer.resources.iter().flat_map(|resource| {
                 resource.acls.iter().map(|acl| Acl {
@@ -58,7 +47,7 @@ impl Cluster {
     }
 
     /// All quotas, in the order of their entities.
-    pub(crate) fn quotas(&mut self) -> Result<Seen<Quota>, CliError> {
+    pub(crate) fn quotas(&mut self) -> ClientResult<Seen<Quota>> {
         let request = DescribeClientQuotasRequest::default();
         let read = self.patiently(None, |it| {
             let answer = it.client.call(Target::Any, &request)?;
@@ -67,20 +56,13 @@ impl Cluster {
                     "its user lacked DescribeConfigs on the cluster".to_owned()
                 ));
             }
-            let what = || "read the quotas".to_owned();
-            check(answer.error_code, answer.error_message.as_deref(), what)?;
+            let message = answer.error_message.as_deref();
+            check(answer.error_code, message, "read the quotas")?;
             let all = answer.entries.into_iter().flatten().map(|entry| {
-                let parts = entry.entity.into_iter();
+                let Entity(entity) = Entity::of(&entry);
                 let values = entry.values.into_iter();
                 Quota {
-                    entity: parts
-                        .map(|it| {
-                            (
-                                it.entity_type.to_string(),
-                                it.entity_name.map(|it| it.to_string()),
-                            )
-                        })
-                        .collect(),
+                    entity,
                     values: values
                         .filter_map(|it| Some((it.key.to_string(), Number::from_f64(it.value)?)))
                         .collect(),
@@ -94,7 +76,7 @@ impl Cluster {
     }
 
     /// Creates those that are not there. Returns `false` if the cluster has no authorizer.
-    pub(crate) fn create_acls(&mut self, acls: &[Acl]) -> Result<bool, CliError> {
+    pub(crate) fn create_acls(&mut self, acls: &[Acl]) -> ClientResult<bool> {
         let creations = acls.iter().map(|acl| {
             AclCreation::default()
                 .with_resource_type(acl.resource_type)
@@ -109,8 +91,8 @@ impl Cluster {
         self.patiently(None, |it| {
             let results = it.client.call(Target::Any, &request)?.results;
             if results.len() != acls.len() {
-                return Err(passing(
-                    "create ACLs".to_owned(),
+                return Err(ClientError::cannot(
+                    "create ACLs",
                     "the broker leaves some out",
                 ));
             }
@@ -118,7 +100,7 @@ impl Cluster {
                 if result.error_code == ErrorCode::SecurityDisabled.code() {
                     return Ok(false);
                 }
-                let what = || format!("create the ACL of {} on {}", acl.principal, acl.name);
+                let what = &format!("create the ACL of {} on {}", acl.principal, acl.name);
                 check(result.error_code, result.error_message.as_deref(), what)?;
             }
             Ok(true)
@@ -126,32 +108,25 @@ impl Cluster {
     }
 
     /// Sets all values of the entity, or none.
-    pub(crate) fn set_quota(&mut self, quota: &Quota) -> Result<(), CliError> {
-        let what = || format!("set the quotas of {}", quota.title());
-        let entity = quota.entity.iter().map(|(kind, name)| {
-            EntityData::default()
-                .with_entity_type(text(kind))
-                .with_entity_name(name.as_deref().map(text))
-        });
+    pub(crate) fn set_quota(&mut self, quota: &Quota) -> ClientResult<()> {
+        let what = &format!("set the quotas of {}", quota.title());
         let operations = quota.values.iter().map(|(key, value)| {
             let value = value.as_f64().unwrap_or_default();
             OpData::default().with_key(text(key)).with_value(value)
         });
-        let entry = EntryData::default()
-            .with_entity(entity.collect())
-            .with_ops(operations.collect());
-        let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
+        let request = Entity(quota.entity.clone()).request(operations.collect());
         self.patiently(None, |it| {
             let result = it.client.call(Target::Any, &request)?.entries.pop();
-            let result = result.ok_or_else(|| passing(what(), "the broker does not say"))?;
+            let result =
+                result.ok_or_else(|| ClientError::cannot(what, "the broker does not say"))?;
             check(result.error_code, result.error_message.as_deref(), what)
         })
     }
 }
 
-fn none_if_unsupported<T>(read: Result<Seen<T>, CliError>) -> Result<Seen<T>, CliError> {
+fn none_if_unsupported<T>(read: ClientResult<Seen<T>>) -> ClientResult<Seen<T>> {
     match read {
-        Err(CliError::Unsupported { .. }) => Ok(Ok(Vec::new())),
+        Err(ClientError::Unsupported { .. }) => Ok(Ok(Vec::new())),
         read => read,
     }
 }

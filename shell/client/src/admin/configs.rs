@@ -19,7 +19,7 @@ use chronik_status::config::{Answer, CONFIG_TAG, Question};
 use serde::Serialize;
 
 use crate::client::{Client, Target};
-use crate::error::CliError;
+use crate::error::{ClientError, ClientResult, check};
 use crate::retry::Retry;
 pub use dry_run::Forecast;
 pub use history::{HistoryEntry, history, reversal};
@@ -95,26 +95,18 @@ impl ConfigEntry {
 /// The configuration of a resource in the order of the keys; all keys when none are given.
 ///
 /// # Errors
-/// Those of [`Client::call`], and [`CliError::Refused`] for a resource or a key that is not there.
+/// Those of [`Client::call`], and [`ClientError::Refused`] for a resource or a key that is not there.
 pub fn entries(
     client: &mut Client,
     resource: &ConfigResource,
     keys: &[String],
-) -> Result<Vec<ConfigEntry>, CliError> {
+) -> ClientResult<Vec<ConfigEntry>> {
     let request = question_about(resource, keys, &Question::Counts);
-    let what = || format!("read the configuration of {}", title(resource));
+    let what = &format!("read the configuration of {}", title(resource));
     let answer = client.call(target(resource), &request)?;
-    let Some(result) = answer.results.first() else {
-        return Err(CliError::refused(
-            what(),
-            ErrorCode::UnknownServerError.code(),
-            None,
-        ));
-    };
-    if result.error_code != ErrorCode::None.code() {
-        let message = result.error_message.as_deref();
-        return Err(CliError::refused(what(), result.error_code, message));
-    }
+    let left_out = || ClientError::refused(what, ErrorCode::UnknownServerError.code(), None);
+    let result = answer.results.first().ok_or_else(left_out)?;
+    check(result.error_code, result.error_message.as_deref(), what)?;
     let counts = match answer_in(&answer) {
         Some(Answer::Counts(counts)) => counts,
         Some(Answer::History(_) | Answer::DryRun(_)) | None => BTreeMap::new(),
@@ -125,17 +117,14 @@ pub fn entries(
         .map(|config| entry_of(config, &counts))
         .collect();
     entries.sort_by(|a, b| a.key.cmp(&b.key));
-    match keys
+    if let Some(missing) = keys
         .iter()
-        .find(|key| !entries.iter().any(|entry| entry.key == **key))
+        .find(|key| !entries.iter().any(|it| it.key == **key))
     {
-        Some(missing) => Err(CliError::Refused {
-            what: what(),
-            why: format!("there is no key {missing}"),
-            next: ". See the keys with: config get".into(),
-        }),
-        None => Ok(entries),
+        let error = ClientError::cannot(what, format!("there is no key {missing}"));
+        return Err(error.advising(". See the keys with: config get"));
     }
+    Ok(entries)
 }
 
 /// A request for these keys of a resource, or for all, with a question that only Chronik answers.
@@ -166,8 +155,8 @@ impl Alteration {
     /// Makes the change.
     ///
     /// # Errors
-    /// Those of [`Client::call`], and [`CliError::Refused`].
-    pub fn apply(&self, client: &mut Client) -> Result<Vec<Altered>, CliError> {
+    /// Those of [`Client::call`], and [`ClientError::Refused`].
+    pub fn apply(&self, client: &mut Client) -> ClientResult<Vec<Altered>> {
         send_alteration(&self.resource, &self.request(), client)?;
         let altered = self.values.iter().map(|(key, value)| Altered {
             key: key.clone(),
@@ -180,7 +169,7 @@ impl Alteration {
     ///
     /// # Errors
     /// As [`Self::apply`].
-    pub fn dry_run(&self, client: &mut Client) -> Result<Forecast, CliError> {
+    pub fn dry_run(&self, client: &mut Client) -> ClientResult<Forecast> {
         let request = self.request().with_validate_only(true);
         send_alteration(&self.resource, &request, client)?;
         Forecast::gather(self, client)
@@ -216,28 +205,18 @@ fn send_alteration(
     resource: &ConfigResource,
     request: &IncrementalAlterConfigsRequest,
     client: &mut Client,
-) -> Result<(), CliError> {
-    let what = || format!("change the configuration of {}", title(resource));
-    let mut retry = Retry::within(client.timeout());
-    loop {
-        let answer = client.call(target(resource), request)?;
-        let Some(result) = answer.responses.first() else {
-            return Err(CliError::refused(
-                what(),
-                ErrorCode::UnknownServerError.code(),
-                None,
-            ));
-        };
-        if result.error_code == ErrorCode::None.code() {
-            return Ok(());
+) -> ClientResult<()> {
+    let what = format!("change the configuration of {}", title(resource));
+    let has_moved = |error: &ClientError| error.code() == Some(ErrorCode::NotController);
+    Retry::within(client.timeout()).run(has_moved, |is_repeat| {
+        if is_repeat {
+            client.forget_controller();
         }
-        let moved = result.error_code == ErrorCode::NotController.code();
-        if !moved || !retry.again() {
-            let message = result.error_message.as_deref();
-            return Err(CliError::refused(what(), result.error_code, message));
+        match client.call(target(resource), request)?.responses.first() {
+            Some(it) => check(it.error_code, it.error_message.as_deref(), &what),
+            None => check(ErrorCode::UnknownServerError.code(), None, &what),
         }
-        client.forget_controller();
-    }
+    })
 }
 
 fn entry_of(

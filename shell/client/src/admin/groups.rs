@@ -3,7 +3,7 @@
 mod describe;
 mod reset;
 
-use chronik_model::{ErrorCode, TopicName};
+use chronik_model::TopicName;
 use chronik_protocol::messages::{
     DeleteGroupsRequest, ListGroupsRequest, OffsetFetchRequest, StrBytes,
 };
@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::{Outcomes, outcome, text};
 use crate::client::{Client, Target};
 use crate::coordinator::{call_coordinator, wire_group};
-use crate::error::CliError;
+use crate::error::{ClientError, ClientResult, check};
 pub use describe::{Group, GroupMember, Position, describe};
 pub use reset::{Move, ResetTo, TopicSelection, reset};
 
@@ -32,18 +32,16 @@ pub struct ListedGroup {
 /// The groups in these states, or without any all, by id.
 ///
 /// # Errors
-/// Those of [`Client::call`], and [`CliError::Refused`] by any broker.
-pub fn list(client: &mut Client, states: &[String]) -> Result<Vec<ListedGroup>, CliError> {
+/// Those of [`Client::call`], and [`ClientError::Refused`] by any broker.
+pub fn list(client: &mut Client, states: &[String]) -> ClientResult<Vec<ListedGroup>> {
     let request =
         ListGroupsRequest::default().with_states_filter(states.iter().map(|it| text(it)).collect());
     let told = |cell: &StrBytes| (!cell.is_empty()).then(|| cell.to_string());
     let mut groups = Vec::new();
     for node in client.nodes()? {
         let answer = client.call(Target::Broker(node), &request)?;
-        if answer.error_code != ErrorCode::None.code() {
-            let what = format!("list the groups of broker {}", node.0);
-            return Err(CliError::refused(what, answer.error_code, None));
-        }
+        let what = format!("list the groups of broker {}", node.0);
+        check(answer.error_code, None, what)?;
         groups.extend(answer.groups.iter().map(|it| ListedGroup {
             group: it.group_id.to_string(),
             r#type: told(&it.group_type),
@@ -59,7 +57,7 @@ pub fn list(client: &mut Client, states: &[String]) -> Result<Vec<ListedGroup>, 
 ///
 /// # Errors
 /// Those of [`call_coordinator`].
-pub fn delete(client: &mut Client, groups: &[String]) -> Result<Outcomes, CliError> {
+pub fn delete(client: &mut Client, groups: &[String]) -> ClientResult<Outcomes> {
     let mut outcomes = Vec::new();
     for group in groups {
         let request = DeleteGroupsRequest::default().with_groups_names(vec![wire_group(group)]);
@@ -81,26 +79,18 @@ struct Committed {
 }
 
 /// Everything that a group has committed, by topic and partition.
-fn committed(client: &mut Client, group: &str) -> Result<Vec<Committed>, CliError> {
+fn committed(client: &mut Client, group: &str) -> ClientResult<Vec<Committed>> {
     let mut request = OffsetFetchRequest::default();
     request.group_id = wire_group(group);
     request.topics = None;
     let answer = call_coordinator(client, group, &request, |answer| vec![answer.error_code])?;
-    let what = || format!("read the offsets of group {group}");
-    if answer.error_code != ErrorCode::None.code() {
-        return Err(CliError::refused(what(), answer.error_code, None));
-    }
+    let what = &format!("read the offsets of group {group}");
+    check(answer.error_code, None, what)?;
     let mut found = Vec::new();
     for topic in &answer.topics {
-        let name = TopicName::new(&topic.name).map_err(|error| CliError::Refused {
-            what: what(),
-            why: error.to_string(),
-            next: "".into(),
-        })?;
+        let name = TopicName::new(&topic.name).map_err(|error| ClientError::cannot(what, error))?;
         for partition in &topic.partitions {
-            if partition.error_code != ErrorCode::None.code() {
-                return Err(CliError::refused(what(), partition.error_code, None));
-            }
+            check(partition.error_code, None, what)?;
             if partition.committed_offset >= 0 {
                 found.push(Committed {
                     topic: name.clone(),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use chronik_client::admin::configs::{
     ConfigResource, OPERATION_DELETE, OPERATION_SET, entries, resource_type,
 };
-use chronik_client::{CliError, Client, Retry, Target, is_transient};
+use chronik_client::{Client, ClientError, ClientResult, Retry, Target, check};
 use chronik_model::{ErrorCode, NodeId};
 use chronik_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -43,7 +43,7 @@ pub(super) enum Election {
     Unclean = 1,
 }
 
-/// See the module.
+/// The client of the placement commands.
 pub(super) struct Admin<'a> {
     client: &'a mut Client,
     asked: Option<NodeId>,
@@ -53,24 +53,9 @@ pub(super) struct Admin<'a> {
     assumed_open: Vec<NodeId>,
 }
 
-/// Why an attempt failed.
-struct Failure {
-    error: CliError,
-    may_pass: bool,
-}
-
-impl From<CliError> for Failure {
-    fn from(error: CliError) -> Self {
-        // `Usage` is the client's word for a node that has just left the metadata.
-        let may_pass =
-            error.is_nobody() || matches!(error, CliError::TimedOut { .. } | CliError::Usage(_));
-        Self { error, may_pass }
-    }
-}
-
 impl<'a> Admin<'a> {
     /// Fails at once if there is no cluster at the bootstrap addresses.
-    pub(super) fn connect(client: &'a mut Client) -> Result<Self, CliError> {
+    pub(super) fn connect(client: &'a mut Client) -> ClientResult<Self> {
         client.nodes()?;
         Ok(Self {
             client,
@@ -91,7 +76,7 @@ impl<'a> Admin<'a> {
         self.assumed_open = nodes.to_vec();
     }
 
-    pub(super) fn layout(&mut self) -> Result<Layout, CliError> {
+    pub(super) fn layout(&mut self) -> ClientResult<Layout> {
         let (mut nodes, partitions) =
             self.attempt(|client, to| Ok((nodes(client, to)?, partitions(client, to)?)))?;
         for (id, node) in &mut nodes {
@@ -124,11 +109,7 @@ impl<'a> Admin<'a> {
         sizes
     }
 
-    pub(super) fn set_cordon(
-        &mut self,
-        nodes: &[NodeId],
-        is_cordoned: bool,
-    ) -> Result<(), CliError> {
+    pub(super) fn set_cordon(&mut self, nodes: &[NodeId], is_cordoned: bool) -> ClientResult<()> {
         let change = AlterableConfig::default()
             .with_name(StrBytes::from_static_str(CORDON))
             .with_config_operation(if is_cordoned {
@@ -146,9 +127,9 @@ impl<'a> Admin<'a> {
             let what = format!("change the cordon of node {}", node.0);
             self.attempt(|client, to| {
                 let results = client.call(to, &request)?.responses;
-                results.iter().try_for_each(|it| {
-                    check(&what, it.error_code, it.error_message.as_deref(), &[])
-                })
+                results
+                    .iter()
+                    .try_for_each(|it| check(it.error_code, it.error_message.as_deref(), &what))
             })?;
             self.await_cordon(*node, is_cordoned);
         }
@@ -167,7 +148,7 @@ impl<'a> Admin<'a> {
         layout: &Layout,
         moves: &Moves,
         throttle: Option<u64>,
-    ) -> Result<(), CliError> {
+    ) -> ClientResult<()> {
         // A plan that keeps the replication factor must not undo a change that began meanwhile.
         let changes_factor = moves
             .iter()
@@ -184,7 +165,7 @@ impl<'a> Admin<'a> {
     }
 
     /// Asks for elections. A partition that has no candidate at the moment keeps its leader.
-    pub(super) fn elect(&mut self, election: Election, places: &[Place]) -> Result<(), CliError> {
+    pub(super) fn elect(&mut self, election: Election, places: &[Place]) -> ClientResult<()> {
         for chunk in places.chunks(PARTITIONS_PER_REQUEST) {
             let topics = chunk.chunk_by(|a, b| a.topic == b.topic).map(|places| {
                 TopicPartitions::default()
@@ -195,33 +176,26 @@ impl<'a> Admin<'a> {
                 .with_election_type(election as i8)
                 .with_topic_partitions(Some(topics.collect()));
             self.attempt(|client, to| {
-                check(
-                    "elect leaders",
-                    client.call(to, &request)?.error_code,
-                    None,
-                    &[],
-                )
+                check(client.call(to, &request)?.error_code, None, "elect leaders")
             })?;
         }
         Ok(())
     }
 
-    pub(super) fn unregister(&mut self, node: NodeId) -> Result<(), CliError> {
+    pub(super) fn unregister(&mut self, node: NodeId) -> ClientResult<()> {
         let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(node.0));
         let what = format!("remove node {}", node.0);
         self.attempt(|client, to| {
             let answer = client.call(to, &request)?;
-            check(
-                &what,
-                answer.error_code,
-                answer.error_message.as_deref(),
-                &[ErrorCode::BrokerIdNotRegistered],
-            )
+            if answer.error_code == ErrorCode::BrokerIdNotRegistered.code() {
+                return Ok(());
+            }
+            check(answer.error_code, answer.error_message.as_deref(), &what)
         })
     }
 
     /// Whether the node still votes on the metadata, or copies it.
-    pub(super) fn is_in_quorum(&mut self, node: NodeId) -> Result<bool, CliError> {
+    pub(super) fn is_in_quorum(&mut self, node: NodeId) -> ClientResult<bool> {
         let name = StrBytes::from_static_str(chronik_model::TopicName::CLUSTER_METADATA);
         let topic = TopicData::default()
             .with_topic_name(TopicName(name))
@@ -234,7 +208,7 @@ impl<'a> Admin<'a> {
                 .clone()
                 .map(|it| it.error_code)
                 .chain([answer.error_code]);
-            codes.try_for_each(|code| check("describe the quorum", code, None, &[]))?;
+            codes.try_for_each(|code| check(code, None, "describe the quorum"))?;
             let mut members = quorums.flat_map(|it| it.current_voters.iter().chain(&it.observers));
             Ok(members.any(|it| it.replica_id.0 == node.0))
         })
@@ -242,18 +216,16 @@ impl<'a> Admin<'a> {
 
     fn attempt<T>(
         &mut self,
-        ask: impl Fn(&mut Client, Target) -> Result<T, Failure>,
-    ) -> Result<T, CliError> {
-        let mut retry = Retry::within(self.client.timeout().max(PATIENCE));
-        loop {
-            match self.target().and_then(|to| ask(self.client, to)) {
-                Err(failure) if failure.may_pass && retry.again() => self.asked = None,
-                answer => return answer.map_err(|failure| failure.error),
-            }
-        }
+        ask: impl Fn(&mut Client, Target) -> ClientResult<T>,
+    ) -> ClientResult<T> {
+        Retry::within(self.client.timeout().max(PATIENCE)).run(may_pass, |is_repeat| {
+            self.asked.take_if(|_| is_repeat);
+            let to = self.target()?;
+            ask(self.client, to)
+        })
     }
 
-    fn target(&mut self) -> Result<Target, Failure> {
+    fn target(&mut self) -> ClientResult<Target> {
         if self.asked.is_none() {
             self.asked = self
                 .client
@@ -265,17 +237,13 @@ impl<'a> Admin<'a> {
     }
 }
 
-fn nodes(client: &mut Client, to: Target) -> Result<BTreeMap<NodeId, Node>, Failure> {
+fn nodes(client: &mut Client, to: Target) -> ClientResult<BTreeMap<NodeId, Node>> {
     let answer = client.call(
         to,
         &DescribeClusterRequest::default().with_include_fenced_brokers(true),
     )?;
-    check(
-        "describe the cluster",
-        answer.error_code,
-        answer.error_message.as_deref(),
-        &[],
-    )?;
+    let message = answer.error_message.as_deref();
+    check(answer.error_code, message, "describe the cluster")?;
     let mut nodes = BTreeMap::new();
     for broker in answer.brokers {
         let (id, is_live) = (NodeId(broker.broker_id.0), !broker.is_fenced);
@@ -293,7 +261,7 @@ fn nodes(client: &mut Client, to: Target) -> Result<BTreeMap<NodeId, Node>, Fail
     Ok(nodes)
 }
 
-fn is_cordoned(client: &mut Client, node: NodeId) -> Result<bool, CliError> {
+fn is_cordoned(client: &mut Client, node: NodeId) -> ClientResult<bool> {
     let entries = entries(client, &ConfigResource::Broker(node), &[CORDON.to_owned()])?;
     Ok(entries
         .iter()
@@ -304,19 +272,14 @@ fn is_cordoned(client: &mut Client, node: NodeId) -> Result<bool, CliError> {
 
 /// Metadata does not tell which replicas come and go. The moves are listed before and after it, so that none is missed which
 /// ends or begins in between.
-fn partitions(client: &mut Client, to: Target) -> Result<BTreeMap<Place, Placed>, Failure> {
+fn partitions(client: &mut Client, to: Target) -> ClientResult<BTreeMap<Place, Placed>> {
     let list = |client: &mut Client| {
         let answer = client.call(
             to,
             &ListPartitionReassignmentsRequest::default().with_topics(None),
         )?;
-        check(
-            "list the moves",
-            answer.error_code,
-            answer.error_message.as_deref(),
-            &[],
-        )
-        .map(|()| answer.topics)
+        let message = answer.error_message.as_deref();
+        check(answer.error_code, message, "list the moves").map(|()| answer.topics)
     };
     let ids = |brokers: &[BrokerId]| brokers.iter().map(|it| NodeId(it.0)).collect();
     let before = list(client)?;
@@ -366,41 +329,27 @@ fn reassign(
     client: &mut Client,
     to: Target,
     request: &AlterPartitionReassignmentsRequest,
-) -> Result<(), Failure> {
+) -> ClientResult<()> {
     let answer = client.call(to, request)?;
-    check(
-        "move replicas",
-        answer.error_code,
-        answer.error_message.as_deref(),
-        &[],
-    )?;
+    let message = answer.error_message.as_deref();
+    check(answer.error_code, message, "move replicas")?;
     for topic in answer.responses {
         for result in topic.partitions {
             let what = format!("move {}", place(&topic.name, result.partition_index));
-            check(
-                &what,
-                result.error_code,
-                result.error_message.as_deref(),
-                &[ErrorCode::UnknownTopicOrPartition],
-            )?;
+            if result.error_code != ErrorCode::UnknownTopicOrPartition.code() {
+                check(result.error_code, result.error_message.as_deref(), what)?;
+            }
         }
     }
     Ok(())
 }
 
-fn check(
-    what: &str,
-    code: i16,
-    message: Option<&str>,
-    harmless: &[ErrorCode],
-) -> Result<(), Failure> {
-    if code == ErrorCode::None.code() || harmless.iter().any(|it| it.code() == code) {
-        return Ok(());
-    }
-    Err(Failure {
-        error: CliError::refused(what, code, message),
-        may_pass: is_transient(code) || code == ErrorCode::RequestTimedOut.code(),
-    })
+fn may_pass(error: &ClientError) -> bool {
+    // `Usage` is the client's word for a node that has just left the metadata.
+    matches!(error, ClientError::TimedOut { .. } | ClientError::Usage(_))
+        || error.is_nobody()
+        || error.is_transient()
+        || error.code() == Some(ErrorCode::RequestTimedOut)
 }
 
 fn place(topic: &TopicName, index: i32) -> Place {
