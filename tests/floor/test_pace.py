@@ -1,6 +1,6 @@
 """Chronik beside the least that a durable server can do, on the same machine and at the same time: ratios, no speeds.
 
-`chronik-reference` (tools/reference) receives, journals and answers, and does nothing else.
+`chronik-reference` (tools/race) receives, journals and answers, and does nothing else.
 """
 
 import statistics

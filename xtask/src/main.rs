@@ -8,7 +8,6 @@
 
 mod check;
 mod mutants;
-mod race;
 mod test;
 mod tidy;
 
@@ -24,18 +23,10 @@ usage: cargo xtask <command>
   mutants [NAME...]   whether the simulator finds every deliberate bug; all of them takes a while
     --quick           begin with the seeds in tools/sim/mutants.md, and do not look far
     --write           put the table into tools/sim/mutants.md
-  race                Chronik beside Apache Kafka on this machine; an hour and more, which it wants for itself
-    --nodes 3         three nodes of each, with faults that take root; --write takes it at any length
-    --without-kafka   only Chronik and the reference
-    --binaries DIR    take the programs from there, and build nothing
-    --only NAME,...   these workloads: P1, or \"P2 8 x 64\"
-    --rounds N        rounds, 5 without it
-    --seconds S       length of a measurement, 1.2 without it; 2 with --nodes 3
-    --quick           one round of 2 s each, to try it
-    --dir DIR         where the servers' data is, on the disk to be measured; target/ without it
-    --json FILE       write every single value
-    --from FILE       show what such a file has, or docs/reference/benchmarks.json, and run nothing
-    --write           put it into docs/reference/benchmarks.md and its JSON file; with --only, just those rows";
+  race [OPTION...]    Chronik beside Apache Kafka on this machine; `race --help` has the options";
+
+/// The race is a program of its own, so that this one stays quick to compile.
+const RACE: &[&str] = &["run", "--quiet", "--locked", "--bin=chronik-race", "--"];
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -48,9 +39,7 @@ fn main() -> ExitCode {
         ["mutants", options @ ..] => {
             mutants::Options::parse(options).and_then(|options| mutants::run(&options))
         }
-        ["race", options @ ..] => {
-            race::Options::parse(options).and_then(|options| race::run(&options))
-        }
+        ["race", options @ ..] => check::cargo(&[RACE, options].concat()),
         ["help" | "--help" | "-h"] => {
             println!("{USAGE}");
             return ExitCode::SUCCESS;

@@ -60,7 +60,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
     ("console", &["model", "search", "client"]),
     ("bench", &["client", "protocol", "model"]),
-    ("reference", &["model", "protocol"]),
+    ("race", &["model", "protocol"]),
     ("sim-disk", &["model", "storage"]),
     (
         "sim",

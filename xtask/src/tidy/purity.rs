@@ -59,7 +59,7 @@ const UNSAFE_FILES: &[&str] = &[
     // Wraps mimalloc, to count what a soak holds.
     "tools/sim/src/heap.rs",
     // Makes a network device.
-    "xtask/src/race/three/delay.rs",
+    "tools/race/src/three/delay.rs",
 ];
 
 /// Where generated request and response structs come from.

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use super::cluster::Product;
 use super::faults::Fault;
-use crate::race::figures::Of;
-use crate::race::goals::Bound::{self, AtLeast, AtMost};
-use crate::race::goals::Goal;
-use crate::race::samples::Metric::{
+use crate::figures::Of;
+use crate::goals::Bound::{self, AtLeast, AtMost};
+use crate::goals::Goal;
+use crate::samples::Metric::{
     self, CpuPerMillion, CreateTopicMs, GapP99S, GapS, MbPerSPerCore, P50Writes, P99Ms, P99Writes,
     PeakMb, RecordsPerS, SickByHealthy,
 };
-use crate::race::samples::{PAIRINGS, System};
+use crate::samples::{PAIRINGS, System};
 
 /// The name of the figures that are of a whole life.
-pub(in crate::race) const ALL_LOADS: &str = "all loads";
+pub(crate) const ALL_LOADS: &str = "all loads";
 
 /// One row.
 #[derive(Debug, Clone, Copy)]
@@ -80,7 +80,7 @@ pub(super) fn choose(names: &[String]) -> Result<Vec<Workload>, String> {
 }
 
 /// What the workload with this id does, in words.
-pub(in crate::race) fn shape(id: &str) -> Option<&'static str> {
+pub(crate) fn shape(id: &str) -> Option<&'static str> {
     WORKLOADS.iter().find(|it| it.id == id).map(|it| it.shape)
 }
 
@@ -142,7 +142,7 @@ impl Rig {
 }
 
 /// All goals, workload by workload.
-pub(in crate::race) fn goals() -> Vec<Goal> {
+pub(crate) fn goals() -> Vec<Goal> {
     let goal = |&(workload, metric, of, bound): &(&str, _, _, _)| Goal {
         workload: workload.to_owned(),
         metric,

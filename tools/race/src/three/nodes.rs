@@ -4,9 +4,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use super::commands::run_on;
-use crate::race::process::{Process, words};
-use crate::race::programs::Programs;
-use crate::race::server::{HEAP_GB, format_kafka, free_port, kafka_command};
+use crate::process::{Process, words};
+use crate::programs::Programs;
+use crate::server::{HEAP_GB, format_kafka, free_port, kafka_command};
 
 /// One of three.
 #[derive(Debug)]
@@ -83,7 +83,7 @@ impl Node {
              metrics = \"127.0.0.1:{metrics}\"\n\
              [advertise]\n{own}{peers}"
         );
-        crate::race::write(&self.folder.join("node.toml"), &text)?;
+        crate::write(&self.folder.join("node.toml"), &text)?;
         let mut command = words([&programs.server]);
         command.extend(words(["start", "--config", "node.toml"]));
         Ok(command)
@@ -116,7 +116,7 @@ impl Node {
             data.display()
         );
         let config = self.folder.join("server.properties");
-        crate::race::write(&config, &text)?;
+        crate::write(&config, &text)?;
         let formatted = race.join(format!("formatted-{}", own.id));
         if formatted.is_dir() {
             run_on("cp -r", &[&formatted, &data])?;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use super::commands::{Undo, run};
 use super::{NODES, delay};
-use crate::race::process::{Process, words};
+use crate::process::{Process, words};
 
 /// What the way between two nodes takes while they are far apart, there and back.
 pub(super) const ROUND_TRIP: Duration = Duration::from_millis(2);
@@ -58,7 +58,7 @@ impl Network {
             ("conf/all/rp_filter", "0"),
             ("conf/default/rp_filter", "0"),
         ] {
-            crate::race::write(&Path::new("/proc/sys/net/ipv4").join(key), value)?;
+            crate::write(&Path::new("/proc/sys/net/ipv4").join(key), value)?;
         }
         let keepers = (1..=NODES.into()).map(|id| connect(id, folder));
         Ok(Self {

@@ -13,10 +13,10 @@ use super::commands::run;
 use super::faults::Fault;
 use super::life::Found;
 use super::workloads::Victim;
-use crate::race::bench::{Bench, Running};
-use crate::race::samples::Metric;
-use crate::race::stage::RUN_DEADLINE;
-use crate::race::stats::quantile;
+use crate::bench::{Bench, Running};
+use crate::samples::Metric;
+use crate::stage::RUN_DEADLINE;
+use crate::stats::quantile;
 
 /// It goes on until it is interrupted, and no fault is long enough to fill its window.
 const LOAD: &str = "-d 1h -c 100000 --acks all --idempotent --validate \
@@ -123,7 +123,7 @@ impl Load {
     /// Returns when records are acknowledged.
     fn start(bench: &Bench<'_>, topic: &str, rate: u32) -> Result<Self, String> {
         let answers = bench.folder.join(ANSWERS);
-        crate::race::write(&answers, "")?;
+        crate::write(&answers, "")?;
         let args = format!(
             "{LOAD} {ANSWERS} --rate {rate} --warmup {}ms",
             WARM_UP.as_millis()

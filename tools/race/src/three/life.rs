@@ -9,19 +9,19 @@ use super::faults::Fault;
 use super::network::{Network, ROUND_TRIP};
 use super::workloads::{ALL_LOADS, Kind, PACED, Rig, Victim, Workload};
 use super::{NODES, troubles};
-use crate::race::bench::Bench;
-use crate::race::filler::Filler;
-use crate::race::machine;
-use crate::race::numbers::short;
-use crate::race::options::Options;
-use crate::race::process::{self, Counters};
-use crate::race::programs::Programs;
-use crate::race::report::Report;
-use crate::race::samples::{Metric, Sample, System};
-use crate::race::stage::{RUN_DEADLINE, flush_messages};
-use crate::race::stats::quantile;
-use crate::race::track::calm_down;
-use crate::race::wire::Topic;
+use crate::bench::Bench;
+use crate::filler::Filler;
+use crate::machine;
+use crate::numbers::short;
+use crate::options::Options;
+use crate::process::{self, Counters};
+use crate::programs::Programs;
+use crate::report::Report;
+use crate::samples::{Metric, Sample, System};
+use crate::stage::{RUN_DEADLINE, flush_messages};
+use crate::stats::quantile;
+use crate::track::calm_down;
+use crate::wire::Topic;
 
 /// The paths that three JVMs have to compile, each for so many times the length of a measurement.
 const WARM_UP: [(&str, f64); 4] = [

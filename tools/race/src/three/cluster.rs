@@ -10,10 +10,10 @@ use super::NODES;
 use super::commands::{Undo, run_on};
 use super::network::Network;
 use super::nodes::{Address, Node};
-use crate::race::process::Process;
-use crate::race::programs::Programs;
-use crate::race::server::{Brand, HEAP_GB, remove};
-use crate::race::wire::{Connection, Placed, Topic};
+use crate::process::Process;
+use crate::programs::Programs;
+use crate::server::{Brand, HEAP_GB, remove};
+use crate::wire::{Connection, Placed, Topic};
 
 /// Of the disk that is to be filled.
 pub(super) const OWN_DISK_BYTES: u64 = 4 << 30;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::race::process::words;
+use crate::process::words;
 
 /// Runs words with blanks between them, and returns what they print.
 pub(super) fn run(line: &str) -> Result<String, String> {

@@ -152,7 +152,7 @@ mod tests {
     use super::super::report::tests::report;
     use super::super::{FIGURES, FIGURES_OF_THREE, PAGE, read};
     use super::{OF_ONE, OF_THREE, RATE, Report, System, put_in, render};
-    use crate::tidy::root;
+    use crate::root;
 
     #[test]
     fn the_page_shows_the_figures_of_its_files() {

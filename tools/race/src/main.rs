@@ -3,6 +3,11 @@
 //! Servers take turns on the same disk, each alone, A B A B, with a fresh data directory for every
 //! life. What is compared are ratios of one turn; docs/reference/benchmarks.md has what came of it. What runs is
 //! in `workloads.rs`, what it is meant to reach in `goals.rs`.
+#![expect(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "a command line tool talks there"
+)]
 
 mod bench;
 mod figures;
@@ -29,15 +34,31 @@ mod workloads;
 pub(crate) use options::Options;
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 
-use crate::tidy;
 use report::Report;
 use samples::Samples;
 
 const PAGE: &str = "docs/reference/benchmarks.md";
 const FIGURES: &str = "docs/reference/benchmarks.json";
 const FIGURES_OF_THREE: &str = "docs/reference/benchmarks-three.json";
+
+fn main() -> ExitCode {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    let Err(message) = Options::parse(&args).and_then(|options| run(&options)) else {
+        return ExitCode::SUCCESS;
+    };
+    eprintln!("{message}");
+    ExitCode::FAILURE
+}
+
+/// The root of the checkout.
+fn root() -> PathBuf {
+    let own = Path::new(env!("CARGO_MANIFEST_DIR"));
+    own.ancestors().nth(2).unwrap_or(own).to_owned()
+}
 
 /// Runs the race, or reads one that was run, and shows it; fails when something could not be measured.
 pub(crate) fn run(options: &Options) -> Result<(), String> {
@@ -68,7 +89,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
 
 /// Writes the table of the page and the file beside it. A part of a race replaces only its own workloads there.
 fn publish(mut report: Report, is_from_file: bool) -> Result<(), String> {
-    let root = tidy::root();
+    let root = root();
     let file = root.join(match report.nodes {
         1 => FIGURES,
         _ => FIGURES_OF_THREE,

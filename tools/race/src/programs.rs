@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::options::Options;
-use crate::tidy;
 
 /// The version that tests/kafka-tools/pom.xml fetches.
 pub(super) const KAFKA_VERSION: &str = "4.3.1";
@@ -45,10 +44,10 @@ impl Programs {
             bench: program("CHRONIK_BENCH", "chronik-bench"),
             reference: program("CHRONIK_REFERENCE", "chronik-reference"),
             kafka_jars: std::env::var_os("KAFKA_LIB").map_or_else(
-                || tidy::root().join("target/kafka-tools/lib"),
+                || crate::root().join("target/kafka-tools/lib"),
                 PathBuf::from,
             ),
-            log4j: tidy::root().join("tests/kafka-tools/log4j2.xml"),
+            log4j: crate::root().join("tests/kafka-tools/log4j2.xml"),
         };
         if options.binaries.is_none() {
             build(&missing)?;
@@ -89,15 +88,26 @@ fn build(packages: &[&str]) -> Result<(), String> {
     if packages.is_empty() {
         return Ok(());
     }
-    let names = packages.iter().flat_map(|package| ["-p", package]);
-    run(Command::new(tidy::cargo_program())
-        .args(["build", "--profile=dist", "--locked"])
-        .args(names))
+    let names = packages.iter().flat_map(|package| {
+        [
+            "-p",
+            if *package == "chronik-reference" {
+                "chronik-race"
+            } else {
+                package
+            },
+        ]
+    });
+    run(
+        Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+            .args(["build", "--profile=dist", "--locked"])
+            .args(names),
+    )
 }
 
 fn run(command: &mut Command) -> Result<(), String> {
     let status = command
-        .current_dir(tidy::root())
+        .current_dir(crate::root())
         .status()
         .map_err(|error| format!("{command:?}: {error}"))?;
     if status.success() {
@@ -109,5 +119,5 @@ fn run(command: &mut Command) -> Result<(), String> {
 /// Where cargo puts what it builds.
 pub(super) fn target_folder() -> PathBuf {
     let set = std::env::var_os("CARGO_TARGET_DIR").map(PathBuf::from);
-    tidy::root().join(set.unwrap_or_else(|| "target".into()))
+    crate::root().join(set.unwrap_or_else(|| "target".into()))
 }

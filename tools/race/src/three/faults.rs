@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::cluster::{Cluster, OWN_DISK_BYTES};
 use super::commands::{Undo, run, run_on};
-use crate::race::process::{Process, words};
+use crate::process::{Process, words};
 
 const SLOW_WRITE: Duration = Duration::from_millis(100);
 /// A stuttering node stands still for the first time, and runs for the second.
