@@ -1,6 +1,6 @@
 """Puts the scenarios to three nodes of Kafka and three of Chronik, and prints the answers that differ.
 
-    PYTHONPATH=tests:tests/cluster:tests/bench target/venv/bin/python -m differential.three_nodes
+    PYTHONPATH=tests:tests/cluster target/venv/bin/python -m differential.three_nodes
 
 Node 1 leads all partitions and is every coordinator. Each scenario is asked there, and all but those of transactions
 at node 2, a follower. Records and groups are also asked at a forwarding listener of node 2, which must answer as the
@@ -22,11 +22,11 @@ from typing import Any
 from clusters import Cluster
 from nodes import make_nodes
 from routes import add_forwarding_listener
-from systems import make_kafka_nodes, progress
 
 from differential import messages
 from differential.comparing import Line, compare, plain
 from differential.exchange import AGES, TRANSIENT, Peer, Request, error_codes
+from differential.kafka_nodes import make_kafka_nodes
 from differential.questions import Answers
 from differential.running import ask_scenario
 from differential.scenarios import SCENARIOS
@@ -40,7 +40,7 @@ COPIED_S = 0.15
 FORWARDED = ("records", "groups", "new groups")
 # Patterns of "place, scenario: API vN, what is special: field". docs/reference/differences.md has the reasons.
 KNOWN = (
-    # Chance, and a setting of the benchmarks' Kafka.
+    # Chance, and a setting of kafka_nodes.py.
     r"controllerId$|DescribeQuorum .*leaderId$|configs\[file\.delete\.delay\.ms\]",
     r", what it has now: .*(leaderId|replicaNodes|isrNodes)",
     r" AlterConfigs v\d+, the old request.*errorCode$",
@@ -106,7 +106,7 @@ def started(cluster: Cluster) -> Iterator[Leader]:
 def ask_all(peer: Peer, place: str, versions: dict[str, range], subjects: tuple[str, ...] = ("",)) -> Answers:
     answers = {}
     for age in AGES:
-        progress(f"  as {place}, {age} versions")
+        print(f"  as {place}, {age} versions", file=sys.stderr)
         for scenario, steps in SCENARIOS.items():
             if scenario.startswith(subjects) and not (place == "follower" and scenario.startswith("transactions")):
                 for question, answer in ask_scenario(peer, f"{place} {scenario}", age, steps, versions):
@@ -154,13 +154,13 @@ def main() -> int:
     kept = parser.parse_args().kafka_answers
     with tempfile.TemporaryDirectory(prefix="three-nodes-") as folder:
         root, small = Path(folder), {"chronik.journal.bytes": str(32 << 20)}
-        progress("asking a forwarding listener")
+        print("asking a forwarding listener", file=sys.stderr)
         forwarded, versions = ask_forwarding(Cluster(make_nodes(root / "forwarding", small)))
-        progress("asking Chronik")
+        print("asking Chronik", file=sys.stderr)
         chronik = ask_cluster(Cluster(make_nodes(root / "chronik", small)), versions)
         kept = kept or root / "answers"
         if not kept.exists():
-            progress("asking Kafka")
+            print("asking Kafka", file=sys.stderr)
             kept.write_bytes(pickle.dumps(ask_cluster(Cluster(make_kafka_nodes(root / "kafka")), versions)))
         kafka = pickle.loads(kept.read_bytes())
     unknown = sum(report(place, kafka[place], chronik[place]) for place in kafka)

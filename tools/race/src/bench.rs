@@ -1,109 +1,107 @@
 //! Runs of chronik-bench.
 
-use std::fs;
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::Value;
 
-use super::process::{Process, words};
-use super::programs::Programs;
-use super::samples::Metric;
+use crate::names::{Found, Metric};
+use crate::process::{Process, command};
 
-/// The load generator, and the server it is pointed at.
-#[derive(Debug, Clone)]
-pub(super) struct Bench<'a> {
-    pub(super) programs: &'a Programs,
+/// The load generator, and the servers that it is pointed at.
+#[derive(Debug)]
+pub(crate) struct Bench {
+    pub(crate) program: PathBuf,
     /// Addresses with commas between them.
-    pub(super) servers: String,
-    /// For its files.
-    pub(super) folder: &'a Path,
+    pub(crate) servers: String,
+    /// Arguments in their place for the native driver, the only one with TLS.
+    pub(crate) over_tls: Option<String>,
+    /// Where it runs.
+    pub(crate) folder: PathBuf,
 }
 
 /// What a run found.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Figures {
+pub(crate) struct BenchResult {
     /// Those of the warm-up too: the server had work with them.
-    pub(super) records: f64,
-    pub(super) bytes_per_s: f64,
+    pub(crate) records: f64,
+    pub(crate) bytes_per_s: f64,
     /// When the measurement began, in seconds since 1970.
-    pub(super) started_s: f64,
-    pub(super) metrics: Vec<(Metric, f64)>,
+    pub(crate) started_s: f64,
+    pub(crate) metrics: Found,
 }
 
-impl Bench<'_> {
+impl Bench {
     /// A run to its end.
-    pub(super) fn run(
+    pub(crate) fn run(&self, topic: &str, args: &str) -> Result<BenchResult, String> {
+        self.start(topic, args)?.finish()
+    }
+
+    /// A run of this length.
+    pub(crate) fn run_for(
         &self,
         topic: &str,
         args: &str,
-        deadline: Duration,
-    ) -> Result<Figures, String> {
-        self.start(topic, args)?.finish(deadline)
+        length: Duration,
+    ) -> Result<BenchResult, String> {
+        self.run(topic, &format!("{args} -d {}ms", length.as_millis()))
     }
 
     /// A run beside which something else happens.
-    pub(super) fn start(&self, topic: &str, args: &str) -> Result<Running, String> {
-        let json = self.folder.join(format!("bench-{topic}.json"));
+    pub(crate) fn start(&self, topic: &str, args: &str) -> Result<Running, String> {
         // Connections are made when the first record is sent. Where few are, that would be the latency of the slowest.
-        let warm_up: &[&str] = if args.contains("--warmup") {
-            &[]
+        let warm_up = if args.contains("--warmup") {
+            ""
         } else if args.contains("--rate") {
-            &["--warmup", "200ms"]
+            "--warmup 200ms"
         } else {
-            &["--warmup", "0"]
+            "--warmup 0"
         };
-        let mut command = words([&self.programs.bench]);
-        command.extend(["-b".to_owned(), self.servers.clone()]);
-        command.extend(words(["--topic", topic, "--timeout", TIMEOUT]));
-        command.extend(words(warm_up.iter().copied()));
-        command.extend(["--json".to_owned(), json.display().to_string()]);
-        command.extend(words(args.split_whitespace()));
-        let log = self.folder.join("bench.log");
-        let process = Process::spawn(&command, self.folder, &log)?;
+        let over_tls = self
+            .over_tls
+            .as_ref()
+            .filter(|_| args.contains("--driver native"));
+        let (servers, json) = (
+            over_tls.unwrap_or(&self.servers),
+            format!("bench-{topic}.json"),
+        );
+        let line = format!(
+            "-b {servers} --topic {topic} --timeout {TIMEOUT} {warm_up} --json {json} {args}"
+        );
+        let (command, log) = (command(&self.program, &line), self.folder.join("bench.log"));
         Ok(Running {
-            process,
-            json,
-            command,
+            process: Process::spawn(&command, &self.folder, &log)?,
+            json: self.folder.join(json),
+            line,
         })
     }
 }
 
 /// A run on its way; dropped, it is killed.
 #[derive(Debug)]
-pub(super) struct Running {
-    process: Process,
-    json: std::path::PathBuf,
-    command: Vec<String>,
+pub(crate) struct Running {
+    pub(crate) process: Process,
+    pub(crate) json: PathBuf,
+    pub(crate) line: String,
 }
 
 impl Running {
-    pub(super) fn pid(&self) -> u32 {
-        self.process.pid()
-    }
-
-    pub(super) fn finish(&mut self, deadline: Duration) -> Result<Figures, String> {
-        let status = self.process.wait(deadline)?;
-        if !status.success() {
-            let words = self.process.last_words();
-            eprintln!("  {}: {words}", self.command.join(" "));
+    pub(crate) fn finish(&mut self) -> Result<BenchResult, String> {
+        if let Err(words) = self.process.wait(RUN_DEADLINE) {
+            eprintln!("  chronik-bench {}: {words}", self.line);
             // It says why it failed at the end.
-            let reason = words.lines().last().unwrap_or_default();
-            return Err(format!("{reason} ({status})"));
+            let status = words.split(';').next().unwrap_or_default();
+            return Err(format!(
+                "{} ({status})",
+                words.lines().last().unwrap_or_default()
+            ));
         }
-        let path = self.json.display();
-        let text = fs::read_to_string(&self.json).map_err(|error| format!("{path}: {error}"))?;
-        figures(&text).ok_or_else(|| format!("{path} is not what chronik-bench writes: {text}"))
-    }
-
-    /// How it ended, if it has, with its last words.
-    pub(super) fn ended(&mut self) -> Option<String> {
-        let status = self.process.ended()?;
-        Some(format!("{status}; {}", self.process.last_words()))
+        let text = crate::read(&self.json)?;
+        figures(&text).ok_or_else(|| format!("this is not what chronik-bench writes: {text}"))
     }
 }
 
-fn figures(text: &str) -> Option<Figures> {
+fn figures(text: &str) -> Option<BenchResult> {
     let document: Value = serde_json::from_str(text).ok()?;
     let results = document.get("results")?;
     let number = |value: Option<&Value>| value.and_then(Value::as_f64);
@@ -118,7 +116,7 @@ fn figures(text: &str) -> Option<Figures> {
         metrics.push((Metric::P50Ms, number(latency.get("p50_ms"))?));
         metrics.push((Metric::P99Ms, number(latency.get("p99_ms"))?));
     }
-    Some(Figures {
+    Some(BenchResult {
         records: number(results.get("records"))?
             + number(results.get("warm_up_records")).unwrap_or(0.0),
         bytes_per_s: number(results.get("bytes_per_s")).unwrap_or(0.0),
@@ -129,13 +127,13 @@ fn figures(text: &str) -> Option<Figures> {
 
 /// Share of an offered rate at which latencies are those of that rate; a last answer that is late takes some of it.
 const KEPT_RATE: f64 = 0.9;
-/// Less than any deadline of a run, so that the load generator can say what it waits for.
+pub(crate) const RUN_DEADLINE: Duration = Duration::from_secs(180);
+/// Less than the deadline of a run, so that the load generator can say what it waits for.
 const TIMEOUT: &str = "150s";
 
 #[cfg(test)]
 mod tests {
-    use super::super::samples::Metric;
-    use super::figures;
+    use super::{Metric, figures};
 
     #[test]
     fn figures_come_from_the_results() {

@@ -1,216 +1,168 @@
-//! What came of a race: a median with its spread for every figure, and for every comparison turn by turn.
+//! Single values, and the median with its spread that comes of them for each system and each ratio.
 
-use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
 
-use super::samples::{Metric, PAIRINGS, Pairing, SHARE, SHARE_WITH_LOG, Samples, System};
-use super::stats::Spread;
+use serde::{Deserialize, Serialize};
 
-/// What a figure is about.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Of {
-    Ratio(Pairing),
-    Value(System),
-}
+use crate::names::{Metric, Subject, System};
+use crate::stats::{Spread, quantile};
 
-#[derive(Debug, Clone, PartialEq)]
-struct Figure {
-    workload: String,
-    of: Of,
-    metric: Metric,
-    spread: Spread,
+/// One value.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Sample {
+    /// Its id in the plan, or the name of a measurement that is made besides.
+    pub(crate) workload: String,
+    pub(crate) system: System,
+    pub(crate) metric: Metric,
+    /// When it was measured: values of one turn are a pair.
+    pub(crate) turn: usize,
+    pub(crate) value: f64,
 }
 
 /// All figures of a race, in the order in which their workloads were measured.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub(super) struct Figures {
-    all: Vec<Figure>,
-}
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Figures(pub(crate) Vec<FigureLine>);
 
-impl Of {
-    /// Systems first, then pairings.
-    pub(super) fn all() -> impl Iterator<Item = Self> {
-        let pairings = PAIRINGS.into_iter().chain([SHARE, SHARE_WITH_LOG]);
-        let systems = System::ALL.into_iter().map(Self::Value);
-        systems.chain(pairings.map(Self::Ratio))
-    }
-
-    /// For people.
-    pub(super) const fn title(self) -> &'static str {
-        match self {
-            Self::Value(system) => system.title(),
-            Self::Ratio(pairing) => pairing.title,
-        }
-    }
-
-    /// For files.
-    fn key(self) -> String {
-        match self {
-            Self::Value(system) => system.key().to_owned(),
-            Self::Ratio(pairing) => format!("{} / {}", pairing.ours.key(), pairing.theirs.key()),
-        }
-    }
+/// The figures of one workload and one system or ratio.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct FigureLine {
+    pub(crate) workload: String,
+    pub(crate) of: Subject,
+    #[serde(flatten)]
+    pub(crate) spreads: BTreeMap<Metric, Spread>,
 }
 
 impl Figures {
-    pub(super) fn of(samples: &Samples) -> Self {
-        let mut all = Vec::new();
-        for workload in samples.workloads() {
-            for of in Of::all() {
-                let figures = Metric::ALL.into_iter().filter_map(|metric| {
-                    let spread = match of {
-                        Of::Value(system) => samples.spread(workload, system, metric),
-                        Of::Ratio(pairing) => samples.ratio(workload, pairing, metric),
-                    };
-                    Some(Figure {
-                        workload: workload.to_owned(),
-                        of,
-                        metric,
-                        spread: spread?.rounded(),
-                    })
+    pub(crate) fn of(samples: &[Sample]) -> Self {
+        let mut lines = Vec::new();
+        for id in distinct(samples.iter().map(|it| it.workload.as_str())) {
+            let own: Vec<_> = samples.iter().filter(|it| it.workload == id).collect();
+            for &of in Subject::ALL {
+                let found = |&metric: &Metric| Some((metric, spread(&own, of, metric)?.rounded()));
+                let spreads = Metric::ALL.iter().filter_map(found).collect();
+                lines.push(FigureLine {
+                    workload: id.to_owned(),
+                    of,
+                    spreads,
                 });
-                all.extend(figures);
             }
         }
-        Self { all }
-    }
-
-    pub(super) const fn is_empty(&self) -> bool {
-        self.all.is_empty()
-    }
-
-    /// Whether Kafka was measured, syncing or not.
-    pub(super) fn has_kafka(&self) -> bool {
-        let mut all = self.all.iter();
-        all.any(|it| matches!(it.of, Of::Value(System::Kafka | System::KafkaSync)))
+        lines.retain(|line| !line.spreads.is_empty());
+        Self(lines)
     }
 
     /// The names of everything measured, in order.
-    pub(super) fn workloads(&self) -> Vec<&str> {
-        let mut names: Vec<&str> = self.all.iter().map(|it| it.workload.as_str()).collect();
-        names.dedup();
-        names
-    }
-
-    /// One figure over all turns.
-    pub(super) fn spread(&self, workload: &str, system: System, metric: Metric) -> Option<Spread> {
-        self.find(workload, Of::Value(system), metric)
-    }
-
-    /// Ours by theirs, turn by turn.
-    pub(super) fn ratio(&self, workload: &str, pairing: Pairing, metric: Metric) -> Option<Spread> {
-        self.find(workload, Of::Ratio(pairing), metric)
+    pub(crate) fn workloads(&self) -> Vec<&str> {
+        distinct(self.0.iter().map(|it| it.workload.as_str()))
     }
 
     /// A figure or a ratio, if it was measured.
-    pub(super) fn find(&self, workload: &str, of: Of, metric: Metric) -> Option<Spread> {
-        let mut all = self.all.iter();
-        let found = all.find(|it| it.workload == workload && it.of == of && it.metric == metric);
-        found.map(|it| it.spread)
+    pub(crate) fn find(&self, workload: &str, of: Subject, metric: Metric) -> Option<Spread> {
+        let line = self
+            .0
+            .iter()
+            .find(|it| it.workload == workload && it.of == of)?;
+        line.spreads.get(&metric).copied()
     }
 
     /// Puts the figures of some workloads in the place of their older ones, in the same order.
-    pub(super) fn renew(&mut self, newer: Self) {
-        let order: Vec<_> = self.workloads().into_iter().map(str::to_owned).collect();
-        let renewed: Vec<_> = newer.workloads().into_iter().map(str::to_owned).collect();
-        self.all.retain(|it| !renewed.contains(&it.workload));
-        self.all.extend(newer.all);
-        let place = |it: &Figure| order.iter().position(|name| *name == it.workload);
-        self.all.sort_by_key(|it| place(it).unwrap_or(usize::MAX));
-    }
-
-    /// Forgets what was measured under this name.
-    pub(super) fn forget(&mut self, workload: &str) {
-        self.all.retain(|it| it.workload != workload);
-    }
-
-    /// For files: a line for each workload and system, or pair of systems, with median, lowest, highest and count.
-    pub(super) fn to_json(&self) -> Vec<Value> {
-        let same = |one: &Figure, next: &Figure| one.workload == next.workload && one.of == next.of;
-        let line = |figures: &[Figure]| {
-            let first = figures.first()?;
-            let named = [
-                ("workload", json!(first.workload)),
-                ("of", json!(first.of.key())),
-            ];
-            let named = named.map(|(name, value)| (name.to_owned(), value));
-            let spreads = figures.iter().map(|it| {
-                let Spread {
-                    median,
-                    lowest,
-                    highest,
-                    count,
-                } = it.spread;
-                let spread = json!([median, lowest, highest, count]);
-                (it.metric.key().to_owned(), spread)
-            });
-            Some(Value::Object(named.into_iter().chain(spreads).collect()))
-        };
-        self.all.chunk_by(same).filter_map(line).collect()
-    }
-
-    /// The same way back.
-    pub(super) fn from_json(value: &Value) -> Result<Self, String> {
-        let lines = value.as_array().ok_or("figures are not a list")?;
-        let lines = lines.iter().map(|line| figures_of(line.as_object()?));
-        let all: Option<Vec<Vec<_>>> = lines.collect();
-        let all = all.ok_or("a figure can not be read")?.concat();
-        Ok(Self { all })
+    pub(crate) fn renew(&mut self, newer: &Self) {
+        let older = self.clone();
+        let (order, renewed) = (older.workloads(), newer.workloads());
+        self.0.retain(|it| !renewed.contains(&it.workload.as_str()));
+        self.0.extend_from_slice(&newer.0);
+        let place = |it: &FigureLine| order.iter().position(|name| *name == it.workload);
+        self.0.sort_by_key(|it| place(it).unwrap_or(usize::MAX));
     }
 }
 
-fn figures_of(line: &Map<String, Value>) -> Option<Vec<Figure>> {
-    let workload = line.get("workload")?.as_str()?;
-    let key = line.get("of")?.as_str()?;
-    let of = Of::all().find(|of| of.key() == key)?;
-    let known = Metric::ALL.into_iter();
-    let figures = known.filter_map(|metric| Some((metric, line.get(metric.key())?)));
-    let figures = figures.map(|(metric, spread)| {
-        let [median, lowest, highest, count] = spread.as_array()?.as_slice() else {
-            return None;
-        };
-        let spread = Spread {
-            median: median.as_f64()?,
-            lowest: lowest.as_f64()?,
-            highest: highest.as_f64()?,
-            count: usize::try_from(count.as_u64()?).ok()?,
-        };
-        Some(Figure {
-            workload: workload.to_owned(),
-            of,
-            metric,
-            spread,
-        })
-    });
-    figures.collect()
+/// Notes the p99 of all gaps of a workload so far, in the place of an older one.
+pub(crate) fn sum_up_gaps(samples: &mut Vec<Sample>, workload: &str, system: System) {
+    let is =
+        |it: &Sample, metric| (&*it.workload, it.system, it.metric) == (workload, system, metric);
+    let gaps = samples.iter().filter(|it| is(it, Metric::GapS));
+    let p99 = quantile(gaps.map(|it| it.value), 0.99);
+    let metric = Metric::GapP99S;
+    samples.retain(|it| !is(it, metric));
+    samples.extend(p99.map(|value| Sample {
+        workload: workload.to_owned(),
+        system,
+        metric,
+        turn: 0,
+        value,
+    }));
+}
+
+/// One figure of a workload over all turns. A ratio is taken turn by turn.
+fn spread(samples: &[&Sample], of: Subject, metric: Metric) -> Option<Spread> {
+    let values = |system| {
+        samples
+            .iter()
+            .filter(move |it| (it.system, it.metric) == (system, metric))
+    };
+    match of.systems() {
+        (ours, None) => Spread::of(values(ours).map(|it| it.value)),
+        (ours, Some(theirs)) => Spread::of(values(ours).filter_map(|ours| {
+            let theirs = values(theirs).find(|it| it.turn == ours.turn && it.value > 0.0)?;
+            Some(ours.value / theirs.value)
+        })),
+    }
+}
+
+/// Each name once, in the order of their first appearance.
+fn distinct<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+    let mut seen = std::collections::BTreeSet::new();
+    names.filter(|name| seen.insert(*name)).collect()
 }
 
 #[cfg(test)]
-mod tests {
-    use serde_json::{Value, json};
+pub(crate) mod tests {
+    use super::{Figures, Metric, Sample, Subject, System, sum_up_gaps};
 
-    use super::super::samples::tests::{sample, samples};
-    use super::super::samples::{Metric, PAIRINGS, System};
-    use super::Figures;
+    /// A value of `P1 c=1`.
+    pub(crate) fn sample(system: System, metric: Metric, turn: usize, value: f64) -> Sample {
+        Sample {
+            workload: "P1 c=1".to_owned(),
+            system,
+            metric,
+            turn,
+            value,
+        }
+    }
+
+    fn found(samples: &[Sample], of: Subject, metric: Metric) -> Option<(f64, usize)> {
+        let spread = Figures::of(samples).find("P1 c=1", of, metric)?;
+        Some((spread.median, spread.count))
+    }
 
     #[test]
-    fn figures_come_back_from_a_file_as_they_were() {
-        let mut measured = Vec::new();
-        for turn in 0..3 {
-            let value = 1.0 / (turn as f64 + 3.0);
-            let rows = System::ALL.into_iter().flat_map(|system| {
-                let all = Metric::ALL.into_iter();
-                all.map(move |metric| sample(system, metric, turn, value))
-            });
-            measured.extend(rows);
+    fn values_of_one_turn_are_a_pair() {
+        let rate = |system, turn, value| sample(system, Metric::RecordsPerS, turn, value);
+        let samples = [
+            rate(System::Chronik, 0, 10.0),
+            rate(System::KafkaSync, 0, 5.0),
+            rate(System::Chronik, 1, 30.0),
+            rate(System::KafkaSync, 1, 10.0),
+            rate(System::Chronik, 2, 99.0),
+            rate(System::Kafka, 1, 60.0),
+            rate(System::Kafka, 2, 0.0),
+        ];
+        let ratio = |of| found(&samples, of, Metric::RecordsPerS);
+        assert_eq!(ratio(Subject::BothSyncing), Some((2.5, 2)));
+        assert_eq!(ratio(Subject::Defaults), Some((0.5, 1)));
+        assert_eq!(ratio(Subject::BothLazy), None);
+    }
+
+    #[test]
+    fn the_p99_of_gaps_is_of_all_rounds() {
+        let mut all = Vec::new();
+        for turn in 0..=100 {
+            all.push(sample(System::Chronik, Metric::GapS, turn, turn as f64));
+            sum_up_gaps(&mut all, "P1 c=1", System::Chronik);
         }
-        let figures = Figures::of(&samples(&measured));
-        let rate = figures.ratio("P1 c=1", PAIRINGS[0], Metric::RecordsPerS);
-        assert_eq!(rate.map(|it| (it.median, it.count)), Some((1.0, 3)));
         assert_eq!(
-            Figures::from_json(&Value::Array(figures.to_json())),
-            Ok(figures)
+            found(&all, Subject::Chronik, Metric::GapP99S),
+            Some((99.0, 1))
         );
-        let broken = json!([{ "workload": "P1", "of": "nobody" }]);
-        assert!(Figures::from_json(&broken).is_err());
     }
 }

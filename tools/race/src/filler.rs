@@ -5,16 +5,16 @@
 //! with them, and whoever comes first pays. In full memory, new pages are those of the file that was read
 //! the longest time ago.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use super::machine::memory_bytes;
+use crate::machine::memory_bytes;
 
 /// A file as large as the memory and without content, of which parts are read when memory is free.
 #[derive(Debug)]
-pub(super) struct Filler {
+pub(crate) struct Filler {
     path: PathBuf,
     file: File,
     bytes: u64,
@@ -24,7 +24,7 @@ pub(super) struct Filler {
 
 impl Filler {
     /// Makes the file.
-    pub(super) fn new(folder: &Path) -> Result<Self, String> {
+    pub(crate) fn new(folder: &Path) -> Result<Self, String> {
         Self::with_bytes(folder, memory_bytes("MemTotal"))
     }
 
@@ -40,7 +40,7 @@ impl Filler {
             file.set_len(bytes)?;
             Ok(file)
         };
-        let file = open().map_err(|error: io::Error| format!("{}: {error}", path.display()))?;
+        let file = open().map_err(crate::at::<io::Error>(&path))?;
         Ok(Self {
             path,
             file,
@@ -50,10 +50,10 @@ impl Filler {
     }
 
     /// Reads until next to no memory is free.
-    pub(super) fn fill(&mut self) -> Result<(), String> {
+    pub(crate) fn fill(&mut self) -> Result<(), String> {
         let enough = self.bytes / FREE_SHARE;
         self.read_while(|| memory_bytes("MemFree") > enough)
-            .map_err(|error| format!("{}: {error}", self.path.display()))
+            .map_err(crate::at(&self.path))
     }
 
     /// Reads on while there is reason to, once through the file at most.
@@ -69,13 +69,6 @@ impl Filler {
             left = left.saturating_sub(read.max(1));
         }
         Ok(())
-    }
-}
-
-impl Drop for Filler {
-    fn drop(&mut self) {
-        // It lies in the folder of the race, which goes as well.
-        drop(fs::remove_file(&self.path));
     }
 }
 

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::stats::quantile;
+use crate::stats::quantile;
 
 /// Facts for people and files.
-pub(super) fn facts(folder: &Path) -> Value {
+pub(crate) fn facts(folder: &Path) -> Value {
     json!({
         "cpu": field("/proc/cpuinfo", "model name"),
         "cpus": std::thread::available_parallelism().map_or(0, usize::from),
@@ -28,7 +28,7 @@ pub(super) fn facts(folder: &Path) -> Value {
 }
 
 /// A line of /proc/meminfo; 0 where there is none.
-pub(super) fn memory_bytes(name: &str) -> u64 {
+pub(crate) fn memory_bytes(name: &str) -> u64 {
     let text = field("/proc/meminfo", name).unwrap_or_default();
     let kib = text
         .split_whitespace()
@@ -38,19 +38,25 @@ pub(super) fn memory_bytes(name: &str) -> u64 {
 }
 
 /// Of 1, 5 and 15 minutes.
-pub(super) fn load_average() -> String {
+pub(crate) fn load_average() -> String {
     let text = read("/proc/loadavg");
     let words: Vec<&str> = text.split_whitespace().take(3).collect();
     words.join(" ")
 }
 
+/// Writes out what waits for this disk, so that nobody pays for what the one before has left.
+pub(crate) fn calm_down(folder: &Path) -> Result<(), String> {
+    let opened = File::open(folder).map_err(crate::at(folder))?;
+    rustix::fs::syncfs(opened).map_err(crate::at(folder))
+}
+
 /// The median time of a synchronous write of 4 KiB over what is there already, in microseconds.
-pub(super) fn device_sync_us(folder: &Path) -> Result<f64, String> {
+pub(crate) fn device_sync_us(folder: &Path) -> Result<f64, String> {
     let path = folder.join("sync-probe");
-    let measured = sync_times(&path).map_err(|error| format!("{}: {error}", path.display()));
+    let measured = sync_times(&path).map_err(crate::at(&path));
     // The folder goes at the end in any case.
     drop(fs::remove_file(&path));
-    quantile(&measured?, 0.5).ok_or_else(|| "no write was made".to_owned())
+    quantile(measured?, 0.5).ok_or_else(|| "no write was made".to_owned())
 }
 
 fn sync_times(path: &Path) -> std::io::Result<Vec<f64>> {
@@ -62,7 +68,7 @@ fn sync_times(path: &Path) -> std::io::Result<Vec<f64>> {
     file.sync_all()?;
     let mut file = File::options()
         .write(true)
-        .custom_flags(O_DSYNC)
+        .custom_flags(libc::O_DSYNC)
         .open(path)?;
     let started = Instant::now();
     let mut times = Vec::new();
@@ -107,8 +113,6 @@ fn read(path: &str) -> String {
         .to_owned()
 }
 
-/// Of Linux on every processor we build for.
-const O_DSYNC: i32 = 0o10000;
 const PROBE_BLOCKS: u64 = 1_024;
 const PROBE_WRITES: u64 = 1_000;
 const PROBE_TIME: Duration = Duration::from_millis(500);

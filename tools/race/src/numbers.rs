@@ -1,9 +1,9 @@
 //! Numbers for people.
 
-use super::stats::Spread;
+use crate::stats::Spread;
 
 /// Three significant digits, thousands apart.
-pub(super) fn short(value: f64) -> String {
+pub(crate) fn short(value: f64) -> String {
     let digits = match value.abs() {
         0.0 => 0,
         size if size >= 100.0 => 0,
@@ -18,7 +18,7 @@ pub(super) fn short(value: f64) -> String {
 }
 
 /// `2.5 (2.1-3.0)`; a single value stands alone, none is a blank.
-pub(super) fn spread(spread: Option<Spread>) -> String {
+pub(crate) fn spread(spread: Option<Spread>) -> String {
     let Some(spread) = spread else {
         return String::new();
     };
@@ -28,15 +28,6 @@ pub(super) fn spread(spread: Option<Spread>) -> String {
     let [median, lowest, highest] = [spread.median, spread.lowest, spread.highest].map(short);
     let dash = if spread.lowest < 0.0 { " to " } else { "-" };
     format!("{median} ({lowest}{dash}{highest})")
-}
-
-/// `2.5 (2.1-3.0) x`.
-pub(super) fn ratio(found: Option<Spread>) -> String {
-    let text = spread(found);
-    if text.is_empty() {
-        return text;
-    }
-    format!("{text} x")
 }
 
 fn grouped(digits: &str) -> String {
@@ -54,7 +45,7 @@ fn grouped(digits: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::super::stats::Spread;
-    use super::{ratio, short, spread};
+    use super::{short, spread};
 
     #[test]
     fn numbers_have_three_digits() {
@@ -77,7 +68,7 @@ mod tests {
             spread(Spread::of([-0.5, -0.25])),
             "-0.375 (-0.500 to -0.250)"
         );
-        assert_eq!(ratio(Spread::of([2.0])), "2.00 x");
-        assert_eq!(ratio(None), "");
+        assert_eq!(spread(Spread::of([2.0])), "2.00");
+        assert_eq!(spread(None), "");
     }
 }

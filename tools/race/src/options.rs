@@ -3,90 +3,73 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::stage::Lengths;
-use super::three;
+use clap::Parser;
 
-/// What to do.
-#[derive(Debug)]
+const ROUNDS: usize = 5;
+const SECONDS: f64 = 1.2;
+
+/// Measures Chronik beside Apache Kafka. A whole race takes more than an hour, and needs the machine for itself.
+#[derive(Debug, Parser)]
+#[command(name = "cargo xtask race", bin_name = "cargo xtask race")]
 pub(crate) struct Options {
-    /// Groups of workloads, or single ones; all without any.
-    pub(super) only: Vec<String>,
-    /// Of each system: 1 or 3.
-    pub(super) nodes: u16,
-    pub(super) has_kafka: bool,
-    /// Where programs are that were built before.
-    pub(super) binaries: Option<PathBuf>,
-    pub(super) rounds: usize,
-    seconds: f64,
-    pub(super) quick: bool,
-    /// Where single values go.
-    pub(super) json: Option<PathBuf>,
-    /// A race that was run before.
-    pub(super) from: Option<PathBuf>,
-    /// Put everything on the page.
-    pub(super) write: bool,
-    /// Where the servers' data is.
-    pub(super) dir: Option<PathBuf>,
+    /// Nodes of each system: 1 or 3. Some faults of three nodes need root.
+    #[arg(long, default_value_t = 1)]
+    pub(crate) nodes: u16,
+    /// Only these groups or workloads of tools/race/plan.toml: P1, or "P2 8 x 64".
+    #[arg(long, value_delimiter = ',', value_name = "NAME,...")]
+    pub(crate) only: Vec<String>,
+    /// Only Chronik and the reference.
+    #[arg(long, conflicts_with = "write")]
+    pub(crate) without_kafka: bool,
+    /// Take the programs from there, and build nothing.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) binaries: Option<PathBuf>,
+    /// How often everything is measured; 5 without it.
+    #[arg(long)]
+    pub(crate) rounds: Option<usize>,
+    /// Length of a measurement; 1.2 without it, and 2 for three nodes.
+    #[arg(long)]
+    pub(crate) seconds: Option<f64>,
+    /// One short round, to try it.
+    #[arg(long)]
+    pub(crate) quick: bool,
+    /// Where the servers' data is, on the disk to be measured; target/ without it.
+    #[arg(long)]
+    pub(crate) dir: Option<PathBuf>,
+    /// Write every single value.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) json: Option<PathBuf>,
+    /// Show what such a file has, or docs/reference/benchmarks.json, and run nothing.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) from: Option<PathBuf>,
+    /// Put the results into docs/reference/benchmarks.md and its JSON file; with --only, just those rows.
+    #[arg(long)]
+    pub(crate) write: bool,
+}
+
+/// How long things take.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Lengths {
+    pub(crate) measure: Duration,
+    /// Before each measurement, with the same load.
+    pub(crate) settle: Duration,
+    /// After a start of Kafka, once for each path that records take.
+    pub(crate) warm_up: Duration,
+    /// Fixed numbers of records and topics are divided by this.
+    pub(crate) divisor: u32,
+    pub(crate) idle: Duration,
 }
 
 impl Options {
-    pub(crate) fn parse(args: &[&str]) -> Result<Self, String> {
-        let mut options = Self {
-            only: Vec::new(),
-            nodes: 1,
-            has_kafka: true,
-            binaries: None,
-            rounds: ROUNDS,
-            seconds: SECONDS,
-            quick: args.contains(&"--quick"),
-            json: None,
-            from: None,
-            write: false,
-            dir: None,
-        };
-        if options.quick {
-            (options.rounds, options.seconds) = (1, QUICK_SECONDS);
-        }
-        let has_length = options.quick || args.contains(&"--seconds");
-        let mut args = args.iter();
-        while let Some(arg) = args.next() {
-            let mut value = || args.next().ok_or_else(|| format!("{arg} needs a value"));
-            match *arg {
-                "--quick" => {}
-                "--nodes" => options.nodes = number(arg, value()?)?,
-                "--without-kafka" => options.has_kafka = false,
-                "--binaries" => options.binaries = Some(value()?.into()),
-                "--write" => options.write = true,
-                "--only" => options.only = value()?.split(',').map(str::to_owned).collect(),
-                "--rounds" => options.rounds = number(arg, value()?)?,
-                "--seconds" => options.seconds = number(arg, value()?)?,
-                "--json" => options.json = Some(value()?.into()),
-                "--from" => options.from = Some(value()?.into()),
-                "--dir" => options.dir = Some(value()?.into()),
-                unknown => return Err(format!("race knows no {unknown}")),
-            }
-        }
-        if options.nodes == three::NODES && !has_length {
-            options.seconds = SECONDS_OF_THREE;
-        }
-        options.check()?;
-        Ok(options)
-    }
-
-    fn check(&self) -> Result<(), String> {
-        if self.rounds == 0 || !(0.1..=600.0).contains(&self.seconds) {
+    /// Fails on values that make no race, or none for the page.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        if self.rounds() == 0 || !(0.1..=600.0).contains(&self.seconds()) {
             return Err("--rounds is at least 1, --seconds from 0.1 to 600".to_owned());
         }
-        if ![1, three::NODES].contains(&self.nodes) {
+        if ![1, 3].contains(&self.nodes) {
             return Err("--nodes is 1 or 3".to_owned());
         }
-        if self.write && !self.has_kafka {
-            return Err(
-                "the page compares with Kafka: leave out --write or --without-kafka".to_owned(),
-            );
-        }
-        if self.write && self.nodes == 1 && self.from.is_none() && !self.is_full_length(self.rounds)
-        {
+        if self.write && self.from.is_none() && !self.is_long_enough(self.rounds()) {
             return Err(format!(
                 "--write is for at least {ROUNDS} rounds at full length"
             ));
@@ -94,53 +77,53 @@ impl Options {
         Ok(())
     }
 
+    pub(crate) fn rounds(&self) -> usize {
+        self.rounds.unwrap_or(if self.quick { 1 } else { ROUNDS })
+    }
+
+    pub(crate) fn seconds(&self) -> f64 {
+        let default = if self.quick || self.nodes > 1 {
+            2.0
+        } else {
+            SECONDS
+        };
+        self.seconds.unwrap_or(default)
+    }
+
     /// Whether what is measured in so many rounds may stand for the project.
-    pub(super) fn is_whole(&self, rounds: usize) -> bool {
-        self.only.is_empty() && self.has_kafka && self.is_full_length(rounds)
+    pub(crate) fn is_whole(&self, rounds: usize) -> bool {
+        self.only.is_empty() && !self.without_kafka && self.is_long_enough(rounds)
     }
 
-    fn is_full_length(&self, rounds: usize) -> bool {
-        !self.quick && rounds >= ROUNDS && self.seconds >= SECONDS
+    /// Three nodes go on the page at any length.
+    fn is_long_enough(&self, rounds: usize) -> bool {
+        self.nodes > 1 || (!self.quick && rounds >= ROUNDS && self.seconds() >= SECONDS)
     }
 
-    pub(super) fn lengths(&self) -> Lengths {
-        let warm_up = if self.quick { 1.0 } else { WARM_UP_SECONDS };
+    pub(crate) fn lengths(&self) -> Lengths {
         Lengths {
-            measure: Duration::from_secs_f64(self.seconds),
-            settle: Duration::from_secs_f64((self.seconds / 4.0).min(SETTLE_SECONDS)),
-            warm_up: Duration::from_secs_f64(warm_up),
+            measure: Duration::from_secs_f64(self.seconds()),
+            settle: Duration::from_secs_f64((self.seconds() / 4.0).min(0.6)),
+            warm_up: Duration::from_secs_f64(if self.quick { 1.0 } else { 4.5 }),
             divisor: if self.quick { 10 } else { 1 },
-            idle: Duration::from_secs_f64(if self.quick { 1.0 } else { IDLE_SECONDS }),
+            idle: Duration::from_secs(if self.quick { 1 } else { 4 }),
         }
     }
-
-    /// For the report.
-    pub(super) const fn seconds(&self) -> f64 {
-        self.seconds
-    }
 }
-
-fn number<T: std::str::FromStr>(option: &str, text: &str) -> Result<T, String> {
-    text.parse()
-        .map_err(|_not_one| format!("{option} takes a number, not {text}"))
-}
-
-const ROUNDS: usize = 5;
-const SECONDS: f64 = 1.2;
-const SECONDS_OF_THREE: f64 = 2.0;
-const QUICK_SECONDS: f64 = 2.0;
-const SETTLE_SECONDS: f64 = 0.6;
-const WARM_UP_SECONDS: f64 = 4.5;
-const IDLE_SECONDS: f64 = 4.0;
 
 #[cfg(test)]
 mod tests {
-    use super::Options;
+    use super::{Options, Parser};
+
+    fn parse(args: &[&str]) -> Option<Options> {
+        let options = Options::try_parse_from([&["race"], args].concat()).ok()?;
+        options.check().ok().map(|()| options)
+    }
 
     #[test]
     fn the_page_is_written_from_races_of_full_length_only() {
         let check = |args: &[&str], works: bool| {
-            assert_eq!(Options::parse(args).is_ok(), works, "{args:?}");
+            assert_eq!(parse(args).is_some(), works, "{args:?}");
         };
         check(&[], true);
         check(&["--write"], true);
@@ -160,7 +143,7 @@ mod tests {
 
     #[test]
     fn three_nodes_go_on_the_page_only_with_kafka() {
-        let works = |args: &str| Options::parse(&args.split(' ').collect::<Vec<_>>()).is_ok();
+        let works = |args: &str| parse(&args.split(' ').collect::<Vec<_>>()).is_some();
         assert!(works("--nodes 3 --quick --write"));
         assert!(works("--nodes 3 --without-kafka --only L1"));
         assert!(!works("--nodes 3 --without-kafka --write"));
@@ -170,9 +153,9 @@ mod tests {
 
     #[test]
     fn quick_is_one_short_round() {
-        let options = Options::parse(&["--quick", "--seconds", "1"]).unwrap();
-        assert_eq!(options.rounds, 1);
+        let options = parse(&["--quick", "--seconds", "1"]).unwrap();
+        assert_eq!(options.rounds(), 1);
         assert_eq!(options.lengths().measure.as_secs_f64(), 1.0);
-        assert_eq!(Options::parse(&["--quick"]).unwrap().seconds(), 2.0);
+        assert_eq!(parse(&["--quick"]).unwrap().seconds(), 2.0);
     }
 }

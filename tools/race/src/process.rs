@@ -1,7 +1,7 @@
 //! Child processes that end when we do, and what the kernel says about them.
 
 use std::collections::BTreeMap;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -9,16 +9,18 @@ use std::sync::OnceLock;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rustix::process::{Resource, getrlimit, setrlimit};
+
 /// A child whose output goes to a file; dropped, it is killed.
 #[derive(Debug)]
-pub(super) struct Process {
+pub(crate) struct Process {
     child: Child,
     log: PathBuf,
 }
 
 impl Process {
     /// Starts it in a folder, without the variables that are meant for the measurement.
-    pub(super) fn spawn(command: &[String], folder: &Path, log: &Path) -> Result<Self, String> {
+    pub(crate) fn spawn(command: &[String], folder: &Path, log: &Path) -> Result<Self, String> {
         let problem = |error| format!("{}: {error}", command.join(" "));
         let out = File::options().create(true).append(true).open(log);
         let out = out.map_err(problem)?;
@@ -43,39 +45,49 @@ impl Process {
         })
     }
 
-    pub(super) fn pid(&self) -> u32 {
+    pub(crate) fn pid(&self) -> u32 {
         self.child.id()
     }
 
     /// How it ended, if it has.
-    pub(super) fn ended(&mut self) -> Option<ExitStatus> {
+    pub(crate) fn ended(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
     }
 
-    /// Waits for its end; after `deadline` it is killed.
-    pub(super) fn wait(&mut self, deadline: Duration) -> Result<ExitStatus, String> {
+    /// Waits for its end. Fails unless that is a success; after `deadline` it is killed.
+    pub(crate) fn wait(&mut self, deadline: Duration) -> Result<(), String> {
         let started = Instant::now();
-        loop {
-            if let Some(status) = self.ended() {
-                return Ok(status);
+        while started.elapsed() < deadline {
+            match self.ended() {
+                Some(status) if status.success() => return Ok(()),
+                Some(status) => return Err(format!("{status}; {}", self.last_words())),
+                None => thread::sleep(LOOK_AGAIN),
             }
-            if started.elapsed() > deadline {
-                self.kill();
-                let seconds = deadline.as_secs();
-                return Err(format!("no end after {seconds} s; {}", self.last_words()));
-            }
-            thread::sleep(LOOK_AGAIN);
         }
+        self.kill();
+        Err(format!(
+            "no end after {} s; {}",
+            deadline.as_secs(),
+            self.last_words()
+        ))
+    }
+
+    /// Fails if it has ended.
+    pub(crate) fn check(&mut self, name: &str) -> Result<(), String> {
+        let ended = self.ended();
+        ended.map_or(Ok(()), |status| {
+            Err(format!("{name} ended with {status}; {}", self.last_words()))
+        })
     }
 
     /// SIGKILL, and reaped. One that has ended is no problem.
-    pub(super) fn kill(&mut self) {
+    fn kill(&mut self) {
         drop(self.child.kill());
         drop(self.child.wait());
     }
 
     /// The end of what it wrote.
-    pub(super) fn last_words(&self) -> String {
+    pub(crate) fn last_words(&self) -> String {
         let text = fs::read(&self.log).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
         let lines: Vec<&str> = text.lines().collect();
@@ -90,16 +102,36 @@ impl Drop for Process {
     }
 }
 
-/// Runs something short to its end.
-pub(super) fn run(command: &[String], folder: &Path, deadline: Duration) -> Result<(), String> {
-    let log = folder.join("command.log");
-    let mut process = Process::spawn(command, folder, &log)?;
-    let status = process.wait(deadline)?;
-    if status.success() {
-        return Ok(());
+/// Runs words with blanks between them to their end, and returns what they print.
+pub(crate) fn run(line: &str) -> Result<String, String> {
+    run_on(line, &[])
+}
+
+/// The same with paths as the last arguments, which may have blanks.
+pub(crate) fn run_on(line: &str, paths: &[&Path]) -> Result<String, String> {
+    let problem = |why: &dyn std::fmt::Display| format!("{line} {paths:?}: {why}");
+    let words = split(line);
+    let output = Command::new(&words[0])
+        .args(&words[1..])
+        .args(paths)
+        .output();
+    let output = output.map_err(|error| problem(&error))?;
+    if !output.status.success() {
+        return Err(problem(&String::from_utf8_lossy(&output.stderr).trim()));
     }
-    let words = process.last_words();
-    Err(format!("{}: {status}; {words}", command.join(" ")))
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// A command, and a path as its last argument. Dropped, it is run.
+#[derive(Debug)]
+pub(crate) struct Undo(pub(super) String, pub(super) Option<PathBuf>);
+
+impl Drop for Undo {
+    fn drop(&mut self) {
+        if let Err(problem) = run_on(&self.0, self.1.as_deref().as_slice()) {
+            eprintln!("{problem}");
+        }
+    }
 }
 
 /// The beginning of a command line: util-linux sees to it that the child dies with us, also when we
@@ -119,27 +151,29 @@ fn ending_with_us() -> Command {
     }
 }
 
-/// What the kernel has counted for every thread of a process.
+/// What the kernel has counted for every thread of some processes.
 #[derive(Debug)]
-pub(super) struct Counters {
+pub(crate) struct Counters {
     /// By thread: CPU seconds, and how often it has gone to sleep by itself.
     threads: BTreeMap<OsString, (f64, f64)>,
 }
 
 impl Counters {
     /// Up to now.
-    pub(super) fn of(pid: u32) -> Self {
-        Self::of_threads(pid, |_name| true)
+    pub(crate) fn of(pids: &[u32]) -> Self {
+        Self::of_threads(pids, |_name| true)
     }
 
     /// Up to now, of the threads with which a JVM compiles.
-    pub(super) fn of_compilers(pid: u32) -> Self {
-        Self::of_threads(pid, |name| name.contains("CompilerThre"))
+    pub(crate) fn of_compilers(pids: &[u32]) -> Self {
+        Self::of_threads(pids, |name| name.contains("CompilerThre"))
     }
 
-    fn of_threads(pid: u32, is_meant: fn(&str) -> bool) -> Self {
-        let entries = fs::read_dir(format!("/proc/{pid}/task"));
-        let entries = entries.into_iter().flatten().flatten();
+    fn of_threads(pids: &[u32], is_meant: fn(&str) -> bool) -> Self {
+        let folders = pids
+            .iter()
+            .flat_map(|pid| fs::read_dir(format!("/proc/{pid}/task")));
+        let entries = folders.flatten().flatten();
         // A thread may end between two reads.
         let threads = entries.filter_map(|entry| {
             let read = |file| fs::read_to_string(entry.path().join(file)).ok();
@@ -154,7 +188,7 @@ impl Counters {
     }
 
     /// CPU seconds and wake-ups since `before`, of the threads that are still there.
-    pub(super) fn since(&self, before: &Self) -> (f64, f64) {
+    pub(crate) fn since(&self, before: &Self) -> (f64, f64) {
         let mut sums = (0.0, 0.0);
         for (thread, (cpu, sleeps)) in &self.threads {
             let (cpu_before, sleeps_before) = before.threads.get(thread).unwrap_or(&(0.0, 0.0));
@@ -165,34 +199,32 @@ impl Counters {
     }
 }
 
-/// Memory in MB: what is held now and what was held at most since [`forget_peak`].
-pub(super) fn memory_mb(pid: u32) -> (f64, f64) {
-    let text = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let mb = |name| field(&text, name).map_or(f64::NAN, |kib| kib * 1_024.0 / 1e6);
-    (mb("VmRSS"), mb("VmHWM"))
+/// A sum in MB: `VmRSS` for the memory that is held now, `VmHWM` for the most since [`forget_peak`].
+pub(crate) fn memory_mb(pids: &[u32], name: &str) -> f64 {
+    let kib = |pid| {
+        field(
+            &fs::read_to_string(format!("/proc/{pid}/status")).ok()?,
+            name,
+        )
+    };
+    pids.iter()
+        .map(|pid| kib(pid).unwrap_or(f64::NAN) * 1_024.0 / 1e6)
+        .sum()
 }
 
 /// From now on the peak is counted anew.
-pub(super) fn forget_peak(pid: u32) {
-    // Peaks then contain those of earlier workloads, which is what they are without this.
-    drop(fs::write(format!("/proc/{pid}/clear_refs"), "5"));
+pub(crate) fn forget_peak(pids: &[u32]) {
+    for pid in pids {
+        // Where this fails, a peak includes those of earlier workloads.
+        drop(fs::write(format!("/proc/{pid}/clear_refs"), "5"));
+    }
 }
 
-/// Raises the soft limit of open files to the hard one, for this process and those that it starts:
-/// ten thousand connections and partitions need as many.
-pub(super) fn allow_open_files() {
-    let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
-    let line = limits
-        .lines()
-        .find_map(|line| line.strip_prefix("Max open files"));
-    let Some(hard) = line.and_then(|line| line.split_whitespace().nth(1)) else {
-        return;
-    };
-    let pid = std::process::id();
-    let mut command = Command::new("prlimit");
-    command.args([format!("--pid={pid}"), format!("--nofile={hard}:{hard}")]);
-    // Without it the limit may do; what it is too low for says so.
-    drop(command.output());
+/// Raises the soft limit of open files to the hard one, also for children: ten thousand connections need as many.
+pub(crate) fn allow_open_files() -> Result<(), String> {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    setrlimit(Resource::Nofile, limit).map_err(|error| format!("open files: {error}"))
 }
 
 /// The number in the line `name: number`.
@@ -203,10 +235,14 @@ fn field(text: &str, name: &str) -> Option<f64> {
     rest.split_whitespace().next()?.parse().ok()
 }
 
-/// Words of a command line.
-pub(super) fn words<S: AsRef<OsStr>>(words: impl IntoIterator<Item = S>) -> Vec<String> {
-    let text = |word: S| word.as_ref().to_string_lossy().into_owned();
-    words.into_iter().map(text).collect()
+/// The words of a command line without blanks in its arguments.
+pub(crate) fn split(line: &str) -> Vec<String> {
+    line.split_whitespace().map(str::to_owned).collect()
+}
+
+/// A word that may have blanks, and then more words.
+pub(crate) fn command(path: &Path, line: &str) -> Vec<String> {
+    [vec![path.display().to_string()], split(line)].concat()
 }
 
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
@@ -216,7 +252,7 @@ const LAST_LINES: usize = 15;
 mod tests {
     use std::time::{Duration, Instant};
 
-    use super::{Counters, Process, field, memory_mb, words};
+    use super::{Counters, Process, field, memory_mb, split};
 
     #[test]
     fn fields_of_proc_files_are_numbers() {
@@ -230,8 +266,8 @@ mod tests {
     fn a_process_ends_at_its_deadline() {
         let folder = tempfile::tempdir().unwrap();
         let log = folder.path().join("log");
-        let mut process = Process::spawn(&words(["sleep", "60"]), folder.path(), &log).unwrap();
-        assert!(memory_mb(process.pid()).1 > 0.0);
+        let mut process = Process::spawn(&split("sleep 60"), folder.path(), &log).unwrap();
+        assert!(memory_mb(&[process.pid()], "VmHWM") > 0.0);
         assert!(process.wait(Duration::from_millis(50)).is_err());
         assert!(process.ended().is_some());
     }
@@ -239,9 +275,9 @@ mod tests {
     #[test]
     fn our_own_work_takes_cpu() {
         let pid = std::process::id();
-        let before = Counters::of(pid);
+        let before = Counters::of(&[pid]);
         let (began, mut sum) = (Instant::now(), 0_u64);
-        while Counters::of(pid).since(&before).0 <= 0.0 {
+        while Counters::of(&[pid]).since(&before).0 <= 0.0 {
             sum = std::hint::black_box(sum.wrapping_add(1));
             let waited = began.elapsed();
             assert!(

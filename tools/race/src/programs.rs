@@ -4,29 +4,27 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::options::Options;
+use crate::options::Options;
 
 /// The version that tests/kafka-tools/pom.xml fetches.
-pub(super) const KAFKA_VERSION: &str = "4.3.1";
+pub(crate) const KAFKA_VERSION: &str = "4.3.1";
 
 /// Where everything is.
 #[derive(Debug, Clone)]
-pub(super) struct Programs {
-    pub(super) server: PathBuf,
-    pub(super) bench: PathBuf,
-    pub(super) reference: PathBuf,
-    pub(super) kafka_jars: PathBuf,
-    pub(super) log4j: PathBuf,
+pub(crate) struct Programs {
+    pub(crate) server: PathBuf,
+    pub(crate) bench: PathBuf,
+    pub(crate) reference: PathBuf,
+    pub(crate) kafka_jars: PathBuf,
+    pub(crate) log4j: PathBuf,
 }
 
 impl Programs {
     /// Builds and fetches what is missing. `CHRONIK_SERVER`, `CHRONIK_BENCH`, `CHRONIK_REFERENCE` and
     /// `KAFKA_LIB` name others, which are taken as they are; so are those of `--binaries`.
-    pub(super) fn prepare(options: &Options) -> Result<Self, String> {
+    pub(crate) fn prepare(options: &Options) -> Result<Self, String> {
         let folder = match &options.binaries {
-            Some(folder) => folder
-                .canonicalize()
-                .map_err(|error| format!("--binaries {}: {error}", folder.display()))?,
+            Some(folder) => folder.canonicalize().map_err(crate::at(folder))?,
             None => target_folder().join("dist"),
         };
         let mut missing = Vec::new();
@@ -58,7 +56,7 @@ impl Programs {
                 folder.display()
             ));
         }
-        if options.has_kafka {
+        if !options.without_kafka {
             programs.fetch_kafka()?;
         }
         Ok(programs)
@@ -84,25 +82,21 @@ fn has_kafka(folder: &Path) -> bool {
     fs::metadata(folder.join(format!("kafka_2.13-{KAFKA_VERSION}.jar"))).is_ok()
 }
 
-fn build(packages: &[&str]) -> Result<(), String> {
-    if packages.is_empty() {
+fn build(programs: &[&str]) -> Result<(), String> {
+    if programs.is_empty() {
         return Ok(());
     }
-    let names = packages.iter().flat_map(|package| {
-        [
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.args(["build", "--profile=dist", "--locked"]);
+    for program in programs {
+        cargo.args([
             "-p",
-            if *package == "chronik-reference" {
-                "chronik-race"
-            } else {
-                package
-            },
-        ]
-    });
-    run(
-        Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-            .args(["build", "--profile=dist", "--locked"])
-            .args(names),
-    )
+            &program.replace("reference", "race"),
+            "--bin",
+            program,
+        ]);
+    }
+    run(&mut cargo)
 }
 
 fn run(command: &mut Command) -> Result<(), String> {
@@ -117,7 +111,7 @@ fn run(command: &mut Command) -> Result<(), String> {
 }
 
 /// Where cargo puts what it builds.
-pub(super) fn target_folder() -> PathBuf {
+pub(crate) fn target_folder() -> PathBuf {
     let set = std::env::var_os("CARGO_TARGET_DIR").map(PathBuf::from);
     crate::root().join(set.unwrap_or_else(|| "target".into()))
 }

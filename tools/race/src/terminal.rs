@@ -2,73 +2,74 @@
 
 use std::fmt::Write as _;
 
-use super::figures::{Figures, Of};
-use super::goals::Verdict;
-use super::numbers::{ratio, spread};
-use super::report::Report;
-use super::samples::Metric;
-use super::stats::Spread;
-use super::{three, workloads};
+use crate::goals::{self, Bound, Verdict};
+use crate::names::{Metric, Subject};
+use crate::numbers::spread;
+use crate::plan::Plan;
+use crate::report::Report;
+use crate::stats::Spread;
 
 /// All that the report has but its problems, which are the race's error.
-pub(super) fn render(report: &Report) -> String {
+pub(crate) fn render(report: &Report) -> String {
     let mut out = report.origin() + "\n";
     for id in report.figures.workloads() {
-        let shape = match report.nodes {
-            1 => workloads::shape(id),
-            _ => three::workloads::shape(id),
-        };
-        let words = [Some(id), shape, report.later_run_of(id)];
+        let workload = Plan::of(report.nodes).workloads().find(|it| it.id == id);
+        let kind = workload.map(|it| format!("{:?}", it.kind));
+        let words = [Some(id), kind.as_deref(), report.later_run_of(id)];
         let words: Vec<_> = words.into_iter().flatten().collect();
-        let lines = figures(&report.figures, id);
-        let _infallible = write!(out, "\n{}\n{lines}", words.join(": "));
+        let _infallible = writeln!(out, "\n{}", words.join(": "));
+        for line in report.figures.0.iter().filter(|it| it.workload == id) {
+            let cell = |(metric, found): (&Metric, &Spread)| {
+                format!("{} {}", metric.title(), number(line.of, Some(*found)))
+            };
+            let cells: Vec<_> = line.spreads.iter().map(cell).collect();
+            let _infallible = writeln!(out, "  {:<28}{}", line.of.title(), cells.join("; "));
+        }
     }
-    out + "\n" + &goals(report)
-}
-
-/// A line for each system and each pairing that has figures of this workload.
-fn figures(figures: &Figures, id: &str) -> String {
-    let line = |of: Of| {
-        let cell = |metric: Metric| {
-            let found = figures.find(id, of, metric)?;
-            Some(format!("{} {}", metric.title(), number(of, Some(found))))
-        };
-        let cells: Vec<_> = Metric::ALL.into_iter().filter_map(cell).collect();
-        (!cells.is_empty()).then(|| format!("  {:<28}{}\n", of.title(), cells.join("; ")))
-    };
-    Of::all().filter_map(line).collect()
+    out + "\n" + &verdicts(report)
 }
 
 /// Goals of what was raced, also where no figure came of it.
-fn goals(report: &Report) -> String {
-    let raced = report.figures.workloads();
-    let mut outcomes = report.outcomes();
-    outcomes.retain(|it| report.whole || raced.contains(&it.goal.workload.as_str()));
-    let count = |verdict| outcomes.iter().filter(|it| it.verdict == verdict).count();
-    let (missed, unmeasured) = (count(Verdict::Missed), count(Verdict::Unmeasured));
-    let all = outcomes.len();
+fn verdicts(report: &Report) -> String {
+    let (figures, mut goals) = (&report.figures, goals::all(report.nodes));
+    let raced = figures.workloads();
+    let place = |id: &str| raced.iter().position(|it| *it == id);
+    goals.retain(|it| report.whole || place(&it.workload).is_some());
+    goals.sort_by_key(|it| place(&it.workload).unwrap_or(usize::MAX));
+    let count = |verdict| {
+        goals
+            .iter()
+            .filter(|it| it.verdict(figures) == verdict)
+            .count()
+    };
+    let (all, missed, unmeasured) = (
+        goals.len(),
+        count(Verdict::Missed),
+        count(Verdict::Unmeasured),
+    );
     let mut out = format!("{all} goals, {missed} missed, {unmeasured} not measured.\n");
-    for outcome in outcomes {
-        let goal = &outcome.goal;
-        let _infallible = writeln!(
-            out,
-            "  {:<16}{}, {}, {}: {}; goal {}",
-            outcome.verdict.key(),
-            goal.workload,
-            goal.metric.title(),
-            goal.of.title(),
-            number(goal.of, outcome.found),
-            goal.bound,
-        );
+    for goal in goals {
+        let verdict = match goal.verdict(figures) {
+            Verdict::Met => "met",
+            Verdict::AtTheCeiling => "at-the-ceiling",
+            Verdict::Missed => "missed",
+            Verdict::Unmeasured => "unmeasured",
+        };
+        let what = [&goal.workload, goal.metric.title(), goal.of.title()].join(", ");
+        let (found, limit) = (number(goal.of, goal.found(figures)), goal.limit);
+        let sign = if goal.bound == Bound::AtLeast {
+            ">="
+        } else {
+            "<="
+        };
+        let _infallible = writeln!(out, "  {verdict:<16}{what}: {found}; goal {sign} {limit}");
     }
     out
 }
 
-fn number(of: Of, found: Option<Spread>) -> String {
-    match of {
-        Of::Ratio(_) => ratio(found),
-        Of::Value(_) => spread(found),
-    }
+fn number(of: Subject, found: Option<Spread>) -> String {
+    let is_ratio = of.systems().1.is_some() && found.is_some();
+    spread(found) + if is_ratio { " x" } else { "" }
 }
 
 #[cfg(test)]
@@ -91,7 +92,7 @@ mod tests {
             ..report()
         };
         let lines = [
-            "P1 c=1: librdkafka, 1 record in flight, acks=all",
+            r#"P1 c=1: Load("-c 1 --acks all")"#,
             "Chronik records/s 4,000; p50, ms 0.250",
             "share of the reference records/s 0.889 x",
             "8 goals, 0 missed, 6 not measured.",

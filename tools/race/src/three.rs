@@ -1,87 +1,310 @@
-//! `race --nodes 3`: three nodes of Chronik beside three of Apache Kafka and three of the reference.
-//!
-//! One cluster runs at a time, A B C A B C. Workloads that need the same rig share the life of a cluster.
+//! The race of three nodes. One cluster runs at a time: Chronik, then the reference, then Kafka.
 
-mod cluster;
-mod commands;
 mod delay;
 mod faults;
-mod life;
 mod network;
-mod nodes;
 mod troubles;
-pub(super) mod workloads;
 
-use std::time::Instant;
+pub(crate) use faults::Fault;
+pub(crate) use network::{Network, enter_namespaces};
+pub(crate) use troubles::Victim;
 
-use super::figures::Figures;
-use super::filler::Filler;
-use super::options::Options;
-use super::programs::Programs;
-use super::report::Report;
-use super::samples::Samples;
-use super::track::{DataFolder, save_so_far};
-use super::{machine, process};
-use life::Life;
-use network::Network;
-use workloads::Rig;
+use std::thread;
+use std::time::{Duration, Instant};
 
-pub(super) const NODES: u16 = 3;
+use crate::cluster::{Cluster, Layout};
+use crate::figures::sum_up_gaps;
+use crate::machine::calm_down;
+use crate::names::{Found, Metric, Product, System, value};
+use crate::plan::{Kind, Life, Workload};
+use crate::process::{self, Counters};
+use crate::stats::quantile;
+use crate::track::Track;
 
-/// All rounds of the chosen workloads.
-pub(super) fn run(options: &Options) -> Result<Report, String> {
-    let chosen = workloads::choose(&options.only)?;
-    let programs = Programs::prepare(options)?;
-    let is_apart = chosen.iter().any(|it| it.rig == Rig::Apart) && network::enter()?;
-    process::allow_open_files();
-    let folder = DataFolder::new(options)?;
-    let network = is_apart.then(|| Network::new(&folder.0)).transpose()?;
-    let mut filler = Filler::new(&folder.0)?;
-    let started = Instant::now();
-    if chosen.iter().any(|it| it.rig == Rig::Plain) {
-        eprintln!("filling the page cache, as on a machine that has run for a while");
-        filler.fill()?;
+/// The life with the heavy loads, and the name of the figures that are of all of them.
+pub(crate) const ALL_LOADS: &str = "all loads";
+const NODES: u16 = 3;
+/// The paths that three JVMs have to compile, each for so many times the length of a measurement.
+const WARM_UP: [(&str, f64); 4] = [
+    ("-c 128 --acks all", 8.0),
+    ("--driver native -c 128 --acks all", 6.0),
+    ("-c 16 --acks 1", 5.5),
+    ("-c 100000 --linger-ms 5 --batch-size 1000000", 0.5),
+];
+/// Before the light loads of the other lives, once.
+const SHORT_WARM_UP: [(&str, f64); 2] = [("-c 128 --acks all", 3.0), ("-c 4 --acks all", 3.0)];
+/// The warm-up is repeated until the compilers of all nodes together take less than this.
+const QUIET_COMPILER_CORES: f64 = 0.15;
+/// Most passes of the warm-up.
+const WARM_UP_PASSES: usize = 3;
+/// The others compile nothing, and only prepare their journals.
+const NATIVE_WARM_UP_SHARE: f64 = 0.15;
+/// A run at a fixed rate is so many measurements long.
+const STEADY_LENGTHS: u32 = 4;
+/// Its segments have this size, all partitions together: they roll every 3.4 s.
+const STEADY_SEGMENT_BYTES: u32 = 16 << 20;
+const SECOND_TRY_AFTER: Duration = Duration::from_secs(2);
+/// Of Chronik's leaders in a round: a hundred in five.
+const KILLS: u32 = 20;
+const QUICK_KILLS: u32 = 5;
+
+/// Each product has this life once.
+pub(crate) fn take_turns(track: &mut Track<'_>, life: &Life) {
+    track.turn = track.round;
+    for (product, share) in shares(life) {
+        track.live(product, &share, live);
     }
-    let mut report = Report {
-        nodes: NODES,
-        machine: machine::facts(&folder.0),
-        load_after: String::new(),
-        rounds: 0,
-        seconds: options.seconds(),
-        minutes: 0.0,
-        whole: options.only.is_empty() && options.has_kafka,
-        figures: Figures::default(),
-        samples: Samples::default(),
-        problems: Vec::new(),
-        renewed: Vec::new(),
-    };
-    for round in 1..=options.rounds {
-        for (product, workloads) in workloads::lives(&chosen, options.has_kafka) {
-            let (minutes, rounds, first) = (report.minutes, options.rounds, workloads[0].id);
-            eprintln!(
-                "{minutes:5.1} min, round {round} of {rounds}, starting three nodes of {product:?} for {first}"
-            );
-            let mut life = Life {
-                product,
-                round,
-                options,
-                programs: &programs,
-                folder: &folder.0,
-                network: network.as_ref(),
-                filler: &mut filler,
-                report: &mut report,
-            };
-            if let Err(problem) = life.run(&workloads) {
-                life.note(format!(
-                    "round {round}, {product:?}, from {first} on: {problem}"
-                ));
+}
+
+/// The clusters of a life in their order. Chronik remembers a sick node for minutes, so it begins anew for each fault.
+fn shares(life: &Life) -> Vec<(Product, Life)> {
+    let parts = life
+        .workloads
+        .chunk_by(|one, next| !one.is_fault() && !next.is_fault());
+    let own = parts.map(|part| {
+        (
+            Product::Chronik,
+            life.with(|it| part.iter().any(|own| own.id == it.id)),
+        )
+    });
+    let others = [Product::Reference, Product::Kafka].map(|it| (it, life.of(it)));
+    own.chain(others)
+        .filter_map(|(product, share)| Some((product, share?)))
+        .collect()
+}
+
+/// Fails when the cluster is gone. A single workload that fails is noted.
+fn live(track: &mut Track<'_>, product: Product, life: &Life) -> Result<(), String> {
+    calm_down(track.layout.race)?;
+    if life.name == ALL_LOADS && track.report.samples.is_empty() {
+        track.filler.fill()?;
+    }
+    track.probe_disk(product)?;
+    let network = track.layout.network.filter(|_| life.is_apart());
+    let fills = |it: &Workload| {
+        matches!(
+            it.kind,
+            Kind::Sick {
+                fault: Fault::FullDisk,
+                ..
             }
-            report.minutes = started.elapsed().as_secs_f64() / 60.0;
+        )
+    };
+    let own_disk =
+        (network.is_some() && life.workloads.iter().any(fills)).then(|| sick_node(track));
+    let mut cluster = Cluster::start(
+        Layout {
+            product,
+            network,
+            own_disk,
+            ..track.layout
+        },
+        life,
+    )?;
+    warm_up(track, &mut cluster, life)?;
+    let mut peaks = Vec::new();
+    for workload in &life.workloads {
+        for system in life.systems(workload, product) {
+            let found = measure(track, &mut cluster, life, workload, system);
+            match found.and_then(|found| slowed(found, life, workload)) {
+                Ok(found) => {
+                    peaks.extend(value(&found, Metric::PeakMb));
+                    track.add(&workload.id, system, &found);
+                }
+                Err(problem) => {
+                    track.note(format!("{}, {}: {problem}", workload.id, system.title()))
+                }
+            }
+            if let Kind::Kill(_) = workload.kind {
+                sum_up_gaps(&mut track.report.samples, &workload.id, system);
+            }
+            cluster.check()?;
         }
-        report.rounds += 1;
-        report.load_after = machine::load_average();
-        report.figures = Figures::of(&report.samples);
-        save_so_far(options, &report);
     }
-    Ok(report)
+    if life.name == ALL_LOADS {
+        let peak = quantile(peaks, 1.0).map(|mb| (Metric::PeakMb, mb));
+        let creation = quantile(cluster.creations_ms(), 0.5).map(|ms| (Metric::CreateTopicMs, ms));
+        let found: Found = peak.into_iter().chain(creation).collect();
+        track.add(ALL_LOADS, product.with_defaults(), &found);
+    }
+    Ok(())
+}
+
+/// Nodes take turns, so that the controller is among them.
+fn sick_node(track: &Track<'_>) -> u32 {
+    u32::try_from(track.round % usize::from(NODES)).expect("it is less than three") + 1
+}
+
+fn warm_up(track: &Track<'_>, cluster: &mut Cluster<'_>, life: &Life) -> Result<(), String> {
+    let share = if cluster.product() == Product::Kafka {
+        1.0
+    } else {
+        NATIVE_WARM_UP_SHARE
+    };
+    // Every node leads a partition.
+    let (topic, pids) = (cluster.plain_topic(NODES.into())?, cluster.pids());
+    let (loads, passes): (&[_], _) = match life.name.as_str() {
+        ALL_LOADS if track.options.quick => (&WARM_UP, 1),
+        ALL_LOADS => (&WARM_UP, WARM_UP_PASSES),
+        _ => (&SHORT_WARM_UP, 1),
+    };
+    for pass in 1..=passes {
+        let (before, began) = (Counters::of_compilers(&pids), Instant::now());
+        for (load, lengths) in loads {
+            let seconds = (track.options.seconds() * lengths * share).max(0.5);
+            cluster
+                .bench()
+                .run_for(&topic, load, Duration::from_secs_f64(seconds))?;
+        }
+        let seconds = began.elapsed().as_secs_f64();
+        let cores = Counters::of_compilers(&pids).since(&before).0 / seconds;
+        eprintln!("  warm-up {pass}: {seconds:.0} s, compilers took {cores:.2} cores");
+        if cores < QUIET_COMPILER_CORES {
+            break;
+        }
+    }
+    track.warm_up_more(cluster, life)
+}
+
+fn measure(
+    track: &mut Track<'_>,
+    cluster: &mut Cluster<'_>,
+    life: &Life,
+    workload: &Workload,
+    system: System,
+) -> Result<Found, String> {
+    cluster.revive()?;
+    let (topic, bytes) = (
+        cluster.next_topic(),
+        (STEADY_SEGMENT_BYTES / workload.partitions).to_string(),
+    );
+    let rolling = matches!(workload.kind, Kind::Steady(_)).then_some(("segment.bytes", &*bytes));
+    cluster.create(&topic, system, workload.partitions, rolling.as_slice())?;
+    calm_down(track.layout.race)?;
+    // The loads of the other lives are too light to feel where their pages come from.
+    if life.name == ALL_LOADS {
+        track.filler.fill()?;
+    }
+    let (product, lengths) = (cluster.product(), track.options.lengths());
+    let timed = |args: &str, length: Duration| {
+        // A Kafka that waits for slow disks would spend the whole run on the records of the warm-up.
+        let is_behind =
+            product == Product::Kafka && !life.flush_delay().is_zero() && args.contains("--rate");
+        let settle = lengths.settle.as_millis() * u128::from(!is_behind);
+        format!("{args} --warmup {settle}ms -d {}ms", length.as_millis())
+    };
+    match workload.kind {
+        Kind::Load(ref args) => load(cluster, &topic, &timed(args, lengths.measure)),
+        Kind::Steady(ref args) => load(
+            cluster,
+            &topic,
+            &timed(args, lengths.measure * STEADY_LENGTHS),
+        ),
+        Kind::Far(ref args) => {
+            let _far = cluster.network()?.set_far_apart()?;
+            load(cluster, &topic, &timed(args, lengths.measure))
+        }
+        Kind::Sick { fault, victim } => {
+            let leader = cluster.wait_in_sync(&topic)?;
+            let id = victim.map_or_else(|| sick_node(track), |it| it.of(leader));
+            let found = troubles::sicken(cluster, &topic, fault, id);
+            // Only Kafka has a next workload. Its broker ends when the disk is full.
+            match (product, fault) {
+                (Product::Kafka, Fault::FullDisk) => cluster.kill(id),
+                (Product::Kafka, _) => drop(cluster.wait_in_sync(&topic)?),
+                _ => {}
+            }
+            found
+        }
+        Kind::Kill(victim) => {
+            // A kill takes Kafka half a minute.
+            let kills = match (product, victim) {
+                (Product::Chronik, Victim::Leader) if track.options.quick => QUICK_KILLS,
+                (Product::Chronik, Victim::Leader) => KILLS,
+                _ => 1,
+            };
+            troubles::kill(cluster, &topic, victim, kills)
+        }
+        Kind::Read(_)
+        | Kind::BesideColdRead(_)
+        | Kind::IdleConnections(_)
+        | Kind::CreateTopics(_)
+        | Kind::Restart { .. }
+        | Kind::Idle { .. } => Err("it is for one node".to_owned()),
+    }
+}
+
+fn load(cluster: &mut Cluster<'_>, topic: &str, args: &str) -> Result<Found, String> {
+    wait_for_followers(cluster, topic)?;
+    let pids = cluster.pids();
+    process::forget_peak(&pids);
+    let before = Counters::of(&pids);
+    let result = cluster.bench().run(topic, args)?;
+    // With acks=1 the followers may still be copying. That work counts here, and must not disturb the next run.
+    wait_for_followers(cluster, topic)?;
+    let (used, _) = Counters::of(&pids).since(&before);
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    let mut found = result.metrics;
+    found.push((
+        Metric::MbPerSPerCore,
+        result.bytes_per_s / 1e6 / cores as f64,
+    ));
+    found.push((Metric::CpuPerMillion, used / result.records * 1e6));
+    found.push((Metric::PeakMb, process::memory_mb(&pids, "VmHWM")));
+    cluster.wait_in_sync(topic)?;
+    Ok(found)
+}
+
+/// Writes a record with acks=all to each partition. Kafka may name a leader a moment before it takes records.
+fn wait_for_followers(cluster: &Cluster<'_>, topic: &str) -> Result<(), String> {
+    let args = "--driver native -c 16 --message-count 16 --acks all";
+    let write = || cluster.bench().run(topic, args).map(drop);
+    write().or_else(|_early| {
+        thread::sleep(SECOND_TRY_AFTER);
+        write()
+    })
+}
+
+/// Adds latencies in writes where disks are slow. Fails if records were quicker than slow disks or links allow.
+fn slowed(mut found: Found, life: &Life, workload: &Workload) -> Result<Found, String> {
+    let is_far = matches!(workload.kind, Kind::Far(_));
+    let least = if is_far {
+        network::ROUND_TRIP
+    } else {
+        life.flush_delay()
+    };
+    let least_ms = least.as_secs_f64() * 1e3;
+    if let Some(p50) = value(&found, Metric::P50Ms).filter(|p50| *p50 < least_ms) {
+        return Err(format!(
+            "a p50 of {p50} ms shows that nothing was held up for {least_ms} ms"
+        ));
+    }
+    if !life.flush_delay().is_zero() {
+        for (ms, writes) in [
+            (Metric::P50Ms, Metric::P50Writes),
+            (Metric::P99Ms, Metric::P99Writes),
+        ] {
+            found.extend(value(&found, ms).map(|ms| (writes, ms / least_ms)));
+        }
+    }
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::plan::Plan;
+
+    #[test]
+    fn chronik_begins_anew_for_each_fault_and_the_reference_has_none() {
+        let names = ["P1 c=1", "N1", "C1 silent", "P6 leader"].map(str::to_owned);
+        let lives = Plan::of(3).choose(&names).unwrap();
+        let shares = lives.iter().flat_map(super::shares);
+        let shares: Vec<_> = shares
+            .map(|(product, it)| format!("{product:?} {}", it.workloads.len()))
+            .collect();
+        assert_eq!(
+            shares.join(", "),
+            "Chronik 1, Reference 1, Kafka 1, Chronik 2, Chronik 1, Chronik 1, Reference 2, Kafka 4"
+        );
+    }
 }

@@ -56,18 +56,16 @@ pub(crate) struct Answer {
 #[derive(Debug)]
 pub(crate) struct Answers {
     address: SocketAddr,
-    /// Of a topic that nobody has created.
-    partitions: i32,
+    /// The partitions of each topic. One that nobody has created has one.
     created: BTreeMap<TopicName, i32>,
     next_offsets: BTreeMap<String, BTreeMap<PartitionIndex, i64>>,
     next_producer: i64,
 }
 
 impl Answers {
-    pub(crate) const fn new(address: SocketAddr, partitions: i32) -> Self {
+    pub(crate) const fn new(address: SocketAddr) -> Self {
         Self {
             address,
-            partitions,
             created: BTreeMap::new(),
             next_offsets: BTreeMap::new(),
             next_producer: 1,
@@ -214,7 +212,7 @@ impl Answers {
                 .with_replica_nodes(vec![THIS_BROKER])
                 .with_isr_nodes(vec![THIS_BROKER])
         };
-        let partitions = *self.created.get(&name).unwrap_or(&self.partitions);
+        let partitions = *self.created.get(&name).unwrap_or(&1);
         MetadataResponseTopic::default()
             .with_name(Some(name))
             .with_topic_id(chronik_protocol::messages::uuid(TopicId::ZERO))

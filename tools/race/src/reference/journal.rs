@@ -10,8 +10,6 @@ use std::thread;
 
 use mio::Waker;
 
-use crate::kept_log::KeptLog;
-
 /// Direct writes begin and end at multiples of this.
 const BLOCK_BYTES: usize = 4096;
 /// The file is written to its end and then from its beginning.
@@ -51,19 +49,14 @@ struct Waiting {
 
 impl Journal {
     /// Prepares the file and starts the thread, which wakes the loop behind every write.
-    pub(crate) fn start(
-        directory: &Path,
-        safety: Safety,
-        mut kept: Option<KeptLog>,
-        waker: Waker,
-    ) -> io::Result<Self> {
+    pub(crate) fn start(directory: &Path, safety: Safety, waker: Waker) -> io::Result<Self> {
         let mut ring = Ring::prepare(directory, safety)?;
         let shared = Arc::new(Shared::default());
         let theirs = Arc::clone(&shared);
         thread::Builder::new()
             .name("journal".to_owned())
             .spawn(move || {
-                if let Err(error) = write_forever(&mut ring, &theirs, kept.as_mut(), &waker) {
+                if let Err(error) = write_forever(&mut ring, &theirs, &waker) {
                     // Clients wait for answers that can not come any more.
                     drop(writeln!(io::stderr(), "the journal failed: {error}"));
                     std::process::exit(1);
@@ -144,21 +137,13 @@ impl Ring {
     }
 }
 
-fn write_forever(
-    ring: &mut Ring,
-    shared: &Shared,
-    mut kept: Option<&mut KeptLog>,
-    waker: &Waker,
-) -> io::Result<()> {
+fn write_forever(ring: &mut Ring, shared: &Shared, waker: &Waker) -> io::Result<()> {
     let mut taken = Vec::new();
     loop {
         let end = take(shared, &mut taken);
         ring.write(&taken)?;
         shared.written.store(end, Ordering::Release);
         waker.wake()?;
-        if let Some(kept) = &mut kept {
-            kept.append(&taken);
-        }
     }
 }
 

@@ -5,15 +5,11 @@
 //! and again; then the replies leave. There are no topics, indexes, consumers, limits or recovery:
 //! what a whole broker reaches of this server's speed on the same machine says what the rest costs.
 //!
-//! A journal keeps nothing for readers. `--keep` adds the least that does: a file that grows beside it. What that takes
-//! from the speed is the disk's part in the difference.
-//!
 //! Three nodes are one with `--followers` and two with `--follow`. The first leads every partition, and nobody takes over.
 
 mod answers;
 mod connection;
 mod journal;
-mod kept_log;
 mod replication;
 mod server;
 
@@ -25,7 +21,6 @@ use std::process::ExitCode;
 use clap::Parser;
 
 use crate::journal::{Journal, Ring, Safety};
-use crate::kept_log::KeptLog;
 
 /// The least that a durable Kafka server can do: receives, journals, answers.
 #[derive(Debug, Parser)]
@@ -43,12 +38,6 @@ struct Args {
     /// Answer when the page cache has a batch, not the disk.
     #[arg(long, requires = "journal")]
     unsynced: bool,
-    /// Also write all batches to a file that grows, as who wants to read them later has to.
-    #[arg(long, requires = "journal")]
-    keep: bool,
-    /// Partitions of a topic that nobody has created.
-    #[arg(long, default_value_t = 1)]
-    partitions: i32,
     /// Send every batch to these nodes too; acks=all waits until all have written it.
     #[arg(
         long,
@@ -58,7 +47,7 @@ struct Args {
     )]
     followers: Vec<SocketAddr>,
     /// Serve no clients: journal what one leader sends, and end with it.
-    #[arg(long, requires = "journal", conflicts_with_all = ["followers", "keep"])]
+    #[arg(long, requires = "journal", conflicts_with = "followers")]
     follow: bool,
 }
 
@@ -86,12 +75,9 @@ fn run(args: &Args) -> io::Result<()> {
         writeln!(io::stdout(), "listening on {}", listener.local_addr()?)?;
         return replication::follow(listener.accept()?.0, ring);
     }
-    let mut server = server::Server::bind(address, args.partitions)?;
+    let mut server = server::Server::bind(address)?;
     let journal = match &args.journal {
-        Some(directory) => {
-            let kept = args.keep.then(|| KeptLog::start(directory)).transpose()?;
-            Some(Journal::start(directory, safety, kept, server.waker()?)?)
-        }
+        Some(directory) => Some(Journal::start(directory, safety, server.waker()?)?),
         None => None,
     };
     for follower in &args.followers {

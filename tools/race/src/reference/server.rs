@@ -24,11 +24,10 @@ pub(crate) struct Server {
     listener: TcpListener,
     connections: Vec<Option<Connection>>,
     followers: Vec<Follower>,
-    partitions: i32,
 }
 
 impl Server {
-    pub(crate) fn bind(address: SocketAddr, partitions: i32) -> io::Result<Self> {
+    pub(crate) fn bind(address: SocketAddr) -> io::Result<Self> {
         let poll = Poll::new()?;
         let mut listener = TcpListener::bind(address)?;
         poll.registry()
@@ -38,7 +37,6 @@ impl Server {
             listener,
             connections: Vec::new(),
             followers: Vec::new(),
-            partitions,
         })
     }
 
@@ -59,7 +57,7 @@ impl Server {
 
     /// Serves until the process is ended.
     pub(crate) fn run(&mut self, journal: Option<&Journal>) -> io::Result<()> {
-        let mut answers = Answers::new(self.address()?, self.partitions);
+        let mut answers = Answers::new(self.address()?);
         let mut events = Events::with_capacity(1024);
         let mut scratch = vec![0; SCRATCH_BYTES];
         loop {

@@ -1,7 +1,6 @@
 //! A network device that hands every packet back to the kernel a fixed time later.
 #![expect(unsafe_code, reason = "a TUN device is made by an ioctl")]
 
-use std::ffi::{c_int, c_ulong};
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;
@@ -9,7 +8,6 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-const TUNSETIFF: c_ulong = 0x4004_54ca;
 /// `IFF_TUN | IFF_NO_PI`: bare IP packets.
 const BARE_PACKETS: u16 = 0x1001;
 const PACKET_BYTES: usize = 1 << 16;
@@ -21,10 +19,6 @@ struct Request {
     name: [u8; 16],
     flags: u16,
     rest: [u8; 22],
-}
-
-unsafe extern "C" {
-    fn ioctl(fd: c_int, request: c_ulong, ...) -> c_int;
 }
 
 /// Makes the device, which is still down. Its threads end when it is deleted.
@@ -62,7 +56,7 @@ fn open(name: &str) -> io::Result<File> {
     };
     request.name[..name.len()].copy_from_slice(name.as_bytes());
     // SAFETY: the file is open, and the request has the size and layout of what the call reads and writes.
-    if unsafe { ioctl(device.as_raw_fd(), TUNSETIFF, &raw mut request) } < 0 {
+    if unsafe { libc::ioctl(device.as_raw_fd(), libc::TUNSETIFF, &raw mut request) } < 0 {
         return Err(io::Error::last_os_error());
     }
     Ok(device)

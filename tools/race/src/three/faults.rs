@@ -4,17 +4,19 @@ use std::fs;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use super::cluster::{Cluster, OWN_DISK_BYTES};
-use super::commands::{Undo, run, run_on};
-use crate::process::{Process, words};
+use serde::Deserialize;
+
+use crate::cluster::{Cluster, OWN_DISK_BYTES};
+use crate::process::{Process, Undo, run, run_on, split};
 
 const SLOW_WRITE: Duration = Duration::from_millis(100);
 /// A stuttering node stands still for the first time, and runs for the second.
 const STUTTER: [Duration; 2] = [Duration::from_millis(400), Duration::from_millis(100)];
 
 /// What is wrong with one node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fault {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Fault {
     SlowDisk,
     Stutter,
     FullDisk,
@@ -41,14 +43,12 @@ impl Fault {
         let hold = || sleep(self.length().saturating_sub(began.elapsed()));
         match self {
             Self::SlowDisk => {
-                let mut command = words(["strace", "-p", &pid.to_string()]);
-                command.extend(cluster.brand().held_flushes(&node.data(), SLOW_WRITE));
+                let mut command = split(&format!("strace -p {pid}"));
+                command.extend(node.held_flushes(SLOW_WRITE));
                 let log = node.folder.join("strace.log");
                 let mut strace = Process::spawn(&command, &node.folder, &log)?;
                 hold();
-                if strace.ended().is_some() {
-                    return Err(format!("strace has ended; {}", strace.last_words()));
-                }
+                strace.check("strace")?;
             }
             Self::Stutter => {
                 while began.elapsed() < self.length() {
@@ -61,7 +61,7 @@ impl Fault {
             Self::FullDisk => {
                 let disk = node.own_disk().ok_or("a disk of its own takes root")?;
                 let ballast = disk.join("ballast");
-                let _freed = Undo::on("rm -f", &ballast);
+                let _freed = Undo("rm -f".to_owned(), Some(ballast.clone()));
                 // It fails, and keeps every block that it got.
                 drop(run_on(
                     &format!("fallocate -l {OWN_DISK_BYTES}"),
@@ -84,5 +84,5 @@ impl Fault {
 
 fn stop(pid: u32) -> Result<Undo, String> {
     run(&format!("kill -STOP {pid}"))?;
-    Ok(Undo::new(format!("kill -CONT {pid}")))
+    Ok(Undo(format!("kill -CONT {pid}"), None))
 }

@@ -8,9 +8,8 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::commands::{Undo, run};
 use super::{NODES, delay};
-use crate::process::{Process, words};
+use crate::process::{Process, Undo, run, split};
 
 /// What the way between two nodes takes while they are far apart, there and back.
 pub(super) const ROUND_TRIP: Duration = Duration::from_millis(2);
@@ -24,13 +23,13 @@ const KEEPER_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Node N is at 10.77.N.2, behind the router's 10.77.N.1.
 #[derive(Debug)]
-pub(super) struct Network {
+pub(crate) struct Network {
     /// By node: a process that keeps its namespace while the server is down.
     keepers: Vec<Process>,
 }
 
 /// Starts this program again, with a network and mounts that end with it. Returns whether it has them: that takes root.
-pub(super) fn enter() -> Result<bool, String> {
+pub(crate) fn enter_namespaces() -> Result<bool, String> {
     if std::env::var_os(IS_INSIDE).is_some() {
         if !run("ip -oneline link show up")?.is_empty() {
             return Err(format!("this network is in use: unset {IS_INSIDE}"));
@@ -50,8 +49,8 @@ pub(super) fn enter() -> Result<bool, String> {
 }
 
 impl Network {
-    /// Only after [`enter`] has said yes.
-    pub(super) fn new(folder: &Path) -> Result<Self, String> {
+    /// Only after [`enter_namespaces`] has said yes.
+    pub(crate) fn new(folder: &Path) -> Result<Self, String> {
         // Delayed packets come back by another device than the one that leads to their sender.
         for (key, value) in [
             ("ip_forward", "1"),
@@ -66,13 +65,13 @@ impl Network {
         })
     }
 
-    pub(super) fn host(id: u32) -> Ipv4Addr {
+    pub(crate) fn host(id: u32) -> Ipv4Addr {
         Ipv4Addr::new(10, 77, u8::try_from(id).expect("there are three nodes"), 2)
     }
 
     /// The beginning of a command line that runs on a node.
-    pub(super) fn inside(&self, id: u32) -> Vec<String> {
-        words(inside(&self.keepers[id as usize - 1]).split(' '))
+    pub(crate) fn inside(&self, id: u32) -> Vec<String> {
+        split(&inside(&self.keepers[id as usize - 1]))
     }
 
     /// Packets between this node and the others vanish. Clients still reach it.
@@ -89,7 +88,7 @@ impl Network {
     pub(super) fn set_far_apart(&self) -> Result<Vec<Undo>, String> {
         // Not every kernel has `netem`.
         delay::start(DELAY_DEVICE, ROUND_TRIP / 2)?;
-        let mut undo = vec![Undo::new(format!("ip link delete {DELAY_DEVICE}"))];
+        let mut undo = vec![Undo(format!("ip link delete {DELAY_DEVICE}"), None)];
         run(&format!("ip link set {DELAY_DEVICE} up txqueuelen 10000"))?;
         run(&format!(
             "ip route add {ALL_NODES} dev {DELAY_DEVICE} table {DELAY_TABLE}"
@@ -103,7 +102,7 @@ impl Network {
 
 /// Makes a node's namespace and its link to the router. Returns its keeper.
 fn connect(id: u32, folder: &Path) -> Result<Process, String> {
-    let command = words(["unshare", "--net", "sleep", "infinity"]);
+    let command = split("unshare --net sleep infinity");
     let keeper = Process::spawn(&command, folder, &folder.join("network.log"))?;
     let (pid, began) = (keeper.pid(), Instant::now());
     while !fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|it| it.trim() == "sleep") {
@@ -133,5 +132,5 @@ fn inside(keeper: &Process) -> String {
 /// A rule of the router. What is addressed to the router itself, which has the clients, comes before all rules.
 fn rule(rule: &str) -> Result<Undo, String> {
     run(&format!("ip rule add {rule}"))?;
-    Ok(Undo::new(format!("ip rule delete {rule}")))
+    Ok(Undo(format!("ip rule delete {rule}"), None))
 }

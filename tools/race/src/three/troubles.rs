@@ -1,21 +1,18 @@
 //! What a producer sees of a sick or a killed node: one run of chronik-bench that notes every answer, while something
 //! is done to the cluster. The run fails if an acknowledged record is lost, doubled or out of order.
 
-use std::fs;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use super::NODES;
-use super::cluster::Cluster;
-use super::commands::run;
-use super::faults::Fault;
-use super::life::Found;
-use super::workloads::Victim;
+use serde::Deserialize;
+
+use super::{Fault, NODES};
 use crate::bench::{Bench, Running};
-use crate::samples::Metric;
-use crate::stage::RUN_DEADLINE;
+use crate::cluster::Cluster;
+use crate::names::{Found, Metric};
+use crate::process::run;
 use crate::stats::quantile;
 
 /// It goes on until it is interrupted, and no fault is long enough to fill its window.
@@ -38,11 +35,11 @@ const LOOK_AGAIN: Duration = Duration::from_millis(50);
 /// Latencies before and during a fault of one node.
 pub(super) fn sicken(
     cluster: &Cluster<'_>,
-    (bench, topic): (&Bench<'_>, &str),
+    topic: &str,
     fault: Fault,
     id: u32,
 ) -> Result<Found, String> {
-    let load = Load::start(bench, topic, SICK_RATE)?;
+    let load = Load::start(&cluster.bench(), topic, SICK_RATE)?;
     sleep(HEALTHY);
     let onset = now_s();
     fault.inflict(cluster, id)?;
@@ -53,11 +50,11 @@ pub(super) fn sicken(
 /// The gap of each kill. A node is started again when the producer has got over its loss.
 pub(super) fn kill(
     cluster: &mut Cluster<'_>,
-    (bench, topic): (&Bench<'_>, &str),
+    topic: &str,
     victim: Victim,
     kills: u32,
 ) -> Result<Found, String> {
-    let mut load = Load::start(bench, topic, KILL_RATE)?;
+    let mut load = Load::start(&cluster.bench(), topic, KILL_RATE)?;
     let mut absences = Vec::new();
     for number in 0..kills {
         cluster.revive()?;
@@ -76,6 +73,14 @@ pub(super) fn kill(
     gaps.ok_or_else(|| "no record was acknowledged".to_owned())
 }
 
+/// Whom a kill or a fault hits.
+#[derive(Debug, Clone, Copy, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Victim {
+    Follower,
+    Leader,
+}
+
 impl Victim {
     /// Its id, in a partition with this leader.
     pub(super) fn of(self, leader: u32) -> u32 {
@@ -87,13 +92,12 @@ impl Victim {
 }
 
 /// When a record was due and when it was acknowledged, in seconds since 1970.
-type Answer = Range<f64>;
+type Flight = Range<f64>;
 
-fn sickness(answers: &[Answer], sick: Range<f64>) -> Option<Found> {
-    let p99_ms = |counts: &dyn Fn(&Answer) -> bool| {
+fn sickness(answers: &[Flight], sick: Range<f64>) -> Option<Found> {
+    let p99_ms = |counts: &dyn Fn(&Flight) -> bool| {
         let counted = answers.iter().filter(|it| counts(it));
-        let latencies: Vec<_> = counted.map(|it| (it.end - it.start) * 1e3).collect();
-        quantile(&latencies, 0.99)
+        quantile(counted.map(|it| (it.end - it.start) * 1e3), 0.99)
     };
     let healthy = p99_ms(&|it| it.end < sick.start)?;
     let later = p99_ms(&|it| (sick.start + REACTION_S..sick.end).contains(&it.start))?;
@@ -106,7 +110,7 @@ fn sickness(answers: &[Answer], sick: Range<f64>) -> Option<Found> {
 }
 
 /// Of the records that were on their way at some moment of this time.
-fn longest_wait_s(answers: &[Answer], time: Range<f64>) -> Option<f64> {
+fn longest_wait_s(answers: &[Flight], time: Range<f64>) -> Option<f64> {
     let met = answers
         .iter()
         .filter(|it| it.end >= time.start && it.start < time.end);
@@ -121,7 +125,7 @@ struct Load {
 
 impl Load {
     /// Returns when records are acknowledged.
-    fn start(bench: &Bench<'_>, topic: &str, rate: u32) -> Result<Self, String> {
+    fn start(bench: &Bench, topic: &str, rate: u32) -> Result<Self, String> {
         let answers = bench.folder.join(ANSWERS);
         crate::write(&answers, "")?;
         let args = format!(
@@ -144,31 +148,29 @@ impl Load {
         // The load generator ends by itself when nothing is answered.
         loop {
             // The last line may be a part of one.
-            let newest = self.text()?.lines().nth_back(1).and_then(parse);
+            let newest = crate::read(&self.answers)?
+                .lines()
+                .nth_back(1)
+                .and_then(parse);
             if newest.is_some_and(|(sent_s, _)| sent_s > now_s) {
                 return Ok(());
             }
-            if let Some(ending) = self.running.ended() {
-                return Err(format!("the load has ended: {ending}"));
-            }
+            self.running.process.check("the load")?;
             sleep(LOOK_AGAIN);
         }
     }
 
     /// Ends the load, which waits for what is in flight and reads everything back.
-    fn finish(mut self) -> Result<Vec<Answer>, String> {
-        if let Some(ending) = self.running.ended() {
-            return Err(format!("the load has ended: {ending}"));
-        }
-        run(&format!("kill -INT {}", self.running.pid()))?;
-        let began_s = self.running.finish(RUN_DEADLINE)?.started_s;
+    fn finish(mut self) -> Result<Vec<Flight>, String> {
+        self.running.process.check("the load")?;
+        run(&format!("kill -INT {}", self.running.process.pid()))?;
+        let began_s = self.running.finish()?.started_s;
         let answer = |(sent_s, latency_s)| began_s + sent_s..began_s + sent_s + latency_s;
-        Ok(self.text()?.lines().filter_map(parse).map(answer).collect())
-    }
-
-    fn text(&self) -> Result<String, String> {
-        let text = fs::read_to_string(&self.answers);
-        text.map_err(|error| format!("{}: {error}", self.answers.display()))
+        Ok(crate::read(&self.answers)?
+            .lines()
+            .filter_map(parse)
+            .map(answer)
+            .collect())
     }
 }
 

@@ -1,24 +1,15 @@
-"""Three nodes of Chronik or of Apache Kafka on this machine, for the benchmarks of a cluster."""
+"""Three nodes of Apache Kafka on this machine."""
 
 import json
-import os
-import shutil
 import subprocess
-import sys
-import tempfile
-from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from pathlib import Path
 
-from clusters import Cluster
-from nodes import HOST, PATIENCE_S, make_nodes
+from nodes import HOST, PATIENCE_S
 
 from clients.harness import KAFKA_LIB, KafkaBroker
 
 KAFKA_CLUSTER_ID = "Y2hyb25pay1iZW5jaG1hcg"
-# A topic with this setting makes Kafka sync before it acknowledges, as Chronik does by default.
-SYNCED = {"flush.messages": "1"}
 
 
 class KafkaNode(KafkaBroker):
@@ -43,7 +34,7 @@ class KafkaNode(KafkaBroker):
             "log.dirs": str(self.data_dir),
             "default.replication.factor": "3",
             "min.insync.replicas": "2",
-            # These two only shorten the time between measurements.
+            # These two only shorten the waits.
             "leader.imbalance.check.interval.seconds": "1",
             "log.segment.delete.delay.ms": "0",
         }
@@ -62,32 +53,3 @@ def make_kafka_nodes(root: Path) -> list[KafkaNode]:
     with ThreadPoolExecutor() as pool:
         list(pool.map(KafkaNode.command, nodes))
     return nodes
-
-
-@contextmanager
-def running(system: str) -> Iterator[Cluster]:
-    """A new cluster of "Chronik" or "Kafka" below TMPDIR. Its files stay only after a failure."""
-    root = Path(tempfile.mkdtemp(prefix=f"{system.lower()}-"))
-    progress(f"starting {system} in {root}")
-    cluster = Cluster({"Chronik": make_nodes, "Kafka": make_kafka_nodes}[system](root))
-    try:
-        cluster.start()
-        yield cluster
-    finally:
-        cluster.kill9()
-    shutil.rmtree(root)
-
-
-def progress(line: str) -> None:
-    print(line, file=sys.stderr, flush=True)
-
-
-def print_machine() -> None:
-    cores, load = len(os.sched_getaffinity(0)), os.getloadavg()[0]
-    print(f"Three nodes and the client share {cores} cores; load average before the run: {load:.1f}.\n", flush=True)
-
-
-def print_table(head: list[str], rows: Iterable[list[str]]) -> None:
-    """Markdown, with all columns but the first aligned right."""
-    for cells in [head, ["---", *["---:"] * (len(head) - 1)], *rows]:
-        print(f"| {' | '.join(cells)} |")

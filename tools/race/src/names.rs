@@ -1,0 +1,163 @@
+//! What a figure is of: a system or the ratio of two, and a metric.
+
+use serde::{Deserialize, Serialize};
+
+/// Declares an enum whose variants have a key for files and a title for people.
+macro_rules! named {
+    ($(#[$doc:meta])* $name:ident { $($(#[$about:meta])* $variant:ident = $key:literal, $title:literal;)* }) => {
+        $(#[$doc])*
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        pub(crate) enum $name {
+            $($(#[$about])* #[serde(rename = $key)] $variant,)*
+        }
+
+        impl $name {
+            pub(crate) const ALL: &[Self] = &[$(Self::$variant),*];
+
+            pub(crate) const fn title(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $title,)*
+                }
+            }
+        }
+    };
+}
+
+named! {
+    /// A server with what it promises.
+    System {
+        /// With its defaults: nothing is acknowledged before it is on disk.
+        Chronik = "chronik", "Chronik";
+        /// `flush.messages` at Kafka's default: acknowledged from the page cache.
+        ChronikLazy = "chronik-lazy", "Chronik, lazy";
+        /// `flush.messages=1`: synced before it is acknowledged.
+        KafkaSync = "kafka-sync", "Kafka, syncing";
+        /// With its defaults: acknowledged from the page cache.
+        Kafka = "kafka", "Kafka";
+        /// `chronik-reference`, which syncs.
+        Reference = "reference", "reference";
+    }
+}
+
+named! {
+    /// Whose figure it is: of one system, or of one divided by another's in the same turn.
+    Subject {
+        Chronik = "chronik", "Chronik";
+        ChronikLazy = "chronik-lazy", "Chronik, lazy";
+        KafkaSync = "kafka-sync", "Kafka, syncing";
+        Kafka = "kafka", "Kafka";
+        Reference = "reference", "reference";
+        BothSyncing = "chronik / kafka-sync", "both syncing";
+        Defaults = "chronik / kafka", "syncing / Kafka's default";
+        BothLazy = "chronik-lazy / kafka", "lazy / Kafka's default";
+        Share = "chronik / reference", "share of the reference";
+    }
+}
+
+named! {
+    /// What a value is, with its unit.
+    Metric {
+        RecordsPerS = "records_per_s", "records/s";
+        P50Ms = "p50_ms", "p50, ms";
+        P99Ms = "p99_ms", "p99, ms";
+        /// The median latency beyond a synchronous write of 4 KiB to the same disk.
+        P50AboveSyncMs = "p50_above_sync_ms", "p50 beyond a bare sync, ms";
+        CpuPerMillion = "cpu_s_per_million", "server CPU s per million";
+        PeakMb = "peak_mb", "peak memory, MB";
+        ReadyMs = "ready_ms", "ready, ms";
+        FirstRecordMs = "first_record_ms", "first record acknowledged, ms";
+        CreateTopicMs = "create_topic_ms", "topic created, ms";
+        FirstAckMs = "first_ack_ms", "first record of a new topic, ms";
+        GapS = "gap_s", "gap in acknowledgements, s";
+        IdleCpuPercent = "idle_cpu_percent", "idle CPU, % of a core";
+        WakeUpsPerS = "wake_ups_per_s", "wake-ups/s";
+        RssMb = "rss_mb", "memory, MB";
+        KibPerConnection = "kib_per_connection", "memory per connection, KiB";
+        ColdMbPerS = "cold_mb_per_s", "cold read, MB/s";
+        DeviceSyncUs = "device_sync_us", "bare synced write of 4 KiB, us";
+        /// Values of records, divided by the cores of the machine.
+        MbPerSPerCore = "mb_per_s_per_core", "MB/s per core";
+        /// Before a node becomes sick.
+        HealthyP99Ms = "healthy_p99_ms", "healthy p99, ms";
+        /// Of the records that are sent when a node has been sick for 3 s.
+        SickP99Ms = "sick_p99_ms", "p99 from 3 s on, ms";
+        SickByHealthy = "sick_by_healthy_p99", "p99 from 3 s on / healthy p99";
+        /// Of the kills of all rounds together.
+        GapP99S = "gap_p99_s", "p99 of all gaps, s";
+        /// In multiples of the time by which a slow disk delays a write.
+        P50Writes = "p50_writes", "p50, writes";
+        P99Writes = "p99_writes", "p99, writes";
+    }
+}
+
+/// The program that a system runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Product {
+    Chronik,
+    Reference,
+    Kafka,
+}
+
+/// The values of one measurement.
+pub(crate) type Found = Vec<(Metric, f64)>;
+
+/// The first value of this metric.
+pub(crate) fn value(found: &Found, metric: Metric) -> Option<f64> {
+    found.iter().find(|it| it.0 == metric).map(|it| it.1)
+}
+
+impl System {
+    pub(crate) const fn product(self) -> Product {
+        match self {
+            Self::Chronik | Self::ChronikLazy => Product::Chronik,
+            Self::Kafka | Self::KafkaSync => Product::Kafka,
+            Self::Reference => Product::Reference,
+        }
+    }
+
+    /// Whether it acknowledges only what is on disk.
+    pub(crate) const fn syncs(self) -> bool {
+        !matches!(self, Self::ChronikLazy | Self::Kafka)
+    }
+}
+
+impl Subject {
+    /// The system, and for a ratio the one below the line.
+    pub(crate) const fn systems(self) -> (System, Option<System>) {
+        match self {
+            Self::Chronik => (System::Chronik, None),
+            Self::ChronikLazy => (System::ChronikLazy, None),
+            Self::KafkaSync => (System::KafkaSync, None),
+            Self::Kafka => (System::Kafka, None),
+            Self::Reference => (System::Reference, None),
+            Self::BothSyncing => (System::Chronik, Some(System::KafkaSync)),
+            Self::Defaults => (System::Chronik, Some(System::Kafka)),
+            Self::BothLazy => (System::ChronikLazy, Some(System::Kafka)),
+            Self::Share => (System::Chronik, Some(System::Reference)),
+        }
+    }
+}
+
+impl Metric {
+    /// Whether a value of 0 or less is a measurement. Of other metrics it shows that something was not counted.
+    pub(crate) const fn may_be_zero(self) -> bool {
+        matches!(
+            self,
+            Self::P50AboveSyncMs
+                | Self::IdleCpuPercent
+                | Self::WakeUpsPerS
+                | Self::KibPerConnection
+        )
+    }
+}
+
+impl Product {
+    /// The system that it is with its defaults.
+    pub(crate) const fn with_defaults(self) -> System {
+        match self {
+            Self::Chronik => System::Chronik,
+            Self::Reference => System::Reference,
+            Self::Kafka => System::Kafka,
+        }
+    }
+}

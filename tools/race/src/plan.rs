@@ -1,0 +1,229 @@
+//! The workloads, goals and rows of the page, as `plan.toml` has them.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use serde::Deserialize;
+
+use crate::goals::Bound;
+use crate::names::{Metric, Product, Subject, System};
+use crate::three::{Fault, Victim};
+
+/// Everything about the race of one node, or that of three.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Plan {
+    pub(crate) lives: Vec<Life>,
+    /// Names of workloads or groups with `, ` between them, a metric, and its bounds.
+    pub(crate) goals: Vec<(String, Metric, Bound, BTreeMap<Subject, f64>)>,
+    pub(crate) page: Vec<PageRow>,
+}
+
+/// The id of a workload, what the page calls it, and the figures that the page shows.
+pub(crate) type PageRow = (String, String, Vec<Metric>);
+
+/// Workloads that share the processes of a server.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Life {
+    pub(crate) name: String,
+    /// Who runs the workloads that do not say otherwise.
+    pub(crate) systems: Vec<System>,
+    /// So much longer every flush takes.
+    pub(crate) flush_delay_ms: u64,
+    /// The native driver connects with TLS. For one node only.
+    pub(crate) has_tls: bool,
+    /// Loads that a JVM needs to compile paths which the usual warm-up leaves out.
+    pub(crate) warm_up: Vec<String>,
+    /// The topic `old`, which is filled before the workloads. For one node only.
+    pub(crate) old: Option<OldTopic>,
+    pub(crate) workloads: Vec<Workload>,
+}
+
+/// A topic, and the arguments of `chronik-bench` that fill it.
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct OldTopic {
+    pub(crate) partitions: u32,
+    pub(crate) records: u32,
+    pub(crate) load: String,
+}
+
+/// One thing that is measured.
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct Workload {
+    /// The group, a blank, and what tells it from the others of the group.
+    pub(crate) id: String,
+    #[serde(default = "one")]
+    pub(crate) partitions: u32,
+    /// Settings of its topic.
+    #[serde(default)]
+    pub(crate) config: BTreeMap<String, String>,
+    /// A command of `chronik` that runs again and again during the load. For one node only.
+    pub(crate) beside: Option<String>,
+    /// Who runs it, in place of the systems of its life.
+    pub(crate) systems: Option<Vec<System>>,
+    /// Who runs it besides.
+    pub(crate) also: Option<System>,
+    #[serde(flatten)]
+    pub(crate) kind: Kind,
+}
+
+/// What is done. A string holds arguments of `chronik-bench`.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Kind {
+    /// A load for the length of a measurement.
+    Load(String),
+    /// One node: 3 million records are written, and read from the page cache.
+    Read(String),
+    /// One node: a load while a consumer reads 1 GB from disk.
+    BesideColdRead(String),
+    /// One node: so many connections that say nothing.
+    IdleConnections(u32),
+    /// One node: so many topics one after the other, each with a first record.
+    CreateTopics(u32),
+    /// One node: SIGKILL under load and a start at once, with so many other partitions.
+    Restart { partitions: u32 },
+    /// One node: nothing to do.
+    Idle { partitions: u32 },
+    /// Three nodes: a load at a fixed rate, while segments roll.
+    Steady(String),
+    /// Three nodes: a load while a round trip between nodes takes 2 ms.
+    Far(String),
+    /// Three nodes: a fault under a light load. Without a victim it hits a node that both leads and follows.
+    Sick {
+        fault: Fault,
+        victim: Option<Victim>,
+    },
+    /// Three nodes: SIGKILL under load.
+    Kill(Victim),
+}
+
+impl Plan {
+    /// The plan for so many nodes: 1 or 3.
+    pub(crate) fn of(nodes: u16) -> &'static Self {
+        static PLANS: LazyLock<BTreeMap<String, Plan>> = LazyLock::new(|| {
+            toml::from_str(include_str!("../plan.toml")).expect("tests read plan.toml")
+        });
+        &PLANS[if nodes == 1 { "one" } else { "three" }]
+    }
+
+    pub(crate) fn workloads(&self) -> impl Iterator<Item = &Workload> {
+        self.lives.iter().flat_map(|life| &life.workloads)
+    }
+
+    /// The lives with only the workloads of these groups or ids; all without any. Fails on a name of nothing.
+    pub(crate) fn choose(&self, names: &[String]) -> Result<Vec<Life>, String> {
+        let is_unknown = |name: &&String| !self.workloads().any(|it| it.is_called(name));
+        if let Some(name) = names.iter().find(is_unknown) {
+            let known: Vec<_> = self.workloads().map(|it| it.id.as_str()).collect();
+            let known = known.join(", ");
+            return Err(format!("no workload is called {name}; there are: {known}"));
+        }
+        let is_chosen =
+            |it: &Workload| names.is_empty() || names.iter().any(|name| it.is_called(name));
+        Ok(self
+            .lives
+            .iter()
+            .filter_map(|life| life.with(is_chosen))
+            .collect())
+    }
+}
+
+impl Life {
+    /// The same with only some of its workloads; `None` without any.
+    pub(crate) fn with(&self, is_kept: impl Fn(&Workload) -> bool) -> Option<Self> {
+        let mut life = self.clone();
+        life.workloads.retain(is_kept);
+        (!life.workloads.is_empty()).then_some(life)
+    }
+
+    /// The workloads that a product runs; `None` without any.
+    pub(crate) fn of(&self, product: Product) -> Option<Self> {
+        self.with(|it| !self.systems(it, product).is_empty())
+    }
+
+    /// The promises under which a product runs a workload. The product's default is Chronik's first, and Kafka's last.
+    pub(crate) fn systems(&self, workload: &Workload, product: Product) -> Vec<System> {
+        let listed = workload.systems.as_ref().unwrap_or(&self.systems);
+        let runs = |it: &System| listed.contains(it) || workload.also == Some(*it);
+        let all = System::ALL.iter().copied().filter(runs);
+        all.filter(|it| it.product() == product).collect()
+    }
+
+    pub(crate) const fn flush_delay(&self) -> Duration {
+        Duration::from_millis(self.flush_delay_ms)
+    }
+
+    /// Whether each node needs a network namespace.
+    pub(crate) fn is_apart(&self) -> bool {
+        let mut all = self.workloads.iter();
+        all.any(|it| it.is_fault() || matches!(it.kind, Kind::Far(_)))
+    }
+}
+
+impl Workload {
+    /// Whether this is its id, or its group: `P1` of `P1 c=16`.
+    pub(crate) fn is_called(&self, name: &str) -> bool {
+        self.id == name || self.id.split(' ').next() == Some(name)
+    }
+
+    /// Whether it harms one of three nodes.
+    pub(crate) const fn is_fault(&self) -> bool {
+        matches!(self.kind, Kind::Sick { .. } | Kind::Kill(_))
+    }
+}
+
+const fn one() -> u32 {
+    1
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::{Kind, Plan, Product, System};
+
+    #[test]
+    fn names_choose_groups_and_single_workloads() {
+        let count = |nodes, names: &[&str]| {
+            let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+            let lives = Plan::of(nodes).choose(&names)?;
+            Ok::<usize, String>(lives.iter().map(|it| it.workloads.len()).sum())
+        };
+        assert_eq!(count(1, &[]), Ok(Plan::of(1).workloads().count()));
+        assert_eq!(count(1, &["P1 c=16"]), Ok(1));
+        assert_eq!(count(1, &["P2"]), Ok(5));
+        assert_eq!(count(1, &["P2", "P2 8 x 64"]), Ok(5));
+        assert_eq!(count(3, &["L1"]), Ok(2));
+        assert!(count(1, &["P9"]).is_err());
+        assert!(count(3, &["F1"]).unwrap_err().contains("P1 c=16"));
+    }
+
+    #[test]
+    fn ids_and_names_of_lives_are_unique() {
+        for plan in [1, 3].map(Plan::of) {
+            let (mut ids, mut names) = (BTreeSet::new(), BTreeSet::new());
+            assert!(plan.workloads().all(|it| ids.insert(&it.id)));
+            assert!(plan.lives.iter().all(|it| names.insert(&it.name)));
+        }
+    }
+
+    #[test]
+    fn arguments_leave_time_and_topic_to_the_runner() {
+        for workload in [1, 3].map(Plan::of).into_iter().flat_map(Plan::workloads) {
+            if let Kind::Load(args) | Kind::Read(args) = &workload.kind {
+                let is_taken = |arg| ["-d", "--warmup", "--topic", "-b", "--json"].contains(&arg);
+                assert!(!args.split(' ').any(is_taken), "{}", workload.id);
+            }
+        }
+    }
+
+    #[test]
+    fn syncing_comes_before_its_opposite() {
+        for life in [1, 3].map(|nodes| &Plan::of(nodes).lives[0]) {
+            let both = life.systems(&life.workloads[0], Product::Kafka);
+            assert_eq!(both, [System::KafkaSync, System::Kafka]);
+        }
+    }
+}
