@@ -38,6 +38,7 @@ const RULES: &[Rule] = &[
     pages::formats,
     pages::decisions,
     scenarios::guarded,
+    sizes::crates,
     text::ascii,
     text::leftovers,
     text::dependency_reasons,
