@@ -59,7 +59,7 @@ fn kind(failure: &str) -> String {
     words.take(80).collect()
 }
 
-/// See the module. A case that does not fail from the start comes back as it was.
+/// Shrinks a case for as long as it fails in the same way. A case that does not fail from the start comes back as it was.
 pub fn reduce(target: &mut dyn Target, case: Case) -> Case {
     let Err(failure) = replay(target, &case) else {
         return case;

@@ -113,7 +113,7 @@ pub struct ActorOutputs {
     pub facts: Vec<Fact>,
 }
 
-/// See the module.
+/// A client, as a machine that sees bytes and time only.
 pub trait Actor: std::fmt::Debug {
     /// Takes one input.
     fn step(&mut self, now: Mono, input: ActorInput, out: &mut ActorOutputs);

@@ -7,7 +7,7 @@ use chronik_model::{Mono, Now};
 pub const WALL_START_MS: i64 = 1_700_000_000_000;
 const MILLION: i64 = 1_000_000;
 
-/// See the module.
+/// The monotonic clock and the wall clock of one broker.
 #[derive(Debug, Clone, Copy)]
 pub struct Clocks {
     /// Nanoseconds that the broker counts too many in a millisecond of true time.

@@ -178,7 +178,7 @@ impl Watch for Unwatched {
     }
 }
 
-/// See the module.
+/// The brokers, actors and planned faults of one run, under one schedule.
 #[derive(Debug)]
 pub struct World {
     stage: Stage,

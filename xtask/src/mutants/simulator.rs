@@ -69,7 +69,7 @@ impl FromStr for Verdict {
     }
 }
 
-/// See the module.
+/// A build of `chronik-sim` that has the mutants.
 #[derive(Debug)]
 pub(super) struct Simulator {
     program: PathBuf,

@@ -7,7 +7,7 @@ use chronik_storage::journal::{JournalStart, Ring, Waiting};
 
 use super::MemoryDisk;
 
-/// See the module.
+/// The ring of the broker, which is written by plain calls.
 #[derive(Debug)]
 pub(super) struct Journal {
     ring: Ring,

@@ -35,7 +35,7 @@ pub enum Told {
     Closed(ConnectionId, String),
 }
 
-/// See the module.
+/// A broker whose machines finish with one input before they get the next.
 #[derive(Debug)]
 pub struct Node {
     quorum: Quorum,

@@ -32,7 +32,7 @@ const RULES: ProduceRules = ProduceRules {
 /// of the codecs.
 const RECORDS_BYTES: u64 = 4 * (256 << 10);
 
-/// See the module. An input is what a Produce request has for one partition.
+/// The target for record batches. An input is what a Produce request has for one partition.
 #[derive(Debug)]
 pub(super) struct Batches {
     samples: Vec<Vec<u8>>,

@@ -31,7 +31,7 @@ const PATTERN_BYTES: u64 = 64 << 20;
 /// A value of two bytes becomes a text and a place in a list.
 pub(super) const VALUE_FACTOR: u64 = 16;
 
-/// See the module.
+/// The targets for key stores, certificates, names and mapping rules.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Certificates {
     Stores,

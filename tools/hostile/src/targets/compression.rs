@@ -12,7 +12,7 @@ const LIMIT_BYTES: usize = 64 << 10;
 /// The state of a decoder: windows and tables.
 const STATE_BYTES: u64 = 256 << 10;
 
-/// See the module. An input is the codec's number and what it shall decompress.
+/// The target for decompressors. An input is the codec's number and what it shall decompress.
 #[derive(Debug)]
 pub(super) struct Compression {
     samples: Vec<Vec<u8>>,

@@ -14,7 +14,7 @@ use crate::target::{Failure, Handled, Target, four_times, handled};
 /// decoder lets one request have, 50 to 160 bytes each.
 const STRUCTS_BYTES: u64 = 16 << 20;
 
-/// See the module. An input is a frame.
+/// The target for each request decoder by itself. An input is a frame.
 #[derive(Debug)]
 pub(super) struct Decoders {
     requests: Requests,

@@ -15,7 +15,7 @@ const LIMITS: FrameLimits = FrameLimits {
     max_frame_bytes: 64 << 10,
 };
 
-/// See the module. An input is the stream of one connection.
+/// The target for the frame reader. An input is the stream of one connection.
 #[derive(Debug)]
 pub(super) struct Frames {
     requests: Requests,

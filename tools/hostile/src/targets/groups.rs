@@ -18,7 +18,8 @@ use crate::target::{CONSTANT_BYTES, Failure, Handled, Target, handled};
 /// A group of a few members, for each record at most.
 const BYTES_PER_INPUT_BYTE: u64 = 16;
 
-/// See the module. An input is a list of records: key length, key, value length + 1 or 0, value.
+/// The target for the records that a group coordinator loads.
+/// An input is a list of records: key length, key, value length + 1 or 0, value.
 #[derive(Debug)]
 pub(super) struct Groups {
     samples: Vec<(Vec<u8>, Option<Vec<u8>>)>,

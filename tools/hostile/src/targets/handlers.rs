@@ -35,7 +35,7 @@ const FRAMES_PER_JUMP: u64 = 64;
 /// How far it jumps: beyond any session, deadline or rebalance.
 const JUMP_MS: i64 = 400_000;
 
-/// See the module. An input is a frame.
+/// The target that sends requests through a whole broker. An input is a frame.
 #[derive(Debug)]
 pub(super) struct Handlers {
     requests: Requests,

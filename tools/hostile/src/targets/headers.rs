@@ -9,7 +9,7 @@ use crate::mutate::mutate;
 use crate::requests::Requests;
 use crate::target::{Failure, Handled, Target, handled};
 
-/// See the module. An input is a frame.
+/// The target for request headers. An input is a frame.
 #[derive(Debug)]
 pub(super) struct Headers {
     requests: Requests,

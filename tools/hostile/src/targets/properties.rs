@@ -10,7 +10,7 @@ use crate::target::{CONSTANT_BYTES, Failure, Handled, Target, four_times, handle
 /// Two slices in a map, for a line of a few bytes.
 const ENTRY_FACTOR: u64 = 8;
 
-/// See the module. An input is the file.
+/// The target for `meta.properties`. An input is the file.
 #[derive(Debug)]
 pub(super) struct Properties;
 

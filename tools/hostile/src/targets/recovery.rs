@@ -41,7 +41,7 @@ impl Kind {
     ];
 }
 
-/// See the module. An input is the file.
+/// The target for the recovery of a directory with one damaged file. An input is the file.
 #[derive(Debug)]
 pub(super) struct Recovery {
     kind: Kind,

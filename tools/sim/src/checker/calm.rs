@@ -13,7 +13,7 @@ use crate::actor::BrokerId;
 use crate::history::{Entry, Event, Fact};
 use crate::world::{ShardStep, Watch};
 
-/// See the module.
+/// Checks who loses the lead of a partition or a place in its ISR, in a run with sick nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Calm {
     /// The nodes that may lose something.

@@ -26,7 +26,7 @@ const GROUPS_TOPIC: &str = "__consumer_offsets";
 /// The logs of a process as they were last seen.
 type Logs = FxHashMap<LogId, (Place, Replica)>;
 
-/// See the module.
+/// Checks that each term has one controller, and each offset one image of the metadata.
 #[derive(Debug, Default)]
 pub(super) struct ClusterChecker {
     /// For the history, which takes them after each call.

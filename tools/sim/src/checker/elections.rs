@@ -18,7 +18,7 @@ const NAMES: &[&str] = &[
     "unsynced-records-lost",
 ];
 
-/// See the module.
+/// Counts changes of leaders and ISRs, and checks that each has a cause.
 #[derive(Debug)]
 pub(super) struct Elections {
     pub(super) counts: BTreeMap<&'static str, u64>,

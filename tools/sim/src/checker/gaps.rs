@@ -19,7 +19,7 @@ struct Kill {
     sent: FxHashSet<(ActorId, OpId)>,
 }
 
-/// See the module.
+/// Measures how long producers wait after the kill of a leader.
 #[derive(Debug, Default)]
 pub(super) struct Gaps {
     pub(super) measured_ms: Vec<u64>,

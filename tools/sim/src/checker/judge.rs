@@ -22,7 +22,7 @@ const LOOKS_EVERY: u64 = 16;
 /// Every so many looks take in the whole store.
 const STORE_EVERY: u64 = 16;
 
-/// See the module.
+/// The watch of a run, which hands facts and steps to all checkers.
 #[derive(Debug, Default)]
 pub struct Judge {
     checker: Checker,

@@ -26,7 +26,7 @@ struct Term {
     copied_from: i64,
 }
 
-/// See the module.
+/// The leaders that each partition has had over time.
 #[derive(Debug, Default)]
 pub(super) struct Leaders {
     /// By partition and leader epoch.

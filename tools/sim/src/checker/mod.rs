@@ -80,7 +80,7 @@ const SESSION_MS: i64 = 6_000;
 /// Members end their sessions at least so much earlier than coordinators do.
 const SESSION_MARGIN_MS: i64 = 50;
 
-/// See the module.
+/// Takes the facts of a history, and finds the first broken promise.
 #[derive(Debug, Default)]
 pub struct Checker {
     records: Records,

@@ -65,7 +65,7 @@ struct Committed {
     by_epoch: i32,
 }
 
-/// See the module. Errors say what is broken, in words.
+/// Compares the replicas of one partition with its committed records. Errors say what is broken, in words.
 #[derive(Debug, Default)]
 pub(super) struct Partition {
     pub(super) members: Members,

@@ -24,7 +24,7 @@ pub(super) struct EntryId {
     pub(super) index: u64,
 }
 
-/// See the module.
+/// Checks that the winner of each election of the quorum has every committed entry.
 #[derive(Debug, Default)]
 pub(super) struct QuorumChecker {
     /// The winner that lacks an entry and is excused.

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use chronik_model::batch::{BatchView, ControlKind, EndTxnMarker};
 
-/// See the module.
+/// The state of a log's transactions, made from its batches alone.
 #[derive(Debug, Default)]
 pub(crate) struct Replay {
     /// First offset of each open transaction, by producer id.

@@ -14,7 +14,7 @@ use crate::world::ShardStep;
 /// `broker.session.timeout.ms`.
 const SESSION_MS: i64 = 3_000;
 
-/// See the module.
+/// Checks that a leader which is out of touch stops writing.
 #[derive(Debug, Default)]
 pub(super) struct Resignations {
     /// Since and until when each broker was last cut off from all others, or paused.

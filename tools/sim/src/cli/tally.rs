@@ -15,7 +15,7 @@ pub(super) struct Failure {
     pub(super) what: String,
 }
 
-/// See the module.
+/// The sums over the runs of a range of seeds.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     pub(super) seeds: u64,

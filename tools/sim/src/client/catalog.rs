@@ -31,7 +31,7 @@ pub struct Spot {
     pub place: Place,
 }
 
-/// See the module.
+/// The topics that one actor knows, with their ids and partitions.
 #[derive(Debug)]
 pub struct Catalog {
     topics: Topics,

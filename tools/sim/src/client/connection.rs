@@ -113,7 +113,7 @@ enum State {
     Open,
 }
 
-/// See the module.
+/// A client's connection to one broker, which is opened again when it breaks.
 #[derive(Debug)]
 pub struct Connection<A> {
     habits: Habits,

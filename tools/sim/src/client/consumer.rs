@@ -36,7 +36,7 @@ enum About {
     Forget(OpId),
 }
 
-/// See the module.
+/// A consumer that assigns partitions itself.
 #[derive(Debug)]
 pub struct Consumer {
     desk: Desk<About>,

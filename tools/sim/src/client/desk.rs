@@ -68,7 +68,7 @@ impl Terms {
     }
 }
 
-/// See the module.
+/// The connection, known topics, chance and budget that every client has.
 #[derive(Debug)]
 pub struct Desk<A> {
     /// Who it is.

@@ -110,7 +110,7 @@ struct Session {
     told: Vec<(Spot, i64)>,
 }
 
-/// See the module.
+/// A consumer's positions, its fetch session and its one Fetch in flight.
 #[derive(Debug)]
 pub struct Fetcher {
     /// How it fetches.

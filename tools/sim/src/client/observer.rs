@@ -23,7 +23,7 @@ enum About {
     Consumer,
 }
 
-/// See the module.
+/// A client outside all groups that asks for their state and their offsets.
 #[derive(Debug)]
 pub struct Observer {
     desk: Desk<About>,

@@ -21,7 +21,7 @@ pub enum Oddity {
     Babbling,
 }
 
-/// See the module.
+/// A client that misbehaves.
 #[derive(Debug)]
 pub struct Odd {
     oddity: Oddity,

@@ -28,7 +28,8 @@ struct Contents {
     records: Vec<(i64, Value)>,
 }
 
-/// See the module. It begins at its first tick, and is done when all is read.
+/// The client that reads every partition whole at the end of a run.
+/// It begins at its first tick, and is done when all is read.
 #[derive(Debug)]
 pub struct Scanner {
     desk: Desk<About>,

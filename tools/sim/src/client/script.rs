@@ -43,7 +43,7 @@ struct Board {
     trouble: String,
 }
 
-/// See the module.
+/// An actor that polls an `async` function with every input.
 pub(super) struct Scripted {
     /// What it is, for whoever asks why a run does not end.
     role: String,

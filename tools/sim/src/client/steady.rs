@@ -74,7 +74,7 @@ enum About {
     Read(usize, i64),
 }
 
-/// See the module.
+/// A client that writes at a fixed rate, measures each wait, and reads everything back.
 #[derive(Debug)]
 pub(crate) struct Steady {
     meter: Rc<RefCell<Meter>>,

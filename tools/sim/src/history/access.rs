@@ -112,7 +112,7 @@ pub struct Usage {
     pub delay_ms: u64,
 }
 
-/// See the module.
+/// One thing that the warden has set, or that a guest was told.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AccessFact {
     /// A request was sent that gives a setting this value, or removes it.

@@ -4,7 +4,7 @@ use chronik_model::Mono;
 
 use super::{Place, Value};
 
-/// See the module.
+/// One thing that a restore did or saw.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RestoreFact {
     /// The topic exists, and is closed.

@@ -163,7 +163,7 @@ pub struct CommittedRead {
     pub high_watermark: i64,
 }
 
-/// See the module.
+/// One thing that a transactional client did or saw.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TxnFact {
     /// A producer begins a transaction.

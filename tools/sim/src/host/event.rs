@@ -18,7 +18,7 @@ pub enum Machine {
     Peers,
 }
 
-/// See the module. Where something waits in a queue, the event says which queue moves.
+/// One thing that is due in a broker's process. Where something waits in a queue, the event says which queue moves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HostEvent {
     /// A shard takes what is first in this line.

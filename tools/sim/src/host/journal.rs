@@ -10,7 +10,7 @@ use chronik_storage::disk::DiskError;
 use chronik_storage::journal::ring::ring_path;
 use chronik_storage::journal::{Commit, JournalStart, Ring, Underway, Waiting};
 
-/// See the module.
+/// The ring of one process, and the commits that are on their way to it.
 #[derive(Debug)]
 pub(super) struct Journal {
     ring: Ring,

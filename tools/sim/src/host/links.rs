@@ -12,7 +12,7 @@ use super::steps::follow;
 use crate::network::{Caller, Piece, Socket, WireId};
 use crate::world::{Note, Stage};
 
-/// See the module.
+/// The connections of one process to other brokers, and from them.
 #[derive(Debug, Default)]
 pub(super) struct Links {
     links: BTreeMap<LinkId, Link>,

@@ -57,7 +57,7 @@ enum State {
     Up(Box<Node>),
 }
 
-/// See the module.
+/// One broker's machine: its disk, its clocks, and its process if it has one.
 #[derive(Debug)]
 pub struct Host {
     id: BrokerId,

@@ -58,7 +58,7 @@ struct Armed {
     at: Mono,
 }
 
-/// See the module.
+/// One process of a broker: its machines, and the messages between them.
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) quorum: Quorum,

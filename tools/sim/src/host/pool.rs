@@ -7,7 +7,8 @@ use chronik_model::rng::Rng;
 use chronik_sim_disk::{DiskQueue, SimDisk};
 use chronik_storage::request::{DiskDone, DiskOp, DiskRequest};
 
-/// See the module. The first operation of every queue is under way, and what may overtake it.
+/// The waiting disk operations of one process, in a queue for each log.
+/// The first operation of every queue is under way, and what may overtake it.
 #[derive(Debug, Default)]
 pub(super) struct Pool {
     queues: BTreeMap<(u16, LogId), DiskQueue>,

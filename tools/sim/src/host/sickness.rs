@@ -9,7 +9,7 @@ use crate::plan::{Fault, FaultKind};
 use crate::sickness::{Spell, delay_ns};
 use crate::world::Stage;
 
-/// See the module.
+/// The lasting faults of one broker's machine.
 #[derive(Debug, Default)]
 pub(super) struct Sickness {
     /// With what it adds to each operation, in ns.

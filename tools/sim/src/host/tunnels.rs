@@ -23,7 +23,7 @@ pub(super) const COUNTERS: [&str; 4] = [
 /// A frontend, and its number for a tunnel.
 type Key = (u16, usize);
 
-/// See the module.
+/// The connections through which the frontends of one process forward requests.
 #[derive(Debug, Default)]
 pub(super) struct Tunnels {
     by_key: BTreeMap<Key, Tunnel>,

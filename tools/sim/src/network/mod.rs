@@ -98,7 +98,7 @@ pub(crate) enum Socket {
     Quorum(u64),
 }
 
-/// See the module.
+/// One connection, with what is on its way in both directions.
 #[derive(Debug)]
 struct Wire {
     caller: Caller,

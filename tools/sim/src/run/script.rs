@@ -83,7 +83,7 @@ impl Default for Options {
     }
 }
 
-/// See the module.
+/// The seed, the setup and the plan of one run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Script {
     /// Decides all that is left to chance.

@@ -17,7 +17,7 @@ use crate::world::{Trace, Watch, World};
 
 pub(super) const SECOND: u64 = 1_000 * MS;
 
-/// See the module.
+/// A cluster with the steady client, for a drill or the soak.
 #[derive(Debug)]
 pub(super) struct Stand {
     pub(super) world: World,

@@ -41,7 +41,7 @@ const NAMES: [&str; 33] = [
     "stops-clean",
 ];
 
-/// See the module.
+/// How often each kind of thing has happened in a run.
 #[derive(Debug, Clone)]
 pub struct Counters {
     counts: BTreeMap<&'static str, u64>,

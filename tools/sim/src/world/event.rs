@@ -6,7 +6,7 @@ use crate::actor::{ActorId, BrokerId};
 use crate::host::HostEvent;
 use crate::network::NetworkEvent;
 
-/// See the module.
+/// One entry of the schedule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Event {
     /// Something inside one life of a broker.

@@ -11,7 +11,7 @@ use crate::schedule::Schedule;
 use super::{Counters, Event, Loss, Note, ShardStep, Trace, Watch};
 use crate::checker::{Excuses, Violation};
 
-/// See the module.
+/// The time, the schedule, the network and the watch, which all of a world share.
 #[derive(Debug)]
 pub struct Stage {
     pub(crate) now: Mono,

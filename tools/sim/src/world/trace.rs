@@ -89,7 +89,7 @@ impl fmt::Display for Note {
     }
 }
 
-/// See the module.
+/// The hash of a run, and its last events.
 #[derive(Default)]
 pub struct Trace {
     hash: u64,

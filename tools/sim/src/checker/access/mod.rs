@@ -40,7 +40,7 @@ const NAMES: [&str; 12] = [
 /// The counter of what could be checked, or what is wrong.
 type Verdict = Result<Option<&'static str>, String>;
 
-/// See the module.
+/// Checks that logins, ACLs and quotas hold.
 #[derive(Debug, Default)]
 pub(super) struct Access {
     settings: Settings,

@@ -20,7 +20,7 @@ const SKEW: u64 = 1_000;
 /// Delays and times are rounded to ms.
 const ROUNDING_MS: u64 = 3;
 
-/// See the module.
+/// Checks that clients stay within their byte rates.
 #[derive(Debug, Default)]
 pub(super) struct Quotas {
     /// What a process has counted, each with the time of its answer, in that order.

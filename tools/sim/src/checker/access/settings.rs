@@ -26,7 +26,7 @@ struct Change {
     offset: Option<i64>,
 }
 
-/// See the module.
+/// The values that passwords, ACLs and quotas have had over time.
 #[derive(Debug, Default)]
 pub(super) struct Settings {
     changes: BTreeMap<Setting, Vec<Change>>,

@@ -25,7 +25,7 @@ const NAMES: [&str; 4] = [
 /// The counter of what was checked, or what is wrong.
 type Verdict = Result<Option<&'static str>, String>;
 
-/// See the module.
+/// Checks that a restored partition has exactly the records of its backup.
 #[derive(Debug, Default)]
 pub(super) struct Restore {
     /// `None` before the topic exists, and when it is gone with the only disk.

@@ -59,7 +59,7 @@ impl Progress {
     }
 }
 
-/// See the module.
+/// Checks that the committed inputs of each group have no gap and no overlap.
 #[derive(Debug, Default)]
 pub(super) struct Inputs {
     advances: BTreeMap<TxnId, Advance>,

@@ -75,7 +75,7 @@ struct Log {
     scanned: Option<BTreeSet<i64>>,
 }
 
-/// See the module.
+/// Checks that transactions are atomic.
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
     txns: BTreeMap<TxnId, Txn>,

@@ -24,7 +24,7 @@ use crate::client::values::BatchStyle;
 use crate::clock::WALL_START_MS;
 use crate::history::{AccessFact, Asked, End, Fact, Flow, OpId, Password, Usage, User, Value};
 
-/// See the module.
+/// A client that logs in with any password, and ignores the delays of quotas.
 #[derive(Debug)]
 pub(super) struct Guest {
     client: Client,

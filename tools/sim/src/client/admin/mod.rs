@@ -50,7 +50,7 @@ enum About {
     Look(Look),
 }
 
-/// See the module.
+/// The client that makes, changes and removes topics.
 #[derive(Debug)]
 pub struct Admin {
     desk: Desk<About>,

@@ -43,7 +43,7 @@ enum State {
     Gone,
 }
 
-/// See the module.
+/// A member of a classic group.
 #[derive(Debug)]
 pub struct ClassicMember {
     desk: Desk<About>,

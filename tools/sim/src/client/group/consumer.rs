@@ -33,7 +33,7 @@ enum State {
     Gone,
 }
 
-/// See the module.
+/// A member of a group of the consumer protocol.
 #[derive(Debug)]
 pub struct ConsumerMember {
     desk: Desk<About>,

@@ -43,7 +43,7 @@ enum Reading {
 /// Of a hundred fetches in a cluster, those before which a member draws the leader to read from.
 const TURN_PERCENT: u64 = 20;
 
-/// See the module.
+/// Reads and commits the partitions of one member of a group.
 #[derive(Debug)]
 pub(super) struct Work {
     pub(super) group: u16,

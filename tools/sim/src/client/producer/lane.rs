@@ -27,7 +27,7 @@ pub(super) struct Pending {
     pub(super) doomed: bool,
 }
 
-/// See the module.
+/// A producer's unsettled batches of one partition.
 #[derive(Debug)]
 pub(super) struct Lane {
     pub(super) spot: Spot,

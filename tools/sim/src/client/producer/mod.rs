@@ -68,7 +68,7 @@ struct Manner {
     bumps: bool,
 }
 
-/// See the module.
+/// A producer: idempotent, plain, or without acknowledgements.
 #[derive(Debug)]
 pub struct Producer {
     kind: Kind,

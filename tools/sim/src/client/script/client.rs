@@ -52,7 +52,7 @@ pub(crate) enum Failure {
     Refused(ErrorCode),
 }
 
-/// See the module.
+/// Sends a script's requests to the right broker, and repeats them where that may help.
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) id: ActorId,

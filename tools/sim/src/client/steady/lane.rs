@@ -20,7 +20,7 @@ const MOST_RECORDS_OF_A_BATCH: usize = 60;
 /// A promise that is broken, and what was seen.
 pub(super) type Broken = (Rule, String);
 
-/// See the module.
+/// What the steady client has written to one partition, and read from it.
 #[derive(Debug, Default)]
 pub(super) struct Lane {
     /// Its place among all lanes.

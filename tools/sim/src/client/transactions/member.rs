@@ -17,7 +17,7 @@ use crate::client::offsets::{Credentials, group_name};
 use crate::client::script::{Api, Call, Client, Failure, Target, topic_name};
 use crate::history::TxnTopic;
 
-/// See the module.
+/// A transformer's membership in its group.
 #[derive(Debug)]
 pub(super) struct Member {
     /// Its epoch is 0 while it has to join.

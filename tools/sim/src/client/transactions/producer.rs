@@ -36,7 +36,7 @@ enum Stray {
     End(Api, EndTxnRequest),
 }
 
-/// See the module.
+/// A client's side of one transactional id.
 #[derive(Debug)]
 pub(super) struct Producer {
     /// Its transactional id.
