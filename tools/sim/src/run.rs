@@ -23,7 +23,7 @@ use crate::world::{Trace, Tracer, Watch, World};
 
 pub use drill::{Case, Drilled, drill};
 pub use script::{Options, Script, Share};
-pub use setup::{Pace, Setup, TransactionSetup};
+pub use setup::{Joining, Pace, Setup, TransactionSetup};
 pub use soak::{GAUGES, Sample, Soaked, soak};
 
 /// Brokers without faults serve within this time.

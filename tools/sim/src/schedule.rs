@@ -51,6 +51,12 @@ impl<E> Schedule<E> {
         self.heap.pop().map(|entry| (entry.at, entry.event))
     }
 
+    /// All events with their times, in no order.
+    #[cfg(test)]
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Mono, &E)> {
+        self.heap.iter().map(|entry| (entry.at, &entry.event))
+    }
+
     /// When the next event happens.
     #[must_use]
     pub fn next_at(&self) -> Option<Mono> {

@@ -86,7 +86,9 @@ pub trait Watch: fmt::Debug {
     ///
     /// # Errors
     /// An invariant of it does not hold.
-    fn after_shard_step(&mut self, step: &ShardStep<'_>) -> Result<(), Violation>;
+    fn after_shard_step(&mut self, _step: &ShardStep<'_>) -> Result<(), Violation> {
+        Ok(())
+    }
 
     /// A quorum took a step.
     ///
@@ -151,38 +153,30 @@ pub trait Watch: fmt::Debug {
     ///
     /// # Errors
     /// It can not be that of a log that keeps its promises.
-    fn fact(&mut self, entry: &Entry) -> Result<(), Violation>;
+    fn fact(&mut self, _entry: &Entry) -> Result<(), Violation> {
+        Ok(())
+    }
 
     /// The history is over.
     ///
     /// # Errors
     /// Something is missing from it.
-    fn finish(&mut self) -> Result<(), Violation>;
+    fn finish(&mut self) -> Result<(), Violation> {
+        Ok(())
+    }
 }
 
 /// Nobody watches.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Unwatched;
 
-impl Watch for Unwatched {
-    fn after_shard_step(&mut self, _step: &ShardStep<'_>) -> Result<(), Violation> {
-        Ok(())
-    }
-
-    fn fact(&mut self, _entry: &Entry) -> Result<(), Violation> {
-        Ok(())
-    }
-
-    fn finish(&mut self) -> Result<(), Violation> {
-        Ok(())
-    }
-}
+impl Watch for Unwatched {}
 
 /// The brokers, actors and planned faults of one run, under one schedule.
 #[derive(Debug)]
 pub struct World {
-    stage: Stage,
-    hosts: Vec<Host>,
+    pub(crate) stage: Stage,
+    pub(crate) hosts: Vec<Host>,
     actors: Vec<Player>,
     plan: Plan,
     /// Rollbacks that wait for an entry which some voters lack, by number in the plan, and until when.
@@ -201,17 +195,7 @@ impl World {
     /// A world in which every broker is about to start and every actor about to be woken.
     #[must_use]
     pub fn new(seed: Seed, setup: &Rc<Setup>, trace: Trace, watch: Box<dyn Watch>) -> Self {
-        let rng = seed.stream(Purpose::Network, 0);
-        let network = Network::new(setup.pace.clone(), rng, setup.brokers);
-        let host = |id| Host::new(BrokerId(id), Rc::clone(setup), seed);
-        let mut world = Self {
-            stage: Stage::new(seed, network, trace, watch),
-            hosts: (0..setup.brokers).map(host).collect(),
-            actors: Vec::new(),
-            plan: Plan::default(),
-            aims: BTreeMap::new(),
-            steps: 0,
-        };
+        let mut world = Self::unstarted(seed, setup, trace, watch);
         if setup.has_sickness {
             world.expect_sickness(setup);
         }
@@ -219,6 +203,26 @@ impl World {
             host.start(&mut world.stage);
         }
         world
+    }
+
+    /// A world whose brokers have empty disks and no processes.
+    pub(crate) fn unstarted(
+        seed: Seed,
+        setup: &Rc<Setup>,
+        trace: Trace,
+        watch: Box<dyn Watch>,
+    ) -> Self {
+        let rng = seed.stream(Purpose::Network, 0);
+        let network = Network::new(setup.pace.clone(), rng, setup.brokers);
+        let host = |id| Host::new(BrokerId(id), Rc::clone(setup), seed);
+        Self {
+            stage: Stage::new(seed, network, trace, watch),
+            hosts: (0..setup.brokers).map(host).collect(),
+            actors: Vec::new(),
+            plan: Plan::default(),
+            aims: BTreeMap::new(),
+            steps: 0,
+        }
     }
 
     /// Has these faults happen.
@@ -352,15 +356,21 @@ impl World {
         if self.stage.violation.is_some() || self.stage.watch.has_given_up() {
             return false;
         }
-        let Some((at, event)) = self.stage.schedule.pop() else {
+        let Some(event) = self.next_event() else {
             return false;
         };
+        self.happen(event);
+        true
+    }
+
+    /// Takes the next event from the schedule, and lets time pass until it is due.
+    pub(crate) fn next_event(&mut self) -> Option<Event> {
+        let (at, event) = self.stage.schedule.pop()?;
         self.stage.now = at.max(self.stage.now);
         self.steps += 1;
         self.stage.trace.number(self.stage.now.0);
         self.stage.trace.number(event.code());
-        self.happen(event);
-        true
+        Some(event)
     }
 
     /// Lets things happen until a time. False when a promise was broken.
@@ -399,7 +409,7 @@ impl World {
         self.stage.on_network(Network::sweep);
     }
 
-    fn happen(&mut self, event: Event) {
+    pub(crate) fn happen(&mut self, event: Event) {
         match event {
             Event::Host(broker, life, what) => {
                 let Some(host) = self.hosts.get_mut(usize::from(broker.0)) else {

@@ -292,12 +292,6 @@ impl<A> Connection<A> {
         correlation_id
     }
 
-    /// Sends bytes that are no request.
-    pub fn send_raw(&mut self, bytes: Bytes, out: &mut ActorOutputs) {
-        out.links.push(LinkOp::Send(self.link, bytes));
-        self.operations += 1;
-    }
-
     /// Gives the link up and opens another one.
     pub fn break_off(&mut self, now: Mono, dice: &mut Dice, out: &mut ActorOutputs) -> Event<A> {
         out.links.push(LinkOp::Close(self.link));

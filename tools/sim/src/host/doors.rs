@@ -34,7 +34,8 @@ pub(super) enum Read {
 #[derive(Debug)]
 pub(super) struct Doors {
     tables: Vec<Table>,
-    next: usize,
+    /// The frontend that gets the next connection.
+    pub(super) next: usize,
     generation: u32,
     limits: FrameLimits,
 }

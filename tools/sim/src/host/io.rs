@@ -91,7 +91,13 @@ impl Node {
         }
     }
 
-    fn hang_up(&mut self, stage: &mut Stage, moment: &Moment, frontend: u16, id: ConnectionId) {
+    pub(super) fn hang_up(
+        &mut self,
+        stage: &mut Stage,
+        moment: &Moment,
+        frontend: u16,
+        id: ConnectionId,
+    ) {
         if let Some(input) = self.close(stage, frontend, id) {
             self.step_frontend(stage, moment, frontend, input);
         }

@@ -20,6 +20,8 @@ pub(super) struct Journal {
     /// Somebody will look for what waits.
     pub(super) awake: bool,
     dead: bool,
+    /// How often it was trimmed.
+    pub(super) trims: u64,
 }
 
 /// What shards hear, in order.
@@ -43,6 +45,7 @@ impl Journal {
             underway: Underway::default(),
             awake: false,
             dead: false,
+            trims: 0,
         }
     }
 
@@ -154,6 +157,7 @@ impl Journal {
     }
 
     pub(super) fn trim(&mut self, start: JournalStart) {
+        self.trims += 1;
         self.ring.trim(start);
     }
 

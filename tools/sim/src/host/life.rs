@@ -94,7 +94,7 @@ impl Host {
     fn live(&mut self, stage: &mut Stage, (started, level): (Started, Level)) {
         self.count_recovery(stage, &started.report);
         for line in &started.report.warnings {
-            stage.note(Note::Says(self.id, line.as_str().into()));
+            stage.note(Note::Warns(self.id, line.as_str().into()));
         }
         let damaged = self.damaged == Some(Damaged::Checkpoints);
         if started.report.rebuilt && damaged {

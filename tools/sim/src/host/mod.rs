@@ -21,6 +21,8 @@ mod rot;
 mod sickness;
 mod start;
 mod steps;
+#[cfg(test)]
+mod tests;
 mod tunnels;
 
 pub use event::{HostEvent, Machine};

@@ -76,8 +76,8 @@ pub(super) struct Node {
     /// The checkpoint that is on its way to the disk.
     pub(super) writing: Option<DirectoryWrite>,
     pub(super) marks: Marks,
-    to_shard: Mail<ShardInput>,
-    to_frontend: Mail<FrontendInput>,
+    pub(super) to_shard: Mail<ShardInput>,
+    pub(super) to_frontend: Mail<FrontendInput>,
     to_quorum: Mail<QuorumInput>,
     to_directory: Mail<DirectoryInput>,
     to_peers: Mail<PeersInput>,
@@ -89,6 +89,8 @@ pub(super) struct Node {
     pub(super) registered: bool,
     /// The process is to end.
     pub(super) halted: bool,
+    /// Whether somebody may remove the broker from its cluster.
+    pub(super) may_be_removed: bool,
     pub(super) frontend_count: u16,
     max_pipelined: usize,
 }
@@ -133,6 +135,7 @@ impl Node {
             armed: vec![None; usize::from(shards + frontends) + 3],
             registered: false,
             halted: false,
+            may_be_removed: setup.joining.is_some(),
             frontend_count: frontends,
             max_pipelined: setup.max_pipelined,
         };

@@ -11,7 +11,7 @@ use chronik_storage::request::{DiskDone, DiskOp, DiskRequest};
 /// The first operation of every queue is under way, and what may overtake it.
 #[derive(Debug, Default)]
 pub(super) struct Pool {
-    queues: BTreeMap<(u16, LogId), DiskQueue>,
+    pub(super) queues: BTreeMap<(u16, LogId), DiskQueue>,
 }
 
 impl Pool {

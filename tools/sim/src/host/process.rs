@@ -52,6 +52,12 @@ impl Node {
             Order::Serve => self.registered = true,
             // Only a directory that is offline gives it a reason.
             Order::Halt(_) if self.directory.is_offline() => self.halted = true,
+            Order::Halt(reason) | Order::Retire(reason)
+                if self.may_be_removed && reason.contains("was removed") =>
+            {
+                stage.note(Note::Removed(moment.broker));
+                self.halted = true;
+            }
             Order::Halt(reason) | Order::Retire(reason) => panic!("the broker halts: {reason}"),
             Order::Write(write) => {
                 self.writing = Some(write);

@@ -34,14 +34,29 @@ pub(super) fn start(
     now: Now,
     chance: &mut Rng,
 ) -> Result<(Started, Level), String> {
+    let start = prepare(disk, setup, broker, chance)?;
+    let level = start.meta.level;
+    let started = start.run(disk, now).map_err(|error| error.to_string())?;
+    Ok((started, level))
+}
+
+/// What a server knows before it recovers. An empty disk gets a data directory.
+///
+/// # Errors
+/// The directory can not be read or made, or lacks a file of its journal.
+pub(super) fn prepare(
+    disk: &mut dyn Disk,
+    setup: &Setup,
+    broker: BrokerId,
+    chance: &mut Rng,
+) -> Result<Start, String> {
     let meta = match read_meta(disk)? {
         Some(meta) => meta,
         None => create_meta(disk, setup, broker, chance)?,
     };
     check_ring(disk, &meta)?;
-    let level = meta.level;
     let half_a_file = usize::try_from(setup.journal_file_bytes / 2).unwrap_or(usize::MAX);
-    let start = Start {
+    Ok(Start {
         meta,
         identity: identity(broker, setup),
         settings: setup.settings.iter().cloned().collect(),
@@ -57,11 +72,9 @@ pub(super) fn start(
             index_bytes: 2_000,
         },
         max_request_bytes: usize::MAX,
-        snapshots: None,
+        snapshots: setup.snapshots,
         cluster: (setup.brokers > 1).then(|| cluster(setup, broker)),
-    };
-    let started = start.run(disk, now).map_err(|error| error.to_string())?;
-    Ok((started, level))
+    })
 }
 
 /// Who a broker is.
@@ -70,7 +83,7 @@ pub(super) fn identity(broker: BrokerId, setup: &Setup) -> Identity {
         node_id: node_id(broker),
         cluster_id: CLUSTER_ID.to_owned(),
         listeners: endpoints(broker, setup),
-        rack: None,
+        rack: setup.joining.map(|_| (broker.0 / 2).to_string()),
         nodes: usize::from(setup.brokers),
     }
 }
@@ -94,7 +107,7 @@ fn host(broker: BrokerId) -> String {
     format!("broker-{}.sim", broker.0)
 }
 
-/// Every broker lists all.
+/// Every broker lists all, unless the setup says how it joins.
 fn cluster(setup: &Setup, broker: BrokerId) -> ClusterStart {
     let address = |broker, port| PeerAddress {
         host: host(broker),
@@ -106,12 +119,17 @@ fn cluster(setup: &Setup, broker: BrokerId) -> ClusterStart {
         quorum: address(other, QUORUM_PORT),
     };
     ClusterStart {
-        list: (0..setup.brokers).map(BrokerId).map(listed).collect(),
+        list: (0..setup.joining.map_or(setup.brokers, |it| it.listed))
+            .map(BrokerId)
+            .map(listed)
+            .collect(),
         quorum: address(broker, QUORUM_PORT),
         brokers: Some(address(broker, CLIENT_PORT)),
         roles: Roles::Both,
-        is_id_chosen: true,
-        timeout: Some(FORMATION_TIMEOUT),
+        is_id_chosen: setup.joining.is_none(),
+        timeout: setup
+            .joining
+            .map_or(Some(FORMATION_TIMEOUT), |it| it.timeout),
         founds: false,
     }
 }

@@ -148,7 +148,7 @@ impl Node {
         }
     }
 
-    fn shard_outputs(
+    pub(super) fn shard_outputs(
         &mut self,
         stage: &mut Stage,
         moment: &Moment,
@@ -167,7 +167,7 @@ impl Node {
             }
         }
         for line in out.warnings {
-            stage.note(Note::Says(moment.broker, line.into()));
+            stage.note(Note::Warns(moment.broker, line.into()));
         }
         self.deliver(stage, moment, from, out.messages);
     }
@@ -222,8 +222,7 @@ impl Node {
         match output {
             FrontendOutput::Send(id, pieces) => self.send(stage, (frontend, id), pieces),
             FrontendOutput::Close(id, reason) => {
-                let line = format!("connection closed: {reason}");
-                stage.note(Note::Says(moment.broker, line.into()));
+                stage.note(Note::Closes(moment.broker, id, reason));
                 inputs.extend(self.close(stage, frontend, id));
             }
             FrontendOutput::Resume(id) => {

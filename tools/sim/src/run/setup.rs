@@ -1,7 +1,10 @@
 //! How one run is set up. What a seed does not vary can not be what a bug waits for.
 
+use std::time::Duration;
+
 use chronik_model::Mono;
 use chronik_model::rng::Rng;
+use chronik_node::SnapshotPolicy;
 use chronik_security::authorizer::AUTHORIZER_CLASSES;
 
 use crate::actor::Listener;
@@ -57,6 +60,19 @@ pub struct Setup {
     pub has_sickness: bool,
     /// Set if it begins at level 0 of `chronik.version`: when the operator first asks for the raise.
     pub raise_at: Option<Mono>,
+    /// When the metadata is written down as a whole; `None` for what the settings say.
+    pub snapshots: Option<SnapshotPolicy>,
+    /// `None` if all brokers found the cluster together, and none is ever removed.
+    pub joining: Option<Joining>,
+}
+
+/// How a broker finds a cluster whose members come and go. Two such brokers share a rack.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Joining {
+    /// Its configuration lists so many brokers, from the first on.
+    pub listed: u16,
+    /// `formation.timeout.ms`; `None` waits for the whole list.
+    pub timeout: Option<Duration>,
 }
 
 /// What a run with transactional clients draws beside the rest.
@@ -113,6 +129,8 @@ impl Setup {
             has_access: false,
             has_sickness: false,
             raise_at: None,
+            snapshots: None,
+            joining: None,
             duration_ns: pick(&mut rng, &[30, 40, 50]) * 1_000_000_000,
             bulk_bytes: pick(&mut rng, &[1, 2 << 10, 16 << 10, 1 << 20]),
             journaled_batch_bytes: pick(&mut rng, &[200, 2 << 10, 32 << 10]),

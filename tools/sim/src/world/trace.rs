@@ -6,6 +6,7 @@ use std::fmt;
 use std::hash::Hasher;
 
 use chronik_model::Mono;
+use chronik_node::{CloseReason, ConnectionId};
 use rustc_hash::FxHasher;
 
 use crate::actor::{ActorId, BrokerId, Link};
@@ -44,6 +45,12 @@ pub enum Note {
     Serves(BrokerId, u32),
     /// A broker's words.
     Says(BrokerId, Box<str>),
+    /// A warning of a broker's recovery, or of one of its shards.
+    Warns(BrokerId, Box<str>),
+    /// A frontend closes the connection of a client.
+    Closes(BrokerId, ConnectionId, CloseReason),
+    /// A broker ends, as it was removed from its cluster.
+    Removed(BrokerId),
 }
 
 impl fmt::Display for Note {
@@ -84,7 +91,13 @@ impl fmt::Display for Note {
             Self::Died(broker, true) => write!(f, "broker {}: the power fails", broker.0),
             Self::Starts(broker) => write!(f, "broker {}: recovers", broker.0),
             Self::Serves(broker, life) => write!(f, "broker {}: serves, life {life}", broker.0),
-            Self::Says(broker, line) => write!(f, "broker {}: {line}", broker.0),
+            Self::Says(broker, line) | Self::Warns(broker, line) => {
+                write!(f, "broker {}: {line}", broker.0)
+            }
+            Self::Closes(broker, _, reason) => {
+                write!(f, "broker {}: connection closed: {reason}", broker.0)
+            }
+            Self::Removed(broker) => write!(f, "broker {}: removed from its cluster", broker.0),
         }
     }
 }
@@ -125,6 +138,12 @@ impl Trace {
     /// The last things that happened, oldest first.
     pub fn last(&self) -> impl Iterator<Item = (Mono, String)> + '_ {
         self.last.iter().map(|(at, note)| (*at, note.to_string()))
+    }
+
+    /// Takes the kept notes away, oldest first.
+    #[cfg(test)]
+    pub(crate) fn take_notes(&mut self) -> impl Iterator<Item = Note> {
+        self.last.drain(..).map(|(_, note)| note)
     }
 
     /// Takes bytes into the hash.

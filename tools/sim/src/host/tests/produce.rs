@@ -4,9 +4,8 @@ use chronik_model::ErrorCode;
 use chronik_node::CloseReason;
 use chronik_protocol::messages::ProduceResponse;
 
-use crate::groups::set_full;
-use crate::harness::client::{Batch, Call, Topic, batch, produce_errors};
-use crate::harness::{Sim, seeds};
+use super::harness::client::{Batch, Call, Topic, batch, produce_errors};
+use super::harness::{Sim, seeds};
 
 /// Values that no other batch of the run has.
 pub(crate) fn values(sim: &mut Sim, count: u64) -> Vec<String> {
@@ -64,7 +63,7 @@ fn a_full_disk_closes_the_connection_of_who_wants_no_acknowledgement() {
         let mut sim = Sim::new(seed);
         let (admin, producer) = (sim.connect(0), sim.connect(1));
         let topic = sim.create(admin, "t", 1, &[]);
-        set_full(&mut sim, true);
+        sim.set_full(true);
         let batch = (0, plain(&mut sim));
         sim.produce(producer, topic, 0, &[batch]);
         sim.settle();

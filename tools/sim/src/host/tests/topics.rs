@@ -4,10 +4,10 @@ use chronik_model::{ErrorCode, TopicId};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::{MetadataRequest, MetadataResponse, ProduceResponse};
 
-use crate::admin::{NO_SESSION, Wait};
-use crate::harness::client::{Topic, produce_errors};
-use crate::harness::{Sim, seeds};
-use crate::produce::plain;
+use super::admin::{NO_SESSION, Wait};
+use super::harness::client::{Topic, produce_errors};
+use super::harness::{Sim, seeds};
+use super::produce::plain;
 
 #[test]
 fn a_topic_whose_creation_was_answered_takes_records_everywhere() {
@@ -66,7 +66,7 @@ fn produces_do_not_wait_for_one_another_up_to_the_limit() {
         let connection = sim.connect(0);
         let topic = sim.create(connection, "t", 1, &[]);
         sim.settle();
-        sim.node.journal.held = true;
+        sim.journal_held = true;
         let mut calls = Vec::new();
         let mut ends = Vec::new();
         for _ in 0..10 {
@@ -76,8 +76,7 @@ fn produces_do_not_wait_for_one_another_up_to_the_limit() {
         }
         sim.settle();
         let status: Vec<_> = sim
-            .node
-            .shards
+            .shards()
             .iter()
             .flat_map(chronik_node::Shard::status)
             .collect();
@@ -87,7 +86,7 @@ fn produces_do_not_wait_for_one_another_up_to_the_limit() {
             "six are in flight"
         );
         assert!(calls.iter().all(|call| !sim.answered(*call)));
-        sim.node.journal.held = false;
+        sim.journal_held = false;
         sim.settle();
         assert!(calls.iter().all(|call| sim.answered(*call)));
     }
@@ -139,7 +138,7 @@ fn a_topic_created_again_has_nothing_of_the_old_one() {
         }
         sim.settle();
         sim.check_all_answered();
-        let mut left = sim.disk.paths();
+        let mut left = sim.disk().paths();
         left.retain(|path| path.ends_with(".log") && path.contains("t-"));
         assert_eq!(left, [""; 0], "files of deleted topics are left");
     }

@@ -6,9 +6,9 @@ use std::collections::VecDeque;
 use chronik_model::ErrorCode;
 use chronik_protocol::messages::ProduceResponse;
 
-use crate::harness::client::{Batch, Call, Topic, batch, produce_errors};
-use crate::harness::{Sim, seeds};
-use crate::produce::values;
+use super::harness::client::{Batch, Call, Topic, batch, produce_errors};
+use super::harness::{Sim, seeds};
+use super::produce::values;
 
 /// What KIP-98 lets a producer have in flight.
 const MOST_IN_FLIGHT: usize = 5;
@@ -139,7 +139,7 @@ fn a_duplicate_gets_the_first_offset_and_not_before_it_is_durable() {
         let topic = sim.create(one, "t", 1, &[]);
         let id = sim.producer_id(one);
         sim.settle();
-        sim.node.journal.held = true;
+        sim.journal_held = true;
         let sent = batch(&values(&mut sim, 2), 0, Some((id, 0)));
         let next = batch(&values(&mut sim, 2), 0, Some((id, 2)));
         let first = sim.produce(one, topic, -1, &[(0, sent.clone())]).unwrap();
@@ -148,7 +148,7 @@ fn a_duplicate_gets_the_first_offset_and_not_before_it_is_durable() {
         let again = sim.produce(other, topic, -1, &[(0, sent.clone())]).unwrap();
         sim.settle();
         assert!(!sim.answered(first) && !sim.answered(second) && !sim.answered(again));
-        sim.node.journal.held = false;
+        sim.journal_held = false;
         sim.settle();
         let late = sim.produce(other, topic, -1, &[(0, sent)]).unwrap();
         for (call, offset) in [(first, 0), (second, 2), (again, 0), (late, 0)] {
@@ -172,7 +172,7 @@ fn a_produce_that_waits_too_long_is_told_so_and_its_retry_finds_it() {
         let topic = sim.create(one, "t", 2, &[]);
         let id = sim.producer_id(one);
         sim.settle();
-        sim.node.journal.held = true;
+        sim.journal_held = true;
         let sent = batch(&values(&mut sim, 2), 0, Some((id, 0)));
         let first = sim.produce(one, topic, -1, &[(0, sent.clone())]).unwrap();
         sim.run_for(20_000);
@@ -184,7 +184,7 @@ fn a_produce_that_waits_too_long_is_told_so_and_its_retry_finds_it() {
         assert!(!sim.answered(second), "seed {seed}: 11 of 30 s have passed");
         let response: ProduceResponse = sim.wait(first);
         assert_eq!(produce_errors(&response), [TIMED_OUT], "seed {seed}");
-        sim.node.journal.held = false;
+        sim.journal_held = false;
         sim.settle();
         let response: ProduceResponse = sim.wait(second);
         assert_eq!(produce_errors(&response), [0]);

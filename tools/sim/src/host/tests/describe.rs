@@ -11,11 +11,10 @@ use chronik_protocol::messages::{
     offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic},
 };
 
-use crate::admin::{NO_SESSION, Wait};
-use crate::harness::client::{Batch, Topic, batch, name, produce_errors};
-use crate::harness::node::Options;
-use crate::harness::{Sim, seeds};
-use crate::produce::values;
+use super::admin::{NO_SESSION, Wait};
+use super::harness::client::{Batch, Topic, batch, name, produce_errors};
+use super::harness::{Options, Sim, seeds};
+use super::produce::values;
 
 /// Appends a batch and returns the time that the broker says it has.
 fn produce(sim: &mut Sim, connection: usize, topic: Topic, batch: Batch) -> i64 {
@@ -178,9 +177,11 @@ fn a_duplicate_has_the_time_that_its_first_copy_was_stamped_with() {
 #[test]
 fn a_fetch_does_not_wait_at_the_end_of_a_segment() {
     for seed in seeds(10) {
-        let mut options = Options::default();
-        options.limits.tail_bytes = 1;
-        options.limits.write_back_bytes = 1;
+        let options = Options {
+            tail_bytes: 1,
+            write_back_bytes: 1,
+            ..Options::default()
+        };
         let mut sim = Sim::with(seed, options);
         let connection = sim.connect(0);
         let topic = sim.create(connection, "t", 1, &[("segment.bytes", "1024")]);

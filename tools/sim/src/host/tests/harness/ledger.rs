@@ -19,7 +19,7 @@ pub(crate) struct Seen {
     pub(crate) epoch: LeaderEpoch,
 }
 
-/// See the module.
+/// The records of a run: which are safe, which were acknowledged, and which were read.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     durable: BTreeSet<String>,

@@ -15,8 +15,8 @@ use chronik_protocol::messages::{
     sync_group_request::SyncGroupRequestAssignment,
 };
 
-use crate::harness::Sim;
-use crate::harness::client::{Call, Topic, name};
+use crate::host::tests::harness::Sim;
+use crate::host::tests::harness::client::{Call, Topic, name};
 
 pub(crate) const NONE: i16 = 0;
 const MEMBER_ID_REQUIRED: i16 = ErrorCode::MemberIdRequired.code();

@@ -3,10 +3,9 @@
 
 use chronik_protocol::messages::ProduceResponse;
 
-use crate::harness::client::{Call, Topic, produce_errors};
-use crate::harness::node::Options;
-use crate::harness::{Sim, is_synced, seeds};
-use crate::produce::plain;
+use super::harness::client::{Call, Topic, produce_errors};
+use super::harness::{Options, Sim, is_synced, seeds};
+use super::produce::plain;
 
 fn produce(sim: &mut Sim, connection: usize, topic: Topic, count: usize) {
     let calls: Vec<Call> = (0..count)
@@ -32,10 +31,10 @@ fn a_lazy_topic_does_not_wait_for_the_journal() {
         let topic = sim.create(connection, "t", 1, &[("flush.messages", "1000")]);
         sim.ledger.lazy.insert(topic.id);
         sim.settle();
-        sim.node.journal.held = true;
+        sim.journal_held = true;
         produce(&mut sim, connection, topic, 10);
         sim.read_whole(connection, topic, 0);
-        sim.node.journal.held = false;
+        sim.journal_held = false;
         sim.settle();
         sim.crash(false);
         let connection = sim.connect(1);
@@ -90,9 +89,11 @@ fn changes_of_mode_under_load_lose_nothing_when_the_process_dies() {
 fn flush_ms_syncs_a_segment_in_time_and_leaves_no_timer() {
     const FLUSH_MS: i64 = 700;
     for seed in seeds(20) {
-        let mut options = Options::default();
-        // The sync is nobody else's.
-        options.limits.write_back_bytes = u64::MAX;
+        let options = Options {
+            // The sync is nobody else's.
+            write_back_bytes: u64::MAX,
+            ..Options::default()
+        };
         let mut sim = Sim::with(seed, options);
         let connection = sim.connect(0);
         let configs = [
@@ -106,21 +107,27 @@ fn flush_ms_syncs_a_segment_in_time_and_leaves_no_timer() {
             sim.ledger.lazy.insert(topic.id);
         }
         sim.run_for(FLUSH_MS);
-        assert_eq!(sim.node.shard_deadline(), None, "nothing is written yet");
+        assert_eq!(sim.shard_deadline(), None, "nothing is written yet");
         for _ in 0..4 {
             produce(&mut sim, connection, topics[0], 3);
             let pause = i64::try_from(sim.rng.below(500)).unwrap();
             sim.run_for(pause);
             produce(&mut sim, connection, topics[1], 3);
-            assert!(!is_synced(&sim.disk, "topics/a-0"), "seed {seed}: at once");
-            assert!(sim.node.shard_deadline().is_some());
+            assert!(!is_synced(sim.disk(), "topics/a-0"), "seed {seed}: at once");
+            assert!(sim.shard_deadline().is_some());
             // The time that the steps themselves take, at most.
             let slack = 10;
             sim.run_for(FLUSH_MS - pause + slack);
-            assert!(is_synced(&sim.disk, "topics/a-0"), "seed {seed}: a is late");
+            assert!(
+                is_synced(sim.disk(), "topics/a-0"),
+                "seed {seed}: a is late"
+            );
             sim.run_for(pause);
-            assert!(is_synced(&sim.disk, "topics/b-0"), "seed {seed}: b is late");
-            let left = sim.node.shard_deadline();
+            assert!(
+                is_synced(sim.disk(), "topics/b-0"),
+                "seed {seed}: b is late"
+            );
+            let left = sim.shard_deadline();
             assert_eq!(left, None, "seed {seed}: a timer for nothing");
         }
     }
@@ -136,10 +143,10 @@ fn flush_ms_that_is_set_later_counts_for_what_is_written_already() {
         sim.ledger.lazy.insert(topic.id);
         produce(&mut sim, connection, topic, 3);
         sim.run_for(60_000);
-        assert!(!is_synced(&sim.disk, "topics/t-0"));
+        assert!(!is_synced(sim.disk(), "topics/t-0"));
         sim.configure(connection, topic, "flush.ms", "1000");
         sim.run_for(1_001);
-        assert!(is_synced(&sim.disk, "topics/t-0"), "seed {seed}");
-        assert_eq!(sim.node.shard_deadline(), None, "seed {seed}");
+        assert!(is_synced(sim.disk(), "topics/t-0"), "seed {seed}");
+        assert_eq!(sim.shard_deadline(), None, "seed {seed}");
     }
 }

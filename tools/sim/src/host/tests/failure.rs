@@ -3,9 +3,9 @@
 use chronik_model::ErrorCode;
 use chronik_protocol::messages::{CreateTopicsResponse, DeleteRecordsResponse, ProduceResponse};
 
-use crate::harness::client::{Call, produce_errors};
-use crate::harness::{Sim, seeds};
-use crate::produce::plain;
+use super::harness::client::{Call, produce_errors};
+use super::harness::{Sim, seeds};
+use super::produce::plain;
 
 #[test]
 fn a_failed_journal_refuses_producers_and_serves_consumers() {
@@ -24,7 +24,7 @@ fn a_failed_journal_refuses_producers_and_serves_consumers() {
             sim.wait::<ProduceResponse>(call);
         }
         sim.settle();
-        sim.node.journal.fails = true;
+        sim.fail_journal();
         let waiting: Vec<Call> = (0..4)
             .map(|index| {
                 let part = (index, plain(&mut sim));
@@ -40,7 +40,7 @@ fn a_failed_journal_refuses_producers_and_serves_consumers() {
         }
         let deleted: DeleteRecordsResponse = sim.wait(deleting);
         assert_eq!(deleted.topics[0].partitions[0].error_code, REFUSED);
-        assert!(sim.node.offline);
+        assert!(sim.is_offline());
         // That the log begins there in memory is no promise.
         let again = sim.delete_records(other, topic, 0, 1);
         assert_eq!(again.0, REFUSED, "seed {seed}");
@@ -64,7 +64,7 @@ fn nobody_waits_for_a_controller_without_a_journal() {
         let (one, other) = (sim.connect(0), sim.connect(1));
         let topic = sim.create(one, "t", 1, &[]);
         sim.settle();
-        sim.node.journal.fails = true;
+        sim.fail_journal();
         let names = ["a", "b", "c", "d", "e", "f"];
         let waiting: Vec<Call> = names
             .iter()
@@ -77,7 +77,7 @@ fn nobody_waits_for_a_controller_without_a_journal() {
             })
             .collect();
         sim.settle();
-        assert!(sim.node.offline, "seed {seed}");
+        assert!(sim.is_offline(), "seed {seed}");
         for call in waiting {
             assert!(sim.answered(call), "seed {seed}: {call:?} hangs");
             let response: CreateTopicsResponse = sim.wait(call);

@@ -5,9 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::{Bytes, BytesMut};
 use chronik_model::batch::{BatchBuilder, BatchSpec, ProducerState};
 use chronik_model::{ErrorCode, Now, ProducerEpoch, ProducerId, TopicId};
-use chronik_node::{
-    Client, CloseReason, ConnectionId, FrameLimits, FrameReader, FrontendInput, Pieces,
-};
+use chronik_node::{CloseReason, ConnectionId, FrameLimits, FrameReader};
 use chronik_protocol::messages::{
     self, Decodable, Encodable, FetchResponse, ProduceRequest, ProduceResponse, StrBytes,
     TopicName,
@@ -15,8 +13,10 @@ use chronik_protocol::messages::{
 };
 use chronik_protocol::{ApiKey, RequestHeader};
 
-use super::Sim;
 use super::ledger::{Ledger, Place, Seen, read};
+use super::{BROKER, Sim};
+use crate::actor::{ActorId, Link, Listener};
+use crate::network::{Caller, NetworkEvent, Piece, Port, Socket, WireId};
 
 /// A request that was sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,15 +60,12 @@ pub(crate) struct Topic {
 /// The client's side of a connection.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    pub(crate) frontend: u16,
+    frontend: u16,
     pub(crate) id: ConnectionId,
-    /// Frames on their way, with the views that were published before they were sent.
-    outgoing: VecDeque<(u64, Bytes)>,
     /// Requests without reply, in order.
     expected: VecDeque<Expected>,
     replies: BTreeMap<i32, Reply>,
     next_correlation_id: i32,
-    pub(crate) paused: bool,
     /// Why the broker closed it.
     pub(crate) closed: Option<CloseReason>,
     lost: bool,
@@ -77,25 +74,6 @@ pub(crate) struct Connection {
 impl Connection {
     pub(crate) const fn is_open(&self) -> bool {
         !self.lost
-    }
-
-    /// The connection is gone, with all that was under way.
-    pub(crate) fn lose(&mut self) {
-        self.lost = true;
-        self.outgoing.clear();
-        self.expected.clear();
-    }
-
-    pub(crate) fn can_deliver(&self, views_taken: u64) -> bool {
-        let front = self.outgoing.front();
-        !self.lost && !self.paused && front.is_some_and(|(views, _)| *views <= views_taken)
-    }
-
-    pub(crate) fn take_frame(&mut self) -> Bytes {
-        self.outgoing
-            .pop_front()
-            .expect("only asked for where there is one")
-            .1
     }
 
     /// Requests that were not answered yet.
@@ -171,8 +149,8 @@ pub(crate) fn fetched(response: &FetchResponse, topics: &[Topic]) -> Vec<(Place,
 }
 
 /// The replies that are sent in one go, without their length prefixes.
-pub(crate) fn replies(pieces: Pieces) -> Vec<Bytes> {
-    let mut bytes = BytesMut::from(pieces.joined().unwrap());
+fn replies(bytes: Bytes) -> Vec<Bytes> {
+    let mut bytes = BytesMut::from(bytes);
     let mut reader = FrameReader::new(FrameLimits::DEFAULT);
     let replies = std::iter::from_fn(|| reader.next(&mut bytes).unwrap()).collect();
     assert_eq!(reader.wanted(), 0, "a length prefix is wrong");
@@ -185,38 +163,80 @@ fn decode<A: Decodable>(frame: &Bytes, key: ApiKey, version: i16) -> A {
         .1
 }
 
+/// Only the test connects, so the network counts connections as it does.
+fn wire(connection: usize) -> WireId {
+    WireId(u32::try_from(connection).unwrap())
+}
+
+fn caller(connection: usize) -> Caller {
+    Caller::Actor(ActorId(0), Link(wire(connection).0))
+}
+
 impl Sim {
-    /// Opens a connection to a frontend.
+    /// Opens a connection to a frontend, at once.
     pub(crate) fn connect(&mut self, frontend: u16) -> usize {
         let index = self.connections.len();
-        let id = ConnectionId {
-            index: u32::try_from(index).unwrap(),
-            generation: 0,
+        let socket = self.on_node(|node, stage, moment| {
+            stage.on_network(|network, times| {
+                network.open(
+                    times,
+                    caller(index),
+                    (BROKER, Port::Clients(Listener::Plain)),
+                );
+                network.arrive(times, NetworkEvent::Up(wire(index)));
+            });
+            node.doors.next = frontend.into();
+            node.accept(stage, moment, wire(index), Listener::Plain);
+            stage.network.socket(wire(index))
+        });
+        let Some(Socket::Frontend(frontend, id)) = socket else {
+            panic!("the connection was not accepted");
         };
         self.connections.push(Connection {
             frontend,
             id,
-            outgoing: VecDeque::new(),
             expected: VecDeque::new(),
             replies: BTreeMap::new(),
             next_correlation_id: 100,
-            paused: false,
             closed: None,
             lost: false,
         });
-        let client = Client::anonymous(0, "127.0.0.1");
-        self.step_frontend(frontend, FrontendInput::Connected(id, client));
         index
     }
 
-    /// The client hangs up.
+    /// The client hangs up, and the broker sees it at once.
     pub(crate) fn hang_up(&mut self, connection: usize) {
-        let (frontend, id) = (
-            self.connections[connection].frontend,
-            self.connections[connection].id,
-        );
-        self.connections[connection].lose();
-        self.step_frontend(frontend, FrontendInput::Closed(id));
+        let Connection { frontend, id, .. } = self.connections[connection];
+        self.lose(connection);
+        self.on_node(|node, stage, moment| node.hang_up(stage, moment, frontend, id));
+    }
+
+    /// Whether the broker reads no more requests of a connection.
+    pub(crate) fn is_paused(&mut self, connection: usize) -> bool {
+        let Connection { frontend, id, .. } = self.connections[connection];
+        self.on_node(|node, _, _| !node.frontends[usize::from(frontend)].accepts(id))
+    }
+
+    /// The connection is gone, with all replies that were under way.
+    pub(super) fn lose(&mut self, index: usize) {
+        self.connections[index].lost = true;
+        self.connections[index].expected.clear();
+        let stage = &mut self.world.stage;
+        stage.on_network(|network, times| network.close_up(times, caller(index)));
+    }
+
+    /// Takes what arrives from the broker.
+    pub(super) fn hear(&mut self, wire: WireId) {
+        let (index, now, stage) = (wire.0 as usize, self.now(), &mut self.world.stage);
+        match stage.on_network(|network, times| network.arrive(times, NetworkEvent::Down(wire))) {
+            Some(Piece::Bytes(bytes)) => {
+                for frame in replies(bytes) {
+                    self.connections[index].receive(frame, now, &mut self.ledger);
+                }
+            }
+            Some(Piece::End) => self.lose(index),
+            Some(Piece::Open) | None => {}
+        }
     }
 
     /// Sends a request that will be answered.
@@ -257,7 +277,6 @@ impl Sim {
         (key, version): (ApiKey, i16),
         request: &Q,
     ) -> i32 {
-        let views = self.node.views_sent;
         let connection = &mut self.connections[index];
         assert!(connection.is_open(), "sends over a connection that is gone");
         let correlation_id = connection.next_correlation_id;
@@ -269,7 +288,10 @@ impl Sim {
             client_id: Some("sim"),
         };
         let frame = messages::encode_request(&header, request).unwrap();
-        connection.outgoing.push_back((views, frame.slice(4..)));
+        // No request overtakes a view that was published before it was sent.
+        self.run_until(|sim| sim.node().is_view_taken());
+        let stage = &mut self.world.stage;
+        stage.on_network(|network, times| network.send_up(times, caller(index), frame));
         correlation_id
     }
 

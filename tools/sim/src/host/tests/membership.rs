@@ -1,10 +1,10 @@
 //! Seeded schedules of formation, joins, removals, wiped disks, crashes and cuts. No term has two leaders, committed entries
 //! never differ, and once the faults end every node is a live member, with the right number of voters.
 //!
-//! A longer search: `MEMBERSHIP_SEEDS=5000 cargo xtask test node quorum::search`.
+//! A longer search: `MEMBERSHIP_SEEDS=5000 cargo xtask test sim membership`.
 
+mod cluster;
 mod levels;
-mod world;
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use chronik_controller::{AllocateProducerIds, ControllerRequest, DirectoryId};
 use chronik_model::NodeId;
+use chronik_node::{Asker, FrontendId};
 
-use crate::{Asker, FrontendId, Message, QuorumInput};
-use world::World;
+use cluster::Cluster;
 
 const NODES: i32 = 6;
 const EVENTS: usize = 150;
@@ -26,7 +26,7 @@ fn any_schedule_ends_in_one_cluster() {
     let mut failures = Vec::new();
     for seed in 0..seeds {
         let mut search = Search {
-            world: World::new(seed),
+            world: Cluster::new(seed),
             leaving: BTreeSet::new(),
             wipes: 0,
         };
@@ -45,8 +45,8 @@ fn any_schedule_ends_in_one_cluster() {
 
 #[test]
 fn a_voter_learns_of_the_loss_of_its_vote_only_after_the_commit() {
-    let mut world = World::new(1);
-    for id in 0..4 {
+    let mut world = Cluster::new(1);
+    for id in 1..=4 {
         world.install(id, 4, None);
         world.start(id);
     }
@@ -55,16 +55,16 @@ fn a_voter_learns_of_the_loss_of_its_vote_only_after_the_commit() {
         if world.members().is_some_and(|it| it.voters().count() == 3) {
             return;
         }
-        for (id, node) in &world.nodes {
-            let seats = node.process.as_ref().unwrap().quorum.controller.seats();
-            assert!(seats.iter().all(|it| it.is_voter || it.node_id.0 != *id));
+        for id in 1..=4 {
+            let seats = world.quorum(id).unwrap().seats();
+            assert!(seats.iter().all(|it| it.is_voter || it.node_id.0 != id));
         }
     }
     panic!("four founders keep four votes");
 }
 
 struct Search {
-    world: World,
+    world: Cluster,
     /// The directories of the nodes whose removal was asked for.
     leaving: BTreeSet<DirectoryId>,
     wipes: u64,
@@ -72,8 +72,8 @@ struct Search {
 
 impl Search {
     fn run(&mut self) {
-        let founders = 1 + self.any_node() % 5;
-        for id in 0..founders {
+        let founders = 1 + (self.any_node() - 1) % 5;
+        for id in 1..=founders {
             self.world
                 .install(id, founders, Some(Duration::from_secs(1)));
         }
@@ -99,25 +99,25 @@ impl Search {
     }
 
     fn any_node(&mut self) -> i32 {
-        i32::try_from(self.world.rng.below(NODES.unsigned_abs().into())).unwrap()
+        1 + i32::try_from(self.world.rng.below(NODES.unsigned_abs().into())).unwrap()
     }
 
     fn heal(&mut self) {
         self.world.island.clear();
-        for id in 0..NODES {
+        for id in 1..=NODES {
             self.world.start(id);
         }
     }
 
     fn event(&mut self, joins: u64) {
         let id = self.any_node();
-        let directory = self.world.nodes.get(&id).map(|it| it.directory);
+        let directory = self.world.nodes.get(&id).copied();
         let voters = self.world.members().map_or(0, |it| it.voters().count());
         let staying = self
             .world
             .nodes
             .values()
-            .filter(|it| !self.leaving.contains(&it.directory))
+            .filter(|it| !self.leaving.contains(it))
             .count();
         match (self.world.rng.below(16), directory) {
             (0 | 1, _) => self.heal(),
@@ -161,7 +161,7 @@ impl Search {
             .world
             .nodes
             .iter()
-            .filter(|(_, it)| self.leaving.contains(&it.directory));
+            .filter(|(_, it)| self.leaving.contains(it));
         let mut requests: Vec<_> = leaving
             .map(|(id, _)| ControllerRequest::UnregisterBroker(NodeId(*id)))
             .collect();
@@ -171,41 +171,36 @@ impl Search {
                 count: 1,
             },
         ));
-        let input = |request| {
-            Message::Quorum(QuorumInput::Request {
-                asker: Asker::Frontend(FrontendId(0)),
-                request,
-            })
-        };
-        self.world
-            .carry(asker, requests.into_iter().map(input).collect());
+        for request in requests {
+            self.world
+                .ask(asker, Asker::Frontend(FrontendId(0)), request);
+        }
     }
 
     /// Every node is a member with the directory that it has, and that directory knows its cluster.
     fn is_whole(&self) -> bool {
-        self.world.nodes.iter().all(|(id, node)| {
-            let member = self.world.members().and_then(|it| it.get(NodeId(*id)));
-            member.is_some_and(|it| it.directory == Some(node.directory))
-                && node.disk.hard_state.is_some_and(|it| it.commit > 5)
+        let members = self.world.members();
+        self.world.nodes.iter().all(|(id, directory)| {
+            let member = members.as_ref().and_then(|it| it.get(NodeId(*id)));
+            member.is_some_and(|it| it.directory == Some(*directory))
+                && self.world.durable_commit(*id) > 5
         })
     }
 
-    fn has_converged(&self) -> bool {
+    fn has_converged(&mut self) -> bool {
         let (Some(image), Some(members)) = (self.world.image(), self.world.members()) else {
             return false;
         };
-        let handed_out = self.world.acknowledged.values().next_back();
-        let is_current = |node: &world::Node| {
-            let view = node
-                .process
-                .as_ref()
-                .and_then(|it| it.quorum.published.as_ref());
-            view.is_some_and(|it| it.is_live() && it.image == *image)
-                && !self.leaving.contains(&node.directory)
+        let handed_out = self.world.acknowledged.values().next_back().copied();
+        let nodes = self.world.nodes.clone();
+        let is_current = |(id, directory)| {
+            let view = self.world.quorum(id).and_then(|it| it.published());
+            view.is_some_and(|it| it.is_live() && it.image == image)
+                && !self.leaving.contains(&directory)
         };
-        self.world.nodes.values().all(is_current)
+        nodes.into_iter().all(is_current)
             && members.nodes.len() == self.world.nodes.len()
             && members.voters().count() == [0, 1, 1, 3, 3, 5, 5][members.nodes.len()]
-            && handed_out.is_none_or(|end| *end <= image.next_producer_id().0)
+            && handed_out.is_none_or(|end| end <= image.next_producer_id().0)
     }
 }

@@ -18,9 +18,9 @@ use chronik_protocol::messages::{
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
 };
 
-use crate::harness::Sim;
-use crate::harness::client::{About, Call, Topic, fetched, name};
-use crate::harness::ledger::Seen;
+use super::harness::Sim;
+use super::harness::client::{About, Call, Topic, fetched, name};
+use super::harness::ledger::Seen;
 
 /// How a fetch waits and how much it takes.
 #[derive(Debug, Clone, Copy)]

@@ -7,10 +7,9 @@ use chronik_model::batch::{BatchBuilder, BatchSpec, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_protocol::messages::ProduceResponse;
 
-use crate::admin::{NO_SESSION, Wait};
-use crate::harness::client::{Batch, Topic, produce_errors};
-use crate::harness::node::Options;
-use crate::harness::{Sim, seeds};
+use super::admin::{NO_SESSION, Wait};
+use super::harness::client::{Batch, Topic, produce_errors};
+use super::harness::{Options, Sim, seeds};
 
 const KEYS: u64 = 4;
 
@@ -116,7 +115,7 @@ fn a_compacted_topic_keeps_the_newest_value_of_each_key_and_then_rests() {
                 .all(|(_, key, value)| newest.get(value) == Some(key));
             assert!(values, "seed {seed}: {records:?}");
             assert_eq!(
-                sim.node.shard_deadline(),
+                sim.shard_deadline(),
                 None,
                 "seed {seed}: nothing is left to do"
             );

@@ -7,11 +7,10 @@ use chronik_protocol::messages::{
     DescribeConfigsRequest, FetchResponse, ProduceResponse, StrBytes,
 };
 
-use crate::admin::{NO_SESSION, Wait};
-use crate::harness::client::{Topic, batch, fetched};
-use crate::harness::node::Options;
-use crate::harness::{Sim, seeds};
-use crate::produce::{plain, values};
+use super::admin::{NO_SESSION, Wait};
+use super::harness::client::{Topic, batch, fetched};
+use super::harness::{Options, Sim, seeds};
+use super::produce::{plain, values};
 
 const PATIENT: Wait = Wait {
     max_ms: 60_000,
@@ -31,8 +30,10 @@ fn record_bytes(response: &FetchResponse) -> usize {
 
 /// A broker that keeps nothing in memory, with a producer, a consumer and a topic.
 fn without_memory(seed: u64) -> (Sim, usize, usize, Topic) {
-    let mut options = Options::default();
-    options.limits.tail_bytes = 1;
+    let options = Options {
+        tail_bytes: 1,
+        ..Options::default()
+    };
     let mut sim = Sim::with(seed, options);
     let (producer, consumer) = (sim.connect(0), sim.connect(1));
     let topic = sim.create(producer, "t", 1, &[]);
@@ -235,7 +236,7 @@ fn a_client_with_much_to_be_told_is_not_listened_to() {
         sim.send(consumer, ApiKey::DescribeConfigs, 4, &request);
     }
     sim.settle();
-    assert!(sim.connections[consumer].paused);
+    assert!(sim.is_paused(consumer));
     produce(&mut sim, producer, topic, 0);
     sim.settle();
     sim.check_all_answered();
@@ -443,10 +444,10 @@ fn an_answered_fetch_leaves_no_deadline_behind() {
     }
     sim.send_fetch(connection, &[(topic, 1, 0)], PATIENT, NO_SESSION);
     sim.settle();
-    assert!(sim.node.frontends[0].deadline().is_some());
+    assert!(sim.frontends()[0].deadline().is_some());
     sim.hang_up(connection);
     sim.settle();
-    assert_eq!(sim.node.frontends[0].deadline(), None);
+    assert_eq!(sim.frontends()[0].deadline(), None);
 }
 
 #[test]

@@ -3,12 +3,12 @@
 use chronik_model::ErrorCode;
 use chronik_protocol::messages::{JoinGroupResponse, OffsetFetchResponse};
 
-use crate::groups::asking::{
+use super::groups::asking::{
     Member, NONE, commit_error, fetch, fetched, find, send_commit, send_fetch, send_list,
     settle_group,
 };
-use crate::groups::{options, set_full};
-use crate::harness::{Sim, seeds};
+use super::groups::options;
+use super::harness::{Sim, seeds};
 
 const NOT_COORDINATOR: i16 = ErrorCode::NotCoordinator.code();
 const REBALANCING: i16 = ErrorCode::RebalanceInProgress.code();
@@ -28,10 +28,10 @@ fn a_new_leader_epoch_has_coordinators_loaded_anew() {
         sim.settle();
         assert!(!sim.answered(join), "the first rebalance waits for others");
         // It is on its way to disk when the epoch begins.
-        sim.node.journal.held = seed % 2 == 0;
+        sim.journal_held = seed % 2 == 0;
         let commit = send_commit(&mut sim, one, "g6", topic, 7);
         sim.settle();
-        sim.node.journal.held = false;
+        sim.journal_held = false;
         sim.begin_epochs("another");
         sim.settle();
         // What was in memory only is gone, and what was written is not.
@@ -46,7 +46,7 @@ fn a_new_leader_epoch_has_coordinators_loaded_anew() {
         assert_eq!(members[0].heartbeat(&mut sim), NONE, "seed {seed}");
         sim.settle();
         sim.check_all_answered();
-        assert_eq!(sim.node.warnings, Vec::<String>::new());
+        assert_eq!(sim.warnings, Vec::<String>::new());
     }
 }
 
@@ -62,7 +62,7 @@ fn who_waits_hears_that_another_broker_leads() {
         let mut newcomer = Member::new(&mut sim, 1, "g1");
         let join = newcomer.begin_join(&mut sim);
         sim.settle();
-        sim.node.journal.held = true;
+        sim.journal_held = true;
         let commit = send_commit(&mut sim, other, "g0", topic, 8);
         sim.settle();
         sim.depose();
@@ -70,12 +70,12 @@ fn who_waits_hears_that_another_broker_leads() {
         assert_eq!(refused.error_code, NOT_COORDINATOR, "seed {seed}");
         assert_eq!(commit_error(&mut sim, commit), NOT_COORDINATOR);
         assert_eq!(fetch(&mut sim, one, "g0"), Err(NOT_COORDINATOR));
-        sim.node.journal.held = false;
+        sim.journal_held = false;
         sim.begin_epochs("another");
         sim.settle();
         assert_eq!(fetch(&mut sim, one, "g0"), Ok(Some(8)), "seed {seed}");
         sim.check_all_answered();
-        assert_eq!(sim.node.warnings, Vec::<String>::new());
+        assert_eq!(sim.warnings, Vec::<String>::new());
     }
 }
 
@@ -91,7 +91,7 @@ fn a_reply_waits_for_the_records_of_its_own_group() {
             let call = send_commit(&mut sim, one, group_id, topic, 1);
             assert_eq!(commit_error(&mut sim, call), NONE);
         }
-        sim.node.journal.held = true;
+        sim.journal_held = true;
         let commit = send_commit(&mut sim, one, "g0", topic, 2);
         sim.settle();
         assert_eq!(fetch(&mut sim, other, "g6"), Ok(Some(1)), "seed {seed}");
@@ -101,7 +101,7 @@ fn a_reply_waits_for_the_records_of_its_own_group() {
         for call in [commit, fetching, listing] {
             assert!(!sim.answered(call), "seed {seed}: {call:?}");
         }
-        sim.node.journal.held = false;
+        sim.journal_held = false;
         assert_eq!(commit_error(&mut sim, commit), NONE);
         let response: OffsetFetchResponse = sim.wait(fetching);
         assert_eq!(fetched(&response), Ok(Some(2)), "seed {seed}");
@@ -121,16 +121,16 @@ fn timers_wait_until_records_are_taken() {
             Member::new(&mut sim, 1, "g0"),
         ];
         settle_group(&mut sim, &mut members);
-        set_full(&mut sim, true);
+        sim.set_full(true);
         // Longer than any session.
         sim.run_for(100_000);
         assert_eq!(members[0].heartbeat(&mut sim), NONE, "seed {seed}");
-        set_full(&mut sim, false);
+        sim.set_full(false);
         sim.run_for(200);
         assert_eq!(members[0].heartbeat(&mut sim), REBALANCING, "seed {seed}");
         assert_eq!(members[1].heartbeat(&mut sim), UNKNOWN_MEMBER);
         sim.settle();
         sim.check_all_answered();
-        assert_eq!(sim.node.warnings, Vec::<String>::new());
+        assert_eq!(sim.warnings, Vec::<String>::new());
     }
 }

@@ -10,9 +10,8 @@ use chronik_sim_disk::SimDisk;
 use chronik_storage::disk::DiskErrorKind;
 use chronik_storage::log::PartitionLog;
 
-use crate::harness::client::Topic;
-use crate::harness::node::{Options, recover};
-use crate::harness::{Sim, seeds};
+use super::harness::client::Topic;
+use super::harness::{Options, Sim, recover, seeds};
 
 const NAMES: [&str; 60] = {
     const LETTERS: &str = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ01234567";
@@ -27,20 +26,19 @@ const NAMES: [&str; 60] = {
 };
 
 fn options(entries: u64) -> Options {
-    let mut options = Options {
+    Options {
+        write_back_bytes: 1,
         snapshots: SnapshotPolicy {
             entries,
             bytes: u64::MAX,
             interval_ms: None,
         },
         ..Options::default()
-    };
-    options.limits.write_back_bytes = 1;
-    options
+    }
 }
 
 fn metadata_log(sim: &Sim) -> &PartitionLog {
-    let store = sim.node.shards[0].store();
+    let store = sim.shards()[0].store();
     let mut logs = store.slots().filter_map(|slot| store.log(slot));
     logs.find(|log| log.log_id == LogId::METADATA).unwrap()
 }
@@ -111,9 +109,9 @@ fn change_topics(seed: u64) -> (u64, u64) {
         }
         let name = NAMES[usize::try_from(rng.below(60)).unwrap()];
         known.begin(&mut sim, connection, name);
-        snapshots += sim.node.snapshots;
+        snapshots += sim.snapshots();
         sim.crash(rng.below(2) == 0);
-        assert_eq!(sim.node.warnings, Vec::<String>::new(), "seed {seed}");
+        assert_eq!(sim.warnings, Vec::<String>::new(), "seed {seed}");
     }
     let connection = sim.connect(1);
     known.check(&mut sim, connection);
@@ -141,14 +139,14 @@ fn the_log_goes_back_to_the_older_of_two_snapshots() {
             sim.create(connection, name, 1, &[]);
         }
         sim.settle();
-        let kept = snapshots(&sim.disk);
+        let kept = snapshots(sim.disk());
         assert_eq!(kept.len(), 2, "seed {seed}: {kept:?}");
         let log = metadata_log(&sim);
         assert!(log.log_start > Offset(40), "{}", log.log_start);
         let older = format!("metadata/{:020}-", log.log_start.0);
         assert!(kept[0].starts_with(&older), "{} {kept:?}", log.log_start);
         let first = format!("metadata/{:020}.log", 0);
-        assert!(sim.disk.content(&first).is_none(), "seed {seed}");
+        assert!(sim.disk().content(&first).is_none(), "seed {seed}");
     }
 }
 
@@ -161,22 +159,22 @@ fn time_makes_a_snapshot_of_what_changed_and_costs_nothing_when_nothing_did() {
         let connection = sim.connect(0);
         sim.run_for(70_000);
         // The registration of the broker.
-        assert_eq!(sim.node.snapshots, 1);
+        assert_eq!(sim.snapshots(), 1);
         sim.run_for(600_000);
-        assert_eq!((sim.node.snapshots, sim.node.deadline()), (1, None));
+        assert_eq!((sim.snapshots(), sim.deadline()), (1, None));
         sim.create(connection, "t", 1, &[]);
         sim.run_for(59_000);
-        assert_eq!(sim.node.snapshots, 1, "seed {seed}");
+        assert_eq!(sim.snapshots(), 1, "seed {seed}");
         sim.run_for(2_000);
-        assert_eq!(sim.node.snapshots, 2, "seed {seed}");
-        assert_eq!(sim.node.deadline(), None);
+        assert_eq!(sim.snapshots(), 2, "seed {seed}");
+        assert_eq!(sim.deadline(), None);
     }
 }
 
 #[test]
 fn a_damaged_snapshot_is_replaced_by_what_the_log_has_or_refused() {
     for seed in seeds(10) {
-        let options = options(10);
+        let (options, mut rng) = (options(10), Rng::new(seed));
         let mut sim = Sim::with(seed, options.clone());
         let connection = sim.connect(0);
         let mut known = Known::default();
@@ -185,20 +183,20 @@ fn a_damaged_snapshot_is_replaced_by_what_the_log_has_or_refused() {
             known.change(&mut sim, connection, name);
         }
         sim.settle();
-        let only = snapshots(&sim.disk);
+        let only = snapshots(sim.disk());
         assert_eq!(only.len(), 1);
-        rot(&mut sim.disk, &only[0], &mut sim.rng);
+        rot(sim.disk(), &only[0], &mut rng);
         let connection = crash_with_warning(&mut sim, &only[0]);
         known.check(&mut sim, connection);
         for name in &NAMES[12..] {
             known.change(&mut sim, connection, name);
         }
         sim.settle();
-        let two = snapshots(&sim.disk);
+        let two = snapshots(sim.disk());
         assert_eq!(two.len(), 2, "the damaged one is replaced: {two:?}");
-        rot(&mut sim.disk, &two[1], &mut sim.rng);
-        let mut both = sim.disk.clone();
-        rot(&mut both, &two[0], &mut sim.rng);
+        rot(sim.disk(), &two[1], &mut rng);
+        let mut both = sim.disk().clone();
+        rot(&mut both, &two[0], &mut rng);
         let connection = crash_with_warning(&mut sim, &two[1]);
         known.check(&mut sim, connection);
 
@@ -227,12 +225,8 @@ fn rot(disk: &mut SimDisk, path: &str, rng: &mut Rng) {
 /// Starts again and returns a connection, if exactly one warning was given, about this file.
 fn crash_with_warning(sim: &mut Sim, path: &str) -> usize {
     sim.crash(true);
-    assert_eq!(sim.node.warnings.len(), 1, "{:?}", sim.node.warnings);
-    assert!(
-        sim.node.warnings[0].starts_with(path),
-        "{:?}",
-        sim.node.warnings
-    );
+    assert_eq!(sim.warnings.len(), 1, "{:?}", sim.warnings);
+    assert!(sim.warnings[0].starts_with(path), "{:?}", sim.warnings);
     sim.connect(0)
 }
 
@@ -242,20 +236,20 @@ fn a_snapshot_that_finds_no_space_is_tried_again_and_the_log_is_kept() {
         let mut sim = Sim::with(seed, options(5));
         let connection = sim.connect(0);
         sim.settle();
-        sim.disk.faults().writes = Some(DiskErrorKind::Full);
+        sim.disk().faults().writes = Some(DiskErrorKind::Full);
         for name in &NAMES[..20] {
             sim.create(connection, name, 1, &[]);
         }
         sim.run_for(2_000);
-        assert_eq!(sim.node.snapshots, 0, "seed {seed}");
+        assert_eq!(sim.snapshots(), 0, "seed {seed}");
         assert_eq!(metadata_log(&sim).log_start, Offset(0));
-        assert!(!sim.node.offline);
-        sim.disk.faults().writes = None;
+        assert!(!sim.is_offline());
+        sim.disk().faults().writes = None;
         for name in &NAMES[20..] {
             sim.create(connection, name, 1, &[]);
         }
         sim.run_for(2_000);
-        assert!(sim.node.snapshots > 2, "seed {seed}");
+        assert!(sim.snapshots() > 2, "seed {seed}");
         sim.crash(true);
         let connection = sim.connect(0);
         assert_eq!(sim.metadata(connection).len(), NAMES.len());

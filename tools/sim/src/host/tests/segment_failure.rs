@@ -5,10 +5,9 @@ use chronik_model::ErrorCode;
 use chronik_protocol::messages::ProduceResponse;
 use chronik_storage::disk::DiskErrorKind;
 
-use crate::harness::client::{Call, Topic, produce_errors};
-use crate::harness::node::Options;
-use crate::harness::{Sim, seeds};
-use crate::produce::plain;
+use super::harness::client::{Call, Topic, produce_errors};
+use super::harness::{Options, Sim, seeds};
+use super::produce::plain;
 
 const REFUSED: i16 = ErrorCode::KafkaStorageError.code();
 
@@ -42,7 +41,7 @@ fn a_failed_segment_write_refuses_producers_and_serves_consumers() {
             assert_eq!(errors(&mut sim, call), [0]);
         }
         sim.settle();
-        sim.disk.faults().writes = Some(DiskErrorKind::Failed);
+        sim.disk().faults().writes = Some(DiskErrorKind::Failed);
         // Every shard hears of it in the end, whichever of them wrote.
         let mut calls = Vec::new();
         for round in 0..40 {
@@ -56,7 +55,7 @@ fn a_failed_segment_write_refuses_producers_and_serves_consumers() {
             .collect();
         assert!(outcomes.contains(&REFUSED), "seed {seed}: {outcomes:?}");
         assert!(outcomes.iter().all(|code| [0, REFUSED].contains(code)));
-        assert!(sim.node.offline);
+        assert!(sim.is_offline());
         for index in 0..3 {
             let call = send(&mut sim, one, topic, index);
             assert_eq!(errors(&mut sim, call), [REFUSED], "seed {seed}");
@@ -64,7 +63,7 @@ fn a_failed_segment_write_refuses_producers_and_serves_consumers() {
         }
         sim.settle();
         sim.check_all_answered();
-        sim.disk.faults().writes = None;
+        sim.disk().faults().writes = None;
         sim.crash(false);
         let connection = sim.connect(0);
         for index in 0..3 {
@@ -96,26 +95,26 @@ fn a_full_device_delays_segments_and_loses_nothing() {
             sim.ledger.lazy.insert(topic.id);
         }
         sim.settle();
-        sim.disk.faults().writes = Some(DiskErrorKind::Full);
-        let checkpoints = sim.node.journal.checkpoints;
+        sim.disk().faults().writes = Some(DiskErrorKind::Full);
+        let checkpoints = sim.trims();
         let mut waiting = Vec::new();
         for _ in 0..60 {
             waiting.push(send(&mut sim, connection, topic, 0));
             sim.run_steps(20);
         }
         sim.run_for(5_000);
-        assert!(!sim.node.offline, "seed {seed}: no space is no failure");
-        assert_eq!(sim.node.journal.checkpoints, checkpoints, "trimmed");
+        assert!(!sim.is_offline(), "seed {seed}: no space is no failure");
+        assert_eq!(sim.trims(), checkpoints, "trimmed");
         if seed % 3 == 0 {
             // Died while it was full: the journal has what the segments miss.
             sim.crash(seed % 2 == 0);
-            sim.disk.faults().writes = None;
+            sim.disk().faults().writes = None;
         } else {
             // Those that wait for the segment hold up their own connection only.
             let other = sim.connect(1);
             let refused = send(&mut sim, other, topic, 0);
             sim.settle();
-            sim.disk.faults().writes = None;
+            sim.disk().faults().writes = None;
             sim.run_for(2_000);
             assert_eq!(errors(&mut sim, refused), [REFUSED], "seed {seed}");
             for call in waiting {
@@ -130,6 +129,6 @@ fn a_full_device_delays_segments_and_loses_nothing() {
         sim.crash(false);
         let connection = sim.connect(0);
         sim.read_whole(connection, topic, 0);
-        assert_eq!(sim.node.directory.deadline(), None);
+        assert_eq!(sim.directory_deadline(), None);
     }
 }

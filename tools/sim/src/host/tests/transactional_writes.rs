@@ -11,9 +11,8 @@ use chronik_protocol::messages::write_txn_markers_request::{
 };
 use chronik_protocol::messages::{self as wire, StrBytes, TransactionalId};
 
-use crate::harness::client::{Call, name, produce_errors};
-use crate::harness::node::Options;
-use crate::harness::{Sim, seeds};
+use super::harness::client::{Call, name, produce_errors};
+use super::harness::{Options, Sim, seeds};
 
 const ID: TransactionalId = TransactionalId(StrBytes::from_static_str("writer"));
 const PARTITIONS: [i32; 3] = [0, 1, 2];

@@ -1,12 +1,12 @@
 //! A seed decides everything.
 
-use crate::harness::{Sim, seeds};
-use crate::produce::workload;
+use super::harness::{Sim, seeds};
+use super::produce::workload;
 
 fn trace(seed: u64) -> (u64, u64) {
     let mut sim = Sim::new(seed);
     workload(&mut sim);
-    (sim.trace(), sim.steps)
+    sim.trace()
 }
 
 #[test]

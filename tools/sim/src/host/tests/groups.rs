@@ -6,15 +6,13 @@ pub(crate) mod asking;
 use std::collections::BTreeMap;
 
 use chronik_model::{ErrorCode, TopicId};
-use chronik_node::ShardInput;
 use chronik_protocol::messages::{
     JoinGroupResponse, OffsetCommitResponse, OffsetFetchResponse, ProduceResponse,
 };
 
-use crate::harness::client::{Call, Topic, produce_errors};
-use crate::harness::node::{From, Options};
-use crate::harness::{Sim, seeds};
-use crate::produce::plain;
+use super::harness::client::{Call, Topic, produce_errors};
+use super::harness::{Options, Sim, seeds};
+use super::produce::plain;
 use asking::{
     Member, NONE, commit_error, consumer_heartbeat, fetch, fetched, find, listed, send_commit,
     send_fetch, settle_group,
@@ -75,7 +73,7 @@ fn members_join_through_all_frontends_on_all_shards() {
         }
         sim.settle();
         sim.check_all_answered();
-        assert_eq!(sim.node.warnings, Vec::<String>::new());
+        assert_eq!(sim.warnings, Vec::<String>::new());
     }
 }
 
@@ -168,7 +166,7 @@ fn commit_through_crashes(seed: u64) -> (i64, i64) {
     }
     sim.settle();
     sim.check_all_answered();
-    assert_eq!(sim.node.warnings, Vec::<String>::new());
+    assert_eq!(sim.warnings, Vec::<String>::new());
     (lost, kept)
 }
 
@@ -217,7 +215,7 @@ fn nothing_is_told_of_a_commit_before_it_is_durable() {
         let call = send_commit(&mut sim, one, "g0", topic, 1);
         assert_eq!(commit_error(&mut sim, call), NONE);
         sim.settle();
-        sim.node.journal.held = true;
+        sim.journal_held = true;
         let commit = send_commit(&mut sim, one, "g0", topic, 2);
         sim.settle();
         let fetching = send_fetch(&mut sim, other, "g0");
@@ -235,7 +233,7 @@ fn nothing_is_told_of_a_commit_before_it_is_durable() {
                 "seed {seed}"
             );
         } else {
-            sim.node.journal.held = false;
+            sim.journal_held = false;
             assert_eq!(commit_error(&mut sim, commit), NONE);
             let response: OffsetFetchResponse = sim.wait(fetching);
             assert_eq!(fetched(&response), Ok(Some(2)), "seed {seed}");
@@ -289,7 +287,7 @@ fn a_coordinator_says_that_it_loads_until_its_segments_are_read() {
         }
         sim.settle();
         sim.check_all_answered();
-        assert_eq!(sim.node.warnings, Vec::<String>::new());
+        assert_eq!(sim.warnings, Vec::<String>::new());
     }
 }
 
@@ -309,7 +307,7 @@ fn everybody_who_waits_hears_of_a_failed_journal() {
             .collect();
         sim.settle();
         assert!(joins.iter().all(|join| !sim.answered(*join)), "seed {seed}");
-        sim.node.journal.fails = true;
+        sim.fail_journal();
         let commit = send_commit(&mut sim, one, "g5", topic, 1);
         sim.settle();
         assert_eq!(commit_error(&mut sim, commit), UNAVAILABLE, "seed {seed}");
@@ -369,7 +367,7 @@ fn groups_end_with_the_topic_that_holds_them() {
         assert_eq!(listed(&mut sim, one), 0, "seed {seed}");
         sim.settle();
         sim.check_all_answered();
-        assert_eq!(sim.node.warnings, Vec::<String>::new());
+        assert_eq!(sim.warnings, Vec::<String>::new());
     }
 }
 
@@ -384,9 +382,9 @@ fn a_clock_that_leaps_ahead_for_a_moment_expires_no_offsets() {
         find(&mut sim, one);
         let call = send_commit(&mut sim, one, "g0", topic, 7);
         assert_eq!(commit_error(&mut sim, call), NONE);
-        sim.wall_skew_ms = 30 * DAY_MS;
+        sim.skew_wall_clock(30 * DAY_MS);
         sim.run_for(40 * MINUTE_MS);
-        sim.wall_skew_ms = 0;
+        sim.skew_wall_clock(0);
         sim.run_for(MINUTE_MS);
         assert_eq!(fetch(&mut sim, one, "g0"), Ok(Some(7)), "seed {seed}");
     }
@@ -403,21 +401,13 @@ fn offsets_committed_soon_after_a_leap_of_the_clock_are_as_young_as_they_are() {
         find(&mut sim, one);
         sim.run_for(MINUTE_MS);
         // A machine has slept, or learnt the time late.
-        sim.wall_skew_ms = 30 * DAY_MS;
+        sim.skew_wall_clock(30 * DAY_MS);
         sim.run_for(MINUTE_MS);
         let call = send_commit(&mut sim, one, "g0", topic, 7);
         assert_eq!(commit_error(&mut sim, call), NONE);
         sim.run_for(90 * MINUTE_MS);
         assert_eq!(fetch(&mut sim, one, "g0"), Ok(Some(7)), "seed {seed}");
     }
-}
-
-pub(crate) fn set_full(sim: &mut Sim, full: bool) {
-    for shard in 0..sim.node.shard_count() {
-        sim.node
-            .push_to_shard(From::Journal, shard, ShardInput::DiskFull(full));
-    }
-    sim.settle();
 }
 
 #[test]
@@ -436,7 +426,7 @@ fn a_full_disk_refuses_commits_and_keeps_members() {
         assert_eq!(joined.error_code, NONE);
         let call = send_commit(&mut sim, one, "g1", topic, 1);
         assert_eq!(commit_error(&mut sim, call), NONE);
-        set_full(&mut sim, true);
+        sim.set_full(true);
         for _ in 0..5 {
             // Together longer than any session.
             sim.run_for(20_000);
@@ -454,7 +444,7 @@ fn a_full_disk_refuses_commits_and_keeps_members() {
         let call = newcomer.send_join(&mut sim);
         let refused: JoinGroupResponse = sim.wait(call);
         assert_eq!(refused.error_code, UNAVAILABLE);
-        set_full(&mut sim, false);
+        sim.set_full(false);
         let call = send_commit(&mut sim, one, "g1", topic, 2);
         assert_eq!(commit_error(&mut sim, call), NONE);
         assert_eq!(fetch(&mut sim, other, "g1"), Ok(Some(2)));

@@ -3,11 +3,10 @@
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicPartition};
 use chronik_protocol::messages::{DeleteRecordsResponse, ProduceResponse};
 
-use crate::admin::{NO_SESSION, Wait};
-use crate::harness::client::{Topic, batch, produce_errors};
-use crate::harness::node::Options;
-use crate::harness::{Sim, seeds};
-use crate::produce::{plain, values};
+use super::admin::{NO_SESSION, Wait};
+use super::harness::client::{Topic, batch, produce_errors};
+use super::harness::{Options, Sim, seeds};
+use super::produce::{plain, values};
 
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
@@ -25,11 +24,11 @@ fn produce(sim: &mut Sim, connection: usize, topic: Topic) -> i64 {
 
 /// Looks for old records every second.
 fn watchful(seed: u64) -> Sim {
-    let mut options = Options {
+    let options = Options {
+        write_back_bytes: 1,
         broker: &[("log.retention.check.interval.ms", "1000")],
         ..Options::default()
     };
-    options.limits.write_back_bytes = 1;
     Sim::with(seed, options)
 }
 
@@ -139,7 +138,7 @@ fn no_group_is_behind_for_the_sake_of_deleted_records() {
         partition: PartitionIndex(0),
     };
     let ahead = |sim: &Sim| {
-        let mut shards = sim.node.shards.iter();
+        let mut shards = sim.shards().iter();
         let found = shards.find_map(|shard| shard.ahead_of(partition, Offset(3)));
         let found = found.unwrap();
         (
@@ -186,7 +185,8 @@ fn log_append_time_does_not_run_backwards_while_the_clock_is_adjusted() {
         let topic = sim.create(connection, "t", 1, &configs);
         let mut told = Vec::new();
         for _ in 0..20 {
-            sim.wall_skew_ms = i64::try_from(sim.rng.below(1_000)).unwrap();
+            let skew_ms = i64::try_from(sim.rng.below(1_000)).unwrap();
+            sim.skew_wall_clock(skew_ms);
             told.push(produce(&mut sim, connection, topic));
         }
         let records = sim.read_whole(connection, topic, 0);
@@ -204,8 +204,10 @@ fn a_clock_that_leaps_ahead_expires_nothing_unless_it_stays_there() {
     const DAY_MS: i64 = 86_400_000;
     const MINUTE_MS: i64 = 60_000;
     for seed in seeds(10) {
-        let mut options = Options::default();
-        options.limits.write_back_bytes = 1;
+        let options = Options {
+            write_back_bytes: 1,
+            ..Options::default()
+        };
         let mut sim = Sim::with(seed, options);
         let connection = sim.connect(0);
         let topic = sim.create(connection, "t", 1, &[]);
@@ -213,14 +215,14 @@ fn a_clock_that_leaps_ahead_expires_nothing_unless_it_stays_there() {
             produce(&mut sim, connection, topic);
         }
         sim.run_for(MINUTE_MS);
-        sim.wall_skew_ms = 30 * DAY_MS;
+        sim.skew_wall_clock(30 * DAY_MS);
         sim.run_for(40 * MINUTE_MS);
         assert_eq!(sim.list_offset(connection, topic, 0, EARLIEST), (0, 0));
-        assert_eq!(sim.node.warnings.len(), 1, "{:?}", sim.node.warnings);
-        sim.wall_skew_ms = 0;
+        assert_eq!(sim.warnings.len(), 1, "{:?}", sim.warnings);
+        sim.skew_wall_clock(0);
         sim.run_for(40 * MINUTE_MS);
         assert_eq!(sim.list_offset(connection, topic, 0, EARLIEST), (0, 0));
-        sim.wall_skew_ms = 30 * DAY_MS;
+        sim.skew_wall_clock(30 * DAY_MS);
         sim.run_for(90 * MINUTE_MS);
         let end = sim.list_offset(connection, topic, 0, LATEST);
         let start = sim.list_offset(connection, topic, 0, EARLIEST);

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::harness::client::{Call, Topic};
-use crate::harness::{Sim, seeds};
-use crate::idempotent::Producer;
-use crate::produce::plain;
+use super::harness::client::{Call, Topic};
+use super::harness::{Sim, seeds};
+use super::idempotent::Producer;
+use super::produce::plain;
 
 const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
@@ -59,10 +59,10 @@ fn crash_again_and_again(seed: u64) -> (u64, usize) {
             topics.push(sim.created(creating, NAMES[life + 1]));
             epochs.push(vec![-1; 2]);
         }
-        checkpoints += sim.node.journal.checkpoints;
+        checkpoints += sim.trims();
         let power = sim.rng.below(2) == 0;
         sim.crash(power);
-        assert_eq!(sim.node.warnings, Vec::<String>::new());
+        assert_eq!(sim.warnings, Vec::<String>::new());
     }
     let connection = sim.connect(0);
     for producer in &mut producers {

@@ -3,12 +3,11 @@
 
 use chronik_protocol::messages::ProduceResponse;
 
-use crate::admin::{NO_SESSION, Wait};
-use crate::harness::client::Topic;
-use crate::harness::node::Options;
-use crate::harness::{Sim, seeds};
-use crate::idempotent::Producer;
-use crate::produce::plain;
+use super::admin::{NO_SESSION, Wait};
+use super::harness::client::Topic;
+use super::harness::{Options, Sim, seeds};
+use super::idempotent::Producer;
+use super::produce::plain;
 
 /// Partition of the rolling topic that records are deleted from.
 const DELETED_FROM: i32 = 2;
@@ -131,9 +130,11 @@ impl World {
 }
 
 fn live_and_die(seed: u64) {
-    let mut options = Options::default();
-    options.limits.tail_bytes = 8 << 10;
-    options.limits.write_back_bytes = 200;
+    let options = Options {
+        tail_bytes: 8 << 10,
+        write_back_bytes: 200,
+        ..Options::default()
+    };
     let mut sim = Sim::with(seed, options);
     let mut world = World::new(&mut sim);
     for _ in 0..4 {

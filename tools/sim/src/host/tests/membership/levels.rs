@@ -2,19 +2,19 @@
 
 use chronik_controller::{ControllerReply, ControllerRequest, Hello, Member, RaiseLevel, Standing};
 use chronik_model::{Level, NodeId, Now, killed_by};
-
-use super::world::World;
-use crate::{
-    Asker, ConnectionId, FrontendId, Greeting, Levels, Message, Order, Quorum, QuorumInput, Ticket,
+use chronik_node::{
+    Asker, ConnectionId, FrontendId, Greeting, Levels, Message, Order, QuorumInput, Ticket,
 };
+
+use super::cluster::Cluster;
 
 /// Long enough for an election, and for an admission.
 const STEPS: u64 = 300;
 
-fn founded(seed: u64, nodes: i32, old: &[i32]) -> World {
-    let mut world = World::new(seed);
+fn founded(seed: u64, nodes: i32, old: &[i32]) -> Cluster {
+    let mut world = Cluster::new(seed);
     world.old.extend(old);
-    for id in 0..nodes {
+    for id in 1..=nodes {
         world.install(id, nodes, None);
         world.start(id);
     }
@@ -22,7 +22,7 @@ fn founded(seed: u64, nodes: i32, old: &[i32]) -> World {
     world
 }
 
-fn restart(world: &mut World, id: i32, is_old: bool) {
+fn restart(world: &mut Cluster, id: i32, is_old: bool) {
     world.old.remove(&id);
     world.old.extend(is_old.then_some(id));
     world.crash(id);
@@ -30,23 +30,12 @@ fn restart(world: &mut World, id: i32, is_old: bool) {
     world.pass(STEPS);
 }
 
-fn quorum(world: &mut World, id: i32) -> &mut Quorum {
-    &mut world
-        .nodes
-        .get_mut(&id)
-        .unwrap()
-        .process
-        .as_mut()
-        .unwrap()
-        .quorum
-}
-
-fn level(world: &World) -> Level {
+fn level(world: &Cluster) -> Level {
     world.image().unwrap().level()
 }
 
 /// Asks at node `id`. The error is the message of the refusal.
-fn raise(world: &mut World, id: i32, validate_only: bool) -> Result<(), String> {
+fn raise(world: &mut Cluster, id: i32, validate_only: bool) -> Result<(), String> {
     let ticket = Ticket {
         frontend: FrontendId(0),
         connection: ConnectionId {
@@ -61,11 +50,7 @@ fn raise(world: &mut World, id: i32, validate_only: bool) -> Result<(), String> 
         transaction_version: None,
         validate_only,
     });
-    let asker = Asker::Request(ticket);
-    world.carry(
-        id,
-        vec![Message::Quorum(QuorumInput::Request { asker, request })],
-    );
+    world.ask(id, Asker::Request(ticket), request);
     world.pass(STEPS);
     let Some(ControllerReply::Partitions(mut results)) = world.replies.pop() else {
         panic!("{}", world.story());
@@ -76,7 +61,7 @@ fn raise(world: &mut World, id: i32, validate_only: bool) -> Result<(), String> 
 #[test]
 fn a_cluster_begins_at_the_lowest_level_of_its_founders() {
     assert_eq!(level(&founded(0, 3, &[])), Level::NEWEST);
-    for old in 0..3 {
+    for old in 1..=3 {
         assert_eq!(level(&founded(0, 3, &[old])), Level::ZERO, "node {old}");
     }
 }
@@ -88,8 +73,8 @@ killed_by!(
 #[test]
 fn the_level_rises_only_when_every_member_is_connected_and_knows_it() {
     // One of four is a learner.
-    for id in 0..4 {
-        let (mut world, other) = (founded(1, 4, &[id]), (id + 1) % 4);
+    for id in 1..=4 {
+        let (mut world, other) = (founded(1, 4, &[id]), id % 4 + 1);
         let refusal = raise(&mut world, other, false).unwrap_err();
         assert!(
             refusal.contains(&format!(
@@ -109,7 +94,7 @@ fn the_level_rises_only_when_every_member_is_connected_and_knows_it() {
         restart(&mut world, id, false);
         assert_eq!(level(&world), Level::ZERO);
         assert_eq!(raise(&mut world, other, false), Ok(()));
-        assert!((0..4).all(|id| quorum(&mut world, id).level() == Level::ONE));
+        assert!((1..=4).all(|id| world.quorum(id).unwrap().level() == Level::ONE));
     }
 }
 killed_by!(
@@ -120,15 +105,15 @@ killed_by!(
 #[test]
 fn a_member_below_the_level_is_not_heard_until_it_is_upgraded() {
     let mut world = founded(2, 3, &[]);
-    restart(&mut world, 2, true);
-    assert_eq!(world.image().unwrap().live_epoch(NodeId(2)), None);
+    restart(&mut world, 3, true);
+    assert_eq!(world.image().unwrap().live_epoch(NodeId(3)), None);
     assert!(
         world
             .story()
-            .contains("node 2 runs a version that knows chronik.version 0")
+            .contains("node 3 runs a version that knows chronik.version 0")
     );
-    restart(&mut world, 2, false);
-    assert!(world.image().unwrap().live_epoch(NodeId(2)).is_some());
+    restart(&mut world, 3, false);
+    assert!(world.image().unwrap().live_epoch(NodeId(3)).is_some());
 }
 killed_by!(
     LowerLevelHeard,
@@ -138,12 +123,12 @@ killed_by!(
 #[test]
 fn a_node_below_the_level_is_not_admitted_until_it_is_upgraded() {
     let mut world = founded(3, 3, &[]);
-    world.install(3, 4, None);
-    restart(&mut world, 3, true);
+    world.install(4, 4, None);
+    restart(&mut world, 4, true);
     assert_eq!(world.members().unwrap().nodes.len(), 3);
-    restart(&mut world, 3, false);
+    restart(&mut world, 4, false);
     assert_eq!(world.members().unwrap().nodes.len(), 4);
-    assert_eq!(quorum(&mut world, 3).level(), Level::NEWEST);
+    assert_eq!(world.quorum(4).unwrap().level(), Level::NEWEST);
 }
 killed_by!(
     LowerLevelAdmitted,
@@ -153,12 +138,12 @@ killed_by!(
 #[test]
 fn a_node_ends_when_its_cluster_has_a_level_that_it_does_not_know() {
     let mut world = founded(4, 3, &[]);
-    let members = world.members().unwrap().clone();
+    let members = world.members().unwrap();
     let node: Member = members.nodes[1].voting(false);
     let (address, later) = (node.quorum.clone(), Level(Level::NEWEST.0 + 1));
     let hello = Hello {
         node,
-        cluster_id: "c".to_owned(),
+        cluster_id: world.image().unwrap().cluster_id().unwrap().to_owned(),
         standing: Standing::of(&members),
         list: 1,
         members: Some(members),
@@ -169,7 +154,10 @@ fn a_node_ends_when_its_cluster_has_a_level_that_it_does_not_know() {
     };
     let answer = Box::new(Greeting::Answered(address, Some((hello, levels))));
     let mut out = Vec::new();
-    quorum(&mut world, 0).step(Now::default(), QuorumInput::Greeting(answer), &mut out);
+    world
+        .quorum(1)
+        .unwrap()
+        .step(Now::default(), QuorumInput::Greeting(answer), &mut out);
     let is_end = |it: &Message| matches!(it, Message::Process(Order::Halt(why)) if why.contains("start a later version"));
     assert!(out.iter().any(is_end), "{out:?}");
 }
