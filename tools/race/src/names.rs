@@ -74,6 +74,7 @@ named! {
         RssMb = "rss_mb", "memory, MB";
         KibPerConnection = "kib_per_connection", "memory per connection, KiB";
         ColdMbPerS = "cold_mb_per_s", "cold read, MB/s";
+        SearchMs = "search_ms", "search, ms";
         DeviceSyncUs = "device_sync_us", "bare synced write of 4 KiB, us";
         /// Values of records, divided by the cores of the machine.
         MbPerSPerCore = "mb_per_s_per_core", "MB/s per core";

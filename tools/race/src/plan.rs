@@ -78,6 +78,8 @@ pub(crate) enum Kind {
     Read(String),
     /// One node: a load while a consumer reads 1 GB from disk.
     BesideColdRead(String),
+    /// One node: 1 GB is written, and searched for this word once the server rests.
+    Search(String),
     /// One node: so many connections that say nothing.
     IdleConnections(u32),
     /// One node: so many topics one after the other, each with a first record.

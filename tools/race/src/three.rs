@@ -227,6 +227,7 @@ fn measure(
         }
         Kind::Read(_)
         | Kind::BesideColdRead(_)
+        | Kind::Search(_)
         | Kind::IdleConnections(_)
         | Kind::CreateTopics(_)
         | Kind::Restart { .. }

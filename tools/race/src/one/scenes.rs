@@ -25,6 +25,8 @@ const COLD_RECORDS: u32 = 1_000_000;
 const KILLED_LOAD: &str = "--driver native -c 16 --rate 10000 -d 600s";
 /// Of each topic that only has to be there.
 const WIDE_PARTITIONS: u32 = 1_000;
+/// Of one core.
+const RESTING_CPU_PERCENT: f64 = 2.0;
 const LOOK_AGAIN: Duration = Duration::from_millis(2);
 
 /// A running server, and what is needed to measure it.
@@ -50,6 +52,7 @@ impl Stage<'_> {
             Kind::Load(args) => self.load(workload, system, args),
             Kind::Read(args) => self.read(workload.partitions, args),
             Kind::BesideColdRead(args) => self.beside_cold_read(args),
+            Kind::Search(word) => self.search(workload, system, word),
             Kind::IdleConnections(count) => self.connections(*count),
             Kind::CreateTopics(count) => self.topics(*count),
             Kind::Restart { partitions } => self.restart(*partitions),
@@ -71,7 +74,8 @@ impl Stage<'_> {
         self.cluster.bench().run(topic, &args).map(drop)
     }
 
-    fn load(&mut self, workload: &Workload, system: System, args: &str) -> Result<Found, String> {
+    /// Creates the topic of a workload, and returns its name.
+    fn topic(&mut self, workload: &Workload, system: System) -> Result<String, String> {
         let topic = self.cluster.next_topic();
         let config: Vec<_> = workload
             .config
@@ -80,6 +84,11 @@ impl Stage<'_> {
             .collect();
         self.cluster
             .create(&topic, system, workload.partitions, &config)?;
+        Ok(topic)
+    }
+
+    fn load(&mut self, workload: &Workload, system: System, args: &str) -> Result<Found, String> {
+        let topic = self.topic(workload, system)?;
         let measure = || {
             // This run is a warm-up itself. After one of its own, a broker that is far too slow would have answered nothing.
             let settle = format!("{args} --warmup 0");
@@ -132,6 +141,28 @@ impl Stage<'_> {
         self.fill(&topic, CACHED_RECORDS, "-c 100000 -s 256")?;
         self.cluster.bench().run(&topic, args)?;
         self.counted(&topic, args)
+    }
+
+    /// From the start of `chronik search` to its end. An index is complete when the server rests.
+    fn search(&mut self, workload: &Workload, system: System, word: &str) -> Result<Found, String> {
+        let (topic, began) = (self.topic(workload, system)?, Instant::now());
+        self.fill(&topic, COLD_RECORDS, "-c 4000 -s 1024")?;
+        while value(&self.idle_figures(), Metric::IdleCpuPercent) > Some(RESTING_CPU_PERCENT) {
+            if began.elapsed() > RUN_DEADLINE {
+                return Err("the server does not come to rest".to_owned());
+            }
+        }
+        let line = format!("search {topic} {word} --brokers {}", self.cluster.address());
+        let (command, folder) = (
+            process::command(self.server, &line),
+            &self.cluster.node(1).folder,
+        );
+        let began = Instant::now();
+        Process::spawn(&command, folder, &folder.join("search.log"))?.wait(RUN_DEADLINE)?;
+        Ok(vec![(
+            Metric::SearchMs,
+            began.elapsed().as_secs_f64() * 1e3,
+        )])
     }
 
     /// A run with the CPU that it cost the server.
