@@ -134,6 +134,7 @@ const TEST_EDGES: &[(&str, &[&str])] = &[
     ("frontend", &["test-cluster"]),
     ("shard", &["sim-disk", "test-cluster"]),
     ("node", &["sim-disk"]),
+    ("sim", &["controller"]),
 ];
 
 const DRAWING: &str = "ARCHITECTURE.md";

@@ -8,6 +8,7 @@ mod levels;
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::thread;
 use std::time::Duration;
 
 use chronik_controller::{AllocateProducerIds, ControllerRequest, DirectoryId};
@@ -22,20 +23,17 @@ const EVENTS: usize = 150;
 #[test]
 fn any_schedule_ends_in_one_cluster() {
     let seeds: u64 = option_env!("MEMBERSHIP_SEEDS").map_or(20, |it| it.parse().unwrap());
-    let (mut wipes, mut removals) = (0, 0);
-    let mut failures = Vec::new();
-    for seed in 0..seeds {
-        let mut search = Search {
-            world: Cluster::new(seed),
-            leaving: BTreeSet::new(),
-            wipes: 0,
-        };
-        if catch_unwind(AssertUnwindSafe(|| search.run())).is_err() {
-            failures.push(format!("seed {seed}\n{}", search.world.story()));
-        }
-        wipes += search.wipes;
-        removals += search.leaving.len() as u64;
-    }
+    let threads = thread::available_parallelism().map_or(1, usize::from);
+    let outcomes: Vec<Outcome> = thread::scope(|scope| {
+        let share = move |first: u64| Vec::from_iter((first..seeds).step_by(threads).map(search));
+        let spawn = |first| scope.spawn(move || share(first));
+        let running = Vec::from_iter((0..threads as u64).map(spawn));
+        let shares = running.into_iter().map(|it| it.join().unwrap());
+        shares.flatten().collect()
+    });
+    let wipes: u64 = outcomes.iter().map(|it| it.wipes).sum();
+    let removals: u64 = outcomes.iter().map(|it| it.removals).sum();
+    let failures = Vec::from_iter(outcomes.into_iter().filter_map(|it| it.failure));
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
     assert!(
         wipes > seeds / 2 && removals > seeds / 2,
@@ -61,6 +59,28 @@ fn a_voter_learns_of_the_loss_of_its_vote_only_after_the_commit() {
         }
     }
     panic!("four founders keep four votes");
+}
+
+/// What the schedule of one seed came to.
+struct Outcome {
+    wipes: u64,
+    removals: u64,
+    /// The story, if an assertion failed.
+    failure: Option<String>,
+}
+
+fn search(seed: u64) -> Outcome {
+    let mut search = Search {
+        world: Cluster::new(seed),
+        leaving: BTreeSet::new(),
+        wipes: 0,
+    };
+    let has_failed = catch_unwind(AssertUnwindSafe(|| search.run())).is_err();
+    Outcome {
+        wipes: search.wipes,
+        removals: search.leaving.len() as u64,
+        failure: has_failed.then(|| format!("seed {seed}\n{}", search.world.story())),
+    }
 }
 
 struct Search {

@@ -83,7 +83,6 @@ impl Options {
     /// In half of the seeds, one class of messages, the journal or the segments are slow.
     fn setup(&self, seed: u64) -> Setup {
         let (limits, slow) = (StoreLimits::default(), Rng::new(!seed).below(20));
-        let disk_ns = |class| MESSAGE_NS * if slow == class { 80 } else { 8 };
         let settings = self.broker.iter();
         let settings = settings.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         Setup {
@@ -106,8 +105,8 @@ impl Options {
                 network_ns: 0,
                 jitter_ns: 1,
                 cut_percent: 0,
-                journal_ns: disk_ns(8),
-                disk_ns: disk_ns(9),
+                journal_ns: MESSAGE_NS * if slow == 8 { 100 } else { 40 },
+                disk_ns: MESSAGE_NS * if slow == 9 { 40 } else { 8 },
                 skew_ppm: 0,
             },
             ..Setup::draw(Seed(seed), 0)
@@ -132,6 +131,8 @@ pub(crate) struct Sim {
     held: Vec<Event>,
     /// Decides how late requests are.
     delays: Rng,
+    /// Events that the host has taken.
+    steps: u64,
     wall_skew_ms: i64,
     snapshots_of_earlier_lives: u64,
 }
@@ -153,6 +154,7 @@ impl Sim {
             warnings: Vec::new(),
             world: World::new(Seed(seed), &setup, Trace::default(), Box::new(Unwatched)),
             held: Vec::new(),
+            steps: 0,
             wall_skew_ms: 0,
             snapshots_of_earlier_lives: 0,
         };
@@ -320,11 +322,8 @@ impl Sim {
 
     /// Lets `count` things happen, or as many as there are.
     pub(crate) fn run_steps(&mut self, count: u64) {
-        for _ in 0..count {
-            if !self.step(None) {
-                return;
-            }
-        }
+        let end = self.steps + count;
+        while self.steps < end && self.step(None) {}
     }
 
     /// Lets things happen until `done`, time passing where nothing else is left. False when nothing
@@ -390,6 +389,7 @@ impl Sim {
             Event::Host(_, life, what) if life == self.host().life => writing = self.observe(what),
             _ => {}
         }
+        self.steps += 1;
         self.world.happen(event);
         self.read_notes(writing);
     }
