@@ -302,7 +302,7 @@ mod tests {
         check(
             &format!(
                 "```edges\n{}```\n",
-                lines.replace("reference -> model, protocol\n", "")
+                lines.replace("race -> model, protocol\n", "")
             ),
             2,
         );
