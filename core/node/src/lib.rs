@@ -15,10 +15,6 @@ mod metadata_log;
 mod metadata_snapshot;
 mod obstacle;
 mod peers;
-#[cfg(test)]
-mod quorum {
-    mod search;
-}
 mod start;
 
 pub use chronik_controller::{

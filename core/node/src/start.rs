@@ -225,7 +225,7 @@ impl Start {
         (0..).zip(logs).map(shard).collect()
     }
 
-    pub(crate) fn quorum(
+    fn quorum(
         self,
         metadata: metadata_log::Loaded,
         stopped_epoch: Option<BrokerEpoch>,

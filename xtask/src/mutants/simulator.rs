@@ -69,7 +69,7 @@ impl FromStr for Verdict {
     }
 }
 
-/// See the module.
+/// A build of `chronik-sim` that has the mutants.
 #[derive(Debug)]
 pub(super) struct Simulator {
     program: PathBuf,
@@ -129,10 +129,10 @@ impl Simulator {
 const WITH_KILLING_TESTS: [&str; 8] = [
     "controller",
     "frontend",
-    "node",
     "quorum",
     "server",
     "shard",
+    "sim",
     "status",
     "storage",
 ];

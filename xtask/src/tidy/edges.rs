@@ -139,7 +139,7 @@ const EDGES: &[(&str, &[&str])] = &[
         &["model", "protocol", "search", "client", "cli", "tls"],
     ),
     ("bench", &["client", "protocol", "model"]),
-    ("reference", &["model", "protocol"]),
+    ("race", &["model", "protocol"]),
     ("sim-disk", &["model", "storage"]),
     (
         "test-cluster",
@@ -172,6 +172,7 @@ const TEST_EDGES: &[(&str, &[&str])] = &[
     ("frontend", &["test-cluster"]),
     ("shard", &["sim-disk", "test-cluster"]),
     ("node", &["sim-disk"]),
+    ("sim", &["controller"]),
 ];
 
 const DRAWING: &str = "ARCHITECTURE.md";
@@ -339,7 +340,7 @@ mod tests {
         check(
             &format!(
                 "```edges\n{}```\n",
-                lines.replace("reference -> model, protocol\n", "")
+                lines.replace("race -> model, protocol\n", "")
             ),
             2,
         );

@@ -113,7 +113,7 @@ enum State {
     Open,
 }
 
-/// See the module.
+/// A client's connection to one broker, which is opened again when it breaks.
 #[derive(Debug)]
 pub struct Connection<A> {
     habits: Habits,
@@ -290,12 +290,6 @@ impl<A> Connection<A> {
         out.links.push(LinkOp::Send(self.link, frame));
         self.operations += 1;
         correlation_id
-    }
-
-    /// Sends bytes that are no request.
-    pub fn send_raw(&mut self, bytes: Bytes, out: &mut ActorOutputs) {
-        out.links.push(LinkOp::Send(self.link, bytes));
-        self.operations += 1;
     }
 
     /// Gives the link up and opens another one.

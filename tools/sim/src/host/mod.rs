@@ -21,6 +21,8 @@ mod rot;
 mod sickness;
 mod start;
 mod steps;
+#[cfg(test)]
+mod tests;
 mod tunnels;
 
 pub use event::{HostEvent, Machine};
@@ -57,7 +59,7 @@ enum State {
     Up(Box<Node>),
 }
 
-/// See the module.
+/// One broker's machine: its disk, its clocks, and its process if it has one.
 #[derive(Debug)]
 pub struct Host {
     id: BrokerId,

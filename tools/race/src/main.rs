@@ -1,0 +1,124 @@
+//! `chronik-race`: Chronik beside Apache Kafka on this machine, in one run, under the same load.
+//!
+//! Servers take turns on the same disk, each alone and with a new data directory. Ratios are taken within a turn.
+//! `plan.toml` says what runs and what it has to reach, and docs/reference/benchmarks.md has the results.
+#![expect(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "a command line tool talks there"
+)]
+
+mod bench;
+mod cluster;
+mod figures;
+mod filler;
+mod goals;
+mod machine;
+mod names;
+mod node;
+mod numbers;
+mod one;
+mod options;
+mod page;
+mod plan;
+mod process;
+mod programs;
+mod report;
+mod stats;
+mod terminal;
+mod three;
+mod track;
+mod wire;
+
+use std::fmt::Display;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::Parser;
+
+use options::Options;
+use report::Report;
+
+const PAGE: &str = "docs/reference/benchmarks.md";
+const FIGURES: &str = "docs/reference/benchmarks.json";
+
+fn main() -> ExitCode {
+    let Err(message) = run(&Options::parse()) else {
+        return ExitCode::SUCCESS;
+    };
+    eprintln!("{message}");
+    ExitCode::FAILURE
+}
+
+/// Runs the race, or reads those that were run, and shows it. Fails when something could not be measured.
+fn run(options: &Options) -> Result<(), String> {
+    options.check()?;
+    let reports = match &options.from {
+        Some(path) => report::read_all(path)?,
+        None => vec![track::run(options)?],
+    };
+    let problems: Vec<_> = reports.iter().flat_map(Report::problem_lines).collect();
+    if reports.iter().all(|it| it.figures.0.is_empty()) {
+        return Err(format!("nothing was measured:\n{}", problems.join("\n")));
+    }
+    if let Some(path) = &options.json {
+        report::write_all(path, &reports)?;
+    }
+    for report in reports {
+        println!("{}", terminal::render(&report));
+        if options.write {
+            publish(report, options.from.is_some())?;
+        }
+    }
+    if problems.is_empty() {
+        return Ok(());
+    }
+    Err(format!("not measured:\n{}", problems.join("\n")))
+}
+
+/// Writes a table of the page, and the file beside it. A part of a race replaces only its own workloads there.
+fn publish(report: Report, is_from_file: bool) -> Result<(), String> {
+    let (page, file) = (root().join(PAGE), root().join(FIGURES));
+    let mut all = report::read_all(&file)?;
+    let known = all.iter_mut().find(|it| it.nodes == report.nodes);
+    let known = known.ok_or_else(|| format!("{FIGURES} has no race of so many nodes"))?;
+    if report.whole {
+        *known = report;
+    } else if is_from_file && report.nodes == 1 {
+        // The file does not say whether the run had the full length, which the table of one node requires.
+        return Err("a part of a race goes on the page as it is run, not from a file".to_owned());
+    } else {
+        known.renew(report)?;
+    }
+    known.samples.clear();
+    write(&page, &page::put_in(&read(&page)?, known)?)?;
+    report::write_all(&file, &all)
+}
+
+/// The root of the checkout.
+fn root() -> PathBuf {
+    let own = Path::new(env!("CARGO_MANIFEST_DIR"));
+    own.ancestors().nth(2).unwrap_or(own).to_owned()
+}
+
+/// Names the file that an error is about.
+fn at<E: Display>(path: &Path) -> impl Fn(E) -> String {
+    move |error| format!("{}: {error}", path.display())
+}
+
+fn read(path: &Path) -> Result<String, String> {
+    fs::read_to_string(path).map_err(at(path))
+}
+
+fn write(path: &Path, text: &str) -> Result<(), String> {
+    fs::write(path, text).map_err(at(path))
+}
+
+/// Removes a folder, which need not be there.
+fn remove(folder: &Path) -> Result<(), String> {
+    match fs::remove_dir_all(folder) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(at(folder)(error)),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,161 @@
+//! The command line.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Parser;
+
+const ROUNDS: usize = 5;
+const SECONDS: f64 = 1.2;
+
+/// Measures Chronik beside Apache Kafka. A whole race takes more than an hour, and needs the machine for itself.
+#[derive(Debug, Parser)]
+#[command(name = "cargo xtask race", bin_name = "cargo xtask race")]
+pub(crate) struct Options {
+    /// Nodes of each system: 1 or 3. Some faults of three nodes need root.
+    #[arg(long, default_value_t = 1)]
+    pub(crate) nodes: u16,
+    /// Only these groups or workloads of tools/race/plan.toml: P1, or "P2 8 x 64".
+    #[arg(long, value_delimiter = ',', value_name = "NAME,...")]
+    pub(crate) only: Vec<String>,
+    /// Only Chronik and the reference.
+    #[arg(long, conflicts_with = "write")]
+    pub(crate) without_kafka: bool,
+    /// Take the programs from there, and build nothing.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) binaries: Option<PathBuf>,
+    /// How often everything is measured; 5 without it.
+    #[arg(long)]
+    pub(crate) rounds: Option<usize>,
+    /// Length of a measurement; 1.2 without it, and 2 for three nodes.
+    #[arg(long)]
+    pub(crate) seconds: Option<f64>,
+    /// One short round, to try it.
+    #[arg(long)]
+    pub(crate) quick: bool,
+    /// Where the servers' data is, on the disk to be measured; target/ without it.
+    #[arg(long)]
+    pub(crate) dir: Option<PathBuf>,
+    /// Write every single value.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) json: Option<PathBuf>,
+    /// Show what such a file has, or docs/reference/benchmarks.json, and run nothing.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) from: Option<PathBuf>,
+    /// Put the results into docs/reference/benchmarks.md and its JSON file; with --only, just those rows.
+    #[arg(long)]
+    pub(crate) write: bool,
+}
+
+/// How long things take.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Lengths {
+    pub(crate) measure: Duration,
+    /// Before each measurement, with the same load.
+    pub(crate) settle: Duration,
+    /// After a start of Kafka, once for each path that records take.
+    pub(crate) warm_up: Duration,
+    /// Fixed numbers of records and topics are divided by this.
+    pub(crate) divisor: u32,
+    pub(crate) idle: Duration,
+}
+
+impl Options {
+    /// Fails on values that make no race, or none for the page.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        if self.rounds() == 0 || !(0.1..=600.0).contains(&self.seconds()) {
+            return Err("--rounds is at least 1, --seconds from 0.1 to 600".to_owned());
+        }
+        if ![1, 3].contains(&self.nodes) {
+            return Err("--nodes is 1 or 3".to_owned());
+        }
+        if self.write && self.from.is_none() && !self.is_long_enough(self.rounds()) {
+            return Err(format!(
+                "--write is for at least {ROUNDS} rounds at full length"
+            ));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn rounds(&self) -> usize {
+        self.rounds.unwrap_or(if self.quick { 1 } else { ROUNDS })
+    }
+
+    pub(crate) fn seconds(&self) -> f64 {
+        let default = if self.quick || self.nodes > 1 {
+            2.0
+        } else {
+            SECONDS
+        };
+        self.seconds.unwrap_or(default)
+    }
+
+    /// Whether what is measured in so many rounds may stand for the project.
+    pub(crate) fn is_whole(&self, rounds: usize) -> bool {
+        self.only.is_empty() && !self.without_kafka && self.is_long_enough(rounds)
+    }
+
+    /// Three nodes go on the page at any length.
+    fn is_long_enough(&self, rounds: usize) -> bool {
+        self.nodes > 1 || (!self.quick && rounds >= ROUNDS && self.seconds() >= SECONDS)
+    }
+
+    pub(crate) fn lengths(&self) -> Lengths {
+        Lengths {
+            measure: Duration::from_secs_f64(self.seconds()),
+            settle: Duration::from_secs_f64((self.seconds() / 4.0).min(0.6)),
+            warm_up: Duration::from_secs_f64(if self.quick { 1.0 } else { 4.5 }),
+            divisor: if self.quick { 10 } else { 1 },
+            idle: Duration::from_secs(if self.quick { 1 } else { 4 }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Options, Parser};
+
+    fn parse(args: &[&str]) -> Option<Options> {
+        let options = Options::try_parse_from([&["race"], args].concat()).ok()?;
+        options.check().ok().map(|()| options)
+    }
+
+    #[test]
+    fn the_page_is_written_from_races_of_full_length_only() {
+        let check = |args: &[&str], works: bool| {
+            assert_eq!(parse(args).is_some(), works, "{args:?}");
+        };
+        check(&[], true);
+        check(&["--write"], true);
+        check(&["--write", "--rounds", "7"], true);
+        check(&["--write", "--rounds", "4"], false);
+        check(&["--write", "--quick"], false);
+        check(&["--write", "--seconds", "1"], false);
+        check(&["--write", "--only", "P1"], true);
+        check(&["--write", "--only", "P1", "--rounds", "4"], false);
+        check(&["--write", "--from", "race.json"], true);
+        check(&["--quick", "--only", "P1,P2 8 x 64"], true);
+        check(&["--rounds"], false);
+        check(&["--rounds", "0"], false);
+        check(&["--seconds", "soon"], false);
+        check(&["--fast"], false);
+    }
+
+    #[test]
+    fn three_nodes_go_on_the_page_only_with_kafka() {
+        let works = |args: &str| parse(&args.split(' ').collect::<Vec<_>>()).is_some();
+        assert!(works("--nodes 3 --quick --write"));
+        assert!(works("--nodes 3 --without-kafka --only L1"));
+        assert!(!works("--nodes 3 --without-kafka --write"));
+        assert!(works("--nodes 3 --only L1 --write"));
+        assert!(!works("--nodes 2"));
+    }
+
+    #[test]
+    fn quick_is_one_short_round() {
+        let options = parse(&["--quick", "--seconds", "1"]).unwrap();
+        assert_eq!(options.rounds(), 1);
+        assert_eq!(options.lengths().measure.as_secs_f64(), 1.0);
+        assert_eq!(parse(&["--quick"]).unwrap().seconds(), 2.0);
+    }
+}

@@ -1,0 +1,117 @@
+//! What takes part: binaries of this repository, and Kafka's jars from Maven Central.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::options::Options;
+
+/// The version that tests/kafka-tools/pom.xml fetches.
+pub(crate) const KAFKA_VERSION: &str = "4.3.1";
+
+/// Where everything is.
+#[derive(Debug, Clone)]
+pub(crate) struct Programs {
+    pub(crate) server: PathBuf,
+    pub(crate) bench: PathBuf,
+    pub(crate) reference: PathBuf,
+    pub(crate) kafka_jars: PathBuf,
+    pub(crate) log4j: PathBuf,
+}
+
+impl Programs {
+    /// Builds and fetches what is missing. `CHRONIK_SERVER`, `CHRONIK_BENCH`, `CHRONIK_REFERENCE` and
+    /// `KAFKA_LIB` name others, which are taken as they are; so are those of `--binaries`.
+    pub(crate) fn prepare(options: &Options) -> Result<Self, String> {
+        let folder = match &options.binaries {
+            Some(folder) => folder.canonicalize().map_err(crate::at(folder))?,
+            None => target_folder().join("dist"),
+        };
+        let mut missing = Vec::new();
+        let mut program = |variable: &str, package: &'static str| {
+            std::env::var_os(variable).map_or_else(
+                || {
+                    missing.push(package);
+                    folder.join(package)
+                },
+                PathBuf::from,
+            )
+        };
+        let programs = Self {
+            server: program("CHRONIK_SERVER", "chronik-server"),
+            bench: program("CHRONIK_BENCH", "chronik-bench"),
+            reference: program("CHRONIK_REFERENCE", "chronik-reference"),
+            kafka_jars: std::env::var_os("KAFKA_LIB").map_or_else(
+                || crate::root().join("target/kafka-tools/lib"),
+                PathBuf::from,
+            ),
+            log4j: crate::root().join("tests/kafka-tools/log4j2.xml"),
+        };
+        if options.binaries.is_none() {
+            build(&missing)?;
+        }
+        if let Some(package) = missing.iter().find(|it| !folder.join(it).is_file()) {
+            return Err(format!(
+                "{} has no {package}: build it, or leave out --binaries",
+                folder.display()
+            ));
+        }
+        if !options.without_kafka {
+            programs.fetch_kafka()?;
+        }
+        Ok(programs)
+    }
+
+    fn fetch_kafka(&self) -> Result<(), String> {
+        if has_kafka(&self.kafka_jars) {
+            return Ok(());
+        }
+        eprintln!("fetching Kafka {KAFKA_VERSION} from Maven Central");
+        run(Command::new("mvn")
+            .args(["--quiet", "--batch-mode", "-f"])
+            .args(["tests/kafka-tools/pom.xml", "package"]))?;
+        if has_kafka(&self.kafka_jars) {
+            return Ok(());
+        }
+        let folder = self.kafka_jars.display();
+        Err(format!("no kafka_2.13-{KAFKA_VERSION}.jar in {folder}"))
+    }
+}
+
+fn has_kafka(folder: &Path) -> bool {
+    fs::metadata(folder.join(format!("kafka_2.13-{KAFKA_VERSION}.jar"))).is_ok()
+}
+
+fn build(programs: &[&str]) -> Result<(), String> {
+    if programs.is_empty() {
+        return Ok(());
+    }
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.args(["build", "--profile=dist", "--locked"]);
+    for program in programs {
+        cargo.args([
+            "-p",
+            &program.replace("reference", "race"),
+            "--bin",
+            program,
+        ]);
+    }
+    run(&mut cargo)
+}
+
+fn run(command: &mut Command) -> Result<(), String> {
+    let status = command
+        .current_dir(crate::root())
+        .status()
+        .map_err(|error| format!("{command:?}: {error}"))?;
+    if status.success() {
+        return Ok(());
+    }
+    Err(format!("{command:?}: {status}"))
+}
+
+/// Where cargo puts what it builds.
+pub(crate) fn target_folder() -> PathBuf {
+    let set = std::env::var_os("CARGO_TARGET_DIR").map(PathBuf::from);
+    crate::root().join(set.unwrap_or_else(|| "target".into()))
+}

@@ -1,0 +1,88 @@
+//! `chronik-reference`: the least that a durable Kafka server can do, as a measuring stick.
+//!
+//! One event loop receives Produce requests, checks their checksums, gives out offsets and copies the
+//! batches into a buffer; one thread writes the buffer to a journal with one synchronous write, again
+//! and again; then the replies leave. There are no topics, indexes, consumers, limits or recovery:
+//! what a whole broker reaches of this server's speed on the same machine says what the rest costs.
+//!
+//! Three nodes are one with `--followers` and two with `--follow`. The first leads every partition, and nobody takes over.
+
+mod answers;
+mod connection;
+mod journal;
+mod replication;
+mod server;
+
+use std::io::{self, Write};
+use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::Parser;
+
+use crate::journal::{Journal, Ring, Safety};
+
+/// The least that a durable Kafka server can do: receives, journals, answers.
+#[derive(Debug, Parser)]
+#[command(name = "chronik-reference")]
+struct Args {
+    /// Address to listen on, which clients are told too.
+    #[arg(long, default_value = "127.0.0.1")]
+    host: IpAddr,
+    /// Port to listen on; 0 takes a free one, which is printed.
+    #[arg(long, default_value_t = 0)]
+    port: u16,
+    /// Directory of the journal; without one, batches are answered and forgotten.
+    #[arg(long, value_name = "DIR")]
+    journal: Option<PathBuf>,
+    /// Answer when the page cache has a batch, not the disk.
+    #[arg(long, requires = "journal")]
+    unsynced: bool,
+    /// Send every batch to these nodes too; acks=all waits until all have written it.
+    #[arg(
+        long,
+        value_delimiter = ',',
+        value_name = "IP:PORT",
+        requires = "journal"
+    )]
+    followers: Vec<SocketAddr>,
+    /// Serve no clients: journal what one leader sends, and end with it.
+    #[arg(long, requires = "journal", conflicts_with = "followers")]
+    follow: bool,
+}
+
+fn main() -> ExitCode {
+    match run(&Args::parse()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            let written = writeln!(io::stderr(), "chronik-reference: {error}");
+            drop(written);
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(args: &Args) -> io::Result<()> {
+    let safety = if args.unsynced {
+        Safety::PageCache
+    } else {
+        Safety::Disk
+    };
+    let address = SocketAddr::new(args.host, args.port);
+    if let (true, Some(directory)) = (args.follow, &args.journal) {
+        let ring = Ring::prepare(directory, safety)?;
+        let listener = TcpListener::bind(address)?;
+        writeln!(io::stdout(), "listening on {}", listener.local_addr()?)?;
+        return replication::follow(listener.accept()?.0, ring);
+    }
+    let mut server = server::Server::bind(address)?;
+    let journal = match &args.journal {
+        Some(directory) => Some(Journal::start(directory, safety, server.waker()?)?),
+        None => None,
+    };
+    for follower in &args.followers {
+        server.lead(*follower)?;
+    }
+    writeln!(io::stdout(), "listening on {}", server.address()?)?;
+    server.run(journal.as_ref())
+}

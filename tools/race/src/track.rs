@@ -1,0 +1,192 @@
+//! The rounds of a race, and what the races of one node and of three share.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::Instant;
+
+use crate::cluster::{Cluster, Layout};
+use crate::figures::{Figures, Sample};
+use crate::filler::Filler;
+use crate::names::{Metric, Product, System};
+use crate::numbers::short;
+use crate::options::Options;
+use crate::plan::{Life, Plan};
+use crate::programs::{Programs, target_folder};
+use crate::report::{self, Report};
+use crate::three::{self, Network};
+use crate::{machine, one, process};
+
+/// Below the folder that is asked for; it is removed whatever is in it.
+const FOLDER: &str = "chronik-race-data";
+/// A race of an hour may be ended early without losing its rounds.
+const SO_FAR: &str = "chronik-race.json";
+
+/// A race on its way.
+pub(crate) struct Track<'a> {
+    pub(crate) options: &'a Options,
+    /// Of Chronik. Other products begin with a copy of it.
+    pub(crate) layout: Layout<'a>,
+    pub(crate) filler: Filler,
+    pub(crate) report: Report,
+    /// From 1.
+    pub(crate) round: usize,
+    /// Values of one turn are a pair.
+    pub(crate) turn: usize,
+    pub(crate) started: Instant,
+}
+
+/// All rounds of the chosen workloads.
+pub(crate) fn run(options: &Options) -> Result<Report, String> {
+    let lives = Plan::of(options.nodes).choose(&options.only)?;
+    let programs = Programs::prepare(options)?;
+    let is_apart = lives.iter().any(Life::is_apart) && three::enter_namespaces()?;
+    process::allow_open_files()?;
+    let dir = options.dir.clone().unwrap_or_else(target_folder);
+    let folder = DataFolder::new(dir.join(FOLDER))?;
+    let network = is_apart.then(|| Network::new(&folder.0)).transpose()?;
+    let mut track = Track {
+        options,
+        layout: Layout {
+            product: Product::Chronik,
+            nodes: options.nodes,
+            programs: &programs,
+            race: &folder.0,
+            network: network.as_ref(),
+            own_disk: None,
+        },
+        filler: Filler::new(&folder.0)?,
+        report: Report {
+            nodes: options.nodes,
+            machine: machine::facts(&folder.0),
+            seconds: options.seconds(),
+            ..Report::default()
+        },
+        round: 0,
+        turn: 0,
+        started: Instant::now(),
+    };
+    for round in 1..=options.rounds() {
+        track.round = round;
+        for life in &lives {
+            match options.nodes {
+                1 => one::take_turns(&mut track, life),
+                _ => three::take_turns(&mut track, life),
+            }
+        }
+        let (report, so_far) = (&mut track.report, dir.join(SO_FAR));
+        (report.rounds, report.whole) = (round, options.is_whole(round));
+        report.minutes = track.started.elapsed().as_secs_f64() / 60.0;
+        report.load_average_after = machine::load_average();
+        report.figures = Figures::of(&report.samples);
+        match report::write_all(&so_far, std::slice::from_ref(report)) {
+            Ok(()) => eprintln!("round {round} is done; so far: --from {}", so_far.display()),
+            Err(problem) => eprintln!("{problem}"),
+        }
+    }
+    Ok(track.report)
+}
+
+impl Track<'_> {
+    /// Lets a product live, unless it is left out. A failure ends only this life.
+    pub(crate) fn live(
+        &mut self,
+        product: Product,
+        life: &Life,
+        work: fn(&mut Self, Product, &Life) -> Result<(), String>,
+    ) {
+        if product == Product::Kafka && self.options.without_kafka {
+            return;
+        }
+        let what = format!(
+            "round {}, {product:?}, from {} on",
+            self.round, life.workloads[0].id
+        );
+        eprintln!(
+            "{:5.1} min, {what}",
+            self.started.elapsed().as_secs_f64() / 60.0
+        );
+        if let Err(problem) = work(self, product, life) {
+            self.note(format!("{what}: {problem}"));
+        }
+    }
+
+    /// Notes how long a synced write takes now, and returns it in microseconds.
+    pub(crate) fn probe_disk(&mut self, product: Product) -> Result<f64, String> {
+        let sync_us = machine::device_sync_us(self.layout.race)?;
+        self.add(
+            "start",
+            product.with_defaults(),
+            &[(Metric::DeviceSyncUs, sync_us)],
+        );
+        Ok(sync_us)
+    }
+
+    /// Runs the loads that only this life needs as a warm-up. In a full race, Kafka gets a minute of each.
+    pub(crate) fn warm_up_more(
+        &self,
+        cluster: &mut Cluster<'_>,
+        life: &Life,
+    ) -> Result<(), String> {
+        let share = if cluster.product() == Product::Kafka {
+            13.0
+        } else {
+            1.0
+        };
+        for load in &life.warm_up {
+            let (topic, length) = (cluster.plain_topic(6)?, self.options.lengths().warm_up);
+            cluster
+                .bench()
+                .run_for(&topic, load, length.mul_f64(share))?;
+        }
+        Ok(())
+    }
+
+    /// Keeps and prints the values of a measurement.
+    pub(crate) fn add(&mut self, workload: &str, system: System, found: &[(Metric, f64)]) {
+        let (who, mut words) = (system.title(), Vec::new());
+        for (index, &(metric, value)) in found.iter().enumerate() {
+            if !value.is_finite() || (value <= 0.0 && !metric.may_be_zero()) {
+                self.note(format!("{workload}, {who}: {} is {value}", metric.title()));
+                continue;
+            }
+            words.push(format!("{} {}", metric.title(), short(value)));
+            // Of several kills in a round, the first is a pair with Kafka's.
+            let earlier = found[..index].iter().filter(|it| it.0 == metric).count();
+            let turn = self.turn + earlier * self.options.rounds();
+            self.report.samples.push(Sample {
+                workload: workload.to_owned(),
+                system,
+                metric,
+                turn,
+                value,
+            });
+        }
+        eprintln!("  {workload}, {who}: {}", words.join("; "));
+    }
+
+    /// Keeps and prints why something was not measured.
+    pub(crate) fn note(&mut self, problem: String) {
+        eprintln!("  NOT MEASURED: {problem}");
+        self.report.problems.push(problem);
+    }
+}
+
+/// A folder that is removed whatever comes; only a signal leaves it, to the next race.
+struct DataFolder(PathBuf);
+
+impl DataFolder {
+    fn new(folder: PathBuf) -> Result<Self, String> {
+        crate::remove(&folder)?;
+        fs::create_dir_all(&folder).map_err(crate::at(&folder))?;
+        // Servers run in folders of their own, and what slows their flushes knows files by their whole names.
+        folder.canonicalize().map(Self).map_err(crate::at(&folder))
+    }
+}
+
+impl Drop for DataFolder {
+    fn drop(&mut self) {
+        if let Err(problem) = crate::remove(&self.0) {
+            eprintln!("{problem}");
+        }
+    }
+}
