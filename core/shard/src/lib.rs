@@ -2,7 +2,6 @@
 
 mod committed;
 mod coordinators;
-mod damage;
 mod disk;
 mod feeds;
 mod fetch;
@@ -17,8 +16,8 @@ mod open_transactions;
 mod operations;
 mod parked;
 mod partition;
-mod produce;
 mod pulse;
+mod replicas;
 mod report;
 mod resignation;
 mod restore;
@@ -26,7 +25,6 @@ mod stopwatch;
 #[cfg(test)]
 mod tests;
 mod throttle;
-mod traffic;
 mod transactions;
 mod wall_clock;
 
@@ -52,7 +50,6 @@ use rustc_hash::FxHashMap;
 
 pub use coordinators::{Ahead, GroupCursor};
 use coordinators::{Coordinators, TxnCoordinators};
-use damage::Damage;
 use feeds::Feeds;
 use fetch::{ColdReads, Watches};
 use following::Following;
@@ -65,10 +62,11 @@ use operations::Lookups;
 use partition::Partition;
 pub use partition::PartitionStatus;
 use pulse::Pulse;
+use replicas::damage::Damage;
+pub use replicas::traffic::Traffic;
 use resignation::Resignations;
 use stopwatch::Stopwatch;
 use throttle::Throttles;
-pub use traffic::Traffic;
 use transactions::TxnTraffic;
 
 /// How a shard is set up.

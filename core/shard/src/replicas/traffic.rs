@@ -4,7 +4,7 @@ use chronik_messages::{FetchedPart, Noted, NotedTraffic};
 use chronik_model::TopicPartition;
 use chronik_model::batch::BatchHeader;
 
-use super::Shard;
+use crate::Shard;
 
 /// What went in and out of a partition in one leader epoch, or of a topic. Requests are counted once for each
 /// partition that they name, as Kafka does.
@@ -41,7 +41,7 @@ impl Traffic {
         }
     }
 
-    pub(super) fn appended(&mut self, header: &BatchHeader, bytes: usize) {
+    pub(crate) fn appended(&mut self, header: &BatchHeader, bytes: usize) {
         self.produces += 1;
         self.records_in += u64::from(header.record_count().unsigned_abs());
         self.bytes_in += bytes as u64;
@@ -59,7 +59,7 @@ impl Traffic {
 }
 
 impl Shard {
-    pub(super) fn count(&mut self, noted: &[Noted]) {
+    pub(crate) fn count(&mut self, noted: &[Noted]) {
         for Noted { partition, what } in noted {
             let Some(traffic) = self.traffic_of(*partition) else {
                 continue;
@@ -71,7 +71,7 @@ impl Shard {
         }
     }
 
-    pub(super) fn count_read(&mut self, partition: TopicPartition, fetched: &FetchedPart) {
+    pub(crate) fn count_read(&mut self, partition: TopicPartition, fetched: &FetchedPart) {
         if let Some(traffic) = self.traffic_of(partition) {
             traffic.read(!fetched.error.is_none());
         }

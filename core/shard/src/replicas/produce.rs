@@ -11,9 +11,9 @@ use chronik_storage::log::partition_log::sequenced;
 use chronik_storage::log::producers::{SequenceCheck, SequenceError, Sequenced};
 use chronik_storage::store::Append;
 
-use super::parked::Parked;
-use super::partition::ParkedProduce;
-use super::{Shard, ShardOutputs};
+use crate::parked::Parked;
+use crate::partition::ParkedProduce;
+use crate::{Shard, ShardOutputs};
 
 /// A batch that stands in the log, now or since an earlier try.
 struct Appended {
@@ -25,7 +25,7 @@ struct Appended {
 
 impl Shard {
     #[inline]
-    pub(super) fn produce(&mut self, now: Now, part: &ProducePart, out: &mut ShardOutputs) {
+    pub(crate) fn produce(&mut self, now: Now, part: &ProducePart, out: &mut ShardOutputs) {
         let appended = match self.append(now, part) {
             Ok(_) if part.acks == Acks::None => return,
             Ok(appended) => appended,
@@ -46,7 +46,7 @@ impl Shard {
     }
 
     #[cold]
-    pub(super) fn refuse_batch(
+    pub(crate) fn refuse_batch(
         &mut self,
         part: &ProducePart,
         error: ErrorCode,

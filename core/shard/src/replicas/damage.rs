@@ -14,11 +14,11 @@ use chronik_storage::LogSlot;
 use chronik_storage::disk::{DiskError, DiskErrorKind};
 use chronik_storage::log::epochs::EpochHistory;
 
-use super::{Shard, ShardOutputs};
+use crate::{Shard, ShardOutputs};
 
 /// The damaged logs of a shard.
 #[derive(Debug, Default)]
-pub(super) struct Damage {
+pub(crate) struct Damage {
     /// What is wrong with each.
     findings: BTreeMap<TopicPartition, Finding>,
     /// Those that were found in this step.
@@ -34,7 +34,7 @@ struct Finding {
 
 impl Damage {
     /// The store has failed the whole log.
-    pub(super) fn note_failure(&mut self, partition: TopicPartition, reason: &str) {
+    pub(crate) fn note_failure(&mut self, partition: TopicPartition, reason: &str) {
         self.note(partition, Offset(i64::MAX), reason);
     }
 
@@ -47,7 +47,7 @@ impl Damage {
         }
     }
 
-    pub(super) fn forget(&mut self, partition: TopicPartition) {
+    pub(crate) fn forget(&mut self, partition: TopicPartition) {
         self.findings.remove(&partition);
         self.found.retain(|found| *found != partition);
     }
@@ -56,7 +56,7 @@ impl Damage {
 impl Shard {
     /// A read of the batch at `offset` has failed. Returns whether another replica takes over because of it.
     /// Without another one in sync, damage is remembered until there is one: a coordinator does not read again.
-    pub(super) fn read_failed(
+    pub(crate) fn read_failed(
         &mut self,
         partition: TopicPartition,
         offset: Offset,
@@ -76,7 +76,7 @@ impl Shard {
 
     /// Batches were read from disk. Their checksums do not cover the leader epoch, and no follower copies a batch with a wrong
     /// one. Returns whether another replica takes over because of such a batch. Until then its records are served.
-    pub(super) fn makes_way_for_wrong_epoch(
+    pub(crate) fn makes_way_for_wrong_epoch(
         &mut self,
         partition: TopicPartition,
         bytes: &[u8],
@@ -96,7 +96,7 @@ impl Shard {
     }
 
     /// Acts on the damage that this step has found.
-    pub(super) fn report_damage(&mut self, now: Now, out: &mut ShardOutputs) {
+    pub(crate) fn report_damage(&mut self, now: Now, out: &mut ShardOutputs) {
         while let Some(partition) = self.damage.found.pop() {
             let view = Arc::clone(self.view.as_ref().expect("a view has opened the log"));
             self.take_role(now, &view, partition, out);
@@ -105,7 +105,7 @@ impl Shard {
 
     /// Why the log is to be given up, if it is. A log with a bad batch still serves all others, so it stays unless another
     /// replica is in sync.
-    pub(super) fn damage_of(&self, slot: LogSlot, state: &PartitionImage) -> Option<&String> {
+    pub(crate) fn damage_of(&self, slot: LogSlot, state: &PartitionImage) -> Option<&String> {
         let (log, own) = (self.held_log(slot), self.view.as_ref()?.node_id);
         let has_successor = state.isr.iter().any(|node| *node != own);
         let bad_batch = self.damage.findings.get(&log.partition);

@@ -1,0 +1,5 @@
+//! The replicas of a shard.
+
+pub(crate) mod damage;
+mod produce;
+pub(crate) mod traffic;
