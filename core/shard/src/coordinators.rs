@@ -21,24 +21,80 @@ mod transactions;
 mod written;
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::sync::Arc;
 
-use chronik_coordinator::{Coordinator, Waiter};
-use chronik_messages::{Asker, ClusterView, PartitionAnswer};
-use chronik_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicId};
+use chronik_controller::MetadataDelta;
+use chronik_coordinator::{Coordinator, GroupCoordinator, TransactionCoordinator, Waiter};
+use chronik_messages::{Asker, ClusterView, PartitionAnswer, Permissions};
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicId, TopicPartition};
 use chronik_storage::LogSlot;
 
-use super::{Shard, ShardOutputs};
+use super::replicas::Replicas;
+use super::transactions::Deliveries;
+use super::wall_clock::WallClock;
+use super::{Shard, ShardConfig, ShardOutputs};
 pub use groups::{Ahead, GroupCursor};
-pub(super) use kinds::has_coordinators;
 use load::Reading;
-pub(super) use transactions::TxnCoordinators;
 use written::Written;
 
+/// The coordinators of one shard, with one host for each kind.
+#[derive(Debug, Default)]
+pub(crate) struct Coordinators {
+    groups: Host<GroupCoordinator>,
+    transactions: Host<TransactionCoordinator>,
+}
+
+/// The coordinators, with what they borrow from the shard for one call.
+pub(crate) struct Coordinating<'a> {
+    all: &'a mut Coordinators,
+    cx: Context<'a>,
+}
+
+/// All that a coordinator may touch beside its host.
+struct Context<'a> {
+    config: &'a ShardConfig,
+    replicas: &'a mut Replicas,
+    clock: &'a mut WallClock,
+    deliveries: &'a mut Deliveries,
+    out: &'a mut ShardOutputs,
+}
+
+/// A request on its way to the coordinator of a partition.
+#[derive(Debug)]
+pub(crate) struct CoordinatorRequest<R> {
+    pub(crate) asker: Asker,
+    pub(crate) permissions: Permissions,
+    pub(crate) partition: TopicPartition,
+    pub(crate) request: Box<R>,
+}
+
+impl Shard {
+    /// Lends the coordinators what they need.
+    pub(crate) const fn coordinate<'a>(
+        &'a mut self,
+        out: &'a mut ShardOutputs,
+    ) -> Coordinating<'a> {
+        Coordinating {
+            all: &mut self.coordinators,
+            cx: Context {
+                config: &self.config,
+                replicas: &mut self.replicas,
+                clock: &mut self.maintenance.clock,
+                deliveries: &mut self.txn.deliveries,
+                out,
+            },
+        }
+    }
+}
+
 /// What is special about one kind of coordinator.
-pub(super) trait Kind: Coordinator<Response: Into<PartitionAnswer>> + Sized {
+trait Kind: Coordinator<Response: Into<PartitionAnswer>> + Sized {
     /// Each partition of this topic has one.
     const TOPIC: &'static str;
+
+    /// What the coordinators of this kind on one shard have in common.
+    type Shared: Debug + Default;
 
     /// One without state. `seed` makes the ids that it gives, and is never the same twice.
     fn start(view: &ClusterView, seed: u64) -> Self;
@@ -56,33 +112,34 @@ pub(super) trait Kind: Coordinator<Response: Into<PartitionAnswer>> + Sized {
     /// How long a reply may wait for followers.
     fn timeout_ms(view: &ClusterView) -> i64;
 
-    /// Those of a shard.
-    fn home(shard: &mut Shard) -> &mut Coordinators<Self>;
+    /// New metadata, on which the partitions have acted. Loads that wait for nothing have to go on.
+    fn see_view(host: &mut Host<Self>, now: Now, delta: &MetadataDelta, cx: &mut Context<'_>);
 
-    /// Lets the coordinator of `slot` decide, with whatever it borrows from the shard.
-    fn step(shard: &mut Shard, slot: LogSlot, step: impl FnOnce(&mut Self)) {
-        step(&mut Self::home(shard).get_mut(slot).machine);
+    /// Lets a coordinator decide, with what it borrows of the shared state.
+    fn step(&mut self, _shared: &mut Self::Shared, step: impl FnOnce(&mut Self)) {
+        step(self);
     }
 
     /// The records of a step are appended, and its replies sent or parked.
-    fn stepped(_shard: &mut Shard, _slot: LogSlot, _out: &mut ShardOutputs) {}
+    fn stepped(_host: &mut Host<Self>, _slot: LogSlot, _cx: &mut Context<'_>) {}
 
     /// Its timers are put off, because its partition takes no records.
-    fn put_off(_shard: &mut Shard, _slot: LogSlot, _out: &mut ShardOutputs) {}
+    fn put_off(_host: &mut Host<Self>, _slot: LogSlot, _cx: &mut Context<'_>) {}
 
     /// The coordinator of `slot` decides nothing any more: it has resigned or failed, or is loaded anew.
-    fn dropped(_shard: &mut Shard, _slot: LogSlot) {}
+    fn dropped(_host: &mut Host<Self>, _slot: LogSlot, _cx: &mut Context<'_>) {}
 }
 
 /// The coordinators of one kind on one shard.
 #[derive(Debug)]
-pub(super) struct Coordinators<C> {
+struct Host<C: Kind> {
     hosted: BTreeMap<LogSlot, Hosted<C>>,
     /// Who asked and was not answered yet, by the number that the coordinator knows.
     waiters: BTreeMap<Waiter, Asked>,
     next_waiter: u64,
     /// How many there were so far.
     started: u64,
+    shared: C::Shared,
 }
 
 /// The coordinator of one partition.
@@ -120,31 +177,31 @@ struct Asked {
     subject: Option<Arc<str>>,
 }
 
-impl<C> Default for Coordinators<C> {
+impl<C: Kind> Default for Host<C> {
     fn default() -> Self {
         Self {
             hosted: BTreeMap::new(),
             waiters: BTreeMap::new(),
             next_waiter: 0,
             started: 0,
+            shared: C::Shared::default(),
         }
     }
 }
 
-impl<C: Coordinator> Coordinators<C> {
+impl<C: Kind> Host<C> {
+    const fn topic(&self) -> &'static str {
+        C::TOPIC
+    }
+
     /// When one of them wants a tick.
     #[inline]
-    pub(super) fn deadline(&self) -> Option<Mono> {
+    fn deadline(&self) -> Option<Mono> {
         if self.hosted.is_empty() {
             return None;
         }
         let deadlines = |hosted: &Hosted<C>| hosted.deadline().into_iter().chain(hosted.expire_at);
         self.hosted.values().flat_map(deadlines).min()
-    }
-
-    #[cfg(test)]
-    pub(super) fn hosts(&self, slot: LogSlot) -> bool {
-        self.hosted.contains_key(&slot)
     }
 
     fn get_mut(&mut self, slot: LogSlot) -> &mut Hosted<C> {

@@ -1,26 +1,62 @@
 //! What a shard makes of the journal's and the disk's answers.
 
-use chronik_messages::{DirectoryInput, Message, PartitionAnswer, QuorumInput};
-use chronik_model::{ErrorCode, Now};
+use chronik_messages::{Asker, DirectoryInput, Message, PartitionAnswer, QuorumInput};
+use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, TopicPartition};
 use chronik_storage::journal::frame::CommittedFrame;
 use chronik_storage::request::DiskDone;
 use chronik_storage::store::Completion;
+use rustc_hash::FxHashMap;
 
-use super::{Control, Shard, ShardOutputs};
+use super::{Shard, ShardOutputs};
+
+/// What waits for a control operation of the journal.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Control {
+    Persist {
+        sequence: u64,
+        commit: u64,
+    },
+    DeleteRecords {
+        asker: Asker,
+        partition: TopicPartition,
+        start: Offset,
+    },
+    FollowLogStart {
+        partition: TopicPartition,
+        leader_epoch: LeaderEpoch,
+    },
+}
+
+/// The control operations on their way through the journal, by their tokens.
+#[derive(Debug, Default)]
+pub(crate) struct Controls {
+    waiting: FxHashMap<u64, Control>,
+    next: u64,
+}
+
+impl Controls {
+    /// Returns the token that the journal gives back.
+    pub(crate) fn add(&mut self, what: Control) -> u64 {
+        let token = self.next;
+        self.next += 1;
+        self.waiting.insert(token, what);
+        token
+    }
+}
 
 impl Shard {
     pub(super) fn committed(&mut self, now: Now, frame: &CommittedFrame, out: &mut ShardOutputs) {
         self.pulse.committed();
         self.stopwatch.committed(now.mono, self.pulse.under_way);
-        self.store.committed(frame);
+        self.replicas.store.committed(frame);
         let mut persisted = None;
         for token in &frame.controls {
-            let Some(token) = self.store.control_committed(*token) else {
+            let Some(token) = self.replicas.store.control_committed(*token) else {
                 continue;
             };
-            match self.controls.remove(&token) {
+            match self.controls.waiting.remove(&token) {
                 Some(Control::Persist { sequence, commit }) => {
-                    self.vote.commit = commit;
+                    self.metadata.commit_is_durable(commit);
                     persisted = persisted.max(Some(sequence));
                 }
                 Some(Control::DeleteRecords {
@@ -33,13 +69,14 @@ impl Shard {
                     leader_epoch,
                 }) => {
                     self.following.start_is_durable(partition, leader_epoch);
-                    self.following.note_progress(&self.store, partition);
-                    if let Some(slot) = self.logs.get(&partition).map(|open| open.slot) {
-                        self.remove_emptied(slot);
+                    self.following
+                        .note_progress(&self.replicas.store, partition);
+                    if let Some(slot) = self.replicas.slot_of(partition) {
+                        self.maintenance.remove_emptied(&mut self.replicas, slot);
                     }
                 }
                 // It was refused when the directory went offline.
-                None => assert!(self.store.offline().is_some(), "a token comes back once"),
+                None => assert!(self.offline().is_some(), "a token comes back once"),
             }
         }
         let persisted = persisted.map(|sequence| Message::Quorum(QuorumInput::Persisted(sequence)));
@@ -47,16 +84,18 @@ impl Shard {
     }
 
     pub(super) fn disk_done(&mut self, now: Now, done: DiskDone, out: &mut ShardOutputs) {
-        let was_online = self.store.offline().is_none();
-        let was_out_of_space = self.store.is_out_of_space();
-        match self.store.disk_done(done) {
+        let was_online = self.replicas.store.offline().is_none();
+        let was_out_of_space = self.replicas.store.is_out_of_space();
+        match self.replicas.store.disk_done(done) {
             Some(Completion::Read {
                 ticket,
                 result,
                 aborted,
             }) => {
-                if let Some(result) = self.load_read(now, ticket, result, out) {
-                    self.cold_read_done(ticket, result, aborted, out);
+                let is_of_load = self.coordinate(out).take_read(now, ticket, &result);
+                if !is_of_load {
+                    let replicas = &mut self.replicas;
+                    self.reads.read_done(replicas, ticket, result, aborted, out);
                 }
             }
             Some(Completion::Range {
@@ -64,20 +103,30 @@ impl Shard {
                 range,
                 next_offset,
                 aborted,
-            }) => self.range_found(ticket, range, (next_offset, aborted), out),
-            Some(Completion::Timestamp { ticket, result }) => self.lookup_done(ticket, result, out),
+            }) => {
+                let (replicas, found) = (&self.replicas, (next_offset, aborted));
+                self.reads.range_found(replicas, ticket, range, found, out);
+            }
+            Some(Completion::Timestamp { ticket, result }) => {
+                self.lookups.done(ticket, result, out);
+            }
             Some(Completion::Replaced { ticket, result }) => {
-                self.snapshot_done(ticket, result, out);
+                let (metadata, store) = (&mut self.metadata, &mut self.replicas.store);
+                let done = metadata.snapshot_done(store, &mut self.controls, ticket, result, out);
+                if let Err(reason) = done {
+                    self.fail_directory(reason, out);
+                }
             }
             None => {}
         }
-        out.warnings.extend(self.store.take_transaction_warnings());
-        if self.store.take_ran_out() {
+        out.warnings
+            .extend(self.replicas.store.take_transaction_warnings());
+        if self.replicas.store.take_ran_out() {
             out.messages
                 .push(Message::Directory(DirectoryInput::OutOfSpace));
-            self.release_lookups(out);
+            self.lookups.release(&mut self.replicas, out);
         }
-        match (was_out_of_space, self.store.is_out_of_space()) {
+        match (was_out_of_space, self.replicas.store.is_out_of_space()) {
             (false, true) => out.warnings.push(
                 "no space left for a segment: produce is refused, reads and deletes go on"
                     .to_owned(),
@@ -87,29 +136,28 @@ impl Shard {
                 .push("space is back: produce is accepted".to_owned()),
             (false, false) | (true, true) => {}
         }
-        if let Some(reason) = self
-            .store
-            .offline()
-            .filter(|_| was_online)
-            .map(str::to_owned)
-        {
-            self.go_offline(&reason, out);
-            out.messages
-                .push(Message::Directory(DirectoryInput::Failed(reason)));
+        if let Some(reason) = self.offline().filter(|_| was_online) {
+            self.fail_directory(reason.to_owned(), out);
         }
+    }
+
+    /// This shard has found the directory to be lost, and tells the other machines.
+    fn fail_directory(&mut self, reason: String, out: &mut ShardOutputs) {
+        self.go_offline(&reason, out);
+        let failed = DirectoryInput::Failed(reason);
+        out.messages.push(Message::Directory(failed));
     }
 
     /// The directory is lost to this process: every reply that waits is refused.
     pub(super) fn go_offline(&mut self, reason: &str, out: &mut ShardOutputs) {
-        self.store.go_offline(reason);
+        self.replicas.store.go_offline(reason);
         out.warnings.push(format!(
             "data directory offline: {reason}. Nothing is acknowledged until the disk is repaired and the server started again"
         ));
-        for partition in self.partitions.iter_mut().flatten() {
-            partition.refuse_waiting(ErrorCode::KafkaStorageError, out);
-        }
-        self.fail_all_coordinators(out);
-        let mut controls: Vec<_> = self.controls.drain().collect();
+        self.replicas
+            .refuse_waiting(ErrorCode::KafkaStorageError, out);
+        self.coordinate(out).fail();
+        let mut controls: Vec<_> = self.controls.waiting.drain().collect();
         controls.sort_unstable_by_key(|(token, _)| *token);
         for (_, control) in controls {
             if let Control::DeleteRecords { asker, .. } = control {

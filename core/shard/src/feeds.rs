@@ -16,7 +16,7 @@ use chronik_messages::{ConnectionId, FetchPart, FetchParts, FetchedPart, Fronten
 use chronik_model::TopicPartition;
 use rustc_hash::FxHashMap;
 
-use super::Shard;
+use super::replicas::Replicas;
 
 /// By the connection of the follower, with which a session ends.
 #[derive(Debug, Default)]
@@ -74,6 +74,34 @@ impl Feeds {
         Some(due)
     }
 
+    /// Notes what a round of a session has found without the disk.
+    pub(super) fn end_round(
+        &mut self,
+        replicas: &Replicas,
+        fetch: &FetchParts,
+        found: &[FetchedPart],
+    ) {
+        let feed = self.0.get_mut(&key(fetch.ticket));
+        let feed = feed.expect("its round has begun");
+        for fetched in found {
+            let part = fetch.parts.get(fetched.part as usize);
+            let part = part.expect("the parts of a round are numbered in order");
+            let slot = replicas.led_slot(part.partition);
+            let log = slot.map(|slot| replicas.held_log(slot));
+            let agrees = fetched.error.is_none() && fetched.diverging.is_none();
+            let has_all = log.map(|log| {
+                agrees && part.offset >= log.replicable_end() && part.log_start >= log.log_start
+            });
+            match has_all {
+                // The follower names it again after the error. So no feed outgrows the shard.
+                None => feed.forget(part.partition),
+                Some(true) => drop(feed.due.insert(part.partition, Due::UntilAnswered)),
+                Some(false) => drop(feed.due.insert(part.partition, Due::UntilCopied)),
+            }
+        }
+        feed.waiting = fetch.watch.then_some(fetch.ticket);
+    }
+
     /// The next answers name the partition.
     pub(super) fn mark(&mut self, partition: TopicPartition) {
         for feed in self.0.values_mut() {
@@ -98,10 +126,6 @@ impl Feeds {
     pub(super) fn end(&mut self, frontend: FrontendId, connection: ConnectionId) {
         self.0.remove(&(frontend, connection));
     }
-
-    fn of(&mut self, ticket: Ticket) -> &mut Feed {
-        self.0.get_mut(&key(ticket)).expect("its round has begun")
-    }
 }
 
 impl Feed {
@@ -117,32 +141,6 @@ impl Feed {
     fn forget(&mut self, partition: TopicPartition) {
         self.positions.remove(&partition);
         self.due.remove(&partition);
-    }
-}
-
-impl Shard {
-    /// Notes what a round of a session has found without the disk.
-    pub(super) fn end_round(&mut self, fetch: &FetchParts, found: &[FetchedPart]) {
-        for fetched in found {
-            let part = fetch.parts.get(fetched.part as usize);
-            let part = part.expect("the parts of a round are numbered in order");
-            let log = self
-                .slots
-                .get(&part.partition)
-                .map(|slot| self.held_log(*slot));
-            let agrees = fetched.error.is_none() && fetched.diverging.is_none();
-            let has_all = log.map(|log| {
-                agrees && part.offset >= log.replicable_end() && part.log_start >= log.log_start
-            });
-            let feed = self.feeds.of(fetch.ticket);
-            match has_all {
-                // The follower names it again after the error. So no feed outgrows the shard.
-                None => feed.forget(part.partition),
-                Some(true) => drop(feed.due.insert(part.partition, Due::UntilAnswered)),
-                Some(false) => drop(feed.due.insert(part.partition, Due::UntilCopied)),
-            }
-        }
-        self.feeds.of(fetch.ticket).waiting = fetch.watch.then_some(fetch.ticket);
     }
 }
 

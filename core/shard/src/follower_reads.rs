@@ -1,25 +1,25 @@
 //! Consumers that read from followers (KIP-392): which replica a leader names, and what a follower serves.
 
-use chronik_messages::{FetchPart, FetchedPart, ShardReply};
+use chronik_messages::{FetchPart, FetchedPart};
 use chronik_model::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicPartition};
 use chronik_storage::LogSlot;
 
 use super::partition::check_epoch;
-use super::{Shard, ShardOutputs};
+use super::replicas::Replicas;
 
-impl Shard {
+impl Replicas {
     /// The log that a Fetch may read here, and its leader epoch. A follower outside the ISR may be far behind, so it
     /// serves nobody.
     pub(super) fn readable(&self, partition: TopicPartition) -> Option<(LogSlot, LeaderEpoch)> {
-        if let Some(&slot) = self.slots.get(&partition) {
+        if let Some(slot) = self.led_slot(partition) {
             return Some((slot, self.led(slot).replica.leader_epoch()));
         }
-        let view = self.view.as_ref().filter(|view| view.is_live())?;
+        let view = self.try_view().filter(|view| view.is_live())?;
         let topic = view.image.topic(partition.topic_id);
         let state = topic
             .filter(|it| !it.is_restoring())?
             .partition(partition.partition)?;
-        let slot = self.logs.get(&partition)?.slot;
+        let slot = self.slot_of(partition)?;
         let is_in_sync = state.leader.is_some() && state.isr.contains(&view.node_id);
         let is_sound = self.store.offline().is_none() && self.held_log(slot).failed.is_none();
         (is_in_sync && is_sound).then_some((slot, state.leader_epoch))
@@ -65,7 +65,7 @@ impl Shard {
         offset: Offset,
         rack: &str,
     ) -> Option<NodeId> {
-        let view = self.view.as_ref()?;
+        let view = self.try_view()?;
         let is_near = |node_id: NodeId| {
             let broker = view.image.broker(node_id);
             broker.is_some_and(|broker| broker.rack.as_deref() == Some(rack))
@@ -82,21 +82,5 @@ impl Shard {
             });
         able.max_by_key(|(_, has)| has.end)
             .map(|(node_id, _)| node_id)
-    }
-
-    /// Lets the waiting fetches of consumers look again. Those with `read_committed` do so only if there `is_stable_news`.
-    pub(super) fn wake_consumers(
-        &mut self,
-        partition: TopicPartition,
-        is_stable_news: bool,
-        out: &mut ShardOutputs,
-    ) {
-        if is_stable_news && !self.stable_watches.is_empty() {
-            let fired = self.stable_watches.fire(partition).into_iter();
-            out.replies.extend(fired.map(ShardReply::FetchReady));
-        }
-        let fired = self.watches.fire(partition);
-        out.replies
-            .extend(fired.into_iter().map(ShardReply::FetchReady));
     }
 }

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use chronik_controller::LogEnd;
-use chronik_messages::{Message, PeersInput};
+use chronik_messages::{ClusterView, Message, PeersInput};
 use chronik_model::{
     ErrorCode, LeaderEpoch, Level, Mono, NodeId, Now, Offset, TopicPartition, mutant,
 };
@@ -25,7 +25,8 @@ use chronik_protocol::fetch::replica::{self, ReplicaPosition, ReplicaRecords};
 use chronik_storage::log::{Mode, PartitionLog};
 use chronik_storage::{LogSlot, LogStore};
 
-use super::{Shard, ShardOutputs};
+use super::replicas::Replicas;
+use super::{Shard, ShardConfig, ShardOutputs};
 use fetcher::{Fetcher, Followed};
 
 /// Fetching pauses while this many bytes beyond the hot tail wait for their segments.
@@ -40,6 +41,8 @@ pub(super) struct Following {
     pub(super) is_disk_slow: bool,
     /// Nothing more is fetched: a store that goes on copying is never all written back.
     pub(super) is_stopping: bool,
+    /// The leader's high watermark, when it was last beyond the end of the copy.
+    behind: BTreeMap<TopicPartition, (LeaderEpoch, Offset)>,
 }
 
 impl Following {
@@ -52,7 +55,8 @@ impl Following {
         &mut self,
         partition: TopicPartition,
         slot: LogSlot,
-        (leader, leader_epoch): (NodeId, LeaderEpoch),
+        leader: NodeId,
+        leader_epoch: LeaderEpoch,
     ) {
         let known = self
             .fetchers
@@ -91,26 +95,30 @@ impl Following {
             followed.is_start_durable = true;
         }
     }
-}
 
-impl Shard {
     /// Sends a Fetch to every leader that has none of this shard.
-    pub(super) fn fetch_from_leaders(&mut self, now: Now, out: &mut ShardOutputs) {
-        if self.following.fetchers.is_empty() {
+    pub(super) fn fetch_from_leaders(
+        &mut self,
+        now: Now,
+        config: &ShardConfig,
+        replicas: &Replicas,
+        out: &mut ShardOutputs,
+    ) {
+        if self.fetchers.is_empty() {
             return;
         }
-        let view = self.view.as_ref().expect("a view has named the leaders");
+        let view = replicas.view();
         let has_room =
-            self.store.resident_bytes() <= self.config.limits.tail_bytes + MAX_BACKLOG_BYTES;
-        let runs_ahead = self.following.is_disk_slow
+            replicas.store.resident_bytes() <= config.limits.tail_bytes + MAX_BACKLOG_BYTES;
+        let runs_ahead = self.is_disk_slow
             && view.image.level() >= Level::ONE
-            && self.store.open_bytes() < MAX_AHEAD_BYTES;
-        for (to, fetcher) in &mut self.following.fetchers {
+            && replicas.store.open_bytes() < MAX_AHEAD_BYTES;
+        for (to, fetcher) in &mut self.fetchers {
             fetcher.pass_time(now.mono);
-            if !has_room || self.following.is_stopping || self.store.offline().is_some() {
+            if !has_room || self.is_stopping || replicas.store.offline().is_some() {
                 continue;
             }
-            let position = |followed: &Followed| position(&self.store, followed);
+            let position = |followed: &Followed| position(&replicas.store, followed);
             if let Some(fetch) = fetcher.next(now.mono, runs_ahead, position) {
                 assert_ne!(*to, view.node_id, "a leader does not follow itself");
                 let epoch = view
@@ -118,7 +126,7 @@ impl Shard {
                     .expect("only a registered broker follows");
                 out.messages.push(Message::Peers(PeersInput::Fetch {
                     to: *to,
-                    shard: self.config.id,
+                    shard: config.id,
                     number: fetch.number,
                     frame: replica::encode(
                         (view.node_id, epoch),
@@ -130,11 +138,30 @@ impl Shard {
         }
     }
 
+    pub(super) fn forget_deleted(&mut self, view: &ClusterView) {
+        let exists = |partition| view.image.partition(partition).is_some();
+        self.behind.retain(|partition, _| exists(*partition));
+    }
+
+    /// Committed records that each copy lacks.
+    pub(super) fn lags(&self, replicas: &Replicas) -> impl Iterator<Item = u64> {
+        let behind = self.behind.iter();
+        behind.filter_map(|(&partition, (epoch, committed))| {
+            let state = replicas.view().image.partition(partition);
+            state.filter(|state| state.leader_epoch == *epoch)?;
+            let log = replicas.held_log(replicas.slot_of(partition)?);
+            u64::try_from(committed.since(log.log_end)).ok()
+        })
+    }
+}
+
+impl Shard {
     /// A leader has answered the Fetch with this number, or can not be reached.
     pub(super) fn fetched_from(
         &mut self,
         now: Now,
-        (leader, number): (NodeId, i32),
+        leader: NodeId,
+        number: i32,
         frame: Option<&Bytes>,
         out: &mut ShardOutputs,
     ) {
@@ -156,19 +183,20 @@ impl Shard {
             found.retain_mut(keep_unrepeated);
         }
         for records in &found {
-            self.take_answer(now, (leader, number), records, out);
+            self.take_answer(now, leader, number, records, out);
         }
         if !is_replaced {
             self.fetcher(leader).note_answer();
         }
         // No request follows whose turn could end: copies that go past the journal would wait for one.
-        self.store.end_turn();
+        self.replicas.store.end_turn();
     }
 
     fn take_answer(
         &mut self,
         now: Now,
-        (leader, number): (NodeId, i32),
+        leader: NodeId,
+        number: i32,
         records: &ReplicaRecords,
         out: &mut ShardOutputs,
     ) {
@@ -176,10 +204,10 @@ impl Shard {
         let Some(mut followed) = self.fetcher(leader).answered(number, records.partition) else {
             return;
         };
-        let before = position(&self.store, &followed);
+        let before = position(&self.replicas.store, &followed);
         let taken = self.take_records(&mut followed, records, out);
-        let is_same = before.is_some() && before == position(&self.store, &followed);
-        let log_end = self.held_log(followed.slot).log_end;
+        let is_same = before.is_some() && before == position(&self.replicas.store, &followed);
+        let log_end = self.replicas.held_log(followed.slot).log_end;
         let fetcher = self.fetcher(leader);
         fetcher.uncommitted.note(records, log_end);
         fetcher.partitions.insert(records.partition, followed);

@@ -6,14 +6,13 @@ use std::time::Duration;
 use chronik_controller::{
     Cause, PartitionEpoch, PartitionImage, PartitionNews, PartitionReport, TopicImage,
 };
-use chronik_messages::{ClusterView, ShardReply};
+use chronik_messages::ClusterView;
 use chronik_model::{
     BrokerEpoch, ErrorCode, LeaderEpoch, Mono, NodeId, Now, TopicPartition, mutant,
 };
 use chronik_replication::{Member, Membership, Position, Replica};
 use chronik_storage::LogSlot;
 
-use super::coordinators::has_coordinators;
 use super::partition::Partition;
 use super::{Shard, ShardOutputs};
 
@@ -42,34 +41,32 @@ impl Shard {
     pub(super) fn lead(
         &mut self,
         now: Now,
-        view: &ClusterView,
-        (topic, state): (&TopicImage, &PartitionImage),
+        topic: &TopicImage,
+        state: &PartitionImage,
         slot: LogSlot,
         out: &mut ShardOutputs,
     ) {
+        let view = self.replicas.view();
         assert!(
             view.is_current,
             "a broker leads nothing before its registration"
         );
         let membership = membership(view, topic, state);
-        if self.leader_epoch(slot) == Some(state.leader_epoch) {
+        let own = self.leader_epoch(slot);
+        if own == Some(state.leader_epoch) {
             return self.update_isr(now, slot, &membership, out);
         }
-        assert!(
-            self.leader_epoch(slot) < Some(state.leader_epoch),
-            "leader epochs only rise"
-        );
-        let is_next = self
-            .leader_epoch(slot)
-            .is_some_and(|own| own.0 + 1 == state.leader_epoch.0);
+        assert!(own < Some(state.leader_epoch), "leader epochs only rise");
+        let is_next = own.is_some_and(|own| own.0 + 1 == state.leader_epoch.0);
         // A coordinator lives for one epoch.
-        if is_next && state.cause == Cause::Moved && !has_coordinators(topic.name.as_str()) {
+        let has_coordinator = self.coordinators.live_on(topic.name.as_str());
+        if is_next && state.cause == Cause::Moved && !has_coordinator {
             return self.lead_on(now, slot, state.leader_epoch, &membership, out);
         }
-        let partition = self.held_log(slot).partition;
+        let partition = self.replicas.held_log(slot).partition;
         self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
         self.following.unfollow(partition);
-        let log = self.held_log(slot);
+        let log = self.replicas.held_log(slot);
         let is_alone = membership.followers.is_empty() || mutant!(NewLeaderCommitsItsLog);
         let committed = if is_alone {
             log.stable_end()
@@ -85,8 +82,8 @@ impl Shard {
         );
         replica.advance(log.stable_end());
         self.begin_epoch(now, slot, &replica);
-        self.host(slot, Partition::new(partition, replica));
-        self.lead_coordinators((topic.name.as_str(), slot), view, out);
+        self.replicas.host(slot, Partition::new(partition, replica));
+        self.coordinate(out).lead(slot);
     }
 
     /// A move has begun the next epoch. Nobody else has led meanwhile, so requests wait on. Only the
@@ -99,11 +96,12 @@ impl Shard {
         membership: &Membership,
         out: &mut ShardOutputs,
     ) {
-        let (log, committed) = (self.held_log(slot), self.led(slot).replica.high_watermark());
+        let log = self.replicas.held_log(slot);
+        let committed = self.replicas.led(slot).replica.high_watermark();
         let mut replica = Replica::leading(now.mono, epoch, membership, committed, log.log_end);
         let moved = replica.advance(log.stable_end());
         self.begin_epoch(now, slot, &replica);
-        let former = std::mem::replace(&mut self.led_mut(slot).replica, replica);
+        let former = std::mem::replace(&mut self.replicas.led_mut(slot).replica, replica);
         self.leading.replicated -= usize::from(former.has_followers());
         if moved {
             self.show(slot, out);
@@ -114,12 +112,13 @@ impl Shard {
     fn begin_epoch(&mut self, now: Now, slot: LogSlot, replica: &Replica) {
         if replica.has_followers() {
             self.leading.replicated += 1;
-            self.leading.restless.insert(self.held_log(slot).partition);
+            let partition = self.replicas.held_log(slot).partition;
+            self.leading.restless.insert(partition);
             self.leading.check_at.get_or_insert(now.mono + LAG_CHECK);
-            self.store
-                .set_high_watermark(slot, replica.high_watermark());
+            let committed = replica.high_watermark();
+            self.replicas.store.set_high_watermark(slot, committed);
         } else {
-            self.store.clear_high_watermark(slot);
+            self.replicas.store.clear_high_watermark(slot);
         }
     }
 
@@ -130,24 +129,16 @@ impl Shard {
         error: ErrorCode,
         out: &mut ShardOutputs,
     ) {
-        if let Some(slot) = self.slots.remove(&partition) {
-            self.resign_coordinators(slot, out);
-            let led = self
-                .partitions
-                .get_mut(slot.0 as usize)
-                .and_then(Option::take);
-            let mut led = led.expect("a partition with a slot is led");
-            assert_eq!(led.partition, partition, "a slot stays with its partition");
+        if let Some((slot, mut led)) = self.replicas.unhost(partition) {
+            self.coordinate(out).resign(slot);
             self.leading.replicated -= usize::from(led.replica.has_followers());
             led.refuse_waiting(error, out);
             self.refuse_waits(partition, error, out);
-            self.for_scrapes
-                .keep_traffic(partition.topic_id, led.traffic);
             self.wake_followers(partition, out);
             self.leading.restless.remove(&partition);
         }
         // Consumers also wait at followers.
-        self.wake_consumers(partition, true, out);
+        self.reads.wake_consumers(partition, true, out);
     }
 
     fn update_isr(
@@ -157,7 +148,7 @@ impl Shard {
         membership: &Membership,
         out: &mut ShardOutputs,
     ) {
-        let led = self.led_mut(slot);
+        let led = self.replicas.led_mut(slot);
         assert_eq!(
             led.replica.has_followers(),
             !membership.followers.is_empty(),
@@ -183,32 +174,26 @@ impl Shard {
         position: Position,
         out: &mut ShardOutputs,
     ) {
-        let log = self.held_log(slot);
+        let log = self.replicas.held_log(slot);
         assert!(
             position.end <= log.log_end,
             "a follower that agrees is not ahead"
         );
         let leader_end = log.replicable_end();
-        let moved = self
-            .led_mut(slot)
-            .replica
-            .fetched(now.mono, follower, position, leader_end);
+        let replica = &mut self.replicas.led_mut(slot).replica;
+        let moved = replica.fetched(now.mono, follower, position, leader_end);
         self.review_isr(now, slot, moved, out);
     }
 
     /// Looks for followers that have stopped fetching.
     pub(super) fn check_lag(&mut self, now: Now, out: &mut ShardOutputs) {
-        if self
-            .leading
-            .check_at
-            .take_if(|due| *due <= now.mono)
-            .is_some()
-            && self.has_followers()
-        {
+        let due = self.leading.check_at.take_if(|due| *due <= now.mono);
+        if due.is_some() && self.has_followers() {
             self.leading.check_at = Some(now.mono + LAG_CHECK);
             for partition in std::mem::take(&mut self.leading.restless) {
-                if let Some(&slot) = self.slots.get(&partition) {
-                    let moved = self.led_mut(slot).replica.forget_slow_joiners(now.mono);
+                if let Some(slot) = self.replicas.led_slot(partition) {
+                    let replica = &mut self.replicas.led_mut(slot).replica;
+                    let moved = replica.forget_slow_joiners(now.mono);
                     self.review_isr(now, slot, moved, out);
                 }
             }
@@ -220,15 +205,15 @@ impl Shard {
         if moved {
             self.show(slot, out);
         }
-        let view = self.view.as_ref().expect("a view has named the leader");
+        let view = self.replicas.view();
         let max_lag = view.broker.cluster.replica_lag_time_max;
-        let log = self.held_log(slot);
+        let log = self.replicas.held_log(slot);
         let own = Position {
             log_start: log.log_start,
             end: log.replicable_end(),
         };
-        self.answer_deletions(now.mono, slot, out);
-        let led = self.led_mut(slot);
+        self.replicas.answer_deletions(now.mono, slot, out);
+        let led = self.replicas.led_mut(slot);
         if !led.replica.has_min_isr() {
             led.refuse_lookups(ErrorCode::LeaderNotAvailable, out);
         }
@@ -251,12 +236,7 @@ impl Shard {
         if self.has_followers() {
             self.leading.restless.insert(partition);
         }
-        let fired = self.follower_watches.fire(partition).into_iter();
-        out.replies.extend(
-            fired
-                .chain(self.feeds.fire(partition))
-                .map(ShardReply::FetchReady),
-        );
+        self.reads.wake_followers(partition, out);
     }
 }
 

@@ -1,6 +1,6 @@
 //! A shard owns partitions: it appends, reads, and keeps the replies that wait.
 
-mod committed;
+mod calls;
 mod coordinators;
 mod disk;
 mod feeds;
@@ -17,56 +17,53 @@ mod operations;
 mod parked;
 mod partition;
 mod pulse;
+mod reads;
 mod replicas;
 mod report;
 mod resignation;
 mod restore;
 mod stopwatch;
 #[cfg(test)]
+mod testing;
+#[cfg(test)]
 mod tests;
 mod throttle;
 mod transactions;
 mod wall_clock;
 
-use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use chronik_controller::PartitionReport;
-use chronik_coordinator::{GroupCoordinator, TransactionCoordinator};
-use chronik_messages::setbacks::Setbacks;
 use chronik_messages::{
-    Asker, ClusterView, DirectoryInput, Errand, KnownTopics, Message, MetadataWrite,
-    PartitionAnswer, Permissions, QuorumInput, ShardId, ShardInput, ShardReply, ShardRequest,
-    SnapshotId, TrimAnswer,
+    Asker, DirectoryInput, Errand, KnownTopics, Message, PartitionAnswer, QuorumInput, ShardId,
+    ShardInput, ShardReply, ShardRequest, TrimAnswer,
 };
-use chronik_model::{LeaderEpoch, Mono, Now, Offset, TopicPartition};
+use chronik_model::{Mono, Now};
+use chronik_storage::LogStore;
 use chronik_storage::checkpoint::{CheckpointPart, LogCheckpoint, Vote};
 use chronik_storage::journal::SealedFrame;
 use chronik_storage::log::PartitionLog;
 use chronik_storage::request::DiskRequest;
-use chronik_storage::store::{DELETION_UNDERWAY, Keep, StoreLimits, TrimProgress};
-use chronik_storage::{LogSlot, LogStore};
-use rustc_hash::FxHashMap;
+use chronik_storage::store::{Keep, StoreLimits, TrimProgress};
 
+use calls::Calls;
 pub use coordinators::{Ahead, GroupCursor};
-use coordinators::{Coordinators, TxnCoordinators};
-use feeds::Feeds;
-use fetch::{ColdReads, Watches};
+use coordinators::{CoordinatorRequest, Coordinators};
+use disk::Controls;
 use following::Following;
-use gauges::ForScrapes;
 pub use gauges::ShardGauges;
 use leading::Leading;
-use metadata::OpenLog;
+use maintenance::Maintenance;
+use metadata_log::MetadataLog;
 pub use open_transactions::TransactionGauges;
 use operations::Lookups;
-use partition::Partition;
 pub use partition::PartitionStatus;
 use pulse::Pulse;
-use replicas::damage::Damage;
-pub use replicas::traffic::Traffic;
+use reads::Reads;
+use replicas::Replicas;
+pub use replicas::Traffic;
 use resignation::Resignations;
 use stopwatch::Stopwatch;
-use throttle::Throttles;
 use transactions::TxnTraffic;
 
 /// How a shard is set up.
@@ -82,6 +79,16 @@ pub struct ShardConfig {
     pub next_log_id: u64,
     /// Makes the ids of group members; another one with every start.
     pub seed: u64,
+}
+
+impl ShardConfig {
+    fn assert_hosts_metadata(&self) {
+        assert_eq!(
+            self.id,
+            ShardId::METADATA,
+            "one shard hosts the metadata log"
+        );
+    }
 }
 
 /// What a shard wants done.
@@ -122,78 +129,31 @@ impl ShardOutputs {
     }
 }
 
-/// See the module.
+/// The machine that owns a share of the partitions. Each of its parts keeps its own state, and borrows what else it
+/// needs. The shard's own methods carry an input from one part to the next.
 #[derive(Debug)]
 pub struct Shard {
     config: ShardConfig,
-    store: LogStore,
-    view: Option<Arc<ClusterView>>,
-    /// Logs that recovery found and no metadata has claimed yet.
-    recovered: BTreeMap<TopicPartition, PartitionLog>,
-    /// What the node's own metadata said at the start.
-    known_topics: KnownTopics,
-    /// The logs of all replicas.
-    logs: BTreeMap<TopicPartition, OpenLog>,
-    /// The logs of the partitions that this node leads.
-    slots: FxHashMap<TopicPartition, LogSlot>,
-    partitions: Vec<Option<Partition>>,
-    watches: Watches,
-    setbacks: Setbacks,
-    /// Fetches with `read_committed`. They wait for the last stable offset.
-    stable_watches: Watches,
-    /// Fetches of followers without a session. They wait for the leader's disk only.
-    follower_watches: Watches,
-    feeds: Feeds,
-    cold: ColdReads,
+    replicas: Replicas,
+    metadata: MetadataLog,
+    reads: Reads,
     lookups: Lookups,
-    groups: Coordinators<GroupCoordinator>,
-    txn_coordinators: TxnCoordinators,
+    coordinators: Coordinators,
+    calls: Calls,
     txn: TxnTraffic,
     leading: Leading,
     resignations: Resignations,
     following: Following,
+    /// What the node's own metadata said at the start.
+    known_topics: KnownTopics,
     /// News for the controller from this step.
     reports: Vec<PartitionReport>,
-    damage: Damage,
     pulse: Pulse,
     stopwatch: Stopwatch,
-    throttles: Throttles,
-    /// Control tokens and what they were for.
-    controls: FxHashMap<u64, Control>,
-    next_control: u64,
-    /// How often frontends have asked.
-    asked: u64,
-    for_scrapes: ForScrapes,
-    metadata: Option<LogSlot>,
-    /// The snapshot of the metadata that is on its way to disk.
-    snapshot: Option<SnapshotId>,
-    /// What waits for another voter's snapshot to be durable, in order: the first of them brought it.
-    installing: VecDeque<MetadataWrite>,
-    /// Raft's hard state, as a checkpoint may have it: term and vote are the newest, the commit index is the durable one.
-    vote: Vote,
-    /// The newest commit index. The entries that it covers may still be on their way to the journal.
-    commit: u64,
+    controls: Controls,
     flushing: bool,
     trimming: bool,
-    maintenance: maintenance::Deadlines,
-}
-
-/// What waits for a control operation of the journal.
-#[derive(Debug, Clone, Copy)]
-enum Control {
-    Persist {
-        sequence: u64,
-        commit: u64,
-    },
-    DeleteRecords {
-        asker: Asker,
-        partition: TopicPartition,
-        start: Offset,
-    },
-    FollowLogStart {
-        partition: TopicPartition,
-        leader_epoch: LeaderEpoch,
-    },
+    maintenance: Maintenance,
 }
 
 impl Shard {
@@ -207,65 +167,36 @@ impl Shard {
         );
         let count = u64::from(config.count);
         let first = config.next_log_id + u64::from(config.id.0);
-        let mut store = LogStore::new(config.limits, first, count);
-        let mut logs = BTreeMap::new();
-        let mut metadata = None;
+        let mut replicas = Replicas::new(LogStore::new(config.limits, first, count));
+        let mut metadata = MetadataLog::new(vote);
         for log in recovered {
             if log.log_id == chronik_model::LogId::METADATA {
-                assert_eq!(
-                    config.id,
-                    ShardId::METADATA,
-                    "one shard hosts the metadata log"
-                );
-                let slot = store.adopt(log);
-                store.configure(slot, metadata_log::config());
-                metadata = Some(slot);
-            } else if log.failed.as_deref() == Some(DELETION_UNDERWAY) {
-                let slot = store.adopt(log);
-                store.delete(slot);
+                config.assert_hosts_metadata();
+                metadata.recover(&mut replicas.store, log);
             } else {
-                logs.insert(log.partition, log);
+                replicas.recover(log);
             }
         }
         Self {
             config,
-            store,
-            view: None,
-            recovered: logs,
-            known_topics: KnownTopics::default(),
-            slots: FxHashMap::default(),
-            partitions: Vec::new(),
-            watches: Watches::default(),
-            setbacks: Setbacks::default(),
-            stable_watches: Watches::default(),
-            follower_watches: Watches::default(),
-            feeds: Feeds::default(),
-            cold: ColdReads::default(),
+            replicas,
+            metadata,
+            reads: Reads::default(),
             lookups: Lookups::default(),
-            groups: Coordinators::default(),
-            txn_coordinators: TxnCoordinators::default(),
-            logs: BTreeMap::new(),
+            coordinators: Coordinators::default(),
+            calls: Calls::new(&config),
             txn: TxnTraffic::default(),
             leading: Leading::default(),
             resignations: Resignations::default(),
             following: Following::default(),
+            known_topics: KnownTopics::default(),
             reports: Vec::new(),
-            damage: Damage::default(),
             pulse: Pulse::default(),
             stopwatch: Stopwatch::default(),
-            throttles: Throttles::default(),
-            controls: FxHashMap::default(),
-            next_control: 0,
-            asked: 0,
-            for_scrapes: ForScrapes::default(),
-            metadata,
-            snapshot: None,
-            installing: VecDeque::new(),
-            vote,
-            commit: vote.commit,
+            controls: Controls::default(),
             flushing: false,
             trimming: false,
-            maintenance: maintenance::Deadlines::default(),
+            maintenance: Maintenance::new(config.count),
         }
     }
 
@@ -278,81 +209,73 @@ impl Shard {
         match input {
             ShardInput::Lease(until) => self.take_lease(now, until, out),
             ShardInput::Requests(requests) => {
-                self.asked += 1;
+                self.replicas.begin_requests();
                 for request in requests {
                     self.request(now, request, out);
                 }
             }
-            ShardInput::EndTurn => self.store.end_turn(),
-            ShardInput::Writing(frame) => self.store.writing(&frame),
+            ShardInput::EndTurn => self.replicas.store.end_turn(),
+            ShardInput::Writing(frame) => self.replicas.store.writing(&frame),
             ShardInput::Committed(frame) => self.committed(now, &frame, out),
             ShardInput::JournalFailed(reason) => {
                 // The failure may be this shard's own.
-                if self.store.offline().is_none() {
+                if self.replicas.store.offline().is_none() {
                     self.go_offline(&reason, out);
                 }
             }
             ShardInput::Disk(done) => self.disk_done(now, done, out),
             ShardInput::View(view, delta) => self.apply_view(now, view, &delta, out),
-            ShardInput::Persist(write) => self.persist(write),
+            ShardInput::Persist(write) => {
+                self.config.assert_hosts_metadata();
+                self.metadata
+                    .persist(&mut self.replicas.store, &mut self.controls, write);
+            }
             ShardInput::Fetched {
                 from,
                 number,
                 frame,
-            } => {
-                self.fetched_from(now, (from, number), frame.as_ref(), out);
-            }
+            } => self.fetched_from(now, from, number, frame.as_ref(), out),
             ShardInput::Errands(errands) => self.run_errands(now, errands, out),
             ShardInput::Called(number, frame) => self.called(now, number, frame.as_ref(), out),
-            ShardInput::Snapshot { id, bytes } => self.write_snapshot(id, bytes),
-            ShardInput::TrimMetadata(trim) => self.trim_metadata(&trim),
+            ShardInput::Snapshot { id, bytes } => {
+                self.metadata
+                    .write_snapshot(&mut self.replicas.store, id, bytes);
+            }
+            ShardInput::TrimMetadata(trim) => self.metadata.trim(&mut self.replicas.store, &trim),
             ShardInput::Trim(sequence) => {
                 self.trimming = true;
-                self.store.start_trim(sequence);
+                self.replicas.store.start_trim(sequence);
             }
-            ShardInput::Flush => {
-                self.flushing = true;
-                self.following.is_stopping = true;
-                self.stop_transactions();
-                self.stop_errands(out);
-                self.maintenance.stop_cleanup();
-                self.store.flush_all();
-            }
-            ShardInput::DiskFull(full) => self.store.set_disk_full(full),
+            ShardInput::Flush => self.flush(out),
+            ShardInput::DiskFull(full) => self.replicas.store.set_disk_full(full),
             ShardInput::DiskSlow(slow) => self.following.is_disk_slow = slow,
-            ShardInput::RetryWrites => self.store.retry_writes(),
-            ShardInput::ProducerIds(ids) => self.take_producer_ids(now, ids),
+            ShardInput::RetryWrites => self.replicas.store.retry_writes(),
+            ShardInput::ProducerIds(ids) => self.coordinators.take_producer_ids(now, ids),
             ShardInput::Awaits(node_id) => self.look_for_waits(now.mono, node_id, out),
-            ShardInput::Tick => {
-                self.maintain(now, out);
-                self.tick_all_coordinators(now, out);
-                self.tick_transactions(now, out);
-                self.check_lag(now, out);
-                self.release_copies(now.mono, out);
-                self.feel_pulse(now, out);
-            }
+            ShardInput::Tick => self.tick(now, out),
         }
         self.settle(now, out);
         if !is_of_clients {
-            self.fetch_from_leaders(now, out);
+            self.following
+                .fetch_from_leaders(now, &self.config, &self.replicas, out);
         }
     }
 
     /// Whether frames wait for the journal.
     #[must_use]
     pub fn wants_commit(&self) -> bool {
-        self.store.wants_commit()
+        self.replicas.store.wants_commit()
     }
 
     /// Whether [`ShardInput::EndTurn`] is wanted once the requests of a turn are all in.
     #[must_use]
     pub fn wants_end_turn(&self) -> bool {
-        self.store.wants_end_turn()
+        self.replicas.store.wants_end_turn()
     }
 
     /// Takes the frames that wait for the journal.
     pub fn seal(&mut self) -> Vec<SealedFrame> {
-        let frames = self.store.seal();
+        let frames = self.replicas.store.seal();
         self.pulse.sealed(frames.len());
         self.stopwatch.sealed(&frames);
         frames
@@ -366,7 +289,7 @@ impl Shard {
             .next()
             .into_iter()
             .chain(self.txn.deadline())
-            .chain(self.coordinators_deadline());
+            .chain(self.coordinators.deadline());
         if self.pulse.due.is_none() {
             // No partition has a second replica.
             return own.min();
@@ -376,7 +299,7 @@ impl Shard {
             self.stopwatch.due,
             self.leading.check_at,
             self.resignations.deadline(),
-            self.throttles.due,
+            self.reads.throttles.due,
             self.following.deadline(),
         ];
         own.chain(replication.into_iter().flatten()).min()
@@ -385,48 +308,48 @@ impl Shard {
     /// Why the directory is offline, if it is.
     #[must_use]
     pub fn offline(&self) -> Option<&str> {
-        self.store.offline()
+        self.replicas.store.offline()
     }
 
     /// Has batches that do not come from the journal accounted for.
     pub fn account_with(&mut self, keeper: Arc<dyn Keep>) {
-        self.store.account_with(keeper);
+        self.replicas.store.account_with(keeper);
     }
 
     /// Bytes that the hot tail may keep from now on.
     pub const fn set_tail_bytes(&mut self, bytes: usize) {
         self.config.limits.tail_bytes = bytes;
-        self.store.set_tail_bytes(bytes);
+        self.replicas.store.set_tail_bytes(bytes);
     }
 
     /// The store, for metrics.
     #[must_use]
     pub const fn store(&self) -> &LogStore {
-        &self.store
+        &self.replicas.store
     }
 
     /// The logs that recovery found and no metadata has claimed yet.
     pub fn unclaimed(&self) -> impl Iterator<Item = &PartitionLog> {
-        self.recovered.values()
+        self.replicas.unclaimed()
     }
 
     fn request(&mut self, now: Now, request: ShardRequest, out: &mut ShardOutputs) {
         if !request.is_of_produce() {
-            self.store.end_run();
+            self.replicas.store.end_run();
         }
         match request {
             ShardRequest::Produce(part) if part.claim.is_some() => self.admit_batch(now, part, out),
-            ShardRequest::Produce(part) => self.produce(now, &part, out),
+            ShardRequest::Produce(part) => self.replicas.produce(now, &part, out),
             ShardRequest::Fetch(parts) => self.fetch(now, parts, out),
-            ShardRequest::CancelFetch(ticket) => {
-                self.watches.cancel(ticket);
-                self.stable_watches.cancel(ticket);
-                self.follower_watches.cancel(ticket);
-                self.feeds.cancel(ticket);
+            ShardRequest::CancelFetch(ticket) => self.reads.cancel(ticket),
+            ShardRequest::EndSession(frontend, connection) => {
+                self.reads.end_session(frontend, connection);
             }
-            ShardRequest::EndSession(frontend, connection) => self.feeds.end(frontend, connection),
-            ShardRequest::Count(noted) => self.count(&noted),
-            ShardRequest::Setbacks(all) => all.into_iter().for_each(|it| self.setbacks.note(it)),
+            ShardRequest::Count(noted) => self.replicas.count(&noted),
+            ShardRequest::Setbacks(all) => {
+                let setbacks = self.replicas.setbacks();
+                all.into_iter().for_each(|it| setbacks.note(it));
+            }
             ShardRequest::Partition {
                 asker,
                 partition,
@@ -437,27 +360,32 @@ impl Shard {
                 partition,
                 request,
                 permissions,
-            } => self.ask_group(now, (asker, permissions), partition, request, out),
+            } => {
+                let request = CoordinatorRequest {
+                    asker,
+                    permissions,
+                    partition,
+                    request,
+                };
+                self.ask_group(now, request, out);
+            }
             ShardRequest::Transaction {
                 asker,
                 partition,
                 request,
-            } => {
-                let asker = (asker, &Permissions::default());
-                self.ask_coordinator::<TransactionCoordinator>(
-                    now, asker, partition, *request, out,
-                );
-            }
+            } => self
+                .coordinate(out)
+                .ask_transaction(now, asker, partition, request),
         }
     }
 
     /// What follows from any input: replies whose condition holds now, disk operations, trims.
     fn settle(&mut self, now: Now, out: &mut ShardOutputs) {
-        self.store.end_run();
+        self.replicas.store.end_run();
         // A load that ends here may append, and so may an errand.
         loop {
-            let advanced = self.store.take_advanced();
-            if advanced.is_empty() && !(self.txn.is_busy() && self.run_own_errands(now, out)) {
+            let advanced = self.replicas.store.take_advanced();
+            if advanced.is_empty() && !(self.has_calls() && self.run_own_errands(now, out)) {
                 break;
             }
             for slot in advanced {
@@ -469,68 +397,72 @@ impl Shard {
             let reports = QuorumInput::Reports(std::mem::take(&mut self.reports));
             out.messages.push(Message::Quorum(reports));
         }
-        self.compact(now, out);
+        self.maintenance.compact(now, &mut self.replicas, out);
         self.answer_trim(out);
         self.watch_disk(now.mono, out);
-        out.disk.extend(self.store.take_requests());
+        out.disk.extend(self.replicas.store.take_requests());
+    }
+
+    fn tick(&mut self, now: Now, out: &mut ShardOutputs) {
+        for partition in self.maintenance.maintain(now, &mut self.replicas, out) {
+            self.wake_followers(partition, out);
+        }
+        self.coordinate(out).tick(now);
+        self.tick_transactions(now, out);
+        self.check_lag(now, out);
+        for partition in self.reads.throttles.release(now.mono) {
+            self.wake_followers(partition, out);
+        }
+        self.feel_pulse(now, out);
+    }
+
+    fn flush(&mut self, out: &mut ShardOutputs) {
+        self.flushing = true;
+        self.following.is_stopping = true;
+        self.stop_transactions(out);
+        self.maintenance.stop_cleanup();
+        self.replicas.store.flush_all();
     }
 
     fn feel_pulse(&mut self, now: Now, out: &mut ShardOutputs) {
-        if let Some(is_stuck) = self.pulse.look(now.mono, self.store.wants_commit()) {
-            out.messages.push(Message::Quorum(QuorumInput::Stuck(
-                self.config.id,
-                is_stuck,
-            )));
+        if let Some(is_stuck) = self.pulse.look(now.mono, self.wants_commit()) {
+            let stuck = QuorumInput::Stuck(self.config.id, is_stuck);
+            out.messages.push(Message::Quorum(stuck));
         }
-    }
-
-    /// The log of a partition that has a replica here.
-    fn held_log(&self, slot: LogSlot) -> &PartitionLog {
-        self.store.log(slot).expect("a replica has its log")
     }
 
     fn answer_trim(&mut self, out: &mut ShardOutputs) {
         // Nothing more will be written, and the journal is all that has what the segments lack: nobody is to build a
         // checkpoint on this shard. The machine of the directory hears of the failure itself.
-        if self.store.offline().is_some() {
+        let store = &mut self.replicas.store;
+        if store.offline().is_some() {
             return;
         }
         // Once another voter's snapshot is durable, the segments of the metadata log go. The last checkpoint must not name them.
-        let flushed = self.flushing && self.installing.is_empty() && self.store.is_clean();
+        let flushed = self.flushing && !self.metadata.is_installing() && store.is_clean();
         let trimmed =
-            self.trimming && matches!(self.store.trim_progress(), Some(TrimProgress::Ready(_)));
+            self.trimming && matches!(store.trim_progress(), Some(TrimProgress::Ready(_)));
         if !flushed && !trimmed {
             return;
         }
         if flushed {
             self.flushing = false;
-            self.store.end_flush();
+            store.end_flush();
         }
         self.trimming = false;
+        let mut logs = store.checkpoints();
+        // Logs that no metadata has claimed keep their recovery points, too.
+        logs.extend(self.unclaimed().map(LogCheckpoint::of));
         let answer = TrimAnswer {
             shard: self.config.id,
             clean: flushed,
             part: CheckpointPart {
-                logs: self.checkpoints(),
-                vote: (self.config.id == ShardId::METADATA).then_some(self.vote),
-                next_log_id: self.store.next_log_id(),
+                logs,
+                vote: (self.config.id == ShardId::METADATA).then_some(self.metadata.vote()),
+                next_log_id: self.replicas.store.next_log_id(),
             },
         };
         out.messages
             .push(Message::Directory(DirectoryInput::Answer(answer)));
-    }
-
-    /// Recovery points of all logs, those that no metadata has claimed included.
-    fn checkpoints(&self) -> Vec<LogCheckpoint> {
-        let mut logs = self.store.checkpoints();
-        logs.extend(self.recovered.values().map(LogCheckpoint::of));
-        logs
-    }
-
-    fn control(&mut self, what: Control) -> u64 {
-        let token = self.next_control;
-        self.next_control += 1;
-        self.controls.insert(token, what);
-        token
     }
 }

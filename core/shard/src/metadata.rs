@@ -3,26 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_controller::{
-    MetadataDelta, PartitionImage, PartitionNews, PartitionReport, TopicImage,
-};
+use chronik_controller::{MetadataDelta, PartitionNews, PartitionReport};
 use chronik_messages::{ClusterView, KnownTopics, Message, QuorumInput, ShardId, log_config};
-use chronik_model::{ErrorCode, LeaderEpoch, Now, TopicPartition};
-use chronik_storage::LogSlot;
-use chronik_storage::log::Mode;
+use chronik_model::{ErrorCode, Now, TopicPartition};
 
 use super::following::log_end;
 use super::{Shard, ShardOutputs};
-
-/// The log of a replica.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct OpenLog {
-    pub(super) slot: LogSlot,
-    /// Whether it was journaled when the last process ended. The setting may have changed since.
-    was_journaled: bool,
-    /// The last leader epoch in which it was fetched. That leader may count on its position.
-    followed_in: Option<LeaderEpoch>,
-}
 
 impl Shard {
     /// Tells what the node's own metadata says at the start. A crash may have left the logs of deleted topics.
@@ -40,22 +26,15 @@ impl Shard {
         delta: &MetadataDelta,
         out: &mut ShardOutputs,
     ) {
-        let before = self.view.replace(Arc::clone(&view));
-        assert!(
-            before.is_none_or(|before| before.image.offset() <= view.image.offset()),
-            "views come in order"
-        );
+        self.replicas.take_view(&view);
         let mut gone: Vec<_> = delta
             .topics_deleted
             .values()
             .flat_map(|topic| topic.identities())
             .collect();
         if delta.reset {
-            gone.extend(
-                self.logs
-                    .keys()
-                    .filter(|it| view.image.partition(**it).is_none()),
-            );
+            let held = self.replicas.held().map(|(partition, _)| partition);
+            gone.extend(held.filter(|it| view.image.partition(*it).is_none()));
         }
         for partition in gone {
             self.drop_replica(partition, out);
@@ -64,30 +43,30 @@ impl Shard {
             self.delete_unclaimed(&view, out);
         }
         if delta.reset || !delta.topics_deleted.is_empty() {
-            self.for_scrapes.forget_deleted(&view);
+            self.replicas.forget_traffic(&view);
+            self.following.forget_deleted(&view);
         }
         let all_configs = delta.reset || !delta.broker_configs_changed.is_empty();
         for partition in affected(&view, delta) {
             let is_reconfigured =
                 all_configs || delta.topic_configs_changed.contains(&partition.topic_id);
-            if let Some(&OpenLog { slot, .. }) =
-                self.logs.get(&partition).filter(|_| is_reconfigured)
-            {
-                self.store
-                    .configure(slot, log_config(view.topic_config(partition.topic_id)));
+            if let Some(slot) = self.replicas.slot_of(partition).filter(|_| is_reconfigured) {
+                let config = log_config(view.topic_config(partition.topic_id));
+                self.replicas.store.configure(slot, config);
             }
             if ShardId::of(partition, self.config.count) == self.config.id {
                 self.take_role(now, &view, partition, out);
             }
         }
         if all_configs {
-            self.follow_settings(now.mono, &view);
+            self.maintenance
+                .follow_settings(now.mono, &self.config, &mut self.replicas);
         }
         self.set_stopwatch(view.sets_nodes_aside());
-        self.review_throttles(now.mono, &view);
+        self.reads.throttles.review(now.mono, &self.replicas);
         self.review_lease(now, true, out);
-        self.redirect_transactions();
-        self.coordinators_see(now, &view, delta, out);
+        self.txn.redirect(&view);
+        self.coordinate(out).see_view(now, delta);
         let taken = QuorumInput::ViewTaken(self.config.id);
         out.messages.push(Message::Quorum(taken));
     }
@@ -100,7 +79,7 @@ impl Shard {
             view.image.topic(id).is_none()
                 && (deleted.contains(&id) || (created.contains(&id) && view.voters.len() > 1))
         };
-        let logs = self.recovered.values();
+        let logs = self.replicas.unclaimed();
         let mut gone = Vec::new();
         for log in logs.filter(|log| is_deleted(log.partition.topic_id)) {
             let note = format!("{} is removed: its topic was deleted", log.directory);
@@ -115,14 +94,21 @@ impl Shard {
     /// Lines about logs that no topic claims: they are kept, not served.
     #[must_use]
     pub fn set_aside(&self) -> Vec<String> {
-        let unclaimed = self.recovered.values();
-        let lines = unclaimed.map(|log| {
+        let lines = self.unclaimed().map(|log| {
             format!(
                 "{}: no topic has the id {}; the files are set aside and can be removed by hand",
                 log.directory, log.partition.topic_id
             )
         });
         lines.collect()
+    }
+
+    /// Acts on the damage that this step has found.
+    pub(super) fn report_damage(&mut self, now: Now, out: &mut ShardOutputs) {
+        while let Some(partition) = self.replicas.next_damaged() {
+            let view = Arc::clone(self.replicas.view());
+            self.take_role(now, &view, partition, out);
+        }
     }
 
     /// Leads a partition, follows it, or only keeps its log, as the view says.
@@ -148,36 +134,37 @@ impl Shard {
             }
             return;
         }
-        self.throttles.is_stale |= state.moving.is_some();
+        self.reads.throttles.is_stale |= state.moving.is_some();
         if state.replicas.len() > 1 {
             self.pulse.start(now.mono);
         }
-        let mut log = self.open_log(view, topic, partition);
+        let mut log = self.replicas.open_log(view, topic, partition);
         let has_position = log.followed_in == Some(state.leader_epoch);
-        if view.is_current && !has_position && self.gives_up(log.slot, view, state, out) {
+        if view.is_current && !has_position && self.replicas.gives_up(log.slot, view, state, out) {
             // The new leader may have the batches that wait here.
             self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
             self.drop_replica(partition, out);
-            log = self.open_log(view, topic, partition);
+            log = self.replicas.open_log(view, topic, partition);
         }
-        self.note_written(now, log.slot);
+        self.maintenance
+            .note_written(now, &mut self.replicas, log.slot);
         if let Some(restore) = topic.restore {
-            self.store.note_restored(log.slot, restore.newest_epoch);
+            let store = &mut self.replicas.store;
+            store.note_restored(log.slot, restore.newest_epoch);
         }
         // Views from before the registration of this process are history: their leader epochs may have ended.
         let leader = state.leader.filter(|_| view.is_current);
-        let is_damaged = self.damage_of(log.slot, state).is_some();
+        let is_damaged = self.replicas.damage_of(log.slot, state).is_some();
         if leader == Some(view.node_id) {
-            self.lead(now, view, (topic, state), log.slot, out);
-            self.note_restore(topic, log.slot);
+            self.lead(now, topic, state, log.slot, out);
+            self.replicas.note_restore(topic, log.slot);
         } else {
             self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
             match leader.filter(|_| !is_damaged) {
                 Some(leader) => {
-                    log.followed_in = Some(state.leader_epoch);
-                    self.logs.insert(partition, log);
-                    self.following
-                        .follow(partition, log.slot, (leader, state.leader_epoch))
+                    let epoch = state.leader_epoch;
+                    self.replicas.note_followed(partition, epoch);
+                    self.following.follow(partition, log.slot, leader, epoch);
                 }
                 None => self.following.unfollow(partition),
             }
@@ -185,7 +172,8 @@ impl Shard {
         let news = if is_damaged {
             (state.replicas.len() > 1).then_some(PartitionNews::Damaged)
         } else {
-            let end = || PartitionNews::Log(log_end(self.held_log(log.slot), log.was_journaled));
+            let end =
+                || PartitionNews::Log(log_end(self.replicas.held_log(log.slot), log.was_journaled));
             state.leader.is_none().then(end)
         };
         let partition_epoch = state.partition_epoch;
@@ -197,73 +185,20 @@ impl Shard {
         self.reports.extend(report.filter(|_| view.is_current));
     }
 
-    /// A damaged log is fetched anew once another replica leads, and the controller counts on this one no more (rule E5).
-    fn gives_up(
-        &self,
-        slot: LogSlot,
-        view: &ClusterView,
-        state: &PartitionImage,
-        out: &mut ShardOutputs,
-    ) -> bool {
-        let leader = state.leader.filter(|_| !state.is_eligible(view.node_id));
-        let log = self.held_log(slot);
-        let damage = self.damage_of(slot, state).zip(leader);
-        out.warnings.extend(damage.map(|(reason, leader)| {
-            format!(
-                "{} is damaged, and is copied anew from node {}: {reason}",
-                log.directory, leader.0
-            )
-        }));
-        damage.is_some()
-    }
-
-    /// The log of a replica: the one that is open, the one that recovery found, or a new one.
-    fn open_log(
-        &mut self,
-        view: &ClusterView,
-        topic: &TopicImage,
-        partition: TopicPartition,
-    ) -> OpenLog {
-        *self.logs.entry(partition).or_insert_with(|| {
-            let config = log_config(view.topic_config(topic.id));
-            let recovered = self.recovered.remove(&partition);
-            let was_journaled = recovered
-                .as_ref()
-                .is_none_or(|log| log.mode == Mode::Journaled);
-            let slot = match recovered {
-                Some(log) => {
-                    let slot = self.store.adopt(log);
-                    self.store.configure(slot, config);
-                    slot
-                }
-                None => self.store.create(partition, topic.name.as_str(), config),
-            };
-            OpenLog {
-                slot,
-                was_journaled,
-                followed_in: None,
-            }
-        })
-    }
-
     /// Deletes the log of a partition that is gone or lives on other nodes now, also if that happened while this one was down.
     fn delete_log(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
         self.drop_replica(partition, out);
-        if let Some(log) = self.recovered.remove(&partition) {
-            let slot = self.store.adopt(log);
-            self.store.delete(slot);
-        }
+        self.replicas.delete_unclaimed(partition);
     }
 
     /// Deletes the replica of a partition, if this shard has one.
     fn drop_replica(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
-        if let Some(OpenLog { slot, .. }) = self.logs.remove(&partition) {
-            assert_ne!(Some(slot), self.metadata, "the metadata log is no replica");
+        if let Some(slot) = self.replicas.close_log(partition) {
+            assert!(!self.metadata.is_in(slot), "the metadata log is no replica");
             self.resign(partition, ErrorCode::UnknownTopicOrPartition, out);
             self.following.unfollow(partition);
-            self.damage.forget(partition);
             self.maintenance.flushed(slot);
-            self.store.delete(slot);
+            self.replicas.store.delete(slot);
         }
     }
 }

@@ -11,6 +11,7 @@ use chronik_storage::log::PartitionLog;
 use chronik_storage::log::transactions::{InTransaction, OpenTransaction};
 
 use super::Shard;
+use super::replicas::Replicas;
 
 /// What Kafka adds to `transaction.max.timeout.ms` before it calls a transaction late.
 const LATE_PADDING_MS: i64 = 300_000;
@@ -64,15 +65,16 @@ impl Beginnings {
     }
 }
 
-impl Shard {
+impl Replicas {
     /// A producer is about to write to a partition as a part of a transaction.
     pub(super) fn note_beginning(
         &mut self,
         now: Now,
-        (partition, producer_id): (TopicPartition, ProducerId),
+        partition: TopicPartition,
+        producer_id: ProducerId,
         epoch: ProducerEpoch,
     ) {
-        let Some(slot) = self.slots.get(&partition).copied() else {
+        let Some(slot) = self.led_slot(partition) else {
             return;
         };
         let found = self.held_log(slot).check_transaction(producer_id, epoch);
@@ -82,18 +84,17 @@ impl Shard {
             self.led_mut(slot).beginnings = beginnings;
         }
     }
+}
 
+impl Shard {
     /// Adds this shard's share to `gauges`.
     pub fn add_transaction_gauges(&self, now: Now, gauges: &mut TransactionGauges) {
-        let Some(view) = &self.view else {
+        let Some(view) = self.replicas.try_view() else {
             return;
         };
-        self.add_coordinated(gauges);
-        for (partition, slot) in self.logs.iter().map(|(key, open)| (key, open.slot)) {
-            let Some(led) = self.partition_of(slot) else {
-                continue;
-            };
-            let (log, high_watermark) = (self.held_log(slot), led.replica.high_watermark());
+        self.coordinators.add_transactions(gauges);
+        for (led, log) in self.replicas.all_led() {
+            let (partition, high_watermark) = (led.partition, led.replica.high_watermark());
             let began = log.open_transactions().map(|it| led.beginnings.of(&it));
             if let Some(began_ms) = began.min() {
                 let age_ms = now.wall_ms.saturating_sub(began_ms).max(0);
@@ -112,11 +113,8 @@ impl Shard {
 
     /// The late transactions of the partitions that this shard leads.
     pub fn hanging_transactions(&self, now: Now) -> impl Iterator<Item = HangingTransaction> {
-        let led = self.logs.values().filter_map(|open| {
-            let (view, led) = (self.view.as_ref()?, self.partition_of(open.slot)?);
-            Some((view, led, self.held_log(open.slot)))
-        });
-        led.flat_map(move |(view, led, log)| {
+        self.replicas.all_led().flat_map(move |(led, log)| {
+            let view = self.replicas.view();
             log.open_transactions().filter_map(move |open| {
                 let since_ms =
                     Some(led.beginnings.of(&open)).filter(|it| is_late(view, now, *it))?;

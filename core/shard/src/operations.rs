@@ -10,9 +10,11 @@ use chronik_storage::store::OnDisk;
 use chronik_storage::{LogSlot, LogStore};
 use rustc_hash::FxHashMap;
 
+use super::disk::Control;
 use super::following::epoch_end;
 use super::partition::{ParkedDeletion, ParkedLookup, check_epoch};
-use super::{Control, Shard, ShardOutputs};
+use super::replicas::Replicas;
+use super::{Shard, ShardOutputs};
 
 /// ListOffsets' names for special places (KIP-734, KIP-405, KIP-1005).
 const LATEST: i64 = -1;
@@ -45,37 +47,45 @@ impl Shard {
         out: &mut ShardOutputs,
     ) {
         if let PartitionOp::WriteMarker(sent) = &op {
-            return self.write_marker(now, (asker, partition), sent, out);
+            return self.write_marker(now, asker, partition, sent, out);
         }
         // Followers tell their size, too.
         let slot = if op == PartitionOp::Size {
-            self.logs.get(&partition).map(|open| open.slot)
+            self.replicas.slot_of(partition)
         } else {
-            self.slots.get(&partition).copied()
+            self.replicas.led_slot(partition)
         };
         let is_of_consumer = matches!(
             op,
             PartitionOp::ListOffset { .. } | PartitionOp::EpochEnd { .. }
         );
-        let slot = slot.filter(|slot| !(is_of_consumer && self.led(*slot).is_restoring));
+        let slot = slot.filter(|slot| !(is_of_consumer && self.replicas.led(*slot).is_restoring));
         let slot = slot.ok_or(ErrorCode::NotLeaderOrFollower);
         let answer = slot.and_then(|slot| match op {
             PartitionOp::ListOffset {
                 timestamp,
                 is_committed,
                 current_leader_epoch,
-            } => self.list_offset(asker, slot, (timestamp, is_committed), current_leader_epoch),
+            } => {
+                let replicas = &mut self.replicas;
+                let current = replicas.led(slot).replica.leader_epoch();
+                check_epoch(current_leader_epoch, current)?;
+                self.lookups
+                    .list_offset(replicas, asker, slot, timestamp, is_committed)
+            }
             PartitionOp::DeleteRecords { before } => self.delete_records(asker, slot, before),
             PartitionOp::EpochEnd {
                 epoch,
                 current_leader_epoch,
-            } => self.epoch_end(slot, epoch, current_leader_epoch),
-            PartitionOp::Size => self.size(slot),
-            PartitionOp::Producers => self.producers(slot),
+            } => self.replicas.epoch_end(slot, epoch, current_leader_epoch),
+            PartitionOp::Size => self.replicas.size(slot),
+            PartitionOp::Producers => self.replicas.producers(slot),
             PartitionOp::WriteMarker(_) => panic!("a marker finds its partition by itself"),
-            PartitionOp::Restore(batches) => self.restore(asker, slot, &batches),
+            PartitionOp::Restore(batches) => self.replicas.restore(asker, slot, &batches),
             PartitionOp::PreviewRetention(retention) => {
-                Ok(Some(self.preview_retention(now, slot, *retention, out)))
+                let (maintenance, replicas) = (&mut self.maintenance, &self.replicas);
+                let preview = maintenance.preview_retention(now, replicas, slot, *retention, out);
+                Ok(Some(preview))
             }
         });
         let answer = match answer {
@@ -86,21 +96,90 @@ impl Shard {
         out.answer(asker, answer);
     }
 
-    fn list_offset(
+    fn delete_records(
         &mut self,
         asker: Asker,
         slot: LogSlot,
-        (timestamp, is_committed): (i64, bool),
-        stated_epoch: LeaderEpoch,
+        before: Offset,
     ) -> Result<Option<PartitionAnswer>, ErrorCode> {
-        let partition = self.led(slot);
+        let partition = self.replicas.led(slot);
+        let high_watermark = partition.replica.high_watermark();
+        // A stale high watermark catches up soon. Below min ISR it does not, and full disks may be why.
+        let is_worth_waiting = partition.replica.has_min_isr() || before > high_watermark;
+        if !partition.replica.is_caught_up() && is_worth_waiting {
+            return Err(ErrorCode::LeaderNotAvailable);
+        }
+        let before = if before.0 == -1 {
+            high_watermark
+        } else {
+            before
+        };
+        let log_start = self.replicas.online(slot)?.log_start;
+        if before > high_watermark || before.0 < 0 {
+            return Err(ErrorCode::OffsetOutOfRange);
+        }
+        if mutant!(DeleteRecordsAnsweredEarly) {
+            self.replicas.store.delete_records(slot, before, None);
+            return Ok(Some(PartitionAnswer::LogStart(before)));
+        }
+        // Where the log begins so far is known here, and may not be on disk yet: it is written again.
+        let start = before.max(log_start);
+        let partition = partition.partition;
+        let token = self.controls.add(Control::DeleteRecords {
+            asker,
+            partition,
+            start,
+        });
+        self.replicas.store.delete_records(slot, start, Some(token));
+        Ok(None)
+    }
+
+    /// The leader's journal has the log start of a DeleteRecords. The answer waits for the followers.
+    pub(super) fn log_start_is_durable(
+        &mut self,
+        now: Now,
+        asker: Asker,
+        partition: TopicPartition,
+        start: Offset,
+        out: &mut ShardOutputs,
+    ) {
+        let Some(slot) = self.replicas.led_slot(partition) else {
+            let error = if self.replicas.slot_of(partition).is_some() {
+                ErrorCode::NotLeaderOrFollower
+            } else {
+                ErrorCode::UnknownTopicOrPartition
+            };
+            return out.answer(asker, PartitionAnswer::Failed(error));
+        };
+        let since = now.mono;
+        let deletion = ParkedDeletion {
+            asker,
+            start,
+            since,
+        };
+        self.replicas.led_mut(slot).deletions.push(deletion);
+        self.replicas.answer_deletions(now.mono, slot, out);
+        self.maintenance.remove_emptied(&mut self.replicas, slot);
+        self.wake_followers(partition, out);
+    }
+}
+
+impl Lookups {
+    fn list_offset(
+        &mut self,
+        replicas: &mut Replicas,
+        asker: Asker,
+        slot: LogSlot,
+        timestamp: i64,
+        is_committed: bool,
+    ) -> Result<Option<PartitionAnswer>, ErrorCode> {
+        let partition = replicas.led(slot);
         let (current, high_watermark) = (
             partition.replica.leader_epoch(),
             partition.replica.high_watermark(),
         );
         let is_caught_up = partition.replica.is_caught_up();
-        check_epoch(stated_epoch, current)?;
-        let log = self.held_log(slot);
+        let log = replicas.held_log(slot);
         if log.failed.is_some() {
             return Err(ErrorCode::KafkaStorageError);
         }
@@ -126,14 +205,15 @@ impl Shard {
             LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(Some(NOTHING)),
             MAX_TIMESTAMP => {
                 let (newest, bound) = (log.newest(), log.log_end);
-                let is_stuck = self.store.offline().is_some() || self.store.is_out_of_space();
+                let is_stuck =
+                    replicas.store.offline().is_some() || replicas.store.is_out_of_space();
                 if bound <= high_watermark || end < high_watermark || is_stuck {
-                    return Ok(self.find(asker, |store, lookup| {
+                    return Ok(self.find(replicas, asker, |store, lookup| {
                         store.find_newest(slot, newest, end, lookup)
                     }));
                 }
                 // It may be that of a record which nobody may see yet.
-                if let Some(partition) = self.partition_mut(slot) {
+                if let Some(partition) = replicas.partition_mut(slot) {
                     partition.lookups.push(ParkedLookup {
                         asker,
                         newest,
@@ -143,7 +223,7 @@ impl Shard {
                 }
                 Ok(None)
             }
-            time if time >= 0 => Ok(self.find(asker, |store, lookup| {
+            time if time >= 0 => Ok(self.find(replicas, asker, |store, lookup| {
                 store.find_timestamp(slot, time, end, lookup)
             })),
             _ => Err(ErrorCode::InvalidRequest),
@@ -151,31 +231,34 @@ impl Shard {
     }
 
     /// Nobody knows when there is space for the records that lookups wait for: they go without.
-    pub(super) fn release_lookups(&mut self, out: &mut ShardOutputs) {
-        for slot in self.slots.values().copied().collect::<Vec<_>>() {
-            let partition = self.led_mut(slot);
+    pub(super) fn release(&mut self, replicas: &mut Replicas, out: &mut ShardOutputs) {
+        for (_, slot) in replicas.led_slots() {
+            let partition = replicas.led_mut(slot);
             let bound = partition.replica.high_watermark();
             for parked in std::mem::take(&mut partition.lookups) {
-                self.look_up(ParkedLookup { bound, ..parked }, slot, out);
+                self.start(replicas, ParkedLookup { bound, ..parked }, slot, out);
             }
         }
     }
 
     /// Starts a lookup that has waited.
-    pub(super) fn look_up(&mut self, parked: ParkedLookup, slot: LogSlot, out: &mut ShardOutputs) {
+    pub(super) fn start(
+        &mut self,
+        replicas: &mut Replicas,
+        parked: ParkedLookup,
+        slot: LogSlot,
+        out: &mut ShardOutputs,
+    ) {
         let ParkedLookup {
             asker,
             newest,
             bound,
             is_committed,
         } = parked;
-        let high_watermark = self.led(slot).replica.high_watermark();
-        let bound = bound.min(readable_end(
-            self.held_log(slot),
-            high_watermark,
-            is_committed,
-        ));
-        let found = self.find(asker, |store, lookup| {
+        let high_watermark = replicas.led(slot).replica.high_watermark();
+        let log = replicas.held_log(slot);
+        let bound = bound.min(readable_end(log, high_watermark, is_committed));
+        let found = self.find(replicas, asker, |store, lookup| {
             store.find_newest(slot, newest, bound, lookup)
         });
         if let Some(answer) = found {
@@ -185,32 +268,29 @@ impl Shard {
 
     fn find(
         &mut self,
+        replicas: &mut Replicas,
         asker: Asker,
         find: impl FnOnce(&mut LogStore, u64) -> Result<Option<TimestampHit>, OnDisk>,
     ) -> Option<PartitionAnswer> {
-        let lookup = self.lookups.next;
-        self.lookups.next += 1;
-        match find(&mut self.store, lookup) {
+        let lookup = self.next;
+        self.next += 1;
+        match find(&mut replicas.store, lookup) {
             Ok(hit) => Some(answer_of(hit)),
             Err(OnDisk) => {
-                self.lookups.waiting.insert(lookup, asker);
+                self.waiting.insert(lookup, asker);
                 None
             }
         }
     }
 
     /// A lookup by time came back from disk.
-    pub(super) fn lookup_done(
+    pub(super) fn done(
         &mut self,
         lookup: u64,
         result: Result<Option<TimestampHit>, DiskError>,
         out: &mut ShardOutputs,
     ) {
-        let asker = self
-            .lookups
-            .waiting
-            .remove(&lookup)
-            .expect("a lookup ends once");
+        let asker = self.waiting.remove(&lookup).expect("a lookup ends once");
         let answer = match result {
             Ok(hit) => answer_of(hit),
             Err(error) => {
@@ -220,7 +300,9 @@ impl Shard {
         };
         out.answer(asker, answer);
     }
+}
 
+impl Replicas {
     /// Kafka's leader knows its own epoch from the moment it leads: it starts at the end of what was
     /// there before. Here an epoch is in the log from its first record on.
     fn epoch_end(
@@ -265,73 +347,6 @@ impl Shard {
             return Err(ErrorCode::KafkaStorageError);
         }
         Ok(log)
-    }
-
-    fn delete_records(
-        &mut self,
-        asker: Asker,
-        slot: LogSlot,
-        before: Offset,
-    ) -> Result<Option<PartitionAnswer>, ErrorCode> {
-        let partition = self.led(slot);
-        let high_watermark = partition.replica.high_watermark();
-        // A stale high watermark catches up soon. Below min ISR it does not, and full disks may be why.
-        let is_worth_waiting = partition.replica.has_min_isr() || before > high_watermark;
-        if !partition.replica.is_caught_up() && is_worth_waiting {
-            return Err(ErrorCode::LeaderNotAvailable);
-        }
-        let before = if before.0 == -1 {
-            high_watermark
-        } else {
-            before
-        };
-        let log_start = self.online(slot)?.log_start;
-        if before > high_watermark || before.0 < 0 {
-            return Err(ErrorCode::OffsetOutOfRange);
-        }
-        if mutant!(DeleteRecordsAnsweredEarly) {
-            self.store.delete_records(slot, before, None);
-            return Ok(Some(PartitionAnswer::LogStart(before)));
-        }
-        // Where the log begins so far is known here, and may not be on disk yet: it is written again.
-        let start = before.max(log_start);
-        let partition = partition.partition;
-        let token = self.control(Control::DeleteRecords {
-            asker,
-            partition,
-            start,
-        });
-        self.store.delete_records(slot, start, Some(token));
-        Ok(None)
-    }
-
-    /// The leader's journal has the log start of a DeleteRecords. The answer waits for the followers.
-    pub(super) fn log_start_is_durable(
-        &mut self,
-        now: Now,
-        asker: Asker,
-        partition: TopicPartition,
-        start: Offset,
-        out: &mut ShardOutputs,
-    ) {
-        let Some(&slot) = self.slots.get(&partition) else {
-            let error = if self.logs.contains_key(&partition) {
-                ErrorCode::NotLeaderOrFollower
-            } else {
-                ErrorCode::UnknownTopicOrPartition
-            };
-            return out.answer(asker, PartitionAnswer::Failed(error));
-        };
-        let since = now.mono;
-        let deletion = ParkedDeletion {
-            asker,
-            start,
-            since,
-        };
-        self.led_mut(slot).deletions.push(deletion);
-        self.answer_deletions(now.mono, slot, out);
-        self.remove_emptied(slot);
-        self.wake_followers(partition, out);
     }
 }
 

@@ -1,13 +1,18 @@
 //! What a shard keeps of a partition beside its log.
 
+use std::sync::Arc;
+
 use chronik_messages::{Asker, PartitionAnswer, ProduceRun, Produced};
-use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicName, TopicPartition, mutant};
+use chronik_model::{
+    ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicId, TopicName, TopicPartition, mutant,
+};
 use chronik_replication::Replica;
 use chronik_storage::LogSlot;
-use chronik_storage::log::Newest;
+use chronik_storage::log::{Newest, PartitionLog};
 
 use super::open_transactions::Beginnings;
 use super::parked::ParkedReplies;
+use super::replicas::Replicas;
 use super::transactions::Dispatches;
 use super::{Shard, ShardOutputs, Traffic};
 
@@ -104,7 +109,7 @@ pub(super) struct ParkedProduce {
     pub(super) base_offset: Offset,
     pub(super) last_offset: Offset,
     pub(super) append_time_ms: i64,
-    /// [`Shard::asked`] when the requests came.
+    /// The group of requests that they came in.
     pub(super) asked: u64,
 }
 
@@ -159,112 +164,13 @@ pub struct PartitionStatus {
     pub failed: bool,
 }
 
-impl Shard {
-    pub(super) fn partition_of(&self, slot: LogSlot) -> Option<&Partition> {
-        self.partitions
-            .get(slot.0 as usize)
-            .and_then(Option::as_ref)
-    }
-
-    pub(super) fn partition_mut(&mut self, slot: LogSlot) -> Option<&mut Partition> {
-        self.partitions
-            .get_mut(slot.0 as usize)
-            .and_then(Option::as_mut)
-    }
-
-    /// A partition that its caller knows to be led.
-    pub(super) fn led(&self, slot: LogSlot) -> &Partition {
-        self.partition_of(slot)
-            .expect("this node leads the partition")
-    }
-
-    pub(super) fn led_mut(&mut self, slot: LogSlot) -> &mut Partition {
-        self.partition_mut(slot)
-            .expect("this node leads the partition")
-    }
-
-    pub(super) fn host(&mut self, slot: LogSlot, partition: Partition) {
-        let index = slot.0 as usize;
-        if self.partitions.len() <= index {
-            self.partitions.resize_with(index + 1, || None);
-        }
-        let known = self.slots.insert(partition.partition, slot);
-        assert!(known.is_none(), "a partition is led in one epoch at a time");
-        let place = self.partitions.get_mut(index).expect("room was just made");
-        let known = place.replace(partition);
-        assert!(known.is_none(), "{slot:?} has one partition");
-    }
-
-    /// A log's stable end moved: so may its high watermark, and with it replies and fetches.
-    pub(super) fn advance(&mut self, now: Now, slot: LogSlot, out: &mut ShardOutputs) {
-        // The log may have been deleted in this step.
-        let Some(log) = self.store.log(slot) else {
-            return;
-        };
-        let (mut stable, log_start) = (log.stable_end(), log.log_start);
-        if mutant!(HighWatermarkBeforeDurable) {
-            stable = log.log_end;
-        }
-        if self.metadata == Some(slot) {
-            return;
-        }
-        if let Some(reason) = log
-            .failed
-            .as_ref()
-            .filter(|_| self.logs.contains_key(&log.partition))
-        {
-            self.damage.note_failure(log.partition, reason);
-        }
-        self.following.note_progress(&self.store, log.partition);
-        self.note_written(now, slot);
-        self.load_any_further(now, slot, out);
-        // Only consumers wait at a follower, and the leader tells it how far they may read.
-        let Some(partition) = self.partition_mut(slot) else {
-            return;
-        };
-        let partition_id = partition.partition;
-        partition.parked_for_leader.release(stable, log_start, out);
-        if partition.replica.advance(stable) {
-            self.show(slot, out);
-        }
-        if self.has_followers() {
-            self.wake_followers(partition_id, out);
-        }
-    }
-
-    /// The high watermark has moved: answers the requests that waited for it.
-    pub(super) fn show(&mut self, slot: LogSlot, out: &mut ShardOutputs) {
-        let (log_start, replica) = (self.held_log(slot).log_start, &self.led(slot).replica);
-        let high_watermark = replica.high_watermark();
-        assert!(
-            log_start <= high_watermark,
-            "only committed records are deleted"
-        );
-        if replica.has_followers() {
-            self.store.set_high_watermark(slot, high_watermark);
-        }
-        let last_stable = self.held_log(slot).last_stable_offset(high_watermark);
-        let partition = self.led_mut(slot);
-        let is_stable_news =
-            std::mem::replace(&mut partition.last_stable, last_stable) != last_stable;
-        partition.parked.release(high_watermark, log_start, out);
-        let is_due = |lookup: &mut ParkedLookup| lookup.bound <= high_watermark;
-        let due: Vec<ParkedLookup> = partition.lookups.extract_if(.., is_due).collect();
-        let partition = partition.partition;
-        self.feeds.mark(partition);
-        self.release_markers(slot, high_watermark);
-        for lookup in due {
-            self.look_up(lookup, slot, out);
-        }
-        self.wake_consumers(partition, is_stable_news, out);
-    }
-
+impl Replicas {
     /// Answers the DeleteRecords that no next leader could take back (rule T7), and those that have waited in vain.
     pub(super) fn answer_deletions(&mut self, now: Mono, slot: LogSlot, out: &mut ShardOutputs) {
         if self.led(slot).deletions.is_empty() {
             return;
         }
-        let view = self.view.clone().expect("a view has named the leader");
+        let view = Arc::clone(self.view());
         let Partition {
             partition,
             replica,
@@ -285,38 +191,114 @@ impl Shard {
             false
         });
     }
+}
+
+impl Shard {
+    /// A log's stable end moved: so may its high watermark, and with it replies and fetches.
+    pub(super) fn advance(&mut self, now: Now, slot: LogSlot, out: &mut ShardOutputs) {
+        // The log may have been deleted in this step.
+        let Some(log) = self.replicas.store.log(slot) else {
+            return;
+        };
+        let (mut stable, log_start) = (log.stable_end(), log.log_start);
+        if mutant!(HighWatermarkBeforeDurable) {
+            stable = log.log_end;
+        }
+        if self.metadata.is_in(slot) {
+            return;
+        }
+        let partition_id = log.partition;
+        if log.failed.is_some() {
+            self.replicas.note_failure(slot);
+        }
+        self.following
+            .note_progress(&self.replicas.store, partition_id);
+        self.maintenance.note_written(now, &mut self.replicas, slot);
+        if self.coordinators.can_load(slot) {
+            self.coordinate(out).load_further(now, slot);
+        }
+        // Only consumers wait at a follower, and the leader tells it how far they may read.
+        let Some(partition) = self.replicas.partition_mut(slot) else {
+            return;
+        };
+        partition.parked_for_leader.release(stable, log_start, out);
+        if partition.replica.advance(stable) {
+            self.show(slot, out);
+        }
+        if self.has_followers() {
+            self.wake_followers(partition_id, out);
+        }
+    }
+
+    /// The high watermark has moved: answers the requests that waited for it.
+    pub(super) fn show(&mut self, slot: LogSlot, out: &mut ShardOutputs) {
+        let replicas = &mut self.replicas;
+        let log_start = replicas.held_log(slot).log_start;
+        let replica = &replicas.led(slot).replica;
+        let high_watermark = replica.high_watermark();
+        assert!(
+            log_start <= high_watermark,
+            "only committed records are deleted"
+        );
+        if replica.has_followers() {
+            replicas.store.set_high_watermark(slot, high_watermark);
+        }
+        let last_stable = replicas.held_log(slot).last_stable_offset(high_watermark);
+        let partition = replicas.led_mut(slot);
+        let is_stable_news =
+            std::mem::replace(&mut partition.last_stable, last_stable) != last_stable;
+        partition.parked.release(high_watermark, log_start, out);
+        let is_due = |lookup: &mut ParkedLookup| lookup.bound <= high_watermark;
+        let due: Vec<ParkedLookup> = partition.lookups.extract_if(.., is_due).collect();
+        let partition = partition.partition;
+        self.reads.note_commit(partition);
+        let deliveries = &mut self.txn.deliveries;
+        self.coordinators
+            .release_markers(slot, high_watermark, deliveries);
+        for lookup in due {
+            self.lookups.start(replicas, lookup, slot, out);
+        }
+        self.reads.wake_consumers(partition, is_stable_news, out);
+    }
+
+    /// The log of a replica, led or followed, and the end of what is known to be committed. `None` if it has failed.
+    #[must_use]
+    pub fn committed_log(&self, partition: TopicPartition) -> Option<(&PartitionLog, Offset)> {
+        let slot = self.replicas.slot_of(partition)?;
+        let log = self.replicas.held_log(slot);
+        let end = self.replicas.committed_end(slot);
+        log.failed.is_none().then_some((log, end))
+    }
+
+    /// The partitions of a topic that have a replica here.
+    pub fn replicas_of(&self, topic_id: TopicId) -> impl Iterator<Item = TopicPartition> {
+        self.replicas.of_topic(topic_id)
+    }
 
     /// High watermark of the partition whose log is in `slot`.
     #[must_use]
     pub fn high_watermark(&self, slot: LogSlot) -> Option<Offset> {
-        let partition = self.partitions.get(slot.0 as usize)?.as_ref()?;
-        Some(partition.replica.high_watermark())
+        Some(self.replicas.partition_of(slot)?.replica.high_watermark())
     }
 
     /// The epoch in which this node leads the partition whose log is in `slot`, if it does.
     #[must_use]
     pub fn leader_epoch(&self, slot: LogSlot) -> Option<LeaderEpoch> {
-        self.partition_of(slot)
-            .map(|led| led.replica.leader_epoch())
+        Some(self.replicas.partition_of(slot)?.replica.leader_epoch())
     }
 
     /// State of every replica, led or followed.
     #[must_use]
     pub fn status(&self) -> Vec<PartitionStatus> {
-        let rows = self.logs.iter().map(|(partition, open)| {
-            let topic = self
-                .view
-                .as_ref()
-                .and_then(|view| view.image.topic(partition.topic_id));
-            let log = self.held_log(open.slot);
+        let rows = self.replicas.held().map(|(partition, slot)| {
+            let topic = self.replicas.view().image.topic(partition.topic_id);
+            let log = self.replicas.held_log(slot);
             PartitionStatus {
                 topic: topic.expect("a replica goes with its topic").name.clone(),
                 partition: partition.partition.0,
                 log_start: log.log_start,
                 log_end: log.log_end,
-                high_watermark: self
-                    .high_watermark(open.slot)
-                    .unwrap_or_else(|| log.high_watermark()),
+                high_watermark: self.replicas.committed_end(slot),
                 bytes: log.segments.iter().map(|segment| segment.bytes).sum(),
                 segments: log.segments.len(),
                 failed: log.failed.is_some(),

@@ -9,7 +9,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The journal is stuck after so many looks without a commit. A pause of the whole process is one look.
 const STUCK_LOOKS: u32 = 10;
 
-/// See the module.
+/// Counts the seconds in which the journal has work and commits nothing.
 #[derive(Debug, Default)]
 pub(super) struct Pulse {
     /// Frames that the journal has taken and not committed.

@@ -17,16 +17,16 @@ impl Shard {
         if report.offline.is_none() {
             report.offline = self.offline().map(str::to_owned);
         }
-        report.disk_full |= self.store.is_short_of_space();
+        report.disk_full |= self.replicas.store.is_short_of_space();
         let room = MOST_HANGING.saturating_sub(report.hanging.len());
         (report.hanging).extend(self.hanging_transactions(now).take(room));
-        for open in self.logs.values() {
-            let log = self.held_log(open.slot);
+        for (_, slot) in self.replicas.held() {
+            let log = self.replicas.held_log(slot);
             report.failed_logs += u64::from(log.failed.is_some());
-            let Some(led) = self.partition_of(open.slot) else {
+            let Some(led) = self.replicas.partition_of(slot) else {
                 continue;
             };
-            let state = || self.view.as_ref()?.image.partition(led.partition);
+            let state = || self.replicas.view().image.partition(led.partition);
             let is_added = |node| state().is_some_and(|it| it.adding().any(|id| id == node));
             for (member, end, behind) in led.replica.arrears(now.mono) {
                 let kind = if !member.is_in_sync && is_added(member.node_id) {

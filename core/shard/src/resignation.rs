@@ -17,7 +17,7 @@ const PRESENT_MS: i64 = 400;
 /// How often followers are looked at without a lease.
 const LOOK_MS: i64 = 100;
 
-/// See the module.
+/// The lease of this node, and the followers that keep it leading without one.
 #[derive(Debug)]
 pub(super) struct Resignations {
     /// The end of the lease. A broker that is alone has none.
@@ -125,7 +125,7 @@ impl Shard {
         let Some((node_id, epoch)) = fetch.replica else {
             return;
         };
-        let view = self.view.as_ref();
+        let view = self.replicas.try_view();
         if view.is_some_and(|view| view.image.live_epoch(node_id) == Some(epoch)) {
             self.resignations.fetched(now.mono, node_id, fetch.ticket);
         }
@@ -138,28 +138,24 @@ impl Shard {
         if present == self.resignations.present && !(has_new_view && present.is_some()) {
             return;
         }
-        let Some(view) = self.view.clone() else {
+        let Some(view) = self.replicas.try_view().cloned() else {
             return;
         };
-        let mut led: Vec<_> = self.slots.iter().map(|(it, slot)| (*it, *slot)).collect();
+        let mut led = self.replicas.led_slots();
         led.sort_unstable();
         let mut heirs = Heirs::new();
         for (partition, slot) in led {
             let heir = present.as_ref().and_then(|it| heir(&view, partition, it));
             heirs.extend(heir.map(|heir| (partition, heir)));
-            let had_resigned =
-                std::mem::replace(&mut self.led_mut(slot).has_resigned, heir.is_some());
+            let led = self.replicas.led_mut(slot);
+            let had_resigned = std::mem::replace(&mut led.has_resigned, heir.is_some());
             match (had_resigned, heir.is_some()) {
                 (false, true) => self.stand_back(partition, slot, out),
-                (true, false) => {
-                    let topic = view.image.topic(partition.topic_id);
-                    let name = topic.expect("a replica goes with its topic").name.as_str();
-                    self.lead_coordinators((name, slot), &view, out);
-                }
+                (true, false) => self.coordinate(out).lead(slot),
                 (true, true) | (false, false) => {}
             }
         }
-        self.load_all_coordinators(now, out);
+        self.coordinate(out).load(now);
         self.resignations.present = present;
         if heirs != self.resignations.heirs {
             self.resignations.heirs.clone_from(&heirs);
@@ -171,10 +167,10 @@ impl Shard {
     /// Whatever waits at the partition is sent away.
     fn stand_back(&mut self, partition: TopicPartition, slot: LogSlot, out: &mut ShardOutputs) {
         let error = ErrorCode::NotLeaderOrFollower;
-        self.resign_coordinators(slot, out);
-        self.led_mut(slot).refuse_waiting(error, out);
+        self.coordinate(out).resign(slot);
+        self.replicas.led_mut(slot).refuse_waiting(error, out);
         self.refuse_waits(partition, error, out);
-        self.wake_consumers(partition, true, out);
+        self.reads.wake_consumers(partition, true, out);
     }
 }
 

@@ -9,11 +9,11 @@ use chronik_model::batch::batches;
 use chronik_model::{ErrorCode, mutant};
 use chronik_storage::LogSlot;
 
-use super::Shard;
 use super::following::epoch_end;
 use super::parked::{Parked, ParkedAnswer};
+use super::replicas::Replicas;
 
-impl Shard {
+impl Replicas {
     /// Tells a partition that this node leads how far the restore of its topic is, if it had one.
     pub(super) fn note_restore(&mut self, topic: &TopicImage, slot: LogSlot) {
         let Some(restore) = topic.restore else {

@@ -94,14 +94,14 @@ impl Shard {
     /// What follows from any input.
     #[inline]
     pub(super) fn watch_disk(&mut self, now: Mono, out: &mut ShardOutputs) {
-        if !self.stopwatch.is_on || self.store.offline().is_some() {
+        if !self.stopwatch.is_on || self.replicas.store.offline().is_some() {
             self.stopwatch.due = None;
             return;
         }
-        if self.store.wants_commit() {
+        if self.replicas.store.wants_commit() {
             self.stopwatch.frame_is_open(now);
         }
-        let is_full = self.store.is_short_of_space();
+        let is_full = self.replicas.store.is_short_of_space();
         if std::mem::replace(&mut self.stopwatch.is_full, is_full) != is_full {
             tell(Sign::Full(self.config.id, is_full), out);
         }
@@ -112,10 +112,11 @@ impl Shard {
 
     /// Tells the quorum if a high watermark waits for the node.
     pub(super) fn look_for_waits(&self, now: Mono, node_id: NodeId, out: &mut ShardOutputs) {
-        let mut slots = (self.leading.restless.iter()).filter_map(|it| self.slots.get(it));
+        let restless = self.leading.restless.iter();
+        let mut slots = restless.filter_map(|it| self.replicas.led_slot(*it));
         let is_held = slots.any(|slot| {
-            let leader_end = self.held_log(*slot).replicable_end();
-            let mut followers = self.led(*slot).replica.arrears(now);
+            let leader_end = self.replicas.held_log(slot).replicable_end();
+            let mut followers = self.replicas.led(slot).replica.arrears(now);
             followers.any(|(member, end, behind)| {
                 let is_awaited = member.node_id == node_id && member.is_in_sync;
                 is_awaited && end < Some(leader_end) && behind >= HOLDING

@@ -1,30 +1,21 @@
 //! A shard of node 1 with one replica, and a disk.
 
-use bytes::Bytes;
-use chronik_controller::{MetadataDelta, PartitionNews};
-use chronik_messages::{
-    Acks, ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, PartitionOp, ProducePart,
-    Ticket,
-};
-use chronik_model::batch::{BatchBuilder, BatchHeader, BatchMut, BatchSpec};
-use chronik_model::{ErrorCode, LogId, NodeId, PartitionIndex};
+use chronik_controller::PartitionNews;
+use chronik_messages::{Acks, FetchParts, FetchedPart, PartitionOp, Ticket};
+use chronik_model::batch::BatchMut;
+use chronik_model::{ErrorCode, LeaderEpoch, LogId, NodeId, Offset, TopicPartition};
 use chronik_sim_disk::SimDisk;
+use chronik_storage::LogSlot;
 use chronik_storage::disk::{DiskError, DiskErrorKind};
-use chronik_storage::journal::frame::CommittedFrame;
 use chronik_storage::request::DiskDone;
 use chronik_test_cluster::Cluster;
 
+use super::testing::{
+    committed, config, fetch, first_partition, part, produce, ticket, whole_view,
+};
 use super::*;
 
-const TICKET: Ticket = Ticket {
-    frontend: FrontendId(0),
-    connection: ConnectionId {
-        index: 0,
-        generation: 0,
-    },
-    request: 0,
-    part: 0,
-};
+const TICKET: Ticket = ticket(0);
 
 struct Bench {
     cluster: Cluster,
@@ -41,23 +32,17 @@ impl Bench {
         let mut cluster = Cluster::with_failover();
         let topic_id = cluster.create_on("t", &[replicas], &[("min.insync.replicas", "1")]);
         let config = ShardConfig {
-            id: ShardId(0),
-            count: 1,
             // Every read goes to the disk.
             limits: StoreLimits {
                 tail_bytes: 0,
                 ..StoreLimits::default()
             },
-            next_log_id: 1,
-            seed: 7,
+            ..config()
         };
         let mut bench = Self {
             cluster,
             shard: Shard::new(config, Vec::new(), Vote::default()),
-            partition: TopicPartition {
-                topic_id,
-                partition: PartitionIndex(0),
-            },
+            partition: first_partition(topic_id),
             disk: SimDisk::default(),
             frames: 0,
             has_reported_damage: false,
@@ -67,12 +52,7 @@ impl Bench {
     }
 
     fn show_view(&mut self) {
-        let everything = MetadataDelta {
-            reset: true,
-            ..MetadataDelta::default()
-        };
-        let view = Arc::clone(&self.cluster.view);
-        self.step(ShardInput::View(view, Arc::new(everything)));
+        self.step(whole_view(&self.cluster.view));
         self.commit();
     }
 
@@ -97,19 +77,14 @@ impl Bench {
         let mut replies = Vec::new();
         for frame in self.shard.seal() {
             self.frames += 1;
-            replies.extend(self.step(ShardInput::Committed(CommittedFrame {
-                sequence: self.frames,
-                bytes: frame.bytes.freeze(),
-                entries: frame.entries,
-                controls: frame.controls,
-            })));
+            replies.extend(self.step(committed(self.frames, frame)));
         }
         replies
     }
 
     fn log_id(&self) -> LogId {
-        let slot = self.shard.logs[&self.partition].slot;
-        self.shard.held_log(slot).log_id
+        let slot = self.shard.replicas.slot_of(self.partition).unwrap();
+        self.shard.replicas.held_log(slot).log_id
     }
 
     fn leader_epoch(&self) -> LeaderEpoch {
@@ -119,19 +94,7 @@ impl Bench {
 
     /// Appends one record, and writes it to its segment.
     fn produce(&mut self) {
-        let mut builder = BatchBuilder::new(BatchSpec::default());
-        builder.append(5, None, Some(b"value"), &[]).unwrap();
-        let batch = Bytes::from(builder.finish().unwrap());
-        let part = ProducePart {
-            ticket: TICKET,
-            acks: Acks::All,
-            partition: self.partition,
-            header: BatchHeader::parse(&batch).unwrap(),
-            batch,
-            append_time: false,
-            claim: None,
-        };
-        self.step(ShardInput::Requests(vec![ShardRequest::Produce(part)]));
+        self.step(produce(TICKET, self.partition, Acks::All));
         self.commit();
         self.step(ShardInput::EndTurn);
     }
@@ -139,25 +102,10 @@ impl Bench {
     /// Node 2 fetches from the end of its log.
     fn fetch(&mut self, offset: i64, current_leader_epoch: LeaderEpoch) -> FetchedPart {
         let broker_epoch = self.cluster.view.image.live_epoch(NodeId(2)).unwrap();
-        let part = FetchPart {
-            part: 0,
-            partition: self.partition,
-            offset: Offset(offset),
-            current_leader_epoch,
-            last_fetched_epoch: LeaderEpoch::NONE,
-            durable_end: None,
-            log_start: Offset::ZERO,
-            max_bytes: 1,
-        };
+        let part = part(self.partition, offset, current_leader_epoch);
         let fetch = FetchParts {
-            ticket: TICKET,
-            parts: vec![part],
-            max_bytes: 1,
-            watch: false,
-            rack: None,
-            is_committed: false,
             replica: Some((NodeId(2), broker_epoch)),
-            session: None,
+            ..fetch(TICKET, vec![part])
         };
         let replies = self.step(ShardInput::Requests(vec![ShardRequest::Fetch(fetch)]));
         let fetched = replies.into_iter().find_map(|reply| {
@@ -232,7 +180,8 @@ fn a_follower_keeps_its_damaged_log_while_the_leader_knows_its_position() {
     bench.show_view();
     let damaged = bench.log_id();
     let error = DiskError::new("0.log", DiskErrorKind::Corrupt, "a wrong checksum");
-    bench.shard.read_failed(bench.partition, Offset(0), &error);
+    let replicas = &mut bench.shard.replicas;
+    replicas.read_failed(bench.partition, Offset(0), &error);
     bench.show_view();
     assert_eq!(bench.log_id(), damaged);
     assert!(bench.has_reported_damage);
@@ -245,7 +194,7 @@ fn a_follower_keeps_its_damaged_log_while_the_leader_knows_its_position() {
 fn keeps_unclaimed(voters: &[i32], knows: &str, is_current: bool) -> bool {
     let mut bench = Bench::new(&[1]);
     let partition = bench.partition;
-    let config = bench.shard.held_log(LogSlot(0)).config.clone();
+    let config = bench.shard.replicas.held_log(LogSlot(0)).config.clone();
     let log = PartitionLog::new(LogId(1), partition, "t".into(), config);
     let ids = |what| (knows == what).then_some(partition.topic_id).into_iter();
     let known = KnownTopics {

@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronik_messages::ClusterView;
-use chronik_model::{BrokerEpoch, Mono, NodeId, TopicPartition};
+use chronik_model::{Mono, NodeId, TopicPartition};
 use chronik_storage::store::ReadRequest;
 
-use super::{Shard, ShardOutputs};
+use super::replicas::Replicas;
 
 /// How often copies that are held back are looked at.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -86,27 +86,23 @@ impl Throttles {
             bucket.bytes += granted as i128 - bytes as i128;
         }
     }
-}
 
-impl Shard {
     /// Shares the rates out anew. Debts stay.
-    pub(super) fn review_throttles(&mut self, now: Mono, view: &ClusterView) {
-        if !std::mem::take(&mut self.throttles.is_stale) && self.throttles.copies.is_empty() {
+    pub(super) fn review(&mut self, now: Mono, replicas: &Replicas) {
+        let view = replicas.view();
+        if !std::mem::take(&mut self.is_stale) && self.copies.is_empty() {
             return;
         }
         let (mut copies, mut buckets) = (BTreeMap::new(), BTreeMap::new());
         let is_live = |node| view.image.live_epoch(node).is_some();
         for (partition, limits, share) in shares(&throttled_copies(view), is_live) {
-            let Some(slot) = self.slots.get(&partition) else {
+            let Some(slot) = replicas.led_slot(partition) else {
                 continue;
             };
             let key = (partition, limits.receiver.0);
-            let written_bytes = self.led(*slot).traffic.bytes_in;
-            let written_bytes = self
-                .throttles
-                .copies
-                .get(&key)
-                .map_or(written_bytes, |it| it.written_bytes);
+            let written_bytes = replicas.led(slot).traffic.bytes_in;
+            let known = self.copies.get(&key);
+            let written_bytes = known.map_or(written_bytes, |it| it.written_bytes);
             copies.insert(
                 key,
                 Copying {
@@ -114,7 +110,7 @@ impl Shard {
                     written_bytes,
                 },
             );
-            let known = self.throttles.buckets.get(&limits);
+            let known = self.buckets.get(&limits);
             let (bytes, filled_at) = known.map_or((0, now), |it| (it.bytes, it.filled_at));
             let bucket = buckets.entry(limits).or_insert(Bucket {
                 bytes_per_second: 0,
@@ -123,45 +119,35 @@ impl Shard {
             });
             bucket.bytes_per_second += share;
         }
-        (self.throttles.copies, self.throttles.buckets) = (copies, buckets);
+        (self.copies, self.buckets) = (copies, buckets);
     }
 
-    /// Makes the read of a throttled copy smaller, or empty.
-    pub(super) fn throttle(
+    /// Makes the read of a throttled copy smaller, or empty. `copy` is the partition and the follower that reads it.
+    #[inline]
+    pub(super) fn limit(
         &mut self,
         now: Mono,
-        partition: TopicPartition,
-        reader: Option<(NodeId, BrokerEpoch)>,
+        replicas: &Replicas,
+        copy: Option<(TopicPartition, NodeId)>,
         read: &mut ReadRequest,
     ) -> Grant {
-        let key = reader.map(|(node_id, _)| (partition, node_id));
-        let Some(key) = key.filter(|key| self.throttles.copies.contains_key(key)) else {
+        let Some(key) = copy.filter(|key| self.copies.contains_key(key)) else {
             return Grant(None);
         };
-        let led = self.led(
-            *self
-                .slots
-                .get(&partition)
-                .expect("only a leader serves copies"),
-        );
+        let slot = replicas.led_slot(key.0);
+        let led = replicas.led(slot.expect("only a leader serves copies"));
         if led.replica.awaits(key.1) || read.from >= read.bound || read.max_bytes == 0 {
             return Grant(None);
         }
         let written_bytes = led.traffic.bytes_in;
-        let Throttles {
-            copies,
-            buckets,
-            held,
-            due,
-            ..
-        } = &mut self.throttles;
+        let (copies, buckets) = (&mut self.copies, &mut self.buckets);
         let copy = copies.get_mut(&key).expect("the copy was just found");
         let bucket = buckets.get_mut(&copy.limits).expect("a copy has a bucket");
         bucket.bytes += i128::from(written_bytes.saturating_sub(copy.written_bytes));
         copy.written_bytes = written_bytes;
         if !bucket.fill(now) {
-            held.insert((copy.limits, partition));
-            due.get_or_insert(now + PAUSE);
+            self.held.insert((copy.limits, key.0));
+            self.due.get_or_insert(now + PAUSE);
             read.bound = read.from;
             return Grant(None);
         }
@@ -175,28 +161,22 @@ impl Shard {
         Grant(Some((copy.limits, read.max_bytes)))
     }
 
-    /// Lets the fetches look again whose copies may go on.
-    pub(super) fn release_copies(&mut self, now: Mono, out: &mut ShardOutputs) {
+    /// Returns the partitions whose copies may go on.
+    pub(super) fn release(&mut self, now: Mono) -> Vec<TopicPartition> {
         assert!(
-            self.throttles.held.is_empty() || self.throttles.due.is_some(),
+            self.held.is_empty() || self.due.is_some(),
             "a copy that is held back is looked at again"
         );
-        if self.throttles.due.take_if(|due| *due <= now).is_none() {
-            return;
+        if self.due.take_if(|due| *due <= now).is_none() {
+            return Vec::new();
         }
-        for (limits, partition) in std::mem::take(&mut self.throttles.held) {
-            if self
-                .throttles
-                .buckets
-                .get_mut(&limits)
-                .is_none_or(|it| it.fill(now))
-            {
-                self.wake_followers(partition, out);
-            } else {
-                self.throttles.held.insert((limits, partition));
-                self.throttles.due = Some(now + PAUSE);
-            }
-        }
+        let may_go_on = |(limits, _): &(Limits, TopicPartition)| {
+            self.buckets.get_mut(limits).is_none_or(|it| it.fill(now))
+        };
+        let released = self.held.extract_if(.., may_go_on);
+        let released = released.map(|(_, partition)| partition).collect();
+        self.due = (!self.held.is_empty()).then(|| now + PAUSE);
+        released
     }
 }
 

@@ -1,9 +1,7 @@
 //! A shard's traffic for transactions. Its partitions ask coordinators before a transaction begins (`verify`), and its
 //! coordinators have markers written (`delivery`, `marker`).
 //!
-//! Both gather during a step, and leave at its end: as errands for the shards of this node, and as one call for each other
-//! node. Errands for the shard itself are run at once. Each errand and each call is answered exactly once, if need be with
-//! a failure.
+//! Both are [calls](crate::calls). Errands for the shard itself are run at the end of the step that sends them.
 
 mod delivery;
 mod marker;
@@ -13,82 +11,53 @@ mod tests;
 mod verify;
 
 use bytes::Bytes;
-use chronik_messages::{
-    Asker, CallKind, Errand, Message, PartitionAnswer, PeersInput, ShardId, ShardInput,
-    ShardRequest,
-};
-use chronik_model::{ErrorCode, Mono, NodeId, Now, TopicPartition};
-use chronik_protocol::calls;
-use rustc_hash::FxHashMap;
+use chronik_messages::{ClusterView, Errand, Message, PartitionAnswer, ShardInput, ShardRequest};
+use chronik_model::{ErrorCode, Mono, Now};
 
+use super::calls::{CallAnswer, Flight};
 use super::{Shard, ShardOutputs};
-use delivery::{Deliveries, Parcel};
+pub(crate) use delivery::{Deliveries, Parcel};
 pub(super) use marker::Dispatches;
 use marker::Replicating;
-use verify::{Asked, Waits};
+pub(crate) use verify::Asked;
+use verify::Waits;
 
-/// See the module.
+/// The writes of a shard that wait for a coordinator, and the markers that it sends and appends.
 #[derive(Debug, Default)]
 pub(super) struct TxnTraffic {
     waits: Waits,
-    deliveries: Deliveries,
+    pub(super) deliveries: Deliveries,
     replicating: Replicating,
-    /// Errands and calls without an answer, by their numbers.
-    flights: FxHashMap<i32, Flight>,
-    /// How many there were so far.
-    sent: u64,
     /// The topic of transactions is not asked for again before this.
     want_topic_at: Mono,
-    /// Something is to be sent at the end of this step, or is under way.
-    is_busy: bool,
     /// The node stops. No errand appends any more: the last checkpoint would lack it.
     is_stopping: bool,
-}
-
-/// What an errand or a call is about, in the order of its answer.
-#[derive(Debug)]
-enum Flight {
-    Markers(Vec<Parcel>),
-    Questions(Vec<Asked>),
 }
 
 impl TxnTraffic {
     /// When a tick is wanted.
     pub(super) fn deadline(&self) -> Option<Mono> {
-        let (waits, retries) = (self.waits.expire_at, self.deliveries.retry_at);
+        let (waits, retries) = (self.waits.expire_at, self.deliveries.tries.deadline());
         let markers = self.replicating.expire_at;
         waits.into_iter().chain(retries).chain(markers).min()
     }
 
-    /// Whether [`Shard::run_own_errands`] may have anything to do.
-    pub(super) const fn is_busy(&self) -> bool {
-        self.is_busy
-    }
-
-    /// The count and the number of the next flight. A number is a correlation id, too.
-    fn next_flight(&mut self) -> (u64, i32) {
-        self.sent += 1;
-        let number = i32::try_from(self.sent % (1 << 31)).expect("31 bits fit");
-        (self.sent, number)
-    }
-}
-
-impl ShardOutputs {
-    /// All errands of a step for one shard leave as one message.
-    pub(super) fn send_errand(&mut self, to: ShardId, errand: Errand) {
-        for message in self.messages.iter_mut().rev() {
-            if let Message::Shard(shard, ShardInput::Errands(errands)) = message
-                && *shard == to
-            {
-                return errands.push(errand);
-            }
-        }
-        let errands = ShardInput::Errands(vec![errand]);
-        self.messages.push(Message::Shard(to, errands));
+    /// Leaders may have changed: nothing waits for a former one.
+    pub(super) fn redirect(&mut self, view: &ClusterView) {
+        self.deliveries.redirect(view);
+        self.waits.redirect(view);
     }
 }
 
 impl Shard {
+    /// Whether a call is due or under way. If not, [`Self::run_own_errands`] has nothing to do.
+    #[inline]
+    pub(super) fn has_calls(&self) -> bool {
+        self.txn.waits.tries.are_due()
+            || self.txn.deliveries.tries.are_due()
+            || self.calls.are_under_way()
+    }
+
     /// Sends what this step has gathered, and runs the errands for this shard. Returns whether there was anything to do.
     /// If so, logs may have advanced, and more may have gathered.
     #[inline(never)]
@@ -107,8 +76,6 @@ impl Shard {
         }
         if has_acted {
             self.end_errands();
-        } else {
-            self.txn.is_busy = !self.txn.flights.is_empty();
         }
         has_acted
     }
@@ -120,7 +87,7 @@ impl Shard {
                     out.answer(asker, PartitionAnswer::Failed(STOPPING));
                 }
                 Errand::Marker(asker, partition, sent) => {
-                    self.write_marker(now, (asker, partition), &sent, out);
+                    self.write_marker(now, asker, partition, &sent, out);
                 }
                 Errand::Question(asker, partition, request) => {
                     let request = ShardRequest::Transaction {
@@ -130,7 +97,9 @@ impl Shard {
                     };
                     self.request(now, request, out);
                 }
-                Errand::Answer(number, answer) => self.errand_answered(now, number, answer, out),
+                Errand::Answer(number, answer) => {
+                    self.answered(now, number, CallAnswer::Errand(answer), out);
+                }
             }
         }
         self.end_errands();
@@ -144,51 +113,30 @@ impl Shard {
         frame: Option<&Bytes>,
         out: &mut ShardOutputs,
     ) {
-        match self.land(number) {
-            Flight::Markers(parcels) => {
-                let results = calls::marker_results(frame, parcels.len());
-                self.markers_answered(now, number, parcels.into_iter().zip(results), out);
-            }
-            Flight::Questions(asked) => {
-                let results = calls::question_results(frame, asked.len());
-                self.questions_answered(now, asked.into_iter().zip(results), out);
-            }
-        }
+        self.answered(now, number, CallAnswer::Frame(frame), out);
         self.end_errands();
     }
 
     /// Ends the waits that have timed out, and repeats the markers that are due.
     pub(super) fn tick_transactions(&mut self, now: Now, out: &mut ShardOutputs) {
         self.expire_waits(now.mono, out);
-        self.expire_markers(now.mono, out);
-        self.txn.is_busy |= self.txn.deliveries.wake(now.mono);
-    }
-
-    /// Leaders may have changed: nothing waits for a former one.
-    pub(super) fn redirect_transactions(&mut self) {
-        let view = self.view.as_ref().expect("a view was just applied");
-        self.txn.is_busy |= self.txn.deliveries.redirect(view) | self.txn.waits.redirect(view);
+        let replicas = &mut self.replicas;
+        self.txn.replicating.expire(now.mono, replicas, out);
+        self.txn.deliveries.tries.wake(now.mono);
     }
 
     /// The node stops. Markers that are still to be written are left to the next coordinator.
-    pub(super) fn stop_errands(&mut self, out: &mut ShardOutputs) {
+    pub(super) fn stop_transactions(&mut self, out: &mut ShardOutputs) {
         self.txn.is_stopping = true;
-        self.txn.deliveries = Deliveries::default();
+        self.coordinate(out).stop_markers();
         self.refuse_all_waits(STOPPING, out);
     }
 
-    fn errand_answered(
-        &mut self,
-        now: Now,
-        number: i32,
-        answer: PartitionAnswer,
-        out: &mut ShardOutputs,
-    ) {
-        match self.land(number) {
+    fn answered(&mut self, now: Now, number: i32, answer: CallAnswer<'_>, out: &mut ShardOutputs) {
+        match self.calls.land(number) {
             Flight::Markers(parcels) => {
-                let result = answer.marker_result();
-                let results = parcels.into_iter().map(|parcel| (parcel, result));
-                self.markers_answered(now, number, results, out);
+                let results = delivery::results(answer, parcels.len());
+                self.markers_answered(now, parcels.into_iter().zip(results), out);
             }
             Flight::Questions(asked) => {
                 let results = questions::results(answer, asked.len());
@@ -197,54 +145,12 @@ impl Shard {
         }
     }
 
-    fn land(&mut self, number: i32) -> Flight {
-        let flight = self.txn.flights.remove(&number);
-        flight.expect("each errand and each call is answered once")
-    }
-
-    /// Sends an errand to the shard of a partition that this node leads.
-    fn send_errand(
-        &mut self,
-        (number, flight): (i32, Flight),
-        partition: TopicPartition,
-        errand: impl FnOnce(Asker) -> Errand,
-        out: &mut ShardOutputs,
-    ) {
-        self.txn.flights.insert(number, flight);
-        let errand = errand(Asker::Errand(self.config.id, number));
-        out.send_errand(ShardId::of(partition, self.config.count), errand);
-    }
-
-    fn call(
-        &mut self,
-        (number, flight): (i32, Flight),
-        to: NodeId,
-        frame: Bytes,
-        out: &mut ShardOutputs,
-    ) {
-        let kind = match flight {
-            Flight::Markers(_) => CallKind::Markers,
-            Flight::Questions(_) => CallKind::Questions,
-        };
-        self.txn.flights.insert(number, flight);
-        out.messages.push(Message::Peers(PeersInput::Call {
-            to,
-            shard: self.config.id,
-            kind,
-            number,
-            frame,
-        }));
-    }
-
     /// No request may follow whose turn could end: records that go past the journal would wait for one.
     fn end_errands(&mut self) {
-        self.store.end_run();
-        self.store.end_turn();
+        self.replicas.store.end_run();
+        self.replicas.store.end_turn();
     }
 }
 
-/// Most markers or questions of one call. So it is seldom one of the large requests, which wait for memory behind batches
-/// that may be waiting for it.
-const MAX_PER_CALL: usize = 64;
 /// What a node that stops says to errands and to batches that would wait. Whoever gets it tries again.
 const STOPPING: ErrorCode = ErrorCode::CoordinatorNotAvailable;

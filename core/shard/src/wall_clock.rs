@@ -14,7 +14,7 @@ const TOLERANCE_MS: i64 = 3_600_000;
 /// A leap that lasts this long is taken for the truth.
 const HOLD_MS: i64 = 3_600_000;
 
-/// See the module. Time that passes between two lives of the process is not seen.
+/// A wall clock that follows a leap ahead only when it has lasted. Time that passes between two lives of the process is not seen.
 #[derive(Debug, Default)]
 pub(super) struct WallClock {
     /// When the wall clock was last believed.

@@ -6,17 +6,17 @@ mod transactions;
 use std::sync::Arc;
 
 use chronik_controller::MetadataDelta;
-use chronik_coordinator::{Coordinator, GroupConfig, GroupCoordinator};
+use chronik_coordinator::{Coordinator, GroupConfig, GroupCoordinator, GroupRequest};
 use chronik_messages::{ClusterView, OFFSETS_TOPIC};
 use chronik_model::Now;
 use chronik_model::config::ConsumerTimes;
 
-use super::{Coordinators, Kind, State};
-use crate::{Shard, ShardOutputs};
+use super::{Context, Coordinating, CoordinatorRequest, Host, Kind, State};
 pub use status::{Ahead, GroupCursor};
 
 impl Kind for GroupCoordinator {
     const TOPIC: &'static str = OFFSETS_TOPIC;
+    type Shared = ();
 
     fn start(view: &ClusterView, seed: u64) -> Self {
         Self::new(config(view), seed)
@@ -26,27 +26,16 @@ impl Kind for GroupCoordinator {
         view.broker.groups.offsets_commit_timeout_ms
     }
 
-    fn home(shard: &mut Shard) -> &mut Coordinators<Self> {
-        &mut shard.groups
-    }
-}
-
-impl Shard {
     /// Tells the coordinators of new settings and of topics that are gone.
-    pub(crate) fn groups_see(
-        &mut self,
-        now: Now,
-        view: &ClusterView,
-        delta: &MetadataDelta,
-        out: &mut ShardOutputs,
-    ) {
+    fn see_view(host: &mut Host<Self>, now: Now, delta: &MetadataDelta, cx: &mut Context<'_>) {
+        host.load(now, cx);
         let is_reconfigured = delta.reset
             || !delta.broker_configs_changed.is_empty()
             || !delta.topic_configs_changed.is_empty()
             || !delta.group_configs_changed.is_empty();
         if is_reconfigured {
-            let config = config(view);
-            for hosted in self.groups.hosted.values_mut() {
+            let config = config(cx.replicas.view());
+            for hosted in host.hosted.values_mut() {
                 hosted.machine.configure(config.clone());
                 hosted.machine.hasten_retention(now.mono);
             }
@@ -58,11 +47,18 @@ impl Shard {
         // A name that was deleted and is there again is another topic: its offsets go as well.
         let deleted = delta.topics_deleted.values();
         let deleted: Vec<String> = deleted.map(|topic| topic.name.to_string()).collect();
-        for slot in (self.groups).slots_where(|hosted| hosted.state == State::Ready) {
-            let machine = &mut self.groups.get_mut(slot).machine;
+        for slot in host.slots_where(|hosted| hosted.state == State::Ready) {
+            let machine = &mut host.get_mut(slot).machine;
             machine.topics_deleted(now, deleted.clone());
-            self.run_timers::<GroupCoordinator>(now, slot, out);
+            host.run_timers(now, slot, cx);
         }
+    }
+}
+
+impl Coordinating<'_> {
+    /// Takes a request to a group coordinator.
+    pub(crate) fn ask_group(mut self, now: Now, request: CoordinatorRequest<GroupRequest>) {
+        self.all.groups.ask(now, request, &mut self.cx);
     }
 }
 

@@ -1,99 +1,93 @@
 //! What a shard tells its coordinators, whichever their kind is.
 
 use chronik_controller::MetadataDelta;
-use chronik_coordinator::{GroupCoordinator, TransactionCoordinator};
-use chronik_messages::{ClusterView, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use chronik_model::{Mono, Now};
 use chronik_storage::LogSlot;
-use chronik_storage::disk::DiskError;
-use chronik_storage::select::Selected;
 
-use crate::{Shard, ShardOutputs};
+use super::{Coordinating, Coordinators, Kind};
+use crate::reads::ReadResult;
 
-/// Whether each partition of a topic has a coordinator.
-pub(crate) fn has_coordinators(topic: &str) -> bool {
-    matches!(topic, OFFSETS_TOPIC | TRANSACTIONS_TOPIC)
+/// The list of kinds: evaluates `$body` for the host of each, in this order, and gives the results as an array.
+macro_rules! each_kind {
+    ($all:expr, |$host:ident| $body:expr) => {
+        each_kind!($all, $host, $body, [groups, transactions])
+    };
+    ($all:expr, $host:ident, $body:expr, [$($kind:ident),*]) => {{
+        let Coordinators { $($kind),* } = $all;
+        [$({
+            let $host = $kind;
+            $body
+        }),*]
+    }};
 }
 
-impl Shard {
-    /// This broker begins a leader epoch of a partition of `topic`.
-    pub(crate) fn lead_coordinators(
-        &mut self,
-        (topic, slot): (&str, LogSlot),
-        view: &ClusterView,
-        out: &mut ShardOutputs,
-    ) {
-        match topic {
-            OFFSETS_TOPIC => self.lead_coordinator::<GroupCoordinator>(slot, view, out),
-            TRANSACTIONS_TOPIC => self.lead_coordinator::<TransactionCoordinator>(slot, view, out),
-            _ => {}
-        }
-    }
-
-    pub(crate) fn resign_coordinators(&mut self, slot: LogSlot, out: &mut ShardOutputs) {
-        self.resign_coordinator::<GroupCoordinator>(slot, out);
-        self.resign_coordinator::<TransactionCoordinator>(slot, out);
-    }
-
-    pub(crate) fn fail_all_coordinators(&mut self, out: &mut ShardOutputs) {
-        self.fail_coordinators::<GroupCoordinator>(out);
-        self.fail_coordinators::<TransactionCoordinator>(out);
-    }
-
-    /// New metadata, on which the partitions have acted.
-    pub(crate) fn coordinators_see(
-        &mut self,
-        now: Now,
-        view: &ClusterView,
-        delta: &MetadataDelta,
-        out: &mut ShardOutputs,
-    ) {
-        self.load_coordinators::<GroupCoordinator>(now, out);
-        self.groups_see(now, view, delta, out);
-        self.transactions_see(view);
-        self.load_coordinators::<TransactionCoordinator>(now, out);
-    }
-
-    /// Begins to load those that are new.
-    pub(crate) fn load_all_coordinators(&mut self, now: Now, out: &mut ShardOutputs) {
-        self.load_coordinators::<GroupCoordinator>(now, out);
-        self.load_coordinators::<TransactionCoordinator>(now, out);
-    }
-
-    pub(crate) fn tick_all_coordinators(&mut self, now: Now, out: &mut ShardOutputs) {
-        self.tick_coordinators::<GroupCoordinator>(now, out);
-        self.tick_coordinators::<TransactionCoordinator>(now, out);
+impl Coordinators {
+    /// Whether each partition of a topic has a coordinator.
+    pub(crate) fn live_on(&self, topic: &str) -> bool {
+        each_kind!(self, |host| host.topic()).contains(&topic)
     }
 
     /// When a coordinator wants a tick.
-    pub(crate) fn coordinators_deadline(&self) -> Option<Mono> {
-        let of_groups = self.groups.deadline().into_iter();
-        of_groups
-            .chain(self.txn_coordinators.hosted.deadline())
-            .min()
+    #[inline]
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        let [first, others @ ..] = each_kind!(self, |host| host.deadline());
+        others
+            .into_iter()
+            .fold(first, |a, b| a.into_iter().chain(b).min())
+    }
+
+    /// Whether a load waits for more of this partition.
+    #[inline]
+    pub(crate) fn can_load(&self, slot: LogSlot) -> bool {
+        each_kind!(self, |host| host.can_load(slot)).contains(&true)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn hosts(&self, slot: LogSlot) -> bool {
+        each_kind!(self, |host| host.hosted.contains_key(&slot)).contains(&true)
+    }
+}
+
+impl Coordinating<'_> {
+    /// This broker begins a leader epoch of a partition, which may have a coordinator.
+    pub(crate) fn lead(mut self, slot: LogSlot) {
+        each_kind!(self.all, |host| host.lead(slot, &mut self.cx));
+    }
+
+    /// This broker does not lead the partition any more.
+    pub(crate) fn resign(mut self, slot: LogSlot) {
+        each_kind!(self.all, |host| host.resign(slot, &mut self.cx));
+    }
+
+    /// The directory is offline. What the coordinators decided last may be lost, so none of them may answer.
+    pub(crate) fn fail(mut self) {
+        each_kind!(self.all, |host| host.fail(&mut self.cx));
+    }
+
+    /// New metadata, on which the partitions have acted.
+    pub(crate) fn see_view(mut self, now: Now, delta: &MetadataDelta) {
+        let cx = &mut self.cx;
+        each_kind!(self.all, |host| Kind::see_view(host, now, delta, cx));
+    }
+
+    /// Does what is due in any coordinator.
+    pub(crate) fn tick(mut self, now: Now) {
+        each_kind!(self.all, |host| host.tick(now, &mut self.cx));
+    }
+
+    /// Goes on with every load that waits for nothing.
+    pub(crate) fn load(mut self, now: Now) {
+        each_kind!(self.all, |host| host.load(now, &mut self.cx));
     }
 
     /// More of a partition can be read.
-    pub(crate) fn load_any_further(&mut self, now: Now, slot: LogSlot, out: &mut ShardOutputs) {
-        self.load_further::<GroupCoordinator>(now, slot, out);
-        self.load_further::<TransactionCoordinator>(now, slot, out);
+    pub(crate) fn load_further(mut self, now: Now, slot: LogSlot) {
+        each_kind!(self.all, |host| host.load_further(now, slot, &mut self.cx));
     }
 
-    /// Takes a read that belongs to a load, and gives any other back.
-    pub(crate) fn load_read(
-        &mut self,
-        now: Now,
-        ticket: u64,
-        result: Result<Selected, DiskError>,
-        out: &mut ShardOutputs,
-    ) -> Option<Result<Selected, DiskError>> {
-        if let Some(slot) = self.loaded_by_read::<GroupCoordinator>(ticket) {
-            self.load_read_done::<GroupCoordinator>(now, slot, result, out);
-        } else if let Some(slot) = self.loaded_by_read::<TransactionCoordinator>(ticket) {
-            self.load_read_done::<TransactionCoordinator>(now, slot, result, out);
-        } else {
-            return Some(result);
-        }
-        None
+    /// A read came back from disk. Returns whether it belongs to a load.
+    pub(crate) fn take_read(mut self, now: Now, ticket: u64, read: &ReadResult) -> bool {
+        let cx = &mut self.cx;
+        each_kind!(self.all, |host| host.take_read(now, ticket, read, cx)).contains(&true)
     }
 }

@@ -1,5 +1,7 @@
 //! Loading a coordinator: every record of its partition is replayed before it answers.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use chronik_coordinator::Record;
 use chronik_messages::{Permissions, ViewTopics};
@@ -7,12 +9,12 @@ use chronik_model::batch::{BatchView, EndTxnMarker, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::{Now, Offset};
 use chronik_storage::LogSlot;
-use chronik_storage::disk::{DiskError, DiskErrorKind};
-use chronik_storage::select::Selected;
+use chronik_storage::disk::DiskErrorKind;
 use chronik_storage::store::{ReadOutcome, ReadRequest};
 
-use super::{Hosted, Kind, State};
-use crate::{Shard, ShardOutputs};
+use super::{Context, Host, Hosted, Kind, State};
+use crate::ShardOutputs;
+use crate::reads::ReadResult;
 
 /// Bytes that one read asks for.
 const READ_BYTES: usize = 1 << 20;
@@ -29,44 +31,40 @@ pub(super) struct Reading {
     bound: Offset,
 }
 
-impl Shard {
+impl<C: Kind> Host<C> {
     /// Goes on with every load that waits for nothing.
-    pub(crate) fn load_coordinators<C: Kind>(&mut self, now: Now, out: &mut ShardOutputs) {
-        for slot in C::home(self).slots_where(Hosted::can_load) {
-            self.load_on::<C>(now, slot, out);
+    pub(super) fn load(&mut self, now: Now, cx: &mut Context<'_>) {
+        for slot in self.slots_where(Hosted::can_load) {
+            self.load_on(now, slot, cx);
         }
+    }
+
+    #[inline]
+    pub(super) fn can_load(&self, slot: LogSlot) -> bool {
+        self.hosted.get(&slot).is_some_and(Hosted::can_load)
     }
 
     /// More of a partition can be read: a load may wait for it.
-    pub(crate) fn load_further<C: Kind>(
-        &mut self,
-        now: Now,
-        slot: LogSlot,
-        out: &mut ShardOutputs,
-    ) {
-        let hosted = C::home(self).hosted.get(&slot);
-        if hosted.is_some_and(Hosted::can_load) {
-            self.load_on::<C>(now, slot, out);
+    pub(super) fn load_further(&mut self, now: Now, slot: LogSlot, cx: &mut Context<'_>) {
+        if self.can_load(slot) {
+            self.load_on(now, slot, cx);
         }
     }
 
-    /// The partition whose load a read from disk belongs to.
-    pub(crate) fn loaded_by_read<C: Kind>(&mut self, ticket: u64) -> Option<LogSlot> {
-        let mut hosted = C::home(self).hosted.iter();
-        let reads = |hosted: &Hosted<C>| hosted.reading.is_some_and(|read| read.ticket == ticket);
-        hosted.find_map(|(slot, hosted)| reads(hosted).then_some(*slot))
-    }
-
-    /// A read of a load came back from disk.
-    pub(crate) fn load_read_done<C: Kind>(
+    /// A read came back from disk. Returns whether a load has waited for it.
+    pub(super) fn take_read(
         &mut self,
         now: Now,
-        slot: LogSlot,
-        result: Result<Selected, DiskError>,
-        out: &mut ShardOutputs,
-    ) {
-        let reading = C::home(self).get_mut(slot).reading.take();
-        let Reading { from, bound, .. } = reading.expect("the load waits for this read");
+        ticket: u64,
+        result: &ReadResult,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        let waiting = self.hosted.iter_mut().find_map(|(slot, hosted)| {
+            Some((*slot, hosted.reading.take_if(|it| it.ticket == ticket)?))
+        });
+        let Some((slot, Reading { from, bound, .. })) = waiting else {
+            return false;
+        };
         match result {
             Ok(selected) => {
                 // Nothing at all before the bound: whatever was there is compacted away.
@@ -76,37 +74,39 @@ impl Shard {
                 } else {
                     selected.next_offset
                 };
-                self.replay_bytes::<C>(slot, &selected.bytes, next, out);
-                self.load_on::<C>(now, slot, out);
+                self.replay_bytes(slot, &selected.bytes, next, cx);
+                self.load_on(now, slot, cx);
             }
             Err(error) => {
-                self.read_failed(self.held_log(slot).partition, from, &error);
-                self.fail_load::<C>(slot, &error.to_string(), out);
+                let partition = cx.replicas.held_log(slot).partition;
+                cx.replicas.read_failed(partition, from, error);
+                self.fail_load(slot, &error.to_string(), cx);
                 let may_pass = matches!(error.kind, DiskErrorKind::Failed | DiskErrorKind::Full);
-                if may_pass && self.store.offline().is_none() {
-                    C::home(self).get_mut(slot).resume_at = Some(now.mono.plus_ms(RELOAD_MS));
+                if may_pass && cx.replicas.store.offline().is_none() {
+                    self.get_mut(slot).resume_at = Some(now.mono.plus_ms(RELOAD_MS));
                 }
             }
         }
+        true
     }
 
     /// Reads until the disk has to be asked or everything is replayed.
-    pub(super) fn load_on<C: Kind>(&mut self, now: Now, slot: LogSlot, out: &mut ShardOutputs) {
+    pub(super) fn load_on(&mut self, now: Now, slot: LogSlot, cx: &mut Context<'_>) {
         // A coordinator removes state of topics that are gone, and must not take one for gone that the
         // view has yet to reach.
-        if self.view.as_ref().is_none_or(|view| !view.is_current) {
+        if !cx.replicas.view().is_current {
             return;
         }
-        let log = self.store.log(slot).expect("what is hosted has a log");
+        let log = cx.replicas.held_log(slot);
         // What is left of a damaged log would have groups begin with offsets of long ago.
         if let Some(reason) = log.failed.clone() {
-            return self.fail_load::<C>(slot, &reason, out);
+            return self.fail_load(slot, &reason, cx);
         }
         // What a predecessor appended can be read when it is stable.
         let stable_end = log.stable_end();
-        while let State::Loading { next, end } = C::home(self).get_mut(slot).state {
+        while let State::Loading { next, end } = self.get_mut(slot).state {
             if next >= end {
-                return self.end_load::<C>(now, slot, out);
+                return self.end_load(now, slot, cx);
             }
             let bound = end.min(stable_end);
             if next >= bound {
@@ -119,10 +119,10 @@ impl Shard {
                 at_least_one: true,
                 as_range: false,
             };
-            let ticket = self.cold.ticket();
-            match self.store.read(slot, &request, ticket) {
+            let ticket = cx.replicas.read_ticket();
+            match cx.replicas.store.read(slot, &request, ticket) {
                 ReadOutcome::OnDisk => {
-                    let reading = &mut C::home(self).get_mut(slot).reading;
+                    let reading = &mut self.get_mut(slot).reading;
                     assert!(reading.is_none(), "two reads would replay records twice");
                     *reading = Some(Reading {
                         ticket,
@@ -141,15 +141,15 @@ impl Shard {
                     } else {
                         next_offset
                     };
-                    self.replay_bytes::<C>(slot, &pieces.concat().into(), next, out);
+                    self.replay_bytes(slot, &pieces.concat().into(), next, cx);
                 }
             }
         }
     }
 
-    fn end_load<C: Kind>(&mut self, now: Now, slot: LogSlot, out: &mut ShardOutputs) {
-        let view = self.view.clone().expect("coordinators come with a view");
-        let hosted = C::home(self).get_mut(slot);
+    fn end_load(&mut self, now: Now, slot: LogSlot, cx: &mut Context<'_>) {
+        let view = Arc::clone(cx.replicas.view());
+        let hosted = self.get_mut(slot);
         assert!(
             view.is_current,
             "an old view would have offsets of new topics removed"
@@ -162,19 +162,13 @@ impl Shard {
         hosted
             .machine
             .loaded(now, &ViewTopics(&view, &Permissions::default()));
-        self.run_timers::<C>(now, slot, out);
+        self.run_timers(now, slot, cx);
     }
 
-    fn replay_bytes<C: Kind>(
-        &mut self,
-        slot: LogSlot,
-        bytes: &Bytes,
-        next: Offset,
-        out: &mut ShardOutputs,
-    ) {
+    fn replay_bytes(&mut self, slot: LogSlot, bytes: &Bytes, next: Offset, cx: &mut Context<'_>) {
         let mut scratch = Decompressor::default();
         let mut problem = None;
-        let hosted = C::home(self).get_mut(slot);
+        let hosted = self.get_mut(slot);
         let State::Loading { end, .. } = hosted.state else {
             // The directory went offline during the read.
             assert_eq!(
@@ -187,20 +181,20 @@ impl Shard {
         for batch in batches(bytes) {
             let replayed = batch
                 .map_err(|error| error.to_string())
-                .and_then(|batch| replay_batch(hosted, &batch, &mut scratch, out));
+                .and_then(|batch| replay_batch(hosted, &batch, &mut scratch, cx.out));
             problem = problem.or_else(|| replayed.err());
         }
         hosted.state = State::Loading { next, end };
         if let Some(problem) = problem {
-            self.fail_load::<C>(slot, &problem, out);
+            self.fail_load(slot, &problem, cx);
         }
     }
 
-    fn fail_load<C: Kind>(&mut self, slot: LogSlot, problem: &str, out: &mut ShardOutputs) {
-        C::home(self).get_mut(slot).state = State::Failed;
-        let partition = self.led(slot);
+    fn fail_load(&mut self, slot: LogSlot, problem: &str, cx: &mut Context<'_>) {
+        self.get_mut(slot).state = State::Failed;
+        let partition = cx.replicas.led(slot);
         let (topic, index) = (C::TOPIC, partition.partition.partition.0);
-        out.warnings.push(format!(
+        cx.out.warnings.push(format!(
             "{topic}-{index} can not be read, so nobody gets answers from it: {problem}"
         ));
     }

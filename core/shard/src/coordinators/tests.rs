@@ -1,30 +1,24 @@
 //! What follows when the records of a coordinator are refused, or not replicated.
 
-use std::sync::Arc;
-
-use chronik_controller::{MetadataDelta, PartitionNews};
+use chronik_controller::PartitionNews;
 use chronik_coordinator::{
-    CommitOffsets, CommittedPartition, Coordinator, GroupCoordinator, GroupRequest, GroupResponse,
-    ListGroups, OffsetsFence,
+    CommitOffsets, CommittedPartition, Coordinator, GroupRequest, GroupResponse, ListGroups,
+    OffsetsFence,
 };
 use chronik_messages::error_code::of_coordinator;
 use chronik_messages::{
-    Asker, ConnectionId, FrontendId, Message, OFFSETS_TOPIC, PartitionAnswer, QuorumInput, ShardId,
-    ShardInput, ShardReply, ShardRequest, Ticket,
+    Asker, Message, OFFSETS_TOPIC, PartitionAnswer, QuorumInput, ShardInput, ShardReply,
+    ShardRequest,
 };
-use chronik_model::{
-    ErrorCode, LeaderEpoch, Mono, Now, Offset, PartitionIndex, TopicId, TopicPartition,
-};
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicId, TopicPartition};
 use chronik_replication::{Membership, Replica};
 use chronik_storage::LogSlot;
-use chronik_storage::checkpoint::Vote;
 use chronik_storage::disk::{DiskError, DiskErrorKind};
-use chronik_storage::journal::frame::CommittedFrame;
 use chronik_storage::request::{DiskData, DiskDone, DiskOp, DiskRequest};
-use chronik_storage::store::StoreLimits;
 use chronik_test_cluster::Cluster;
 
-use crate::{Shard, ShardConfig, ShardOutputs};
+use crate::testing::{committed, empty_shard, first_partition, ticket, whole_view};
+use crate::{Shard, ShardOutputs};
 
 /// A shard with the one partition of `__consumer_offsets`.
 struct Bench {
@@ -42,48 +36,31 @@ impl Bench {
     fn with(replicas: &[i32], configs: &[(&str, &str)]) -> Self {
         let mut cluster = Cluster::with_failover();
         let topic_id = cluster.create_on(OFFSETS_TOPIC, &[replicas], configs);
-        let config = ShardConfig {
-            id: ShardId(0),
-            count: 1,
-            limits: StoreLimits::default(),
-            next_log_id: 1,
-            seed: 7,
-        };
         let mut bench = Self {
             cluster,
-            shard: Shard::new(config, Vec::new(), Vote::default()),
-            partition: TopicPartition {
-                topic_id,
-                partition: PartitionIndex(0),
-            },
+            shard: empty_shard(),
+            partition: first_partition(topic_id),
             now: Now::default(),
         };
         bench.show_view();
         bench
     }
 
-    fn whole_view(&self) -> ShardInput {
-        let everything = MetadataDelta {
-            reset: true,
-            ..MetadataDelta::default()
-        };
-        ShardInput::View(Arc::clone(&self.cluster.view), Arc::new(everything))
-    }
-
     fn show_view(&mut self) -> Option<PartitionAnswer> {
-        self.answer_to(self.whole_view())
+        self.answer_to(whole_view(&self.cluster.view))
     }
 
     /// Returns whether another replica takes over.
     fn fails_to_read(&mut self, offset: i64) -> bool {
         let error = DiskError::new("0.log", DiskErrorKind::Corrupt, "a wrong checksum");
         self.shard
+            .replicas
             .read_failed(self.partition, Offset(offset), &error)
     }
 
     /// Shows the view, and returns whether the shard tells the controller of damage.
     fn reports_damage(&mut self) -> bool {
-        let view = self.whole_view();
+        let view = whole_view(&self.cluster.view);
         self.step(view).messages.iter().any(|message| {
             matches!(message, Message::Quorum(QuorumInput::Reports(reports))
                 if reports.iter().any(|it| it.news == PartitionNews::Damaged))
@@ -99,15 +76,7 @@ impl Bench {
     /// The answer that comes at once, if one does.
     fn ask(&mut self, request: GroupRequest) -> Option<PartitionAnswer> {
         let request = ShardRequest::Group {
-            asker: Asker::Request(Ticket {
-                frontend: FrontendId(0),
-                connection: ConnectionId {
-                    index: 0,
-                    generation: 0,
-                },
-                request: 0,
-                part: 0,
-            }),
+            asker: Asker::Request(ticket(0)),
             partition: self.partition,
             request: Box::new(request),
             permissions: chronik_messages::Permissions::default(),
@@ -162,7 +131,7 @@ fn a_refused_append_has_the_coordinator_loaded_again() {
     let nothing = PartitionAnswer::from(GroupResponse::List(Vec::new()));
     assert_eq!(bench.list(), Some(nothing.clone()));
     // The partition knows of another epoch before its coordinator does.
-    let partition = bench.shard.partition_mut(LogSlot(0)).unwrap();
+    let partition = bench.shard.replicas.partition_mut(LogSlot(0)).unwrap();
     let LeaderEpoch(epoch) = partition.replica.leader_epoch();
     let alone = Membership {
         partition_epoch: 0,
@@ -180,7 +149,7 @@ fn a_refused_append_has_the_coordinator_loaded_again() {
     assert_eq!(bench.commit("g"), Some(refused));
     let loading = PartitionAnswer::Failed(ErrorCode::CoordinatorLoadInProgress);
     assert_eq!(bench.list(), Some(loading));
-    let due = bench.shard.groups.deadline();
+    let due = bench.shard.coordinators.groups.deadline();
     assert_eq!(due, Some(bench.now.mono.plus_ms(100)));
     bench.now.mono = due.unwrap_or(Mono(0));
     bench.step(ShardInput::Tick);
@@ -200,7 +169,7 @@ fn a_commit_gives_up_on_followers_but_not_on_the_own_disk() {
         for at_ms in [5000, 6000] {
             bench.now.mono = Mono(0).plus_ms(at_ms);
             assert_eq!(
-                bench.shard.groups.deadline() == Some(bench.now.mono),
+                bench.shard.coordinators.groups.deadline() == Some(bench.now.mono),
                 expected.is_some()
             );
             assert_eq!(bench.answer_to(ShardInput::Tick), expected);
@@ -222,19 +191,14 @@ fn below_min_isr_nothing_is_committed_and_nobody_waits() {
     check(bench.show_view());
     check(bench.commit("g"));
     check(bench.list());
-    assert_eq!(bench.shard.held_log(LogSlot(0)).log_end, Offset(1));
+    assert_eq!(bench.shard.replicas.held_log(LogSlot(0)).log_end, Offset(1));
 }
 
 /// A log that goes past the journal has an offset of the topic "t", which does not exist.
 fn with_written_commit() -> Bench {
     let mut bench = Bench::with(&[1], &[("flush.messages", "1000")]);
     for frame in bench.shard.seal() {
-        bench.step(ShardInput::Committed(CommittedFrame {
-            sequence: 1,
-            bytes: frame.bytes.freeze(),
-            entries: frame.entries,
-            controls: frame.controls,
-        }));
+        bench.step(committed(1, frame));
     }
     assert_eq!(bench.commit("g"), None);
     let token = bench.step(ShardInput::EndTurn).disk[0].token;
@@ -264,7 +228,7 @@ chronik_model::killed_by!(
 #[test]
 fn what_a_timer_appends_past_the_journal_is_written_in_the_same_step() {
     let mut bench = with_written_commit();
-    let machine = &mut bench.shard.groups.get_mut(LogSlot(0)).machine;
+    let machine = &mut bench.shard.coordinators.groups.get_mut(LogSlot(0)).machine;
     machine.topics_deleted(bench.now, vec!["t".to_owned()]);
     let disk = bench.step(ShardInput::Tick).disk;
     assert!(
@@ -283,7 +247,7 @@ fn what_a_timer_appends_past_the_journal_is_written_in_the_same_step() {
 fn a_snapshot_without_a_topic_removes_its_offsets() {
     let mut bench = with_written_commit();
     bench.show_view();
-    assert!(bench.shard.held_log(LogSlot(0)).log_end > Offset(1));
+    assert!(bench.shard.replicas.held_log(LogSlot(0)).log_end > Offset(1));
 }
 
 #[test]
@@ -293,15 +257,9 @@ fn a_load_is_tried_again_unless_the_log_is_damaged() {
         bench.shard.set_tail_bytes(0);
         bench.step(ShardInput::EndTurn);
         let out = &mut ShardOutputs::default();
-        bench
-            .shard
-            .resign_coordinator::<GroupCoordinator>(LogSlot(0), out);
-        bench
-            .shard
-            .lead_coordinator::<GroupCoordinator>(LogSlot(0), &bench.cluster.view, out);
-        bench
-            .shard
-            .load_coordinators::<GroupCoordinator>(bench.now, out);
+        bench.shard.coordinate(out).resign(LogSlot(0));
+        bench.shard.coordinate(out).lead(LogSlot(0));
+        bench.shard.coordinate(out).load(bench.now);
         // The store itself may read more than once.
         let mut disk = bench.step(ShardInput::Tick).disk;
         while let Some(DiskRequest { token, .. }) = disk.pop() {
@@ -339,7 +297,8 @@ fn damage_ends_with_the_deletion_of_the_bad_batch() {
         for offset in bad_offsets {
             assert!(!bench.fails_to_read(*offset));
         }
-        bench.shard.store.reset(LogSlot(0), Offset(5), None);
+        let store = &mut bench.shard.replicas.store;
+        store.reset(LogSlot(0), Offset(5), None);
         bench.cluster.resync_broker_2(bench.partition);
         assert_eq!(bench.reports_damage(), is_damaged, "{bad_offsets:?}");
     }

@@ -1,22 +1,13 @@
 //! A shard leads three empty partitions, which node 2 follows.
 
-use std::sync::Arc;
-
-use chronik_controller::MetadataDelta;
-use chronik_messages::{SessionChange, ShardId, ShardInput, ShardReply, ShardRequest};
-use chronik_model::{LeaderEpoch, NodeId, Now, Offset, PartitionIndex, TopicId};
+use chronik_messages::{SessionChange, ShardInput, ShardReply, ShardRequest};
+use chronik_model::{NodeId, Now, PartitionIndex, TopicId};
 use chronik_storage::LogSlot;
-use chronik_storage::checkpoint::Vote;
-use chronik_storage::store::StoreLimits;
 use chronik_test_cluster::Cluster;
 
 use super::*;
-use crate::{ShardConfig, ShardOutputs};
-
-const CONNECTION: ConnectionId = ConnectionId {
-    index: 0,
-    generation: 0,
-};
+use crate::testing::{empty_shard, fetch, part, ticket, whole_view};
+use crate::{Shard, ShardOutputs};
 
 struct Leader {
     shard: Shard,
@@ -28,20 +19,9 @@ impl Leader {
     fn new() -> Self {
         let mut cluster = Cluster::with_failover();
         let topic_id = cluster.create_on("t", &[&[1, 2], &[1, 2], &[1, 2]], &[]);
-        let config = ShardConfig {
-            id: ShardId(0),
-            count: 1,
-            limits: StoreLimits::default(),
-            next_log_id: 1,
-            seed: 7,
-        };
-        let shard = Shard::new(config, Vec::new(), Vote::default());
+        let shard = empty_shard();
         let mut leader = Self { shard, topic_id };
-        let everything = MetadataDelta {
-            reset: true,
-            ..MetadataDelta::default()
-        };
-        leader.step(ShardInput::View(cluster.view, Arc::new(everything)));
+        leader.step(whole_view(&cluster.view));
         assert_eq!(leader.round(0, &[0, 1, 2], &[]), [0, 1, 2]);
         leader
     }
@@ -61,41 +41,18 @@ impl Leader {
 
     /// The partitions that are read.
     fn round(&mut self, request: u64, named: &[i32], forgotten: &[i32]) -> Vec<i32> {
-        let position = |index: &i32| FetchPart {
-            part: 0,
-            partition: self.partition(*index),
-            offset: Offset::ZERO,
-            current_leader_epoch: self.shard.leader_epoch(LogSlot(0)).unwrap(),
-            last_fetched_epoch: LeaderEpoch::NONE,
-            durable_end: None,
-            log_start: Offset::ZERO,
-            max_bytes: 1,
-        };
-        let epoch = self
-            .shard
-            .view
-            .as_ref()
-            .unwrap()
-            .image
-            .live_epoch(NodeId(2));
+        let leader_epoch = self.shard.leader_epoch(LogSlot(0)).unwrap();
+        let position = |index: &i32| part(self.partition(*index), 0, leader_epoch);
+        let epoch = self.shard.replicas.view().image.live_epoch(NodeId(2));
         let fetch = FetchParts {
-            ticket: Ticket {
-                frontend: FrontendId(0),
-                connection: CONNECTION,
-                request,
-                part: 0,
-            },
-            parts: named.iter().map(position).collect(),
-            max_bytes: 1,
             watch: true,
-            rack: None,
-            is_committed: false,
             replica: Some((NodeId(2), epoch.unwrap())),
             session: Some(SessionChange {
                 is_muted: false,
                 is_new: false,
                 forgotten: forgotten.iter().map(|it| self.partition(*it)).collect(),
             }),
+            ..fetch(ticket(request), named.iter().map(position).collect())
         };
         let replies = self.step(ShardInput::Requests(vec![ShardRequest::Fetch(fetch)]));
         let [ShardReply::Fed { parts, .. }] = &replies[..] else {
@@ -134,9 +91,7 @@ fn nothing_stays_of_forgotten_and_unknown_partitions_or_of_a_closed_connection()
     let mut leader = Leader::new();
     assert_eq!(leader.round(1, &[9], &[0]), [9]);
     assert!(!leader.wakes(0) && !leader.wakes(9));
-    leader.step(ShardInput::Requests(vec![ShardRequest::EndSession(
-        FrontendId(0),
-        CONNECTION,
-    )]));
+    let end = ShardRequest::EndSession(ticket(0).frontend, ticket(0).connection);
+    leader.step(ShardInput::Requests(vec![end]));
     assert!(!leader.wakes(1));
 }

@@ -9,7 +9,9 @@ use chronik_storage::LogSlot;
 
 use super::epoch_end;
 use super::fetcher::Followed;
-use crate::{Control, Shard, ShardOutputs};
+use crate::disk::Control;
+use crate::replicas::Replicas;
+use crate::{Shard, ShardOutputs};
 
 /// No log comes near the end of this range, and no sum within it overflows.
 const OFFSETS: Range<i64> = 0..i64::MAX / 2;
@@ -26,11 +28,14 @@ impl Shard {
         out: &mut ShardOutputs,
     ) -> Result<(), Option<String>> {
         let slot = followed.slot;
-        assert!(self.partition_of(slot).is_none(), "a leader copies nothing");
+        assert!(
+            self.replicas.partition_of(slot).is_none(),
+            "a leader copies nothing"
+        );
         let is_out_of_range = found.error_code == ErrorCode::OffsetOutOfRange.code();
         let has_failed = found.error_code != ErrorCode::None.code() && !is_out_of_range;
         // The views of the two nodes differ, or one of them has trouble with its disk.
-        if has_failed || self.store.offline().is_some() {
+        if has_failed || self.replicas.store.offline().is_some() {
             return Err(None);
         }
         if !OFFSETS.contains(&found.log_start.0)
@@ -39,35 +44,35 @@ impl Shard {
             return Err(Some("an offset is impossible".to_owned()));
         }
         if is_out_of_range {
-            self.start_anew(slot, found.log_start, out);
+            self.replicas.start_anew(slot, found.log_start, out);
             return Ok(());
         }
         if let Some((epoch, end)) = found.diverging {
-            self.cut_off(slot, epoch, found.log_start..end, out);
+            self.replicas
+                .cut_off(slot, epoch, found.log_start..end, out);
             return Ok(());
         }
         // Deleting comes first: it may be what a full disk needs.
         self.take_log_start(followed, found);
         if !found.records.is_empty() {
-            self.store.check_writable(slot).or(Err(None))?;
-            let copied = self.append_copies(followed, &found.records);
-            self.store.end_run();
+            self.replicas.store.check_writable(slot).or(Err(None))?;
+            let copied = self.replicas.append_copies(followed, &found.records);
+            self.replicas.store.end_run();
             copied?;
         }
-        let log = self.held_log(slot);
+        let log = self.replicas.held_log(slot);
         let committed = found.high_watermark.min(log.log_end);
         if committed > log.high_watermark() {
             let before = log.last_stable_offset(log.high_watermark());
-            self.store.set_high_watermark(slot, committed);
-            let is_stable_news = self.held_log(slot).last_stable_offset(committed) != before;
-            self.wake_consumers(found.partition, is_stable_news, out);
+            self.replicas.store.set_high_watermark(slot, committed);
+            let is_stable_news =
+                self.replicas.held_log(slot).last_stable_offset(committed) != before;
+            self.reads
+                .wake_consumers(found.partition, is_stable_news, out);
         }
         if committed < found.high_watermark {
-            self.for_scrapes.note_behind(
-                found.partition,
-                followed.leader_epoch,
-                found.high_watermark,
-            );
+            let behind = (followed.leader_epoch, found.high_watermark);
+            self.following.behind.insert(found.partition, behind);
         }
         Ok(())
     }
@@ -75,19 +80,22 @@ impl Shard {
     /// Deletes what the leader has deleted. The log may begin there already, but only the journal's answer says that it
     /// will after a crash.
     fn take_log_start(&mut self, followed: &mut Followed, found: &ReplicaRecords) {
-        let log = self.held_log(followed.slot);
+        let log = self.replicas.held_log(followed.slot);
         let start = found.log_start.min(log.stable_end());
         if followed.log_start < start {
             (followed.log_start, followed.is_start_durable) = (start, false);
             let start = start.max(log.log_start);
-            let token = self.control(Control::FollowLogStart {
+            let token = self.controls.add(Control::FollowLogStart {
                 partition: found.partition,
                 leader_epoch: followed.leader_epoch,
             });
-            self.store.delete_records(followed.slot, start, Some(token));
+            let store = &mut self.replicas.store;
+            store.delete_records(followed.slot, start, Some(token));
         }
     }
+}
 
+impl Replicas {
     /// Appends batches with the leader's offsets, epochs and times.
     fn append_copies(&mut self, followed: &mut Followed, records: &[u8]) -> Result<(), String> {
         let (slot, leader_epoch) = (followed.slot, followed.leader_epoch);
@@ -167,17 +175,15 @@ impl Shard {
 
 #[cfg(test)]
 mod tests {
+    use chronik_messages::log_config;
     use chronik_model::batch::{BatchBuilder, BatchSpec};
     use chronik_model::config::TopicConfig;
     use chronik_model::{LogId, PartitionIndex, TopicId, TopicPartition};
     use chronik_storage::checkpoint::Vote;
     use chronik_storage::log::PartitionLog;
-    use chronik_storage::store::StoreLimits;
 
     use super::*;
     use crate::ShardConfig;
-    use chronik_messages::ShardId;
-    use chronik_messages::log_config;
 
     const PARTITION: TopicPartition = TopicPartition {
         topic_id: TopicId([1; 16]),
@@ -187,11 +193,8 @@ mod tests {
     /// A follower in epoch 6. A crash has taken all that it had, which began in epoch 5.
     fn follower() -> (Shard, Followed) {
         let config = ShardConfig {
-            id: ShardId(0),
-            count: 1,
-            limits: StoreLimits::default(),
             next_log_id: 2,
-            seed: 7,
+            ..crate::testing::config()
         };
         let mut shard = Shard::new(config, Vec::new(), Vote::default());
         let mut log = PartitionLog::new(
@@ -201,7 +204,7 @@ mod tests {
             log_config(&TopicConfig::default()),
         );
         log.epochs.assign(LeaderEpoch(5), Offset::ZERO);
-        let followed = Followed::new(shard.store.adopt(log), LeaderEpoch(6));
+        let followed = Followed::new(shard.replicas.store.adopt(log), LeaderEpoch(6));
         (shard, followed)
     }
 
@@ -220,7 +223,7 @@ mod tests {
         let (mut shard, mut followed) = follower();
         (0..).zip(epochs).all(|(offset, epoch)| {
             let batch = batch(offset, *epoch);
-            shard.append_copies(&mut followed, &batch).is_ok()
+            shard.replicas.append_copies(&mut followed, &batch).is_ok()
         })
     }
 
@@ -228,11 +231,13 @@ mod tests {
     fn end_after_cut(is_restored: bool, leader: Range<i64>) -> i64 {
         let (mut shard, mut followed) = follower();
         if is_restored {
-            shard.store.note_restored(followed.slot, LeaderEpoch(2));
+            let store = &mut shard.replicas.store;
+            store.note_restored(followed.slot, LeaderEpoch(2));
         }
         let records = [0, 5, 9].map(|offset| batch(offset, 2)).concat();
-        shard.append_copies(&mut followed, &records).unwrap();
-        shard.store.end_run();
+        let replicas = &mut shard.replicas;
+        replicas.append_copies(&mut followed, &records).unwrap();
+        replicas.store.end_run();
         let found = ReplicaRecords {
             partition: PARTITION,
             error_code: 0,
@@ -243,7 +248,7 @@ mod tests {
         };
         let out = &mut ShardOutputs::default();
         shard.take_records(&mut followed, &found, out).unwrap();
-        shard.held_log(followed.slot).log_end.0
+        shard.replicas.held_log(followed.slot).log_end.0
     }
 
     #[test]

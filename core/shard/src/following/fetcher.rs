@@ -56,7 +56,7 @@ impl Followed {
     }
 }
 
-/// See the module.
+/// The fetch session of a shard with one leader.
 #[derive(Debug, Default)]
 pub(super) struct Fetcher {
     pub(super) partitions: BTreeMap<TopicPartition, Followed>,

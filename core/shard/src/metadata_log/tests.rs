@@ -3,17 +3,16 @@
 use bytes::Bytes;
 use chronik_controller::{Entry, HardState};
 use chronik_messages::{
-    DirectoryInput, Message, MetadataWrite, ShardId, ShardInput, SnapshotId, SnapshotInstall,
+    DirectoryInput, Message, MetadataWrite, ShardInput, SnapshotId, SnapshotInstall,
 };
 use chronik_model::Now;
 use chronik_storage::checkpoint::Vote;
 use chronik_storage::journal::Operation;
 use chronik_storage::journal::format::FRAME_HEADER_BYTES;
-use chronik_storage::journal::frame::CommittedFrame;
 use chronik_storage::journal::operation::Operations;
-use chronik_storage::store::StoreLimits;
 
-use crate::{Shard, ShardConfig, ShardOutputs};
+use crate::testing::{committed, config};
+use crate::{Shard, ShardOutputs};
 
 fn step(shard: &mut Shard, input: ShardInput) -> ShardOutputs {
     let mut out = ShardOutputs::default();
@@ -22,14 +21,7 @@ fn step(shard: &mut Shard, input: ShardInput) -> ShardOutputs {
 }
 
 fn without_entries(vote: Vote) -> Shard {
-    let config = ShardConfig {
-        id: ShardId::METADATA,
-        count: 1,
-        limits: StoreLimits::default(),
-        next_log_id: 1,
-        seed: 7,
-    };
-    Shard::new(config, Vec::new(), vote)
+    Shard::new(config(), Vec::new(), vote)
 }
 
 /// A follower hears of term 3, of entry 1, and that this entry is committed. Nothing is durable yet.
@@ -68,13 +60,7 @@ fn a_checkpoint_commits_only_durable_entries() {
     let mut shard = follower();
     assert_eq!(checkpointed(&mut shard), (3, 0));
     for frame in shard.seal() {
-        let frame = CommittedFrame {
-            sequence: 1,
-            bytes: frame.bytes.freeze(),
-            entries: frame.entries,
-            controls: frame.controls,
-        };
-        step(&mut shard, ShardInput::Committed(frame));
+        step(&mut shard, committed(1, frame));
     }
     assert_eq!(checkpointed(&mut shard), (3, 1));
 }

@@ -5,20 +5,21 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use chronik_controller::PartitionImage;
+use chronik_messages::ClusterView;
 use chronik_model::batch::batches;
-use chronik_model::{Now, Offset, TopicPartition};
+use chronik_model::{Offset, TopicPartition};
 use chronik_storage::LogSlot;
 use chronik_storage::disk::{DiskError, DiskErrorKind};
 use chronik_storage::log::epochs::EpochHistory;
 
-use crate::{Shard, ShardOutputs};
+use super::Replicas;
+use crate::ShardOutputs;
 
 /// The damaged logs of a shard.
 #[derive(Debug, Default)]
-pub(crate) struct Damage {
+pub(super) struct Damage {
     /// What is wrong with each.
     findings: BTreeMap<TopicPartition, Finding>,
     /// Those that were found in this step.
@@ -33,11 +34,6 @@ struct Finding {
 }
 
 impl Damage {
-    /// The store has failed the whole log.
-    pub(crate) fn note_failure(&mut self, partition: TopicPartition, reason: &str) {
-        self.note(partition, Offset(i64::MAX), reason);
-    }
-
     fn note(&mut self, partition: TopicPartition, offset: Offset, reason: &str) {
         let known = self.findings.get(&partition);
         if known.is_none_or(|known| known.offset < offset) {
@@ -47,13 +43,24 @@ impl Damage {
         }
     }
 
-    pub(crate) fn forget(&mut self, partition: TopicPartition) {
+    pub(super) fn forget(&mut self, partition: TopicPartition) {
         self.findings.remove(&partition);
         self.found.retain(|found| *found != partition);
     }
 }
 
-impl Shard {
+impl Replicas {
+    /// The store has failed the whole log.
+    #[cold]
+    pub(crate) fn note_failure(&mut self, slot: LogSlot) {
+        let log = self.store.log(slot).expect("the log has just failed");
+        if let Some(reason) = &log.failed
+            && self.logs.contains_key(&log.partition)
+        {
+            self.damage.note(log.partition, Offset(i64::MAX), reason);
+        }
+    }
+
     /// A read of the batch at `offset` has failed. Returns whether another replica takes over because of it.
     /// Without another one in sync, damage is remembered until there is one: a coordinator does not read again.
     pub(crate) fn read_failed(
@@ -95,12 +102,9 @@ impl Shard {
         makes_way
     }
 
-    /// Acts on the damage that this step has found.
-    pub(crate) fn report_damage(&mut self, now: Now, out: &mut ShardOutputs) {
-        while let Some(partition) = self.damage.found.pop() {
-            let view = Arc::clone(self.view.as_ref().expect("a view has opened the log"));
-            self.take_role(now, &view, partition, out);
-        }
+    /// Takes a partition in which this step has found damage.
+    pub(crate) fn next_damaged(&mut self) -> Option<TopicPartition> {
+        self.damage.found.pop()
     }
 
     /// Why the log is to be given up, if it is. A log with a bad batch still serves all others, so it stays unless another
@@ -112,6 +116,26 @@ impl Shard {
         let bad_batch = bad_batch.filter(|it| has_successor && it.offset >= log.log_start);
         let reason = bad_batch.map(|it| &it.reason);
         log.failed.as_ref().or(reason)
+    }
+
+    /// A damaged log is fetched anew once another replica leads, and the controller counts on this one no more (rule E5).
+    pub(crate) fn gives_up(
+        &self,
+        slot: LogSlot,
+        view: &ClusterView,
+        state: &PartitionImage,
+        out: &mut ShardOutputs,
+    ) -> bool {
+        let leader = state.leader.filter(|_| !state.is_eligible(view.node_id));
+        let log = self.held_log(slot);
+        let damage = self.damage_of(slot, state).zip(leader);
+        out.warnings.extend(damage.map(|(reason, leader)| {
+            format!(
+                "{} is damaged, and is copied anew from node {}: {reason}",
+                log.directory, leader.0
+            )
+        }));
+        damage.is_some()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Produce: decide, append, park the reply.
 
-use chronik_messages::setbacks::{Setback, Stream, TopicKey};
+use chronik_messages::setbacks::{Setback, Setbacks, Stream, TopicKey};
 use chronik_messages::{
     Acks, Noted, NotedTraffic, ProducePart, ProduceRun, Produced, ShardReply, error_code,
 };
@@ -11,9 +11,10 @@ use chronik_storage::log::partition_log::sequenced;
 use chronik_storage::log::producers::{SequenceCheck, SequenceError, Sequenced};
 use chronik_storage::store::Append;
 
+use super::Replicas;
+use crate::ShardOutputs;
 use crate::parked::Parked;
 use crate::partition::ParkedProduce;
-use crate::{Shard, ShardOutputs};
 
 /// A batch that stands in the log, now or since an earlier try.
 struct Appended {
@@ -23,7 +24,16 @@ struct Appended {
     append_time_ms: i64,
 }
 
-impl Shard {
+impl Replicas {
+    /// Requests have come whose records no parked reply may wait for.
+    pub(crate) const fn begin_requests(&mut self) {
+        self.asked += 1;
+    }
+
+    pub(crate) const fn setbacks(&mut self) -> &mut Setbacks {
+        &mut self.setbacks
+    }
+
     #[inline]
     pub(crate) fn produce(&mut self, now: Now, part: &ProducePart, out: &mut ShardOutputs) {
         let appended = match self.append(now, part) {

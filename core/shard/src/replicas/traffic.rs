@@ -1,10 +1,12 @@
 //! What is counted for each partition: where it happens, under the lock that is held for it anyway.
 
-use chronik_messages::{FetchedPart, Noted, NotedTraffic};
-use chronik_model::TopicPartition;
-use chronik_model::batch::BatchHeader;
+use std::collections::BTreeMap;
 
-use crate::Shard;
+use chronik_messages::{ClusterView, FetchedPart, Noted, NotedTraffic};
+use chronik_model::batch::BatchHeader;
+use chronik_model::{TopicId, TopicPartition};
+
+use super::Replicas;
 
 /// What went in and out of a partition in one leader epoch, or of a topic. Requests are counted once for each
 /// partition that they name, as Kafka does.
@@ -58,7 +60,7 @@ impl Traffic {
     }
 }
 
-impl Shard {
+impl Replicas {
     pub(crate) fn count(&mut self, noted: &[Noted]) {
         for Noted { partition, what } in noted {
             let Some(traffic) = self.traffic_of(*partition) else {
@@ -77,11 +79,32 @@ impl Shard {
         }
     }
 
+    /// The traffic of each topic since the start.
+    pub(crate) fn traffic(&self) -> BTreeMap<TopicId, Traffic> {
+        let mut traffic = self.unled_traffic.clone();
+        for (led, _) in self.all_led() {
+            let sum = traffic.entry(led.partition.topic_id).or_default();
+            *sum = sum.plus(led.traffic);
+        }
+        traffic
+    }
+
+    /// Forgets the traffic of topics that are deleted.
+    pub(crate) fn forget_traffic(&mut self, view: &ClusterView) {
+        let exists = |id| view.image.topic(id).is_some();
+        self.unled_traffic.retain(|id, _| exists(*id));
+    }
+
+    #[cold]
+    pub(super) fn unled_traffic_of(&mut self, topic: TopicId) -> &mut Traffic {
+        self.unled_traffic.entry(topic).or_default()
+    }
+
     fn traffic_of(&mut self, partition: TopicPartition) -> Option<&mut Traffic> {
         if let Some(&slot) = self.slots.get(&partition) {
             return self.partition_mut(slot).map(|led| &mut led.traffic);
         }
         let is_followed = self.logs.contains_key(&partition);
-        is_followed.then(|| self.for_scrapes.traffic_of(partition.topic_id))
+        is_followed.then(|| self.unled_traffic_of(partition.topic_id))
     }
 }

@@ -2,21 +2,13 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use chronik_controller::MetadataDelta;
-use chronik_messages::{
-    Acks, ConnectionId, FetchPart, FetchParts, FrontendId, OFFSETS_TOPIC, ProducePart, ShardId,
-    ShardInput, ShardReply, ShardRequest,
-};
-use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec};
-use chronik_model::{LeaderEpoch, Offset, PartitionIndex};
-use chronik_storage::checkpoint::Vote;
-use chronik_storage::journal::frame::CommittedFrame;
-use chronik_storage::store::StoreLimits;
+use chronik_messages::{Acks, FetchParts, OFFSETS_TOPIC, ShardInput, ShardReply, ShardRequest};
 use chronik_test_cluster::Cluster;
 
 use super::*;
-use crate::ShardConfig;
+use crate::testing::{
+    committed, empty_shard, fetch, first_partition, part, produce, ticket, whole_view,
+};
 
 const OK: ErrorCode = ErrorCode::None;
 const REFUSED: ErrorCode = ErrorCode::NotLeaderOrFollower;
@@ -35,25 +27,14 @@ impl Leader {
         cluster.create_on("t", &[&[1, 2]], &[]);
         cluster.create_on(OFFSETS_TOPIC, &[&[1, 2]], &[]);
         cluster.create("alone", &[1], &[]);
-        let config = ShardConfig {
-            id: ShardId(0),
-            count: 1,
-            limits: StoreLimits::default(),
-            next_log_id: 1,
-            seed: 7,
-        };
         let mut leader = Self {
-            shard: Shard::new(config, Vec::new(), Vote::default()),
+            shard: empty_shard(),
             view: Arc::clone(&cluster.view),
             requests: 0,
             frames: 0,
         };
-        let everything = MetadataDelta {
-            reset: true,
-            ..MetadataDelta::default()
-        };
         leader.step(0, ShardInput::Lease(Mono(0).plus_ms(3_000)));
-        leader.step(0, ShardInput::View(cluster.view, Arc::new(everything)));
+        leader.step(0, whole_view(&cluster.view));
         leader
     }
 
@@ -75,53 +56,24 @@ impl Leader {
     }
 
     fn partition(&self, topic: &str) -> TopicPartition {
-        TopicPartition {
-            topic_id: self.view.image.topic_by_name(topic).unwrap().id,
-            partition: PartitionIndex(0),
-        }
+        first_partition(self.view.image.topic_by_name(topic).unwrap().id)
     }
 
     fn ticket(&mut self) -> Ticket {
         self.requests += 1;
-        Ticket {
-            frontend: FrontendId(0),
-            connection: ConnectionId {
-                index: 0,
-                generation: 0,
-            },
-            request: self.requests,
-            part: 0,
-        }
+        ticket(self.requests)
     }
 
     fn send(&mut self, at_ms: i64, topic: &str, acks: Acks) -> Vec<ErrorCode> {
-        let mut builder = BatchBuilder::new(BatchSpec::default());
-        builder.append(5, None, Some(b"value"), &[]).unwrap();
-        let batch = Bytes::from(builder.finish().unwrap());
-        let part = ProducePart {
-            ticket: self.ticket(),
-            acks,
-            partition: self.partition(topic),
-            header: BatchHeader::parse(&batch).unwrap(),
-            batch,
-            append_time: false,
-            claim: None,
-        };
-        let request = ShardRequest::Produce(part);
-        self.step(at_ms, ShardInput::Requests(vec![request]))
+        let input = produce(self.ticket(), self.partition(topic), acks);
+        self.step(at_ms, input)
     }
 
     fn commit(&mut self, at_ms: i64) -> Vec<ErrorCode> {
         let mut codes = Vec::new();
         for frame in self.shard.seal() {
             self.frames += 1;
-            let frame = CommittedFrame {
-                sequence: self.frames,
-                bytes: frame.bytes.freeze(),
-                entries: frame.entries,
-                controls: frame.controls,
-            };
-            codes.extend(self.step(at_ms, ShardInput::Committed(frame)));
+            codes.extend(self.step(at_ms, committed(self.frames, frame)));
         }
         codes
     }
@@ -133,33 +85,18 @@ impl Leader {
 
     fn fetch(&mut self, at_ms: i64, follower: Option<NodeId>, offset: i64) -> Vec<ErrorCode> {
         let partition = self.partition("t");
-        let part = FetchPart {
-            part: 0,
-            partition,
-            offset: Offset(offset),
-            durable_end: None,
-            current_leader_epoch: self.view.image.partition(partition).unwrap().leader_epoch,
-            last_fetched_epoch: LeaderEpoch::NONE,
-            log_start: Offset::ZERO,
-            max_bytes: 1,
-        };
+        let epoch = self.view.image.partition(partition).unwrap().leader_epoch;
         let fetch = FetchParts {
-            ticket: self.ticket(),
-            parts: vec![part],
-            max_bytes: 1,
-            watch: false,
-            rack: None,
-            is_committed: false,
             replica: follower.map(|it| (it, self.view.image.live_epoch(it).unwrap())),
-            session: None,
+            ..fetch(self.ticket(), vec![part(partition, offset, epoch)])
         };
         let request = ShardRequest::Fetch(fetch);
         self.step(at_ms, ShardInput::Requests(vec![request]))
     }
 
     fn coordinates(&self) -> bool {
-        let slot = self.shard.slots[&self.partition(OFFSETS_TOPIC)];
-        self.shard.groups.hosts(slot)
+        let slot = self.shard.replicas.led_slot(self.partition(OFFSETS_TOPIC));
+        self.shard.coordinators.hosts(slot.unwrap())
     }
 }
 

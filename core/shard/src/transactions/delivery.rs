@@ -1,46 +1,35 @@
 //! The markers of a coordinator on their way to the partitions, wherever those are led.
 //!
-//! ```text
-//!            sent            written, or given up
-//!  --> Due ---------> Sent -----------------------> the coordinator is told, once
-//!       ^              | |
-//!       |--------------' | refused, or the link is lost
-//!       | another leader v
-//!       '------------ Resting      for 10 ms to 1 s, or until metadata changes
-//! ```
+//! A marker is repeated until it is written or given up. Then the coordinator is told, once.
 //!
 //! Only the answer to the newest try counts. So the leader knows of that try before the transaction is complete, and refuses
 //! earlier ones from then on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use chronik_coordinator::{Markers, TxnPartition};
-use chronik_messages::{ClusterView, Errand, SentMarker};
+use chronik_messages::{Asker, CallKind, ClusterView, Errand, SentMarker};
 use chronik_model::batch::{ControlKind, Marker};
-use chronik_model::{ErrorCode, LeaderEpoch, Mono, NodeId, Now, TopicPartition};
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now};
 use chronik_protocol::calls;
 use chronik_protocol::markers::{AddressedMarker, Dispatch};
 
-use super::{Flight, MAX_PER_CALL};
+use crate::calls::{Call, CallAnswer, Flight, Leader, Tries, Try};
 use crate::{Shard, ShardOutputs};
 
-/// The first pause after a failure. It doubles with each further one.
-const FIRST_PAUSE_MS: i64 = 10;
-const LONGEST_PAUSE_MS: i64 = 1_000;
 /// The operator hears of a marker that has failed so often: about 15 s of trying.
 const FAILURES_TO_TELL: u32 = 20;
 /// Time between two such lines of a shard.
 const TELL_EVERY_MS: i64 = 60_000;
 
-/// See the module.
+/// The markers that the coordinators of one shard have to get written.
 #[derive(Debug, Default)]
-pub(super) struct Deliveries {
+pub(crate) struct Deliveries {
     jobs: BTreeMap<u64, Job>,
-    /// To be sent at the end of this step. Some may be cancelled by then.
-    due: Vec<Parcel>,
-    /// No pause ends before this.
-    pub(super) retry_at: Option<Mono>,
+    pub(super) tries: Tries<(u64, TxnPartition)>,
     tell_at: Mono,
+    is_stopped: bool,
 }
 
 /// The end of one transaction.
@@ -48,142 +37,48 @@ pub(super) struct Deliveries {
 struct Job {
     marker: Marker,
     /// The partitions that lack the marker.
-    left: BTreeMap<TxnPartition, Progress>,
+    left: BTreeSet<TxnPartition>,
 }
 
-/// The marker of a job for one partition.
-#[derive(Debug)]
-pub(super) struct Parcel {
-    job: u64,
-    partition: TxnPartition,
-}
+/// One try of the marker of a job, for one partition.
+pub(crate) type Parcel = Try<(u64, TxnPartition)>;
 
-#[derive(Debug, Default)]
-struct Progress {
-    state: State,
-    failures: u32,
-}
+struct MarkerCall(Parcel, Marker);
 
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-enum State {
-    #[default]
-    Due,
-    Sent {
-        flight: i32,
-        to: NodeId,
-    },
-    Resting(Mono),
-}
+impl Call for MarkerCall {
+    const KIND: CallKind = CallKind::Markers;
 
-/// Where a partition is led.
-#[derive(Debug, Clone, Copy)]
-struct Leader {
-    node_id: NodeId,
-    partition: TopicPartition,
-    epoch: LeaderEpoch,
+    fn errand(self, leader: Leader, asker: Asker, serial: u64) -> (Errand, Flight) {
+        let (marker, dispatch) = (self.1, Some(dispatch(&leader, serial)));
+        let errand = Errand::Marker(asker, leader.partition, SentMarker { marker, dispatch });
+        (errand, Flight::Markers(vec![self.0]))
+    }
+
+    fn frame(markers: Vec<(Leader, Self)>, number: i32, serial: u64) -> (Bytes, Flight) {
+        let addressed = markers.iter().map(|(leader, Self(parcel, marker))| {
+            let TxnPartition { topic, index } = &parcel.key.1;
+            AddressedMarker {
+                marker: *marker,
+                dispatch: Some(dispatch(leader, serial)),
+                topics: vec![(&**topic, vec![index.0])],
+            }
+        });
+        let frame = calls::markers_frame(number, &addressed.collect::<Vec<_>>());
+        let parcels = markers.into_iter().map(|(_, Self(parcel, _))| parcel);
+        (frame, Flight::Markers(parcels.collect()))
+    }
 }
 
 impl Deliveries {
-    /// Ends the pauses that are over. Returns whether anything is due.
-    pub(super) fn wake(&mut self, now: Mono) -> bool {
-        if self.retry_at.take_if(|at| *at <= now).is_none() {
-            return false;
-        }
-        let mut next: Option<Mono> = None;
-        let is_due = self.repeat_where(|_, state| match state {
-            State::Resting(until) if until > now => {
-                next = next.into_iter().chain([until]).min();
-                false
-            }
-            State::Resting(_) => true,
-            State::Due | State::Sent { .. } => false,
-        });
-        // Each look goes through all markers.
-        self.retry_at = next.map(|at| at.max(now.plus_ms(FIRST_PAUSE_MS)));
-        is_due
-    }
-
-    /// Ends all pauses, and the waits for nodes that lead no more. Returns whether anything is due.
-    pub(super) fn redirect(&mut self, view: &ClusterView) -> bool {
-        self.retry_at = None;
-        self.repeat_where(|partition, state| match state {
-            State::Sent { to, .. } => !leader(view, partition).is_ok_and(|it| it.node_id == to),
-            State::Resting(_) => true,
-            State::Due => false,
-        })
-    }
-
-    #[cfg(test)]
-    pub(super) fn is_empty(&self) -> bool {
-        self.jobs.is_empty()
-    }
-
-    fn repeat_where(&mut self, mut is_due: impl FnMut(&TxnPartition, State) -> bool) -> bool {
-        for (&job, Job { left, .. }) in &mut self.jobs {
-            let chosen = left.iter_mut().filter(|(it, now)| is_due(it, now.state));
-            for (partition, progress) in chosen {
-                progress.state = State::Due;
-                let partition = partition.clone();
-                self.due.push(Parcel { job, partition });
-            }
-        }
-        !self.due.is_empty()
-    }
-
-    /// `None` if the job is cancelled, or the partition has its marker.
-    fn find(&mut self, parcel: &Parcel) -> Option<(Marker, &mut Progress)> {
-        let job = self.jobs.get_mut(&parcel.job)?;
-        Some((job.marker, job.left.get_mut(&parcel.partition)?))
-    }
-
-    /// Notes that a marker leaves with a flight, and returns it as it is sent.
-    fn depart(&mut self, parcel: &Parcel, leader: Leader, flight: (u64, i32)) -> SentMarker {
-        let (marker, progress) = self.find(parcel).expect("it was found in this step");
-        progress.state = State::Sent {
-            flight: flight.1,
-            to: leader.node_id,
-        };
-        let dispatch = Some(Dispatch {
-            leader_epoch: leader.epoch,
-            number: flight.0,
-        });
-        SentMarker { marker, dispatch }
-    }
-
-    /// Lets a marker rest. Returns a line for the operator if it has failed for long.
-    fn pause(&mut self, now: Mono, parcel: &Parcel, error: ErrorCode) -> Option<String> {
-        let (marker, progress) = self.find(parcel)?;
-        let pause_ms = LONGEST_PAUSE_MS.min(FIRST_PAUSE_MS << progress.failures.min(16));
-        let until = now.plus_ms(pause_ms);
-        progress.state = State::Resting(until);
-        progress.failures = progress.failures.saturating_add(1);
-        let is_stubborn = progress.failures >= FAILURES_TO_TELL;
-        self.retry_at = self.retry_at.into_iter().chain([until]).min();
-        if !is_stubborn || now < self.tell_at {
-            return None;
-        }
-        self.tell_at = now.plus_ms(TELL_EVERY_MS);
-        let TxnPartition { topic, index } = &parcel.partition;
-        Some(format!(
-            "the transaction of producer {} can not end yet, as {topic}-{} takes no marker ({}): check that the \
-             partition has a leader and enough replicas, and that nodes have ClusterAction",
-            marker.producer_id.0,
-            index.0,
-            error.name()
-        ))
-    }
-}
-
-impl Shard {
     /// Has the markers of a transaction written. They leave at the end of this step. `marker_done` follows once for each
     /// partition, unless the job is cancelled or the node stops.
-    pub(crate) fn deliver_markers(
+    pub(crate) fn deliver(
         &mut self,
         job: u64,
         LeaderEpoch(coordinator_epoch): LeaderEpoch,
         markers: Markers,
     ) {
-        if self.txn.is_stopping || markers.partitions.is_empty() {
+        if self.is_stopped || markers.partitions.is_empty() {
             return;
         }
         let marker = Marker {
@@ -196,55 +91,96 @@ impl Shard {
             coordinator_epoch,
             transaction_version: markers.transaction_version,
         };
-        let partitions = markers.partitions.into_iter();
-        let left: BTreeMap<_, _> = partitions.map(|it| (it, Progress::default())).collect();
-        let deliveries = &mut self.txn.deliveries;
-        let parcels = left.keys().cloned();
-        deliveries
-            .due
-            .extend(parcels.map(|partition| Parcel { job, partition }));
-        let known = deliveries.jobs.insert(job, Job { marker, left });
+        let left: BTreeSet<_> = markers.partitions.into_iter().collect();
+        for partition in &left {
+            self.tries.begin((job, partition.clone()));
+        }
+        let known = self.jobs.insert(job, Job { marker, left });
         assert!(known.is_none(), "job {job} is given twice");
-        self.txn.is_busy = true;
     }
 
     /// Nothing of a job is repeated or reported any more.
-    pub(crate) fn cancel_markers(&mut self, job: u64) {
-        self.txn.deliveries.jobs.remove(&job);
+    pub(crate) fn cancel(&mut self, job: u64) {
+        for partition in self.jobs.remove(&job).into_iter().flat_map(|it| it.left) {
+            self.tries.end(&(job, partition));
+        }
     }
 
+    /// Cancels all jobs, and takes no more.
+    pub(crate) fn stop(&mut self) {
+        *self = Self::default();
+        self.is_stopped = true;
+    }
+
+    pub(crate) const fn is_stopped(&self) -> bool {
+        self.is_stopped
+    }
+
+    pub(super) fn redirect(&mut self, view: &ClusterView) {
+        let leader = |(_, partition): &(u64, _)| Some(leader(view, partition).ok()?.node_id);
+        self.tries.redirect(leader);
+    }
+
+    #[cfg(test)]
+    pub(super) fn is_empty(&self) -> bool {
+        self.jobs.is_empty()
+    }
+
+    fn job(&mut self, parcel: &Parcel) -> &mut Job {
+        let job = self.jobs.get_mut(&parcel.key.0);
+        job.expect("a try that counts has its job")
+    }
+
+    fn end(&mut self, parcel: &Parcel) {
+        self.tries.end(&parcel.key);
+        let Job { left, .. } = self.job(parcel);
+        assert!(left.remove(&parcel.key.1), "a delivery ends once");
+        if left.is_empty() {
+            self.jobs.remove(&parcel.key.0);
+        }
+    }
+
+    /// Lets a marker rest. Returns a line for the operator if it has failed for long.
+    fn pause(&mut self, now: Mono, parcel: &Parcel, error: ErrorCode) -> Option<String> {
+        if self.tries.pause(now, parcel) < FAILURES_TO_TELL || now < self.tell_at {
+            return None;
+        }
+        self.tell_at = now.plus_ms(TELL_EVERY_MS);
+        let (marker, TxnPartition { topic, index }) = (self.job(parcel).marker, &parcel.key.1);
+        Some(format!(
+            "the transaction of producer {} can not end yet, as {topic}-{} takes no marker ({}): check that the \
+             partition has a leader and enough replicas, and that nodes have ClusterAction",
+            marker.producer_id.0,
+            index.0,
+            error.name()
+        ))
+    }
+}
+
+impl Shard {
     /// Sends the markers that are due. Returns whether there were any.
     pub(super) fn send_due_markers(&mut self, now: Now, out: &mut ShardOutputs) -> bool {
-        if self.txn.deliveries.due.is_empty() {
+        let deliveries = &mut self.txn.deliveries;
+        if !deliveries.tries.are_due() {
             return false;
         }
-        let view = self.view.clone().expect("coordinators come with a view");
-        let mut by_node: BTreeMap<NodeId, Vec<(Parcel, Leader)>> = BTreeMap::new();
-        let mut unled = Vec::new();
-        for parcel in std::mem::take(&mut self.txn.deliveries.due) {
-            if self.txn.deliveries.find(&parcel).is_none() {
-                continue;
-            }
-            match leader(&view, &parcel.partition) {
-                Ok(it) if it.node_id == view.node_id => self.send_own_marker(parcel, it, out),
-                Ok(it) => by_node.entry(it.node_id).or_default().push((parcel, it)),
+        let view = self.replicas.view();
+        let (mut markers, mut unled) = (Vec::new(), Vec::new());
+        for parcel in deliveries.tries.take_due() {
+            match leader(view, &parcel.key.1) {
+                Ok(leader) => {
+                    deliveries.tries.note_sent(&parcel, leader.node_id);
+                    let marker = deliveries.job(&parcel).marker;
+                    markers.push((leader, MarkerCall(parcel, marker)));
+                }
                 Err(error) => unled.push((parcel, error)),
             }
         }
-        for (to, mut parcels) in by_node {
-            while !parcels.is_empty() {
-                let later = parcels.split_off(parcels.len().min(MAX_PER_CALL));
-                self.call_with_markers(to, std::mem::replace(&mut parcels, later), out);
-            }
-        }
+        self.calls.send(view.node_id, markers, out);
         // The coordinator hears of these last, as it may cancel jobs.
         for (parcel, error) in unled {
-            if error == ErrorCode::UnknownTopicOrPartition {
-                self.end_delivery(now, &parcel, error, out);
-            } else {
-                let line = self.txn.deliveries.pause(now.mono, &parcel, error);
-                out.warnings.extend(line);
-            }
+            let is_final = error == ErrorCode::UnknownTopicOrPartition;
+            self.end_try(now, &parcel, error, is_final, out);
         }
         true
     }
@@ -252,15 +188,10 @@ impl Shard {
     pub(super) fn markers_answered(
         &mut self,
         now: Now,
-        number: i32,
         results: impl Iterator<Item = (Parcel, ErrorCode)>,
         out: &mut ShardOutputs,
     ) {
         for (parcel, result) in results {
-            let state = self.txn.deliveries.find(&parcel).map(|(_, it)| it.state);
-            if !matches!(state, Some(State::Sent { flight, .. }) if flight == number) {
-                continue;
-            }
             // A leader that does not know the topic may lack the newest metadata. This node's own says what is deleted.
             let is_final = matches!(
                 result,
@@ -268,59 +199,46 @@ impl Shard {
                     | ErrorCode::InvalidProducerEpoch
                     | ErrorCode::TransactionCoordinatorFenced
             );
-            if is_final {
-                self.end_delivery(now, &parcel, result, out);
-            } else {
-                let line = self.txn.deliveries.pause(now.mono, &parcel, result);
-                out.warnings.extend(line);
-            }
+            self.end_try(now, &parcel, result, is_final, out);
         }
     }
 
-    fn send_own_marker(&mut self, parcel: Parcel, leader: Leader, out: &mut ShardOutputs) {
-        let flight = self.txn.next_flight();
-        let sent = self.txn.deliveries.depart(&parcel, leader, flight);
-        let errand = |asker| Errand::Marker(asker, leader.partition, sent);
-        let flight = (flight.1, Flight::Markers(vec![parcel]));
-        self.send_errand(flight, leader.partition, errand, out);
-    }
-
-    fn call_with_markers(
-        &mut self,
-        to: NodeId,
-        parcels: Vec<(Parcel, Leader)>,
-        out: &mut ShardOutputs,
-    ) {
-        let flight = self.txn.next_flight();
-        let markers = parcels.iter().map(|(parcel, leader)| {
-            let sent = self.txn.deliveries.depart(parcel, *leader, flight);
-            AddressedMarker {
-                marker: sent.marker,
-                dispatch: sent.dispatch,
-                topics: vec![(&*parcel.partition.topic, vec![parcel.partition.index.0])],
-            }
-        });
-        let frame = calls::markers_frame(flight.1, &markers.collect::<Vec<_>>());
-        let parcels = parcels.into_iter().map(|(parcel, _)| parcel).collect();
-        self.call((flight.1, Flight::Markers(parcels)), to, frame, out);
-    }
-
-    fn end_delivery(
+    fn end_try(
         &mut self,
         now: Now,
-        Parcel { job, partition }: &Parcel,
+        parcel: &Parcel,
         result: ErrorCode,
+        is_final: bool,
         out: &mut ShardOutputs,
     ) {
-        let jobs = &mut self.txn.deliveries.jobs;
-        let Some(Job { left, .. }) = jobs.get_mut(job) else {
+        let deliveries = &mut self.txn.deliveries;
+        if !deliveries.tries.counts(parcel) {
             return;
-        };
-        assert!(left.remove(partition).is_some(), "a delivery ends once");
-        if left.is_empty() {
-            jobs.remove(job);
         }
-        self.marker_done(now, *job, partition, result, out);
+        if !is_final {
+            return out
+                .warnings
+                .extend(deliveries.pause(now.mono, parcel, result));
+        }
+        deliveries.end(parcel);
+        let (job, partition) = &parcel.key;
+        self.coordinate(out)
+            .marker_done(now, *job, partition, result);
+    }
+}
+
+const fn dispatch(leader: &Leader, number: u64) -> Dispatch {
+    Dispatch {
+        leader_epoch: leader.epoch,
+        number,
+    }
+}
+
+/// One code for each of `count` markers.
+pub(super) fn results(answer: CallAnswer<'_>, count: usize) -> Vec<ErrorCode> {
+    match answer {
+        CallAnswer::Errand(answer) => vec![answer.marker_result(); count],
+        CallAnswer::Frame(frame) => calls::marker_results(frame, count),
     }
 }
 
@@ -331,14 +249,8 @@ fn leader(view: &ClusterView, wanted: &TxnPartition) -> Result<Leader, ErrorCode
         return Err(ErrorCode::LeaderNotAvailable);
     }
     let topic = view.image.topic_by_name(&wanted.topic);
-    let found = topic.and_then(|topic| Some((topic.id, topic.partition(wanted.index)?)));
-    let (topic_id, state) = found.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    Ok(Leader {
-        node_id: state.leader.ok_or(ErrorCode::LeaderNotAvailable)?,
-        partition: TopicPartition {
-            topic_id,
-            partition: wanted.index,
-        },
-        epoch: state.leader_epoch,
-    })
+    Leader::of(
+        topic.ok_or(ErrorCode::UnknownTopicOrPartition)?,
+        wanted.index,
+    )
 }

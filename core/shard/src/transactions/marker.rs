@@ -7,6 +7,7 @@ use chronik_model::{ErrorCode, Mono, Now, Offset, ProducerId, TopicPartition, mu
 use chronik_storage::LogSlot;
 
 use crate::parked::{Parked, ParkedAnswer};
+use crate::replicas::Replicas;
 use crate::{Shard, ShardOutputs};
 
 /// [`Dispatches`] of fewer producers are not looked through for those that the log has forgotten.
@@ -28,6 +29,20 @@ impl Replicating {
         self.slots.insert(slot);
         self.expire_at = self.expire_at.into_iter().chain([deadline]).min();
     }
+
+    /// Refuses the markers that have waited too long.
+    pub(super) fn expire(&mut self, now: Mono, replicas: &mut Replicas, out: &mut ShardOutputs) {
+        if self.expire_at.is_none_or(|at| at > now) {
+            return;
+        }
+        for slot in std::mem::take(self).slots {
+            // A leader that has resigned has refused all that waited.
+            let led = replicas.partition_mut(slot);
+            if let Some(next) = led.and_then(|led| led.parked.expire(now, out)) {
+                self.note(slot, next);
+            }
+        }
+    }
 }
 
 /// For each producer of protocol 1, the newest try of a coordinator whose marker this leader has appended.
@@ -47,52 +62,44 @@ impl Shard {
     pub(crate) fn write_marker(
         &mut self,
         now: Now,
-        (asker, partition): (Asker, TopicPartition),
+        asker: Asker,
+        partition: TopicPartition,
         sent: &SentMarker,
         out: &mut ShardOutputs,
     ) {
-        let (slot, offset) = match self.append_marker(now, partition, sent) {
+        let (slot, offset) = match self.replicas.append_marker(now, partition, sent) {
             Ok(appended) => appended,
             Err(error) => return out.answer(asker, PartitionAnswer::Failed(error)),
         };
         let marker = &sent.marker;
-        self.groups_see_marker(slot, marker.producer_id, marker.kind);
-        self.note_dispatch(slot, sent);
-        self.txn.is_busy |= self.txn.waits.see_marker(partition, marker);
+        self.coordinate(out)
+            .see_marker(slot, marker.producer_id, marker.kind);
+        self.replicas.note_dispatch(slot, sent);
+        self.txn.waits.see_marker(partition, marker);
         let until = offset.next();
-        let is_limited = sent.dispatch.is_some() && self.led(slot).replica.has_followers();
+        let is_limited = sent.dispatch.is_some() && self.replicas.led(slot).replica.has_followers();
         let deadline = is_limited.then(|| now.mono.plus_ms(FOLLOWERS_MS));
         if let Some(deadline) = deadline {
             self.txn.replicating.note(slot, deadline);
         }
-        self.led_mut(slot).parked.park(Parked::Answer(ParkedAnswer {
+        let parked = &mut self.replicas.led_mut(slot).parked;
+        parked.park(Parked::Answer(ParkedAnswer {
             asker,
             answer: PartitionAnswer::LogEnd(until),
             until,
             deadline,
         }));
     }
+}
 
-    pub(super) fn expire_markers(&mut self, now: Mono, out: &mut ShardOutputs) {
-        if self.txn.replicating.expire_at.is_none_or(|at| at > now) {
-            return;
-        }
-        for slot in std::mem::take(&mut self.txn.replicating).slots {
-            // A leader that has resigned has refused all that waited.
-            let led = self.partition_mut(slot);
-            if let Some(next) = led.and_then(|led| led.parked.expire(now, out)) {
-                self.txn.replicating.note(slot, next);
-            }
-        }
-    }
-
+impl Replicas {
     fn append_marker(
         &mut self,
         now: Now,
         partition: TopicPartition,
         SentMarker { marker, dispatch }: &SentMarker,
     ) -> Result<(LogSlot, Offset), ErrorCode> {
-        let slot = self.slots.get(&partition).copied();
+        let slot = self.led_slot(partition);
         let slot = slot.filter(|slot| self.led(*slot).is_open());
         let slot = slot.ok_or(ErrorCode::NotLeaderOrFollower)?;
         let led = self.led(slot);

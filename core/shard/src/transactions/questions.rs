@@ -3,78 +3,77 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use chronik_controller::{ControllerRequest, CreateTopics};
 use chronik_coordinator::{
     AddPartitions, Joining, Producer, TxnPartition, TxnRequest, TxnResponse,
 };
 use chronik_messages::{
-    Asker, Claim, ClusterView, Errand, Message, PartitionAnswer, QuorumInput, TRANSACTIONS_TOPIC,
+    Asker, CallKind, Claim, ClusterView, Errand, Message, QuorumInput, TRANSACTIONS_TOPIC,
     transactions_topic,
 };
 use chronik_model::batch::partition_for_group;
-use chronik_model::{ErrorCode, LeaderEpoch, NodeId, Now, TopicPartition};
+use chronik_model::{ErrorCode, Now};
 use chronik_protocol::calls::{self, TxnQuestion};
 
 use super::verify::Asked;
-use super::{Flight, MAX_PER_CALL};
+use crate::calls::{Call, CallAnswer, Flight, Leader};
+use crate::replicas::Replicas;
 use crate::{Shard, ShardOutputs};
 
 /// Time between two requests of a shard for the topic of transactions, in ms.
 const WANT_TOPIC_EVERY_MS: i64 = 1_000;
 
-/// Where the coordinator of a transactional id is.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Coordinator {
-    pub(super) node_id: NodeId,
-    partition: TopicPartition,
-    epoch: LeaderEpoch,
-}
-
 /// One producer's question about several partitions, and the queues that wait for each.
-type Question = (AddPartitions, Vec<Asked>);
+struct QuestionCall(AddPartitions, Vec<Asked>);
+
+impl Call for QuestionCall {
+    const KIND: CallKind = CallKind::Questions;
+
+    fn errand(self, leader: Leader, asker: Asker, _serial: u64) -> (Errand, Flight) {
+        let request = Box::new(TxnRequest::AddPartitions(self.0));
+        let errand = Errand::Question(asker, leader.partition, request);
+        (errand, Flight::Questions(self.1))
+    }
+
+    fn frame(questions: Vec<(Leader, Self)>, number: i32, _serial: u64) -> (Bytes, Flight) {
+        let (requests, asked): (Vec<_>, Vec<_>) =
+            questions.into_iter().map(|(_, it)| (it.0, it.1)).unzip();
+        let frame = calls::questions_frame(number, requests.iter().map(for_call));
+        (frame, Flight::Questions(asked.concat()))
+    }
+}
 
 impl Shard {
     /// Sends the questions that are due. Returns whether there were any.
     pub(super) fn send_questions(&mut self, now: Now, out: &mut ShardOutputs) -> bool {
-        if self.txn.waits.to_ask.is_empty() {
+        if !self.txn.waits.tries.are_due() {
             return false;
         }
-        let view = self.view.clone().expect("a view has named the leader");
+        let view = Arc::clone(self.replicas.view());
         self.want_topic(now, &view, out);
         // The partitions of one request join with one record of the coordinator.
         let mut by_producer: BTreeMap<(Arc<Claim>, Producer), Vec<Asked>> = BTreeMap::new();
-        for asked in std::mem::take(&mut self.txn.waits.to_ask) {
+        for asked in self.txn.waits.tries.take_due() {
             if let Some(key) = self.txn.waits.question(asked) {
                 by_producer.entry(key).or_default().push(asked);
             }
         }
-        let mut by_node: BTreeMap<NodeId, Vec<Question>> = BTreeMap::new();
-        let mut unasked = Vec::new();
+        let (mut questions, mut unasked) = (Vec::new(), Vec::new());
         for ((claim, producer), mut asked) in by_producer {
-            let found = coordinator(&view, &claim);
-            let Some(found) = found.filter(|it| asked.iter().all(|by| self.trusts(*it, *by)))
-            else {
+            let is_trusted = |it: &Leader| asked.iter().all(|by| trusts(&self.replicas, it, by));
+            let Some(found) = coordinator(&view, &claim).filter(is_trusted) else {
                 unasked.extend(asked);
                 continue;
             };
-            asked.sort_unstable_by_key(|it| it.place);
+            asked.sort_unstable_by_key(|it| it.key);
             for asked in &asked {
-                self.txn.waits.note_coordinator(*asked, found.node_id);
+                self.txn.waits.tries.note_sent(asked, found.node_id);
             }
             let request = request(&view, &claim, producer, &asked);
-            if found.node_id == view.node_id {
-                let request = Box::new(TxnRequest::AddPartitions(request));
-                let errand = |asker| Errand::Question(asker, found.partition, request);
-                let flight = (self.txn.next_flight().1, Flight::Questions(asked));
-                self.send_errand(flight, found.partition, errand, out);
-            } else {
-                let of_node = by_node.entry(found.node_id).or_default();
-                of_node.push((request, asked));
-            }
+            questions.push((found, QuestionCall(request, asked)));
         }
-        for (to, questions) in by_node {
-            self.call_with_questions(to, questions, out);
-        }
+        self.calls.send(view.node_id, questions, out);
         let unasked = unasked.into_iter();
         let results = unasked.map(|asked| (asked, ErrorCode::CoordinatorNotAvailable));
         self.questions_answered(now, results, out);
@@ -101,47 +100,30 @@ impl Shard {
         out.messages
             .push(Message::Quorum(QuorumInput::Request { asker, request }));
     }
-
-    /// A coordinator whose successor has sent a marker may still think that the transaction goes on.
-    fn trusts(&self, coordinator: Coordinator, Asked { place, .. }: Asked) -> bool {
-        let slot = self.slots.get(&place.0).expect("only leaders have queues");
-        let known = self.held_log(*slot).producers.coordinator_epoch(place.1);
-        known.is_none_or(|epoch| epoch <= coordinator.epoch.0)
-    }
-
-    fn call_with_questions(
-        &mut self,
-        to: NodeId,
-        questions: Vec<Question>,
-        out: &mut ShardOutputs,
-    ) {
-        let mut questions = questions.into_iter();
-        while questions.len() > 0 {
-            let (requests, asked): (Vec<_>, Vec<_>) = questions.by_ref().take(MAX_PER_CALL).unzip();
-            let (_, number) = self.txn.next_flight();
-            let frame = calls::questions_frame(number, requests.iter().map(for_call));
-            self.call((number, Flight::Questions(asked.concat())), to, frame, out);
-        }
-    }
 }
 
-/// `None` if there is none at the moment.
-pub(super) fn coordinator(view: &ClusterView, claim: &Claim) -> Option<Coordinator> {
+/// Where the coordinator of a transactional id is; `None` if there is none at the moment.
+pub(super) fn coordinator(view: &ClusterView, claim: &Claim) -> Option<Leader> {
     let topic = view.image.topic_by_name(TRANSACTIONS_TOPIC)?;
     let index = partition_for_group(&claim.transactional_id, topic.partitions.len());
-    let state = topic.partition(index)?;
-    Some(Coordinator {
-        node_id: state.leader?,
-        partition: TopicPartition {
-            topic_id: topic.id,
-            partition: index,
-        },
-        epoch: state.leader_epoch,
-    })
+    Leader::of(topic, index).ok()
 }
 
-/// One code for each of `count` partitions, by the answer of a coordinator on this node.
-pub(super) fn results(answer: PartitionAnswer, count: usize) -> Vec<ErrorCode> {
+/// A coordinator whose successor has sent a marker may still think that the transaction goes on.
+fn trusts(replicas: &Replicas, coordinator: &Leader, asked: &Asked) -> bool {
+    let (partition, producer_id) = asked.key;
+    let slot = replicas.led_slot(partition);
+    let log = replicas.held_log(slot.expect("only leaders have queues"));
+    let known = log.producers.coordinator_epoch(producer_id);
+    known.is_none_or(|epoch| epoch <= coordinator.epoch.0)
+}
+
+/// One code for each of `count` partitions.
+pub(super) fn results(answer: CallAnswer<'_>, count: usize) -> Vec<ErrorCode> {
+    let answer = match answer {
+        CallAnswer::Errand(answer) => answer,
+        CallAnswer::Frame(frame) => return calls::question_results(frame, count),
+    };
     match answer.into_transaction() {
         Ok(TxnResponse::Added(codes)) if codes.len() == count => codes,
         Ok(other) => panic!("{count} partitions have asked, and get {other:?}"),
@@ -155,7 +137,7 @@ fn request(
     producer: Producer,
     asked: &[Asked],
 ) -> AddPartitions {
-    let partitions = asked.iter().map(|Asked { place, .. }| {
+    let partitions = asked.iter().map(|Asked { key: place, .. }| {
         let topic = view.image.topic(place.0.topic_id);
         let topic = topic.expect("a queue goes with its topic");
         TxnPartition {

@@ -7,11 +7,9 @@ mod waiting;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_controller::MetadataDelta;
 use chronik_messages::{
-    Acks, Asker, Claim, ConnectionId, FrontendId, Message, PartitionAnswer, PartitionOp,
-    PeersInput, ProducePart, SentMarker, ShardId, ShardInput, ShardReply, ShardRequest,
-    TRANSACTIONS_TOPIC, Ticket,
+    Acks, Asker, Claim, Message, PartitionAnswer, PartitionOp, PeersInput, ProducePart, SentMarker,
+    ShardId, ShardInput, ShardReply, ShardRequest, TRANSACTIONS_TOPIC, Ticket,
 };
 use chronik_model::batch::{
     BatchBuilder, BatchHeader, BatchSpec, ControlKind, Marker, ProducerState,
@@ -20,13 +18,11 @@ use chronik_model::{
     ErrorCode, Now, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicPartition,
 };
 use chronik_protocol::markers::Dispatch;
-use chronik_storage::checkpoint::Vote;
-use chronik_storage::journal::frame::CommittedFrame;
-use chronik_storage::store::StoreLimits;
 use chronik_test_cluster::Cluster;
 use chronik_test_cluster::calls::{self, Call};
 
-use crate::{Shard, ShardConfig, ShardOutputs};
+use crate::testing::{committed, empty_shard, ticket, whole_view};
+use crate::{Shard, ShardOutputs};
 
 const PRODUCER: ProducerId = ProducerId(7);
 /// Indexes of partitions: two that only this node has, and one of another topic that it follows.
@@ -57,16 +53,9 @@ impl Bench {
             &[("min.insync.replicas", "1")],
         );
         cluster.create(TRANSACTIONS_TOPIC, &[2], &[]);
-        let config = ShardConfig {
-            id: ShardId(0),
-            count: 1,
-            limits: StoreLimits::default(),
-            next_log_id: 1,
-            seed: 7,
-        };
         let mut bench = Self {
             cluster,
-            shard: Shard::new(config, Vec::new(), Vote::default()),
+            shard: empty_shard(),
             now: Now::default(),
             requests: 0,
             frames: 0,
@@ -80,12 +69,7 @@ impl Bench {
     }
 
     fn show_view(&mut self) {
-        let everything = MetadataDelta {
-            reset: true,
-            ..MetadataDelta::default()
-        };
-        let view = Arc::clone(&self.cluster.view);
-        self.step(ShardInput::View(view, Arc::new(everything)));
+        self.step(whole_view(&self.cluster.view));
     }
 
     fn delete_topics(&mut self) {
@@ -111,12 +95,7 @@ impl Bench {
     fn commit(&mut self) {
         for frame in self.shard.seal() {
             self.frames += 1;
-            self.step(ShardInput::Committed(CommittedFrame {
-                sequence: self.frames,
-                bytes: frame.bytes.freeze(),
-                entries: frame.entries,
-                controls: frame.controls,
-            }));
+            self.step(committed(self.frames, frame));
         }
     }
 
@@ -142,15 +121,7 @@ impl Bench {
 
     fn ticket(&mut self) -> Ticket {
         self.requests += 1;
-        Ticket {
-            frontend: FrontendId(0),
-            connection: ConnectionId {
-                index: 0,
-                generation: 0,
-            },
-            request: self.requests,
-            part: 0,
-        }
+        ticket(self.requests)
     }
 
     /// A batch of one record with so many bytes.

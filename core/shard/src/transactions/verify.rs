@@ -9,17 +9,16 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_coordinator::{GroupCoordinator, GroupRequest, Producer};
-use chronik_messages::{
-    Asker, Claim, ClusterView, PartitionAnswer, Permissions, ProducePart, error_code,
-};
+use chronik_coordinator::{GroupRequest, Producer};
+use chronik_messages::{Claim, ClusterView, PartitionAnswer, ProducePart, error_code};
 use chronik_model::batch::Marker;
-use chronik_model::{
-    ErrorCode, Mono, NodeId, Now, ProducerEpoch, ProducerId, TopicPartition, mutant,
-};
+use chronik_model::{ErrorCode, Mono, Now, ProducerEpoch, ProducerId, TopicPartition, mutant};
 use chronik_storage::log::transactions::InTransaction;
 
 use super::{STOPPING, questions};
+use crate::calls::{Tries, Try};
+use crate::coordinators::CoordinatorRequest;
+use crate::replicas::Replicas;
 use crate::{Shard, ShardOutputs};
 
 /// How long a queue waits for its answer. Clients give a request 30 s.
@@ -38,29 +37,20 @@ type Place = (TopicPartition, ProducerId);
 #[derive(Debug, Default)]
 pub(super) struct Waits {
     queues: BTreeMap<Place, Wait>,
-    /// To be asked at the end of this step. Some may have ended by then.
-    pub(super) to_ask: Vec<Asked>,
-    /// How many questions there were so far.
-    serials: u64,
+    /// The question of each queue.
+    pub(super) tries: Tries<Place>,
     held_bytes: usize,
     /// No queue times out before this.
     pub(super) expire_at: Option<Mono>,
 }
 
 /// The question of a queue. Its answer counts if the queue has not asked again.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Asked {
-    pub(super) place: Place,
-    serial: u64,
-}
+pub(crate) type Asked = Try<Place>;
 
 #[derive(Debug)]
 struct Wait {
     /// Never empty. The question is that of the first.
     writes: VecDeque<Write>,
-    serial: u64,
-    /// The node that has the question.
-    coordinator: Option<NodeId>,
     deadline: Mono,
 }
 
@@ -74,58 +64,59 @@ struct Write {
 #[derive(Debug)]
 enum Content {
     Batch(ProducePart),
-    Offsets(Asker, Permissions, Box<GroupRequest>),
+    Offsets(CoordinatorRequest<GroupRequest>),
 }
 
 impl Waits {
-    /// A marker was appended. Returns whether a question is due.
-    pub(super) fn see_marker(&mut self, partition: TopicPartition, marker: &Marker) -> bool {
+    /// A marker was appended. It may make a question due.
+    pub(super) fn see_marker(&mut self, partition: TopicPartition, marker: &Marker) {
         let place = (partition, marker.producer_id);
         let Some(epoch) = self.queues.get(&place).map(|wait| wait.first().epoch) else {
-            return false;
+            return;
         };
         // Under protocol 2 the next transaction has the epoch of the marker, and often begins before that arrives.
         let ends_earlier_one = marker.producer_epoch < epoch
             || (marker.producer_epoch == epoch && marker.transaction_version >= 2);
-        let asks_again = !ends_earlier_one && !mutant!(VerificationOutlivesMarker);
-        if asks_again {
-            self.ask(place);
+        if !ends_earlier_one && !mutant!(VerificationOutlivesMarker) {
+            self.tries.begin(place);
         }
-        asks_again
     }
 
-    /// Asks again where the coordinator has moved. Returns whether a question is due.
-    pub(super) fn redirect(&mut self, view: &ClusterView) -> bool {
-        let has_moved = |wait: &Wait| {
-            let found = questions::coordinator(view, &wait.first().claim);
-            wait.coordinator.is_some() && wait.coordinator != found.map(|it| it.node_id)
-        };
-        let moved = self.queues.iter().filter(|(_, wait)| has_moved(wait));
-        for place in moved.map(|(place, _)| *place).collect::<Vec<_>>() {
-            self.ask(place);
-        }
-        !self.to_ask.is_empty()
+    /// Asks again where the coordinator has moved.
+    pub(super) fn redirect(&mut self, view: &ClusterView) {
+        self.tries.redirect(|place| {
+            let claim = &self.queues.get(place)?.first().claim;
+            Some(questions::coordinator(view, claim)?.node_id)
+        });
     }
 
     /// What is to be asked; `None` if the queue has ended or asked again.
     pub(super) fn question(&self, asked: Asked) -> Option<(Arc<Claim>, Producer)> {
-        let wait = self.queues.get(&asked.place);
-        let first = wait.filter(|wait| wait.serial == asked.serial)?.first();
-        let (id, epoch) = (asked.place.1, first.epoch);
+        let wait = self.queues.get(&asked.key);
+        let first = wait.filter(|_| self.tries.counts(&asked))?.first();
+        let (id, epoch) = (asked.key.1, first.epoch);
         Some((Arc::clone(&first.claim), Producer { id, epoch }))
     }
 
-    pub(super) fn note_coordinator(&mut self, asked: Asked, node_id: NodeId) {
-        let wait = self.queues.get_mut(&asked.place);
-        wait.expect("its question was just taken").coordinator = Some(node_id);
-    }
-
-    fn ask(&mut self, place: Place) {
-        self.serials += 1;
-        let serial = self.serials;
-        let wait = self.queues.get_mut(&place).expect("only queues ask");
-        (wait.serial, wait.coordinator) = (serial, None);
-        self.to_ask.push(Asked { place, serial });
+    /// The epoch is checked first: a client can recover from INVALID_PRODUCER_EPOCH, but not from INVALID_TXN_STATE.
+    fn has_to_wait(
+        &self,
+        replicas: &Replicas,
+        place: Place,
+        write: &Write,
+    ) -> Result<bool, ErrorCode> {
+        let (partition, producer_id) = place;
+        let slot = replicas.led_slot(partition);
+        let slot = slot.filter(|slot| !replicas.led(*slot).has_resigned);
+        let log = replicas.held_log(slot.ok_or(ErrorCode::NotLeaderOrFollower)?);
+        let found = log.check_transaction(producer_id, write.epoch);
+        let found = found.map_err(|error| error_code::of_sequence(&error))?;
+        if self.queues.contains_key(&place) {
+            return Ok(true);
+        }
+        let view = replicas.view();
+        let asks = write.claim.joins || view.broker.verifies_transactions;
+        Ok(matches!(found, InTransaction::First) && asks && !mutant!(ProduceNotVerified))
     }
 
     fn hold(&mut self, now: Mono, place: Place, mut write: Write) {
@@ -142,16 +133,15 @@ impl Waits {
         self.expire_at.get_or_insert(deadline);
         let wait = Wait {
             writes: VecDeque::from([write]),
-            serial: 0,
-            coordinator: None,
             deadline,
         };
         self.queues.insert(place, wait);
-        self.ask(place);
+        self.tries.begin(place);
     }
 
     fn take(&mut self, place: Place) -> VecDeque<Write> {
         let wait = self.queues.remove(&place).expect("a queue ends once");
+        self.tries.end(&place);
         self.held_bytes -= wait.writes.iter().map(Write::bytes).sum::<usize>();
         assert!(
             !self.queues.is_empty() || self.held_bytes == 0,
@@ -193,23 +183,20 @@ impl Shard {
     pub(crate) fn ask_group(
         &mut self,
         now: Now,
-        (asker, permissions): (Asker, Permissions),
-        partition: TopicPartition,
-        request: Box<GroupRequest>,
+        asked: CoordinatorRequest<GroupRequest>,
         out: &mut ShardOutputs,
     ) {
-        let GroupRequest::CommitTransactional(commit) = &*request else {
-            let asker = (asker, &permissions);
-            return self.ask_coordinator::<GroupCoordinator>(now, asker, partition, *request, out);
+        let GroupRequest::CommitTransactional(commit) = &*asked.request else {
+            return self.coordinate(out).ask_group(now, asked);
         };
-        let place = (partition, commit.producer_id);
+        let place = (asked.partition, commit.producer_id);
         let write = Write {
             claim: Arc::new(Claim {
                 transactional_id: Arc::clone(&commit.transactional_id),
                 joins: commit.joins,
             }),
             epoch: commit.producer_epoch,
-            content: Content::Offsets(asker, permissions, request),
+            content: Content::Offsets(asked),
         };
         self.admit(now, place, write, out);
     }
@@ -250,79 +237,56 @@ impl Shard {
         out: &mut ShardOutputs,
     ) {
         // Replies that are parked already must not wait for these batches.
-        self.asked += 1;
+        self.replicas.begin_requests();
         for (asked, result) in results {
             let Some((claim, producer)) = self.txn.waits.question(asked) else {
                 continue;
             };
-            let mut writes = self.txn.waits.take(asked.place);
+            let mut writes = self.txn.waits.take(asked.key);
             let is_meant = |it: &mut Write| it.epoch == producer.epoch && it.claim == claim;
             while let Some(write) = writes.pop_front_if(is_meant) {
                 let error = error_code::of_question(result);
                 if error == ErrorCode::None {
-                    self.carry_out(now, asked.place, write, out);
+                    self.carry_out(now, asked.key, write, out);
                 } else {
                     self.refuse_write(write, error, out);
                 }
             }
             for write in writes {
-                self.admit(now, asked.place, write, out);
+                self.admit(now, asked.key, write, out);
             }
         }
     }
 
     fn admit(&mut self, now: Now, place: Place, write: Write, out: &mut ShardOutputs) {
-        match self.has_to_wait(place, &write) {
+        match self.txn.waits.has_to_wait(&self.replicas, place, &write) {
             Ok(false) => self.carry_out(now, place, write, out),
             Err(error) => self.refuse_write(write, error, out),
             Ok(true) if self.txn.is_stopping => self.refuse_write(write, STOPPING, out),
             Ok(true) if self.txn.waits.held_bytes >= MAX_HELD_BYTES => {
                 self.refuse_write(write, ErrorCode::CoordinatorNotAvailable, out);
             }
-            Ok(true) => {
-                self.txn.waits.hold(now.mono, place, write);
-                self.txn.is_busy = true;
-            }
+            Ok(true) => self.txn.waits.hold(now.mono, place, write),
         }
-    }
-
-    /// The epoch is checked first: a client can recover from INVALID_PRODUCER_EPOCH, but not from INVALID_TXN_STATE.
-    fn has_to_wait(&self, place: Place, write: &Write) -> Result<bool, ErrorCode> {
-        let (partition, producer_id) = place;
-        let slot = self.slots.get(&partition);
-        let slot = slot.filter(|slot| !self.led(**slot).has_resigned);
-        let log = self.held_log(*slot.ok_or(ErrorCode::NotLeaderOrFollower)?);
-        let found = log.check_transaction(producer_id, write.epoch);
-        let found = found.map_err(|error| error_code::of_sequence(&error))?;
-        if self.txn.waits.queues.contains_key(&place) {
-            return Ok(true);
-        }
-        let view = self.view.as_ref().expect("a view has named the leader");
-        let asks = write.claim.joins || view.broker.verifies_transactions;
-        Ok(matches!(found, InTransaction::First) && asks && !mutant!(ProduceNotVerified))
-    }
-
-    fn is_newcomer(&self, (partition, producer_id): Place) -> bool {
-        let log = self.slots.get(&partition).map(|slot| self.held_log(*slot));
-        log.is_some_and(|log| !log.producers.has_batches(producer_id))
     }
 
     fn carry_out(&mut self, now: Now, place: Place, write: Write, out: &mut ShardOutputs) {
-        self.note_beginning(now, place, write.epoch);
+        self.replicas
+            .note_beginning(now, place.0, place.1, write.epoch);
         match write.content {
             // Under protocol 2 every transaction begins with sequence 0. The log would take any from a new producer.
             Content::Batch(part)
                 if write.claim.joins
                     && part.header.base_sequence() > 0
-                    && self.is_newcomer(place) =>
+                    && is_newcomer(&self.replicas, place) =>
             {
-                self.refuse_batch(&part, ErrorCode::OutOfOrderSequenceNumber, out);
+                self.replicas
+                    .refuse_batch(&part, ErrorCode::OutOfOrderSequenceNumber, out);
             }
-            Content::Batch(part) => self.produce(now, &part, out),
-            Content::Offsets(asker, permissions, request) => {
-                self.store.end_run();
-                let asker = (asker, &permissions);
-                self.ask_coordinator::<GroupCoordinator>(now, asker, place.0, *request, out);
+            Content::Batch(part) => self.replicas.produce(now, &part, out),
+            Content::Offsets(asked) => {
+                self.replicas.store.end_run();
+                self.coordinate(out).ask_group(now, asked);
             }
         }
     }
@@ -337,11 +301,16 @@ impl Shard {
 
     fn refuse_write(&mut self, write: Write, error: ErrorCode, out: &mut ShardOutputs) {
         match write.content {
-            Content::Batch(part) => self.refuse_batch(&part, error, out),
-            Content::Offsets(asker, ..) => {
+            Content::Batch(part) => self.replicas.refuse_batch(&part, error, out),
+            Content::Offsets(CoordinatorRequest { asker, .. }) => {
                 let error = error_code::of_coordinator(error);
                 out.answer(asker, PartitionAnswer::Failed(error));
             }
         }
     }
+}
+
+fn is_newcomer(replicas: &Replicas, (partition, producer_id): Place) -> bool {
+    let slot = replicas.led_slot(partition);
+    slot.is_some_and(|slot| !replicas.held_log(slot).producers.has_batches(producer_id))
 }

@@ -31,7 +31,7 @@ impl Shard {
         let mut found = Vec::new();
         let mut weight = 0;
         let start = cursor.0.as_ref().map_or(LogSlot(0), |(slot, _)| *slot);
-        for (slot, hosted) in self.groups.hosted.range(start..) {
+        for (slot, hosted) in self.coordinators.groups.hosted.range(start..) {
             if hosted.state != State::Ready {
                 continue;
             }
@@ -55,11 +55,9 @@ impl Shard {
     /// Records before the start of the log are gone, so that nobody is behind for their sake.
     #[must_use]
     pub fn ahead_of(&self, partition: TopicPartition, offset: Offset) -> Option<Ahead> {
-        let slot = self.logs.get(&partition)?.slot;
-        let log = self.held_log(slot);
-        let high_watermark = self
-            .high_watermark(slot)
-            .unwrap_or_else(|| log.high_watermark());
+        let slot = self.replicas.slot_of(partition)?;
+        let log = self.replicas.held_log(slot);
+        let high_watermark = self.replicas.committed_end(slot);
         let next = offset.max(log.log_start);
         let records = u64::try_from(high_watermark.since(next)).unwrap_or(0);
         let since_ms = (records > 0).then(|| log.time_bound(next)).flatten();

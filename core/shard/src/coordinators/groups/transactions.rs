@@ -4,24 +4,17 @@ use chronik_model::batch::ControlKind;
 use chronik_model::{ProducerId, mutant};
 use chronik_storage::LogSlot;
 
-use crate::Shard;
-use crate::coordinators::State;
 use crate::coordinators::written::Written;
+use crate::coordinators::{Coordinating, State};
 
-impl Shard {
+impl Coordinating<'_> {
     /// A marker was appended to a log just now. If a group coordinator lives there, the offsets of the transaction become
     /// valid or are dropped, and replies about their groups wait until the marker is below the high watermark.
-    pub(crate) fn groups_see_marker(
-        &mut self,
-        slot: LogSlot,
-        producer_id: ProducerId,
-        kind: ControlKind,
-    ) {
-        if !self.groups.hosted.contains_key(&slot) {
+    pub(crate) fn see_marker(self, slot: LogSlot, producer_id: ProducerId, kind: ControlKind) {
+        let Some(hosted) = self.all.groups.hosted.get_mut(&slot) else {
             return;
-        }
-        let log_end = self.held_log(slot).log_end;
-        let hosted = self.groups.get_mut(slot);
+        };
+        let log_end = self.cx.replicas.held_log(slot).log_end;
         match &mut hosted.state {
             State::Ready if kind == ControlKind::Commit && mutant!(MarkerAnsweredBeforeOffsets) => {
             }

@@ -1,24 +1,18 @@
 //! When markers leave, and what a coordinator does whose partition takes no records.
 
-use std::sync::Arc;
-
-use chronik_controller::MetadataDelta;
 use chronik_coordinator::{
     AddPartitions, EndTxn, InitProducer, Joining, Producer, TxnPartition, TxnRequest,
 };
 use chronik_messages::{
-    Asker, ConnectionId, FrontendId, PartitionAnswer, ShardId, ShardInput, ShardReply,
-    ShardRequest, TRANSACTIONS_TOPIC, Ticket,
+    Asker, PartitionAnswer, ShardInput, ShardReply, ShardRequest, TRANSACTIONS_TOPIC,
 };
 use chronik_model::{
     ErrorCode, Now, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicPartition,
 };
-use chronik_storage::checkpoint::Vote;
-use chronik_storage::journal::frame::CommittedFrame;
-use chronik_storage::store::StoreLimits;
 use chronik_test_cluster::Cluster;
 
-use crate::{Shard, ShardConfig, ShardOutputs};
+use crate::testing::{committed, empty_shard, first_partition, ticket, whole_view};
+use crate::{Shard, ShardOutputs};
 
 const PRODUCER: Producer = Producer {
     id: ProducerId(1000),
@@ -40,21 +34,10 @@ impl Bench {
         let mut cluster = Cluster::with_failover();
         cluster.create("orders", &[2], &[]);
         let topic_id = cluster.create_on(TRANSACTIONS_TOPIC, &[replicas], &[]);
-        let config = ShardConfig {
-            id: ShardId(0),
-            count: 1,
-            limits: StoreLimits::default(),
-            next_log_id: 1,
-            seed: 7,
-        };
-        let partition = PartitionIndex(0);
         let mut bench = Self {
             cluster,
-            shard: Shard::new(config, Vec::new(), Vote::default()),
-            partition: TopicPartition {
-                topic_id,
-                partition,
-            },
+            shard: empty_shard(),
+            partition: first_partition(topic_id),
             now: Now::default(),
             frames: 0,
         };
@@ -78,38 +61,19 @@ impl Bench {
     }
 
     fn show_view(&mut self) -> Vec<PartitionAnswer> {
-        let everything = MetadataDelta {
-            reset: true,
-            ..MetadataDelta::default()
-        };
-        let view = Arc::clone(&self.cluster.view);
-        self.step(ShardInput::View(view, Arc::new(everything)))
+        self.step(whole_view(&self.cluster.view))
     }
 
     fn make_durable(&mut self) {
         for frame in self.shard.seal() {
             self.frames += 1;
-            self.step(ShardInput::Committed(CommittedFrame {
-                sequence: self.frames,
-                bytes: frame.bytes.freeze(),
-                entries: frame.entries,
-                controls: frame.controls,
-            }));
+            self.step(committed(self.frames, frame));
         }
     }
 
     fn ask(&mut self, request: TxnRequest) -> Vec<PartitionAnswer> {
-        let ticket = Ticket {
-            frontend: FrontendId(0),
-            connection: ConnectionId {
-                index: 0,
-                generation: 0,
-            },
-            request: 0,
-            part: 0,
-        };
         self.step(ShardInput::Requests(vec![ShardRequest::Transaction {
-            asker: Asker::Request(ticket),
+            asker: Asker::Request(ticket(0)),
             partition: self.partition,
             request: Box::new(request),
         }]))
@@ -146,12 +110,12 @@ impl Bench {
 
     /// Decisions whose markers are on their way.
     fn jobs(&self) -> usize {
-        self.shard.txn_coordinators.jobs.len()
+        self.shard.coordinators.transactions.shared.jobs.len()
     }
 
     fn log_end(&self) -> Offset {
-        let slot = self.shard.slots[&self.partition];
-        self.shard.held_log(slot).log_end
+        let slot = self.shard.replicas.led_slot(self.partition).unwrap();
+        self.shard.replicas.held_log(slot).log_end
     }
 }
 
@@ -204,7 +168,7 @@ fn a_stop_leaves_markers_to_the_next_coordinator() {
         bench.commit();
         bench.make_durable();
         assert_eq!(bench.jobs(), usize::from(!stops_first));
-        bench.shard.stop_transactions();
+        bench.shard.stop_transactions(&mut ShardOutputs::default());
         assert_eq!(bench.jobs(), 0);
     }
 }
@@ -220,13 +184,14 @@ fn a_reply_gives_up_on_followers_after_eight_seconds_and_the_decision_stays() {
     // First InitProducerId and AddPartitionsToTxn, then EndTxn.
     for (at_ms, count) in [(8_000, 2), (8_500, 1)] {
         let due = start.plus_ms(at_ms);
-        assert_eq!(bench.shard.txn_coordinators.hosted.deadline(), Some(due));
+        assert_eq!(bench.shard.coordinators.transactions.deadline(), Some(due));
         bench.now.mono = start.plus_ms(at_ms - 1);
         assert_eq!(bench.step(ShardInput::Tick), []);
         bench.now.mono = due;
         assert_eq!(bench.step(ShardInput::Tick), vec![timed_out.clone(); count]);
     }
-    assert_eq!(bench.shard.txn_coordinators.hosted.deadline(), None);
+    assert_eq!(bench.shard.coordinators.transactions.deadline(), None);
     assert_eq!((bench.log_end(), bench.jobs()), (Offset(3), 0));
-    assert_eq!(bench.shard.txn_coordinators.uncommitted.len(), 1);
+    let shared = &bench.shard.coordinators.transactions.shared;
+    assert_eq!(shared.uncommitted.len(), 1);
 }

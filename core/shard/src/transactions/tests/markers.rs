@@ -6,6 +6,7 @@ use chronik_model::LeaderEpoch;
 use chronik_model::batch::ControlKind::{Abort, Commit};
 
 use super::*;
+use crate::testing::first_partition;
 
 const OK: ErrorCode = ErrorCode::None;
 
@@ -25,7 +26,8 @@ impl Bench {
             transaction_version: 2,
             partitions: partitions.iter().map(named).collect(),
         };
-        self.shard.deliver_markers(900, LeaderEpoch(3), markers);
+        let deliveries = &mut self.shard.txn.deliveries;
+        deliveries.deliver(900, LeaderEpoch(3), markers);
         self.step(ShardInput::EndTurn);
     }
 
@@ -73,7 +75,7 @@ fn a_marker_of_the_last_epoch_is_not_taken_for_a_late_one() {
 #[test]
 fn a_delayed_copy_of_a_marker_does_not_end_the_next_transaction_of_protocol_1() {
     let mut bench = Bench::new();
-    let slot = bench.shard.slots[&bench.partition(OWN)];
+    let slot = bench.shard.replicas.led_slot(bench.partition(OWN)).unwrap();
     let LeaderEpoch(epoch) = bench.shard.leader_epoch(slot).unwrap();
     let dispatch = |epoch, number| {
         Some(Dispatch {
@@ -103,11 +105,9 @@ fn a_marker_that_no_follower_fetches_is_refused_after_five_seconds() {
     let settings = [("min.insync.replicas", "1")];
     bench.cluster.create_on("led", &[&[1, 2]], &settings);
     bench.show_view();
-    let partition = TopicPartition {
-        topic_id: bench.cluster.view.image.topic_by_name("led").unwrap().id,
-        partition: PartitionIndex(0),
-    };
-    let leader_epoch = bench.shard.leader_epoch(bench.shard.slots[&partition]);
+    let partition = first_partition(bench.cluster.view.image.topic_by_name("led").unwrap().id);
+    let slot = bench.shard.replicas.led_slot(partition).unwrap();
+    let leader_epoch = bench.shard.leader_epoch(slot);
     let sent = SentMarker {
         marker: marker(2, 1, Commit),
         dispatch: Some(Dispatch {

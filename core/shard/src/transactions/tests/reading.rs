@@ -5,29 +5,21 @@ use chronik_model::LeaderEpoch;
 use chronik_model::batch::ControlKind::{Abort, Commit};
 
 use super::*;
+use crate::testing::{fetch, part};
 
 impl Bench {
     /// The fetch watches the partition afterwards.
     fn fetch(&mut self, offset: i64, is_committed: bool) -> (Ticket, FetchedPart) {
         let part = FetchPart {
-            part: 0,
-            partition: self.partition(OWN),
-            offset: Offset(offset),
-            current_leader_epoch: LeaderEpoch::NONE,
-            last_fetched_epoch: LeaderEpoch::NONE,
-            durable_end: None,
             log_start: Offset(-1),
             max_bytes: 1 << 20,
+            ..part(self.partition(OWN), offset, LeaderEpoch::NONE)
         };
         let fetch = FetchParts {
-            ticket: self.ticket(),
-            parts: vec![part],
-            rack: None,
             is_committed,
             max_bytes: 1 << 20,
             watch: true,
-            replica: None,
-            session: None,
+            ..fetch(self.ticket(), vec![part])
         };
         self.step(ShardInput::Requests(vec![ShardRequest::Fetch(fetch)]));
         let Some(ShardReply::Fetched { ticket, mut parts }) = self.replies.pop() else {

@@ -24,7 +24,7 @@ fn batches_wait_in_order_behind_one_question_and_later_ones_do_not_wait() {
         bench.produce(protocol, 0, 3);
         assert_eq!(bench.results(), [OK; 4]);
         assert!(bench.calls.is_empty());
-        assert!(!bench.shard.txn.is_busy());
+        assert!(!bench.shard.has_calls());
     }
 }
 
@@ -129,7 +129,7 @@ fn a_wait_ends_when_the_coordinator_is_silent_lost_or_fenced_or_the_node_stops()
         let call = bench.call();
         end(&mut bench, call.number);
         assert_eq!(bench.results(), [CoordinatorNotAvailable]);
-        if bench.shard.txn.is_busy() {
+        if bench.shard.has_calls() {
             bench.answer_to(&call, OK);
         }
         assert_eq!((bench.results(), bench.log_end(OWN)), (vec![], 0));

@@ -1,0 +1,168 @@
+//! The one way in which a shard calls the leader of any partition.
+//!
+//! Calls gather during a step, and leave at its end: as errands for the shards of this node, and as one request for each
+//! other node. Each errand and each request is a flight, and is answered exactly once, if need be with a failure.
+//!
+//! A new kind of call implements [`Call`], and has a variant in [`Flight`]. Its owner keeps [`Tries`].
+
+mod tries;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use chronik_controller::TopicImage;
+use chronik_messages::{
+    Asker, CallKind, Errand, Message, PartitionAnswer, PeersInput, ShardId, ShardInput,
+};
+use chronik_model::{ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicPartition};
+use rustc_hash::FxHashMap;
+
+use super::transactions::{Asked, Parcel};
+use super::{ShardConfig, ShardOutputs};
+pub(crate) use tries::{Tries, Try};
+
+/// Most calls of one request. So it is seldom one of the large ones, which wait for memory behind batches
+/// that may be waiting for it.
+const MAX_PER_CALL: usize = 64;
+
+/// The flights of one shard that have no answer yet.
+#[derive(Debug)]
+pub(crate) struct Calls {
+    shard: ShardId,
+    shards: u16,
+    /// By their numbers.
+    flights: FxHashMap<i32, Flight>,
+    /// How many there were so far.
+    sent: u64,
+}
+
+/// Something that a shard wants of the leader of a partition. `serial` is larger for each later flight of the shard.
+pub(crate) trait Call: Sized {
+    /// Names the connection to another node.
+    const KIND: CallKind;
+
+    /// The call to a shard of this node.
+    fn errand(self, leader: Leader, asker: Asker, serial: u64) -> (Errand, Flight);
+
+    /// The calls to another node as a whole frame, with the correlation id `number`.
+    fn frame(calls: Vec<(Leader, Self)>, number: i32, serial: u64) -> (Bytes, Flight);
+}
+
+/// What a flight is about, in the order of its answer.
+#[derive(Debug)]
+pub(crate) enum Flight {
+    Markers(Vec<Parcel>),
+    Questions(Vec<Asked>),
+}
+
+/// What comes back for a flight.
+pub(crate) enum CallAnswer<'a> {
+    Errand(PartitionAnswer),
+    /// Without its length prefix; `None` if the connection is lost.
+    Frame(Option<&'a Bytes>),
+}
+
+/// Where a partition is led.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Leader {
+    pub(crate) node_id: NodeId,
+    pub(crate) partition: TopicPartition,
+    pub(crate) epoch: LeaderEpoch,
+}
+
+impl Leader {
+    /// Fails with UNKNOWN_TOPIC_OR_PARTITION or LEADER_NOT_AVAILABLE.
+    pub(crate) fn of(topic: &TopicImage, partition: PartitionIndex) -> Result<Self, ErrorCode> {
+        let (topic_id, state) = (topic.id, topic.partition(partition));
+        let state = state.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        Ok(Self {
+            node_id: state.leader.ok_or(ErrorCode::LeaderNotAvailable)?,
+            partition: TopicPartition {
+                topic_id,
+                partition,
+            },
+            epoch: state.leader_epoch,
+        })
+    }
+}
+
+impl Calls {
+    pub(crate) fn new(config: &ShardConfig) -> Self {
+        Self {
+            shard: config.id,
+            shards: config.count,
+            flights: FxHashMap::default(),
+            sent: 0,
+        }
+    }
+
+    pub(crate) fn are_under_way(&self) -> bool {
+        !self.flights.is_empty()
+    }
+
+    /// Sends each call to its leader. `own` is this node.
+    pub(crate) fn send<C: Call>(
+        &mut self,
+        own: NodeId,
+        calls: Vec<(Leader, C)>,
+        out: &mut ShardOutputs,
+    ) {
+        let mut by_node: BTreeMap<NodeId, Vec<(Leader, C)>> = BTreeMap::new();
+        for (leader, call) in calls {
+            if leader.node_id != own {
+                by_node
+                    .entry(leader.node_id)
+                    .or_default()
+                    .push((leader, call));
+                continue;
+            }
+            let number = self.next_number();
+            let (errand, flight) =
+                call.errand(leader, Asker::Errand(self.shard, number), self.sent);
+            self.flights.insert(number, flight);
+            out.send_errand(ShardId::of(leader.partition, self.shards), errand);
+        }
+        for (to, calls) in by_node {
+            let mut calls = calls.into_iter();
+            while calls.len() > 0 {
+                let some = calls.by_ref().take(MAX_PER_CALL).collect();
+                let number = self.next_number();
+                let (frame, flight) = C::frame(some, number, self.sent);
+                self.flights.insert(number, flight);
+                out.messages.push(Message::Peers(PeersInput::Call {
+                    to,
+                    shard: self.shard,
+                    kind: C::KIND,
+                    number,
+                    frame,
+                }));
+            }
+        }
+    }
+
+    /// Takes the flight that an answer belongs to.
+    pub(crate) fn land(&mut self, number: i32) -> Flight {
+        let flight = self.flights.remove(&number);
+        flight.expect("each errand and each call is answered once")
+    }
+
+    fn next_number(&mut self) -> i32 {
+        self.sent += 1;
+        i32::try_from(self.sent % (1 << 31)).expect("31 bits fit")
+    }
+}
+
+impl ShardOutputs {
+    /// All errands of a step for one shard leave as one message.
+    pub(crate) fn send_errand(&mut self, to: ShardId, errand: Errand) {
+        for message in self.messages.iter_mut().rev() {
+            if let Message::Shard(shard, ShardInput::Errands(errands)) = message
+                && *shard == to
+            {
+                return errands.push(errand);
+            }
+        }
+        let errands = ShardInput::Errands(vec![errand]);
+        self.messages.push(Message::Shard(to, errands));
+    }
+}

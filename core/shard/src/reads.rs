@@ -1,0 +1,416 @@
+//! The records of fetches: read what is there, wait for the disk, and watch what is not there yet.
+
+use std::collections::BTreeMap;
+
+use chronik_messages::{
+    ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, Piece, ShardReply, Ticket,
+    error_code,
+};
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition, mutant};
+use chronik_protocol::fetch::AbortedTransaction;
+use chronik_storage::disk::DiskError;
+use chronik_storage::log::transactions;
+use chronik_storage::request::FileRange;
+use chronik_storage::select::Selected;
+use chronik_storage::store::{ReadOutcome, ReadRequest};
+use rustc_hash::FxHashMap;
+
+use super::ShardOutputs;
+use super::feeds::Feeds;
+use super::replicas::Replicas;
+use super::throttle::{Grant, Throttles};
+
+/// The fetches of one shard that wait for records or for the disk.
+#[derive(Debug, Default)]
+pub(crate) struct Reads {
+    /// Fetches of consumers. They wait for the high watermark.
+    watches: Watches,
+    /// Fetches with `read_committed`. They wait for the last stable offset.
+    stable_watches: Watches,
+    /// Fetches of followers without a session. They wait for the leader's disk only.
+    follower_watches: Watches,
+    feeds: Feeds,
+    pub(crate) throttles: Throttles,
+    /// Fetches of which some partitions are being read from disk, by their numbers.
+    cold_fetches: FxHashMap<u64, ColdFetch>,
+    /// Those partitions, by the tickets of their reads.
+    cold_reads: FxHashMap<u64, ColdRead>,
+    /// How many rounds there were so far.
+    rounds: u64,
+}
+
+/// What a read from disk brings.
+pub(crate) type ReadResult = Result<Selected, DiskError>;
+
+/// One pass over the partitions of a fetch.
+pub(crate) struct Round<'a> {
+    pub(crate) fetch: &'a FetchParts,
+    now: Mono,
+    found: ColdFetch,
+    /// Bytes that the answer has room for.
+    budget: usize,
+    found_any: bool,
+    watched: Vec<TopicPartition>,
+}
+
+/// One partition of a fetch that is being read from disk.
+#[derive(Debug)]
+struct ColdRead {
+    fetch: u64,
+    partition: TopicPartition,
+    /// The epoch in which the read began.
+    leader_epoch: LeaderEpoch,
+    /// The offset that was asked for.
+    from: Offset,
+    part: FetchedPart,
+    /// Where reading ends at the latest.
+    bound: Offset,
+    grant: Grant,
+}
+
+/// What a fetch has found so far.
+#[derive(Debug)]
+struct ColdFetch {
+    ticket: Ticket,
+    parts: Vec<FetchedPart>,
+    reads_left: usize,
+    /// In a follower's session: the partition of each part.
+    fed: Option<Vec<TopicPartition>>,
+}
+
+impl Reads {
+    /// Begins a round. The parts of a follower's session become those that are due.
+    #[inline]
+    pub(crate) fn begin<'a>(&mut self, now: Mono, fetch: &'a mut FetchParts) -> Round<'a> {
+        let is_muted = fetch.session.as_ref().is_some_and(|it| it.is_muted);
+        let fed = self.feeds.begin_round(fetch);
+        self.rounds += 1;
+        Round {
+            fetch,
+            now,
+            found: ColdFetch {
+                ticket: fetch.ticket,
+                parts: Vec::with_capacity(fetch.parts.len()),
+                reads_left: 0,
+                fed,
+            },
+            budget: if is_muted { 0 } else { fetch.max_bytes },
+            found_any: is_muted,
+            watched: Vec::new(),
+        }
+    }
+
+    /// Adds the records before `bound` to what is known of a partition, or asks the disk for them.
+    #[inline]
+    pub(crate) fn read(
+        &mut self,
+        replicas: &mut Replicas,
+        round: &mut Round<'_>,
+        part: &FetchPart,
+        mut fetched: FetchedPart,
+        bound: Offset,
+    ) {
+        if !fetched.error.is_none() || fetched.diverging.is_some() {
+            round.found_any = true;
+            return round.found.parts.push(fetched);
+        }
+        let (fetch, partition) = (round.fetch, part.partition);
+        round.watched.push(partition);
+        let mut request = ReadRequest {
+            from: part.offset,
+            bound,
+            max_bytes: part.max_bytes.min(round.budget),
+            at_least_one: !round.found_any,
+            // A range is read when it is sent, and uncommitted records may be truncated by then.
+            as_range: bound <= fetched.high_watermark,
+        };
+        let copy = fetch.replica.map(|(node_id, _)| (partition, node_id));
+        let now = round.now;
+        let grant = self.throttles.limit(now, replicas, copy, &mut request);
+        if request.from >= request.bound || (request.max_bytes == 0 && !request.at_least_one) {
+            fetched.more |= request.from < request.bound;
+            return round.found.parts.push(fetched);
+        }
+        let ticket = replicas.read_ticket();
+        let (slot, leader_epoch) = replicas.readable(partition).expect("the read was prepared");
+        let (outcome, aborted) = match fetch.is_committed {
+            true => replicas.store.read_committed(slot, &request, ticket),
+            false => (replicas.store.read(slot, &request, ticket), Vec::new()),
+        };
+        match outcome {
+            ReadOutcome::Batches {
+                pieces,
+                bytes,
+                next_offset,
+            } => {
+                // What is next had no room beside the others.
+                fetched.more = next_offset < bound && (bytes > 0 || round.found_any);
+                fetched.records = pieces.into_iter().map(Piece::Memory).collect();
+                (fetched.bytes, fetched.aborted) = (bytes, told(aborted));
+                self.throttles.settle(grant, bytes);
+                round.budget = round.budget.saturating_sub(bytes);
+                round.found_any |= bytes > 0;
+                round.found.parts.push(fetched);
+            }
+            ReadOutcome::OnDisk => {
+                let read = ColdRead {
+                    fetch: self.rounds,
+                    partition,
+                    from: part.offset,
+                    leader_epoch,
+                    part: fetched,
+                    bound,
+                    grant,
+                };
+                self.cold_reads.insert(ticket, read);
+                let bytes = cold_bytes(replicas, fetch, partition, &request);
+                round.budget = round.budget.saturating_sub(bytes);
+                round.found.reads_left += 1;
+                round.found_any = true;
+            }
+        }
+    }
+
+    /// Ends a round: the fetch watches its partitions, and is answered unless it waits for the disk.
+    #[inline]
+    pub(crate) fn end(&mut self, replicas: &Replicas, round: Round<'_>, out: &mut ShardOutputs) {
+        let Round { fetch, found, .. } = round;
+        if found.fed.is_some() {
+            self.feeds.end_round(replicas, fetch, &found.parts);
+        } else if fetch.watch {
+            let watches = match fetch.replica {
+                Some(_) => &mut self.follower_watches,
+                None if fetch.is_committed => &mut self.stable_watches,
+                None => &mut self.watches,
+            };
+            watches.cancel(fetch.ticket);
+            watches.watch(fetch.ticket, round.watched);
+        }
+        self.answer_or_wait(self.rounds, found, out);
+    }
+
+    /// A fetch waits no more.
+    pub(crate) fn cancel(&mut self, ticket: Ticket) {
+        self.watches.cancel(ticket);
+        self.stable_watches.cancel(ticket);
+        self.follower_watches.cancel(ticket);
+        self.feeds.cancel(ticket);
+    }
+
+    /// The connection of a follower is closed.
+    pub(crate) fn end_session(&mut self, frontend: FrontendId, connection: ConnectionId) {
+        self.feeds.end(frontend, connection);
+    }
+
+    /// The high watermark of a partition has moved. Followers hear of that with their next answer.
+    pub(crate) fn note_commit(&mut self, partition: TopicPartition) {
+        self.feeds.mark(partition);
+    }
+
+    /// Lets the waiting fetches of consumers look again. Those with `read_committed` do so only if there `is_stable_news`.
+    pub(crate) fn wake_consumers(
+        &mut self,
+        partition: TopicPartition,
+        is_stable_news: bool,
+        out: &mut ShardOutputs,
+    ) {
+        if is_stable_news && !self.stable_watches.is_empty() {
+            let fired = self.stable_watches.fire(partition).into_iter();
+            out.replies.extend(fired.map(ShardReply::FetchReady));
+        }
+        let fired = self.watches.fire(partition);
+        out.replies
+            .extend(fired.into_iter().map(ShardReply::FetchReady));
+    }
+
+    /// Lets the waiting fetches of followers look again.
+    pub(crate) fn wake_followers(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
+        let fired = self.follower_watches.fire(partition).into_iter();
+        let fired = fired.chain(self.feeds.fire(partition));
+        out.replies.extend(fired.map(ShardReply::FetchReady));
+    }
+
+    /// A read came back from disk; the last one of a fetch sends its answer.
+    pub(crate) fn read_done(
+        &mut self,
+        replicas: &mut Replicas,
+        ticket: u64,
+        result: ReadResult,
+        aborted: Aborted,
+        out: &mut ShardOutputs,
+    ) {
+        // It was the read of a coordinator that has resigned.
+        let Some(mut read) = self.cold_reads.remove(&ticket) else {
+            return;
+        };
+        if !read.still_holds(replicas) {
+            return self.part_done(read.fetch, read.part, out);
+        }
+        let (fetch_id, mut part) = (read.fetch, read.part);
+        match result {
+            Ok(selected)
+                if replicas.makes_way_for_wrong_epoch(read.partition, &selected.bytes, out) =>
+            {
+                part.error = ErrorCode::NotLeaderOrFollower;
+            }
+            Ok(selected) => {
+                (part.bytes, part.aborted) = (selected.bytes.len(), told(aborted));
+                self.throttles.settle(read.grant, part.bytes);
+                part.more = part.bytes > 0 && selected.next_offset < read.bound;
+                part.records = if part.bytes == 0 {
+                    Vec::new()
+                } else {
+                    vec![Piece::Memory(selected.bytes)]
+                };
+            }
+            Err(error) => {
+                out.warnings.push(format!("fetch: {error}"));
+                // With this code clients look for the next leader.
+                part.error = if replicas.read_failed(read.partition, read.from, &error) {
+                    ErrorCode::NotLeaderOrFollower
+                } else {
+                    error_code::of_disk(&error)
+                };
+            }
+        }
+        self.part_done(fetch_id, part, out);
+    }
+
+    /// Batches of a fetch go out as they lie in their file.
+    pub(crate) fn range_found(
+        &mut self,
+        replicas: &Replicas,
+        ticket: u64,
+        range: FileRange,
+        (next_offset, aborted): (Offset, Aborted),
+        out: &mut ShardOutputs,
+    ) {
+        let read = self.cold_reads.remove(&ticket);
+        let mut read = read.expect("only fetches ask for ranges");
+        if !read.still_holds(replicas) {
+            return self.part_done(read.fetch, read.part, out);
+        }
+        let mut part = read.part;
+        (part.bytes, part.aborted) = (range.length, told(aborted));
+        self.throttles.settle(read.grant, part.bytes);
+        part.more = next_offset < read.bound;
+        part.records = vec![Piece::File(range)];
+        self.part_done(read.fetch, part, out);
+    }
+
+    fn part_done(&mut self, fetch_id: u64, part: FetchedPart, out: &mut ShardOutputs) {
+        let fetch = self.cold_fetches.remove(&fetch_id);
+        let mut fetch = fetch.expect("a fetch waits for its reads");
+        assert!(fetch.reads_left > 0, "each read ends once");
+        fetch.parts.push(part);
+        fetch.reads_left -= 1;
+        self.answer_or_wait(fetch_id, fetch, out);
+    }
+
+    /// Answers a fetch unless some of it is still being read.
+    fn answer_or_wait(&mut self, fetch_id: u64, fetch: ColdFetch, out: &mut ShardOutputs) {
+        if fetch.reads_left > 0 {
+            self.cold_fetches.insert(fetch_id, fetch);
+            return;
+        }
+        let ColdFetch { ticket, parts, .. } = fetch;
+        let Some(fed) = fetch.fed else {
+            return out.replies.push(ShardReply::Fetched { ticket, parts });
+        };
+        let named = |found: FetchedPart| {
+            let partition = fed.get(found.part as usize);
+            (*partition.expect("the round had this part"), found)
+        };
+        let mut parts: Vec<_> = parts.into_iter().map(named).collect();
+        // The first batch may be larger than the answer, which takes it only in the first place.
+        parts.sort_unstable_by_key(|(_, found)| found.part);
+        out.replies.push(ShardReply::Fed { ticket, parts });
+    }
+}
+
+impl ColdRead {
+    /// Whether a read may still be answered with its records. If not, its part gets the error. A log that was cut or
+    /// trimmed meanwhile gives other records than were asked for.
+    fn still_holds(&mut self, replicas: &Replicas) -> bool {
+        let slot = replicas
+            .readable(self.partition)
+            .filter(|(_, epoch)| *epoch == self.leader_epoch);
+        match slot.map(|(slot, _)| replicas.held_log(slot).log_start) {
+            None => self.part.error = ErrorCode::NotLeaderOrFollower,
+            Some(log_start) if self.from < log_start && !mutant!(DeletedRecordsServed) => {
+                (self.part.error, self.part.log_start) = (ErrorCode::OffsetOutOfRange, log_start);
+            }
+            Some(_) => {}
+        }
+        self.part.error.is_none()
+    }
+}
+
+/// Fetches that wait for partitions to advance.
+#[derive(Debug, Default)]
+struct Watches {
+    by_partition: FxHashMap<TopicPartition, Vec<Ticket>>,
+    partitions: BTreeMap<Ticket, Vec<TopicPartition>>,
+}
+
+impl Watches {
+    fn watch(&mut self, ticket: Ticket, partitions: Vec<TopicPartition>) {
+        for partition in &partitions {
+            self.by_partition
+                .entry(*partition)
+                .or_default()
+                .push(ticket);
+        }
+        let known = self.partitions.insert(ticket, partitions);
+        assert!(known.is_none(), "a fetch has one watch at a time");
+    }
+
+    fn is_empty(&self) -> bool {
+        self.partitions.is_empty()
+    }
+
+    /// Forgets a fetch.
+    fn cancel(&mut self, ticket: Ticket) {
+        for partition in self.partitions.remove(&ticket).unwrap_or_default() {
+            if let Some(waiting) = self.by_partition.get_mut(&partition) {
+                waiting.retain(|other| *other != ticket);
+                if waiting.is_empty() {
+                    self.by_partition.remove(&partition);
+                }
+            }
+        }
+    }
+
+    /// Takes the fetches that watch a partition.
+    fn fire(&mut self, partition: TopicPartition) -> Vec<Ticket> {
+        let fired = self.by_partition.remove(&partition).unwrap_or_default();
+        for ticket in &fired {
+            self.cancel(*ticket);
+        }
+        fired
+    }
+}
+
+/// Most bytes that a read from disk brings. A follower that lacks a little of many logs gets it with one Fetch.
+fn cold_bytes(
+    replicas: &Replicas,
+    fetch: &FetchParts,
+    partition: TopicPartition,
+    request: &ReadRequest,
+) -> usize {
+    let slot = fetch.replica.and_then(|_| replicas.led_slot(partition));
+    let left = slot.map(|slot| replicas.held_log(slot).most_bytes_from(request.from));
+    let left = left.and_then(|bytes| usize::try_from(bytes).ok());
+    request.max_bytes.min(left.unwrap_or(usize::MAX))
+}
+
+/// What consumers are told of aborted transactions.
+fn told(aborted: Aborted) -> Vec<AbortedTransaction> {
+    let told = aborted.into_iter().map(|it| AbortedTransaction {
+        producer_id: it.producer_id,
+        first_offset: it.first_offset,
+    });
+    told.collect()
+}
+
+type Aborted = Vec<transactions::AbortedTransaction>;
