@@ -161,10 +161,13 @@ impl Maintenance {
             self.compaction =
                 settings.and_then(|settings| replicas.store.compact(now, &settings, &committed));
         }
-        out.warnings
-            .extend(replicas.store.take_compaction_warnings());
+        let warnings = replicas.store.take_compaction_warnings();
         let reports = replicas.store.take_compaction_reports();
-        out.notes.extend(reports.iter().map(ToString::to_string));
+        // Every step comes by here, and nearly always both are empty.
+        if !warnings.is_empty() || !reports.is_empty() {
+            out.warnings.extend(warnings);
+            out.notes.extend(reports.iter().map(ToString::to_string));
+        }
     }
 
     /// What a shard may use for compaction; `None` while it is switched off.
