@@ -5,16 +5,17 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use chronik_controller::PartitionImage;
+use chronik_messages::ClusterView;
 use chronik_model::batch::batches;
-use chronik_model::{Now, Offset, TopicPartition};
+use chronik_model::{Offset, TopicPartition};
 use chronik_storage::LogSlot;
 use chronik_storage::disk::{DiskError, DiskErrorKind};
 use chronik_storage::log::epochs::EpochHistory;
 
-use super::{Shard, ShardOutputs};
+use super::Replicas;
+use crate::ShardOutputs;
 
 /// The damaged logs of a shard.
 #[derive(Debug, Default)]
@@ -33,11 +34,6 @@ struct Finding {
 }
 
 impl Damage {
-    /// The store has failed the whole log.
-    pub(super) fn note_failure(&mut self, partition: TopicPartition, reason: &str) {
-        self.note(partition, Offset(i64::MAX), reason);
-    }
-
     fn note(&mut self, partition: TopicPartition, offset: Offset, reason: &str) {
         let known = self.findings.get(&partition);
         if known.is_none_or(|known| known.offset < offset) {
@@ -53,10 +49,21 @@ impl Damage {
     }
 }
 
-impl Shard {
+impl Replicas {
+    /// The store has failed the whole log.
+    #[cold]
+    pub(crate) fn note_failure(&mut self, slot: LogSlot) {
+        let log = self.store.log(slot).expect("the log has just failed");
+        if let Some(reason) = &log.failed
+            && self.logs.contains_key(&log.partition)
+        {
+            self.damage.note(log.partition, Offset(i64::MAX), reason);
+        }
+    }
+
     /// A read of the batch at `offset` has failed. Returns whether another replica takes over because of it.
     /// Without another one in sync, damage is remembered until there is one: a coordinator does not read again.
-    pub(super) fn read_failed(
+    pub(crate) fn read_failed(
         &mut self,
         partition: TopicPartition,
         offset: Offset,
@@ -76,7 +83,7 @@ impl Shard {
 
     /// Batches were read from disk. Their checksums do not cover the leader epoch, and no follower copies a batch with a wrong
     /// one. Returns whether another replica takes over because of such a batch. Until then its records are served.
-    pub(super) fn makes_way_for_wrong_epoch(
+    pub(crate) fn makes_way_for_wrong_epoch(
         &mut self,
         partition: TopicPartition,
         bytes: &[u8],
@@ -95,23 +102,40 @@ impl Shard {
         makes_way
     }
 
-    /// Acts on the damage that this step has found.
-    pub(super) fn report_damage(&mut self, now: Now, out: &mut ShardOutputs) {
-        while let Some(partition) = self.damage.found.pop() {
-            let view = Arc::clone(self.view.as_ref().expect("a view has opened the log"));
-            self.take_role(now, &view, partition, out);
-        }
+    /// Takes a partition in which this step has found damage.
+    pub(crate) fn next_damaged(&mut self) -> Option<TopicPartition> {
+        self.damage.found.pop()
     }
 
     /// Why the log is to be given up, if it is. A log with a bad batch still serves all others, so it stays unless another
     /// replica is in sync.
-    pub(super) fn damage_of(&self, slot: LogSlot, state: &PartitionImage) -> Option<&String> {
+    pub(crate) fn damage_of(&self, slot: LogSlot, state: &PartitionImage) -> Option<&String> {
         let (log, own) = (self.held_log(slot), self.view.as_ref()?.node_id);
         let has_successor = state.isr.iter().any(|node| *node != own);
         let bad_batch = self.damage.findings.get(&log.partition);
         let bad_batch = bad_batch.filter(|it| has_successor && it.offset >= log.log_start);
         let reason = bad_batch.map(|it| &it.reason);
         log.failed.as_ref().or(reason)
+    }
+
+    /// A damaged log is fetched anew once another replica leads, and the controller counts on this one no more (rule E5).
+    pub(crate) fn gives_up(
+        &self,
+        slot: LogSlot,
+        view: &ClusterView,
+        state: &PartitionImage,
+        out: &mut ShardOutputs,
+    ) -> bool {
+        let leader = state.leader.filter(|_| !state.is_eligible(view.node_id));
+        let log = self.held_log(slot);
+        let damage = self.damage_of(slot, state).zip(leader);
+        out.warnings.extend(damage.map(|(reason, leader)| {
+            format!(
+                "{} is damaged, and is copied anew from node {}: {reason}",
+                log.directory, leader.0
+            )
+        }));
+        damage.is_some()
     }
 }
 
