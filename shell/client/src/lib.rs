@@ -33,9 +33,7 @@ pub use chronik_search::Aborted;
 pub use client::{Client, IfMissing, Partition, Target, Topic, no_such_partition, wire_name};
 pub use connection::{Connection, Opened};
 pub use coordinator::{call_coordinator, wire_group};
-pub use error::{
-    ClientError, ClientError as CliError, ClientResult, check, is_transient, is_unknown_topic,
-};
+pub use error::{ClientError, ClientResult, check, is_transient, is_unknown_topic};
 pub use java::{JavaOptions, NoProperty, Property, read_properties};
 pub use login::{Login, LoginArgs, SaslExchange, SaslStep, TLS_SCRATCH_BYTES, Tls};
 pub use logs::{ClusterLogs, Route};

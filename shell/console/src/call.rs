@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::fmt::Display;
 
 use chronik_client::admin::Outcomes;
-use chronik_client::{CliError, Client, IfMissing, KeyValue, Topic, parse_topic};
+use chronik_client::{Client, ClientError, IfMissing, KeyValue, Topic, parse_topic};
 use chronik_http::{Need, Problem, Visit};
 use chronik_model::{ErrorCode, TopicName};
 use serde_json::{Map, Value, json};
@@ -139,7 +139,7 @@ impl Call<'_> {
     pub(crate) fn topic(&mut self) -> Result<Topic, Problem> {
         let name = parse_topic(self.input.text("topic")).map_err(|why| Problem::new(400, why))?;
         match self.client.topic(&name, IfMissing::Fail) {
-            Err(error @ CliError::Refused { .. }) if error.code().is_none() => Err(gone(&name)),
+            Err(error @ ClientError::Refused { .. }) if error.code().is_none() => Err(gone(&name)),
             found => Ok(found?),
         }
     }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::net::IpAddr;
 
 use axum::body::Body;
-use chronik_client::{CliError, is_transient};
+use chronik_client::{ClientError, is_transient};
 use chronik_model::ErrorCode;
 use percent_encoding::percent_decode_str;
 
@@ -132,31 +132,31 @@ impl Problem {
 }
 
 /// Advice about flags and addresses is left out: it is for the command line.
-impl From<CliError> for Problem {
-    fn from(error: CliError) -> Self {
+impl From<ClientError> for Problem {
+    fn from(error: ClientError) -> Self {
         let code = error.code();
         let (status, detail) = match error {
-            CliError::Usage(text) => (400, text),
-            CliError::Login { why, .. } => (401, why.replace(" in --command-config", "")),
-            CliError::Refused { what, why, .. } => {
+            ClientError::Usage(text) => (400, text),
+            ClientError::Login { why, .. } => (401, why.replace(" in --command-config", "")),
+            ClientError::Refused { what, why, .. } => {
                 (code.map_or(409, status_of), format!("cannot {what}: {why}"))
             }
-            CliError::Unreachable { reason, .. } | CliError::Connect { reason, .. } => {
+            ClientError::Unreachable { reason, .. } | ClientError::Connect { reason, .. } => {
                 (503, format!("this node takes no request now: {reason}"))
             }
-            CliError::TimedOut { api, seconds, .. } => (
+            ClientError::TimedOut { api, seconds, .. } => (
                 504,
                 format!(
                     "{api} got no answer within {seconds} s: look at the status. A change may still be made"
                 ),
             ),
-            CliError::No(_)
-            | CliError::Lost { .. }
-            | CliError::Unsupported { .. }
-            | CliError::Malformed { .. }
-            | CliError::Several { .. }
-            | CliError::Input(_)
-            | CliError::Output(_) => (502, error.to_string()),
+            ClientError::No(_)
+            | ClientError::Lost { .. }
+            | ClientError::Unsupported { .. }
+            | ClientError::Malformed { .. }
+            | ClientError::Several { .. }
+            | ClientError::Input(_)
+            | ClientError::Output(_) => (502, error.to_string()),
         };
         Self {
             code,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_client::{BrokerAddress, CliError, Client, ClusterLogs, Login, Route};
+use chronik_client::{BrokerAddress, Client, ClientError, ClusterLogs, Login, Route};
 use chronik_http::{Inside, Node, Problem, Visit};
 use chronik_runtime::clock::Clock;
 use chronik_search::elastic::{self, Answer, Host, Request};
@@ -74,7 +74,7 @@ impl Queries {
         let client = Client::for_brokers(vec![self.own.clone()], REQUEST_TIMEOUT);
         let mut client = client.with_login(login.unwrap_or_default());
         // Any other failure comes again in the query, which has the words for it.
-        if has_credentials && let Err(CliError::Login { why, .. }) = client.nodes() {
+        if has_credentials && let Err(ClientError::Login { why, .. }) = client.nodes() {
             return Err(why.replace(" in --command-config", ""));
         }
         Ok(client)

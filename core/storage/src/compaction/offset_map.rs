@@ -25,7 +25,7 @@ const FREE: Entry = Entry {
     offset: -1,
 };
 
-/// See the module. Open addressing, linear probing.
+/// A hash table from the hash of a key to its newest offset. Open addressing, linear probing.
 #[derive(Debug, Clone)]
 pub struct OffsetMap {
     entries: Vec<Entry>,

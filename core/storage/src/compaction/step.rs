@@ -13,7 +13,7 @@ use crate::log::placement::stored_timestamp_ms;
 use crate::log::segment::AppendedBatch;
 use crate::select::{Boundary, ReadAt, ReadFailure, Selection, read_batches};
 
-/// See the module. It carries the map along, so that only one thread ever has it.
+/// The work of one disk operation of a compaction. It carries the map along, so that only one thread ever has it.
 #[derive(Debug, Clone)]
 pub struct Step {
     /// The part of the segment that is read.

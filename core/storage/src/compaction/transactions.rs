@@ -9,7 +9,7 @@ use chronik_model::{ProducerId, mutant};
 
 use crate::log::transactions::AbortedTransaction;
 
-/// See the module.
+/// The transactions that a compaction has met, by producer.
 #[derive(Debug, Clone, Default)]
 pub struct SeenTransactions {
     /// Of the segment that is read, by producer and marker.

@@ -30,7 +30,7 @@ const QUEUE_STRIKES: u32 = 16;
 /// Such a disk gets one commit at a time for this long.
 const QUEUE_PAUSE: Duration = Duration::from_secs(10);
 
-/// See the module.
+/// The commits whose writes have begun and not ended.
 #[derive(Debug, Default)]
 pub struct Underway {
     /// In the order of the chain.

@@ -9,7 +9,9 @@ use chronik_client::{
 };
 use chronik_http::{Need, Problem, Visit};
 use chronik_model::{Offset, PartitionIndex};
-use chronik_search::{Coverage, Covered, Cursor, Logs, Operator, Order, QueryError, Step, Syntax, Topic, Walk};
+use chronik_search::{
+    Coverage, Covered, Cursor, Logs, Operator, Order, QueryError, Step, Syntax, Topic, Walk,
+};
 use serde_json::{Value, json};
 
 use crate::call::{COMMAND, Call, Command, Input, merged, parsed};
