@@ -16,7 +16,8 @@ impl Shard {
         let mut round = self.reads.begin(now.mono, &mut fetch);
         let fetch = round.fetch;
         for part in &fetch.parts {
-            let (fetched, bound) = self.prepare(now, part, fetch, out);
+            let mut fetched = FetchedPart::empty(part.part, ErrorCode::None);
+            let bound = self.prepare(now, part, fetch, &mut fetched, out);
             let replicas = &mut self.replicas;
             replicas.count_read(part.partition, &fetched);
             self.reads.read(replicas, &mut round, part, fetched, bound);
@@ -24,18 +25,18 @@ impl Shard {
         self.reads.end(&self.replicas, round, out);
     }
 
-    /// Everything about a partition but its records, and the bound for reading them.
+    /// Fills in everything about a partition but its records. Returns the bound for reading them.
     fn prepare(
         &mut self,
         now: Now,
         part: &FetchPart,
         fetch: &FetchParts,
+        fetched: &mut FetchedPart,
         out: &mut ShardOutputs,
-    ) -> (FetchedPart, Offset) {
-        let mut fetched = FetchedPart::empty(part.part, ErrorCode::None);
+    ) -> Offset {
         let replicas = &self.replicas;
         let Some(slot) = replicas.led_slot(part.partition) else {
-            let bound = replicas.bound_at_follower(part, fetch.rack.as_deref(), &mut fetched);
+            let bound = replicas.bound_at_follower(part, fetch.rack.as_deref(), fetched);
             fetched.error = bound.err().unwrap_or(ErrorCode::None);
             return isolated(fetch, fetched, bound);
         };
@@ -43,7 +44,7 @@ impl Shard {
             .replica
             .filter(|_| part.current_leader_epoch != LeaderEpoch::NONE);
         let follower = replica.filter(|(node, _)| replicas.led(slot).replica.is_followed_by(*node));
-        let mut bound = replicas.bounds(slot, part, follower.is_some(), &mut fetched);
+        let mut bound = replicas.bounds(slot, part, follower.is_some(), fetched);
         if replica.is_some() && follower.is_none() {
             // The node has heard of a move before this one has. As a consumer it would escape the throttle.
             bound = bound.and(Err(ErrorCode::UnknownLeaderEpoch));
@@ -57,7 +58,7 @@ impl Shard {
             rack.and_then(|rack| replicas.preferred_replica(slot, part.offset, rack))
         {
             (fetched.preferred_replica, fetched.more) = (Some(near), true);
-            return (fetched, part.offset);
+            return part.offset;
         }
         if let Some(follower) = follower.filter(|_| bound.is_ok() && fetched.diverging.is_none()) {
             let durable_end = part.durable_end.filter(|_| !mutant!(AskedEndCounts));
@@ -72,13 +73,13 @@ impl Shard {
             // A new log start is news, too.
             fetched.more = part.log_start < fetched.log_start;
         }
-        let (mut fetched, bound) = isolated(fetch, fetched, bound);
+        let bound = isolated(fetch, fetched, bound);
         let has_read_all = fetched.error.is_none() && part.offset >= bound;
         if self.replicas.led(slot).has_resigned && follower.is_none() && has_read_all {
             // If there is more, another replica has it (rule L3).
             (fetched.error, fetched.diverging) = (ErrorCode::NotLeaderOrFollower, None);
         }
-        (fetched, bound)
+        bound
     }
 }
 
@@ -141,14 +142,9 @@ impl Replicas {
 }
 
 /// With `read_committed` a read ends at the last stable offset.
-fn isolated(
-    fetch: &FetchParts,
-    fetched: FetchedPart,
-    bound: Result<Offset, ErrorCode>,
-) -> (FetchedPart, Offset) {
-    let bound = match bound.unwrap_or(Offset::ZERO) {
+fn isolated(fetch: &FetchParts, fetched: &FetchedPart, bound: Result<Offset, ErrorCode>) -> Offset {
+    match bound.unwrap_or(Offset::ZERO) {
         bound if fetch.is_committed => bound.min(fetched.last_stable),
         bound => bound,
-    };
-    (fetched, bound)
+    }
 }

@@ -400,7 +400,10 @@ impl Shard {
         self.maintenance.compact(now, &mut self.replicas, out);
         self.answer_trim(out);
         self.watch_disk(now.mono, out);
-        out.disk.extend(self.replicas.store.take_requests());
+        let requests = self.replicas.store.take_requests();
+        if !requests.is_empty() {
+            out.disk.extend(requests);
+        }
     }
 
     fn tick(&mut self, now: Now, out: &mut ShardOutputs) {

@@ -161,10 +161,13 @@ impl Maintenance {
             self.compaction =
                 settings.and_then(|settings| replicas.store.compact(now, &settings, &committed));
         }
-        out.warnings
-            .extend(replicas.store.take_compaction_warnings());
+        let warnings = replicas.store.take_compaction_warnings();
         let reports = replicas.store.take_compaction_reports();
-        out.notes.extend(reports.iter().map(ToString::to_string));
+        // Every step comes by here, and nearly always both are empty.
+        if !warnings.is_empty() || !reports.is_empty() {
+            out.warnings.extend(warnings);
+            out.notes.extend(reports.iter().map(ToString::to_string));
+        }
     }
 
     /// What a shard may use for compaction; `None` while it is switched off.
@@ -191,6 +194,7 @@ impl Maintenance {
     }
 
     /// A log was written or synced: `flush.ms` counts from the first write that is not synced.
+    #[inline]
     pub(super) fn note_written(&mut self, now: Now, replicas: &mut Replicas, slot: LogSlot) {
         /// As often as a sync that takes its time is looked after at most.
         const SHORTEST_INTERVAL_MS: i64 = 10;
@@ -206,6 +210,7 @@ impl Maintenance {
     }
 
     /// Gives back the space of segments whose records are all deleted.
+    #[inline]
     pub(super) fn remove_emptied(&self, replicas: &mut Replicas, slot: LogSlot) {
         if !self.is_stopping {
             replicas.store.remove_emptied(slot);

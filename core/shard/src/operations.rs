@@ -241,8 +241,24 @@ impl Lookups {
         }
     }
 
+    /// Starts the lookups of a partition whose bound the high watermark has reached.
+    #[cold]
+    pub(super) fn start_due(
+        &mut self,
+        replicas: &mut Replicas,
+        slot: LogSlot,
+        out: &mut ShardOutputs,
+    ) {
+        let led = replicas.led_mut(slot);
+        let high_watermark = led.replica.high_watermark();
+        let due = led.lookups.extract_if(.., |it| it.bound <= high_watermark);
+        for parked in due.collect::<Vec<_>>() {
+            self.start(replicas, parked, slot, out);
+        }
+    }
+
     /// Starts a lookup that has waited.
-    pub(super) fn start(
+    fn start(
         &mut self,
         replicas: &mut Replicas,
         parked: ParkedLookup,

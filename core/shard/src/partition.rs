@@ -248,15 +248,13 @@ impl Shard {
         let is_stable_news =
             std::mem::replace(&mut partition.last_stable, last_stable) != last_stable;
         partition.parked.release(high_watermark, log_start, out);
-        let is_due = |lookup: &mut ParkedLookup| lookup.bound <= high_watermark;
-        let due: Vec<ParkedLookup> = partition.lookups.extract_if(.., is_due).collect();
-        let partition = partition.partition;
+        let (has_lookups, partition) = (!partition.lookups.is_empty(), partition.partition);
         self.reads.note_commit(partition);
         let deliveries = &mut self.txn.deliveries;
         self.coordinators
             .release_markers(slot, high_watermark, deliveries);
-        for lookup in due {
-            self.lookups.start(replicas, lookup, slot, out);
+        if has_lookups {
+            self.lookups.start_due(replicas, slot, out);
         }
         self.reads.wake_consumers(partition, is_stable_news, out);
     }

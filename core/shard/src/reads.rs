@@ -146,7 +146,10 @@ impl Reads {
                 // What is next had no room beside the others.
                 fetched.more = next_offset < bound && (bytes > 0 || round.found_any);
                 fetched.records = pieces.into_iter().map(Piece::Memory).collect();
-                (fetched.bytes, fetched.aborted) = (bytes, told(aborted));
+                fetched.bytes = bytes;
+                if !aborted.is_empty() {
+                    fetched.aborted = told(aborted);
+                }
                 self.throttles.settle(grant, bytes);
                 round.budget = round.budget.saturating_sub(bytes);
                 round.found_any |= bytes > 0;
@@ -371,7 +374,10 @@ impl Watches {
 
     /// Forgets a fetch.
     fn cancel(&mut self, ticket: Ticket) {
-        for partition in self.partitions.remove(&ticket).unwrap_or_default() {
+        let Some(partitions) = self.partitions.remove(&ticket) else {
+            return;
+        };
+        for partition in partitions {
             if let Some(waiting) = self.by_partition.get_mut(&partition) {
                 waiting.retain(|other| *other != ticket);
                 if waiting.is_empty() {
