@@ -194,6 +194,7 @@ impl Maintenance {
     }
 
     /// A log was written or synced: `flush.ms` counts from the first write that is not synced.
+    #[inline]
     pub(super) fn note_written(&mut self, now: Now, replicas: &mut Replicas, slot: LogSlot) {
         /// As often as a sync that takes its time is looked after at most.
         const SHORTEST_INTERVAL_MS: i64 = 10;
@@ -209,6 +210,7 @@ impl Maintenance {
     }
 
     /// Gives back the space of segments whose records are all deleted.
+    #[inline]
     pub(super) fn remove_emptied(&self, replicas: &mut Replicas, slot: LogSlot) {
         if !self.is_stopping {
             replicas.store.remove_emptied(slot);
