@@ -16,7 +16,7 @@ use std::process::ExitCode;
 const USAGE: &str = "\
 usage: cargo xtask <command>
 
-  test CRATE [NAME]   the tests of one crate, such as node, or those with NAME in their names
+  test CRATE [NAME]   the tests of one crate, such as shard, or those with NAME in their names
   check [STEP...]     the linters: format, tidy, python, clippy, doc; changes no file
   tidy                the repository's own rules alone; a second or two
   fix                 format and apply the suggestions of clippy and ruff

@@ -13,7 +13,7 @@ use crate::tidy;
 /// It has every dependency whose features differ between crates.
 const SERVER: &str = "chronik-server";
 
-/// Runs the tests of a crate, such as `node`, whose names contain one of `filters`.
+/// Runs the tests of a crate, such as `shard`, whose names contain one of `filters`.
 pub(crate) fn run(name: &str, filters: &[&str]) -> Result<(), String> {
     let packages = packages()?;
     let is_meant = |it: &&Value| it["name"] == name || it["name"] == format!("chronik-{name}");
