@@ -10,6 +10,8 @@ use super::forgotten::Forgotten;
 
 /// Entries of each sort that are remembered per producer at most.
 const MAX_ENTRIES: usize = 64;
+/// Batches that a producer at rest has room for: its window, and a few that are not final yet.
+const ROOM_AT_REST: usize = 8;
 /// The most that a start adds to the life of a producer, in ms. Clients repeat a batch for minutes. With the whole
 /// expiration, a broker that is started daily would forget nobody.
 const GRACE_AFTER_START_MS: i64 = 3_600_000;
@@ -114,6 +116,13 @@ impl Producer {
         self.activity = Activity::Until(until_ms);
         let newest = self.newest();
         newest.is_some_and(|it| it.timestamp_ms().max(until_ms) >= before_ms)
+    }
+
+    /// Gives back the memory that a backlog took, such as that of a follower that caught up.
+    pub(super) fn shrink(&mut self) {
+        if self.batches.len() <= ROOM_AT_REST {
+            self.batches.shrink_to(ROOM_AT_REST);
+        }
     }
 
     /// Keeps the newest entries and, as long as any of them may be lost, those before them.

@@ -53,6 +53,19 @@ fn the_window_decides_between_new_duplicate_and_gap() {
 }
 
 #[test]
+fn a_backlog_leaves_no_memory_behind() {
+    let mut table = ProducerTable::default();
+    for sequence in 0..100 {
+        let offset = Offset(i64::from(sequence));
+        table.record(&batch(0, sequence, sequence), (offset, offset), Offset(0));
+    }
+    table.settle(Offset(100));
+    let batches = &table.producers[&7].batches;
+    assert_eq!(batches.len(), BATCHES_REMEMBERED);
+    assert!(batches.capacity() < 2 * BATCHES_REMEMBERED);
+}
+
+#[test]
 fn sequences_wrap_behind_the_largest() {
     let mut table = ProducerTable::default();
     table.record(
