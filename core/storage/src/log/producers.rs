@@ -112,10 +112,10 @@ impl ProducerTable {
 
     /// Forgets the batches that were kept for a crash or a truncation below `final_end`.
     pub fn settle(&mut self, final_end: Offset) {
-        for producer in self.producers.values_mut() {
+        self.producers.values_mut().for_each(|producer| {
             producer.forget_old(final_end);
             producer.shrink();
-        }
+        });
     }
 
     /// Forgets entries at and behind `end`, as their records are gone.
