@@ -28,6 +28,8 @@ pub(crate) struct Connection {
     pub(super) gate: Option<Box<Gate>>,
     /// Another node has fetched on it, or has called for a transaction. Clients may use the same listener.
     pub(super) is_of_node: bool,
+    /// Its ApiVersions request has named Java's client.
+    pub(super) is_java: bool,
     /// It is a tunnel, and `client` is whom the other node has introduced.
     pub(super) is_introduced: bool,
     /// It came in on a forwarding listener.
@@ -65,6 +67,7 @@ impl Connection {
             client,
             gate: None,
             is_of_node: false,
+            is_java: false,
             is_introduced: false,
             forwards,
             barrier: false,

@@ -9,6 +9,7 @@ use chronik_protocol::calls::is_call;
 use chronik_protocol::{ApiKey, RequestHeader};
 
 use super::access::INTRODUCTION;
+use super::refusals::JAVA_CLIENT;
 use super::{CloseReason, Frontend, FrontendOutput, Observation, Slot};
 use crate::api::{Context, HandlerError, Outcome, Request, Way, serve};
 
@@ -71,6 +72,15 @@ impl Frontend {
             && (self.probe_first(now, id, frame, out) || self.hold_metadata(id, frame))
         {
             return Ok(());
+        }
+        if row.key == ApiKey::Metadata && self.sends_away(now, id) {
+            out.push(FrontendOutput::Close(id, CloseReason::Resigned));
+            return Ok(());
+        }
+        if row.key == ApiKey::ApiVersions
+            && let Some(connection) = self.connection(id)
+        {
+            connection.is_java = body.starts_with(JAVA_CLIENT);
         }
         let request = Request {
             api_key: row.key,

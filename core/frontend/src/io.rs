@@ -68,6 +68,9 @@ pub enum CloseReason {
     /// A [`Notice::Login`] has told the cause.
     #[error("it is not logged in")]
     Login,
+    /// Its client shall ask another node who leads. Every earlier request is answered.
+    #[error("this node has lost touch, and another one knows who leads")]
+    Resigned,
     /// Every request of the connection is answered.
     #[error("this node stops")]
     Stop,

@@ -2,12 +2,20 @@
 //!
 //! The node can not tell whether it is cut off or the last one alive. A client that it refuses loses nothing by trying the
 //! heir. All others still find this node, and read what it has.
+//!
+//! Java's client asks any of its connections for Metadata, by chance and up to a second apart. It would keep the guess of this
+//! node, in a leader epoch that the heir refuses. So it loses its connection here (rule L5). Other clients keep theirs: kcat ends
+//! when its last one closes.
 
 use chronik_messages::ConnectionId;
 use chronik_model::{Mono, Now, TopicPartition, mutant};
 
 use super::Frontend;
 
+/// How the body of ApiVersions begins that Java's client sends: the name of its software, as a compact string.
+pub(super) const JAVA_CLIENT: &[u8] = b"\x12apache-kafka-java";
+/// A client that was not refused for so long has turned to the heir.
+const TURNED_AWAY_MS: i64 = 200;
 /// How long a refusal counts. A client asks more than once before it is at the heir, and must not be called back.
 const REMEMBERED_MS: i64 = 5_000;
 
@@ -16,7 +24,16 @@ const REMEMBERED_MS: i64 = 5_000;
 pub(super) struct Refusals {
     /// Sorted. This node led each of them.
     partitions: Vec<TopicPartition>,
-    until: Mono,
+    /// When it was last refused.
+    at: Mono,
+    /// Metadata has named the heirs to it.
+    is_told: bool,
+}
+
+impl Refusals {
+    fn count(&self, now: Now) -> bool {
+        now.mono < self.at.plus_ms(REMEMBERED_MS)
+    }
 }
 
 impl Frontend {
@@ -31,9 +48,9 @@ impl Frontend {
         let Some(connection) = self.connection(id).filter(|_| !failed.is_empty()) else {
             return;
         };
-        connection.refusals.take_if(|it| it.until <= now.mono);
+        connection.refusals.take_if(|it| !it.count(now));
         let refusals = connection.refusals.get_or_insert_default();
-        refusals.until = now.mono.plus_ms(REMEMBERED_MS);
+        refusals.at = now.mono;
         for partition in failed {
             if let Err(place) = refusals.partitions.binary_search(&partition) {
                 refusals.partitions.insert(place, partition);
@@ -47,7 +64,21 @@ impl Frontend {
             return Vec::new();
         }
         let refusals = self.connection(id).and_then(|it| it.refusals.as_ref());
-        let refusals = refusals.filter(|it| now.mono < it.until);
+        let refusals = refusals.filter(|it| it.count(now));
         refusals.map_or_else(Vec::new, |it| it.partitions.clone())
+    }
+
+    /// A Metadata request is due. Returns whether its connection is closed in place of an answer.
+    pub(super) fn sends_away(&mut self, now: Now, id: ConnectionId) -> bool {
+        if self.view.heirs.is_empty() || mutant!(JavaClientKept) {
+            return false;
+        }
+        let connection = self.connection(id).expect("a request has a connection");
+        let may_close = connection.is_java && connection.is_idle();
+        let Some(refusals) = connection.refusals.as_mut().filter(|it| it.count(now)) else {
+            return false;
+        };
+        let was_told = std::mem::replace(&mut refusals.is_told, true);
+        may_close && was_told && refusals.at.plus_ms(TURNED_AWAY_MS) <= now.mono
     }
 }

@@ -184,6 +184,7 @@ mod chosen {
         OneFollowerKeepsLeader: "a leader without a lease goes on while any follower fetches",
         FetchingIsrIgnored: "a leader without a lease resigns although its whole ISR fetches",
         RefusedClientKept: "a leader that has resigned names itself to the clients that it refuses",
+        JavaClientKept: "a leader that has resigned repeats its guess to Java's client, which then asks no other node",
         PredecessorGetsWholeSession: "the silence of a controller counts only from the election of the next one",
         DeadLeaderNamed: "Metadata is answered without a look whether the other brokers still run",
         AsideCountsAsHealed: "the status calls a node healed that is set aside and still in every ISR",

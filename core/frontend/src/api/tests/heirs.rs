@@ -7,12 +7,13 @@ use chronik_messages::{
 };
 use chronik_model::{PartitionIndex, TopicPartition};
 use chronik_protocol::messages::{
-    FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest, MetadataResponse,
+    ApiVersionsRequest, FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest,
+    MetadataResponse,
 };
 
 use super::replicated::{CONNECTION, frame, produce, step};
 use super::*;
-use crate::{Frontend, FrontendConfig, FrontendOutput};
+use crate::{CloseReason, Frontend, FrontendConfig, FrontendOutput};
 
 /// This broker has resigned for both partitions of a new topic.
 fn resigned(cluster: &mut Cluster, topic: &str) {
@@ -40,8 +41,8 @@ fn leaders(frontend: &mut Frontend, at_ms: i64) -> Vec<i32> {
     partitions.map(|it| it.leader_id.0).collect()
 }
 
-#[test]
-fn a_client_is_told_the_heir_of_a_partition_for_which_it_was_refused() {
+/// A frontend whose one client has this software, and was refused for partition 1 at time 0.
+fn refused(software: &'static str) -> Frontend {
     let mut cluster = Cluster::new(&[]);
     resigned(&mut cluster, "t");
     let config = FrontendConfig {
@@ -52,9 +53,14 @@ fn a_client_is_told_the_heir_of_a_partition_for_which_it_was_refused() {
         seed: 1,
         loggers: Arc::default(),
     };
-    let frontend = &mut Frontend::new(config, Arc::clone(&cluster.view));
+    let mut made = Frontend::new(config, Arc::clone(&cluster.view));
+    let frontend = &mut made;
     let client = Client::anonymous(CLIENTS, "client");
     step(frontend, 0, FrontendInput::Connected(CONNECTION, client));
+    let greeting = ApiVersionsRequest::default()
+        .with_client_software_name(StrBytes::from_static_str(software))
+        .with_client_software_version(StrBytes::from_static_str("1"));
+    step(frontend, 0, frame(ApiKey::ApiVersions, 3, &greeting));
     assert_eq!(leaders(frontend, 0), [1, 1]);
     let out = step(frontend, 0, produce("t", &[1], 1));
     let [FrontendOutput::Shard(_, ShardRequest::Produce(part))] = &out[..] else {
@@ -68,6 +74,13 @@ fn a_client_is_told_the_heir_of_a_partition_for_which_it_was_refused() {
     let result = Err(ErrorCode::NotLeaderOrFollower);
     let refusal = FrontendInput::Shard(vec![ShardReply::Produced { run, result }]);
     step(frontend, 0, refusal);
+    made
+}
+
+#[test]
+fn a_client_is_told_the_heir_of_a_partition_for_which_it_was_refused() {
+    let frontend = &mut refused("librdkafka");
+    assert_eq!(leaders(frontend, 0), [1, 2]);
     assert_eq!(leaders(frontend, 4_999), [1, 2]);
     assert_eq!(leaders(frontend, 5_000), [1, 1]);
 }
@@ -75,6 +88,26 @@ fn a_client_is_told_the_heir_of_a_partition_for_which_it_was_refused() {
 chronik_model::killed_by!(
     RefusedClientKept,
     a_client_is_told_the_heir_of_a_partition_for_which_it_was_refused
+);
+
+#[test]
+fn a_java_client_that_knows_the_heir_and_asks_again_loses_its_connection() {
+    let late = &mut refused("apache-kafka-java");
+    assert_eq!(leaders(late, 1_000), [1, 2]);
+
+    let frontend = &mut refused("apache-kafka-java");
+    assert_eq!(leaders(frontend, 0), [1, 2]);
+    assert_eq!(leaders(frontend, 199), [1, 2]);
+    let request = MetadataRequest::default().with_topics(None);
+    let out = step(frontend, 200, frame(ApiKey::Metadata, 12, &request));
+    let [.., FrontendOutput::Close(CONNECTION, CloseReason::Resigned)] = &out[..] else {
+        panic!("{out:?}")
+    };
+}
+
+chronik_model::killed_by!(
+    JavaClientKept,
+    a_java_client_that_knows_the_heir_and_asks_again_loses_its_connection
 );
 
 #[test]
