@@ -1,6 +1,7 @@
 """Stores whose settings stand in files of their own are renewed like any other, and SIGHUP ends no server."""
 
 import os
+import shutil
 import signal
 from pathlib import Path
 
@@ -15,6 +16,8 @@ from clients.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 
+# Less than the server waits before it looks again unasked.
+PROMPT_S = 8.0
 PROVIDERS = {
     "config.providers": "dir,file",
     "config.providers.dir.class": "org.apache.kafka.common.config.provider.DirectoryConfigProvider",
@@ -23,7 +26,7 @@ PROVIDERS = {
 
 
 def mount(volume: Path, version: str, files: dict[str, str]) -> None:
-    """What Kubernetes does with a secret: a new folder, and a new link `..data` in place of the old one."""
+    """What Kubernetes does with a secret: a new folder, a new link `..data`, and the old folder goes."""
     (volume / version).mkdir(parents=True)
     for name, text in files.items():
         (volume / version / name).write_text(text)
@@ -31,6 +34,9 @@ def mount(volume: Path, version: str, files: dict[str, str]) -> None:
             (volume / name).symlink_to(f"..data/{name}")
     (volume / "..new").symlink_to(version)
     (volume / "..new").replace(volume / "..data")
+    for old in volume.glob("..[0-9]*"):
+        if old.name != version:
+            shutil.rmtree(old)
 
 
 def secret(own: Certificate) -> dict[str, str]:
@@ -65,6 +71,40 @@ def test_a_secret_of_cert_manager_is_renewed_through_a_provider(new_broker, tmp_
     wait_for(port, ca, third)
     wait_until("the alarm to end", PATIENCE_S, lambda: (metric("stale_stores"), metric("renewals_total")) == (0, 2))
     assert "PRIVATE KEY" not in server.stderr()
+
+
+@pytest.mark.parametrize("is_confined", [False, True])
+def test_a_damaged_secret_keeps_the_old_stores_and_a_new_authority_is_trusted(new_broker, tmp_path: Path, is_confined):
+    ca, volume = Authority(tmp_path / "ca"), tmp_path / "secret"
+    first, second, client = ca.server(), ca.server(), ca.issue("/CN=client")
+    good = secret(second) | {"ca.crt": ca.root.certificate.read_text()}
+    mount(volume, "..0", good | secret(first))
+    files = {"keystore.key": "tls.key", "keystore.certificate.chain": "tls.crt", "truststore.certificates": "ca.crt"}
+    keys = {f"ssl.{key}": f"${{dir:{volume}:{name}}}" for key, name in files.items()}
+    allowed = {"config.providers.dir.param.allowed.paths": str(volume)} if is_confined else {}
+    server = new_broker(properties=PROVIDERS | allowed | keys | {"ssl.client.auth": "required"})
+    port = add_listeners(server, {"SSL": {}})["SSL"]
+    server.start()
+    metric = lambda name: scrape(server)[f'chronik_tls_{name}{{listener="SSL"}}']
+    damages = [{"tls.key": first.key.read_text()}, dict.fromkeys(good, "")]
+    damages += [{name: part} for name, text in good.items() for part in (text[:-100], text[:5], "")]
+    for number, damage in enumerate(damages):
+        warnings = server.stderr().count("SSL keeps its old certificates")
+        mount(volume, f"..{number}1", good | damage)
+        wait_until(f"a warning of {damage}", PROMPT_S, lambda: metric("stale_stores") == 1)
+        assert shown(port, ca.context(client)) == der(first)
+        mount(volume, f"..{number}2", good | secret(first))
+        wait_until("the alarm to end", PROMPT_S, lambda: metric("stale_stores") == 0)
+        assert server.stderr().count("SSL keeps its old certificates") > warnings
+    assert metric("renewals_total") == 0 and "PRIVATE KEY-" not in server.stderr()
+
+    other = Authority(tmp_path / "other", "/CN=Other CA")
+    newcomer = other.issue("/CN=newcomer")
+    with pytest.raises(OSError):
+        shown(port, ca.context(newcomer))
+    mount(volume, "..999", good | {"ca.crt": good["ca.crt"] + other.root.certificate.read_text()})
+    wait_until("the renewal", PROMPT_S, lambda: shown(port, ca.context(client)) == der(second))
+    assert shown(port, ca.context(newcomer)) == der(second)
 
 
 def test_a_password_may_change_with_its_store_or_be_gone(new_broker, tmp_path: Path):

@@ -113,6 +113,7 @@ pub fn run(flags: &ServerFlags, program: &Program) -> ExitCode {
             return ExitCode::from(Failure::RUNTIME);
         }
     };
+    log!(INFO, "{}", config.sizing);
     for note in &config.notes {
         log!(INFO, "{note}");
     }
@@ -139,6 +140,9 @@ fn serve(
 ) -> Result<(), Failure> {
     signals::outlive_hangups()
         .map_err(|error| Failure::new(Failure::RUNTIME, error.to_string()))?;
+    if config.is_ephemeral {
+        chronik_disk::durability::give_up();
+    }
     let clock = Clock::start();
     let open = |config: &mut ServerConfig| {
         let stores = tls::load(config, clock.now().wall_ms / 1_000);
@@ -157,7 +161,6 @@ fn serve(
         logins,
         stores,
         clock,
-        cores: std::thread::available_parallelism().map_or(1, usize::from),
         events_in: events_in.clone(),
         events,
     };
@@ -168,10 +171,16 @@ fn serve(
         service::notify(service::STOPPING);
         drop(events_in.send(HubEvent::Stop));
     };
-    signals::on_stop(on_stop).map_err(|error| Failure::new(Failure::RUNTIME, error.to_string()))?;
-    let Some(running) = startup.run(directory)? else {
+    let watched = if config.is_ephemeral {
+        signals::on_stop_or_closed_input(on_stop)
+    } else {
+        signals::on_stop(on_stop)
+    };
+    watched.map_err(|error| Failure::new(Failure::RUNTIME, error.to_string()))?;
+    let Some(mut running) = startup.run(directory)? else {
         return Ok(());
     };
+    cluster::await_others(&config, &mut running.process);
     (program.announce)(&Ready {
         config: &config,
         identity: &running.identity,

@@ -154,7 +154,7 @@ pub(crate) fn is_cached(file: &File, range: Range<u64>) -> bool {
 /// # Errors
 /// The operating system's.
 pub fn sync_directory(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
+    super::durability::sync_all(&File::open(path)?)
 }
 
 /// Removes a file, or a directory with all it holds; absent is fine.

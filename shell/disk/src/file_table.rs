@@ -13,6 +13,7 @@ use chronik_storage::disk::DiskError;
 use chronik_storage::store::METADATA_DIRECTORY;
 use rustix::io::Errno;
 
+use super::durability::sync_data;
 use super::file_io::{self, disk_error, parent, sync_directory, sync_error, with_ancestors};
 use super::together;
 
@@ -74,9 +75,7 @@ impl SyncPlan {
     /// # Errors
     /// One of the syncs failed.
     pub(crate) fn run(&self) -> Result<(), DiskError> {
-        self.file
-            .sync_data()
-            .map_err(|error| sync_error(&self.path, &error))?;
+        sync_data(&self.file).map_err(|error| sync_error(&self.path, &error))?;
         for directory in &self.directories {
             sync_directory(&self.root.join(directory))
                 .map_err(|error| sync_error(directory, &error))?;
@@ -294,9 +293,7 @@ impl FileTable {
         let open = std::mem::take(&mut self.open).into_iter();
         let dirty: Vec<_> = open.filter(|(_, open)| open.dirty).collect();
         let failures = together::for_each(&dirty, |(path, open)| {
-            open.file
-                .sync_data()
-                .map_err(|error| sync_error(path, &error))
+            sync_data(&open.file).map_err(|error| sync_error(path, &error))
         });
         for error in failures {
             self.lost.entry(error.path.as_str().into()).or_insert(error);
@@ -348,7 +345,7 @@ impl FileTable {
     fn evict(&mut self, path: &Arc<str>) {
         let Some(open) = self.close(path) else { return };
         if open.dirty
-            && let Err(error) = open.file.sync_data()
+            && let Err(error) = sync_data(&open.file)
         {
             self.lost
                 .entry(Arc::clone(path))

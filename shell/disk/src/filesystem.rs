@@ -65,6 +65,9 @@ impl fmt::Display for FilesystemKind {
 /// # Errors
 /// The directory can not be examined or written.
 pub(crate) fn probe(data_dir: &Path) -> io::Result<FilesystemKind> {
+    if super::durability::is_given_up() {
+        return Ok(FilesystemKind::NotDurable("the server is ephemeral".into()));
+    }
     if let Some(kind) = by_type(magic(data_dir)?, || is_volatile_overlay(data_dir)) {
         return Ok(kind);
     }

@@ -11,6 +11,7 @@ use chronik_runtime::log;
 use chronik_storage::disk::{DiskError, DiskErrorKind};
 use chronik_storage::journal::ring::{RING_DIRECTORY, RingWrite, ring_path};
 
+use super::durability::sync_data;
 use super::file_io::{DIRECT_ALIGNMENT, disk_error, sync_directory, sync_error, write_all_at};
 use super::filesystem::{self, DURABLE_WRITES, FilesystemKind, is_refusal, open_with_flags};
 use super::pre_writer::{PreWriter, RingFiles, fill_beginning};
@@ -185,7 +186,7 @@ fn write_buffered(
     buffers: &[Bytes],
 ) -> Result<(), DiskError> {
     write_all_at(file, position, buffers).map_err(|error| disk_error(path, &error))?;
-    file.sync_data().map_err(|error| sync_error(path, &error))
+    sync_data(file).map_err(|error| sync_error(path, &error))
 }
 
 /// Makes files that are absent, and their names durable: of a lost file the frames would be lost.

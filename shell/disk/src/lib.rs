@@ -2,6 +2,7 @@
 //! writes, recovery by plain calls. What is written where is decided elsewhere; here it happens.
 
 mod background;
+pub mod durability;
 pub mod file_io;
 pub(crate) mod file_table;
 pub mod filesystem;

@@ -9,7 +9,7 @@ use chronik_storage::disk::{DirEntry, Disk, DiskError, Unsynced};
 
 use super::file_io::{self, disk_error, sync_error};
 use super::file_table::{Access, FileTable};
-use super::{together, write_out};
+use super::{durability, together, write_out};
 
 /// Files that recovery keeps open.
 const MAX_OPEN_FILES: usize = 64;
@@ -107,7 +107,7 @@ impl Disk for OsDisk {
             let mut failures = together::for_each(&paths, |path| {
                 let file = File::open(self.files.full_path(path))
                     .map_err(|error| disk_error(path, &error))?;
-                file.sync_all().map_err(|error| sync_error(path, &error))
+                durability::sync_all(&file).map_err(|error| sync_error(path, &error))
             });
             failures.pop().map_or(Ok(()), Err)?;
         }

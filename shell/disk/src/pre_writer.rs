@@ -21,6 +21,7 @@ use chronik_runtime::log;
 use chronik_runtime::sync::lock;
 use chronik_storage::journal::ring::{Ring, ring_path};
 
+use super::durability::{is_given_up, sync_data};
 use super::file_io::{DIRECT_ALIGNMENT, write_all_at, write_all_direct};
 use super::filesystem::{free_bytes, open_with_flags};
 use super::spare::FREE_SPACE_RESERVE_BYTES;
@@ -123,6 +124,12 @@ impl PreWriter {
     /// The thread can not be started.
     pub(super) fn start(ring: RingFiles) -> io::Result<Self> {
         let shared = Arc::new(Shared::new(ring));
+        if is_given_up() {
+            return Ok(Self {
+                shared,
+                thread: None,
+            });
+        }
         let thread = thread::Builder::new()
             .name("journal-prepare".to_owned())
             .spawn({
@@ -242,7 +249,7 @@ impl Shared {
             }
             drop(writing);
         }
-        opened.sync_data()
+        sync_data(&opened)
     }
 
     fn ready_of(&self, file: usize) -> u64 {
@@ -334,14 +341,14 @@ fn write_zeros(
 pub(super) fn fill_beginning(ring: &RingFiles, end: u64) -> io::Result<()> {
     let file = open(ring, ring.first_file)?;
     let (mut ready, end) = (file.metadata()?.len(), end.min(ring.file_bytes));
-    if ready >= end {
+    if ready >= end || is_given_up() {
         return Ok(());
     }
     let zeros = Staging::new()?;
     while ready < end {
         ready = write_zeros(ring, &file, ready, end, &zeros)?;
     }
-    file.sync_data()
+    sync_data(&file)
 }
 
 #[cfg(test)]

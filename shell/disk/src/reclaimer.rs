@@ -15,6 +15,7 @@ use std::time::Instant;
 
 use chronik_runtime::log;
 
+use super::durability::sync_all;
 use super::lease::is_only_handle;
 
 /// Bytes given back in one step; smaller files are just removed. Files are cut at multiples of it only: the page in
@@ -79,7 +80,7 @@ fn cut_down(file: &File) -> io::Result<()> {
         length = (length - 1) / STEP_BYTES * STEP_BYTES;
         file.set_len(length)?;
         // Only what the file system has noted for good is free.
-        file.sync_all()?;
+        sync_all(file)?;
         thread::sleep(began.elapsed() * PAUSE_FACTOR);
     }
     Ok(())

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use chronik_runtime::log;
 use rustix::fs::{FallocateFlags, fallocate};
 
+use super::durability::is_given_up;
 use super::file_io::sync_directory;
 use super::filesystem::{free_bytes, open_with_flags, total_bytes};
 
@@ -84,7 +85,7 @@ impl Spare {
     fn add(&mut self, most_bytes: u64) {
         let missing = self.wanted_bytes.saturating_sub(self.held_bytes);
         let bytes = missing.min(most_bytes) / MIB * MIB;
-        if bytes == 0 {
+        if bytes == 0 || is_given_up() {
             return;
         }
         let allocate = |file: File| {

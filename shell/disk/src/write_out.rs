@@ -19,6 +19,9 @@ const PART_BYTES: u64 = 8 << 20;
 /// Begins to write these bytes out, without waiting for them unless the device's queue is full. Nothing is durable
 /// by this, and nothing is said of failures: the next sync of the file does both.
 pub(super) fn begin(file: &File, position: u64, length: u64) {
+    if super::durability::is_given_up() {
+        return;
+    }
     let (Ok(position), Ok(length)) = (i64::try_from(position), i64::try_from(length)) else {
         return;
     };

@@ -1,12 +1,16 @@
 //! SIGTERM and SIGINT: the first asks for a graceful stop, the second for an immediate one. SIGHUP stops no server.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::thread;
 
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::io::retry_on_intr;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 use signal_hook::low_level;
+
+use crate::sync::lock;
 
 /// Why the process was asked to stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,6 +68,31 @@ pub fn on_stop(stop: impl FnOnce(StopSignal) + Send + 'static) -> io::Result<()>
         .name("signals".to_owned())
         .spawn(watch)
         .map(drop)
+}
+
+/// Like [`on_stop`], but `stop` is also called when the other end of standard input closes, whichever comes first. That
+/// does not count as a signal. Nothing is read, and a file or `/dev/null` never closes.
+///
+/// # Errors
+/// The operating system refuses a handler or a thread.
+pub fn on_stop_or_closed_input(stop: impl FnOnce(StopSignal) + Send + 'static) -> io::Result<()> {
+    let stop = Arc::new(Mutex::new(Some(stop)));
+    let once = move |signal| {
+        if let Some(stop) = lock(&stop).take() {
+            stop(signal);
+        }
+    };
+    on_stop(once.clone())?;
+    let watch = move || {
+        // Pipes and terminals tell of a hangup unasked. A socket may be closed in one direction only.
+        let input = io::stdin();
+        let mut watched = [PollFd::new(&input, PollFlags::RDHUP)];
+        if retry_on_intr(|| poll(&mut watched, None)).is_ok() {
+            once(StopSignal::Terminate);
+        }
+    };
+    let thread = thread::Builder::new().name("input".to_owned());
+    thread.spawn(watch).map(drop)
 }
 
 #[cfg(test)]

@@ -35,6 +35,7 @@ const ROUTES: [Route; 2] = [
 pub struct Search {
     indexes: Arc<Indexes>,
     data_dir: PathBuf,
+    cores: usize,
     /// `None` without a search port.
     queries: Option<Arc<Queries>>,
     lane: Arc<Lane>,
@@ -59,6 +60,7 @@ impl Search {
         Self {
             indexes: Arc::new(Indexes::new(node)),
             data_dir: config.data_dir.clone(),
+            cores: config.limits.cores,
             queries: port.map(|port| Arc::new(Queries::new(config, node, port))),
             lane: Lane::new(node, limits),
             warning: port.and_then(|port| warning(config, port)),
@@ -76,7 +78,7 @@ impl Service for Search {
         if let Some(warning) = &self.warning {
             log!(WARN, "{warning}");
         }
-        let indexer = Indexer::new(Arc::clone(&self.indexes), self.data_dir.clone());
+        let indexer = Indexer::new(Arc::clone(&self.indexes), self.data_dir.clone(), self.cores);
         spawn("indexer", move || indexer.run())?;
         spawn("lookups", move || answer_lookups(&self.indexes)).map(drop)
     }

@@ -47,6 +47,9 @@ enum Command {
     /// What `dev` runs for each node, and `backup drill` for its broker.
     #[command(hide = true)]
     DevNode(ServerFlags),
+    /// What `--ephemeral` runs to delete its directory.
+    #[command(hide = true)]
+    Sweep { directory: PathBuf },
     /// Print a script that completes commands and options in your shell, such as: source <(chronik completions bash).
     Completions {
         /// The shell.
@@ -69,6 +72,8 @@ pub(crate) enum Invocation {
     Dev(DevFlags),
     /// Run a server that ends with the `dev` that started it.
     DevNode(ServerFlags),
+    /// Delete the directory of an ephemeral server when that has ended.
+    Sweep(PathBuf),
     /// Make a stopped node the only voter, if the loss of data is accepted.
     Recover(ServerFlags, bool),
     /// Run a client command.
@@ -166,14 +171,22 @@ pub(crate) fn understand(matches: &clap::ArgMatches) -> Result<Invocation, clap:
 fn invocation(cli: Cli) -> Result<Invocation, clap::Error> {
     match cli.command {
         Command::Standalone(flags) | Command::Start(flags) => {
-            Ok(Invocation::Serve(flags.over(cli.server)))
+            let flags = flags.over(cli.server);
+            if flags.ephemeral && flags.data_dir.is_some() {
+                return Err(Cli::command().error(
+                    ErrorKind::ArgumentConflict,
+                    "--ephemeral makes a data directory of its own: remove --data-dir, and choose the place with TMPDIR",
+                ));
+            }
+            Ok(Invocation::Serve(flags))
         }
         Command::Dev(_) if cli.server != ServerFlags::default() => Err(Cli::command().error(
             ErrorKind::ArgumentConflict,
             "`dev` takes its flags behind the command: see `dev --help`",
         )),
         Command::Dev(flags) => Ok(Invocation::Dev(flags)),
-        Command::DevNode(flags) => Ok(Invocation::DevNode(flags)),
+        Command::DevNode(flags) => Ok(Invocation::DevNode(ServerFlags { is_of_dev: true, ..flags })),
+        Command::Sweep { directory } => Ok(Invocation::Sweep(directory)),
         Command::Completions { shell } => Ok(Invocation::Completions(shell)),
         Command::Version => Ok(Invocation::Version),
         Command::Client(_) | Command::Backup(_) if cli.server != ServerFlags::default() => Err(Cli::command().error(
@@ -272,6 +285,8 @@ mod tests {
         check("standalone --kafka-prot 9092", "--kafka-port");
         check("dev --nodes 0", "1..=9");
         check("--kafka-port 1 dev", "dev --help");
+        check("--data-dir d standalone --ephemeral", "TMPDIR");
+        check("dev --ephemeral --data-dir d", "--data-dir");
         check("standalon", "standalone");
         check("standalone --kafka-port 70000", "70000");
         check("standalone --node-id -1", "-1");

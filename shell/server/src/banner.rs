@@ -12,7 +12,7 @@ use chronik_runtime::log;
 use chronik_security::authorizer::Authorizer;
 use chronik_settings::{HostPort, Listener, Place, TlsPort};
 
-use crate::args;
+use crate::{args, ephemeral};
 
 /// The end of the last line that a server logs when it starts.
 pub(crate) const STARTED: &str = "Kafka Server started";
@@ -66,10 +66,14 @@ pub(crate) fn announce(ready: &Ready<'_>) {
         search: bound(Place::Search),
         tls: &config.tls,
         has_authorizer: Authorizer::of(&config.static_broker).is_some(),
-        in_container: config.in_container,
+        // The stdout of an ephemeral server has one line.
+        in_container: config.in_container && !config.is_ephemeral,
         ready_after: ready.after,
     };
     banner.announce(ready.to_people || args::is_bare_cargo_run());
+    if config.is_ephemeral {
+        ephemeral::print(&ephemeral::line_of_node(ready, &banner));
+    }
 }
 
 impl Banner<'_> {
@@ -111,6 +115,15 @@ impl Banner<'_> {
                 drop(writeln!(io::stdout(), "{line}"));
             }
         }
+    }
+
+    /// Where this machine reaches the metrics port and the search port.
+    pub(crate) fn urls(&self) -> (Option<String>, Option<String>) {
+        let url = |place, address| format!("{}://{}", self.scheme(place), Reachable(address));
+        (
+            self.http.map(|it| url(Place::Metrics, it)),
+            self.search.map(|it| url(Place::Search, it)),
+        )
     }
 
     fn has_tls(&self, place: Place) -> bool {
@@ -185,22 +198,16 @@ impl fmt::Display for Banner<'_> {
                 "  kafka   {bound}  ({name}advertised {advertised}{hint})"
             )?;
         }
-        if let Some(http) = self.http {
-            let host = Reachable(http);
+        let (http, search) = self.urls();
+        if let Some(http) = http {
             writeln!(
                 f,
-                "  http    {}://{host}   {}/metrics  /readyz",
-                self.scheme(Place::Metrics),
+                "  http    {http}   {}/metrics  /readyz",
                 if self.has_console { "console  " } else { "" }
             )?;
         }
-        if let Some(search) = self.search {
-            writeln!(
-                f,
-                "  search  {}://{}   /TOPIC/_search?q=WORDS",
-                self.scheme(Place::Search),
-                Reachable(search)
-            )?;
+        if let Some(search) = search {
+            writeln!(f, "  search  {search}   /TOPIC/_search?q=WORDS")?;
         }
         write!(f, "  ready in {} ms.", self.ready_after.as_millis())?;
         self.suggest_commands(f)

@@ -8,18 +8,22 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::mpsc::channel;
+use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-use chronik_runtime::signals;
+use chronik_runtime::signals::{self, StopSignal};
+use chronik_settings::EPHEMERAL_HOST;
 use clap::Args;
-use rustix::process::{Signal, set_parent_process_death_signal};
+use rustix::process::set_parent_process_death_signal;
 
+use crate::ephemeral::{self, scratch::Scratch};
 use layout::Ports;
-use node::{Node, RESTART_AFTER};
+use node::{Node, RESTART_AFTER, stop_signal};
 
 /// How often the processes are looked at.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// The same until all are ready.
+const START_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Flags of `dev`.
 #[derive(Debug, Args)]
@@ -33,16 +37,24 @@ pub(crate) struct DevFlags {
     /// Use any free ports, not those from 9092, 9291, 5001 and 9990 on.
     #[arg(long)]
     any_port: bool,
+    /// Run for a test: on free ports, with temporary data. Prints one line of JSON when ready, and ends when standard input closes.
+    #[arg(long, conflicts_with = "data_dir")]
+    ephemeral: bool,
 }
 
 /// Runs the cluster until a signal asks for a stop.
 pub(crate) fn run(flags: &DevFlags) -> ExitCode {
-    let ran = claim(&flags.data_dir).and_then(|_lock| {
+    let run_in = |scratch: Option<&Scratch>| {
         let mut nodes = Vec::new();
-        let served = serve(flags, &mut nodes);
-        let stopped = stop(nodes);
+        let served = serve(flags, scratch, &mut nodes);
+        let stopped = stop(&mut nodes);
         served.and(stopped)
-    });
+    };
+    let ran = if flags.ephemeral {
+        Scratch::create().and_then(|scratch| run_in(Some(&scratch)))
+    } else {
+        claim(&flags.data_dir).and_then(|_lock| run_in(None))
+    };
     match ran {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -53,9 +65,9 @@ pub(crate) fn run(flags: &DevFlags) -> ExitCode {
 }
 
 /// Makes this process, a node, end when `dev` is killed or its terminal is closed.
-pub(crate) fn end_with_parent() {
+pub(crate) fn end_with_parent(is_ephemeral: bool) {
     // The call fails only for a number that is no signal.
-    let _set = set_parent_process_death_signal(Some(Signal::TERM));
+    let _set = set_parent_process_death_signal(Some(stop_signal(is_ephemeral)));
 }
 
 /// Locks the directory, so that a second `dev` does not overwrite the files of the first.
@@ -75,43 +87,71 @@ fn claim(root: &Path) -> io::Result<File> {
     }
 }
 
-fn serve(flags: &DevFlags, nodes: &mut Vec<Node>) -> io::Result<()> {
-    let (stop_in, stop) = channel();
-    signals::on_stop(move |signal| {
-        let _heard = stop_in.send(signal);
-    })?;
-    let goes_on = || stop.recv_timeout(LOOK_INTERVAL).is_err();
-    let ports = if flags.any_port {
-        layout::free_ports(flags.nodes)?
+/// `scratch` is the directory of an ephemeral cluster.
+fn serve(flags: &DevFlags, scratch: Option<&Scratch>, nodes: &mut Vec<Node>) -> io::Result<()> {
+    let stop = watch_for_stop(flags.ephemeral)?;
+    let goes_on = |interval| stop.recv_timeout(interval).is_err();
+    let root = scratch.map_or(flags.data_dir.as_path(), Scratch::path);
+    let host = scratch.map_or("localhost", |_| EPHEMERAL_HOST);
+    let (ports, _reserved) = if flags.any_port || flags.ephemeral {
+        layout::free_ports(flags.nodes, host)?
     } else {
-        layout::usual_ports(flags.nodes)
+        (layout::usual_ports(flags.nodes), Vec::new())
     };
     for (id, own) in (1..).zip(&ports) {
-        let file = layout::cluster_file(id, *own, &ports);
-        nodes.push(Node::start(&flags.data_dir, id, &file)?);
+        let file = layout::cluster_file(id, host, *own, &ports);
+        nodes.push(Node::start(root, id, &file, flags.ephemeral)?);
     }
-    while !are_ready(nodes)? {
-        if !goes_on() {
+    while !are_ready(nodes, flags.ephemeral)? {
+        if !goes_on(START_INTERVAL) {
             return Ok(());
         }
     }
-    announce(nodes, &ports);
-    while goes_on() {
+    if let Some(scratch) = scratch {
+        let lines: Vec<_> = nodes.iter().filter_map(Node::line).collect();
+        ephemeral::print(&ephemeral::line_of_cluster(&lines, scratch));
+    } else {
+        announce(nodes, &ports);
+    }
+    // The stdout of an ephemeral cluster has one line.
+    let tell = |news: &str| match scratch {
+        Some(_) => chronik_runtime::complain(&news),
+        None => say(news),
+    };
+    while goes_on(LOOK_INTERVAL) {
         for node in &mut *nodes {
+            node.pass_log_on();
             if let Some(news) = node.keep_running()? {
-                say(&news);
+                tell(&news);
             }
         }
     }
-    say("stopping");
+    tell("stopping");
     Ok(())
 }
 
-fn are_ready(nodes: &mut [Node]) -> io::Result<bool> {
+fn watch_for_stop(is_ephemeral: bool) -> io::Result<Receiver<StopSignal>> {
+    let (stop_in, stop) = channel();
+    let send = move |signal| {
+        let _heard = stop_in.send(signal);
+    };
+    if is_ephemeral {
+        signals::on_stop_or_closed_input(send)?;
+    } else {
+        signals::on_stop(send)?;
+    }
+    Ok(stop)
+}
+
+fn are_ready(nodes: &mut [Node], is_ephemeral: bool) -> io::Result<bool> {
+    nodes.iter_mut().for_each(Node::pass_log_on);
     let ready = nodes
         .iter_mut()
         .try_fold(true, |all, node| Ok(node.is_ready()? && all));
     ready.map_err(|error: io::Error| {
+        if is_ephemeral {
+            return error;
+        }
         io::Error::other(format!(
             "{error}\nWith `dev`, --any-port chooses free ports and --data-dir another directory."
         ))
@@ -119,9 +159,11 @@ fn are_ready(nodes: &mut [Node]) -> io::Result<bool> {
 }
 
 /// Stops all nodes at once, waits for each, and returns the first failure.
-fn stop(mut nodes: Vec<Node>) -> io::Result<()> {
-    nodes.retain_mut(Node::ask_to_stop);
-    let ends: Vec<_> = nodes.iter_mut().map(Node::wait).collect();
+fn stop(nodes: &mut [Node]) -> io::Result<()> {
+    let asked = (nodes.iter_mut()).filter_map(|node| node.ask_to_stop().then_some(node));
+    let asked: Vec<_> = asked.collect();
+    let ends: Vec<_> = asked.into_iter().map(Node::wait).collect();
+    nodes.iter_mut().for_each(Node::pass_log_on);
     ends.into_iter().collect()
 }
 

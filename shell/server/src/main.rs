@@ -3,6 +3,7 @@
 mod args;
 mod banner;
 mod dev;
+mod ephemeral;
 #[cfg(test)]
 mod key_tests;
 #[cfg(test)]
@@ -27,12 +28,16 @@ fn main() -> ExitCode {
     match args::parse() {
         Invocation::Serve(flags) => {
             abort_on_panic();
+            if flags.ephemeral {
+                return ephemeral::run(flags, &PROGRAM);
+            }
             chronik_broker::run(&flags, &PROGRAM)
         }
+        Invocation::Sweep(directory) => ephemeral::scratch::sweep(&directory),
         Invocation::Recover(flags, is_accepted) => chronik_broker::recover(&flags, is_accepted),
         Invocation::Dev(flags) => dev::run(&flags),
         Invocation::DevNode(flags) => {
-            dev::end_with_parent();
+            dev::end_with_parent(flags.ephemeral);
             abort_on_panic();
             chronik_broker::run(&flags, &PROGRAM)
         }

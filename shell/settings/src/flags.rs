@@ -44,6 +44,12 @@ pub struct ServerFlags {
     /// File whose first line is that user's password [default: standard input].
     #[arg(long, value_name = "FILE", requires = "bootstrap_user")]
     pub bootstrap_password_file: Option<PathBuf>,
+    /// Run for a test: on free ports, with temporary data. Prints one line of JSON when ready, and ends when standard input closes.
+    #[arg(long)]
+    pub ephemeral: bool,
+    /// `dev` has started this node, and all others of its cluster.
+    #[arg(skip)]
+    pub is_of_dev: bool,
 }
 
 impl ServerFlags {
@@ -63,6 +69,8 @@ impl ServerFlags {
             bootstrap_password_file: self
                 .bootstrap_password_file
                 .or(earlier.bootstrap_password_file),
+            ephemeral: self.ephemeral || earlier.ephemeral,
+            is_of_dev: self.is_of_dev,
         }
     }
 }

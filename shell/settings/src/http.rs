@@ -1,10 +1,11 @@
 //! The keys of the two ports for HTTP.
 
 use crate::address::LOCALHOST;
+use crate::cluster::SharedHost;
 use crate::settings::Settings;
-use crate::{HostPort, Listener, parsed};
+use crate::{HostPort, Listener, ServerFlags, parsed};
 
-pub(crate) const DEFAULT_METRICS_PORT: u16 = 9990;
+const DEFAULT_METRICS_PORT: u16 = 9990;
 
 /// The port of metrics, health and the console, and which metrics it shows.
 #[derive(Debug, Clone)]
@@ -27,6 +28,16 @@ impl MetricsConfig {
             partitions: settings.is_on("metrics.partition.level"),
         }
     }
+}
+
+/// Where metrics are served if nobody says so. Nodes on one host get a port each.
+pub(crate) fn default_address(
+    host: &str,
+    shared: Option<SharedHost>,
+    flags: &ServerFlags,
+) -> HostPort {
+    let usual = DEFAULT_METRICS_PORT.saturating_add(shared.map_or(0, |it| it.place));
+    HostPort::new(host, if flags.ephemeral { 0 } else { usual })
 }
 
 /// With only a port, search is open to those who reach the first listener: both give out the same records.

@@ -3,10 +3,12 @@
 
 mod access;
 mod address;
+mod cgroup;
 mod cluster;
 mod cluster_file;
 mod console;
 mod environment;
+mod ephemeral;
 mod failure;
 mod flags;
 mod host_name;
@@ -24,6 +26,7 @@ mod providers;
 mod routing;
 mod server_config;
 mod settings;
+mod sizing;
 mod templates;
 mod tls;
 
@@ -44,6 +47,7 @@ use cluster::{BROKER_LISTENER, Cluster, SharedHost};
 use cluster_file::ClusterFile;
 pub use console::ConsoleConfig;
 use environment::Environment;
+pub use ephemeral::EPHEMERAL_HOST;
 pub use failure::ConfigFailure;
 pub use flags::ServerFlags;
 pub use http::MetricsConfig;
@@ -56,6 +60,7 @@ use network::{Network, Peers};
 pub use only_voter::stays_alone;
 pub use server_config::{DEFAULT_NODE_ID, ServerConfig};
 use settings::{Origin, Setting, Settings, is_known, is_of_others};
+use sizing::Sizing;
 pub use tls::{Place, TlsPort};
 
 /// Reads the configuration of this process.
@@ -100,12 +105,10 @@ fn load_from(
         Some(list) => list.shared_host(node_id(&settings, &mut ConfigFailure::default())),
         None => cluster.as_ref().and_then(|cluster| cluster.shared_host),
     };
-    let (host, place) = (
-        host(&settings, flags, &environment),
-        shared_host.map_or(0, |it| it.place),
-    );
+    let host = host(&settings, flags, &environment);
     let overrides = Overrides {
-        kafka_port: flags.kafka_port.or(environment.kafka_port),
+        kafka_port: (flags.kafka_port.or(environment.kafka_port))
+            .or_else(|| ephemeral::kafka_port(&settings, flags)),
         advertise: flags.advertise.clone().or(environment.advertise),
         host,
         has_quorum: list.is_some(),
@@ -118,9 +121,8 @@ fn load_from(
         data_dir(&settings, &mut failure).unwrap_or_else(|| default_data_dir(shared_host));
     failure.unless_any(())?;
 
-    let mut static_broker = settings.static_broker();
-    static_broker.insert("log.dirs".to_owned(), data_dir.display().to_string());
-    let default = HostPort::new(host, http::DEFAULT_METRICS_PORT.saturating_add(place));
+    let sizing = Sizing::of(&settings, cgroup::memory_limit(read_file))?;
+    let static_broker = static_broker(&settings, &data_dir, &sizing);
     let given = Given {
         settings: &settings,
         flags,
@@ -131,7 +133,7 @@ fn load_from(
         metrics: MetricsConfig::of(
             &settings,
             flags.metrics_port.or(environment.metrics_port),
-            default,
+            http::default_address(host, shared_host, flags),
         ),
         search: http::search_address(
             &settings,
@@ -141,11 +143,24 @@ fn load_from(
         listeners,
         broker: BrokerConfig::resolve(&Layers::of_static(&static_broker)),
         static_broker,
+        sizing,
         in_container: environment.in_container,
         notes,
         warnings: environment.warnings,
     };
-    given.choose(cluster, list)
+    ephemeral::keep_alone(given.choose(cluster, list)?, flags)
+}
+
+/// The values that the machines read: the settings, and what the process has chosen for them.
+fn static_broker(
+    settings: &Settings,
+    data_dir: &Path,
+    sizing: &Sizing,
+) -> BTreeMap<String, String> {
+    let mut values = settings.static_broker();
+    values.insert("log.dirs".to_owned(), data_dir.display().to_string());
+    sizing.add_budget(&mut values);
+    values
 }
 
 /// What the sources say, checked, before it is known whether the server runs alone.
@@ -161,6 +176,7 @@ struct Given<'a> {
     search: Option<HostPort>,
     static_broker: BTreeMap<String, String>,
     broker: BrokerConfig,
+    sizing: Sizing,
     in_container: bool,
     notes: Vec<String>,
     warnings: Vec<String>,
@@ -186,7 +202,7 @@ impl Given<'_> {
     /// The one place that makes a [`ServerConfig`]. Each feature reads its own keys.
     fn build(&self, peers: Peers) -> Result<ServerConfig, ConfigFailure> {
         let settings = self.settings;
-        let limits = limits::resolve(settings, &self.broker)?;
+        let limits = limits::resolve(settings, &self.broker, self.sizing.cores)?;
         let network = Network::of(self, peers)?;
         let (tls, logins) = (
             tls::resolve(self, &network)?,
@@ -211,6 +227,8 @@ impl Given<'_> {
             console: ConsoleConfig::of(settings),
             shutdown_timeout: Duration::from_millis(shutdown_ms),
             in_container: self.in_container,
+            is_ephemeral: self.flags.ephemeral,
+            sizing: self.sizing.to_string(),
             notes: self
                 .notes
                 .iter()
@@ -233,6 +251,7 @@ impl Given<'_> {
         all.extend(unreachable_replicas(&self.static_broker).filter(|_| config.cluster.is_none()));
         all.extend(access::warnings(config));
         all.extend(routing::warning(self));
+        all.extend(self.sizing.warning(&config.limits));
         all
     }
 }
@@ -280,6 +299,9 @@ fn fill(
     let mut failure = ConfigFailure::default();
     let unset = templates::check_empty(settings, &environment.unset, has_peers, &mut failure);
     environment.warnings.extend(unset);
+    if flags.ephemeral {
+        ephemeral::fill_in(settings);
+    }
     Ok(failure)
 }
 
@@ -338,12 +360,16 @@ fn of_flags(flags: &ServerFlags) -> impl Iterator<Item = Setting> {
 
 /// Where ports listen that name no host: on all addresses if anything says that others are to come.
 fn host(settings: &Settings, flags: &ServerFlags, environment: &Environment) -> &'static str {
-    let is_for_others = environment.in_container
+    let is_for_others = (environment.in_container && !flags.ephemeral)
         || flags.advertise.is_some()
         || environment.advertise.is_some()
         || settings.text("listeners").is_some()
         || settings.text("advertised.listeners").is_some();
-    if is_for_others { "" } else { LOCALHOST }
+    match (is_for_others, flags.ephemeral) {
+        (true, _) => "",
+        (false, true) => EPHEMERAL_HOST,
+        (false, false) => LOCALHOST,
+    }
 }
 
 fn default_data_dir(shared_host: Option<SharedHost>) -> PathBuf {

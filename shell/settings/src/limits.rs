@@ -8,15 +8,17 @@ use chronik_model::config::BrokerConfig;
 use super::failure::ConfigFailure;
 use super::settings::Settings;
 
-const MEMORY: &str = "chronik.memory.bytes";
-const REQUEST: &str = "socket.request.max.bytes";
+pub(super) const MEMORY: &str = "chronik.memory.bytes";
+pub(super) const REQUEST: &str = "socket.request.max.bytes";
 const BATCH: &str = "message.max.bytes";
 /// Kafka's default. It stands in many a `server.properties`, where nobody means anything by it.
 const USUAL_REQUEST_BYTES: usize = 100 << 20;
 
-/// What bounds a server's memory and its journal.
+/// What bounds a server's threads, its memory and its journal.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
+    /// Cores for which threads are started, `chronik.cores`; at least 1.
+    pub cores: usize,
     /// Memory budget of the process, `chronik.memory.bytes`.
     pub memory_bytes: u64,
     /// Largest request that is taken.
@@ -29,7 +31,11 @@ pub struct Limits {
 ///
 /// # Errors
 /// Larger requests or batches were asked for than can ever be taken.
-pub(super) fn resolve(settings: &Settings, broker: &BrokerConfig) -> Result<Limits, ConfigFailure> {
+pub(super) fn resolve(
+    settings: &Settings,
+    broker: &BrokerConfig,
+    cores: usize,
+) -> Result<Limits, ConfigFailure> {
     let mut failure = ConfigFailure::default();
     let asked = broker.network.socket_request_max_bytes;
     let memory = usize::try_from(broker.memory_bytes).unwrap_or(usize::MAX);
@@ -52,6 +58,7 @@ pub(super) fn resolve(settings: &Settings, broker: &BrokerConfig) -> Result<Limi
         )));
     }
     failure.unless_any(Limits {
+        cores,
         memory_bytes: broker.memory_bytes,
         max_request_bytes: most,
         journal_bytes: broker.journal_bytes,

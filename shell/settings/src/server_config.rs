@@ -38,7 +38,7 @@ pub struct ServerConfig {
     pub logins: LoginConfig,
     /// Values of the broker's keys, for `Layers::of_static` and DescribeConfigs.
     pub static_broker: BTreeMap<String, String>,
-    /// How much memory and journal there is, and how large a request may be.
+    /// How many cores and how much memory and journal there are, and how large a request may be.
     pub limits: Limits,
     /// The server's own log.
     pub log: LogConfig,
@@ -48,6 +48,10 @@ pub struct ServerConfig {
     pub shutdown_timeout: Duration,
     /// Whether this process is in a container.
     pub in_container: bool,
+    /// `--ephemeral`: the data ends with the process.
+    pub is_ephemeral: bool,
+    /// Which cores and memory budget were chosen and why, as a line for the log.
+    pub sizing: String,
     /// What is worth one line at level info.
     pub notes: Vec<String>,
     /// What is worth one line at level warn.

@@ -124,6 +124,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "console",
             "http",
             "metrics",
+            "ports",
             "runtime",
             "search-service",
             "settings",

@@ -5,6 +5,10 @@
 use super::layers::lookup;
 use super::{BrokerConfig, ConfigError, ConfigSource, Counts, Layers, broker_key, topic_keys};
 
+const MEMORY: &str = "chronik.memory.bytes";
+/// Stands among the values of the start if the process has chosen `chronik.memory.bytes` there, and nobody has set it.
+pub const MEMORY_IS_DERIVED: &str = "chronik.memory.bytes is derived";
+
 /// A value of the start that does not count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Overruled<'a> {
@@ -22,6 +26,7 @@ pub struct Overruled<'a> {
 #[must_use]
 pub fn overruled<'a>(layers: &Layers<'a>) -> Vec<Overruled<'a>> {
     let of_start = layers.static_broker.iter();
+    let of_start = of_start.filter(|it| !is_derived(layers, it.0));
     let found = of_start.filter_map(|(name, started)| {
         broker_key(name).filter(|key| !matches!(key.counts, Counts::Restart | Counts::Never))?;
         let names = units_of(name);
@@ -42,6 +47,11 @@ pub fn overruled<'a>(layers: &Layers<'a>) -> Vec<Overruled<'a>> {
     found.collect()
 }
 
+/// Whether the value of the start is a default that the process has chosen.
+fn is_derived(layers: &Layers<'_>, name: &str) -> bool {
+    name == MEMORY && layers.static_broker.contains_key(MEMORY_IS_DERIVED)
+}
+
 /// The names of one setting, the winning one first.
 fn units_of(name: &str) -> Vec<&str> {
     let mut families = topic_keys().map(|key| key.synonyms);
@@ -55,7 +65,8 @@ fn units_of(name: &str) -> Vec<&str> {
 /// `broker` is resolved from `layers`.
 #[must_use]
 pub fn max_request_bytes(broker: &BrokerConfig, layers: &Layers<'_>) -> usize {
-    let memory = layers.get("chronik.memory.bytes");
+    let memory = layers.get(MEMORY);
+    let memory = memory.filter(|it| it.1.is_live() || !is_derived(layers, MEMORY));
     let memory = memory.and_then(|_| usize::try_from(broker.memory_bytes).ok());
     let asked = broker.network.socket_request_max_bytes;
     memory.map_or(asked, |memory| memory.min(asked))

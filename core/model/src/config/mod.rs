@@ -34,7 +34,10 @@ pub use describe::{
 pub use group_keys::{group_key, group_keys, validate_group};
 pub use key::{ConfigKey, ConfigType, Counts, Effect, Synonym, Unit, UpdateMode, Validator};
 pub use layers::{ConfigSource, Layers};
-pub use live::{Overruled, check_live_values, is_one_for_a_cluster, max_request_bytes, overruled};
+pub use live::{
+    MEMORY_IS_DERIVED, Overruled, check_live_values, is_one_for_a_cluster, max_request_bytes,
+    overruled,
+};
 pub use process_keys::{process_key, process_keys};
 pub use topic_config::{TimestampType, TopicCompression, TopicConfig};
 pub use topic_keys::{topic_key, topic_keys};

@@ -1,4 +1,4 @@
-//! The keys of the process around a broker: its log, its ports for HTTP, the console, and how it starts and stops.
+//! The keys of the process around a broker: its threads, its log, its ports for HTTP, the console, and how it starts and stops.
 //!
 //! They are read from the start's settings alone, never from the metadata. So they need no level, and
 //! [`broker_key`](super::broker_key) does not find them.
@@ -21,6 +21,8 @@ const LOG_FORMATS: &[&str] = &["auto", "text", "json"];
 const MOST_MS: i64 = u32::MAX as i64;
 
 config_keys! { PROCESS:
+    "chronik.cores" Int ["0"] between(0, 1024), ReadOnly Honoured
+        "Cores for which the server starts threads. 0 means all that its CPU affinity and the CPU limit of its cgroup allow.";
     "cluster.id" String [] ANY, ReadOnly Honoured
         "Id of the cluster. If it is unset, the node takes the id in its data directory, or a new cluster chooses one.";
     "console.anonymous.records.enable" Boolean ["false"] ANY, ReadOnly Honoured

@@ -3,13 +3,14 @@
 use std::net::TcpListener as StdListener;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
+use std::time::{Duration, Instant};
 
 use chronik_client::waiting::Notice;
 use chronik_node::{Message, Peers, Quorum};
 use chronik_security::authorizer::Authorizer;
 use chronik_settings::{Place, ServerConfig};
 
-use super::process::spawn;
+use super::process::{Process, spawn};
 use super::{Failure, listeners};
 use crate::hub::Hub;
 use crate::links::control::{self, Control};
@@ -76,4 +77,16 @@ pub(super) fn start(
     spawn("apply", move || control::apply(&hub, messages))?;
     let control = Control::new(control, quorum, first, to_apply, notice);
     spawn("control", move || control.run()).map(drop)
+}
+
+/// An ephemeral node says that it is ready only when it knows all others: a test counts the brokers at once.
+pub(super) fn await_others(config: &ServerConfig, process: &mut Process) {
+    /// A node that starts again may find that a test has killed another one.
+    const PATIENCE: Duration = Duration::from_secs(30);
+    let Some(cluster) = config.cluster.as_ref().filter(|_| config.is_ephemeral) else {
+        return;
+    };
+    let hub = Arc::clone(process.hub());
+    let live = || hub.view().map_or(0, |it| it.image.live_brokers().count());
+    process.wait_for(|| live() >= cluster.list.len(), Instant::now() + PATIENCE);
 }

@@ -82,6 +82,10 @@ impl Process {
         })
     }
 
+    pub(super) const fn hub(&self) -> &Arc<Hub> {
+        &self.hub
+    }
+
     /// Waits until this broker is registered with the controller.
     pub(super) fn register(&mut self, timeout: Duration) -> Result<(), Failure> {
         let deadline = Instant::now() + timeout;

@@ -51,7 +51,6 @@ pub(super) struct Startup<'a> {
     pub(super) stores: Loaded,
     pub(super) logins: logins::Listeners,
     pub(super) clock: Clock,
-    pub(super) cores: usize,
     pub(super) events_in: Sender<HubEvent>,
     pub(super) events: Receiver<HubEvent>,
 }
@@ -60,10 +59,11 @@ impl Startup<'_> {
     /// Recovers the directory, puts the machines together and lets them serve. `None` when a stop came first.
     pub(super) fn run(self, mut data: DataDirectory) -> Result<Option<Running>, Failure> {
         let (config, program, clock) = (self.config, self.program, self.clock);
-        let open_files = OpenFiles::claim(data.meta.journal_files, DEFAULT_WORKERS, self.cores)?;
+        let cores = config.limits.cores;
+        let open_files = OpenFiles::claim(data.meta.journal_files, DEFAULT_WORKERS, cores)?;
         let identity = identity(config, &data);
         // In a cluster one core is left to the fetchers and the journal. Each further shard has rounds of its own with every node.
-        let shards = (self.cores - usize::from(config.cluster.is_some())).max(1);
+        let shards = (cores - usize::from(config.cluster.is_some())).max(1);
         let start = start(config, &data, identity.clone(), shards);
         let (started, journal_files, spare) = recover(config, &mut data, start, clock)?;
         let memory = Memory::new(config.limits.memory_bytes, started.shards.len());
@@ -199,6 +199,7 @@ fn open_journal(
         FilesystemKind::Buffered(reason) => {
             log!(INFO, %reason, "journal writes are buffered and synced");
         }
+        FilesystemKind::NotDurable(_) if config.is_ephemeral => {}
         FilesystemKind::NotDurable(reason) => {
             log!(WARN, %reason, "this data directory does not survive a power cut");
         }

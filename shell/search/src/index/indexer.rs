@@ -58,9 +58,9 @@ enum Left {
 }
 
 impl Indexer {
-    pub(crate) fn new(indexes: Arc<Indexes>, data_dir: PathBuf) -> Self {
+    pub(crate) fn new(indexes: Arc<Indexes>, data_dir: PathBuf, cores: usize) -> Self {
         Self {
-            pace: Pace::new(Arc::clone(&indexes.node), data_dir.clone()),
+            pace: Pace::new(Arc::clone(&indexes.node), data_dir.clone(), cores),
             indexes,
             data_dir,
             logs: BTreeMap::new(),

@@ -36,8 +36,7 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    pub(super) fn new(node: Arc<dyn Node>, data_dir: PathBuf) -> Self {
-        let cores = thread::available_parallelism().map_or(1, usize::from);
+    pub(super) fn new(node: Arc<dyn Node>, data_dir: PathBuf, cores: usize) -> Self {
         Self {
             node,
             data_dir,

@@ -1,7 +1,10 @@
 //! Ports and cluster files of the nodes that `dev` runs.
 
 use std::io;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::TcpListener;
+
+use chronik_ports::listen::listen;
+use chronik_settings::HostPort;
 
 /// The ports of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,14 +26,14 @@ pub(super) fn usual_ports(nodes: u16) -> Vec<Ports> {
     (0..nodes).map(ports).collect()
 }
 
-/// Ports that are free now.
-pub(super) fn free_ports(nodes: u16) -> io::Result<Vec<Ports>> {
-    // All stay bound until the last is picked, so that they differ.
+/// Free ports, and the sockets that reserve them. The system gives a port that is bound to nobody else. These sockets do not
+/// listen, so a node can still bind the port and listen there, also when it starts again.
+pub(super) fn free_ports(nodes: u16, host: &str) -> io::Result<(Vec<Ports>, Vec<TcpListener>)> {
     let mut held = Vec::new();
     let mut pick = || -> io::Result<u16> {
-        let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        let port = socket.local_addr()?.port();
-        held.push(socket);
+        let sockets = listen(&HostPort::new(host, 0), None, false)?;
+        let port = sockets[0].local_addr()?.port();
+        held.extend(sockets);
         Ok(port)
     };
     let ports = |_| {
@@ -41,18 +44,19 @@ pub(super) fn free_ports(nodes: u16) -> io::Result<Vec<Ports>> {
             metrics: pick()?,
         })
     };
-    (0..nodes).map(ports).collect()
+    let ports: io::Result<_> = (0..nodes).map(ports).collect();
+    Ok((ports?, held))
 }
 
 /// The cluster file of the node with the ports `own`. The cluster id names the number of nodes, so data directories are
 /// refused with another number, and accepted with other ports.
-pub(super) fn cluster_file(node_id: u16, own: Ports, all: &[Ports]) -> String {
+pub(super) fn cluster_file(node_id: u16, host: &str, own: Ports, all: &[Ports]) -> String {
     let (nodes, metrics) = (all.len(), own.metrics);
     let replicas = nodes.min(3);
     let in_sync = replicas / 2 + 1;
-    let peer = |(id, ports)| format!("\n[[peers]]\nid = {id}\n{}", addresses(ports));
+    let peer = |(id, ports)| format!("\n[[peers]]\nid = {id}\n{}", addresses(host, ports));
     let peers: Vec<String> = (1..).zip(all.iter().copied()).map(peer).collect();
-    let (bind, peers) = (addresses(own), peers.concat());
+    let (bind, peers) = (addresses(host, own), peers.concat());
     format!(
         r#"# Written by `chronik-server dev` at every start.
 node_id = {node_id}
@@ -61,7 +65,7 @@ replication_factor = {replicas}
 min_insync_replicas = {in_sync}
 
 [bind]
-{bind}metrics = "localhost:{metrics}"
+{bind}metrics = "{host}:{metrics}"
 
 [config]
 "log.format" = "text"
@@ -69,14 +73,14 @@ min_insync_replicas = {in_sync}
     )
 }
 
-fn addresses(ports: Ports) -> String {
+fn addresses(host: &str, ports: Ports) -> String {
     let named = [
         ("kafka", ports.kafka),
         ("wal", ports.wal),
         ("raft", ports.raft),
     ];
     named
-        .map(|(name, port)| format!("{name} = \"localhost:{port}\"\n"))
+        .map(|(name, port)| format!("{name} = \"{host}:{port}\"\n"))
         .concat()
 }
 
@@ -87,7 +91,7 @@ mod tests {
     #[test]
     fn three_nodes_have_the_documented_ports() {
         let ports = usual_ports(3);
-        let file = cluster_file(3, ports[2], &ports);
+        let file = cluster_file(3, "localhost", ports[2], &ports);
         let bind = "[bind]\nkafka = \"localhost:9094\"\nwal = \"localhost:9293\"\nraft = \"localhost:5003\"\nmetrics = \"localhost:9992\"\n";
         assert!(file.contains(bind), "{file}");
         assert_eq!(file.matches("[[peers]]").count(), 3);

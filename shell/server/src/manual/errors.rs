@@ -37,7 +37,7 @@ type Row = (&'static str, u8, &'static str, &'static str);
 #[rustfmt::skip] // A table has one line for each row.
 const SUBJECTS: [(&str, &[Row]); 3] = [
     ("The wrong data directory", &[
-        ("E0104", 73, "The data directory can not be created.", "Check its path and permissions, or choose another with `--data-dir`."),
+        ("E0104", 73, "The data directory can not be created.", "Check its path and permissions, or choose another with `--data-dir`; for `--ephemeral`, with `TMPDIR`."),
         ("E0105", 73, "Another process uses the data directory, or it can not be locked.", "Stop that process, or choose another `--data-dir`."),
         ("E0106", 73, "The data directory belongs to another node.", "Start with the `--node-id` that the message names, or choose another `--data-dir`."),
         ("E0109", 73, "The data directory belongs to another cluster.", "Set `cluster.id` to the id that the message names, or choose another `--data-dir`."),
@@ -49,6 +49,7 @@ const SUBJECTS: [(&str, &[Row]); 3] = [
         ("E0108", 69, "The metrics port or the search port can not be opened.", "Stop what listens there, or choose another with `--metrics-port` or `--search-port`."),
         ("E0124", 75, "The disk is full, or no more files can be opened. Nothing is damaged.", "Free space or raise the limit, and start again. Delete nothing in the data directory."),
         ("E0126", 78, "The limit of open files is too low. The message names the minimum.", "Raise it with `ulimit -n`, systemd's `LimitNOFILE=` or Docker's `--ulimit nofile=`."),
+        ("E0127", 78, "The [memory limit](limits.md#memory) of the cgroup is too low.", "Raise it with Kubernetes' `resources.limits.memory`, systemd's `MemoryMax=` or Docker's `--memory`."),
     ]),
     ("Damaged or missing files", &[
         ("E0120", 74, "Recovery failed: a file can not be read, or acknowledged records in the journal are damaged.", "If the message names a permission or a failing disk, fix that. If the data is damaged, restore the directory from a copy. In a cluster whose other nodes run, you can start with an empty directory instead: the node copies everything."),

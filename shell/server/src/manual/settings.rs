@@ -105,7 +105,7 @@ fn values(key: &ConfigKey) -> String {
 /// The sections about brokers, each with how the names of its keys begin.
 #[rustfmt::skip] // A table has one line for each row.
 const SUBJECTS: [(&str, &str); 14] = [
-    ("Node and cluster", "broker. chronik.version. cluster. config. controller. formation. node. process. shutdown."),
+    ("Node and cluster", "broker. chronik.cores chronik.version. cluster. config. controller. formation. node. process. shutdown."),
     ("Listeners and connections", "advertised. chronik.forwarding. connections. controller.listener. fetch. inter. listener max. security. socket."),
     ("Disk and memory", "chronik.journal. chronik.memory. cordoned. log.dir log.flush. metadata."),
     ("New topics and records", "auto.create. compression. default. delete. log.message. message. num."),
@@ -123,9 +123,10 @@ const SUBJECTS: [(&str, &str); 14] = [
 
 /// Where a server starts with something else than the default of the table, which is the one that Kafka reports.
 #[rustfmt::skip] // A table has one line for each row.
-const OWN_DEFAULTS: [(&str, &str); 6] = [
+const OWN_DEFAULTS: [(&str, &str); 7] = [
     ("broker.heartbeat.interval.ms", "`500` in a cluster"),
     ("broker.session.timeout.ms", "`3000` (3 s) in a cluster"),
+    ("chronik.memory.bytes", "`100663296` (96 MiB); under a [memory limit](limits.md#memory) a quarter of that, from 96 MiB to 1 GiB"),
     ("listeners", "`PLAINTEXT://localhost:9092`; all interfaces in a container or with an advertised address"),
     ("log.dir", "`./chronik-data`"),
     ("metrics.listener", "`localhost:9990`; all interfaces in a container, or with `listeners` or an advertised address"),

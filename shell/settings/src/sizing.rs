@@ -1,0 +1,229 @@
+//! How many cores and how much memory a server takes: what the settings say, or what fits its cgroup.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use chronik_model::config::MEMORY_IS_DERIVED;
+
+use crate::cgroup::MemoryLimit;
+use crate::limits::{MEMORY, REQUEST};
+use crate::settings::Settings;
+use crate::{ConfigFailure, Limits, parsed};
+
+const CORES: &str = "chronik.cores";
+const MIB: u64 = 1 << 20;
+/// The budget is one part in so many of a memory limit. The page cache and the buffers of sockets count towards the limit too.
+const LIMIT_SHARE: u64 = 4;
+/// The default of the key, and the least that is derived from a limit.
+const USUAL_BUDGET_BYTES: u64 = 96 * MIB;
+/// The most that is derived from a limit.
+const MOST_BUDGET_BYTES: u64 = 1024 * MIB;
+/// The smallest limit that is advised: the usual budget, and some page cache.
+const ADVISED_LIMIT_BYTES: u64 = 128 * MIB;
+/// With the smallest budget a server has 43 MiB under load, and its sockets have buffers.
+const LEAST_LIMIT_BYTES: u64 = 64 * MIB;
+
+/// What was chosen. Its `Display` says why.
+#[derive(Debug)]
+pub(super) struct Sizing {
+    pub(super) cores: usize,
+    are_cores_set: bool,
+    budget_bytes: u64,
+    is_budget_set: bool,
+    limit: Option<MemoryLimit>,
+}
+
+impl Sizing {
+    /// Of settings that were checked.
+    ///
+    /// # Errors
+    /// The limit is below the usual budget, or below what any server needs.
+    pub(super) fn of(
+        settings: &Settings,
+        limit: Option<MemoryLimit>,
+    ) -> Result<Self, ConfigFailure> {
+        let cores = parsed(settings, CORES).filter(|cores: &usize| *cores > 0);
+        let budget: Option<u64> = parsed(settings, MEMORY);
+        if let Some(limit) = &limit {
+            check(limit, budget.is_some())?;
+        }
+        let share = limit.as_ref().map_or(0, |it| it.bytes / LIMIT_SHARE);
+        let allowed = || std::thread::available_parallelism().map_or(1, usize::from);
+        Ok(Self {
+            cores: cores.unwrap_or_else(allowed),
+            are_cores_set: cores.is_some(),
+            budget_bytes: budget
+                .unwrap_or_else(|| share.clamp(USUAL_BUDGET_BYTES, MOST_BUDGET_BYTES)),
+            is_budget_set: budget.is_some(),
+            limit,
+        })
+    }
+
+    /// Puts a derived budget among the values of the start. Unlike one that was set, it does not limit requests: the nodes
+    /// of a cluster have to take the same ones, whatever their limits.
+    pub(super) fn add_budget(&self, values: &mut BTreeMap<String, String>) {
+        if !self.is_budget_set && self.budget_bytes != USUAL_BUDGET_BYTES {
+            values.insert(MEMORY.to_owned(), self.budget_bytes.to_string());
+            values.insert(MEMORY_IS_DERIVED.to_owned(), String::new());
+        }
+    }
+
+    /// Tells if the budget or the largest request, of which twice the size comes on top of it, does not fit the limit.
+    pub(super) fn warning(&self, limits: &Limits) -> Option<String> {
+        let limit = self.limit.as_ref()?.bytes;
+        let (budget, request) = (self.budget_bytes, limits.max_request_bytes as u64);
+        let (limit_mib, room) = (limit / MIB, limit.saturating_sub(budget) / 2 / MIB * MIB);
+        if room == 0 {
+            return Some(format!(
+                "{MEMORY}={budget} leaves no room in the memory limit of {limit_mib} MiB, so the kernel may kill this server under load: lower it, or raise the limit"
+            ));
+        }
+        (request > (limit - budget) / 2).then(|| {
+            format!(
+                "the largest request, {} MiB, does not fit the memory limit of {limit_mib} MiB, so one client can have the kernel kill this server: set {REQUEST}={room} or less, or raise the limit to {} MiB",
+                request.div_ceil(MIB),
+                self.limit_for(request).div_ceil(MIB)
+            )
+        })
+    }
+
+    /// The smallest limit that has room for such a request. A derived budget grows with it.
+    fn limit_for(&self, request_bytes: u64) -> u64 {
+        let on_top = 2 * request_bytes;
+        let derived = on_top.div_ceil(LIMIT_SHARE - 1);
+        let derived = derived.clamp(USUAL_BUDGET_BYTES, MOST_BUDGET_BYTES);
+        on_top
+            + if self.is_budget_set {
+                self.budget_bytes
+            } else {
+                derived
+            }
+    }
+}
+
+impl fmt::Display for Sizing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let why = |is_set, otherwise| if is_set { "as set" } else { otherwise };
+        let of_cores = why(self.are_cores_set, "all that this process may use");
+        let of_budget = match self.limit {
+            Some(_) => "a quarter of the memory limit, within 96 MiB and 1 GiB",
+            None => "the default",
+        };
+        let (cores, budget) = (self.cores, self.budget_bytes);
+        let of_budget = why(self.is_budget_set, of_budget);
+        write!(
+            f,
+            "{CORES}={cores} ({of_cores}), {MEMORY}={budget} ({of_budget}); "
+        )?;
+        match &self.limit {
+            Some(limit) => write!(f, "{}", stated(limit)),
+            None => f.write_str("there is no memory limit"),
+        }
+    }
+}
+
+/// A budget that somebody has set may be meant for a smaller limit.
+fn check(limit: &MemoryLimit, is_budget_set: bool) -> Result<(), ConfigFailure> {
+    let other_remedy = match limit.bytes {
+        ..LEAST_LIMIT_BYTES => String::new(),
+        LEAST_LIMIT_BYTES..USUAL_BUDGET_BYTES if !is_budget_set => {
+            format!(", or set {MEMORY}={}", limit.bytes / 2)
+        }
+        _ => return Ok(()),
+    };
+    Err(ConfigFailure::invalid(format!(
+        "E0127 {}, which is too little for this server under load. Raise the limit to {} MiB or more{other_remedy}.",
+        stated(limit),
+        ADVISED_LIMIT_BYTES / MIB
+    )))
+}
+
+fn stated(MemoryLimit { bytes, file }: &MemoryLimit) -> String {
+    format!(
+        "the memory limit is {} MiB ({})",
+        bytes / MIB,
+        file.display()
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_model::config::{BrokerConfig, Layers, max_request_bytes, overruled};
+
+    use super::*;
+    use crate::{ServerConfig, ServerFlags, load_from};
+
+    fn under(limit_mib: u64, variables: &[(&str, &str)]) -> Result<ServerConfig, ConfigFailure> {
+        let variables: Vec<_> = variables
+            .iter()
+            .map(|it| (it.0.into(), it.1.into()))
+            .collect();
+        load_from(
+            &ServerFlags::default(),
+            &variables,
+            &|path| match path.to_str() {
+                Some("/proc/self/cgroup") => Ok("0::/".into()),
+                Some("/proc/self/mountinfo") => Ok("2 1 0:2 / /c rw - cgroup2 none rw".into()),
+                Some("/c/memory.max") => Ok((limit_mib * MIB).to_string().into()),
+                _ => Err(std::io::ErrorKind::NotFound.into()),
+            },
+        )
+    }
+
+    #[test]
+    fn the_budget_is_a_quarter_of_the_limit_unless_it_is_set() {
+        for (limit, budget) in [(96, 96), (384, 96), (388, 97), (2048, 512), (9000, 1024)] {
+            assert_eq!(under(limit, &[]).unwrap().limits.memory_bytes, budget * MIB);
+        }
+        let set = under(
+            2048,
+            &[("CHRONIK_MEMORY_BYTES", "50000000"), ("CHRONIK_CORES", "7")],
+        );
+        let expected = "chronik.cores=7 (as set), chronik.memory.bytes=50000000 (as set); the memory limit is 2048 MiB (/c/memory.max)";
+        assert_eq!(set.unwrap().sizing, expected);
+    }
+
+    #[test]
+    fn no_cores_are_all_cores() {
+        let cores = |variables| under(2048, variables).unwrap().limits.cores;
+        assert_eq!(cores(&[("CHRONIK_CORES", "0")]), cores(&[]));
+    }
+
+    #[test]
+    fn a_derived_budget_is_a_default() {
+        let config = under(1024, &[("KAFKA_SOCKET_REQUEST_MAX_BYTES", "300000000")]).unwrap();
+        assert_eq!(config.limits.max_request_bytes, 300_000_000);
+        let most = |layers| max_request_bytes(&BrokerConfig::resolve(&layers), &layers);
+        let mut layers = Layers::of_static(&config.static_broker);
+        assert_eq!(most(layers), 300_000_000);
+        let live = BTreeMap::from([(MEMORY.to_owned(), "50000000".to_owned())]);
+        layers.dynamic_default = &live;
+        assert_eq!((most(layers), overruled(&layers)), (50_000_000, vec![]));
+    }
+
+    #[test]
+    fn what_a_warning_advises_ends_it() {
+        let warnings = |limit, variables: &[_]| under(limit, variables).unwrap().warnings.concat();
+        let advice = "set socket.request.max.bytes=83886080 or less, or raise the limit to 296 MiB";
+        assert!(warnings(256, &[]).ends_with(advice));
+        let request = |bytes| [("KAFKA_SOCKET_REQUEST_MAX_BYTES", bytes)];
+        assert_eq!(
+            warnings(256, &request("83886080")) + &warnings(296, &[]),
+            ""
+        );
+        assert!(warnings(799, &request("314572800")).ends_with("the limit to 800 MiB"));
+        assert_eq!(warnings(800, &request("314572800")), "");
+        assert!(warnings(256, &[("CHRONIK_MEMORY_BYTES", "300000000")]).contains("no room"));
+    }
+
+    #[test]
+    fn a_limit_that_is_too_small_is_refused() {
+        let small = [("CHRONIK_MEMORY_BYTES", "33554432")];
+        let refusal = |limit, variables| under(limit, variables).unwrap_err().to_string();
+        assert!(
+            refusal(64, &[]).ends_with("128 MiB or more, or set chronik.memory.bytes=33554432.")
+        );
+        assert!(under(64, &small).is_ok());
+        assert!(refusal(63, &small).ends_with("128 MiB or more."));
+    }
+}

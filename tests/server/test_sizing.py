@@ -1,0 +1,115 @@
+"""Threads by `chronik.cores`, and the memory budget by the limit of the cgroup.
+
+Each server has a mount namespace in which its own `cgroup` and `mountinfo` of `/proc` describe folders of the test.
+"""
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
+
+from clients import raw, wire
+from clients.deadline import wait_until
+from clients.harness import ChronikBroker
+from clients.metrics import scrape
+from clients.proc import of_threads
+from clients.reading import admin, create_topic
+from clients.tools import require_tool
+
+pytestmark = pytest.mark.chronik_only
+
+MIB = 1 << 20
+PATIENCE_S = 30.0
+BUDGET = "chronik_memory_limit_bytes"
+SMALL_JOURNAL = {"chronik.journal.bytes": str(32 * MIB)}
+# The line of /proc/self/cgroup, the end of that of mountinfo, the file of the limit, and its word for none.
+VERSIONS = {
+    1: ("4:memory:/pods/pod/own\n0::/", "cgroup cgroup rw,memory", "memory.limit_in_bytes", "9223372036854771712"),
+    2: ("0::/pods/pod/own", "cgroup2 cgroup2 rw", "memory.max", "max"),
+}
+
+
+def confine(broker: ChronikBroker, limit_mib: int | None, version: int = 2) -> None:
+    """Shows the broker a pod with this limit, and its container without one."""
+    groups, kind, file, none = VERSIONS[version]
+    mount = broker.root / "groups"
+    (mount / "pods/pod/own").mkdir(parents=True)
+    for group, limit in {"pods": None, "pods/pod": limit_mib, "pods/pod/own": None}.items():
+        (mount / group / file).write_text(f"{limit * MIB if limit else none}\n")
+    (broker.root / "cgroup").write_text(f"{groups}\n")
+    (broker.root / "mountinfo").write_text(f"2 1 0:2 / {mount} rw - {kind}\n")
+    inside = [require_tool("unshare"), *(["--map-root-user"] if os.geteuid() else []), "--mount"]
+    script = 'for name in cgroup mountinfo; do mount --bind "$0/$name" /proc/$$/$name; done; exec "$@"'
+    free = broker.command
+    broker.command = lambda: [*inside, "sh", "-ec", script, str(broker.root), *free()]  # type: ignore[method-assign]
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.parametrize(("limit_mib", "budget_mib"), [(None, 96), (300, 96), (2048, 512), (65536, 1024)])
+def test_the_budget_follows_the_limit(new_broker, version: int, limit_mib: int | None, budget_mib: int):
+    broker = new_broker(properties=dict(SMALL_JOURNAL))
+    confine(broker, limit_mib, version)
+    broker.start()
+    assert scrape(broker)[BUDGET] == budget_mib * MIB
+    first = broker.stderr().splitlines()[0]
+    assert f"chronik.memory.bytes={budget_mib * MIB} " in first
+    assert (f"the memory limit is {limit_mib} MiB" if limit_mib else "no memory limit") in first
+    assert "kernel" not in broker.stderr()
+
+
+def test_a_derived_budget_refuses_no_request_and_returns_after_a_live_one(new_broker):
+    large = {"socket.request.max.bytes": str(120 * MIB), "message.max.bytes": str(110 * MIB)}
+    broker = new_broker(properties=SMALL_JOURNAL | large)
+    confine(broker, 400)
+    broker.start()
+    create_topic(broker.bootstrap, "t")
+    with wire.Connection(broker.port, PATIENCE_S) as producer:
+        producer.sock.sendall(raw.produce_requests("t", {0: raw.record_batch(bytes(101 * MIB))}))
+        assert raw.produce_error(producer.receive()[1]) == wire.ERROR_NONE
+
+    client = admin(broker.bootstrap)
+    for operation, value, budget_mib in [("SET", str(200 * MIB), 200), ("DELETE", None, 100)]:
+        entry = ConfigEntry("chronik.memory.bytes", value, incremental_operation=AlterConfigOpType[operation])
+        resource = ConfigResource("broker", "1", incremental_configs=[entry])
+        client.incremental_alter_configs([resource])[resource].result(PATIENCE_S)
+        wait_until("the budget", PATIENCE_S, lambda mib=budget_mib: scrape(broker)[BUDGET] == mib * MIB)
+
+
+def test_a_tight_limit_gets_a_warning(new_broker):
+    broker = new_broker(properties=dict(SMALL_JOURNAL))
+    confine(broker, 256)
+    broker.start()
+    assert "the largest request, 100 MiB, does not fit the memory limit of 256 MiB" in broker.stderr()
+
+
+def test_a_limit_that_is_too_small_is_refused_in_one_line(new_broker):
+    broker = new_broker(properties=dict(SMALL_JOURNAL))
+    confine(broker, 64)
+    refused = subprocess.run(broker.command(), capture_output=True, text=True, timeout=PATIENCE_S)
+    (line,) = refused.stderr.splitlines()
+    assert refused.returncode == 78 and line.startswith("E0127 the memory limit is 64 MiB")
+    assert not broker.data_dir.exists()
+
+    key, value = line.rstrip(".").rsplit(" ", 1)[1].split("=")
+    broker.properties[key] = value
+    broker.start()
+
+
+def test_the_cores_decide_the_event_loops_and_may_change_between_starts(new_broker):
+    broker = new_broker(properties=dict(SMALL_JOURNAL))
+    for number, cores in enumerate([5, 1, 3]):
+        broker.properties["chronik.cores"] = str(cores)
+        broker.start()
+        if number == 0:
+            create_topic(broker.bootstrap, "t", 7)
+        loops = lambda: sum(name.startswith("loop") for name in of_threads(broker.pid, "comm").values())
+        wait_until(f"{cores} event loops", PATIENCE_S, lambda count=cores, loops=loops: loops() == count)
+        with wire.Connection(broker.port, PATIENCE_S) as client:
+            for partition in range(7):
+                client.sock.sendall(raw.produce_requests("t", {partition: raw.record_batch(b"kept")}))
+                assert raw.produce_error(client.receive()[1]) == wire.ERROR_NONE
+                client.sock.sendall(raw.fetch_request("t", partition, 0, MIB))
+                assert client.receive()[1].count(b"kept") == number + 1
+        broker.kill9()
