@@ -7,6 +7,7 @@ import signal
 import socket
 import subprocess
 import sys
+import time
 import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -154,6 +155,17 @@ def test_nothing_stays_if_stdin_is_closed_from_the_start(servers: Servers, argum
     assert (process.returncode, servers.left()) == (0, [])
 
 
+@both
+def test_nothing_stays_of_a_kill_during_the_start(servers: Servers, arguments):
+    for step in range(20):
+        process = servers.spawn(arguments)
+        wait_until("the sweeper", PATIENCE_S, lambda: any("sweep" in it for it in servers.processes().values()))
+        # This chooses the moment of the kill, and waits for nothing.
+        time.sleep(step * 0.003)
+        process.kill()
+        wait_until("nothing to be left", PATIENCE_S, lambda: not servers.left())
+
+
 def test_stdin_may_be_a_socket_or_nothing(servers: Servers):
     without = servers.spawn(ONE, stdin=subprocess.DEVNULL)
     bootstrap = servers.line(without)["bootstrap_servers"]
@@ -186,6 +198,7 @@ def test_the_next_server_deletes_what_a_kill_of_everything_has_left_and_nothing_
 def test_many_at_once_do_not_collide(servers: Servers):
     processes = [servers.spawn(arguments) for arguments in [ONE, ONE, ONE, ONE, THREE] * 5]
     lines = [servers.line(process) for process in processes]
+    assert len({line["cluster_id"] for line in lines}) == len(lines)
     for line in lines:
         create_topic(line["bootstrap_servers"], "only-once")
     for process in processes:
@@ -245,5 +258,7 @@ def test_only_an_ephemeral_server_does_without_syncs(servers: Servers, tmp_path:
         return trace.read_text().count("(")
 
     assert syncs(ONE) == 0
-    (tmp_path / "file").write_text("listeners=PLAINTEXT://127.0.0.1:0\nmetrics.listener=127.0.0.1:0\nchronik.journal.bytes=1")
+    (tmp_path / "file").write_text(
+        "listeners=PLAINTEXT://127.0.0.1:0\nmetrics.listener=127.0.0.1:0\nchronik.journal.bytes=1"
+    )
     assert syncs(["standalone", "--config", str(tmp_path / "file"), "--data-dir", str(tmp_path / "data")]) > 0

@@ -15,7 +15,7 @@ from clients.deadline import wait_until
 from clients.harness import ChronikBroker
 from clients.metrics import scrape
 from clients.proc import of_threads
-from clients.reading import admin, create_topic
+from clients.reading import admin, create_topic, read_partitions
 from clients.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
@@ -110,6 +110,5 @@ def test_the_cores_decide_the_event_loops_and_may_change_between_starts(new_brok
             for partition in range(7):
                 client.sock.sendall(raw.produce_requests("t", {partition: raw.record_batch(b"kept")}))
                 assert raw.produce_error(client.receive()[1]) == wire.ERROR_NONE
-                client.sock.sendall(raw.fetch_request("t", partition, 0, MIB))
-                assert client.receive()[1].count(b"kept") == number + 1
+        assert [len(entries) for entries in read_partitions(broker.bootstrap, "t", 7)] == [number + 1] * 7
         broker.kill9()

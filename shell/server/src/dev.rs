@@ -98,8 +98,9 @@ fn serve(flags: &DevFlags, scratch: Option<&Scratch>, nodes: &mut Vec<Node>) -> 
     } else {
         (layout::usual_ports(flags.nodes), Vec::new())
     };
+    let cluster_id = scratch.map_or_else(|| layout::lasting_id(flags.nodes), Scratch::name);
     for (id, own) in (1..).zip(&ports) {
-        let file = layout::cluster_file(id, host, *own, &ports);
+        let file = layout::cluster_file(&cluster_id, id, host, *own, &ports);
         nodes.push(Node::start(root, id, &file, flags.ephemeral)?);
     }
     while !are_ready(nodes, flags.ephemeral)? {

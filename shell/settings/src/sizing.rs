@@ -7,7 +7,7 @@ use chronik_model::config::MEMORY_IS_DERIVED;
 
 use crate::cgroup::MemoryLimit;
 use crate::limits::{MEMORY, REQUEST};
-use crate::settings::Settings;
+use crate::settings::{Origin, Settings};
 use crate::{ConfigFailure, Limits, parsed};
 
 const CORES: &str = "chronik.cores";
@@ -27,9 +27,10 @@ const LEAST_LIMIT_BYTES: u64 = 64 * MIB;
 #[derive(Debug)]
 pub(super) struct Sizing {
     pub(super) cores: usize,
-    are_cores_set: bool,
+    /// Who has set them, if anybody has.
+    cores_origin: Option<Origin>,
     budget_bytes: u64,
-    is_budget_set: bool,
+    budget_origin: Option<Origin>,
     limit: Option<MemoryLimit>,
 }
 
@@ -48,13 +49,14 @@ impl Sizing {
             check(limit, budget.is_some())?;
         }
         let share = limit.as_ref().map_or(0, |it| it.bytes / LIMIT_SHARE);
+        let origin = |key| Some(settings.get(key)?.origin.clone());
         let allowed = || std::thread::available_parallelism().map_or(1, usize::from);
         Ok(Self {
             cores: cores.unwrap_or_else(allowed),
-            are_cores_set: cores.is_some(),
+            cores_origin: cores.and_then(|_| origin(CORES)),
             budget_bytes: budget
                 .unwrap_or_else(|| share.clamp(USUAL_BUDGET_BYTES, MOST_BUDGET_BYTES)),
-            is_budget_set: budget.is_some(),
+            budget_origin: budget.and_then(|_| origin(MEMORY)),
             limit,
         })
     }
@@ -62,7 +64,7 @@ impl Sizing {
     /// Puts a derived budget among the values of the start. Unlike one that was set, it does not limit requests: the nodes
     /// of a cluster have to take the same ones, whatever their limits.
     pub(super) fn add_budget(&self, values: &mut BTreeMap<String, String>) {
-        if !self.is_budget_set && self.budget_bytes != USUAL_BUDGET_BYTES {
+        if self.budget_origin.is_none() && self.budget_bytes != USUAL_BUDGET_BYTES {
             values.insert(MEMORY.to_owned(), self.budget_bytes.to_string());
             values.insert(MEMORY_IS_DERIVED.to_owned(), String::new());
         }
@@ -93,7 +95,7 @@ impl Sizing {
         let derived = on_top.div_ceil(LIMIT_SHARE - 1);
         let derived = derived.clamp(USUAL_BUDGET_BYTES, MOST_BUDGET_BYTES);
         on_top
-            + if self.is_budget_set {
+            + if self.budget_origin.is_some() {
                 self.budget_bytes
             } else {
                 derived
@@ -103,14 +105,16 @@ impl Sizing {
 
 impl fmt::Display for Sizing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let why = |is_set, otherwise| if is_set { "as set" } else { otherwise };
-        let of_cores = why(self.are_cores_set, "all that this process may use");
+        let why = |origin: &Option<Origin>, otherwise: &str| {
+            (origin.as_ref()).map_or_else(|| otherwise.to_owned(), |it| format!("from {it}"))
+        };
+        let of_cores = why(&self.cores_origin, "all that this process may use");
         let of_budget = match self.limit {
             Some(_) => "a quarter of the memory limit, within 96 MiB and 1 GiB",
             None => "the default",
         };
         let (cores, budget) = (self.cores, self.budget_bytes);
-        let of_budget = why(self.is_budget_set, of_budget);
+        let of_budget = why(&self.budget_origin, of_budget);
         write!(
             f,
             "{CORES}={cores} ({of_cores}), {MEMORY}={budget} ({of_budget}); "
@@ -179,7 +183,7 @@ mod tests {
             2048,
             &[("CHRONIK_MEMORY_BYTES", "50000000"), ("CHRONIK_CORES", "7")],
         );
-        let expected = "chronik.cores=7 (as set), chronik.memory.bytes=50000000 (as set); the memory limit is 2048 MiB (/c/memory.max)";
+        let expected = "chronik.cores=7 (from environment variable CHRONIK_CORES), chronik.memory.bytes=50000000 (from environment variable CHRONIK_MEMORY_BYTES); the memory limit is 2048 MiB (/c/memory.max)";
         assert_eq!(set.unwrap().sizing, expected);
     }
 

@@ -48,9 +48,20 @@ pub(super) fn free_ports(nodes: u16, host: &str) -> io::Result<(Vec<Ports>, Vec<
     Ok((ports?, held))
 }
 
-/// The cluster file of the node with the ports `own`. The cluster id names the number of nodes, so data directories are
-/// refused with another number, and accepted with other ports.
-pub(super) fn cluster_file(node_id: u16, host: &str, own: Ports, all: &[Ports]) -> String {
+/// The id of a cluster that keeps its data. It names the number of nodes, so data directories are refused with another
+/// number, and accepted with other ports.
+pub(super) fn lasting_id(nodes: u16) -> String {
+    format!("dev-with-{nodes}-nodes")
+}
+
+/// The cluster file of the node with the ports `own`.
+pub(super) fn cluster_file(
+    cluster_id: &str,
+    node_id: u16,
+    host: &str,
+    own: Ports,
+    all: &[Ports],
+) -> String {
     let (nodes, metrics) = (all.len(), own.metrics);
     let replicas = nodes.min(3);
     let in_sync = replicas / 2 + 1;
@@ -60,7 +71,7 @@ pub(super) fn cluster_file(node_id: u16, host: &str, own: Ports, all: &[Ports]) 
     format!(
         r#"# Written by `chronik-server dev` at every start.
 node_id = {node_id}
-cluster_id = "dev-with-{nodes}-nodes"
+cluster_id = "{cluster_id}"
 replication_factor = {replicas}
 min_insync_replicas = {in_sync}
 
@@ -91,7 +102,7 @@ mod tests {
     #[test]
     fn three_nodes_have_the_documented_ports() {
         let ports = usual_ports(3);
-        let file = cluster_file(3, "localhost", ports[2], &ports);
+        let file = cluster_file("c", 3, "localhost", ports[2], &ports);
         let bind = "[bind]\nkafka = \"localhost:9094\"\nwal = \"localhost:9293\"\nraft = \"localhost:5003\"\nmetrics = \"localhost:9992\"\n";
         assert!(file.contains(bind), "{file}");
         assert_eq!(file.matches("[[peers]]").count(), 3);

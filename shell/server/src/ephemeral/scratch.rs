@@ -47,6 +47,12 @@ impl Scratch {
         &self.path
     }
 
+    /// Letters, digits and dashes that no other directory has.
+    pub(crate) fn name(&self) -> String {
+        let name = self.path.file_name().unwrap_or_default();
+        name.to_string_lossy().into_owned()
+    }
+
     fn create_in(parent: &Path) -> io::Result<Self> {
         let directory = tempfile::Builder::new()
             .prefix(PREFIX)
