@@ -3,6 +3,7 @@
 import os
 import shutil
 import signal
+import ssl
 from pathlib import Path
 
 import pytest
@@ -100,7 +101,7 @@ def test_a_damaged_secret_keeps_the_old_stores_and_a_new_authority_is_trusted(ne
 
     other = Authority(tmp_path / "other", "/CN=Other CA")
     newcomer = other.issue("/CN=newcomer")
-    with pytest.raises(OSError):
+    with pytest.raises((ssl.SSLError, ConnectionError)):
         shown(port, ca.context(newcomer))
     mount(volume, "..999", good | {"ca.crt": good["ca.crt"] + other.root.certificate.read_text()})
     wait_until("the renewal", PROMPT_S, lambda: shown(port, ca.context(client)) == der(second))

@@ -5,7 +5,6 @@ Each server has a mount namespace in which its own `cgroup` and `mountinfo` of `
 
 import os
 import subprocess
-from pathlib import Path
 
 import pytest
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
