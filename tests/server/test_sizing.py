@@ -46,7 +46,7 @@ def confine(broker: ChronikBroker, limit_mib: int | None, version: int = 2) -> N
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-@pytest.mark.parametrize(("limit_mib", "budget_mib"), [(None, 96), (300, 96), (2048, 512), (65536, 1024)])
+@pytest.mark.parametrize(("limit_mib", "budget_mib"), [(None, 96), (64, 32), (300, 96), (2048, 512), (65536, 1024)])
 def test_the_budget_follows_the_limit(new_broker, version: int, limit_mib: int | None, budget_mib: int):
     broker = new_broker(properties=dict(SMALL_JOURNAL))
     confine(broker, limit_mib, version)
@@ -85,15 +85,11 @@ def test_a_tight_limit_gets_a_warning(new_broker):
 
 def test_a_limit_that_is_too_small_is_refused_in_one_line(new_broker):
     broker = new_broker(properties=dict(SMALL_JOURNAL))
-    confine(broker, 64)
+    confine(broker, 63)
     refused = subprocess.run(broker.command(), capture_output=True, text=True, timeout=PATIENCE_S)
     (line,) = refused.stderr.splitlines()
-    assert refused.returncode == 78 and line.startswith("E0127 the memory limit is 64 MiB")
+    assert refused.returncode == 78 and line.startswith("E0127 the memory limit is 63 MiB")
     assert not broker.data_dir.exists()
-
-    key, value = line.rstrip(".").rsplit(" ", 1)[1].split("=")
-    broker.properties[key] = value
-    broker.start()
 
 
 def test_the_cores_decide_the_event_loops_and_may_change_between_starts(new_broker):

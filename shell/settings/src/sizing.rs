@@ -14,7 +14,7 @@ const CORES: &str = "chronik.cores";
 const MIB: u64 = 1 << 20;
 /// The budget is one part in so many of a memory limit. The page cache and the buffers of sockets count towards the limit too.
 const LIMIT_SHARE: u64 = 4;
-/// The default of the key, and the least that is derived from a limit.
+/// The default of the key, and the least that is derived from a limit with room for it.
 const USUAL_BUDGET_BYTES: u64 = 96 * MIB;
 /// The most that is derived from a limit.
 const MOST_BUDGET_BYTES: u64 = 1024 * MIB;
@@ -38,24 +38,20 @@ impl Sizing {
     /// Of settings that were checked.
     ///
     /// # Errors
-    /// The limit is below the usual budget, or below what any server needs.
+    /// The limit is below what any server needs.
     pub(super) fn of(
         settings: &Settings,
         limit: Option<MemoryLimit>,
     ) -> Result<Self, ConfigFailure> {
         let cores = parsed(settings, CORES).filter(|cores: &usize| *cores > 0);
         let budget: Option<u64> = parsed(settings, MEMORY);
-        if let Some(limit) = &limit {
-            check(limit, budget.is_some())?;
-        }
-        let share = limit.as_ref().map_or(0, |it| it.bytes / LIMIT_SHARE);
+        let derived = limit.as_ref().map(budget_for).transpose()?;
         let origin = |key| Some(settings.get(key)?.origin.clone());
         let allowed = || std::thread::available_parallelism().map_or(1, usize::from);
         Ok(Self {
             cores: cores.unwrap_or_else(allowed),
             cores_origin: cores.and_then(|_| origin(CORES)),
-            budget_bytes: budget
-                .unwrap_or_else(|| share.clamp(USUAL_BUDGET_BYTES, MOST_BUDGET_BYTES)),
+            budget_bytes: budget.or(derived).unwrap_or(USUAL_BUDGET_BYTES),
             budget_origin: budget.and_then(|_| origin(MEMORY)),
             limit,
         })
@@ -110,6 +106,7 @@ impl fmt::Display for Sizing {
         };
         let of_cores = why(&self.cores_origin, "all that this process may use");
         let of_budget = match self.limit {
+            Some(_) if self.budget_bytes < USUAL_BUDGET_BYTES => "half of the memory limit",
             Some(_) => "a quarter of the memory limit, within 96 MiB and 1 GiB",
             None => "the default",
         };
@@ -126,20 +123,17 @@ impl fmt::Display for Sizing {
     }
 }
 
-/// A budget that somebody has set may be meant for a smaller limit.
-fn check(limit: &MemoryLimit, is_budget_set: bool) -> Result<(), ConfigFailure> {
-    let other_remedy = match limit.bytes {
-        ..LEAST_LIMIT_BYTES => String::new(),
-        LEAST_LIMIT_BYTES..USUAL_BUDGET_BYTES if !is_budget_set => {
-            format!(", or set {MEMORY}={}", limit.bytes / 2)
-        }
-        _ => return Ok(()),
-    };
-    Err(ConfigFailure::invalid(format!(
-        "E0127 {}, which is too little for this server under load. Raise the limit to {} MiB or more{other_remedy}.",
-        stated(limit),
-        ADVISED_LIMIT_BYTES / MIB
-    )))
+/// The budget that fits a limit.
+fn budget_for(limit: &MemoryLimit) -> Result<u64, ConfigFailure> {
+    match limit.bytes {
+        ..LEAST_LIMIT_BYTES => Err(ConfigFailure::invalid(format!(
+            "E0127 {}, which is too little for this server under load. Raise the limit to {} MiB or more.",
+            stated(limit),
+            ADVISED_LIMIT_BYTES / MIB
+        ))),
+        LEAST_LIMIT_BYTES..=USUAL_BUDGET_BYTES => Ok(limit.bytes / 2),
+        _ => Ok((limit.bytes / LIMIT_SHARE).clamp(USUAL_BUDGET_BYTES, MOST_BUDGET_BYTES)),
+    }
 }
 
 fn stated(MemoryLimit { bytes, file }: &MemoryLimit) -> String {
@@ -176,7 +170,7 @@ mod tests {
 
     #[test]
     fn the_budget_is_a_quarter_of_the_limit_unless_it_is_set() {
-        for (limit, budget) in [(96, 96), (384, 96), (388, 97), (2048, 512), (9000, 1024)] {
+        for (limit, budget) in [(64, 32), (97, 96), (388, 97), (2048, 512), (9000, 1024)] {
             assert_eq!(under(limit, &[]).unwrap().limits.memory_bytes, budget * MIB);
         }
         let set = under(
@@ -224,10 +218,7 @@ mod tests {
     fn a_limit_that_is_too_small_is_refused() {
         let small = [("CHRONIK_MEMORY_BYTES", "33554432")];
         let refusal = |limit, variables| under(limit, variables).unwrap_err().to_string();
-        assert!(
-            refusal(64, &[]).ends_with("128 MiB or more, or set chronik.memory.bytes=33554432.")
-        );
-        assert!(under(64, &small).is_ok());
+        assert!(refusal(63, &[]).starts_with("E0127 the memory limit is 63 MiB"));
         assert!(refusal(63, &small).ends_with("128 MiB or more."));
     }
 }
