@@ -55,7 +55,7 @@ def test_the_budget_follows_the_limit(new_broker, version: int, limit_mib: int |
     first = broker.stderr().splitlines()[0]
     assert f"chronik.memory.bytes={budget_mib * MIB} " in first
     assert (f"the memory limit is {limit_mib} MiB" if limit_mib else "no memory limit") in first
-    assert "kernel" not in broker.stderr()
+    assert ("does not fit" in broker.stderr()) == ("kernel" in broker.stderr()) == (limit_mib == 64)
 
 
 def test_a_derived_budget_refuses_no_request_and_returns_after_a_live_one(new_broker):
