@@ -1,6 +1,8 @@
-"""The load of librdkafka; `load.py` has the arguments and the lines."""
+"""The load of librdkafka; `load.py` has the arguments and the lines. CLIENT_SETTINGS may have further keys, as JSON."""
 
 import functools
+import json
+import os
 import select
 import sys
 import time
@@ -18,7 +20,7 @@ def tell_delivery(key: str, error: KafkaError | None, message: Message) -> None:
 
 
 def main(name: str, bootstrap: str, topic: str, partitions: int, rate: int, repeats: int) -> None:
-    common = {"bootstrap.servers": bootstrap} | TIMEOUTS
+    common = {"bootstrap.servers": bootstrap} | TIMEOUTS | json.loads(os.environ.get("CLIENT_SETTINGS", "{}"))
     producer = Producer(DURABLE | common | {"queue.buffering.max.messages": 0, "request.timeout.ms": 4_000})
     consumer = Consumer(common | GROUP | {"group.id": name})
     consumer.subscribe([topic])

@@ -30,14 +30,15 @@ COMMANDS = {
 class Load:
     """Starts the clients, each with `rate` records a second, and writes what they say into the ledger."""
 
-    def __init__(self, root: Path, bootstrap: str, rate: int):
-        self.ledger = Ledger(list(COMMANDS))
+    def __init__(self, root: Path, bootstrap: str, rate: int, commands: dict[str, list[str]] = COMMANDS):
+        self._commands = commands
+        self.ledger = Ledger(list(commands))
         self._sent: dict[str, int] = {}
         self._failures: list[str] = []
         # By client and partition, on the monotonic clock.
-        self._last_ack = {(name, partition): 0.0 for name in COMMANDS for partition in range(PARTITIONS)}
+        self._last_ack = {(name, partition): 0.0 for name in commands for partition in range(PARTITIONS)}
         self._stall_s = 0.0
-        self._processes = [self._start(root, name, bootstrap, rate) for name in COMMANDS]
+        self._processes = [self._start(root, name, bootstrap, rate) for name in commands]
 
     def wait_for_progress(self) -> None:
         """Returns once each producer has a new acknowledgement from each partition."""
@@ -53,7 +54,7 @@ class Load:
         """Ends the sending. Every record must be acknowledged, and both groups must read all of them."""
         for process in self._processes:
             print(file=process.stdin, flush=True)
-        self._wait("the last acknowledgements", lambda: len(self._sent) == len(COMMANDS))
+        self._wait("the last acknowledgements", lambda: len(self._sent) == len(self._commands))
         count = sum(self._sent.values())
         assert len(self.ledger.acked) == count, f"{len(self.ledger.acked)} of {count} records were acknowledged"
         self._wait("both groups to read all", lambda: all(len(one) >= count for one in self.ledger.read.values()))
@@ -68,7 +69,7 @@ class Load:
         assert not self._failures, self._failures[0]
 
     def _start(self, root: Path, name: str, bootstrap: str, rate: int) -> subprocess.Popen:
-        command = [*COMMANDS[name], name, bootstrap, TOPIC, str(PARTITIONS), str(rate), str(REPEATS)]
+        command = [*self._commands[name], name, bootstrap, TOPIC, str(PARTITIONS), str(rate), str(REPEATS)]
         with (root / f"{name}.log").open("w") as log:
             pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": log}
             process = subprocess.Popen(command, **pipes, text=True, preexec_fn=die_with_parent)

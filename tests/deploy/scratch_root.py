@@ -79,10 +79,10 @@ class ScratchRoot:
         assert done.returncode == 0, f"{script}: {done.stdout}{done.stderr}"
         return done.stdout
 
-    def start(self, command: list[str], environment: dict[str, str]) -> None:
+    def start(self, command: list[str], environment: dict[str, str], as_root: bool = False) -> None:
         with self._log.open("wb") as log:
             self.service = subprocess.Popen(
-                self._enter(command),
+                self._enter(command, as_root),
                 env=self.environment | environment,
                 stdin=subprocess.DEVNULL,
                 stdout=log,

@@ -88,6 +88,7 @@ NEEDS: dict[str, Callable[[Shell], None]] = {
     "console": tools.console_packages,
     "floor": lambda shell: shell.run("cargo", "build", "--locked", "--profile=dist", "--bin=chronik-server"),
     "hostile": lambda shell: tools.dev_programs(shell, "chronik-hostile"),
+    "kubernetes": tools.kubernetes,
     "upgrade": tools.released_server,
 }
 

@@ -51,6 +51,13 @@ def s3_server(shell: Shell) -> None:
     from_conda_forge(shell, "s3", "seaweedfs=4.18", "weed")
 
 
+def kubernetes(shell: Shell) -> None:
+    """Helm, and the servers of a control plane."""
+    from_conda_forge(shell, "helm", "kubernetes-helm=4.2", "helm")
+    from_conda_forge(shell, "etcd", "etcd=3.4", "etcd")
+    from_conda_forge(shell, "kubernetes", "kubernetes-server=1.34", "kube-apiserver")
+
+
 def from_conda_forge(shell: Shell, folder: str, package: str, program: str) -> Path:
     """Installs a package into a folder of `target`, and returns the path of its program."""
     path = TARGET / folder / "bin" / program

@@ -1,0 +1,164 @@
+# Alert rules for Prometheus. Each cluster is one job, whose name begins with "chronik".
+groups:
+  - name: chronik
+    rules:
+      - alert: ChronikNodeDown
+        expr: up{job=~"chronik.*"} == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer"
+          description: Start the node, and stop no other until it has caught up.
+
+      - alert: ChronikNoController
+        expr: sum by (job) (kafka_controller_kafkacontroller_activecontrollercount{job=~"chronik.*"}) != 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has {{ $value }} controllers"
+          description: No leader can be elected. Bring a majority of the voters back.
+
+      - alert: ChronikOfflinePartitions
+        expr: max by (job) (chronik_offline_partitions) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} can not be read or written"
+          description: Start the nodes that were in sync last.
+
+      - alert: ChronikUnderMinIsr
+        expr: sum by (job) (kafka_server_replicamanager_underminisrpartitioncount{job=~"chronik.*"}) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} refuse acks=all"
+          description: Bring their other replicas back.
+
+      - alert: ChronikUnderReplicated
+        expr: sum by (job) (kafka_server_replicamanager_underreplicatedpartitions{job=~"chronik.*"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} have a replica out of sync"
+          description: Stop no other node. Check the node that is away or lags.
+
+      - alert: ChronikNodeSetAside
+        expr: max by (job, node_id, sickness) (chronik_set_aside) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.node_id }} of {{ $labels.job }} is set aside: {{ $labels.sickness }}"
+          description: >-
+            {{ if ne $labels.sickness "full-disk" }}It took
+            {{ with printf "max(chronik_set_aside_measured_seconds{job='%s',node_id='%s',of='own'})" $labels.job $labels.node_id | query }}{{ . | first | value | humanizeDuration }}{{ end }},
+            and the others
+            {{ with printf "max(chronik_set_aside_measured_seconds{job='%s',node_id='%s',of='others'})" $labels.job $labels.node_id | query }}{{ . | first | value | humanizeDuration }}{{ end }}.{{ end }}
+            Records of
+            {{ with printf "max(chronik_set_aside_partitions{job='%s',node_id='%s'})" $labels.job $labels.node_id | query }}{{ . | first | value }}{{ end }}
+            partitions have one copy less. Stop no other node, and check this one's disk, CPU and network.
+
+      - alert: ChronikFollowerLags
+        expr: max by (job, follower) (chronik_follower_lag_seconds) > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.follower }} of {{ $labels.job }} is {{ $value | humanizeDuration }} behind"
+          description: acks=all waits for it while it is in the ISR. Unless partitions are moving to it, check its disk and its network.
+
+      - alert: ChronikIsrFlaps
+        expr: changes(kafka_server_replicamanager_isrshrinks_total{job=~"chronik.*"}[15m]) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "Followers of {{ $labels.instance }} fall out of sync again and again"
+          description: Its log names the follower. Check that disk and that network.
+
+      - alert: ChronikControllerFlaps
+        expr: max by (job) (changes(chronik_raft_term[15m])) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has elected a controller {{ $value }} times in 15 minutes"
+          description: Check the network between the voters, and whether their hosts pause.
+
+      - alert: ChronikUncleanElection
+        expr: increase(kafka_controller_controllerstats_uncleanleaderelections_total{job=~"chronik.*"}[15m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} became a leader although it may lack records"
+          description: Acknowledged records may be lost. Its log names the partitions.
+
+      - alert: ChronikDirectoryOffline
+        expr: chronik_offline_directories > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has failed"
+          description: Stop the node, repair or replace the disk, and start it again.
+
+      - alert: ChronikDiskFills
+        expr: chronik_disk_free_bytes / chronik_disk_size_bytes < 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk left"
+          description: Producers are refused at 64 MiB. Shorten the retention, or add space.
+
+      - alert: ChronikDiskSlow
+        expr: histogram_quantile(0.99, rate(chronik_journal_commit_duration_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Commits of {{ $labels.instance }} take {{ $value | humanizeDuration }} at p99"
+          description: Every acknowledgement waits for that disk. Look for other users of it.
+
+      - alert: ChronikEventLoopStalls
+        expr: max by (job, instance) (chronik_event_loop_stall_seconds) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "An event loop of {{ $labels.instance }} stood still for {{ $value | humanizeDuration }}"
+          description: Its clients got no answer meanwhile. Check the CPU limit, swapping and the disk.
+
+      - alert: ChronikThreadFrozen
+        expr: chronik_frozen_threads > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A thread of {{ $labels.instance }} has work and stands still"
+          description: Its log names the thread. Check the disk, then restart the node.
+
+      - alert: ChronikWorkBlocked
+        expr: max by (job) (chronik_cluster_work{state="blocked"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A join, move, drain or recovery of {{ $labels.job }} is blocked"
+          description: Run "chronik cluster status", which says by what.
+
+      - alert: ChronikMemoryBudgetFull
+        expr: chronik_memory_used_bytes / chronik_memory_limit_bytes > 0.95
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients of {{ $labels.instance }} wait for memory"
+          description: Raise chronik.memory.bytes.
+
+      - alert: ChronikOpenFiles
+        expr: process_open_fds{job=~"chronik.*"} / process_max_fds > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is near its limit of open files"
+          description: Raise the limit, or find the client that leaks connections.
+
+      - alert: ChronikTransactionHangs
+        expr: sum by (job) (chronik_partitions_with_late_transactions) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "A transaction hangs in {{ $value }} partitions of {{ $labels.job }}"
+          description: read_committed consumers and compaction stand still there. `chronik cluster status` prints the command that aborts it.
+
+      - alert: ChronikGroupLags
+        expr: max by (job, group, topic) (chronik_group_topic_lag_seconds) > 600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.group }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}"
+          description: Add consumers, or delete the group if it is not used any more.

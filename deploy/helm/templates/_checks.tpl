@@ -1,0 +1,136 @@
+{{/* Refuses values that can not work. values.schema.json has checked their names and types. */}}
+{{- define "chronik.checks" -}}
+{{- include "chronik.checkNodes" . -}}
+{{- include "chronik.checkConfig" . -}}
+{{- include "chronik.checkSecurity" . -}}
+{{- include "chronik.checkExternal" . -}}
+{{- include "chronik.checkChange" . -}}
+{{- end -}}
+
+{{- define "chronik.checkNodes" -}}
+{{- $name := include "chronik.name" . -}}
+{{- with .Values -}}
+{{- if not .image.repository -}}
+  {{- fail "image.repository is missing: build deploy/image/Dockerfile, push it to your registry, and set image.repository and image.tag" -}}
+{{- else if regexMatch "[:@][^/]*$" .image.repository -}}
+  {{- fail "image.repository has a tag or a digest: move it to image.tag or image.digest" -}}
+{{- else if not (or .image.tag .image.digest) -}}
+  {{- fail "image.tag is missing: set it to the tag that you pushed, or set image.digest" -}}
+{{- else if not (regexMatch "^[a-z]([-a-z0-9]{0,49}[a-z0-9])?$" $name) -}}
+  {{- fail (printf "%s can not name Services and pods: set fullnameOverride to a letter and up to 50 lower-case letters, digits and dashes" $name) -}}
+{{- else if or (lt (int .replicas) 3) (gt (int .replicas) 64) -}}
+  {{- fail (printf "replicas is %d: set it to a number from 3 to 64. To stop all nodes, run helm uninstall, which keeps the volumes" (int .replicas)) -}}
+{{- else if lt (include "chronik.bytes" .storage.size | int64) 1000000000 -}}
+  {{- fail (printf "storage.size is %v: set it to 1Gi or more" .storage.size) -}}
+{{- else if lt (int .terminationGracePeriodSeconds) 90 -}}
+  {{- fail "terminationGracePeriodSeconds leaves a node no time to wait for its turn and to stop: set it to 90 or more" -}}
+{{- else if and .metrics.prometheusRule.enabled (not .metrics.serviceMonitor.enabled) -}}
+  {{- fail "metrics.prometheusRule needs the job of the ServiceMonitor: set metrics.serviceMonitor.enabled=true" -}}
+{{- end -}}
+{{- with dig "limits" "memory" "" (.resources | default dict) -}}
+  {{- $request := dig "requests" "memory" 0 $.Values.resources -}}
+  {{- if lt (include "chronik.bytes" . | int64) 134217728 -}}
+    {{- fail (printf "resources.limits.memory is %v, which is too little for a node under load: set it to 512Mi, or at least to 128Mi" .) -}}
+  {{- else if lt (include "chronik.bytes" . | int64) (include "chronik.bytes" $request | int64) -}}
+    {{- fail (printf "resources.requests.memory is %v, which is above the limit of %v: set both" $request .) -}}
+  {{- end -}}
+{{- end -}}
+{{- range $key, $_ := include "chronik.nodeSelector" $ | fromYaml -}}
+  {{- if hasKey $.Values.podLabels $key -}}
+    {{- fail (printf "podLabels has %s, by which the chart finds its pods: remove it" $key) -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "chronik.checkConfig" -}}
+{{- $config := include "chronik.config" . | fromJson -}}
+{{- $fixed := concat (include "chronik.fixedKeys" . | fromYaml | keys) (list "node.id" "broker.id" "log.dir" "controller.quorum.bootstrap.servers") -}}
+{{- range $key, $value := $config -}}
+  {{- if eq $key "super.users" -}}
+    {{- fail "config has super.users, which the chart sets: use auth.superUsers" -}}
+  {{- else if has $key $fixed -}}
+    {{- fail (printf "config has %s, which the chart sets: remove it. The values tls, auth and external change the listeners" $key) -}}
+  {{- else if eq $key "authorizer.class.name" -}}
+    {{- fail "config has authorizer.class.name, which would lock the nodes out: set auth.secretName, which turns on ACLs" -}}
+  {{- else if not (regexMatch "^[-._a-zA-Z0-9]+$" $key) -}}
+    {{- fail (printf "config has the key %q: write a key of server.properties, a colon and its value" $key) -}}
+  {{- else if regexMatch "[^[:ascii:]]" $value -}}
+    {{- fail (printf "config: %s has a character beyond ASCII: pass the value in extraEnv, and write ${env:NAME} here" $key) -}}
+  {{- end -}}
+{{- end -}}
+{{- $factor := get $config "default.replication.factor" | default 1 | int -}}
+{{- $inSync := get $config "min.insync.replicas" | default 1 | int -}}
+{{- if gt $factor (int .Values.replicas) -}}
+  {{- fail (printf "config: default.replication.factor is %d with %d nodes: lower it, or raise replicas" $factor (int .Values.replicas)) -}}
+{{- else if ge $inSync $factor -}}
+  {{- fail (printf "config: with min.insync.replicas %d and default.replication.factor %d no node can be spared for a restart: set the factor above the minimum" $inSync $factor) -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "chronik.checkSecurity" -}}
+{{- with .Values -}}
+{{- if and (or .tls.issuerRef .tls.subject) (not .tls.secretName) -}}
+  {{- fail "tls.secretName is missing: name the Secret that has the certificate, or that cert-manager is to write" -}}
+{{- else if and .tls.issuerRef (not .tls.issuerRef.name) -}}
+  {{- fail "tls.issuerRef.name is missing: name an issuer of cert-manager" -}}
+{{- else if and .tls.issuerRef .tls.subject -}}
+  {{- fail "tls.subject has no effect on the certificate that the chart asks for: remove it, or tls.issuerRef" -}}
+{{- else if and .auth.secretName (not .tls.secretName) -}}
+  {{- fail "auth needs TLS, because the nodes know each other by their certificate: set tls.secretName" -}}
+{{- else if and .auth.superUsers (not .auth.secretName) -}}
+  {{- fail "auth.superUsers has no effect without logins: set auth.secretName" -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "chronik.checkExternal" -}}
+{{- $replicas := int .Values.replicas -}}
+{{- with .Values.external -}}
+{{- $isNamed := or .host .hosts -}}
+{{- if not .type -}}
+  {{- if $isNamed -}}
+    {{- fail "external.type is missing: set it to LoadBalancer or NodePort" -}}
+  {{- end -}}
+{{- else if not (or $.Values.auth.secretName .allowAnonymous) -}}
+  {{- fail "external would let everybody read and delete all topics: set auth.secretName, or external.allowAnonymous=true" -}}
+{{- else if and .host .hosts -}}
+  {{- fail "external has both host and hosts: remove one" -}}
+{{- else if and .hosts (lt (len .hosts) $replicas) -}}
+  {{- fail (printf "external.hosts has %d entries for %d nodes: add one for each node" (len .hosts) $replicas) -}}
+{{- else if and (not $isNamed) (or (eq .type "LoadBalancer") $.Values.tls.secretName) -}}
+  {{- fail "external.host is missing: set it to the name under which clients reach a node, such as kafka-{id}.example.com" -}}
+{{- else -}}
+  {{- $seen := dict -}}
+  {{- range $id := until $replicas -}}
+    {{- $host := include "chronik.externalHost" (list $ $id) -}}
+    {{- $address := include "chronik.externalAddress" (list $ $id) -}}
+    {{- if and $isNamed (not (regexMatch "^([-.a-zA-Z0-9]+|[0-9a-fA-F]*(:[0-9a-fA-F]*){2,7})$" $host)) -}}
+      {{- fail (printf "external: %q is no host: write a name or an IP address, without a port" $host) -}}
+    {{- else if hasKey $seen $address -}}
+      {{- fail (printf "external: two nodes would have the address %s: put {id} into external.host, or list different external.hosts" $address) -}}
+    {{- end -}}
+    {{- $_ := set $seen $address true -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* What a running cluster can not change. `helm template` does not see that cluster. */}}
+{{- define "chronik.checkChange" -}}
+{{- $name := include "chronik.name" . -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- $claim := dig "spec" "volumeClaimTemplates" (list dict) . | first -}}
+{{- $size := dig "spec" "resources" "requests" "storage" 0 $claim -}}
+{{- $client := dig "spec" "template" "metadata" "annotations" "chronik/client.properties" "" . -}}
+{{- if ne (dig "metadata" "annotations" "meta.helm.sh/release-name" "" .) $.Release.Name -}}
+  {{- fail (printf "the StatefulSet %s is not of this release: set fullnameOverride to another name" $name) -}}
+{{- else if ne (contains "=SSL" $client) (not (empty $.Values.tls.secretName)) -}}
+  {{- fail "nodes with and without TLS can not reach each other: to turn it on or off, run helm uninstall, which keeps the volumes, and install again" -}}
+{{- else if ne (include "chronik.bytes" $size) (include "chronik.bytes" $.Values.storage.size) -}}
+  {{- fail (printf "a StatefulSet can not change storage.size from %v: enlarge each volume with kubectl edit pvc, run kubectl delete statefulset %s --cascade=orphan, and upgrade again" $size $name) -}}
+{{- else if ne (dig "spec" "storageClassName" "" $claim) $.Values.storage.className -}}
+  {{- fail (printf "a StatefulSet can not change storage.className: run kubectl delete statefulset %s --cascade=orphan, upgrade again, and replace one volume at a time" $name) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}

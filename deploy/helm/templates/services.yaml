@@ -1,0 +1,32 @@
+{{- $name := include "chronik.name" . -}}
+# Clients start here, at any node that is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "chronik.labels" . | nindent 4 }}
+spec:
+  selector: {{- include "chronik.nodeSelector" . | nindent 4 }}
+  ports:
+    - {name: clients, port: 9092, targetPort: clients, appProtocol: tcp}
+    - {name: metrics, port: 9990, targetPort: metrics}
+---
+# The names of the pods. Nodes need them to become ready, and while they wait for their turn to stop.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-nodes
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "chronik.labels" . | nindent 4 }}
+    app.kubernetes.io/component: node
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{- include "chronik.nodeSelector" . | nindent 4 }}
+  ports:
+    - {name: clients, port: 9092, targetPort: clients, appProtocol: tcp}
+    - {name: broker, port: 9291, targetPort: broker, appProtocol: tcp}
+    - {name: controller, port: 5001, targetPort: controller, appProtocol: tcp}
+    - {name: metrics, port: 9990, targetPort: metrics}

@@ -1,0 +1,141 @@
+# docs/operate/kubernetes.md explains the chart. The folder examples has whole files of values.
+
+image:
+  # Required. Build deploy/image/Dockerfile, and push it to a registry that your cluster can reach.
+  repository: ""
+  # A tag or a digest is required. Give each build a tag of its own: only a new one restarts the pods.
+  tag: ""
+  digest: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets.
+  pullSecrets: []
+
+# Nodes, from 3 to 64. Change it with Helm only: its hooks move the partitions.
+replicas: 3
+
+# Keys of server.properties. A change restarts the pods in turn.
+config:
+  default.replication.factor: 3
+  min.insync.replicas: 2
+
+# One volume for each node. It outlives its pod, a scale and `helm uninstall`.
+storage:
+  size: 20Gi
+  # Empty for the default class.
+  className: ""
+
+# The CPU request sets the number of threads, and the memory limit the budget. The page cache uses the rest of the limit.
+resources:
+  requests:
+    cpu: 1
+    memory: 1Gi
+  limits:
+    memory: 1Gi
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt. It turns on TLS for all ports. A new certificate needs no restart.
+  secretName: ""
+  # The subject of that certificate, as Java writes it. Empty for CN= and the name of the StatefulSet.
+  subject: ""
+  # With an issuer of cert-manager, such as {name: my-ca, kind: ClusterIssuer}, the chart asks for that Secret.
+  issuerRef: {}
+
+auth:
+  # A Secret whose keys are user names, and whose values are their passwords. It turns on SCRAM and ACLs, and needs TLS.
+  secretName: ""
+  # Users that need no ACL.
+  superUsers: []
+
+# A listener for clients outside of Kubernetes, with a Service for each node. {id} stands for the id of the node.
+external:
+  # LoadBalancer or NodePort. Empty for none.
+  type: ""
+  # The name under which clients reach a node, such as kafka-{id}.example.com. NodePort can do without: it then takes the
+  # address of the machine.
+  host: ""
+  # In place of `host`: a name or an address for each node.
+  hosts: []
+  # The port of each LoadBalancer.
+  port: 9094
+  # The NodePort of node 0. The others follow it.
+  firstNodePort: 30094
+  # Of each Service. {id} and {host} are replaced.
+  annotations: {}
+  loadBalancerClass: ""
+  loadBalancerSourceRanges: []
+  # Opens this listener although there are no logins.
+  allowAnonymous: false
+
+# These need the Prometheus operator. The metrics are on port 9990 in any case.
+metrics:
+  serviceMonitor:
+    enabled: false
+    interval: 30s
+    labels: {}
+  # The alert rules, for the job of the ServiceMonitor.
+  prometheusRule:
+    enabled: false
+    labels: {}
+
+# Closes the ports between nodes to all other pods.
+networkPolicy:
+  enabled: false
+  # Who may reach the ports for clients and for metrics, as in `from` of a NetworkPolicy. Empty for everybody.
+  clients: []
+  monitoring: []
+
+scaling:
+  # Bytes per second that a node sends or receives for the moves, such as 50M. Empty for no limit.
+  throttle: ""
+
+# How long a pod may take to stop. It waits for its turn during all but the last 60 s.
+terminationGracePeriodSeconds: 660
+
+podDisruptionBudget:
+  enabled: true
+
+# `required` never puts two nodes on one machine. `preferred` does if it has to, as on a laptop.
+antiAffinity: preferred
+# Replaces the rule of `antiAffinity`.
+affinity: {}
+# Empty spreads the nodes over zones where that is possible.
+topologySpreadConstraints: []
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+# No pod talks to the API server, and none gets a token.
+serviceAccountName: ""
+podLabels: {}
+podAnnotations: {}
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# The Jobs that move partitions and create users.
+hooks:
+  podAnnotations: {}
+  resources:
+    requests:
+      cpu: 50m
+      memory: 64Mi
+    limits:
+      memory: 256Mi
+
+# These meet the Pod Security Standard `restricted`. On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+
+# Names the StatefulSet and its Services. Empty for the name of the release, with -chronik unless it has that word.
+fullnameOverride: ""
+clusterDomain: cluster.local

@@ -1,0 +1,151 @@
+"""What Helm makes of the chart, without a cluster."""
+
+import json
+import subprocess
+
+import pytest
+from helm import CHART, EXAMPLES, IMAGE, Helm
+
+from clients.harness import REPOSITORY
+from clients.tools import require_tool
+
+pytestmark = pytest.mark.chronik_only
+
+STATEFUL_SET = "StatefulSet/chronik"
+OPEN = "external.allowAnonymous=true,external.type=LoadBalancer"
+
+
+@pytest.fixture
+def helm(tmp_path) -> Helm:
+    return Helm(tmp_path)
+
+
+@pytest.mark.gate
+def test_the_chart_has_the_alert_rules():
+    """A chart can not read files outside of its folder."""
+    original = REPOSITORY / "deploy/monitoring/alerts.yml"
+    assert (CHART / "files/alerts.yml").read_text() == original.read_text(), f"copy {original} to {CHART}/files"
+
+
+@pytest.mark.parametrize("values", [CHART / "values.yaml", *EXAMPLES], ids=lambda path: path.stem)
+def test_each_file_of_values_passes_lint_and_a_scale_changes_no_pod(helm: Helm, values):
+    helm.run("lint", "--strict", CHART, IMAGE, "--values", values)
+    fewer, more = (helm.render("--values", values, f"--set=replicas={count}")[STATEFUL_SET]["spec"] for count in (3, 9))
+    assert more == fewer | {"replicas": 9}
+
+
+@pytest.mark.parametrize(
+    ("values", "advice"),
+    [
+        ("image.repository=", "build deploy/image/Dockerfile"),
+        ("image.repository=registry:5000/chronik:1", "move it to image.tag"),
+        ("image.tag=", "image.tag is missing"),
+        ("fullnameOverride=1.b", "set fullnameOverride"),
+        (f"fullnameOverride={'a' * 52}", "set fullnameOverride"),
+        ("replicas=0", "run helm uninstall, which keeps the volumes"),
+        ("replicas=2", "from 3 to 64"),
+        ("replicas=65", "from 3 to 64"),
+        ("storage.size=20", "set it to 1Gi or more"),
+        ("resources.limits.memory=100M", "at least to 128Mi"),
+        ("resources.limits.memory=512m", "at least to 128Mi"),
+        ("resources.limits.memory=0.5Gi", "above the limit of 0.5Gi: set both"),
+        ("terminationGracePeriodSeconds=30", "set it to 90 or more"),
+        (r"podLabels.app\.kubernetes\.io/name=other", "remove it"),
+        ("metrics.prometheusRule.enabled=true", "set metrics.serviceMonitor.enabled=true"),
+        ("config.listeners=PLAINTEXT://:1", "config has listeners, which the chart sets"),
+        ("config.formation.timeout.ms=10000", "which the chart sets"),
+        ("config.node.id=1", "which the chart sets"),
+        ("config.super.users=User:a", "use auth.superUsers"),
+        ("config.authorizer.class.name=a", "set auth.secretName"),
+        ("config.a b=1", "write a key of server.properties"),
+        ("config.broker.rack=z\u00fcrich", "pass the value in extraEnv"),
+        ("config.default.replication.factor=4", "lower it, or raise replicas"),
+        ("config.min.insync.replicas=3", "no node can be spared"),
+        ("tls.issuerRef.name=ca", "tls.secretName is missing"),
+        ("tls.secretName=a,tls.issuerRef.kind=Issuer", "tls.issuerRef.name is missing"),
+        ("tls.secretName=a,tls.issuerRef.name=ca,tls.subject=CN=a", "remove it, or tls.issuerRef"),
+        ("auth.secretName=users", "set tls.secretName"),
+        ("auth.superUsers={admin}", "set auth.secretName"),
+        ("external.host=a", "external.type is missing"),
+        ("external.type=NodePort", "set auth.secretName, or external.allowAnonymous=true"),
+        (OPEN, "external.host is missing"),
+        (f"{OPEN},external.type=NodePort,tls.secretName=a", "external.host is missing"),
+        (f"{OPEN},external.host=kafka.example.com", "put {id} into external.host"),
+        (f"{OPEN},external.host=a,external.hosts={{a,b,c}}", "remove one"),
+        (f"{OPEN},external.hosts={{a,b,c}},replicas=4", "has 3 entries for 4 nodes"),
+        (f"{OPEN},external.hosts={{a,b,c:9094}}", "without a port"),
+    ],
+)
+def test_values_that_can_not_work_are_refused_in_one_line(helm: Helm, values: str, advice: str):
+    assert advice in helm.refusal("template", "chronik", CHART, IMAGE, f"--set={values}")
+
+
+@pytest.mark.parametrize(
+    ("values", "place"),
+    [
+        ("replicaCount=5", "'replicaCount' not allowed"),
+        ("tls.enabled=true", "'enabled' not allowed"),
+        ("replicas=five", "/replicas"),
+        ("storage.size=20GB", "/storage/size"),
+        ("external.type=Ingress", "/external/type"),
+        ("scaling.throttle=fast", "/scaling/throttle"),
+    ],
+)
+def test_the_schema_names_unknown_keys_and_wrong_types(helm: Helm, values: str, place: str):
+    done = helm.attempt("template", "chronik", CHART, IMAGE, f"--set={values}")
+    assert done.returncode == 1 and place in done.stderr, done.stderr
+
+
+def test_settings_arrive_as_they_were_meant(helm: Helm, tmp_path):
+    config = {
+        "log.retention.ms": 604_800_000,
+        "log.retention.bytes": str(2**63 - 1),
+        "log.cleaner.min.cleanable.ratio": 0.25,
+        "log.cleanup.policy": ["compact", "delete"],
+        "console.localhost.trust.enable": True,
+        "ssl.principal.mapping.rules": "RULE:^CN=(\\w+)$/$1/,\nDEFAULT",
+        "chronik.cores": 6,
+    }
+    (tmp_path / "values.json").write_text(json.dumps({"config": config, "image": {"tag": 20261229}}))
+    pod = helm.render("--values", tmp_path / "values.json", "--set=config.min.insync.replicas=1")[STATEFUL_SET]
+    pod = pod["spec"]["template"]
+    assert set(pod["metadata"]["annotations"]["chronik/server.properties"].splitlines()) >= {
+        "log.retention.ms=604800000",
+        "log.retention.bytes=9223372036854775807",
+        "log.cleaner.min.cleanable.ratio=0.25",
+        "log.cleanup.policy=compact,delete",
+        "console.localhost.trust.enable=true",
+        r"ssl.principal.mapping.rules=RULE:^CN=(\\w+)$/$1/,\nDEFAULT",
+        "min.insync.replicas=1",
+        "chronik.cores=6",
+    }
+    assert "CHRONIK_CORES" not in [variable["name"] for variable in pod["spec"]["containers"][0]["env"]]
+    image = helm.run("template", CHART, "--values", tmp_path / "values.json", "--set=image.repository=a")
+    assert 'image: "a:20261229"' in image
+
+
+def test_the_certificate_names_every_host_that_a_client_dials(helm: Helm):
+    outside = f"--set={OPEN},external.hosts={{kafka.example.com,192.0.2.1,2001:db8::1}}"
+    objects = helm.render("--set=tls.secretName=tls,tls.issuerRef.name=ca", outside)
+    spec = objects["Certificate/chronik"]["spec"]
+    inside = {"*.chronik-nodes.shop.svc.cluster.local", "chronik.shop.svc.cluster.local", "chronik"}
+    assert set(spec["dnsNames"]) >= {*inside, "kafka.example.com"}
+    assert spec["ipAddresses"] == ["192.0.2.1", "2001:db8::1"]
+    assert objects["ConfigMap/chronik-external"]["data"]["2"] == "[2001:db8::1]:9094"
+
+
+def test_a_release_alerts_on_its_own_cluster_only(helm: Helm, tmp_path):
+    objects = helm.render("--values", CHART / "examples/production.yaml")
+    monitor = objects["ServiceMonitor/chronik"]["spec"]
+    services = [name for name, one in objects.items() if name.startswith("Service/")]
+    is_chosen = lambda name: monitor["selector"]["matchLabels"].items() <= objects[name]["metadata"]["labels"].items()
+    assert list(filter(is_chosen, services)) == ["Service/chronik-nodes"]
+
+    job = monitor["endpoints"][0]["relabelings"][0]["replacement"]
+    down = [{"series": f'up{{job="{name}",instance="chronik-1"}}', "values": "0x5"} for name in (job, "chronik/other")]
+    alert = f'ALERTS{{alertname="ChronikNodeDown",alertstate="firing",instance="chronik-1",job="{job}",severity="warning"}}'
+    expected = [{"expr": "ALERTS", "eval_time": "3m", "exp_samples": [{"labels": alert, "value": 1}]}]
+    test = {"rule_files": ["rules"], "tests": [{"interval": "1m", "input_series": down, "promql_expr_test": expected}]}
+    (tmp_path / "rules").write_text(json.dumps(objects["PrometheusRule/chronik"]["spec"]))
+    (tmp_path / "test").write_text(json.dumps(test))
+    subprocess.run([require_tool("promtool"), "test", "rules", "test"], cwd=tmp_path, check=True, timeout=60)
