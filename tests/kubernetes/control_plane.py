@@ -5,7 +5,6 @@ import http.client
 import json
 import os
 import secrets
-
 import subprocess
 import threading
 import time
@@ -124,6 +123,8 @@ class ControlPlane:
             *(f"--tls-cert-file={own.certificate}", f"--tls-private-key-file={own.key}"),
             *(f"--service-account-key-file={signer.key}", f"--service-account-signing-key-file={signer.key}"),
             *("--service-account-issuer=test", "--service-cluster-ip-range=10.96.0.0/16"),
+            # This needs a later etcd than conda-forge has.
+            "--feature-gates=SizeBasedListCostEstimate=false",
         )
         wait_until(f"the API server, whose log is in {self._folder}", PATIENCE_S, self._is_ready)
 

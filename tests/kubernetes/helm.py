@@ -65,5 +65,7 @@ class Helm:
         (chart / "templates").mkdir(parents=True, exist_ok=True)
         (chart / "Chart.yaml").write_text("{apiVersion: v2, name: converter, version: 1.0.0}")
         (chart / "values.yaml").write_text(json.dumps({"documents": documents}))
-        (chart / "templates/all.yaml").write_text("{{ range .Values.documents }}---\n{{ fromYaml . | toJson }}\n{{ end }}")
+        (chart / "templates/all.yaml").write_text(
+            "{{ range .Values.documents }}---\n{{ fromYaml . | toJson }}\n{{ end }}"
+        )
         return [json.loads(line) for line in self.run("template", chart).splitlines() if line.startswith('{"')]

@@ -159,7 +159,7 @@ class Pod(threading.Thread):
             self._report("Running", is_ready=False)
             self._probe()
             if root.service.poll() is None and not self._kubelet.is_closed:
-                self._stop()
+                self._end_container()
             if self._pod["spec"]["restartPolicy"] == "Never" or not self._goes_on():
                 break
             self._note("crashed")
@@ -172,7 +172,9 @@ class Pod(threading.Thread):
 
     def _probe(self) -> None:
         """Returns when the container has ended, or has to."""
-        startup, liveness, readiness = (Probe(self.sandbox, f"{kind}Probe") for kind in ("startup", "liveness", "readiness"))
+        startup, liveness, readiness = (
+            Probe(self.sandbox, f"{kind}Probe") for kind in ("startup", "liveness", "readiness")
+        )
         is_ready = False
         while self.sandbox.root.service.poll() is None and self._goes_on():
             if startup.verdict is None:
@@ -184,7 +186,7 @@ class Pod(threading.Thread):
                 self._note("ready" if is_ready else "unready")
                 self._report("Running", is_ready)
 
-    def _stop(self) -> None:
+    def _end_container(self) -> None:
         """preStop, SIGTERM, and at the end of the grace period SIGKILL."""
         root = self.sandbox.root
         metadata = (self._current() or self._pod)["metadata"]

@@ -143,7 +143,9 @@ def test_a_release_alerts_on_its_own_cluster_only(helm: Helm, tmp_path):
 
     job = monitor["endpoints"][0]["relabelings"][0]["replacement"]
     down = [{"series": f'up{{job="{name}",instance="chronik-1"}}', "values": "0x5"} for name in (job, "chronik/other")]
-    alert = f'ALERTS{{alertname="ChronikNodeDown",alertstate="firing",instance="chronik-1",job="{job}",severity="warning"}}'
+    alert = (
+        f'ALERTS{{alertname="ChronikNodeDown",alertstate="firing",instance="chronik-1",job="{job}",severity="warning"}}'
+    )
     expected = [{"expr": "ALERTS", "eval_time": "3m", "exp_samples": [{"labels": alert, "value": 1}]}]
     test = {"rule_files": ["rules"], "tests": [{"interval": "1m", "input_series": down, "promql_expr_test": expected}]}
     (tmp_path / "rules").write_text(json.dumps(objects["PrometheusRule/chronik"]["spec"]))
