@@ -1,7 +1,7 @@
 """A stand-in for the scheduler, the kubelet and DNS. It runs the pods of one namespace as processes.
 
-A pod gets its own command, variables, volumes, probes and preStop. Every image is that of deploy/image with the server under
-test, except for the tag `missing`. A Service is a name for the addresses of its endpoints: no proxy takes part.
+A pod gets its own command, variables, volumes, probes and preStop. Every image is that of deploy/image with the server
+under test, except for the tag `missing`. A Service is a name for the addresses of its endpoints: no proxy takes part.
 """
 
 import http.client
@@ -132,7 +132,7 @@ class Pod(threading.Thread):
         self._call("DELETE", "", {"gracePeriodSeconds": 0, "preconditions": {"uid": self.uid}})
 
     def _claims(self) -> dict[str, Path] | None:
-        """The folders of its persistent volumes; None while the pod can not be scheduled. A new claim is an empty one."""
+        """The folders of its persistent volumes, one for each claim; None while the pod can not be scheduled."""
         folders = {}
         for volume in (one for one in self._pod["spec"]["volumes"] if "persistentVolumeClaim" in one):
             claim = self._api.get("persistentvolumeclaims", volume["persistentVolumeClaim"]["claimName"])
