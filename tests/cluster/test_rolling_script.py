@@ -10,6 +10,7 @@ from clusters import Cluster
 from confluent_kafka import KafkaError, Message
 from nodes import PATIENCE_S
 from reader import Reader
+from turns import wait_holder, wait_turn
 from writer import Writer
 
 from clients.deadline import wait_until
@@ -31,12 +32,12 @@ class TimedWriter(Writer):
         self.latencies_ms.append(message.latency() * 1_000)
 
 
-def roll(cluster: Cluster, folder: Path, command: str, wait_s: float = PATIENCE_S) -> tuple[int, list[int]]:
+def roll(cluster: Cluster, folder: Path, command: str, wait_s: float = PATIENCE_S, program: Path | None = None) -> tuple[int, list[int]]:
     """Runs the script, and starts nodes that end as a supervisor does. Returns its exit status and those nodes."""
     for node in cluster.running():
         (folder / f"{node.node_id}.pid").write_text(str(node.pid))
     line = [SCRIPT, "--wait", f"{wait_s:.0f}", cluster.bootstrap, command]
-    script = subprocess.Popen(line, cwd=folder, env=os.environ | {"CHRONIK_SERVER": str(server_binary().resolve())})
+    script = subprocess.Popen(line, cwd=folder, env=os.environ | {"CHRONIK_SERVER": str((program or server_binary()).resolve())})
     restarted = []
 
     def supervise() -> bool:
@@ -85,3 +86,13 @@ def test_the_script_ends_at_a_node_that_does_not_restart_or_is_missing(cluster: 
     calls.unlink()
     cluster.nodes[2].kill9()
     assert not is_called()
+
+
+def test_the_script_waits_for_the_turn_and_takes_it(cluster: Cluster, tmp_path: Path):
+    cluster.start()
+    last = cluster.controller()
+    wait_turn(cluster.bootstrap, last.node_id)
+    assert roll(cluster, tmp_path, "touch called", 2) == (1, []) and not (tmp_path / "called").exists()
+    wait_turn(cluster.bootstrap, last.node_id, "--release")
+    assert roll(cluster, tmp_path, "false") == (1, [])
+    wait_holder(last, cluster.others(last)[0])

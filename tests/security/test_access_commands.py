@@ -119,6 +119,21 @@ def test_a_new_user_logs_in_and_may_do_what_its_acls_say(admin: Commands):
     assert admin.codes("ann", ann.secret) == [FAILED, FAILED]
 
 
+def test_the_turn_to_stop_needs_alter_on_the_cluster(admin: Commands):
+    tom = Commands(admin.server, Login(SHA_512, "tom", "secret"))
+    admin.run("user create tom", "secret")
+    admin.run("acl create --allow User:tom --operation describe --cluster")
+    lines = [f"cluster wait-turn 1 --timeout 60s {it}" for it in ("", "--strict --accept-downtime", "--release")]
+    for line in lines:
+        assert "needs Alter on the cluster" in tom.run(line, status=1).stderr
+    admin.run("acl create --allow User:tom --operation alter --cluster")
+    for line in lines:
+        tom.run(line)
+    for operation in ("describe", "alter"):
+        admin.run(f"acl delete --allow User:tom --operation {operation} --cluster")
+    admin.run("user delete tom")
+
+
 def test_an_old_password_is_valid_under_no_mechanism(admin: Commands, tmp_path: Path):
     stored = lambda: [(it["mechanism"], it["iterations"]) for it in admin.json("user list") if it["user"] == "bob"]
     (tmp_path / "saved").write_bytes(b"\xef\xbb\xbfone\r\nanother line\r\n")

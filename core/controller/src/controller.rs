@@ -12,6 +12,7 @@ mod live_settings;
 mod membership;
 mod requests;
 mod snapshots;
+mod turn;
 mod witness;
 
 use std::borrow::Cow;
@@ -71,6 +72,8 @@ pub struct Controller {
     predecessor: Option<(NodeId, Mono)>,
     /// From when this node may hand its role over for being set aside.
     sheds_from: Mono,
+    /// The offset of the last turn to stop, and when this node learned of it.
+    turn_seen: Option<(Offset, Mono)>,
     /// The time of this step.
     now: Mono,
     wall_ms: i64,
@@ -190,6 +193,7 @@ impl Controller {
             succession: None,
             predecessor: None,
             sheds_from: Mono::default(),
+            turn_seen: None,
             now: Mono::default(),
             wall_ms: 0,
             witness: Witness::default(),
@@ -208,6 +212,7 @@ impl Controller {
         }
         (self.now, self.wall_ms) = (now.mono, now.wall_ms);
         self.witness.see(now, &input, self.consensus.leader());
+        let watches_turn = matches!(input, ControllerInput::Tick | ControllerInput::Gone(..));
         match input {
             ControllerInput::Request { ticket, request } => self.request(ticket, request, out),
             ControllerInput::Persisted { sequence } => self.consensus.persisted(sequence),
@@ -232,6 +237,9 @@ impl Controller {
         // Before anything is applied: another leader's entries may stand at the offsets that replies wait for.
         self.follow_leadership(out);
         self.supervise(out);
+        if watches_turn {
+            self.watch_turn(out);
+        }
         self.run(out);
         self.release_replies(out);
         self.steer(out);

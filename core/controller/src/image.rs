@@ -21,6 +21,7 @@ use crate::members::Members;
 use crate::moves::Move;
 use crate::record::{DirectoryId, Endpoint, IncarnationId};
 use crate::restore::Restore;
+use crate::turn::Turn;
 
 /// In a cluster the metadata always sets this key for all brokers, so that leaders and controller agree on it.
 pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
@@ -57,6 +58,8 @@ pub struct MetadataImage {
     /// The highest leader epoch that a deleted topic had, or that a restored one began with.
     pub(crate) retired_epoch: LeaderEpoch,
     pub(crate) transaction_version: TransactionVersion,
+    /// The last one, also if it is over.
+    pub(crate) turn: Option<Turn>,
 }
 
 /// A registered broker.
@@ -221,6 +224,7 @@ impl Default for MetadataImage {
             logins: Logins::default(),
             next_producer_id: ProducerId(0),
             retired_epoch: LeaderEpoch(0),
+            turn: None,
         }
     }
 }

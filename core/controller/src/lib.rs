@@ -45,6 +45,7 @@ mod snapshot;
 mod succession;
 mod topics;
 mod topics_create;
+mod turn;
 
 #[cfg(test)]
 mod tests;
@@ -100,3 +101,4 @@ pub use snapshot::{
     members_of_snapshot,
 };
 pub use topics_create::{MAX_PARTITIONS_PER_REQUEST, MAX_PARTITIONS_PER_TOPIC};
+pub use turn::{Turn, TurnRequest, TurnStage};

@@ -30,6 +30,7 @@ use crate::logins::LoginRecord;
 use crate::logins::codec::{FIRST_LOGIN_RECORD, LAST_LOGIN_RECORD};
 use crate::members::Members;
 use crate::restore::Restore;
+use crate::turn::Turn;
 use partition::{decode_partition, encode_partition, has_failover_fields, has_move_fields};
 
 /// One change of cluster metadata. The records of one log entry are applied together or not at all.
@@ -93,6 +94,8 @@ pub enum MetadataRecord {
         /// The whole new state.
         aside: Aside,
     },
+    /// The whole new state of the turn to stop. Level 1.
+    Turn(Turn),
     /// The whole new list of members. It is the first record of its entry or snapshot, where consensus looks for it.
     Members(Members),
     /// A broker without replicas is gone for good.
@@ -287,6 +290,7 @@ const fn newest_version(kind: u8) -> Option<u8> {
         | PRODUCER_IDS_RESERVED
         | BROKER_CHANGED
         | BROKER_SET_ASIDE
+        | TURN
         | GROUP_CONFIG_SET
         | CONFIG_CHANGED
         | FIRST_LOGIN_RECORD..=LAST_LOGIN_RECORD
@@ -320,6 +324,7 @@ const fn kind_of(record: &MetadataRecord) -> u8 {
         MetadataRecord::PartitionChanged(_) => PARTITION_CHANGED,
         MetadataRecord::BrokerChanged { .. } => BROKER_CHANGED,
         MetadataRecord::BrokerSetAside { .. } => BROKER_SET_ASIDE,
+        MetadataRecord::Turn(_) => TURN,
         MetadataRecord::Login(record) => record.kind(),
         MetadataRecord::EpochRetired(_) => EPOCH_RETIRED,
         MetadataRecord::TransactionVersion(_) => TRANSACTION_VERSION,
@@ -332,6 +337,7 @@ fn encode_body(record: &MetadataRecord, out: &mut Writer) {
         MetadataRecord::LevelRaised(level) => out.u8(level.0),
         MetadataRecord::BrokerRegistered(broker) => encode_broker(broker, out),
         MetadataRecord::Members(members) => members.encode(out),
+        MetadataRecord::Turn(turn) => turn.encode(out),
         MetadataRecord::BrokerUnregistered { node_id } => out.i32(node_id.0),
         MetadataRecord::BrokerSetAside { node_id, aside } => {
             out.i32(node_id.0);
@@ -445,6 +451,7 @@ fn decode_body(
         },
         BROKER_REGISTERED => MetadataRecord::BrokerRegistered(decode_broker(version, body)?),
         MEMBERS => MetadataRecord::Members(Members::decode(body)?),
+        TURN => MetadataRecord::Turn(Turn::decode(body)?),
         BROKER_UNREGISTERED => MetadataRecord::BrokerUnregistered {
             node_id: NodeId(body.i32()?),
         },
@@ -571,6 +578,7 @@ const ACL_CREATED: u8 = 13;
 const ACL_DELETED: u8 = 14;
 // 15 to 18 are those of logins.
 const LEVEL_RAISED: u8 = 32;
+const TURN: u8 = 33;
 const GROUP_CONFIG_SET: u8 = IGNORABLE | 1;
 const EPOCH_RETIRED: u8 = IGNORABLE | 2;
 const CONFIG_CHANGED: u8 = IGNORABLE | 3;

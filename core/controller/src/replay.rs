@@ -126,6 +126,10 @@ impl MetadataImage {
             MetadataRecord::BrokerSetAside { node_id, aside } => {
                 self.set_aside(*node_id, *aside, delta)
             }
+            MetadataRecord::Turn(turn) => {
+                self.turn = Some(*turn);
+                Ok(())
+            }
             MetadataRecord::Login(record) => {
                 self.logins.replay(record);
                 Ok(())

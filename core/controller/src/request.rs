@@ -16,6 +16,7 @@ use crate::logins::requests::LoginRequest;
 use crate::moves::requests::{ElectLeaders, Reassign};
 use crate::record::{DirectoryId, Endpoint, IncarnationId};
 use crate::restore::Restore;
+use crate::turn::TurnRequest;
 
 /// What the controller decides.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,6 +45,8 @@ pub enum ControllerRequest {
     SetTransactionVersion(TransactionVersion),
     /// UpdateFeatures of `chronik.version`; the reply is `Partitions`, with one result.
     RaiseLevel(RaiseLevel),
+    /// Takes the turn to stop, or gives it back; the reply is `Partitions`, with one result. Level 1.
+    Turn(TurnRequest),
     /// AlterPartitionReassignments.
     Reassign(Reassign),
     /// ElectLeaders.

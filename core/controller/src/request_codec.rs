@@ -26,6 +26,7 @@ use crate::request::{
     RegisterBroker, ResourceChanges, TopicRef,
 };
 use crate::restore::Restore;
+use crate::turn::TurnRequest;
 
 impl ControllerRequest {
     /// The bytes from which [`ControllerRequest::decode`] makes an equal request.
@@ -91,6 +92,7 @@ impl ControllerRequest {
                 version.encode(&mut out);
             }
             Self::RaiseLevel(request) => request.encode(&mut out),
+            Self::Turn(request) => request.encode(&mut out),
             Self::Reassign(request) => {
                 out.u8(REASSIGN);
                 request.encode(&mut out);
@@ -156,6 +158,7 @@ fn decode_request(reader: &mut Reader<'_>) -> Result<ControllerRequest, DecodeEr
             ControllerRequest::SetTransactionVersion(TransactionVersion::decode(reader)?)
         }
         RAISE_LEVEL => ControllerRequest::RaiseLevel(RaiseLevel::decode(reader)?),
+        TURN => ControllerRequest::Turn(TurnRequest::decode(reader)?),
         REASSIGN => ControllerRequest::Reassign(Reassign::decode(reader)?),
         ELECT_LEADERS => ControllerRequest::ElectLeaders(ElectLeaders::decode(reader)?),
         kind @ FIRST_LOGIN_REQUEST..=LAST_LOGIN_REQUEST => {
@@ -401,6 +404,7 @@ pub(crate) const ACLS: u8 = 40;
 const ALTER_QUOTAS: u8 = 53;
 const SET_TRANSACTION_VERSION: u8 = 57;
 pub(crate) const RAISE_LEVEL: u8 = 58;
+pub(crate) const TURN: u8 = 59;
 const REASSIGN: u8 = 15;
 const ELECT_LEADERS: u8 = 16;
 const BEGIN_RESTORE: u8 = 20;

@@ -113,6 +113,9 @@ fn write_records(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
     for (&node_id, &aside) in &image.asides {
         write(MetadataRecord::BrokerSetAside { node_id, aside });
     }
+    if let Some(turn) = image.turn {
+        write(MetadataRecord::Turn(turn));
+    }
     for (node_id, configs) in &image.broker_configs {
         write_configs(&ConfigTarget::Broker(*node_id), configs, &mut write);
     }

@@ -18,6 +18,7 @@ use chronik_model::rights::Right;
 use chronik_model::{ErrorCode, NodeId, Now, TopicPartition};
 use chronik_protocol::messages::{self as wire, DecodeError, EncodeError};
 use chronik_protocol::{ApiKey, ApiVersionRange, WireError};
+use chronik_status::Wish;
 
 pub(crate) use cluster_rights::serve;
 use forward::{
@@ -92,6 +93,7 @@ pub(crate) mod support;
 mod sync_group;
 pub(crate) mod tokens;
 pub(crate) mod transactions;
+mod turn;
 mod txn_offset_commit;
 mod unregister_broker;
 mod update_features;
@@ -157,8 +159,8 @@ pub(crate) enum Outcome {
     Partitions(Vec<(TopicPartition, PartitionOp)>, AfterPartitions),
     /// The same, and how large the volume is that they are on: that is the last answer.
     PartitionsAndVolume(Vec<(TopicPartition, PartitionOp)>, AfterPartitions),
-    /// Ask the host for the cluster's status: that is the only answer.
-    Status(AfterPartitions),
+    /// Ask the host for the cluster's status, after it has passed the wish on: that is the only answer.
+    Status(Option<Wish>, AfterPartitions),
     /// Put this question to the host's search index: that is the only answer.
     Search(Bytes, AfterPartitions),
     /// Ask the group coordinators of these partitions of `__consumer_offsets`.
@@ -348,6 +350,7 @@ pub(crate) const TABLE: &[Row] = &[
     row(ApiKey::Search, 0, 0, any_node, search::handle, &[Read.on(Topic)]),
     row(ApiKey::Restore, 0, 0, any_node, restore::handle,
         &[Describe.on(Topic), Alter.on(Cluster), Create.on(Cluster), Create.on(Topic)]),
+    row(ApiKey::Turn, 0, 0, any_node, turn::handle, &[Alter.on(Cluster)]),
 ];
 
 /// The row of an API.

@@ -193,8 +193,9 @@ impl Frontend {
             Outcome::PartitionsAndVolume(operations, finish) => {
                 self.start_partitions_and_volume(id, operations, finish, out);
             }
-            Outcome::Status(finish) => {
-                out.push(FrontendOutput::Status(self.await_answers(id, 1, finish)))
+            Outcome::Status(wish, finish) => {
+                let ticket = self.await_answers(id, 1, finish);
+                out.push(FrontendOutput::Status(ticket, wish));
             }
             Outcome::Search(question, finish) => {
                 let ticket = self.await_answers(id, 1, finish);

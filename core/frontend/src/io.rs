@@ -37,8 +37,8 @@ pub enum FrontendOutput {
     Volume(Ticket),
     /// Act on a tunnel of a forwarding listener.
     Tunnel(TunnelId, TunnelOrder),
-    /// Make the cluster's status, and answer with [`chronik_messages::PartitionAnswer::Status`].
-    Status(Ticket),
+    /// Tell the node of the wish, make the cluster's status, and answer with [`chronik_messages::PartitionAnswer::Status`].
+    Status(Ticket, Option<chronik_status::Wish>),
     /// Put the body of a Search request to the search index, and answer with [`chronik_messages::PartitionAnswer::Search`].
     Search(Ticket, Box<Bytes>),
     /// Tell the operator what a client wanted.

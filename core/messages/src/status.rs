@@ -4,7 +4,7 @@ use chronik_controller::{
     Aside, BrokerImage, Cause, Member, Members, MetadataImage, Office, Roles, TopicImage,
 };
 use chronik_model::{Level, NodeId};
-use chronik_status::{Election, Layout, NodeLayout, PartitionLayout, Partitions, SetAside};
+use chronik_status::{Election, Layout, NodeLayout, PartitionLayout, Partitions, SetAside, Turn};
 
 use crate::ClusterView;
 
@@ -32,6 +32,10 @@ impl ClusterView {
                 .collect(),
             elections: image.history().elections().map(election).collect(),
             controller: image.history().controller().map(election),
+            turn: image.turn().map(|it| Turn {
+                node: it.node_id.0,
+                since_ms: it.since_ms,
+            }),
         }
     }
 }

@@ -48,7 +48,7 @@ pub enum Order {
     Serve,
     /// Metadata contradicts itself, or the cluster refuses this node: the process must stop, for this reason.
     Halt(String),
-    /// The node was removed from its cluster: write this line to the log, and stop as if the operator had asked.
+    /// The node was removed from its cluster: stop, and say this line. Before [`Order::Serve`] the start has failed.
     Retire(String),
     /// Write a line to the operator's log.
     Tell(Severity, String),

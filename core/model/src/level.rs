@@ -17,7 +17,7 @@ impl Level {
     pub const FEATURE: &str = "chronik.version";
     /// The level of metadata and of nodes that name none.
     pub const ZERO: Self = Self(0);
-    /// Sick nodes are set aside, and followers with slow disks fetch ahead of them.
+    /// Sick nodes are set aside, followers with slow disks fetch ahead of them, and nodes take turns to stop.
     pub const ONE: Self = Self(1);
     /// The highest level that this program knows.
     pub const NEWEST: Self = Self::ONE;

@@ -168,6 +168,7 @@ mod chosen {
         LowerLevelHeard: "a node listens to a node that does not know the cluster's level",
         LowerLevelAdmitted: "the controller admits a node that does not know the cluster's level",
         FoundedAboveFounder: "a cluster begins at a level that one of its founders does not know",
+        TurnGivenTwice: "the controller grants the turn to stop while another node has it",
         RollCallSkipped: "a voter that has just started is trusted to have all entries that it had confirmed",
         SlowByItself: "a node is set aside for a slow disk although the others are as slow",
         ComplaintIgnored: "a voter keeps a silent controller for which the records of another broker wait",

@@ -142,6 +142,7 @@ api_keys! {
     DeleteShareGroupOffsets = 92 flexible 0,
     Search = 10_005 flexible NEVER,
     Restore = 10_006 flexible NEVER,
+    Turn = 10_007 flexible NEVER,
 }
 
 impl ApiKey {

@@ -3,6 +3,7 @@
 //! ApiVersions names them only to [`OWN_CLIENT`], so Kafka's tools never meet a key that they do not know.
 
 pub mod restore;
+pub mod turn;
 
 use bytes::Bytes;
 use proto_kafka::protocol::buf::{ByteBuf, ByteBufMut};

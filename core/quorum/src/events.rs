@@ -40,6 +40,7 @@ pub(super) fn lines(
             .into_iter()
             .map(|line| (Severity::Info, line)),
     );
+    lines.extend(of_turn(before, image).map(|line| (Severity::Info, line)));
     if before.level() < image.level() {
         let line = format!(
             "chronik.version is {} from now on: earlier versions refuse this data directory",
@@ -73,6 +74,15 @@ pub(super) fn lines(
         }
     }));
     lines
+}
+
+fn of_turn(before: &MetadataImage, image: &MetadataImage) -> Option<String> {
+    let [old, new] = [before, image].map(|it| it.turn().map(|turn| turn.node_id.0));
+    match new {
+        _ if old == new => None,
+        Some(node) => Some(format!("node {node} has the turn to stop")),
+        None => old.map(|node| format!("the turn of node {node} is over")),
+    }
 }
 
 fn of_members(before: &MetadataImage, image: &MetadataImage) -> Vec<String> {

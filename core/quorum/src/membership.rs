@@ -418,14 +418,7 @@ impl Quorum {
                 "node {} was removed from its cluster, and ends. To add it again, start it with an empty data directory",
                 own.node_id.0
             );
-            membership.end(
-                if self.serves {
-                    Order::Retire(line)
-                } else {
-                    Order::Halt(line)
-                },
-                out,
-            );
+            membership.end(Order::Retire(line), out);
         }
     }
 }

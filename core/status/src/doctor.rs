@@ -140,9 +140,12 @@ fn of_blocker(blocker: &Blocker) -> Finding {
             "nodes",
             "Start the node, or check its process and its raft address.",
         ),
-        Reason::Starting | Reason::Leaving | Reason::Fenced | Reason::Busy | Reason::Other => {
-            ("nodes", "If this lasts, read the node's log.")
-        }
+        Reason::Starting
+        | Reason::Leaving
+        | Reason::Fenced
+        | Reason::Busy
+        | Reason::Turn
+        | Reason::Other => ("nodes", "If this lasts, read the node's log."),
         Reason::Frozen => (
             "nodes",
             "Check the node's disk; if that works, restart the node.",

@@ -7,6 +7,7 @@ use chronik_model::TopicName;
 
 use crate::aside::SetAside;
 use crate::status::{Election, Node, Partitions};
+use crate::turn::Turn;
 
 /// The cluster at one offset of the metadata log.
 #[derive(Debug, Clone, Default)]
@@ -31,6 +32,8 @@ pub struct Layout {
     pub elections: Vec<Election>,
     /// The last election of a controller, which may be older than all of `elections`.
     pub controller: Option<Election>,
+    /// Set while a node has the turn to stop.
+    pub turn: Option<Turn>,
 }
 
 impl Layout {

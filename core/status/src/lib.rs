@@ -14,6 +14,7 @@ mod layout;
 mod report;
 mod status;
 mod survey;
+mod turn;
 mod verdicts;
 mod versions;
 mod work;
@@ -32,6 +33,7 @@ pub use status::{
     QuorumMember, QuorumStatus, Reason, Verdict, Work,
 };
 pub use survey::{Note, Survey, Want};
+pub use turn::{Next, Turn, Waiter, Wish};
 pub use versions::Build;
 
 /// The tagged field of DescribeCluster that asks for the status, and that holds its JSON in the answer.

@@ -33,6 +33,12 @@ pub struct Report {
     pub epoch: Option<i64>,
     /// Clients are let in.
     pub serves: bool,
+    /// A status of this process has found it [in sync](crate::NodeStatus::in_sync).
+    #[serde(default)]
+    pub caught_up: bool,
+    /// `cluster wait-turn` runs for this process, or has let it go a moment ago.
+    #[serde(default)]
+    pub waits_to_stop: bool,
     /// The node has acted on the metadata log up to this offset.
     pub applied: u64,
     /// Its part in the quorum.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::aside::SetAside;
 use crate::hanging::Hanging;
 use crate::report::Report;
+use crate::turn::Turn;
 
 /// A node's id, as JSON has it.
 pub type Node = i32;
@@ -34,6 +35,9 @@ pub struct ClusterStatus {
     pub nodes: Vec<NodeStatus>,
     /// The Raft group of the metadata.
     pub quorum: QuorumStatus,
+    /// Set while a node has the turn to stop. No other node is safe to stop meanwhile.
+    #[serde(default)]
+    pub turn: Option<Turn>,
     /// What is under way.
     pub work: Vec<Work>,
     /// Transactions that seem to hang, oldest first. They change no verdict.
@@ -136,6 +140,26 @@ pub struct NodeStatus {
     pub report: Option<Report>,
 }
 
+impl NodeStatus {
+    /// Whether it is ready, and has all that it can copy. That is `healed` without what copying does not mend: a partition
+    /// without a leader, or a disk that is full or slow while all ISRs have the node.
+    #[must_use]
+    pub fn in_sync(&self) -> Verdict {
+        let aside = self.set_aside.as_ref();
+        let is_left_out = aside.is_some_and(|it| it.one_copy_less.count > 0);
+        let lags = |it: &&Blocker| {
+            it.reason == Reason::Lagging || (it.reason == Reason::SetAside && is_left_out)
+        };
+        let lagging = self.healed.blocked_by.iter().filter(lags);
+        self.ready
+            .blocked_by
+            .iter()
+            .chain(lagging)
+            .cloned()
+            .collect()
+    }
+}
+
 /// See [`NodeStatus::state`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -228,6 +252,8 @@ pub enum Reason {
     TooFewInSync,
     /// Partitions need every replica that they have, or the quorum every voter, so waiting does not help.
     NoSpare,
+    /// Another node has the turn to stop.
+    Turn,
     /// A reason of a later version.
     #[serde(other)]
     Other,

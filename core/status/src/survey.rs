@@ -12,6 +12,7 @@ use crate::evidence::Evidence;
 use crate::layout::Layout;
 use crate::report::Report;
 use crate::status::{ClusterStatus, Node, NodeState, Reason};
+use crate::turn::WISH_LASTS;
 use crate::verdicts::judge;
 use crate::work::Rates;
 
@@ -30,6 +31,8 @@ pub enum Note {
     Ask(u64),
     /// The answer.
     Report(u64, Box<Report>),
+    /// The receiver waits to stop, or no longer does. A version without turns drops it.
+    Waits(bool),
 }
 
 impl Note {
@@ -64,6 +67,10 @@ pub struct Survey<A> {
     rounds: BTreeMap<u64, Round<A>>,
     heard: BTreeMap<Node, Heard>,
     rates: Rates,
+    /// See [`Report::caught_up`].
+    has_caught_up: bool,
+    /// See [`Report::waits_to_stop`].
+    waits_until: Option<Mono>,
 }
 
 #[derive(Debug)]
@@ -92,6 +99,23 @@ impl<A> Survey<A> {
             rounds: BTreeMap::new(),
             heard: BTreeMap::new(),
             rates: Rates::default(),
+            has_caught_up: false,
+            waits_until: None,
+        }
+    }
+
+    /// This node waits to stop, or no longer does.
+    pub fn set_waiting(&mut self, now: Mono, waits: bool) {
+        self.waits_until = waits.then(|| now + WISH_LASTS);
+    }
+
+    /// Adds to this node's report what only the survey knows.
+    #[must_use]
+    pub fn complete(&self, now: Mono, report: Report) -> Report {
+        Report {
+            caught_up: self.has_caught_up,
+            waits_to_stop: self.waits_until.is_some_and(|until| now < until),
+            ..report
         }
     }
 
@@ -151,6 +175,8 @@ impl<A> Survey<A> {
             self.add_times(&mut status);
             if round.want == Want::Everything {
                 self.rates.estimate(now.mono, &mut status.work);
+                self.has_caught_up =
+                    self.has_caught_up || status.own().is_some_and(|own| own.in_sync().ok);
             }
             answers.push((round.askers, status));
         }

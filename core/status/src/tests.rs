@@ -1,5 +1,7 @@
 //! A sound cluster, one thing changed, and the verdicts.
 
+mod turn;
+
 use std::collections::BTreeMap;
 
 use chronik_model::{Mono, Now, TopicName};

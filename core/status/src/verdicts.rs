@@ -7,6 +7,7 @@ use crate::layout::{NodeLayout, PartitionLayout};
 use crate::status::{
     Blocker, ClusterStatus, Node, NodeState, NodeStatus, Partitions, Reason, Verdict, list,
 };
+use crate::turn::Turn;
 use crate::{hanging, work};
 
 /// The status, without what takes earlier questions or their times to know.
@@ -30,6 +31,7 @@ pub(crate) fn judge(evidence: &Evidence<'_>, at_ms: i64) -> ClusterStatus {
         current: judge.verdict([]),
         healed: judge.verdict(nodes.iter().flat_map(|it| it.healed.blocked_by.clone())),
         quorum: evidence.quorum(),
+        turn: layout.turn,
         work: (nodes
             .iter()
             .flat_map(|node| work::of(evidence, node, at_ms)))
@@ -100,7 +102,9 @@ impl Judge<'_> {
 
     fn safe_to_stop(&self, id: Node) -> Verdict {
         let evidence = self.evidence;
-        let mut blockers = Vec::from_iter(evidence.busy(id));
+        let turn = evidence.layout.turn.filter(|it| it.node != id);
+        let mut blockers = Vec::from_iter(turn.map(Turn::blocker));
+        blockers.extend(evidence.busy(id));
         // The controller has yet to act on the trouble of these nodes, so ISRs are about to change.
         for (other, node) in &evidence.layout.nodes {
             if *other != id && node.epoch.is_some() && node.fenced.is_none() {

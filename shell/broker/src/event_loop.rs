@@ -422,7 +422,9 @@ impl EventLoop {
                 }]));
             }
             FrontendOutput::Tunnel(id, order) => self.order_tunnel(id, order),
-            FrontendOutput::Status(ticket) => self.hub.services.ask(ticket, ClientQuestion::Status),
+            FrontendOutput::Status(ticket, wish) => {
+                self.hub.services.ask(ticket, ClientQuestion::Status(wish));
+            }
             FrontendOutput::Search(ticket, body) => {
                 self.hub.services.ask(ticket, ClientQuestion::Search(&body))
             }

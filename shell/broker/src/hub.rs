@@ -109,6 +109,8 @@ pub(crate) struct Hub {
     /// The largest request in bytes that any of them allowed.
     largest_request: AtomicU64,
     registered: AtomicBool,
+    /// What to tell the operator, once this node was removed from its cluster and stays up.
+    pub(crate) removal: OnceLock<String>,
     events: Sender<HubEvent>,
 }
 
@@ -183,6 +185,7 @@ impl Hub {
             views: AtomicU64::new(0),
             largest_request: AtomicU64::new(0),
             registered: AtomicBool::new(false),
+            removal: OnceLock::new(),
             events,
         }
     }

@@ -69,6 +69,8 @@ impl Reporter {
             shards,
             frozen: freeze::frozen(),
             vitals,
+            // The survey adds the rest.
+            ..Report::default()
         }
     }
 

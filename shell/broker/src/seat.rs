@@ -104,6 +104,10 @@ impl Node for OwnNode {
         self.hub.is_registered()
     }
 
+    fn removal(&self) -> Option<&str> {
+        self.hub.removal.get().map(String::as_str)
+    }
+
     /// Both ends are sockets, so the loop and the client read and write them as they do those of TCP.
     fn connect(&self, client: Client) -> io::Result<TcpStream> {
         let unready = || io::Error::other("the node does not serve yet");

@@ -13,6 +13,7 @@ mod own_rights;
 mod ports;
 mod process;
 pub(crate) mod recover;
+mod retirement;
 mod service;
 mod startup;
 

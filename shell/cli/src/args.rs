@@ -47,7 +47,7 @@ pub struct GlobalArgs {
     )]
     pub output: OutputFormat,
     /// How long to wait for the cluster (500ms, 10s, 2m) [default: 10s]; when given, `consume` also
-    /// ends after this long without a record, and `search` after this long.
+    /// ends after this long without a record, and `search` and `cluster wait-turn` after this long.
     #[arg(long, global = true, value_parser = parse_duration, value_name = "DURATION")]
     pub timeout: Option<Duration>,
     /// TLS and the login.

@@ -2,6 +2,7 @@
 
 mod placement;
 mod status;
+mod turn;
 mod upgrade;
 
 use std::io::Write;
@@ -16,6 +17,8 @@ use crate::args::GlobalArgs;
 pub enum ClusterCommand {
     /// Show nodes, quorum, running work and elections, or say whether a node may be stopped.
     Status(status::StatusArgs),
+    /// Wait until a node may stop, and take the turn that one node has at a time. Exit with 0 then, else with 3.
+    WaitTurn(turn::TurnArgs),
     /// Show how far an upgrade has come, or finish it.
     Upgrade(upgrade::UpgradeArgs),
     /// Moves replicas and leaders between nodes.
@@ -32,6 +35,7 @@ pub(crate) fn run(
     match command {
         ClusterCommand::Placement(command) => placement::run(command, client, globals, out),
         ClusterCommand::Upgrade(args) => upgrade::run(*args, client, globals, out),
+        ClusterCommand::WaitTurn(args) => turn::run(*args, globals, client.login(), out),
         ClusterCommand::Status(args) => status::run(args, globals, client.login(), out),
     }
 }

@@ -44,6 +44,6 @@ pub use offsets::{
 pub use output::{plain, record_json};
 pub use reader::{Fetched, Reader, aborted_in};
 pub use retry::Retry;
-pub use status::ask_status;
+pub use status::{ask_status, ask_turn};
 pub use time::now_ms;
 pub use writer::{NewRecord, WriteOptions, Writer, Written};

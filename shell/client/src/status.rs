@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_model::ErrorCode;
+use chronik_protocol::ApiKey;
 use chronik_protocol::messages::DescribeClusterRequest;
+use chronik_protocol::own::OwnRequest;
+use chronik_protocol::own::turn::{TurnRequest, TurnResponse};
 use chronik_status::{ClusterStatus, STATUS_TAG};
 
 use crate::args::BrokerAddress;
 use crate::connection::Connection;
-use crate::error::{ClientError, ClientResult};
+use crate::error::{ClientError, ClientResult, check};
 
 /// The status that the node at the other end makes; `None` from a broker that has none.
 pub fn ask_status(
@@ -36,4 +39,33 @@ pub fn ask_status(
         api: "DescribeCluster",
         reason: error.to_string(),
     })
+}
+
+/// Takes one step towards the turn to stop. The steps that the controller decides have no status.
+///
+/// # Errors
+/// [`ClientError::Unsupported`] from a broker without turns, and the refusals of the controller.
+pub fn ask_turn(
+    connection: &mut Connection,
+    address: &BrokerAddress,
+    request: TurnRequest,
+    timeout: Duration,
+) -> ClientResult<Option<ClusterStatus>> {
+    let malformed = |reason: String| ClientError::Malformed {
+        address: address.clone(),
+        api: ApiKey::Turn.name(),
+        reason,
+    };
+    let request = OwnRequest::<{ ApiKey::Turn.code() }>(request.encode());
+    let answer = TurnResponse::decode(&connection.call(&request, timeout)?.0);
+    let answer = answer.map_err(|error| malformed(error.to_string()))?;
+    let what = match answer.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
+        true => "ask for the turn, which needs Alter on the cluster",
+        false => "get the turn",
+    };
+    check(answer.error_code, answer.message.as_deref(), what)?;
+    let status = (!answer.status.is_empty()).then(|| serde_json::from_slice(&answer.status));
+    status
+        .transpose()
+        .map_err(|error| malformed(error.to_string()))
 }

@@ -38,6 +38,12 @@ impl Notice {
     }
 }
 
+/// How the line of a node begins that was removed from its cluster, and stays up.
+#[must_use]
+pub fn removed(node_id: i32) -> String {
+    format!("node {node_id} was removed from its cluster")
+}
+
 /// Whether this machine has the address. No packet is sent.
 #[must_use]
 pub fn is_this_machine(ip: IpAddr) -> bool {

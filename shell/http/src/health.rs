@@ -22,13 +22,17 @@ const PATHS: [&str; 6] = [
     "/v1/cluster/status",
 ];
 const INDEX: &str = "/metrics  for Prometheus\n/livez    200 while the process works\n\
-    /readyz   200 while clients are served\n/healthz  state in detail\n\
+    /readyz   200 while clients are served; with ?caught_up, not before the node is in sync\n\
+    /healthz  state in detail\n\
     /v1/cluster/status  nodes, quorum, work and elections\n";
 
-/// Where the routes get their statuses. Neither call may block.
+/// Where the routes get their statuses. No call may block.
 pub trait Statuses: Debug + Send + Sync {
     /// Has a status made and sent.
     fn send(&self, want: Want, answer: oneshot::Sender<Arc<ClusterStatus>>);
+
+    /// See [`crate::Node::removal`].
+    fn removal(&self) -> Option<&str>;
 
     /// Facts for people, as one JSON object.
     fn detail(&self, status: &ClusterStatus) -> Value;
@@ -65,7 +69,11 @@ impl Service for Health {
                 Begun::Later(Box::pin(self.metrics(Form::wanted(&accepted.join(",")))))
             }
             "/livez" => Begun::Answered(verdict(&[], None)),
-            "/readyz" | "/healthz" => Begun::Later(Box::pin(self.ready(head.path == "/healthz"))),
+            "/readyz" | "/healthz" => {
+                let mut names = head.query.split('&').map(|it| it.split('=').next());
+                let caught_up = names.any(|name| name == Some("caught_up"));
+                Begun::Later(Box::pin(self.ready(caught_up, head.path == "/healthz")))
+            }
             _ => Begun::Later(Box::pin(self.cluster_status(head.query.to_owned()))),
         })
     }
@@ -90,10 +98,21 @@ impl Health {
         Response::new(200, form.content_type(), page.into_bytes()).with("vary", "accept")
     }
 
-    async fn ready(self: Arc<Self>, in_detail: bool) -> Response {
+    /// With `caught_up`, this process must also have been in sync once. Only all leaders together can tell that.
+    async fn ready(self: Arc<Self>, caught_up: bool, in_detail: bool) -> Response {
+        if let Some(line) = self.statuses.removal() {
+            return json(
+                200,
+                &json!({ "status": "ok", "reasons": [], "removed": line }),
+            );
+        }
+        let own = |status: &ClusterStatus| status.own().cloned().expect("a status has its maker");
         let status = self.status(Want::Readiness).await;
-        let own = status.own().expect("a status has the node that made it");
-        let reasons: Vec<&str> = own.ready.blocked_by.iter().map(|it| &*it.message).collect();
+        let mut ready = own(&status).ready;
+        if caught_up && ready.ok && !status.own_report().is_some_and(|it| it.caught_up) {
+            ready = own(&*self.status(Want::Everything).await).in_sync();
+        }
+        let reasons: Vec<&str> = ready.blocked_by.iter().map(|it| &*it.message).collect();
         verdict(&reasons, in_detail.then(|| self.statuses.detail(&status)))
     }
 

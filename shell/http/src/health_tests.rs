@@ -47,6 +47,10 @@ impl Statuses for Alone {
         answer.send(Arc::new(status)).unwrap();
     }
 
+    fn removal(&self) -> Option<&str> {
+        None
+    }
+
     fn detail(&self, status: &ClusterStatus) -> Value {
         json!({ "node_id": status.answered_by })
     }
@@ -120,6 +124,8 @@ fn states_are_told_apart() {
     };
     check(ready, "GET", "/livez", "200", r#""status":"ok""#);
     check(ready, "GET", "/readyz", "200", r#""reasons":[]"#);
+    check(ready, "GET", "/readyz?caught_up", "200", "[]");
+    check(starting, "GET", "/readyz?caught_up", "503", "let in");
     check(ready, "GET", "/healthz", "200", r#""node_id":1"#);
     check(ready, "GET", "/metrics", "200", "chronik_connections 0\n");
     check(ready, "GET", "/", "200", "/readyz");

@@ -10,7 +10,7 @@ use chronik_metrics::{Sources, StoreSample};
 use chronik_model::NodeId;
 use chronik_node::{Client, ClusterView, Identity, PartitionAnswer, Shard, Ticket};
 use chronik_runtime::clock::Clock;
-use chronik_status::Report;
+use chronik_status::{Report, Wish};
 
 use crate::{Problem, Request, Response, Route, Work};
 
@@ -89,6 +89,9 @@ pub trait Node: Debug + Send + Sync {
     /// Whether it has joined its cluster.
     fn is_registered(&self) -> bool;
 
+    /// What to tell the operator, once the node was removed from its cluster and stays up.
+    fn removal(&self) -> Option<&str>;
+
     /// A connection within the process, which the node treats as one of this client. See [`crate::Inside`].
     ///
     /// # Errors
@@ -141,8 +144,8 @@ pub trait Lease: Debug + Send {
 /// A request in Kafka's protocol that a service answers.
 #[derive(Debug, Clone, Copy)]
 pub enum ClientQuestion<'a> {
-    /// The status of the cluster.
-    Status,
+    /// The status of the cluster. The node of the wish hears of that first.
+    Status(Option<Wish>),
     /// A lookup in the search index, with its body.
     Search(&'a [u8]),
 }

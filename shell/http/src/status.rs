@@ -8,7 +8,7 @@ use chronik_model::NodeId;
 use chronik_node::{Identity, PartitionAnswer, Ticket};
 use chronik_runtime::spawn;
 use chronik_runtime::sync::lock;
-use chronik_status::{ClusterStatus, Layout, Note, Survey, Want};
+use chronik_status::{ClusterStatus, Layout, Note, Survey, Want, Wish};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
@@ -37,6 +37,8 @@ struct Mail {
     /// Limited by the requests that connections may have open.
     askers: Vec<(Want, Recipient)>,
     notes: Vec<(NodeId, Note)>,
+    /// Each has come with one of the askers.
+    wishes: Vec<Wish>,
 }
 
 impl Service for StatusService {
@@ -50,11 +52,12 @@ impl Service for StatusService {
     }
 
     fn ask(&self, ticket: Ticket, question: ClientQuestion<'_>) -> bool {
-        let is_meant = matches!(question, ClientQuestion::Status);
-        if is_meant {
-            self.order(Want::Everything, Recipient::Client(ticket));
-        }
-        is_meant
+        let ClientQuestion::Status(wish) = question else {
+            return false;
+        };
+        lock(&self.mail).wishes.extend(wish);
+        self.order(Want::Everything, Recipient::Client(ticket));
+        true
     }
 
     /// To the other node, a note that can not be read is one that was lost.
@@ -73,6 +76,10 @@ impl Service for StatusService {
 impl Statuses for StatusService {
     fn send(&self, want: Want, answer: oneshot::Sender<Arc<ClusterStatus>>) {
         self.order(want, Recipient::Http(answer));
+    }
+
+    fn removal(&self) -> Option<&str> {
+        self.node.removal()
     }
 
     fn detail(&self, status: &ClusterStatus) -> Value {
@@ -139,12 +146,19 @@ impl StatusThread {
     }
 
     /// One report serves all questions that came before it.
-    fn take(&mut self, Mail { mut askers, notes }: Mail) {
-        let clock = self.node.clock();
+    fn take(&mut self, mail: Mail) {
+        let (clock, mut askers) = (self.node.clock(), mail.askers);
         let mut made = None;
-        let mut report = |this: &Self| made.get_or_insert_with(|| this.node.report()).clone();
-        for (from, note) in notes {
+        let mut report = |this: &Self| {
+            let report = made.get_or_insert_with(|| this.node.report()).clone();
+            this.survey.complete(clock.mono(), report)
+        };
+        for wish in mail.wishes {
+            self.pass_on(wish);
+        }
+        for (from, note) in mail.notes {
             match note {
+                Note::Waits(waits) => self.survey.set_waiting(clock.mono(), waits),
                 Note::Report(round, theirs) => {
                     self.survey.hear(clock.now(), from.0, round, *theirs)
                 }
@@ -174,6 +188,16 @@ impl StatusThread {
             {
                 self.send(NodeId(*id), &note);
             }
+        }
+    }
+
+    /// The process that is to stop keeps the wish, so its successor begins without one.
+    fn pass_on(&mut self, Wish { node, waits }: Wish) {
+        self.refresh_layout();
+        if node == self.node.id().0 {
+            self.survey.set_waiting(self.node.clock().mono(), waits);
+        } else if self.layout.nodes.contains_key(&node) {
+            self.send(NodeId(node), &Note::Waits(waits));
         }
     }
 

@@ -210,6 +210,7 @@ impl Given<'_> {
             log: LogConfig::of(settings),
             console: ConsoleConfig::of(settings),
             shutdown_timeout: Duration::from_millis(shutdown_ms),
+            exits_when_removed: settings.is_on("chronik.removed.exit.enable"),
             in_container: self.in_container,
             notes: self
                 .notes

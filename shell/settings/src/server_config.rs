@@ -46,6 +46,8 @@ pub struct ServerConfig {
     pub console: ConsoleConfig,
     /// How long a graceful stop may take.
     pub shutdown_timeout: Duration,
+    /// `chronik.removed.exit.enable`.
+    pub exits_when_removed: bool,
     /// Whether this process is in a container.
     pub in_container: bool,
     /// What is worth one line at level info.

@@ -150,7 +150,7 @@ impl Controller {
         }
     }
 
-    fn health(&self, member: &Member) -> Health {
+    pub(super) fn health(&self, member: &Member) -> Health {
         let position = self.consensus.position(member.node_id);
         let Some((active, position)) = self.active.as_ref().zip(position) else {
             return Health::Doubtful;

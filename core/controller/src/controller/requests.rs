@@ -253,6 +253,7 @@ fn handle(
         ControllerRequest::AlterQuotas(changes) => crate::quotas::alter(context, changes),
         ControllerRequest::SetTransactionVersion(version) => crate::features::set(*version),
         ControllerRequest::RaiseLevel(request) => crate::level::raise(context, *request),
+        ControllerRequest::Turn(request) => crate::turn::decide(context, *request, next_offset),
         ControllerRequest::Reassign(request) => reassign(context, request),
         ControllerRequest::Login(request) => crate::logins::requests::decide(context, request),
         ControllerRequest::ElectLeaders(request) => elect_leaders(context, request),

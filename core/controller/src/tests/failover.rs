@@ -2,6 +2,7 @@
 
 mod aside;
 mod moves;
+mod turn;
 
 use std::time::Duration;
 

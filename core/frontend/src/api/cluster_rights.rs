@@ -20,7 +20,7 @@ use chronik_security::authorizer::Resource;
 use super::access::{NOT_ALLOWED, not_allowed};
 use super::support::{ReplyTo, decode};
 use super::{Context, Handler, HandlerError, Outcome, Request, Row};
-use super::{create_acls, delete_acls, elect_leaders};
+use super::{create_acls, delete_acls, elect_leaders, turn};
 
 const REFUSED: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
 const CODE: i16 = REFUSED.code();
@@ -89,6 +89,7 @@ fn refuse(request: &Request<'_>) -> Result<Bytes, HandlerError> {
         ApiKey::DescribeQuorum => reply.encode(&refused!(wire::DescribeQuorumResponse)),
         ApiKey::UpdateFeatures => reply.encode(&refused!(wire::UpdateFeaturesResponse)),
         ApiKey::UnregisterBroker => reply.encode(&refused!(wire::UnregisterBrokerResponse)),
+        ApiKey::Turn => turn::answer(reply, Err(error)),
         ApiKey::ListConfigResources => {
             reply.encode(&wire::ListConfigResourcesResponse::default().with_error_code(CODE))
         }

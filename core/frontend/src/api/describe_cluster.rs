@@ -45,12 +45,13 @@ pub(super) fn handle(
         let refused = refuse(error, NOT_ALLOWED.to_owned());
         return Ok(Outcome::Reply(reply_to.encode(&refused)?));
     }
-    Ok(Outcome::Status(Box::new(move |_context, mut answers| {
+    let finish = move |_: &Context<'_>, mut answers: Vec<PartitionAnswer>| {
         if let Some(PartitionAnswer::Status(json)) = answers.pop() {
             response.unknown_tagged_fields.insert(STATUS_TAG, *json);
         }
         reply_to.encode(&response)
-    })))
+    };
+    Ok(Outcome::Status(None, Box::new(finish)))
 }
 
 fn describe(context: &Context<'_>, body: &DescribeClusterRequest) -> DescribeClusterResponse {

@@ -21,6 +21,8 @@ const LOG_FORMATS: &[&str] = &["auto", "text", "json"];
 const MOST_MS: i64 = u32::MAX as i64;
 
 config_keys! { PROCESS:
+    "chronik.removed.exit.enable" Boolean ["true"] ANY, ReadOnly Honoured
+        "Ends the process of a node that was removed from its cluster. With false it stays up and ready without serving, for supervisors that would start it again.";
     "cluster.id" String [] ANY, ReadOnly Honoured
         "Id of the cluster. If it is unset, the node takes the id in its data directory, or a new cluster chooses one.";
     "console.anonymous.records.enable" Boolean ["false"] ANY, ReadOnly Honoured

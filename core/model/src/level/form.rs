@@ -46,11 +46,12 @@ impl Form<'_> {
         const ONE: Option<Level> = Some(Level::ONE);
         match self {
             // Level 1.
-            Self::Record(24 | 32, 0) => ONE,
+            Self::Record(24 | 32 | 33, 0) => ONE,
             Self::Cause(14 | 15) => ONE,
             Self::Field("readings") => ONE,
             Self::Tag(1, 10_000) => ONE,
-            Self::Question(58) => ONE,
+            Self::Question(58 | 59) => ONE,
+            Self::Request(10_007, 0) => ONE,
             Self::Key("chronik.slow.node.detection.enable") => ONE,
             Self::Key("chronik.version.initial") => ONE,
 

@@ -89,10 +89,14 @@ impl Control {
         if self.quorum.deadline().is_some_and(|due| due <= now) {
             self.step(QuorumInput::Tick);
         }
-        if self.next_report.take_if(|at| *at <= now).is_some() && !self.hub.is_registered() {
+        if self.next_report.take_if(|at| *at <= now).is_some() && self.seeks_cluster() {
             self.next_report = Some(now + REPEAT_INTERVAL);
             log!(INFO, "{}", self.waiting());
         }
+    }
+
+    fn seeks_cluster(&self) -> bool {
+        !self.hub.is_registered() && self.hub.removal.get().is_none()
     }
 
     /// For whom this node waits.
@@ -104,7 +108,9 @@ impl Control {
     }
 
     fn answer_tools(&mut self) {
-        self.notice.take_if(|_| self.hub.is_registered());
+        if !self.seeks_cluster() {
+            self.notice = None;
+        }
         if let Some(notice) = &self.notice {
             notice.tell(|| self.waiting());
         }

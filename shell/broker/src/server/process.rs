@@ -13,6 +13,7 @@ use chronik_storage::journal::JournalStart;
 use chronik_storage::meta_properties::mark_level;
 use signal_hook::low_level;
 
+use super::retirement::Retirement;
 use super::{Failure, disk_failure};
 use crate::hub::{Hub, HubEvent, LoopMessage};
 use crate::journal::Journal;
@@ -39,6 +40,8 @@ pub(super) struct Process {
     stop_wanted: bool,
     /// The stop is over; whether everything was written back.
     ended: Option<bool>,
+    /// Set if the process stays when its node is removed. A signal takes that back.
+    retirement: Option<Retirement>,
 }
 
 /// What became of the journal's thread.
@@ -79,7 +82,13 @@ impl Process {
             halted: None,
             stop_wanted: false,
             ended: None,
+            retirement: None,
         })
+    }
+
+    /// With a retirement, the process stays when its node is removed.
+    pub(super) fn set_retirement(&mut self, retirement: Option<Retirement>) {
+        self.retirement = retirement;
     }
 
     /// Waits until this broker is registered with the controller.
@@ -116,7 +125,7 @@ impl Process {
             if let Some(event) = self.next_event(None) {
                 let is_stop = matches!(event, HubEvent::Stop);
                 self.handle(event);
-                if is_stop || self.halted.is_some() {
+                if is_stop || self.halted.is_some() || self.is_removed() {
                     return false;
                 }
             }
@@ -133,7 +142,7 @@ impl Process {
             if let Some(event) = self.next_event(Some(Instant::now() + LOOK_AGAIN)) {
                 let is_stop = matches!(event, HubEvent::Stop);
                 self.handle(event);
-                if is_stop || self.halted.is_some() {
+                if is_stop || self.halted.is_some() || self.is_removed() {
                     return false;
                 }
             }
@@ -167,10 +176,10 @@ impl Process {
                 self.handle(event);
             }
         };
-        for thread in self.threads {
+        for thread in std::mem::take(&mut self.threads) {
             drop(thread.join());
         }
-        if let Some(failure) = self.halted {
+        if let Some(failure) = self.halted.take() {
             return Err(failure);
         }
         if !clean {
@@ -179,8 +188,16 @@ impl Process {
         }
         let closed = self.disk.close_files();
         closed.map_err(|error| disk_failure(&error))?;
+        if let Some(retirement) = self.retirement.as_ref().filter(|_| self.is_removed()) {
+            self.beat.rest();
+            retirement.stay(&self.events);
+        }
         log!(INFO, "stopped");
         Ok(())
+    }
+
+    fn is_removed(&self) -> bool {
+        self.hub.removal.get().is_some()
     }
 
     /// The next event; `None` when the directory's deadline or the one given comes first.
@@ -212,7 +229,10 @@ impl Process {
         match event {
             HubEvent::Directory(input) => self.step(input),
             HubEvent::Order(order) => self.obey(order),
-            HubEvent::Stop => self.stop(),
+            HubEvent::Stop => {
+                self.retirement = None;
+                self.stop();
+            }
             HubEvent::LoopEnded => {
                 self.loops_left -= 1;
                 if self.loops_left == 0 {
@@ -242,7 +262,9 @@ impl Process {
     }
 
     fn stop(&mut self) {
-        log!(INFO, "stopping");
+        if !self.is_removed() {
+            log!(INFO, "stopping");
+        }
         let deadline = self.hub.clock.mono() + self.shutdown_timeout;
         let frontends = u16::try_from(self.loops_left).expect("each loop has a frontend id");
         self.step(DirectoryInput::Stop {
@@ -270,6 +292,12 @@ impl Process {
                 end_at_last(self.shutdown_timeout);
                 self.stop();
             }
+            Order::Retire(_) if let Some(retirement) = &self.retirement => {
+                log!(WARN, "{}", retirement.line);
+                self.hub.removal.get_or_init(|| retirement.line.clone());
+                self.stop();
+            }
+            Order::Retire(line) if !self.hub.is_registered() => self.obey(Order::Halt(line)),
             Order::Retire(line) => {
                 log!(INFO, "{line}");
                 end_at_last(self.shutdown_timeout);

@@ -13,6 +13,8 @@ use chronik_runtime::log;
 pub(super) const STARTING: &str = "STATUS=Recovering, or waiting for a majority of the cluster";
 /// Clients are served.
 pub(super) const SERVING: &str = "READY=1\nSTATUS=Serving";
+/// The node was removed, and stays up.
+pub(super) const REMOVED: &str = "READY=1\nSTATUS=Removed from its cluster";
 /// A signal has asked for a stop.
 pub(super) const STOPPING: &str = "STOPPING=1\nSTATUS=Handing over and writing back";
 

@@ -29,6 +29,7 @@ use super::directory::{DataDirectory, adopt_cluster_id};
 use super::listeners::{self, Sockets};
 use super::open_files::OpenFiles;
 use super::process::{Process, spawn};
+use super::retirement::Retirement;
 use super::{
     Failure, Program, Running, cluster, disk_failure, health, logins, obstacles, overruled, ports,
 };
@@ -88,6 +89,7 @@ impl Startup<'_> {
         let directory = (started.directory, disk);
         let (events, timeout) = (self.events, config.shutdown_timeout);
         let mut process = Process::start(Arc::clone(&hub), directory, journal, events, timeout)?;
+        process.set_retirement(Retirement::of(config, identity.node_id.0, &self.sockets));
         let all = ports::seat(&hub, config, program, sources, identity.node_id, seed);
         let (early, late) = all.into_iter().partition(|it| it.is_early);
         let watched = Arc::clone(&hub);

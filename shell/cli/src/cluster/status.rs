@@ -16,7 +16,7 @@ use crate::args::{GlobalArgs, OutputFormat};
 use crate::output::write_json;
 
 /// The time between two questions of a wait.
-const POLL: Duration = Duration::from_millis(200);
+pub(super) const POLL: Duration = Duration::from_millis(200);
 /// A wait tells a change at most this often.
 const PROGRESS: Duration = Duration::from_secs(2);
 
@@ -75,7 +75,7 @@ pub(crate) fn run(
 /// Asks until the answer is yes, or the wait is over. Meanwhile standard error says what blocks.
 fn decide(nodes: &mut Nodes, question: Question, args: &StatusArgs) -> ClientResult<Verdict> {
     let began = Instant::now();
-    let (mut told, mut next_line) = (String::new(), Duration::ZERO);
+    let mut told = Progress::default();
     loop {
         let mut progress = String::new();
         let verdict = nodes.status().and_then(|status| {
@@ -96,12 +96,33 @@ fn decide(nodes: &mut Nodes, question: Question, args: &StatusArgs) -> ClientRes
             Ok(it) => format!("{it}{progress}"),
             Err(error) => error.to_string(),
         };
-        if line != told && next_line <= began.elapsed() {
-            drop(writeln!(std::io::stderr(), "waiting: {}", plain(&line)));
-            (told, next_line) = (line, began.elapsed() + PROGRESS);
-        }
+        told.tell(began.elapsed(), line);
         std::thread::sleep(POLL);
     }
+}
+
+/// What a wait has said on standard error.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    told: String,
+    next_line: Duration,
+}
+
+impl Progress {
+    /// Says what blocks, if that is news and the last line is old enough.
+    pub(super) fn tell(&mut self, waited: Duration, line: String) {
+        if line != self.told && self.next_line <= waited {
+            drop(writeln!(std::io::stderr(), "waiting: {}", plain(&line)));
+            (self.told, self.next_line) = (line, waited + PROGRESS);
+        }
+    }
+}
+
+/// The broker at this address has answered without a status.
+pub(super) fn no_status(address: &BrokerAddress) -> ClientError {
+    ClientError::Usage(format!(
+        "{address} has no cluster status: it is another kind of broker, or an older Chronik. Use: topic describe"
+    ))
 }
 
 /// Whether all that blocks is something that time does not change.
@@ -148,11 +169,7 @@ impl Nodes {
             match connection.and_then(|mut it| ask_status(&mut it, &address, timeout)) {
                 Ok(Some(status)) if status.current.ok => return Ok(status),
                 Ok(Some(status)) => doubtful = Some(status),
-                Ok(None) => {
-                    return Err(ClientError::Usage(format!(
-                        "{address} has no cluster status: it is another kind of broker, or an older Chronik. Use: topic describe"
-                    )));
-                }
+                Ok(None) => return Err(no_status(&address)),
                 Err(ClientError::Connect { reason, .. }) => reasons.push(reason),
                 Err(error) if self.addresses.len() == 1 => return Err(error),
                 Err(error) => reasons.push(error.to_string()),

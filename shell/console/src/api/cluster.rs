@@ -50,6 +50,7 @@ pub(crate) const STATUS: Route = Route {
         may "dormant_settings": List(&Text), "Stored settings that begin to act when it is raised.";
         may "nodes": List(&Any), "Each node with its state, replicas, leaderships and verdicts.";
         may "quorum": Any, "The controller, its term, voters and learners.";
+        may "turn": Any, "The node that has the turn to stop, and since when; null if none has.";
         may "work": List(&Any), "What is under way.";
         may "elections": List(&Any), "The last 100 with their causes, newest first.";
         may "hanging_transactions": List(&Any), "Those that seem to hang, each with the command that aborts it.";

@@ -105,7 +105,7 @@ fn values(key: &ConfigKey) -> String {
 /// The sections about brokers, each with how the names of its keys begin.
 #[rustfmt::skip] // A table has one line for each row.
 const SUBJECTS: [(&str, &str); 14] = [
-    ("Node and cluster", "broker. chronik.version. cluster. config. controller. formation. node. process. shutdown."),
+    ("Node and cluster", "broker. chronik.removed. chronik.version. cluster. config. controller. formation. node. process. shutdown."),
     ("Listeners and connections", "advertised. chronik.forwarding. connections. controller.listener. fetch. inter. listener max. security. socket."),
     ("Disk and memory", "chronik.journal. chronik.memory. cordoned. log.dir log.flush. metadata."),
     ("New topics and records", "auto.create. compression. default. delete. log.message. message. num."),

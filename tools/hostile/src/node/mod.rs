@@ -293,7 +293,7 @@ impl Node {
             FrontendOutput::Directory(_) => unreachable!("nobody asks for a stop"),
             FrontendOutput::Tunnel(..) => panic!("no listener forwards here"),
             FrontendOutput::Volume(ticket)
-            | FrontendOutput::Status(ticket)
+            | FrontendOutput::Status(ticket, _)
             | FrontendOutput::Search(ticket, _) => {
                 let answer = PartitionAnswer::Failed(ErrorCode::KafkaStorageError);
                 let reply = ShardReply::Partition { ticket, answer };

@@ -87,6 +87,7 @@ fn one_of_each() -> Vec<MetadataRecord> {
         MetadataRecord::ConfigChanged(changed_key()),
         MetadataRecord::AclCreated(acls().remove(0)),
         MetadataRecord::AclDeleted(acls().remove(1)),
+        turn(),
         MetadataRecord::EpochRetired(LeaderEpoch(3)),
         MetadataRecord::TopicRestored {
             topic_id,
@@ -121,6 +122,15 @@ fn changed_key() -> ChangedKey {
         key: "num.partitions".to_owned(),
         values: Some((None, Some("3".to_owned()))),
     }
+}
+
+const fn turn() -> MetadataRecord {
+    MetadataRecord::Turn(chronik_controller::Turn {
+        node_id: NodeId(1),
+        since_ms: 5,
+        offset: chronik_model::Offset(7),
+        stage: chronik_controller::TurnStage::Granted,
+    })
 }
 
 const fn set_aside() -> MetadataRecord {

@@ -251,7 +251,7 @@ impl Node {
                 self.order_tunnel(stage, moment, frontend, (id, order));
             }
             FrontendOutput::Volume(ticket)
-            | FrontendOutput::Status(ticket)
+            | FrontendOutput::Status(ticket, _)
             | FrontendOutput::Search(ticket, _) => {
                 let answer = PartitionAnswer::Failed(ErrorCode::KafkaStorageError);
                 inputs.push_back(FrontendInput::Shard(vec![ShardReply::Partition {

@@ -157,7 +157,7 @@ impl Cluster {
                 let answers = requests.iter().map(|_| transactions::answer());
                 after(&context(&self.view, &self.identity), answers.collect())
             }
-            Outcome::Status(after) | Outcome::Search(_, after) => {
+            Outcome::Status(_, after) | Outcome::Search(_, after) => {
                 after(&context(&self.view, &self.identity), Vec::new())
             }
             Outcome::Random(then) => self.finish(then([7; 16])),

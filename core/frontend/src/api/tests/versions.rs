@@ -32,7 +32,7 @@ fn every_served_version_is_answered_in_its_own_form() {
 fn exercise(cluster: &mut Cluster, key: ApiKey, version: i16) {
     match key {
         // Read and written by hand.
-        ApiKey::Produce | ApiKey::Fetch | ApiKey::Search | ApiKey::Restore => {}
+        ApiKey::Produce | ApiKey::Fetch | ApiKey::Search | ApiKey::Restore | ApiKey::Turn => {}
         ApiKey::WriteTxnMarkers => super::markers::exercise(cluster, version),
         // `groups` and `offsets` go through all their versions.
         ApiKey::OffsetCommit

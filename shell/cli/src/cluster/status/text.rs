@@ -43,6 +43,9 @@ pub(super) fn write(
     if let Some(versions) = status.versions() {
         writeln!(out, "{}.", plain(&versions))?;
     }
+    if let Some(turns) = status.turns(|since_ms| age(status, Some(since_ms)).unwrap_or_default()) {
+        writeln!(out, "{turns}")?;
+    }
     for table in [
         nodes(status),
         blockers(status),

@@ -5,6 +5,7 @@
 
 mod cluster;
 mod levels;
+mod turn;
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -5,6 +5,7 @@ use chronik_controller::{AlterAcls, ControllerRequest};
 use chronik_messages::FrontendInput;
 use chronik_protocol::messages::*;
 use chronik_protocol::own::restore::RestoreRequest;
+use chronik_protocol::own::turn::{TurnRequest, TurnStep};
 use chronik_protocol::{ApiKey, RequestHeader};
 use chronik_security::acl::{AclFields, AclFilter};
 use chronik_test_cluster::Cluster;
@@ -78,6 +79,7 @@ pub(super) fn of(cluster: &Cluster, row: &Row) -> Option<Bytes> {
         ApiKey::DescribeCluster => ask!(DescribeClusterRequest, unknown_tagged_fields: [(chronik_status::STATUS_TAG, Bytes::new())].into()),
         ApiKey::Search => return Some(raw(row, format!("{{\"topic_id\":{:?}}}", topic_t(cluster).0).as_bytes())),
         ApiKey::Restore => return Some(raw(row, &RestoreRequest::Finish(vec![topic_t(cluster)]).encode())),
+        ApiKey::Turn => return Some(raw(row, &TurnRequest { node_id: chronik_model::NodeId(1), step: TurnStep::Wait }.encode())),
         ApiKey::DescribeAcls => ask!(DescribeAclsRequest),
         ApiKey::CreateAcls => ask!(CreateAclsRequest, creations: one()),
         ApiKey::DeleteAcls => ask!(DeleteAclsRequest, filters: one()),

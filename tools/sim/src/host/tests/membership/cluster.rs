@@ -11,7 +11,7 @@ use chronik_model::rng::Rng;
 use chronik_model::{Level, Mono, NodeId, Offset};
 use chronik_node::{
     Asker, ClusterView, ControllerRequest, FrontendInput, Levels, MetadataImage, Peers,
-    PeersConfig, Quorum, QuorumInput, SnapshotPolicy,
+    PeersConfig, Quorum, QuorumInput, SnapshotPolicy, Ticket,
 };
 use chronik_sim_disk::{Crash, SimDisk};
 use chronik_storage::recovery::{DirectoryShape, recover};
@@ -47,7 +47,7 @@ pub(super) struct Cluster {
     /// Nodes whose next process claims level 0, and founds at it.
     pub(super) old: BTreeSet<i32>,
     /// What the controller has told requests of frontends.
-    pub(super) replies: Vec<ControllerReply>,
+    pub(super) replies: Vec<(Ticket, ControllerReply)>,
     /// What happened, for the report of a failure.
     story: Vec<String>,
     world: World,
@@ -244,7 +244,9 @@ impl Cluster {
                 let before = self.acknowledged.insert(ids.start, ids.end);
                 assert_eq!(before, None, "an acknowledged entry was lost");
             }
-            Some((_, FrontendInput::Controller(_, reply, _))) => self.replies.push(reply),
+            Some((_, FrontendInput::Controller(ticket, reply, _))) => {
+                self.replies.push((ticket, reply));
+            }
             _ => {}
         }
         true

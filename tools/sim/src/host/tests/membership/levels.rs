@@ -52,7 +52,7 @@ fn raise(world: &mut Cluster, id: i32, validate_only: bool) -> Result<(), String
     });
     world.ask(id, Asker::Request(ticket), request);
     world.pass(STEPS);
-    let Some(ControllerReply::Partitions(mut results)) = world.replies.pop() else {
+    let Some((_, ControllerReply::Partitions(mut results))) = world.replies.pop() else {
         panic!("{}", world.story());
     };
     results.remove(0).map_err(|error| error.message)

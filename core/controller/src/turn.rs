@@ -1,0 +1,205 @@
+//! The turn to stop, which one node has at a time (rules T1 to T3 of `docs/internals/replication.md`).
+//!
+//! The asker brings the verdict that the node is safe to stop. The controller only sees to it that no two nodes act on one.
+
+use std::time::Duration;
+
+use chronik_model::{ErrorCode, Form, NodeId, Offset, mutant};
+
+use crate::codec::{DecodeError, Reader, Writer};
+use crate::controller::{Context, Outcome};
+use crate::image::{MetadataImage, PartitionImage};
+use crate::record::MetadataRecord;
+use crate::request::{ControllerReply, RequestError};
+use crate::request_codec::TURN;
+
+/// A turn ends after this time, whatever has become of its node.
+pub(crate) const LONGEST_TURN: Duration = Duration::from_secs(600);
+
+/// The last turn that was handed out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Turn {
+    /// Who got it.
+    pub node_id: NodeId,
+    /// The controller's wall clock at that time, in ms since 1970. Nothing is decided by it.
+    pub since_ms: i64,
+    /// Of the entry that granted it, or of the one that ended it.
+    pub offset: Offset,
+    /// How far it has come.
+    pub stage: TurnStage,
+}
+
+/// How far a turn has come. The numbers are stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
+pub enum TurnStage {
+    /// The node may stop.
+    Granted = 0,
+    /// A node that is no broker was seen to be away. A broker shows its restart by a new epoch.
+    Stopped = 1,
+    /// The turn is free.
+    Over = 2,
+}
+
+/// What is asked about the turn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TurnRequest {
+    /// The node wants it. It was found safe to stop on the metadata up to this offset.
+    Take(NodeId, Offset),
+    /// The node will not stop after all. If it does not have the turn, nothing changes.
+    Release(NodeId),
+}
+
+/// What the controller knows beside the metadata, of the turn and the node that has it.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Holder {
+    /// For how long this node has known of the turn.
+    pub(crate) age: Duration,
+    /// Its process has ended.
+    pub(crate) is_away: bool,
+    /// It answers, and has the metadata.
+    pub(crate) follows: bool,
+}
+
+impl MetadataImage {
+    /// The turn to stop, while a node has it.
+    #[must_use]
+    pub fn turn(&self) -> Option<&Turn> {
+        self.turn.as_ref().filter(|it| it.stage != TurnStage::Over)
+    }
+
+    fn has_node(&self, node_id: NodeId) -> bool {
+        let member = self.members().and_then(|it| it.get(node_id));
+        member.is_some() || self.broker(node_id).is_some()
+    }
+}
+
+/// `next_offset` is where the record will be. Every grant has a record, also a repeated one: only its commit shows that
+/// this controller is not deposed.
+pub(crate) fn decide(context: &Context<'_>, request: TurnRequest, next_offset: Offset) -> Outcome {
+    let image = context.image;
+    let decided = match request {
+        TurnRequest::Take(node_id, seen) => check(image, node_id, seen).map(|()| {
+            Some(Turn {
+                node_id,
+                since_ms: context.now.wall_ms,
+                offset: next_offset,
+                stage: TurnStage::Granted,
+            })
+        }),
+        TurnRequest::Release(node_id) => {
+            let own = image.turn().filter(|it| it.node_id == node_id);
+            Ok(own.map(|it| it.over(next_offset)))
+        }
+    };
+    // A standalone server has nobody to take turns with, and no clock that would end one.
+    let turn = decided.as_ref().ok().copied().flatten();
+    let turn = turn.filter(|_| context.failover.is_some());
+    Outcome {
+        records: Vec::from_iter(turn.map(MetadataRecord::Turn)),
+        reply: ControllerReply::Partitions(vec![decided.map(drop)]),
+    }
+}
+
+/// Rules T1 and T2.
+fn check(image: &MetadataImage, node_id: NodeId, seen: Offset) -> Result<(), RequestError> {
+    let allowed = (image.level()).allows("the turn to stop", Form::Question(TURN).level());
+    allowed.map_err(|message| RequestError::new(ErrorCode::UnsupportedVersion, message))?;
+    if !image.has_node(node_id) {
+        let message = format!("node {} is no member of this cluster", node_id.0);
+        return Err(RequestError::new(ErrorCode::BrokerIdNotRegistered, message));
+    }
+    let has_it = image.turn().is_some_and(|it| it.node_id == node_id);
+    let Some(last) = image.turn.filter(|_| !has_it) else {
+        return Ok(());
+    };
+    let message = if last.stage != TurnStage::Over && !mutant!(TurnGivenTwice) {
+        format!("node {} has the turn to stop", last.node_id.0)
+    } else if seen < last.offset {
+        format!("the turn of node {} has only just ended", last.node_id.0)
+    } else {
+        return Ok(());
+    };
+    Err(RequestError::new(ErrorCode::OperationNotAttempted, message))
+}
+
+/// What becomes of the turn in the entry at `next_offset`, if anything changes (rule T3).
+pub(crate) fn advance(image: &MetadataImage, holder: Holder, next_offset: Offset) -> Option<Turn> {
+    let turn = *image.turn()?;
+    let is_broker = image.broker(turn.node_id).is_some();
+    let is_back = match is_broker {
+        true => has_healed(image, &turn),
+        false => turn.stage == TurnStage::Stopped && holder.follows,
+    };
+    if is_back || holder.age >= LONGEST_TURN || !image.has_node(turn.node_id) {
+        return Some(turn.over(next_offset));
+    }
+    let stage = TurnStage::Stopped;
+    (!is_broker && holder.is_away && turn.stage != stage).then_some(Turn { stage, ..turn })
+}
+
+/// Whether a later process of the broker is in all its ISRs. An epoch is the offset of a registration.
+fn has_healed(image: &MetadataImage, turn: &Turn) -> bool {
+    let node_id = turn.node_id;
+    let is_missed = |state: &PartitionImage| {
+        state.replicas.contains(&node_id)
+            && !state.isr.contains(&node_id)
+            && !state.adding().any(|it| it == node_id)
+    };
+    let epoch = image.live_epoch(node_id);
+    epoch.is_some_and(|it| it.0 > turn.offset.0)
+        && image.aside(node_id).is_none()
+        && !image.partitions().any(|(_, state)| is_missed(state))
+}
+
+impl Turn {
+    const fn over(self, offset: Offset) -> Self {
+        Self {
+            offset,
+            stage: TurnStage::Over,
+            ..self
+        }
+    }
+
+    /// `docs/internals/formats/metadata-snapshot.md` has the bytes.
+    pub(crate) fn encode(&self, out: &mut Writer) {
+        out.i32(self.node_id.0);
+        out.i64(self.since_ms);
+        out.i64(self.offset.0);
+        out.u8(self.stage as u8);
+    }
+
+    pub(crate) fn decode(body: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            node_id: NodeId(body.i32()?),
+            since_ms: body.i64()?,
+            offset: Offset(body.i64()?),
+            stage: match body.u8()? {
+                0 => TurnStage::Granted,
+                1 => TurnStage::Stopped,
+                2 => TurnStage::Over,
+                _ => return Err(DecodeError::Invalid("stage of a turn")),
+            },
+        })
+    }
+}
+
+impl TurnRequest {
+    pub(crate) fn encode(self, out: &mut Writer) {
+        let (Self::Take(node_id, _) | Self::Release(node_id)) = self;
+        out.u8(TURN);
+        out.i32(node_id.0);
+        out.bool(matches!(self, Self::Take(..)));
+        if let Self::Take(_, seen) = self {
+            out.i64(seen.0);
+        }
+    }
+
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let node_id = NodeId(reader.i32()?);
+        Ok(match reader.bool("takes the turn")? {
+            true => Self::Take(node_id, Offset(reader.i64()?)),
+            false => Self::Release(node_id),
+        })
+    }
+}
