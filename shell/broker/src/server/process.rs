@@ -91,6 +91,10 @@ impl Process {
         self.retirement = retirement;
     }
 
+    pub(super) const fn hub(&self) -> &Arc<Hub> {
+        &self.hub
+    }
+
     /// Waits until this broker is registered with the controller.
     pub(super) fn register(&mut self, timeout: Duration) -> Result<(), Failure> {
         let deadline = Instant::now() + timeout;
