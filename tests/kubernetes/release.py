@@ -5,6 +5,7 @@ import json
 import shlex
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -12,7 +13,7 @@ from typing import TypeVar
 
 from control_plane import Api
 from helm import CHART, IMAGE, PATIENCE_S, Helm, Object
-from kubelet import Kubelet
+from kubelet import TICK_S, Kubelet
 
 from chaos.load import PARTITIONS, TOPIC, Load
 from clients.deadline import wait_until
@@ -41,7 +42,7 @@ class Release:
         self.helm.run(*self.upgrading(*options))
 
     def upgrading(self, *options: str) -> tuple[str | Path, ...]:
-        return ("upgrade", NAME, CHART, "--reuse-values", *options)
+        return ("upgrade", NAME, CHART, "--reset-then-reuse-values", *options)
 
     def put_secret(self, name: str, files: dict[str, str]) -> None:
         data = {key: base64.b64encode(text.encode()).decode() for key, text in files.items()}
@@ -63,7 +64,7 @@ class Release:
         return json.loads(self.chronik("cluster status --output json"))
 
     def wait(self, what: str, condition: Callable[[], T | None]) -> T:
-        found = wait_until(what, PATIENCE_S, lambda: self.kubelet.failures or condition())
+        found = wait_until(what, PATIENCE_S, lambda: self.kubelet.failures or condition() or time.sleep(TICK_S))
         assert not self.kubelet.failures, self.kubelet.failures[0]
         return found
 

@@ -107,8 +107,11 @@ def test_a_mistake_reaches_one_pod_and_no_hook_blocks_its_repair(release: Releas
     release.wait_for_log("chronik-0", "log.retention.hours")
     refused = release.helm.attempt(*release.upgrading("--set=image.tag=missing", "--timeout=5s"))
     assert "pre-upgrade hooks failed" in refused.stderr
-    assert all(pod["spec"]["containers"][0]["image"] == "chronik:1" for pod in release.api.all("pods")[:3])
-    release.upgrade(*WAIT, "--set=config.log.retention.hourz=null")
+    assert release.api.get("statefulsets", NAME)["metadata"]["generation"] == 1
+    release.upgrade("--set=config.log.retention.hourz=null")
+    # The rollout waits for its first pod, and that waits for the others.
+    release.wait_for_log("chronik-2", "A new cluster needs all listed nodes")
+    release.delete(0, 1)
     release.wait_healed()
 
     release.upgrade("--set=config.log.retention.hourz=1")
@@ -140,6 +143,18 @@ def test_no_pod_goes_whose_records_can_not_move(release: Release):
     release.api.call("PATCH", f"statefulsets/{NAME}/scale", {"spec": {"replicas": 4}})
     release.wait_healed(4)
     assert release.chronik("consume single --from-beginning --count 4 --format value").split() == ["record"] * 4
+
+    # A removed node stays out while its pod lives, and a new pod joins again.
+    release.chronik("cluster remove 3")
+    removed = release.kubelet.pod("chronik-3")
+    removed.kill()
+    release.wait("a new container", lambda: removed.restarts and "was removed" in removed.sandbox.root.log())
+    assert [node["id"] for node in release.status()["nodes"]] == [0, 1, 2]
+    release.delete(3)
+    release.wait("the end of the pod", lambda: not removed.is_alive())
+    release.wait_healed(4)
+    with release.restarting(3):
+        release.upgrade("--set=replicas=3")
 
 
 def test_uninstall_in_the_middle_of_a_rollout_ends_and_keeps_the_records(release: Release, record_property):

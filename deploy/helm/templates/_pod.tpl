@@ -44,7 +44,7 @@ terminationMessagePolicy: FallbackToLogsOnError
 
 {{/*
 From (list $ FILE...). The files of settings are annotations of the pod. With a ConfigMap, a mistake that has stopped a
-rollout would also reach each other pod at its next start.
+rollout would also reach each other container that restarts.
 */}}
 {{- define "chronik.volumes" -}}
 - name: config
@@ -61,6 +61,10 @@ rollout would also reach each other pod at its next start.
   secret:
     secretName: {{ quote . }}
     defaultMode: 0440
+    {{- if and (first $).Values.tls.issuerRef (not (has "server.properties" $)) }}
+    # cert-manager writes the Secret of a new name only after the hook before an upgrade.
+    optional: true
+    {{- end }}
     # With these, the events of the pod name a key that is missing.
     items:
       {{- range list "tls.crt" "tls.key" "ca.crt" }}

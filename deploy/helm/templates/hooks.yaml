@@ -18,7 +18,8 @@ metadata:
 spec:
   # Each step may be repeated.
   backoffLimit: 1
-  # `helm uninstall` leaves a Job that has failed.
+  # Helm leaves a Job that has failed or still waits.
+  activeDeadlineSeconds: 86400
   ttlSecondsAfterFinished: 86400
   template:
     metadata:

@@ -109,6 +109,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 60
           # A rollout goes on when the node is in its ISRs again. The threshold outlasts the election of a controller.
           readinessProbe:
             httpGet: {path: "/readyz?caught_up", port: metrics, scheme: {{ $scheme }}}
