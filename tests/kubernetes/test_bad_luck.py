@@ -154,7 +154,7 @@ def test_no_pod_goes_whose_records_can_not_move(release: Release):
     release.wait("the end of the pod", lambda: not removed.is_alive())
     release.wait_healed(4)
     with release.restarting(3):
-        release.upgrade("--set=replicas=3")
+        release.upgrade("--set=replicas=3", "--force-conflicts")
 
 
 def test_uninstall_in_the_middle_of_a_rollout_ends_and_keeps_the_records(release: Release, record_property):

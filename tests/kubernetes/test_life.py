@@ -73,7 +73,7 @@ def test_tls_and_users_from_secrets_with_a_client_outside(release: Release, tmp_
     domain = f"{release.api.namespace}.svc.cluster.local"
     names = f"DNS:*.chronik-nodes.{domain},DNS:chronik.{domain},DNS:*.example.com"
 
-    def issue() -> bytes:
+    def issue(names: str) -> bytes:
         own = authority.server("/CN=chronik", names)
         files = {"tls.crt": own.certificate, "tls.key": own.key, "ca.crt": authority.root.certificate}
         release.put_secret("chronik-tls", {key: path.read_text() for key, path in files.items()})
@@ -91,7 +91,7 @@ def test_tls_and_users_from_secrets_with_a_client_outside(release: Release, tmp_
             return Client(release.kubelet.outside, "kafka-0.example.com:9094,kafka-1.example.com:9094", settings)
         return Client(release.kubelet.inside, release.bootstrap, settings)
 
-    issue()
+    issue(f"{names},DNS:gone.example.org")
     release.put_secret("chronik-users", {"admin": "first", "shop": 'a "b" $c\\d\n'})
     assert "kafka-2.example.com:9094" in release.install(*WAIT, "--values", CHART / "examples/secure.yaml")
     shop = client("shop", 'a "b" $c\\d')
@@ -100,13 +100,14 @@ def test_tls_and_users_from_secrets_with_a_client_outside(release: Release, tmp_
         assert "uthorization failed" in shop.kcat("-L", "-t", "other").stdout
         assert TOPIC in client("admin", "first", is_outside=False).kcat("-L").stdout
         with release.restarting():
-            renewed = issue()
+            renewed = issue(names)
             release.wait("the new certificate", lambda: all(shown(node) == renewed for node in range(3)))
         release.put_secret("chronik-users", {"admin": "second", "shop": 'a "b" $c\\d'})
         with release.restarting(count=4):
             release.upgrade("--set=replicas=4")
         assert "broker 3 at kafka-3.example.com:9094" in client("admin", "second").kcat("-L").stdout
-        assert "uthentication" in client("admin", "first").kcat("-L", "-m", "2").stderr
+        assert client("admin", "first").kcat("-L", "-m", "15").returncode == 1
+        assert any("the password is wrong" in pod.log() for pod in release.kubelet.pods)
         with release.restarting(0, 1, 2, 3):
             release.upgrade(*WAIT, "--set=replicas=3,image.tag=2")
     off = release.upgrading("--set=tls.secretName=,auth.secretName=,auth.superUsers=null,external.allowAnonymous=true")
