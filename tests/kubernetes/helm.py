@@ -44,7 +44,9 @@ class Helm:
     def run(self, *words: str | Path) -> str:
         """What a command prints. It has to succeed, without a warning."""
         done = self.attempt(*words)
-        assert (done.returncode, done.stderr) == (0, ""), f"helm {words}: {done.stdout}{done.stderr}"
+        # Helm sometimes logs the end of its own watches.
+        warnings = [line for line in done.stderr.splitlines() if "reflector.go" not in line]
+        assert (done.returncode, warnings) == (0, []), f"helm {words}: {done.stdout}{done.stderr}"
         return done.stdout
 
     def refusal(self, *words: str | Path) -> str:
