@@ -25,7 +25,7 @@ def test_names_that_do_not_resolve_yet_new_addresses_and_two_pods_at_once(releas
             release.delete(1)
             release.wait("the end of the pod", lambda: not former.is_alive())
             release.kubelet.unresolved.add("chronik-1")
-            release.wait_for_log("chronik-1", "chronik.cores")
+            release.wait_for_log("chronik-1", "the nodes talk to each other")
             load.wait_for_progress()
             release.kubelet.unresolved.clear()
         assert release.kubelet.pod("chronik-1").sandbox.address != former.sandbox.address
