@@ -32,12 +32,16 @@ class TimedWriter(Writer):
         self.latencies_ms.append(message.latency() * 1_000)
 
 
-def roll(cluster: Cluster, folder: Path, command: str, wait_s: float = PATIENCE_S, program: Path | None = None) -> tuple[int, list[int]]:
+def roll(
+    cluster: Cluster, folder: Path, command: str, wait_s: float = PATIENCE_S, program: Path | None = None
+) -> tuple[int, list[int]]:
     """Runs the script, and starts nodes that end as a supervisor does. Returns its exit status and those nodes."""
     for node in cluster.running():
         (folder / f"{node.node_id}.pid").write_text(str(node.pid))
     line = [SCRIPT, "--wait", f"{wait_s:.0f}", cluster.bootstrap, command]
-    script = subprocess.Popen(line, cwd=folder, env=os.environ | {"CHRONIK_SERVER": str((program or server_binary()).resolve())})
+    script = subprocess.Popen(
+        line, cwd=folder, env=os.environ | {"CHRONIK_SERVER": str((program or server_binary()).resolve())}
+    )
     restarted = []
 
     def supervise() -> bool:

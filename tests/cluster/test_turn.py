@@ -34,13 +34,14 @@ def test_of_two_nodes_that_ask_at_once_the_second_stops_when_the_first_has_heale
         assert f"Waiting to stop: node {second.node.node_id}." in text
         assert holds in ask(cluster.bootstrap, "--safe-to-stop", stays.node_id, expect=NO)
 
-        first.node.stop()
+        first.node.kill9()
         writer.wait_for_progress()
         assert not second.is_over()
         first.node.start()
         second.succeeds(HAS_IT)
         second.node.kill9()
-        writer.wait_for_progress()
+        second.node.start()
+        wait_holder(stays, None)
     writer.check()
 
 
@@ -57,7 +58,9 @@ def test_the_turn_outlives_the_controller_that_granted_it(cluster: Cluster, add_
     with waits(cluster.bootstrap, [second]) as (wait,):
         getattr(first, end)()
         wait_holder(second, first)
-        assert f"node {first.node_id} {HAS_IT}" in wait_turn(cluster.bootstrap, third.node_id, "--timeout=2s", expect=NO)
+        assert f"node {first.node_id} {HAS_IT}" in wait_turn(
+            cluster.bootstrap, third.node_id, "--timeout=2s", expect=NO
+        )
         assert not wait.is_over()
         first.start()
         wait.succeeds(HAS_IT)

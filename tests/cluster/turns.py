@@ -64,4 +64,6 @@ def wait_turn(brokers: str, node_id: int, *flags: str, expect: int = 0) -> str:
 def wait_holder(asked: Node, holder: Node | None) -> None:
     """Returns once a status that is current shows this node with the turn, or none."""
     wanted = holder and holder.node_id
-    wait_status(asked, f"the turn of {wanted}", lambda it: it["current"]["ok"] and (it["turn"] or {}).get("node") == wanted)
+    wait_status(
+        asked, f"the turn of {wanted}", lambda it: it["current"]["ok"] and (it["turn"] or {}).get("node") == wanted
+    )

@@ -1,4 +1,4 @@
-//! The turn to stop, which one node has at a time (rules T1 to T3 of `docs/internals/replication.md`).
+//! The turn to stop, which one node has at a time (rules R1 to R3 of `docs/internals/replication.md`).
 //!
 //! The asker brings the verdict that the node is safe to stop. The controller only sees to it that no two nodes act on one.
 
@@ -101,7 +101,7 @@ pub(crate) fn decide(context: &Context<'_>, request: TurnRequest, next_offset: O
     }
 }
 
-/// Rules T1 and T2.
+/// Rules R1 and R2.
 fn check(image: &MetadataImage, node_id: NodeId, seen: Offset) -> Result<(), RequestError> {
     let allowed = (image.level()).allows("the turn to stop", Form::Question(TURN).level());
     allowed.map_err(|message| RequestError::new(ErrorCode::UnsupportedVersion, message))?;
@@ -123,7 +123,7 @@ fn check(image: &MetadataImage, node_id: NodeId, seen: Offset) -> Result<(), Req
     Err(RequestError::new(ErrorCode::OperationNotAttempted, message))
 }
 
-/// What becomes of the turn in the entry at `next_offset`, if anything changes (rule T3).
+/// What becomes of the turn in the entry at `next_offset`, if anything changes (rule R3).
 pub(crate) fn advance(image: &MetadataImage, holder: Holder, next_offset: Offset) -> Option<Turn> {
     let turn = *image.turn()?;
     let is_broker = image.broker(turn.node_id).is_some();
