@@ -2,15 +2,18 @@
 
 import os
 import re
+import shutil
 import socket
 import subprocess
 from signal import SIGTERM
 
 import pytest
+from installing import package, readme_example
 from scratch_root import PATIENCE_S, ScratchRoot
 
 from clients.harness import REPOSITORY, server_binary
 from clients.tools import require_tool
+from manual.page import agrees
 
 pytestmark = pytest.mark.chronik_only
 
@@ -37,12 +40,18 @@ def wait_for_state(manager: socket.socket, state: bytes) -> None:
 
 @pytest.mark.root
 @pytest.mark.alone
-def test_records_and_settings_outlive_an_upgrade_and_records_a_purge(new_root, kcat):
+@pytest.mark.parametrize("is_static", [False, True], ids=["usual", "static"])
+def test_records_and_settings_outlive_an_upgrade_and_records_a_purge(new_root, kcat, is_static):
     root = new_root("debian")
     require_tool("systemd-analyze")
-    command = [BUILD, "--binary", server_binary(), "--out", root.path("/tmp")]
-    subprocess.run(command, env=os.environ | {"DPKG_DEB_COMPRESSOR_TYPE": "none"}, check=True, timeout=PATIENCE_S)
-    assert "ca-certificates" in root.run("dpkg-deb --field /tmp/chronik_*.deb Depends")
+    if is_static:
+        shutil.copy(package("*.deb"), root.path("/tmp"))
+        assert "THIRD-PARTY-NOTICES" in root.run("dpkg-deb --contents /tmp/chronik_*.deb")
+    else:
+        command = [BUILD, "--binary", server_binary(), "--out", root.path("/tmp")]
+        subprocess.run(command, env=os.environ | {"DPKG_DEB_COMPRESSOR_TYPE": "none"}, check=True, timeout=PATIENCE_S)
+    needs = root.run("dpkg-deb --field /tmp/chronik_*.deb Depends")
+    assert "ca-certificates" in needs and ("libc6" in needs) != is_static
     install = "dpkg --force-unsafe-io --no-triggers --install /tmp/chronik_*.deb"
     assert "systemctl enable --now chronik" in root.run(install)
     assert "chronik" not in root.run(f"systemd-analyze verify {UNIT} 2>&1")
@@ -54,6 +63,8 @@ def test_records_and_settings_outlive_an_upgrade_and_records_a_purge(new_root, k
         root.path("/run/notify").chmod(0o777)
         start_unit(root)
         wait_for_state(manager, b"READY=1")
+        for step in readme_example():
+            assert agrees(step.shown, printed := root.run(f"exec 2>&1; {step.command}")), f"{step}: {printed}"
         root.run("echo first | kcat -b localhost -P -t events")
         assert not re.search(r"(\*|0\.0\.0\.0|\[::\]):\d", root.run("ss -Hltn")), "other machines are served"
 

@@ -13,8 +13,10 @@ from clients.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 
-# Instructions of the default release build for each of the build for packages, at most.
+# Instructions of the default release build for each of `dist`, at most.
 OF_DIST = 1.1
+# Instructions of the static build for each of `dist`, at most.
+STATIC_OF_DIST = 1.1
 
 
 @dataclass(frozen=True)
@@ -51,3 +53,20 @@ def test_a_request_costs_no_more(tmp_path, record_property, request, ceiling: Ce
     assert cost.instructions <= ceiling.instructions
     assert cost.allocations <= ceiling.allocations
     assert share <= OF_DIST, "a small function of the hot path may lack #[inline]"
+
+
+# A libc shows in system calls, and in how it copies and compares bytes. Each load has its few and many records.
+STATIC_LOADS = {name: (ceiling.few, ceiling.many, *ceiling.load) for name, ceiling in CEILINGS.items()} | {
+    "batches of 64 KiB": (20_000, 220_000, "--connections", 4, "--pipeline", 4, "--batch-size", 65_536)
+}
+
+
+@pytest.mark.parametrize("load", STATIC_LOADS.values(), ids=STATIC_LOADS.keys())
+def test_the_static_program_costs_no_more(tmp_path, record_property, request, load: tuple):
+    require_tool("valgrind")
+    static, dist = (
+        per_record(tmp_path / build, program("chronik-server", build), *load).instructions
+        for build in ("static", "dist")
+    )
+    record_property(f"static, {request.node.callspec.id}", f"{static:,.0f} instructions, {static / dist:.2f} of dist")
+    assert static / dist <= STATIC_OF_DIST

@@ -86,7 +86,8 @@ OF_RUST: dict[str, Callable[[Shell], None]] = {
 NEEDS: dict[str, Callable[[Shell], None]] = {
     "backup": tools.s3_server,
     "console": tools.console_packages,
-    "floor": lambda shell: shell.run("cargo", "build", "--locked", "--profile=dist", "--bin=chronik-server"),
+    "deploy": tools.everything_to_install,
+    "floor": tools.dist_servers,
     "hostile": lambda shell: tools.dev_programs(shell, "chronik-hostile"),
     "upgrade": tools.released_server,
 }

@@ -3,6 +3,7 @@
 import filecmp
 import os
 import shutil
+import subprocess
 import tempfile
 from pathlib import Path
 
@@ -16,6 +17,8 @@ CONSOLE = REPOSITORY / "shell/console/web"
 NO_TESTS = 5
 # The load generator needs librdkafka, so it is no default member. With the server it has the features that clippy sees.
 BENCH = ("-p", "chronik-bench", "-p", "chronik-server", "--bin", "chronik-bench")
+# With this `--version` names the commit that was last compiled, so that a new commit alone does not repeat the LTO.
+LAST_COMPILED = ("env", "SOURCE_COMMIT=")
 
 
 def pytest(*arguments: Word) -> tuple[Word, ...]:
@@ -74,6 +77,35 @@ def release_programs(shell: Shell) -> None:
     """The server as `cargo run --release` builds it, the reference server and the load generator."""
     shell.run("cargo", "build", "--locked", "--release", "--bin=chronik-server", "--bin=chronik-reference")
     shell.run("cargo", "build", "--locked", "--release", *BENCH)
+
+
+def packages(shell: Shell) -> None:
+    """The static server in target/static, and its packages in target/packages."""
+    shell.run(*LAST_COMPILED, "deploy/packages/build")
+
+
+def dist_servers(shell: Shell) -> None:
+    """The static server and the usual one of the profile `dist`. They share all libraries."""
+    packages(shell)
+    shell.run(
+        *LAST_COMPILED, "cargo", "build", "--locked", "--profile=dist", "-pchronik-server", "--bin=chronik-server"
+    )
+
+
+def installed_by_cargo(shell: Shell) -> None:
+    """`cargo install` from this repository's git URL into target/installed, once for each commit of Rust sources."""
+    last = ("git", "log", "-1", "--format=%H", "--", "Cargo.toml", "Cargo.lock", "core", "shell")
+    commit = subprocess.run(last, capture_output=True, text=True, check=False).stdout.strip()
+    if not commit:
+        raise Failed("cargo install --git needs a clone, and these sources have no history")
+    source = ("--git", REPOSITORY.as_uri(), "--rev", commit, "chronik-server")
+    shell.run("env", "-u", "SOURCE_COMMIT", "cargo", "install", "--locked", f"--root={TARGET}/installed", *source)
+
+
+def everything_to_install(shell: Shell) -> None:
+    """All ways in which users get the server."""
+    packages(shell)
+    installed_by_cargo(shell)
 
 
 def released_server_path() -> Path:

@@ -18,7 +18,7 @@ enum Action {
     Tidy,
     /// Arguments of cargo.
     Cargo(&'static [&'static str]),
-    /// The formatter and linter of the suites in `tests/`, and the type checker of their runner.
+    /// The formatter and linter of `tests/` and `deploy/`, and the type checker of the runner and the packages.
     Python,
 }
 
@@ -60,11 +60,15 @@ const STEPS: &[Step] = &[
     },
 ];
 
+const PYTHON: &[&str] = &["tests", "tests/run", "deploy", "deploy/packages/build"];
+
 const MYPY: &[&str] = &[
     "--strict",
     "--cache-dir=target/mypy",
     "tests/tiers",
     "tests/manual/terminal.py",
+    "deploy/packages",
+    "deploy/python/chronik",
 ];
 
 /// Runs the steps with these names, or all, and stops at the first that fails.
@@ -132,10 +136,7 @@ pub(crate) fn cargo(args: &[&str]) -> Result<(), String> {
 }
 
 fn ruff(args: &[&str]) -> Result<(), String> {
-    from_venv(
-        "ruff",
-        &[args, &["--no-cache", "tests", "tests/run"]].concat(),
-    )
+    from_venv("ruff", &[args, &["--no-cache"], PYTHON].concat())
 }
 
 /// Runs a program of the environment that `tests/run` makes. Without one nobody has worked on the suites here, so that it is

@@ -8,6 +8,8 @@ mod key_tests;
 #[cfg(test)]
 mod manual;
 mod services;
+#[cfg(target_env = "gnu")]
+mod static_libc;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -24,6 +26,8 @@ const PROGRAM: Program = Program {
 };
 
 fn main() -> ExitCode {
+    #[cfg(target_env = "gnu")]
+    static_libc::load_no_modules();
     match args::parse() {
         Invocation::Serve(flags) => {
             abort_on_panic();

@@ -52,6 +52,7 @@ const UNSAFE_FILES: &[&str] = &[
     // System calls that no library wraps.
     "shell/disk/src/lease.rs",
     "shell/disk/src/write_out.rs",
+    "shell/server/src/static_libc.rs",
     // Fills memory that was not zeroed first.
     "shell/broker/src/event_loop/receive.rs",
     // Asks for ids that are 0 in a PID namespace, where rustix panics.
