@@ -9,7 +9,6 @@ use chronik_protocol::calls::is_call;
 use chronik_protocol::{ApiKey, RequestHeader};
 
 use super::access::INTRODUCTION;
-use super::refusals::JAVA_CLIENT;
 use super::{CloseReason, Frontend, FrontendOutput, Observation, Slot};
 use crate::api::{Context, HandlerError, Outcome, Request, Way, serve};
 
@@ -68,19 +67,11 @@ impl Frontend {
             }
             return self.refuse_version(id, &header);
         };
-        if matches!(row.key, ApiKey::Metadata | ApiKey::FindCoordinator)
-            && (self.probe_first(now, id, frame, out) || self.hold_metadata(id, frame))
-        {
-            return Ok(());
+        if row.key == ApiKey::ApiVersions {
+            self.note_software(id, &body);
         }
-        if row.key == ApiKey::Metadata && self.sends_away(now, id) {
-            out.push(FrontendOutput::Close(id, CloseReason::Resigned));
+        if self.withholds_leaders(now, id, row.key, frame, out) {
             return Ok(());
-        }
-        if row.key == ApiKey::ApiVersions
-            && let Some(connection) = self.connection(id)
-        {
-            connection.is_java = body.starts_with(JAVA_CLIENT);
         }
         let request = Request {
             api_key: row.key,
@@ -132,6 +123,21 @@ impl Frontend {
             }
         };
         handled.map_err(failed)
+    }
+
+    /// Returns whether this request asks who leads, and gets its answer later or from another node.
+    fn withholds_leaders(
+        &mut self,
+        now: Now,
+        id: ConnectionId,
+        key: ApiKey,
+        frame: &Bytes,
+        out: &mut Vec<FrontendOutput>,
+    ) -> bool {
+        matches!(key, ApiKey::Metadata | ApiKey::FindCoordinator)
+            && (self.probe_first(now, id, frame, out)
+                || self.hold_metadata(id, frame)
+                || (key == ApiKey::Metadata && self.send_away(now, id, out)))
     }
 
     /// Nodes may call on the listener of clients. They need no farewell. Returns the ticket that a call will have.

@@ -10,10 +10,10 @@
 use chronik_messages::ConnectionId;
 use chronik_model::{Mono, Now, TopicPartition, mutant};
 
-use super::Frontend;
+use super::{CloseReason, Frontend, FrontendOutput};
 
 /// How the body of ApiVersions begins that Java's client sends: the name of its software, as a compact string.
-pub(super) const JAVA_CLIENT: &[u8] = b"\x12apache-kafka-java";
+const JAVA_CLIENT: &[u8] = b"\x12apache-kafka-java";
 /// A client that was not refused for so long has turned to the heir.
 const TURNED_AWAY_MS: i64 = 200;
 /// How long a refusal counts. A client asks more than once before it is at the heir, and must not be called back.
@@ -68,8 +68,19 @@ impl Frontend {
         refusals.map_or_else(Vec::new, |it| it.partitions.clone())
     }
 
+    /// `body` is that of an ApiVersions request.
+    pub(super) fn note_software(&mut self, id: ConnectionId, body: &[u8]) {
+        let connection = self.connection(id).expect("a request has a connection");
+        connection.is_java = body.starts_with(JAVA_CLIENT);
+    }
+
     /// A Metadata request is due. Returns whether its connection is closed in place of an answer.
-    pub(super) fn sends_away(&mut self, now: Now, id: ConnectionId) -> bool {
+    pub(super) fn send_away(
+        &mut self,
+        now: Now,
+        id: ConnectionId,
+        out: &mut Vec<FrontendOutput>,
+    ) -> bool {
         if self.view.heirs.is_empty() || mutant!(JavaClientKept) {
             return false;
         }
@@ -79,6 +90,8 @@ impl Frontend {
             return false;
         };
         let was_told = std::mem::replace(&mut refusals.is_told, true);
-        may_close && was_told && refusals.at.plus_ms(TURNED_AWAY_MS) <= now.mono
+        let closes = may_close && was_told && refusals.at.plus_ms(TURNED_AWAY_MS) <= now.mono;
+        out.extend(closes.then_some(FrontendOutput::Close(id, CloseReason::Resigned)));
+        closes
     }
 }
