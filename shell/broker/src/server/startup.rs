@@ -92,8 +92,7 @@ impl Startup<'_> {
         process.set_retirement(Retirement::of(config, identity.node_id.0, &self.sockets));
         let all = ports::seat(&hub, config, program, sources, identity.node_id, seed);
         let (early, late) = all.into_iter().partition(|it| it.is_early);
-        let watched = Arc::clone(&hub);
-        spawn("freeze", move || health::detect_freezes(&watched))?;
+        start_freeze_detector(Arc::clone(&hub))?;
         let mut bound = ports::open(&hub, early, &identity)?;
         let has_joined = if config.cluster.is_some() {
             let quorum = (started.quorum, started.messages);
@@ -133,6 +132,10 @@ impl Startup<'_> {
             _lock: lock,
         }))
     }
+}
+
+fn start_freeze_detector(hub: Arc<Hub>) -> Result<(), Failure> {
+    spawn("freeze", move || health::detect_freezes(&hub)).map(drop)
 }
 
 fn start(config: &ServerConfig, data: &DataDirectory, identity: Identity, shards: usize) -> Start {
