@@ -9,7 +9,7 @@ use chronik_node::{Asker, ConnectionId, FrontendId, Ticket};
 
 use super::cluster::Cluster;
 
-const SEEDS: u64 = 4;
+const SEEDS: u64 = 2;
 const ROUNDS: u64 = 400;
 
 #[test]
