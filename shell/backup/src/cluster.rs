@@ -5,6 +5,8 @@ mod logs;
 mod restoring;
 mod rules;
 mod settings;
+mod survey;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -22,7 +22,7 @@ use crate::work::Work;
 use copy::{Copier, Job};
 
 /// Keys that decide which records a topic takes and keeps. A restored topic has these values, whatever its new brokers say.
-const INHERITED_KEYS: [&str; 7] = [
+pub(crate) const INHERITED_KEYS: [&str; 7] = [
     "cleanup.policy",
     "delete.retention.ms",
     "max.message.bytes",

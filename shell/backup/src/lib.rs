@@ -2,6 +2,7 @@
 //!
 //! A backup is a set of snapshots. Each names the data files that it needs, and shares them with the others. Creating
 //! one takes Kafka's own requests only, so any Kafka can be the source. `docs/internals/formats/backup.md` has the format.
+//! [`mirror`] says beforehand what such a move will not bring.
 
 mod args;
 mod backup;
@@ -13,6 +14,7 @@ mod drill;
 mod elsewhere;
 mod error;
 mod inspect;
+pub mod mirror;
 mod prune;
 mod report;
 mod restore;
@@ -40,7 +42,11 @@ use error::BackupError;
 /// The status is 0 when all went well, 1 when the command failed, 2 when its arguments do not fit the backup or the
 /// cluster, and 3 when `verify` or `drill` has found the backup faulty.
 pub fn run(command: &BackupCommand, globals: &GlobalArgs, throwaway: StartThrowaway) -> ExitCode {
-    match execute(command, globals, throwaway) {
+    exit_status(execute(command, globals, throwaway))
+}
+
+fn exit_status(outcome: Result<(), BackupError>) -> ExitCode {
+    match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tell(&error);

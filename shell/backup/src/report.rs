@@ -5,6 +5,7 @@ use std::io::{self, Write};
 
 use chronik_cli::OutputFormat;
 use chronik_client::plain;
+pub(crate) use chronik_mirror::check::size;
 use serde_json::{Value, json};
 
 use crate::error::BackupError;
@@ -41,18 +42,6 @@ impl Report {
             }
         }
         self.fault.map(BackupError::Faulty).map_or(Ok(()), Err)
-    }
-}
-
-/// Bytes in decimal units, with one digit behind the point.
-pub(crate) fn size(bytes: u64) -> String {
-    let units = [("TB", 12), ("GB", 9), ("MB", 6), ("kB", 3)];
-    let mut units = units
-        .into_iter()
-        .map(|(name, power)| (name, 10u64.pow(power)));
-    match units.find(|(_, unit)| bytes >= *unit) {
-        Some((name, unit)) => format!("{}.{} {name}", bytes / unit, bytes % unit * 10 / unit),
-        None => format!("{bytes} bytes"),
     }
 }
 

@@ -94,7 +94,7 @@ pub enum ClientCommand {
     /// Read and change the configuration of topics and brokers.
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Create, list and delete the users of SCRAM, and set their passwords.
+    /// Create, import, list and delete the users of SCRAM, and set their passwords.
     #[command(subcommand)]
     User(UserCommand),
     /// Create, list and delete ACLs: who may do what.

@@ -1,4 +1,6 @@
-//! `user create|set-password|list|delete`.
+//! `user create|set-password|import|list|delete`.
+
+mod import;
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -26,6 +28,8 @@ pub enum UserCommand {
     },
     /// Give a user a new password, for its next logins.
     SetPassword(PasswordArgs),
+    /// Bring users from Apache Kafka, with their passwords, out of a dump of its metadata.
+    Import(import::ImportArgs),
     /// List the users and their mechanisms.
     List,
     /// Delete users. Their ACLs, quotas and open connections stay.
@@ -74,6 +78,7 @@ pub(crate) fn run(
             let outcome = users::set_password(client, &args.user, &password, &args.salting);
             ("password set", vec![(args.user.clone(), outcome)], None)
         }
+        UserCommand::Import(args) => return import::run(args, client, format, out),
         UserCommand::List => {
             let table = Table::of(["user", "mechanism", "iterations"], &users::list(client)?);
             return Ok(table.write(format, out)?);

@@ -7,6 +7,7 @@
 use std::path::PathBuf;
 
 use chronik_backup::BackupCommand;
+use chronik_backup::mirror::MirrorCommand;
 use chronik_cli::{ClientCommand, GlobalArgs};
 use chronik_settings::ServerFlags;
 use clap::error::ErrorKind;
@@ -58,6 +59,8 @@ enum Command {
     Client(ClientCommand),
     #[command(subcommand)]
     Backup(BackupCommand),
+    #[command(subcommand)]
+    Mirror(MirrorCommand),
 }
 
 /// A command line that was understood.
@@ -75,6 +78,8 @@ pub(crate) enum Invocation {
     Client(ClientCommand, GlobalArgs),
     /// Run a command of `backup`.
     Backup(BackupCommand, GlobalArgs),
+    /// Run a command of `mirror`.
+    Mirror(MirrorCommand, GlobalArgs),
     /// Print [`completions`].
     Completions(Shell),
     /// Print [`VERSION_LINE`] behind the name of the program.
@@ -176,13 +181,14 @@ fn invocation(cli: Cli) -> Result<Invocation, clap::Error> {
         Command::DevNode(flags) => Ok(Invocation::DevNode(flags)),
         Command::Completions { shell } => Ok(Invocation::Completions(shell)),
         Command::Version => Ok(Invocation::Version),
-        Command::Client(_) | Command::Backup(_) if cli.server != ServerFlags::default() => Err(Cli::command().error(
+        Command::Client(_) | Command::Backup(_) | Command::Mirror(_) if cli.server != ServerFlags::default() => Err(Cli::command().error(
             ErrorKind::ArgumentConflict,
             "server flags such as --kafka-port go with `standalone` or `start`; client commands \
              find their cluster with --brokers",
         )),
         Command::Client(command) => Ok(Invocation::Client(command, cli.client)),
         Command::Backup(command) => Ok(Invocation::Backup(command, cli.client)),
+        Command::Mirror(command) => Ok(Invocation::Mirror(command, cli.client)),
     }
 }
 

@@ -45,6 +45,7 @@ fn main() -> ExitCode {
         Invocation::Backup(command, globals) => {
             chronik_backup::run(&command, &globals, dev::throwaway::start)
         }
+        Invocation::Mirror(command, globals) => chronik_backup::mirror::run(&command, &globals),
         Invocation::Completions(shell) => print(&args::completions(shell)),
         Invocation::Version => print(format!("chronik-server {}\n", args::VERSION_LINE).as_bytes()),
     }

@@ -17,6 +17,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("coordinator", &["model"]),
     ("status", &["model"]),
     ("search", &["model"]),
+    ("mirror", &["model", "security"]),
     ("tls", &["model"]),
     (
         "messages",
@@ -133,10 +134,15 @@ const EDGES: &[(&str, &[&str])] = &[
         "client",
         &["model", "protocol", "security", "status", "search", "tls"],
     ),
-    ("cli", &["model", "protocol", "status", "search", "client"]),
+    (
+        "cli",
+        &["model", "protocol", "status", "search", "mirror", "client"],
+    ),
     (
         "backup",
-        &["model", "protocol", "search", "client", "cli", "tls"],
+        &[
+            "model", "protocol", "search", "mirror", "client", "cli", "tls",
+        ],
     ),
     ("bench", &["client", "protocol", "model"]),
     ("race", &["model", "protocol"]),

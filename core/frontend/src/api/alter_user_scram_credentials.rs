@@ -3,13 +3,15 @@
 //! - The client salts the password. Only the keys that follow from that leave this node.
 //! - A request changes one credential of a user. As in Kafka, a second one is DUPLICATE_RESOURCE, also for the other
 //!   mechanism.
+//! - From level 1 on, an upsertion with the tagged field [`SCRAM_KEYS_TAG`] brings the keys that another cluster has stored.
+//!   One request may bring those of both mechanisms, so that a user arrives whole. It gets a result for each.
 //! - Connections that are logged in stay so until their session ends.
 
 use std::collections::BTreeMap;
 
 use chronik_controller::{ControllerRequest, LoginRequest, RequestError, UserChange};
 use chronik_messages::error_code::refusal;
-use chronik_model::ErrorCode;
+use chronik_model::{ErrorCode, Level};
 use chronik_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use chronik_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use chronik_protocol::messages::{
@@ -23,6 +25,8 @@ use super::{Context, HandlerError, Outcome, Request};
 
 /// Anybody who begins a login is sent the salt.
 const MAX_SALT_BYTES: usize = 1024;
+/// The tagged field of an upsertion that holds iterations (4 bytes), stored key and server key. `user import` sends it.
+const SCRAM_KEYS_TAG: i32 = 10_000;
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -36,20 +40,21 @@ pub(super) fn handle(
         .map(|it| (&it.name, it.mechanism, None));
     let upsertions = body.upsertions.iter();
     let upsertions = upsertions.map(|it| (&it.name, it.mechanism, Some(it)));
-    let mut asked: BTreeMap<&StrBytes, Result<UserChange, RequestError>> = BTreeMap::new();
+    let mut asked: BTreeMap<_, Result<UserChange, RequestError>> = BTreeMap::new();
     for (name, mechanism, new) in deletions.chain(upsertions) {
-        let change = match asked.get(name) {
-            None => change(name, mechanism, new),
+        let key = (name, new.and_then(imported_keys).map(|_| mechanism));
+        let change = match asked.get(&key) {
+            None => change(context.view.image.level(), name, mechanism, new),
             Some(Ok(_)) => Err(refusal(
                 ErrorCode::DuplicateResource,
                 "a request changes one credential of a user: send one for each mechanism",
             )),
             Some(Err(_)) => continue,
         };
-        asked.insert(name, change);
+        asked.insert(key, change);
     }
     let (mut changes, mut results) = (Vec::new(), Vec::new());
-    for (name, change) in asked {
+    for ((name, _), change) in asked {
         match change {
             Ok(change) => changes.push(change),
             Err(error) => results.push(result(name.clone(), &Err(error))),
@@ -74,6 +79,7 @@ pub(super) fn handle(
 }
 
 fn change(
+    level: Level,
     name: &str,
     mechanism: i8,
     new: Option<&ScramCredentialUpsertion>,
@@ -87,20 +93,59 @@ fn change(
         refusal(ErrorCode::UnsupportedSaslMechanism, words)
     })?;
     let credential = new.map(|new| {
-        let iterations = new.iterations.cast_unsigned();
-        if !ITERATIONS.contains(&iterations) {
+        let credential = match imported_keys(new) {
+            Some(keys) => imported(level, hash, &new.salt, keys)?,
+            None => {
+                let iterations = new.iterations.cast_unsigned();
+                ScramCredential::of_salted(hash, &new.salted_password, &new.salt, iterations)
+            }
+        };
+        if !ITERATIONS.contains(&credential.iterations) {
             return Err(unacceptable("iterations must be from 4096 to 16384"));
         }
         if new.salt.len() > MAX_SALT_BYTES {
             return Err(unacceptable("a salt has 1024 bytes at most"));
         }
-        let (salted, salt) = (&new.salted_password, &new.salt);
-        Ok(ScramCredential::of_salted(hash, salted, salt, iterations))
+        Ok(credential)
     });
     Ok(UserChange {
         name: name.to_owned(),
         hash,
         credential: credential.transpose()?,
+    })
+}
+
+fn imported_keys(new: &ScramCredentialUpsertion) -> Option<&[u8]> {
+    new.unknown_tagged_fields
+        .get(&SCRAM_KEYS_TAG)
+        .map(|it| &**it)
+}
+
+fn imported(
+    level: Level,
+    hash: ScramHash,
+    salt: &[u8],
+    field: &[u8],
+) -> Result<ScramCredential, RequestError> {
+    let allowed = level.allows("an import of users", Level::ONE);
+    allowed.map_err(|why| refusal(ErrorCode::UnsupportedVersion, why))?;
+    let key_bytes = match hash {
+        ScramHash::Sha256 => 32,
+        ScramHash::Sha512 => 64,
+    };
+    let parts = field
+        .split_first_chunk()
+        .filter(|it| it.1.len() == 2 * key_bytes);
+    let (iterations, keys) = parts.ok_or_else(|| {
+        let words = "the keys do not have the length of their mechanism";
+        refusal(ErrorCode::UnacceptableCredential, words)
+    })?;
+    let (stored_key, server_key) = keys.split_at(key_bytes);
+    Ok(ScramCredential {
+        salt: Secret::new(salt),
+        iterations: u32::from_be_bytes(*iterations),
+        stored_key: Secret::new(stored_key),
+        server_key: Secret::new(server_key),
     })
 }
 

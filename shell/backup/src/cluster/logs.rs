@@ -176,7 +176,7 @@ impl Cluster {
         })
     }
 
-    fn leader(&mut self, (topic, index): Named<'_>) -> ClientResult<Target> {
+    pub(super) fn leader(&mut self, (topic, index): Named<'_>) -> ClientResult<Target> {
         let known = self.client.topic(topic, IfMissing::Fail)?;
         let partition = usize::try_from(index)
             .ok()

@@ -1,5 +1,7 @@
 //! Users of SCRAM (KIP-554). A password is salted here, and is never sent.
 
+mod import;
+
 use std::num::NonZeroU32;
 
 use bytes::Bytes;
@@ -22,6 +24,7 @@ use super::{not_found, settle, text};
 use crate::client::Client;
 use crate::error::{ClientError, ClientResult};
 use crate::output::plain;
+pub use import::{Keys, check_import, check_keys, import, mechanisms_of};
 
 /// Kafka's `ScramMechanism`.
 pub const MECHANISMS: Words = Words {
@@ -59,7 +62,8 @@ pub struct Salting {
 /// # Errors
 /// Those of [`Client::call`], and [`ClientError::Refused`] without Describe on the cluster.
 pub fn list(client: &mut Client) -> ClientResult<Vec<Credential>> {
-    let request = DescribeUserScramCredentialsRequest::default().with_users(None);
+    // Null also means all users, but Kafka does not answer when it refuses that.
+    let request = DescribeUserScramCredentialsRequest::default().with_users(Some(Vec::new()));
     let answer = settle(client, "list the users", &request, |it| {
         vec![(it.error_code, it.error_message.clone())]
     })?;

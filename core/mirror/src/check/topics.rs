@@ -1,0 +1,126 @@
+//! Whether the target has room for topics and groups: their names, brokers and disks.
+
+use std::collections::BTreeMap;
+
+use super::{Findings, Level, Survey, Trial, Unseen, size};
+
+/// The types of groups that Chronik has.
+const GROUP_KINDS: [&str; 2] = ["classic", "consumer"];
+/// A move that takes more of a broker's free space, in percent, leaves little for new records.
+const TIGHT_PERCENT: u64 = 80;
+
+pub(super) fn topics(survey: &Survey, found: &mut Findings) -> String {
+    let (topics, brokers) = (&survey.source.topics, survey.target.brokers);
+    if topics.is_empty() {
+        let advice = "Check --from, --exclude, and that the user may describe the topics.";
+        found.warning("the source shows no topic to move", advice);
+    }
+    for topic in topics {
+        match survey.target.trials.get(&topic.name) {
+            Some(Trial::Exists) => found.problem(
+                "this cluster has topics of the same name",
+                "Delete them here, or restore with --exclude TOPIC, or with --topic TOPIC --as NAME.",
+            ).about(&topic.name),
+            Some(Trial::Refused(why)) => found.problem(
+                &format!("this cluster refuses topics, because {why}"),
+                "Remove that cause, or restore with --exclude TOPIC, or with --topic TOPIC --as NAME.",
+            ).about(&topic.name),
+            Some(Trial::Denied) => found.unseen(&Unseen::Denied, "whether this cluster takes the topics"),
+            Some(Trial::Accepted | Trial::BadSetting(_)) | None => {}
+        }
+        if topic.replicas > brokers {
+            let message =
+                format!("topics have more replicas than this cluster has brokers ({brokers})");
+            let advice = format!("Add nodes, or restore with --replicas {brokers}.");
+            found.problem(&message, &advice).about(&topic.name);
+        }
+    }
+    let partitions = survey.source.partitions().count();
+    format!(
+        "no name is in use; topics: {}, partitions: {partitions}",
+        topics.len()
+    )
+}
+
+/// The cluster spreads replicas evenly by their number, so the broker with the least room decides.
+pub(super) fn disk(survey: &Survey, found: &mut Findings) -> String {
+    let sizes = found.seen(&survey.source.sizes, "the size of the source's topics");
+    let free = found.seen(&survey.target.free_bytes, "the free space of this cluster");
+    let (Some(sizes), Some(free)) = (sizes, free) else {
+        return String::new();
+    };
+    let brokers = survey.target.brokers.max(1) as u64;
+    let topics = survey.source.topics.iter();
+    let replicas: BTreeMap<_, _> = topics.map(|it| (&it.name, it.replicas as u64)).collect();
+    let (mut once, mut all, mut largest) = (0u64, 0u64, 0);
+    for ((topic, _), bytes) in sizes {
+        if let Some(replicas) = replicas.get(topic) {
+            once = once.saturating_add(*bytes);
+            all = all.saturating_add(bytes.saturating_mul(brokers.min(*replicas)));
+            largest = largest.max(*bytes);
+        }
+    }
+    let needed = all.div_ceil(brokers).max(largest);
+    let least = free.iter().copied().min().unwrap_or(0);
+    let message = format!(
+        "a broker needs about {}, and the fullest has {} free; the backup needs {}",
+        size(needed),
+        size(least),
+        size(once)
+    );
+    let advice =
+        "Add disks or nodes, lower retention at the source, or leave topics out with --exclude.";
+    if needed > least {
+        found.problem(&message, advice);
+    } else if needed > least / 100 * TIGHT_PERCENT {
+        found.warning(&message, advice);
+    }
+    message
+}
+
+pub(super) fn groups(survey: &Survey, found: &mut Findings) -> String {
+    let here = found.needed(&survey.target.groups, "the groups of this cluster");
+    let mut moved = 0;
+    for group in found
+        .needed(&survey.source.groups, "the groups of the source")
+        .into_iter()
+        .flatten()
+    {
+        let has_offsets =
+            found.needed(&group.has_offsets, "the offsets of some groups") == Some(&true);
+        moved += usize::from(has_offsets);
+        if !GROUP_KINDS.contains(&group.kind.as_str()) {
+            let advice = match group.kind.as_str() {
+                "streams" => "Run these applications with group.protocol=classic.",
+                _ => {
+                    "Change these applications to consumer groups, or leave them and their topics at the source."
+                }
+            };
+            // Nothing tells which topics a share group reads.
+            let level = if survey.is_whole || has_offsets {
+                Level::Problem
+            } else {
+                Level::Warning
+            };
+            found
+                .add(
+                    level,
+                    &format!("Chronik has no {} groups", group.kind),
+                    advice,
+                )
+                .about(&group.name);
+        }
+        match here.and_then(|it| it.get(&group.name)).filter(|_| has_offsets) {
+            Some(true) => found.problem(
+                "groups of the same name have members in this cluster",
+                "Stop their consumers before the restore, or choose with --groups.",
+            ).about(&group.name),
+            Some(false) => found.warning(
+                "this cluster has groups of the same name",
+                "They get the source's offsets for the restored topics. To avoid that, choose with --groups.",
+            ).about(&group.name),
+            None => {}
+        }
+    }
+    format!("all are of a type that Chronik has; with offsets to move: {moved}")
+}

@@ -1,0 +1,137 @@
+//! What `mirror check` asks beyond the questions of a backup.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use chronik_client::admin::configs::{self, ConfigResource};
+use chronik_client::admin::{groups, users};
+use chronik_client::{
+    ClientError, ClientResult, EARLIEST, Fetched, Isolation, Reader, Target, check,
+};
+use chronik_mirror::check::{Broker, Sample, User};
+use chronik_model::{ErrorCode, Offset, PartitionIndex};
+use chronik_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use chronik_protocol::messages::{DescribeDelegationTokenRequest, DescribeLogDirsRequest};
+
+use super::Cluster;
+use super::logs::Named;
+
+const SAMPLER: Reader = Reader {
+    isolation: Isolation::ReadUncommitted,
+    max_bytes: 64 << 10,
+    wait: Duration::ZERO,
+};
+
+impl Cluster {
+    /// Of the batches from the log's start on, which was at `start`.
+    pub(crate) fn sample(&mut self, named: Named<'_>, mut start: i64) -> ClientResult<Sample> {
+        let (topic, index) = named;
+        self.patiently(Some(topic), |it| {
+            let (leader, from) = (it.leader(named)?, (PartitionIndex(index), Offset(start)));
+            match SAMPLER.read(&mut it.client, leader, topic, from)? {
+                Some(Fetched::Batches { bytes, .. }) => Ok(Sample::of(&bytes)),
+                Some(Fetched::Refused(code)) => Err(ClientError::refused("read it", code, None)),
+                Some(Fetched::OutOfRange) => {
+                    start = it.offset(named, EARLIEST)?;
+                    Err(ClientError::cannot("read it", "its start keeps moving"))
+                }
+                None => Err(ClientError::cannot("read it", "its leader leaves it out")),
+            }
+        })
+    }
+
+    /// The bytes of the largest replica of each partition. Brokers also name those that the client may not describe.
+    pub(crate) fn sizes(&mut self) -> ClientResult<BTreeMap<(String, i32), u64>> {
+        let mut sizes = BTreeMap::new();
+        let directories = self.directories(DescribeLogDirsRequest::default().with_topics(None))?;
+        for topic in directories.iter().flatten().flat_map(|it| &it.topics) {
+            for partition in &topic.partitions {
+                let key = (topic.name.to_string(), partition.partition_index);
+                let size: &mut u64 = sizes.entry(key).or_default();
+                *size = (*size).max(partition.partition_size.try_into().unwrap_or(0));
+            }
+        }
+        Ok(sizes)
+    }
+
+    /// The free bytes of each broker of Chronik, which has one directory.
+    pub(crate) fn free_bytes(&mut self) -> ClientResult<Vec<u64>> {
+        let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
+        let directories = self.directories(request)?.into_iter().flatten();
+        let free: Option<_> = directories
+            .map(|it| it.usable_bytes.try_into().ok())
+            .collect();
+        free.ok_or_else(|| ClientError::cannot("read it", "a broker does not tell"))
+    }
+
+    /// The settings of the broker with the lowest id.
+    pub(crate) fn broker_settings(&mut self) -> ClientResult<Broker> {
+        let entries = self.patiently(None, |it| {
+            let node = it.client.nodes()?.into_iter().next();
+            let node = node.ok_or_else(|| ClientError::cannot("read them", "no broker serves"))?;
+            configs::entries(&mut it.client, &ConfigResource::Broker(node), &[])
+        })?;
+        let mut broker = Broker::default();
+        for entry in entries.into_iter().filter(|it| !it.sensitive) {
+            broker
+                .changed
+                .extend(entry.is_changed().then(|| entry.key.clone()));
+            broker
+                .values
+                .extend(entry.value.map(|value| (entry.key, value)));
+        }
+        Ok(broker)
+    }
+
+    /// The type of each group. Before Kafka 3.8 all are classic.
+    pub(crate) fn group_kinds(&mut self) -> ClientResult<BTreeMap<String, String>> {
+        let listed = self.patiently(None, |it| groups::list(&mut it.client, &[]))?;
+        let kind = |told: Option<String>| told.as_deref().unwrap_or("classic").to_lowercase();
+        Ok(listed
+            .into_iter()
+            .map(|it| (it.group, kind(it.r#type)))
+            .collect())
+    }
+
+    /// The users of SCRAM.
+    pub(crate) fn users(&mut self) -> ClientResult<BTreeSet<User>> {
+        let listed = self.patiently(None, |it| users::list(&mut it.client))?;
+        Ok(listed
+            .into_iter()
+            .map(|it| (it.user, it.mechanism))
+            .collect())
+    }
+
+    /// How many delegation tokens this client is shown. Most clusters have them turned off, and refuse the question.
+    pub(crate) fn tokens(&mut self) -> usize {
+        let request = DescribeDelegationTokenRequest::default().with_owners(None);
+        self.client
+            .ask_any(&request)
+            .map_or(0, |it| it.tokens.len())
+    }
+
+    /// The answer of each broker.
+    fn directories(
+        &mut self,
+        request: DescribeLogDirsRequest,
+    ) -> ClientResult<Vec<Vec<DescribeLogDirsResult>>> {
+        self.patiently(None, |it| {
+            let mut all = Vec::new();
+            for node in it.client.nodes()? {
+                let answer = it.client.call(Target::Broker(node), &request)?;
+                // Before version 3 a refusal is an answer without directories.
+                let code = match answer.error_code {
+                    0 if answer.results.is_empty() => ErrorCode::ClusterAuthorizationFailed.code(),
+                    code => code,
+                };
+                check(
+                    code,
+                    None,
+                    format_args!("read the disks of broker {}", node.0),
+                )?;
+                all.push(answer.results);
+            }
+            Ok(all)
+        })
+    }
+}

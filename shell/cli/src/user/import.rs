@@ -1,0 +1,181 @@
+//! `user import`.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
+use std::path::PathBuf;
+
+use chronik_client::admin::users::{self, Keys};
+use chronik_client::{Client, ClientError, ClientResult, plain};
+use chronik_mirror::dump::{Dump, MAX_LINE_BYTES, Users};
+use chronik_model::ErrorCode;
+use clap::Args;
+use encoding_rs::{UTF_8, UTF_16BE, UTF_16LE};
+use serde_json::json;
+
+use crate::args::OutputFormat;
+use crate::output::Table;
+
+/// Most names in a refusal.
+const NAMED_USERS: usize = 10;
+
+/// Arguments of `user import`.
+#[derive(Debug, Clone, Args)]
+pub struct ImportArgs {
+    /// What kafka-dump-log.sh --cluster-metadata-decoder prints for the newest snapshot and the logs; - is standard input.
+    file: PathBuf,
+    /// Show what would be done, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Leave the users that are there already as they are, and import the others.
+    #[arg(long, conflicts_with = "overwrite")]
+    if_not_exists: bool,
+    /// Give the users that are there already the passwords and mechanisms of the dump.
+    #[arg(long)]
+    overwrite: bool,
+}
+
+pub(super) fn run(
+    args: &ImportArgs,
+    client: &mut Client,
+    format: OutputFormat,
+    out: &mut dyn Write,
+) -> ClientResult<()> {
+    let Users { credentials, doubt } = args.read()?;
+    let is_empty = credentials
+        .is_empty()
+        .then_some("The dump has no users of SCRAM.");
+    for note in doubt.into_iter().chain(is_empty) {
+        drop(writeln!(io::stderr(), "{note}"));
+    }
+    users::check_import(client)?;
+    let present: BTreeSet<_> = users::list(client)?.into_iter().map(|it| it.user).collect();
+    if !args.overwrite && !args.if_not_exists {
+        refuse(
+            credentials
+                .keys()
+                .filter(|it| present.contains(*it))
+                .collect(),
+        )?;
+    }
+    let (mut table, mut failures) = (Table::new(["user", "mechanisms", "result"]), Vec::new());
+    for (user, keys) in &credentials {
+        match args.import(client, (user, keys), present.contains(user)) {
+            Ok(result) => {
+                let mechanisms = users::mechanisms_of(keys);
+                table.push(vec![json!(user), json!(mechanisms), json!(result)]);
+            }
+            Err(error) if is_of_one_user(&error) => failures.push(error),
+            Err(error) => {
+                failures.push(error);
+                break;
+            }
+        }
+    }
+    if failures.is_empty() || !table.is_empty() {
+        table.write(format, out)?;
+    }
+    let last = failures.pop();
+    // Each user that stays behind is named.
+    failures
+        .iter()
+        .for_each(|it| drop(writeln!(io::stderr(), "{it}")));
+    last.map_or(Ok(()), Err)
+}
+
+impl ImportArgs {
+    fn read(&self) -> ClientResult<Users> {
+        let (name, read) = if self.file.as_os_str() != "-" {
+            let file = File::open(&self.file).map_err(|it| it.to_string());
+            (self.file.display().to_string(), file.and_then(read_dump))
+        } else if io::stdin().is_terminal() {
+            (
+                "standard input".to_owned(),
+                Err("it is a terminal. Pipe the dump in, or name its file".to_owned()),
+            )
+        } else {
+            ("standard input".to_owned(), read_dump(io::stdin()))
+        };
+        read.map_err(|why| ClientError::Usage(format!("cannot import {}: {why}", plain(&name))))
+    }
+
+    /// Returns the word for the table.
+    fn import(
+        &self,
+        client: &mut Client,
+        (user, keys): (&str, &Keys),
+        exists: bool,
+    ) -> ClientResult<&'static str> {
+        if exists && !self.overwrite {
+            return Ok("exists already");
+        }
+        if self.dry_run {
+            users::check_keys(user, keys)?;
+            return Ok(if exists {
+                "would be overwritten"
+            } else {
+                "would be imported"
+            });
+        }
+        users::import(client, user, keys)?;
+        Ok(if exists { "overwritten" } else { "imported" })
+    }
+}
+
+/// Refuses if there are any of these users, which exist already.
+fn refuse(existing: Vec<&String>) -> ClientResult<()> {
+    if existing.is_empty() {
+        return Ok(());
+    }
+    let mut names: Vec<_> = existing
+        .iter()
+        .take(NAMED_USERS)
+        .map(|it| plain(it))
+        .collect();
+    names.extend((existing.len() > NAMED_USERS).then(|| "...".into()));
+    Err(ClientError::Usage(format!(
+        "nothing was imported, because users exist already: {}. Keep their passwords with --if-not-exists, or replace them with --overwrite",
+        names.join(", ")
+    )))
+}
+
+/// Any other failure would meet the next user too.
+fn is_of_one_user(error: &ClientError) -> bool {
+    matches!(error, ClientError::Refused { code: None, .. })
+        || error.code() == Some(ErrorCode::UnacceptableCredential)
+}
+
+/// Reads piece by piece: a week of Kafka's metadata is half a gigabyte of text. Windows' shells save it as UTF-16.
+fn read_dump(mut input: impl Read) -> Result<Users, String> {
+    let mut start = Vec::new();
+    let begun = input.by_ref().take(2).read_to_end(&mut start);
+    begun.map_err(|it| it.to_string())?;
+    let without_mark = match start[..] {
+        [1..=255, 0] => UTF_16LE,
+        [0, 1..=255] => UTF_16BE,
+        _ => UTF_8,
+    };
+    let mut decoder = without_mark.new_decoder();
+    let mut input = BufReader::new(start.as_slice().chain(input));
+    let (mut dump, mut text) = (Dump::default(), String::new());
+    loop {
+        let bytes = input.fill_buf().map_err(|it| it.to_string())?;
+        let (is_last, searched) = (bytes.is_empty(), text.len());
+        text.reserve(decoder.max_utf8_buffer_length(bytes.len()).unwrap_or(0));
+        let (_, taken, _) = decoder.decode_to_string(bytes, &mut text, is_last);
+        input.consume(taken);
+        let whole = match text[searched..].rfind('\n') {
+            Some(at) if !is_last => searched + at + 1,
+            _ if is_last || text.len() > MAX_LINE_BYTES => text.len(),
+            Some(_) | None => 0,
+        };
+        let mut lines = text[..whole].split_inclusive('\n');
+        lines
+            .try_for_each(|it| dump.line(it))
+            .map_err(|it| it.to_string())?;
+        text.drain(..whole);
+        if is_last {
+            return dump.finish().map_err(|it| it.to_string());
+        }
+    }
+}

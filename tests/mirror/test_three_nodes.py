@@ -1,0 +1,50 @@
+"""A cluster of three nodes as the target of an import, and as a source that loses a node."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from clusters import Cluster, partitions_of
+from moves import findings, imported, run, subjects
+from nodes import PATIENCE_S, make_nodes
+
+from clients.deadline import wait_until
+from clients.serving import scratch
+
+pytestmark = pytest.mark.chronik_only
+
+SMALL = {"chronik.journal.bytes": str(32 << 20)}
+
+
+@pytest.fixture
+def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    with scratch(request.session, tmp_path_factory, "cluster") as root:
+        made = Cluster(make_nodes(root, SMALL))
+        try:
+            made.start()
+            yield made
+        finally:
+            made.kill9()
+
+
+def test_users_reach_all_nodes_and_a_lost_partition_is_a_problem(cluster: Cluster, new_broker) -> None:
+    follower = cluster.others(cluster.controller())[0]
+    assert imported(follower, Path(__file__).with_name("kafka-4.3.1-metadata.txt"))["ann"] == "imported"
+    for node in cluster.nodes:
+        wait_until("the users", PATIENCE_S, lambda node=node: "bob" in run(node, "user", "list")[0])
+    single = new_broker(properties=SMALL)
+    single.start()
+    run(follower, "topic", "create", "wide", "--replicas", 3)
+    run(follower, "topic", "create", "thin", "--replicas", 1)
+    run(single, "produce", "new", "a value")
+    assert not [it for it in findings(follower, single.bootstrap) if it["level"] == "problem"]
+
+    lost = cluster.leader("thin")
+    lost.kill9()
+    alive = cluster.others(lost)[0]
+    wait_until("the loss to be seen", PATIENCE_S, lambda: partitions_of(alive, "thin")[0].leader != lost.node_id)
+    found = findings(single, alive.bootstrap, "--timeout", "3s", status=3)
+
+    assert subjects(found, "problem", "topics", "more replicas") == ["wide"]
+    assert subjects(found, "problem", "records", "can not be read") == ["thin [0] (it has no leader)"]
+    assert subjects(found, "problem", "users", "missing")[:2] == ["ann", "bob"]
