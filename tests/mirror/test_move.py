@@ -15,8 +15,6 @@ from typing import Any
 import pytest
 from acls import AUTHORIZER, Acl, grant
 from confluent_kafka import Producer
-from differential.batches import Batch
-from differential.exchange import Peer, Request, error_codes
 from logins import ADMIN, PATIENCE_S, SHA_256, SHA_512, Login, jaas, round_trip
 from moves import findings, imported, mechanisms, properties, run, secured, subjects
 
@@ -24,6 +22,8 @@ from clients.deadline import wait_until
 from clients.harness import Broker, ChronikBroker, KafkaBroker, free_port
 from clients.kafka_tools import CONFIGS, DUMP_LOG, run_tool
 from clients.serving import scratch, serve
+from differential.batches import Batch
+from differential.exchange import Peer, Request, error_codes
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 only_kafka = pytest.mark.parametrize("source", [KafkaBroker], indirect=True)
