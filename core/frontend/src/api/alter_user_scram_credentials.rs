@@ -15,7 +15,7 @@ use chronik_model::{ErrorCode, Level};
 use chronik_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use chronik_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use chronik_protocol::messages::{
-    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, StrBytes,
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, SCRAM_KEYS_TAG, StrBytes,
 };
 use chronik_security::audit::AuditKind;
 use chronik_security::sasl::{ITERATIONS, Mechanism, ScramCredential, ScramHash, Secret};
@@ -25,8 +25,6 @@ use super::{Context, HandlerError, Outcome, Request};
 
 /// Anybody who begins a login is sent the salt.
 const MAX_SALT_BYTES: usize = 1024;
-/// The tagged field of an upsertion that holds iterations (4 bytes), stored key and server key. `user import` sends it.
-const SCRAM_KEYS_TAG: i32 = 10_000;
 
 pub(super) fn handle(
     context: &Context<'_>,

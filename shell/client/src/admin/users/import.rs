@@ -8,7 +8,9 @@ use chronik_protocol::ApiKey;
 use chronik_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
-use chronik_protocol::messages::{AlterUserScramCredentialsRequest, ApiVersionsRequest};
+use chronik_protocol::messages::{
+    AlterUserScramCredentialsRequest, ApiVersionsRequest, SCRAM_KEYS_TAG,
+};
 use chronik_protocol::own::OWN_CLIENT;
 use chronik_security::sasl::{ITERATIONS, ScramCredential, ScramHash};
 
@@ -18,9 +20,6 @@ use crate::admin::words::Word;
 use crate::client::Client;
 use crate::error::{ClientError, ClientResult, check};
 use crate::output::plain;
-
-/// The tagged field of an upsertion that holds iterations (4 bytes), stored key and server key.
-const SCRAM_KEYS_TAG: i32 = 10_000;
 
 /// The credentials of one user.
 pub type Keys = BTreeMap<ScramHash, ScramCredential>;
