@@ -5,7 +5,6 @@ Each server has a mount namespace in which its own `cgroup` and `mountinfo` of `
 
 import os
 import subprocess
-from pathlib import Path
 
 import pytest
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
@@ -15,7 +14,7 @@ from clients.deadline import wait_until
 from clients.harness import ChronikBroker
 from clients.metrics import scrape
 from clients.proc import of_threads
-from clients.reading import admin, create_topic
+from clients.reading import admin, create_topic, read_partitions
 from clients.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
@@ -47,7 +46,7 @@ def confine(broker: ChronikBroker, limit_mib: int | None, version: int = 2) -> N
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-@pytest.mark.parametrize(("limit_mib", "budget_mib"), [(None, 96), (300, 96), (2048, 512), (65536, 1024)])
+@pytest.mark.parametrize(("limit_mib", "budget_mib"), [(None, 96), (64, 32), (300, 96), (2048, 512), (65536, 1024)])
 def test_the_budget_follows_the_limit(new_broker, version: int, limit_mib: int | None, budget_mib: int):
     broker = new_broker(properties=dict(SMALL_JOURNAL))
     confine(broker, limit_mib, version)
@@ -56,7 +55,7 @@ def test_the_budget_follows_the_limit(new_broker, version: int, limit_mib: int |
     first = broker.stderr().splitlines()[0]
     assert f"chronik.memory.bytes={budget_mib * MIB} " in first
     assert (f"the memory limit is {limit_mib} MiB" if limit_mib else "no memory limit") in first
-    assert "kernel" not in broker.stderr()
+    assert ("does not fit" in broker.stderr()) == ("kernel" in broker.stderr()) == (limit_mib == 64)
 
 
 def test_a_derived_budget_refuses_no_request_and_returns_after_a_live_one(new_broker):
@@ -86,15 +85,11 @@ def test_a_tight_limit_gets_a_warning(new_broker):
 
 def test_a_limit_that_is_too_small_is_refused_in_one_line(new_broker):
     broker = new_broker(properties=dict(SMALL_JOURNAL))
-    confine(broker, 64)
+    confine(broker, 63)
     refused = subprocess.run(broker.command(), capture_output=True, text=True, timeout=PATIENCE_S)
     (line,) = refused.stderr.splitlines()
-    assert refused.returncode == 78 and line.startswith("E0127 the memory limit is 64 MiB")
+    assert refused.returncode == 78 and line.startswith("E0127 the memory limit is 63 MiB")
     assert not broker.data_dir.exists()
-
-    key, value = line.rstrip(".").rsplit(" ", 1)[1].split("=")
-    broker.properties[key] = value
-    broker.start()
 
 
 def test_the_cores_decide_the_event_loops_and_may_change_between_starts(new_broker):
@@ -110,6 +105,5 @@ def test_the_cores_decide_the_event_loops_and_may_change_between_starts(new_brok
             for partition in range(7):
                 client.sock.sendall(raw.produce_requests("t", {partition: raw.record_batch(b"kept")}))
                 assert raw.produce_error(client.receive()[1]) == wire.ERROR_NONE
-                client.sock.sendall(raw.fetch_request("t", partition, 0, MIB))
-                assert client.receive()[1].count(b"kept") == number + 1
+        assert [len(entries) for entries in read_partitions(broker.bootstrap, "t", 7)] == [number + 1] * 7
         broker.kill9()

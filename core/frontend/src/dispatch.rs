@@ -67,9 +67,10 @@ impl Frontend {
             }
             return self.refuse_version(id, &header);
         };
-        if matches!(row.key, ApiKey::Metadata | ApiKey::FindCoordinator)
-            && (self.probe_first(now, id, frame, out) || self.hold_metadata(id, frame))
-        {
+        if row.key == ApiKey::ApiVersions {
+            self.note_software(id, &body);
+        }
+        if self.withholds_leaders(now, id, row.key, frame, out) {
             return Ok(());
         }
         let request = Request {
@@ -122,6 +123,21 @@ impl Frontend {
             }
         };
         handled.map_err(failed)
+    }
+
+    /// Returns whether this request asks who leads, and gets its answer later or from another node.
+    fn withholds_leaders(
+        &mut self,
+        now: Now,
+        id: ConnectionId,
+        key: ApiKey,
+        frame: &Bytes,
+        out: &mut Vec<FrontendOutput>,
+    ) -> bool {
+        matches!(key, ApiKey::Metadata | ApiKey::FindCoordinator)
+            && (self.probe_first(now, id, frame, out)
+                || self.hold_metadata(id, frame)
+                || (key == ApiKey::Metadata && self.send_away(now, id, out)))
     }
 
     /// Nodes may call on the listener of clients. They need no farewell. Returns the ticket that a call will have.

@@ -9,6 +9,8 @@ mod key_tests;
 #[cfg(test)]
 mod manual;
 mod services;
+#[cfg(target_env = "gnu")]
+mod static_libc;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -25,6 +27,8 @@ const PROGRAM: Program = Program {
 };
 
 fn main() -> ExitCode {
+    #[cfg(target_env = "gnu")]
+    static_libc::load_no_modules();
     match args::parse() {
         Invocation::Serve(flags) => {
             abort_on_panic();
@@ -50,6 +54,7 @@ fn main() -> ExitCode {
         Invocation::Backup(command, globals) => {
             chronik_backup::run(&command, &globals, dev::throwaway::start)
         }
+        Invocation::Mirror(command, globals) => chronik_backup::mirror::run(&command, &globals),
         Invocation::Completions(shell) => print(&args::completions(shell)),
         Invocation::Version => print(format!("chronik-server {}\n", args::VERSION_LINE).as_bytes()),
     }
