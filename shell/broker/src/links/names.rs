@@ -67,7 +67,7 @@ impl Names {
 pub(crate) fn addresses(host: &str) -> io::Result<Vec<IpAddr>> {
     let found = (host, 0).to_socket_addrs().map_err(|error| {
         io::Error::other(format!(
-            "{error}: correct the name in [[peers]], or make it resolve"
+            "{error}: correct the name in [[peers]] or controller.quorum.voters, or make it resolve"
         ))
     })?;
     let mut found: Vec<IpAddr> = found.map(|address| address.ip()).collect();
