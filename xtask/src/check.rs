@@ -122,7 +122,7 @@ pub(crate) fn fix() -> Result<(), String> {
 
 /// Runs the cargo that runs us, in the workspace root, with its output on ours.
 pub(crate) fn cargo(args: &[&str]) -> Result<(), String> {
-    let status = Command::new(tidy::cargo_program())
+    let status = tidy::cargo_command()
         .args(args)
         .current_dir(tidy::root())
         .env("RUSTDOCFLAGS", "-D warnings")

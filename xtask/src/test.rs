@@ -3,8 +3,6 @@
 //! `cargo test -p CRATE` resolves the features of dependencies for that crate alone, and so compiles the whole tree again.
 //! Naming the server too gives every crate the same features. Naming the crate's targets keeps the server from being built.
 
-use std::process::Command;
-
 use serde_json::Value;
 
 use crate::check::cargo;
@@ -52,7 +50,7 @@ fn packages() -> Result<Vec<Value>, String> {
 }
 
 fn ask_cargo(args: &[&str]) -> Result<String, String> {
-    let output = Command::new(tidy::cargo_program())
+    let output = tidy::cargo_command()
         .args(args)
         .current_dir(tidy::root())
         .output()

@@ -153,7 +153,7 @@ pub(super) fn killed_by_tests() -> Result<Vec<String>, String> {
 
 /// Runs cargo with a target folder of its own, as everything is compiled anew for mutants. Returns its output.
 fn cargo_with_mutants(args: &[&str]) -> Result<String, String> {
-    let output = Command::new(tidy::cargo_program())
+    let output = tidy::cargo_command()
         .args(args)
         .current_dir(tidy::root())
         .env("RUSTFLAGS", "--cfg mutants")

@@ -15,7 +15,7 @@ mod source;
 mod text;
 mod workspace;
 
-pub(crate) use workspace::{cargo_program, root};
+pub(crate) use workspace::{cargo_command, root};
 
 use workspace::Workspace;
 

@@ -1,7 +1,6 @@
 //! The repository as the rules see it: packages from `cargo metadata`, text files from a walk.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -134,8 +133,17 @@ pub(crate) fn root() -> PathBuf {
 }
 
 /// The cargo that runs us, so that a chosen toolchain stays chosen.
-pub(crate) fn cargo_program() -> OsString {
-    std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into())
+pub(crate) fn cargo_command() -> Command {
+    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    // `cargo run` describes this package in the environment, and the build script of ring watches those names. A cargo that
+    // inherits them compiles ring and all that uses it again, and so does the next cargo in a terminal.
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            command.env_remove(name);
+        }
+    }
+    command
 }
 
 /// Programs of other workspaces and languages, each with rules of its own.
@@ -154,7 +162,7 @@ fn is_text(file: &str) -> bool {
 
 /// Asks cargo for the members only: no network, no resolution.
 fn packages(root: &Path) -> Result<Vec<Package>, String> {
-    let output = Command::new(cargo_program())
+    let output = cargo_command()
         .args(["metadata", "--format-version=1", "--no-deps"])
         .current_dir(root)
         .output()
