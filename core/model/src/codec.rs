@@ -4,5 +4,6 @@
 
 #![warn(clippy::indexing_slicing)]
 
+pub mod field;
 pub mod little_endian;
 pub mod wire;

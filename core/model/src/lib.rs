@@ -9,6 +9,7 @@ pub mod config;
 pub mod error_code;
 pub mod ids;
 pub mod level;
+pub mod mirror;
 pub mod mutant;
 pub mod offset;
 pub mod principal;

@@ -143,6 +143,7 @@ api_keys! {
     Search = 10_005 flexible NEVER,
     Restore = 10_006 flexible NEVER,
     Turn = 10_007 flexible NEVER,
+    Mirror = 10_008 flexible NEVER,
 }
 
 impl ApiKey {
