@@ -37,6 +37,8 @@ pub struct Aside {
     pub others_us: u32,
     /// How often in a row it was set aside again within an hour of its return.
     pub relapses: u8,
+    /// It has returned from slowness, and has not been in all its ISRs since. It may lack records that others have acknowledged.
+    pub is_behind: bool,
 }
 
 /// Why a node is set aside. The numbers are stored.
@@ -107,6 +109,7 @@ impl Aside {
         if let Some(until_ms) = self.until_ms {
             out.i64(until_ms);
         }
+        out.bool(self.is_behind);
     }
 
     pub(crate) fn decode(body: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -119,6 +122,7 @@ impl Aside {
             others_us: body.u32()?,
             relapses: body.u8()?,
             until_ms: body.bool("returned")?.then(|| body.i64()).transpose()?,
+            is_behind: body.bool("behind")?,
         })
     }
 }

@@ -242,6 +242,10 @@ impl Failover {
     }
 
     fn set_aside(&mut self, now: Now, draft: &mut Draft) {
+        for (node_id, aside) in self.triage.caught_up(draft.image()) {
+            draft.set_aside(node_id, aside);
+            self.needs_review = true;
+        }
         let is_enabled = self.settings.sets_nodes_aside;
         for (node_id, aside) in self.triage.verdicts(now, draft.image(), is_enabled) {
             draft.set_aside(node_id, aside);

@@ -11,8 +11,8 @@ use crate::request::RequestError;
 
 /// Chooses replicas for `partitions` new partitions. Leaders go round robin over the brokers from
 /// a random start; followers follow at a distance that grows with each round, so that the load of
-/// a failed leader spreads. A rack gets a second replica only when all racks have one. Fenced brokers get replicas only
-/// if there are too few others, and cordoned ones get none.
+/// a failed leader spreads. A rack gets a second replica only when all racks have one. Brokers that are set aside get replicas
+/// only if there are too few others, fenced ones only if those are too few as well, and cordoned ones get none.
 pub(crate) fn place(
     image: &MetadataImage,
     rng: &mut Rng,
@@ -22,7 +22,10 @@ pub(crate) fn place(
     let replicas = usize::try_from(replication_factor).unwrap_or(0);
     let needs_fenced = open_brokers(image).filter(|it| it.is_live()).count() < replicas
         && !mutant!(FencedBrokersNotPlaced);
-    let brokers = alternate_racks(open_brokers(image).filter(|it| it.is_live() || needs_fenced));
+    let is_fit = |it: &&BrokerImage| it.is_live() && image.aside(it.node_id).is_none();
+    let needs_aside = open_brokers(image).filter(is_fit).count() < replicas;
+    let is_taken = |it: &&BrokerImage| is_fit(it) || (it.is_live() && needs_aside) || needs_fenced;
+    let brokers = alternate_racks(open_brokers(image).filter(is_taken));
     if replicas > brokers.len() {
         let cordoned = match image.brokers().count() - brokers.len() {
             0 => String::new(),

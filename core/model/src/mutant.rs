@@ -176,6 +176,7 @@ mod chosen {
         OneWitnessSuffices: "a node is set aside on the word of one other node",
         AsideBelowTwoCopies: "a node that is set aside leaves an ISR of two",
         AsideLeavesOneCopy: "with `min.insync.replicas=1`, a leader goes on alone while a slow replica is set aside",
+        ReturnLeavesOneCopy: "with `min.insync.replicas=1`, a leader goes on alone before a node that was slow has caught up",
         AsideNeverNeeded: "a node that is set aside stays out of an ISR that has become too small",
         AsideLeadsOn: "a node that is set aside keeps its partitions",
         RelapseForgotten: "a node that is set aside again returns as soon as the first time",

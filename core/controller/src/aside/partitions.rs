@@ -30,9 +30,22 @@ impl MetadataImage {
 
     /// The least min ISR of a partition. Had its slow replica stayed in the ISR, the loss of another would leave two.
     pub(crate) fn least_min_isr(&self, state: &PartitionImage) -> usize {
+        if self.asides.is_empty() || state.original().len() <= 2 {
+            return 1;
+        }
+        let is_behind = |node| self.last_aside(node).is_some_and(|it| it.is_behind);
+        let is_behind = state.original().iter().copied().any(is_behind);
         let may_lack_one =
-            self.has_asides() && state.original().len() > 2 && self.slowest(state).is_some();
+            self.slowest(state).is_some() || (is_behind && !mutant!(ReturnLeavesOneCopy));
         1 + usize::from(may_lack_one && !mutant!(AsideLeavesOneCopy))
+    }
+
+    /// Whether the ISR of a partition with three or more replicas lacks this one.
+    pub(super) fn misses(&self, node_id: NodeId) -> bool {
+        self.partitions().any(|(_, state)| {
+            let replicas = state.original();
+            replicas.len() > 2 && replicas.contains(&node_id) && !state.isr.contains(&node_id)
+        })
     }
 
     /// Lets the fittest member of the ISR lead, and takes out those that are set aside, as far as enough are left. If the

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_model::{Level, Mono, NodeId, Now, mutant};
+use chronik_model::{Level, Mono, NodeId, Now, Offset, mutant};
 
 use super::diagnosis::{Finding, diagnose};
 use super::{Aside, Readings, Sickness};
@@ -28,6 +28,8 @@ pub(crate) struct Triage {
     /// Since when a broker says that it is full, and is not set aside for it.
     filled_at: Option<Mono>,
     has_news: bool,
+    /// The metadata in which the nodes that are behind were last looked for.
+    looked_at: Option<Offset>,
 }
 
 impl Triage {
@@ -48,13 +50,14 @@ impl Triage {
         }
         (self.readings).retain(|node_id, _| image.live_epoch(*node_id).is_some());
         (self.unwell_at).retain(|node_id, _| image.aside(*node_id).is_some());
-        let back = |aside: &Aside| Aside {
+        let back = |node_id, aside: &Aside| Aside {
             until_ms: Some(now.wall_ms),
+            is_behind: aside.sickness != Sickness::FullDisk && image.misses(node_id),
             ..*aside
         };
         if !is_enabled || image.level() < Level::ONE {
             self.filled_at = None;
-            return image.asides().map(|(id, it)| (id, back(it))).collect();
+            return image.asides().map(|(id, it)| (id, back(id, it))).collect();
         }
         let mut verdicts = self.judge(now, image);
         let is_back = |(node_id, aside): &(NodeId, &Aside), early: Duration| {
@@ -63,9 +66,20 @@ impl Triage {
         };
         if image.asides().any(|it| is_back(&it, Duration::ZERO)) {
             let all = image.asides().filter(|it| is_back(it, TOGETHER * 2));
-            verdicts.extend(all.map(|(node_id, it)| (node_id, back(it))));
+            verdicts.extend(all.map(|(node_id, it)| (node_id, back(node_id, it))));
         }
         verdicts
+    }
+
+    /// The brokers that were behind after their return, and are in all their ISRs now.
+    pub(crate) fn caught_up(&mut self, image: &MetadataImage) -> Vec<(NodeId, Aside)> {
+        if self.looked_at.replace(image.offset()) == Some(image.offset()) {
+            return Vec::new();
+        }
+        let all = image.asides.iter().map(|(node_id, it)| (*node_id, *it));
+        let all = all.filter(|(node_id, it)| it.is_behind && !image.misses(*node_id));
+        let is_behind = false;
+        (all.map(|(node_id, it)| (node_id, Aside { is_behind, ..it }))).collect()
     }
 
     /// New findings. Notes which of the nodes that are aside are still unwell.
@@ -130,6 +144,7 @@ fn set_aside(now_ms: i64, found: Finding, last: Option<&Aside>) -> Aside {
         own_us: found.own_us,
         others_us: found.others_us,
         relapses: last.map_or(0, |it| it.relapses.saturating_add(1)),
+        is_behind: false,
     }
 }
 

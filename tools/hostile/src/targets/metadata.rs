@@ -140,6 +140,7 @@ const fn set_aside() -> MetadataRecord {
             sickness: chronik_controller::Sickness::SlowDisk,
             since_ms: 5,
             until_ms: Some(6),
+            is_behind: true,
             own_us: 100_000,
             others_us: 1_000,
             relapses: 1,

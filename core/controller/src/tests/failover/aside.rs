@@ -252,6 +252,40 @@ killed_by!(
 );
 
 #[test]
+fn no_leader_goes_on_alone_before_a_replica_that_was_slow_has_caught_up() {
+    let mut bench = Bench::new();
+    bench.sets("min.insync.replicas", "1");
+    bench.measures(1_000, &disks(&[1, 1, 100]));
+    bench.measures(12_000, &disks(&[1, 1, 1]));
+    assert_eq!(bench.asides(), []);
+    bench.die(&[2]);
+    assert_eq!(bench.state(), "[1] created, isr [1], elr [2]");
+    assert_eq!(bench.min_isr(), 2);
+    bench.reports(1, bench.isr(&[3]));
+    bench.measures(500, &disks(&[1]));
+    assert_eq!(bench.state(), "[1] created, isr [1, 3], elr []");
+    assert_eq!(bench.min_isr(), 1);
+}
+
+killed_by!(
+    ReturnLeavesOneCopy,
+    no_leader_goes_on_alone_before_a_replica_that_was_slow_has_caught_up
+);
+
+#[test]
+fn a_node_that_is_aside_gets_new_replicas_only_if_the_others_are_too_few() {
+    for (replicas, on_first) in [(1, 0), (2, 0), (3, 6)] {
+        let mut bench = Bench::without_topic(&ALL);
+        bench.measures(1_000, &full(&[1]));
+        bench.node.send(create(vec![topic("t", 6, replicas)]));
+        bench.node.flush();
+        let placed = Vec::from_iter(bench.node.published.partitions().map(|it| &it.1.replicas));
+        let first = placed.iter().filter(|it| it.contains(&NodeId(1)));
+        assert_eq!((placed.len(), first.count()), (6, on_first));
+    }
+}
+
+#[test]
 fn a_node_on_probation_takes_the_place_of_one_that_falls_sick() {
     let mut bench = Bench::new();
     bench.measures(1_000, &disks(&[100, 1, 1]));
