@@ -83,13 +83,12 @@ def test_a_tight_limit_gets_a_warning(new_broker):
     assert "the largest request, 100 MiB, does not fit the memory limit of 256 MiB" in broker.stderr()
 
 
-def test_a_limit_that_is_too_small_is_refused_in_one_line(new_broker):
+def test_a_limit_that_is_too_small_gets_a_warning_and_the_server_runs(new_broker):
     broker = new_broker(properties=dict(SMALL_JOURNAL))
-    confine(broker, 63)
-    refused = subprocess.run(broker.command(), capture_output=True, text=True, timeout=PATIENCE_S)
-    (line,) = refused.stderr.splitlines()
-    assert refused.returncode == 78 and line.startswith("E0127 the memory limit is 63 MiB")
-    assert not broker.data_dir.exists()
+    confine(broker, 48)
+    broker.start()
+    assert "raise the limit to 128 MiB or more" in broker.stderr()
+    assert scrape(broker)[BUDGET] == 32 * MIB
 
 
 def test_the_cores_decide_the_event_loops_and_may_change_between_starts(new_broker):

@@ -121,7 +121,7 @@ fn load_from(
         data_dir(&settings, &mut failure).unwrap_or_else(|| default_data_dir(shared_host));
     failure.unless_any(())?;
 
-    let sizing = Sizing::of(&settings, cgroup::memory_limit(read_file))?;
+    let sizing = Sizing::of(&settings, cgroup::memory_limit(read_file));
     let static_broker = static_broker(&settings, &data_dir, &sizing);
     let given = Given {
         settings: &settings,

@@ -8,7 +8,7 @@ use chronik_model::config::MEMORY_IS_DERIVED;
 use crate::cgroup::MemoryLimit;
 use crate::limits::{MEMORY, REQUEST};
 use crate::settings::{Origin, Settings};
-use crate::{ConfigFailure, Limits, parsed};
+use crate::{Limits, parsed};
 
 const CORES: &str = "chronik.cores";
 const MIB: u64 = 1 << 20;
@@ -18,10 +18,12 @@ const LIMIT_SHARE: u64 = 4;
 const USUAL_BUDGET_BYTES: u64 = 96 * MIB;
 /// The most that is derived from a limit.
 const MOST_BUDGET_BYTES: u64 = 1024 * MIB;
-/// The smallest limit that is advised: the usual budget, and some page cache.
+/// The smallest limit that is advised.
 const ADVISED_LIMIT_BYTES: u64 = 128 * MIB;
 /// With the smallest budget a server has 43 MiB under load, and its sockets have buffers.
 const LEAST_LIMIT_BYTES: u64 = 64 * MIB;
+/// The least that the key takes.
+const LEAST_BUDGET_BYTES: u64 = 32 * MIB;
 
 /// What was chosen. Its `Display` says why.
 #[derive(Debug)]
@@ -36,25 +38,19 @@ pub(super) struct Sizing {
 
 impl Sizing {
     /// Of settings that were checked.
-    ///
-    /// # Errors
-    /// The limit is below what any server needs.
-    pub(super) fn of(
-        settings: &Settings,
-        limit: Option<MemoryLimit>,
-    ) -> Result<Self, ConfigFailure> {
+    pub(super) fn of(settings: &Settings, limit: Option<MemoryLimit>) -> Self {
         let cores = parsed(settings, CORES).filter(|cores: &usize| *cores > 0);
         let budget: Option<u64> = parsed(settings, MEMORY);
-        let derived = limit.as_ref().map(budget_for).transpose()?;
+        let derived = limit.as_ref().map(|it| budget_for(it.bytes));
         let origin = |key| Some(settings.get(key)?.origin.clone());
         let allowed = || std::thread::available_parallelism().map_or(1, usize::from);
-        Ok(Self {
+        Self {
             cores: cores.unwrap_or_else(allowed),
             cores_origin: cores.and_then(|_| origin(CORES)),
             budget_bytes: budget.or(derived).unwrap_or(USUAL_BUDGET_BYTES),
             budget_origin: budget.and_then(|_| origin(MEMORY)),
             limit,
-        })
+        }
     }
 
     /// Puts a derived budget among the values of the start. Unlike one that was set, it does not limit requests: the nodes
@@ -68,7 +64,15 @@ impl Sizing {
 
     /// Tells if the budget or the largest request, of which twice the size comes on top of it, does not fit the limit.
     pub(super) fn warning(&self, limits: &Limits) -> Option<String> {
-        let limit = self.limit.as_ref()?.bytes;
+        let limit = self.limit.as_ref()?;
+        if limit.bytes < LEAST_LIMIT_BYTES {
+            return Some(format!(
+                "{}, which is too little under load, so the kernel may kill this server: raise the limit to {} MiB or more",
+                stated(limit),
+                ADVISED_LIMIT_BYTES / MIB
+            ));
+        }
+        let limit = limit.bytes;
         let (budget, request) = (self.budget_bytes, limits.max_request_bytes as u64);
         let (limit_mib, room) = (limit / MIB, limit.saturating_sub(budget) / 2 / MIB * MIB);
         if room == 0 {
@@ -106,7 +110,9 @@ impl fmt::Display for Sizing {
         };
         let of_cores = why(&self.cores_origin, "all that this process may use");
         let of_budget = match self.limit {
-            Some(_) if self.budget_bytes < USUAL_BUDGET_BYTES => "half of the memory limit",
+            Some(_) if self.budget_bytes < USUAL_BUDGET_BYTES => {
+                "half of the memory limit, and 32 MiB at least"
+            }
             Some(_) => "a quarter of the memory limit, within 96 MiB and 1 GiB",
             None => "the default",
         };
@@ -123,17 +129,10 @@ impl fmt::Display for Sizing {
     }
 }
 
-/// The budget that fits a limit.
-fn budget_for(limit: &MemoryLimit) -> Result<u64, ConfigFailure> {
-    match limit.bytes {
-        ..LEAST_LIMIT_BYTES => Err(ConfigFailure::invalid(format!(
-            "E0127 {}, which is too little for this server under load. Raise the limit to {} MiB or more.",
-            stated(limit),
-            ADVISED_LIMIT_BYTES / MIB
-        ))),
-        LEAST_LIMIT_BYTES..=USUAL_BUDGET_BYTES => Ok(limit.bytes / 2),
-        _ => Ok((limit.bytes / LIMIT_SHARE).clamp(USUAL_BUDGET_BYTES, MOST_BUDGET_BYTES)),
-    }
+/// The budget that fits a limit. Half of a small one is left to the page cache and the sockets.
+fn budget_for(limit_bytes: u64) -> u64 {
+    let share = (limit_bytes / LIMIT_SHARE).clamp(USUAL_BUDGET_BYTES, MOST_BUDGET_BYTES);
+    share.min(limit_bytes / 2).max(LEAST_BUDGET_BYTES)
 }
 
 fn stated(MemoryLimit { bytes, file }: &MemoryLimit) -> String {
@@ -149,7 +148,7 @@ mod tests {
     use chronik_model::config::{BrokerConfig, Layers, max_request_bytes, overruled};
 
     use super::*;
-    use crate::{ServerConfig, ServerFlags, load_from};
+    use crate::{ConfigFailure, ServerConfig, ServerFlags, load_from};
 
     fn under(limit_mib: u64, variables: &[(&str, &str)]) -> Result<ServerConfig, ConfigFailure> {
         let variables: Vec<_> = variables
@@ -170,7 +169,7 @@ mod tests {
 
     #[test]
     fn the_budget_is_a_quarter_of_the_limit_unless_it_is_set() {
-        for (limit, budget) in [(64, 32), (97, 96), (388, 97), (2048, 512), (9000, 1024)] {
+        for (limit, budget) in [(100, 50), (200, 96), (388, 97), (2048, 512), (9000, 1024)] {
             assert_eq!(under(limit, &[]).unwrap().limits.memory_bytes, budget * MIB);
         }
         let set = under(
@@ -215,10 +214,10 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_that_is_too_small_is_refused() {
-        let small = [("CHRONIK_MEMORY_BYTES", "33554432")];
-        let refusal = |limit, variables| under(limit, variables).unwrap_err().to_string();
-        assert!(refusal(63, &[]).starts_with("E0127 the memory limit is 63 MiB"));
-        assert!(refusal(63, &small).ends_with("128 MiB or more."));
+    fn a_limit_that_is_too_small_gets_the_least_budget_and_a_warning() {
+        let config = under(48, &[]).unwrap();
+        assert_eq!(config.limits.memory_bytes, 32 * MIB);
+        assert!(config.warnings[0].starts_with("the memory limit is 48 MiB"));
+        assert!(config.warnings[0].ends_with("128 MiB or more"));
     }
 }

@@ -49,7 +49,6 @@ const SUBJECTS: [(&str, &[Row]); 3] = [
         ("E0108", 69, "The metrics port or the search port can not be opened.", "Stop what listens there, or choose another with `--metrics-port` or `--search-port`."),
         ("E0124", 75, "The disk is full, or no more files can be opened. Nothing is damaged.", "Free space or raise the limit, and start again. Delete nothing in the data directory."),
         ("E0126", 78, "The limit of open files is too low. The message names the minimum.", "Raise it with `ulimit -n`, systemd's `LimitNOFILE=` or Docker's `--ulimit nofile=`."),
-        ("E0127", 78, "The [memory limit](limits.md#memory) of the cgroup is too low.", "Raise it with Kubernetes' `resources.limits.memory`, systemd's `MemoryMax=` or Docker's `--memory`."),
     ]),
     ("Damaged or missing files", &[
         ("E0120", 74, "Recovery failed: a file can not be read, or acknowledged records in the journal are damaged.", "If the message names a permission or a failing disk, fix that. If the data is damaged, restore the directory from a copy. In a cluster whose other nodes run, you can start with an empty directory instead: the node copies everything."),
