@@ -15,6 +15,7 @@ from clients.deadline import wait_until
 
 pytestmark = pytest.mark.chronik_only
 
+HOOK = "--pre-stop"
 HAS_IT, ALL_WAIT = "has the turn to stop", "all running nodes wait"
 
 
@@ -23,7 +24,7 @@ def test_of_two_nodes_that_ask_at_once_the_second_stops_when_the_first_has_heale
     cluster.start()
     cluster.create_topic("t")
     stays = cluster.controller()
-    with Writer(cluster, "t", rate=200) as writer, waits(cluster.bootstrap, cluster.others(stays)) as both:
+    with Writer(cluster, "t", rate=200) as writer, waits(cluster.bootstrap, cluster.others(stays), HOOK) as both:
         first = wait_until("a turn", PATIENCE_S, lambda: next((it for it in both if it.is_over()), None))
         (second,) = [it for it in both if it is not first]
         first.succeeds(HAS_IT)
@@ -90,7 +91,7 @@ def test_the_wait_ends_when_all_running_nodes_wait(cluster: Cluster, gone: int):
         wait_turn(cluster.bootstrap, 1)
     for node in cluster.nodes[:gone]:
         node.stop()
-    with waits(cluster.bootstrap, cluster.running()) as left:
+    with waits(cluster.bootstrap, cluster.running(), HOOK) as left:
         for _ in range(len(left)):
             over = lambda: next((it for it in left if it.node.process and it.is_over()), None)
             wait = wait_until("the end of a wait", 30, over)
@@ -105,23 +106,23 @@ def test_without_a_controller_a_node_waits_for_the_other_that_runs(cluster: Clus
     wait_for_quorum(cluster.node(1), cluster.nodes, 5)
     for node in cluster.nodes[2:]:
         node.kill9()
-    with waits(cluster.bootstrap, [cluster.node(1)]) as (first,):
+    with waits(cluster.bootstrap, [cluster.node(1)], HOOK) as (first,):
         first.wait_to_say("no majority")
-        assert ALL_WAIT in wait_turn(cluster.bootstrap, 2)
+        assert ALL_WAIT in wait_turn(cluster.bootstrap, 2, HOOK)
         cluster.node(2).stop()
         first.succeeds(ALL_WAIT)
 
 
-def test_waits_that_were_given_up_or_are_strict_do_not_add_up_to_all(cluster: Cluster):
+def test_waits_that_were_given_up_or_are_no_hooks_do_not_add_up_to_all(cluster: Cluster):
     cluster.start()
     cluster.create_topic("t")
     cluster.node(3).kill9()
     for node_id in (1, 2):
-        assert "node 3 does not answer" in wait_turn(cluster.bootstrap, node_id, "--timeout=1s", expect=NO)
-    with waits(cluster.bootstrap, cluster.running(), "--strict") as both:
+        assert "node 3 does not answer" in wait_turn(cluster.bootstrap, node_id, HOOK, "--timeout=1s", expect=NO)
+    with waits(cluster.bootstrap, cluster.running()) as both:
         for wait in both:
             wait.wait_to_say("node 3 does not answer")
-        wait_turn(cluster.bootstrap, 1, "--timeout=1s", expect=NO)
+        wait_turn(cluster.bootstrap, 1, HOOK, "--timeout=1s", expect=NO)
         assert not any(it.is_over() for it in both)
 
 
@@ -131,7 +132,7 @@ def test_nodes_that_pause_for_a_moment_are_not_taken_for_gone(cluster: Cluster):
     for node in others:
         node.process.send_signal(signal.SIGSTOP)
     try:
-        wait_turn(first.bootstrap, 1, "--timeout=1s", expect=NO)
+        wait_turn(first.bootstrap, 1, HOOK, "--timeout=1s", expect=NO)
     finally:
         for node in others:
             node.process.send_signal(signal.SIGCONT)
@@ -140,7 +141,8 @@ def test_nodes_that_pause_for_a_moment_are_not_taken_for_gone(cluster: Cluster):
 def test_what_no_wait_changes_is_said_at_once(cluster: Cluster):
     assert "cannot reach any of" in wait_turn(cluster.bootstrap, 1, expect=1)
     cluster.start()
-    assert "no member" in wait_turn(cluster.bootstrap, 7)
+    assert "no member" in wait_turn(cluster.bootstrap, 7, expect=2)
+    assert "no member" in wait_turn(cluster.bootstrap, 7, HOOK)
     cluster.create(NewTopic("single", 1, replica_assignment=[[1]]))
     assert "--accept-downtime" in wait_turn(cluster.bootstrap, 1, expect=NO)
     assert '"turn"' in wait_turn(cluster.bootstrap, 1, "--accept-downtime", "--output=json")

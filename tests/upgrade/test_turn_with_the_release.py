@@ -29,4 +29,4 @@ def test_the_command_polls_and_the_script_restarts_every_node(
     cluster.node(3).stop()
     assert "node 3 does not answer" in wait_turn(cluster.bootstrap, 2, "--timeout=1s", expect=NO)
     cluster.node(1).stop()
-    assert "all running nodes wait" in wait_turn(cluster.bootstrap, 2)
+    assert "all running nodes wait" in wait_turn(cluster.bootstrap, 2, "--pre-stop")

@@ -45,8 +45,8 @@ pub struct Waiter {
     node: Node,
     /// Whether [`Reason::NoSpare`] does not block.
     accepts_downtime: bool,
-    /// Whether it goes on waiting although all running nodes wait.
-    is_strict: bool,
+    /// Whether the wait ends when all running nodes wait.
+    goes_with_all: bool,
     /// Since when all nodes that answer have been waiting.
     all_since: Option<Duration>,
 }
@@ -69,13 +69,13 @@ pub enum Next {
 }
 
 impl Waiter {
-    /// A strict one does not end because all running nodes wait.
+    /// With `goes_with_all` the wait also ends when all running nodes wait.
     #[must_use]
-    pub const fn new(node: Node, accepts_downtime: bool, is_strict: bool) -> Self {
+    pub const fn new(node: Node, accepts_downtime: bool, goes_with_all: bool) -> Self {
         Self {
             node,
             accepts_downtime,
-            is_strict,
+            goes_with_all,
             all_since: None,
         }
     }
@@ -93,7 +93,7 @@ impl Waiter {
         if own.is_none() && status.current.ok {
             return Next::NoMember;
         }
-        if !self.is_strict && self.all_wait(waited, statuses) {
+        if self.goes_with_all && self.all_wait(waited, statuses) {
             return Next::AllWait;
         }
         let blockers = &own

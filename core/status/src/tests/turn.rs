@@ -23,7 +23,7 @@ fn next(waiter: &mut Waiter, world: &mut World, seconds: u64) -> String {
 }
 
 fn first(world: &mut World, node: Node) -> String {
-    next(&mut Waiter::new(node, false, false), world, 0)
+    next(&mut Waiter::new(node, false, true), world, 0)
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn a_node_asks_for_the_turn_when_it_is_safe_to_stop_and_no_other_has_it() {
 
 #[test]
 fn a_process_that_is_about_to_register_would_end_its_own_turn() {
-    let (mut world, mut waiter) = (world(3), Waiter::new(3, false, false));
+    let (mut world, mut waiter) = (world(3), Waiter::new(3, false, true));
     world.node(3).epoch = None;
     assert_eq!(next(&mut waiter, &mut world, 0), "wait [Starting]");
     assert_eq!(next(&mut waiter, &mut world, 30), "Take(9)");
@@ -56,7 +56,7 @@ fn nobody_waits_for_a_spare_replica() {
     world.layout.partitions[0].min_isr = 3;
     assert_eq!(first(&mut world, 1), "needs downtime");
     assert_eq!(
-        next(&mut Waiter::new(1, true, false), &mut world, 0),
+        next(&mut Waiter::new(1, true, true), &mut world, 0),
         "Take(9)"
     );
 }
@@ -72,7 +72,7 @@ fn the_wait_ends_when_all_running_nodes_wait() {
     assert_eq!(first(&mut world, 1), "wait [Turn]");
     world.node(2).raft.leaves = true;
     assert_eq!(first(&mut world, 1), "AllWait");
-    assert!(next(&mut Waiter::new(1, false, true), &mut world, 60).starts_with("wait"));
+    assert!(next(&mut Waiter::new(1, false, false), &mut world, 60).starts_with("wait"));
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn it_ends_without_a_controller_too() {
 
 #[test]
 fn a_silent_node_counts_as_gone_only_after_five_seconds_without_a_break() {
-    let (mut alone, mut waiter) = (world(3), Waiter::new(1, false, false));
+    let (mut alone, mut waiter) = (world(3), Waiter::new(1, false, true));
     alone.reports.retain(|id, _| *id == 1);
     assert!(next(&mut waiter, &mut alone, 0).starts_with("wait"));
     next(&mut waiter, &mut world(3), 1);
@@ -104,7 +104,7 @@ fn a_node_that_is_cut_off_does_not_speak_for_the_cluster() {
     alone.reports.retain(|id, _| *id == 1);
     alone.node(1).raft.unreachable = vec![2, 3];
     let statuses = [&alone.status(0), &rest.status(0)];
-    let next = Waiter::new(1, false, false).next(Duration::ZERO, &statuses);
+    let next = Waiter::new(1, false, true).next(Duration::ZERO, &statuses);
     assert_eq!(next, Next::Take(9));
 }
 

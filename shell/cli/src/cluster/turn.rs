@@ -32,11 +32,11 @@ pub struct TurnArgs {
     /// Take the turn although partitions without a spare replica, or a quorum without a spare voter, are unavailable while the node is stopped. Use it in a hook that can not prevent the stop.
     #[arg(long)]
     pub accept_downtime: bool,
-    /// Go on waiting when all running nodes wait, and do not count as one of them.
+    /// For a hook that runs before every stop. The wait also ends when all running nodes wait in this way, which stops the cluster, or if the node is no member.
     #[arg(long)]
-    pub strict: bool,
+    pub pre_stop: bool,
     /// Give the turn back, because the node will not stop after all.
-    #[arg(long, conflicts_with_all = ["accept_downtime", "strict"])]
+    #[arg(long, conflicts_with_all = ["accept_downtime", "pre_stop"])]
     pub release: bool,
 }
 
@@ -74,9 +74,9 @@ const RELEASED: Done = ("released", "does not have the turn to stop");
 /// Asks until the node may stop, or the wait is over. Meanwhile standard error says what blocks.
 fn wait(nodes: &mut Nodes<'_>, args: TurnArgs, timeout: Duration) -> ClientResult<Done> {
     let (began, id) = (Instant::now(), args.node);
-    let mut waiter = Waiter::new(id, args.accept_downtime, args.strict);
+    let mut waiter = Waiter::new(id, args.accept_downtime, args.pre_stop);
     let (mut progress, mut reached) = (Progress::default(), began);
-    let wish = (!args.strict).then_some(TurnStep::Wait);
+    let wish = args.pre_stop.then_some(TurnStep::Wait);
     let no = loop {
         let statuses = nodes.statuses(wish);
         let known = Vec::from_iter(statuses.iter().flatten());
@@ -85,7 +85,7 @@ fn wait(nodes: &mut Nodes<'_>, args: TurnArgs, timeout: Duration) -> ClientResul
             reached = Instant::now();
         }
         let why = match statuses.map(|_| next) {
-            Ok(Next::NoMember) => return Ok(NO_MEMBER),
+            Ok(Next::NoMember) => return no_member(args),
             Ok(Next::AllWait) => return Ok(ALL_WAIT),
             Ok(Next::Safe) => return Ok(SAFE),
             Ok(Next::Take(seen)) => {
@@ -101,7 +101,7 @@ fn wait(nodes: &mut Nodes<'_>, args: TurnArgs, timeout: Duration) -> ClientResul
                 break format!("{verdict}. Add nodes or replicas, or --accept-downtime");
             }
             Err(ClientError::Unreachable { next, .. }) if next.contains(&waiting::removed(id)) => {
-                return Ok(NO_MEMBER);
+                return no_member(args);
             }
             Err(error) if is_final(&error) || NOBODY.min(timeout) <= reached.elapsed() => {
                 return Err(error);
@@ -120,6 +120,13 @@ fn wait(nodes: &mut Nodes<'_>, args: TurnArgs, timeout: Duration) -> ClientResul
     }
     let no = chronik_client::plain(&no);
     Err(ClientError::No(format!("node {id} may not stop: {no}")))
+}
+
+/// A script that has mistyped the id must not restart its node without a turn.
+fn no_member(args: TurnArgs) -> ClientResult<Done> {
+    let id = args.node;
+    let error = format!("node {id} is no member of this cluster: `cluster status` lists the nodes");
+    (args.pre_stop.then_some(NO_MEMBER)).ok_or(ClientError::Usage(error))
 }
 
 /// Asks again while the controller changes.
