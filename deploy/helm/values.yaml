@@ -4,6 +4,7 @@ image:
   # Required. Build deploy/image/Dockerfile, and push it to a registry that your cluster can reach.
   repository: ""
   # A tag or a digest is required. Give each build a tag of its own: only a new one restarts the pods.
+  # Write it in quotes, or YAML reads 1.10 as 1.1.
   tag: ""
   digest: ""
   pullPolicy: IfNotPresent

@@ -153,8 +153,12 @@ class Pod(threading.Thread):
         root = self.sandbox.root
         self._report("Pending", is_ready=False)
         while self._goes_on():
-            self._former_logs += root.log()
-            self.sandbox.start()
+            former = root.log()
+            try:
+                self.sandbox.start()
+            except Missing:
+                continue
+            self._former_logs += former
             self._note("started")
             self._report("Running", is_ready=False)
             self._probe()

@@ -19,6 +19,8 @@ from test_image import build
 # No address is given twice.
 ADDRESSES = iter([f"10.244.{high}.{low}" for high in range(1, 9) for low in range(1, 255)])
 UNITS = {"": 1, "m": 0.001, "Mi": 1 << 20, "Gi": 1 << 30}
+# What a container without a limit is told.
+MACHINE_MEMORY = "16Gi"
 
 
 class Missing(Exception):
@@ -134,9 +136,12 @@ class Sandbox:
                     found[variable["name"]] = field(self._pod, reference)
                 case {"resourceFieldRef": {"resource": "requests.cpu", "divisor": "1"}}:
                     found[variable["name"]] = str(amount(self.container["resources"]["requests"]["cpu"]))
-                case {"configMapKeyRef": {"name": name, "key": key, "optional": True}}:
-                    if source := self._api.get("configmaps", name):
-                        found[variable["name"]] = source["data"][key]
+                case {"resourceFieldRef": {"resource": "limits.memory", "divisor": "1Mi"}}:
+                    limit = self.container["resources"].get("limits", {}).get("memory", MACHINE_MEMORY)
+                    found[variable["name"]] = str(amount(limit) >> 20)
+                case {"configMapKeyRef": {"name": name, "key": key} as reference}:
+                    if not reference.get("optional") or self._api.get("configmaps", name):
+                        found[variable["name"]] = _data(self._api, "configmaps", name)[key]
                 case other:
                     raise AssertionError(f"{other} is not carried out")
         return found

@@ -84,6 +84,32 @@ def test_two_empty_volumes_found_no_cluster_while_the_third_pod_is_away(release:
     assert release.chronik("consume kept --from-beginning --count 3 --format value").split() == ["one", "two", "three"]
 
 
+def test_three_empty_volumes_of_five_found_no_cluster_and_cost_no_other_volume(release: Release):
+    release.install(*WAIT, "--set=replicas=5")
+    release.chronik("topic create kept --replicas 5")
+    release.chronik("produce kept one two three")
+    release.helm.run("uninstall", NAME)
+    release.wait("the end of all pods", lambda: not release.api.all("pods"))
+    for node in range(3):
+        release.api.call("DELETE", f"persistentvolumeclaims/data-chronik-{node}")
+    release.wait("the end of three volumes", lambda: len(release.api.all("persistentvolumeclaims")) == 2)
+
+    release.kubelet.away.update(("chronik-3", "chronik-4"))
+    release.install("--set=replicas=5", "--no-hooks")
+    release.wait_for_log("chronik-0", "A new cluster needs all listed nodes")
+    release.kubelet.away.clear()
+    for node in range(3):
+        release.wait_for_log(f"chronik-{node}", "this node's cluster is")
+    assert release.ready() == []
+
+    release.kubelet.pod("chronik-3").sandbox.root.run("touch recover-accept-data-loss")
+    release.delete(3)
+    release.wait_for_log("chronik-4", "the cluster was recovered without this node")
+    release.delete(4, with_volume=True)
+    release.wait_healed(5)
+    assert release.chronik("consume kept --from-beginning --count 3 --format value").split() == ["one", "two", "three"]
+
+
 def test_a_memory_limit_that_is_too_small(release: Release):
     """The chart refuses one that it sees. That of a LimitRange stops the rollout at its first pod."""
     release.install(*WAIT)
@@ -94,7 +120,7 @@ def test_a_memory_limit_that_is_too_small(release: Release):
     with release.load() as load:
         release.upgrade("--set=resources.limits.memory=null,resources.requests.memory=null")
         release.wait_for_log("chronik-2", "the memory limit is 48 MiB")
-        assert "Raise the limit to 128 MiB or more" in release.kubelet.pod("chronik-2").log().splitlines()[-1]
+        assert "set resources.limits.memory to 128Mi or more" in release.kubelet.pod("chronik-2").log().splitlines()[-1]
         load.wait_for_progress()
         assert release.ready() == [0, 1]
         release.helm.run("rollback", NAME, *WAIT)

@@ -68,6 +68,7 @@ def test_each_file_of_values_passes_lint_and_a_scale_changes_no_pod(helm: Helm, 
         ("auth.superUsers={admin}", "set auth.secretName"),
         ("external.host=a", "external.type is missing"),
         ("external.type=NodePort", "set auth.secretName, or external.allowAnonymous=true"),
+        (f"{OPEN},external.type=NodePort,external.firstNodePort=65534", "leaves no port for the last node"),
         (OPEN, "external.host is missing"),
         (f"{OPEN},external.type=NodePort,tls.secretName=a", "external.host is missing"),
         (f"{OPEN},external.host=kafka.example.com", "put {id} into external.host"),
@@ -85,6 +86,7 @@ def test_values_that_can_not_work_are_refused_in_one_line(helm: Helm, values: st
     [
         ("replicaCount=5", "'replicaCount' not allowed"),
         ("tls.enabled=true", "'enabled' not allowed"),
+        ("tls=null", "missing property 'tls'"),
         ("replicas=five", "/replicas"),
         ("storage.size=20GB", "/storage/size"),
         ("external.type=Ingress", "/external/type"),
@@ -147,6 +149,8 @@ def test_a_release_alerts_on_its_own_cluster_only(helm: Helm, tmp_path):
         f'ALERTS{{alertname="ChronikNodeDown",alertstate="firing",instance="chronik-1",job="{job}",severity="warning"}}'
     )
     expected = [{"expr": "ALERTS", "eval_time": "3m", "exp_samples": [{"labels": alert, "value": 1}]}]
+    missing = f'ALERTS{{alertname="ChronikPodMissing",alertstate="pending",job="{job}",severity="warning"}}'
+    expected[0]["exp_samples"].append({"labels": missing, "value": 1})
     test = {"rule_files": ["rules"], "tests": [{"interval": "1m", "input_series": down, "promql_expr_test": expected}]}
     (tmp_path / "rules").write_text(json.dumps(objects["PrometheusRule/chronik"]["spec"]))
     (tmp_path / "test").write_text(json.dumps(test))

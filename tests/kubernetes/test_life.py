@@ -132,6 +132,7 @@ def test_node_ports_evictions_and_a_larger_volume(release: Release):
         with pytest.raises(Refused, match="disruption budget"):
             evict("chronik-1")
 
+    assert "set fullnameOverride=chronik" in release.helm.refusal(*release.upgrading("--set=fullnameOverride=other"))
     larger = release.upgrading("--set=storage.size=4Gi")
     assert "--cascade=orphan, and upgrade again" in release.helm.refusal(*larger)
     with release.restarting():

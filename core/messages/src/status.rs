@@ -3,6 +3,7 @@
 use chronik_controller::{
     Aside, BrokerImage, Cause, Member, Members, MetadataImage, Office, Roles, TopicImage,
 };
+use chronik_model::ids::base64_url;
 use chronik_model::{Level, NodeId};
 use chronik_status::{Election, Layout, NodeLayout, PartitionLayout, Partitions, SetAside, Turn};
 
@@ -22,6 +23,9 @@ impl ClusterView {
             level: image.level().0,
             dormant_settings: (image.dormant_settings(Level::NEWEST).iter())
                 .map(ToString::to_string)
+                .collect(),
+            removed_directories: (image.members().into_iter().flat_map(|it| &it.removed))
+                .map(|it| base64_url(&it.0))
                 .collect(),
             nodes: members.chain(registered).collect(),
             voters: ids(&self.voters),

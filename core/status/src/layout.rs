@@ -20,6 +20,8 @@ pub struct Layout {
     pub level: u8,
     /// See [`crate::ClusterStatus::dormant_settings`].
     pub dormant_settings: Vec<String>,
+    /// See [`crate::ClusterStatus::removed_directories`].
+    pub removed_directories: Vec<String>,
     /// All members, registered or not.
     pub nodes: BTreeMap<Node, NodeLayout>,
     /// The nodes that vote.

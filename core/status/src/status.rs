@@ -31,6 +31,9 @@ pub struct ClusterStatus {
     /// Stored settings that begin to act with a raise, each as `key of topic orders`.
     #[serde(default)]
     pub dormant_settings: Vec<String>,
+    /// The `directory.id` of the last nodes that were removed. The cluster needs nothing in these data directories.
+    #[serde(default)]
+    pub removed_directories: Vec<String>,
     /// By id.
     pub nodes: Vec<NodeStatus>,
     /// The Raft group of the metadata.

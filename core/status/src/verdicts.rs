@@ -27,6 +27,7 @@ pub(crate) fn judge(evidence: &Evidence<'_>, at_ms: i64) -> ClusterStatus {
         answered_by: evidence.own,
         level: Some(layout.level),
         dormant_settings: layout.dormant_settings.clone(),
+        removed_directories: layout.removed_directories.clone(),
         at_ms,
         current: judge.verdict([]),
         healed: judge.verdict(nodes.iter().flat_map(|it| it.healed.blocked_by.clone())),

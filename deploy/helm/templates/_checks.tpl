@@ -94,6 +94,8 @@
   {{- end -}}
 {{- else if not (or $.Values.auth.secretName .allowAnonymous) -}}
   {{- fail "external would let everybody read and delete all topics: set auth.secretName, or external.allowAnonymous=true" -}}
+{{- else if and (eq .type "NodePort") (gt (add .firstNodePort $replicas) 65536) -}}
+  {{- fail "external.firstNodePort leaves no port for the last node: lower it" -}}
 {{- else if and .host .hosts -}}
   {{- fail "external has both host and hosts: remove one" -}}
 {{- else if and .hosts (lt (len .hosts) $replicas) -}}
@@ -119,6 +121,13 @@
 {{/* What a running cluster can not change. `helm template` does not see that cluster. */}}
 {{- define "chronik.checkChange" -}}
 {{- $name := include "chronik.name" . -}}
+{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items -}}
+  {{- $labels := .metadata.labels | default dict -}}
+  {{- $isOwn := and (eq (get $labels "app.kubernetes.io/name") "chronik") (eq (get $labels "app.kubernetes.io/instance") $.Release.Name) -}}
+  {{- if and $isOwn (ne .metadata.name $name) -}}
+    {{- fail (printf "the name %s would replace the cluster with an empty one on new volumes: set fullnameOverride=%s" $name .metadata.name) -}}
+  {{- end -}}
+{{- end -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
 {{- $claim := dig "spec" "volumeClaimTemplates" (list dict) . | first -}}
 {{- $size := dig "spec" "resources" "requests" "storage" 0 $claim -}}

@@ -2,15 +2,13 @@
 
 {{/* The keys that `config` can not change, as YAML. */}}
 {{- define "chronik.fixedKeys" -}}
-{{- $name := include "chronik.name" . -}}
-{{- $domain := include "chronik.domain" . -}}
 {{- $nodes := ternary "SSL" "PLAINTEXT" (not (empty .Values.tls.secretName)) -}}
 {{- $clients := ternary "SASL_SSL" $nodes (not (empty .Values.auth.secretName)) -}}
 {{- $external := .Values.external.type -}}
 process.roles: broker,controller
 log.dirs: /var/lib/kafka/data/node
-controller.quorum.voters: {{ range $id := until 3 }}{{ if $id }},{{ end }}{{ $id }}@{{ $name }}-{{ $id }}.{{ $domain }}:5001{{ end }}
-# Two empty volumes must not found a second cluster while the third pod is away.
+# Empty volumes must not found a second cluster while any other has data. So the list has all pods, and founding needs them all.
+controller.quorum.voters: ${env:ALL_PODS}
 formation.timeout.ms: -1
 # The kubelet would start a removed node again and again.
 chronik.removed.exit.enable: false

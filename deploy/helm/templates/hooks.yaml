@@ -69,7 +69,7 @@ spec:
 {{- end -}}
 {{- end -}}
 
-# Tells the hook of the next release whether that one takes pods away.
+# What changes with a scale. The hook of the next release learns from it whether that one takes pods away.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -78,6 +78,7 @@ metadata:
   labels: {{- include "chronik.labels" . | nindent 4 }}
 data:
   replicas: {{ quote .Values.replicas }}
+  pods: {{ range $id := until (int .Values.replicas) }}{{ if $id }},{{ end }}{{ $id }}@{{ include "chronik.name" $ }}-{{ $id }}.{{ include "chronik.domain" $ }}:5001{{ end }}
 ---
 {{ include "chronik.hook" (list . "before" "pre-upgrade,pre-rollback") }}
 {{- if or .Values.auth.secretName (gt (int .Values.replicas) 3) }}

@@ -33,6 +33,11 @@ spec:
     {{- $_ := set . "expr" (printf "(%s) and on (job) up{job=%q}" .expr $job) }}
   {{- end }}
 {{- end }}
+{{- /* A pod without an address is no target, so `up == 0` does not show it. */}}
+{{- $missing := dict "alert" "ChronikPodMissing" "for" "5m" "labels" (dict "severity" "warning") }}
+{{- $_ := set $missing "expr" (printf "count by (job) (up{job=%q}) < %d or absent(up{job=%q})" $job (int .Values.replicas) $job) }}
+{{- $_ := set $missing "annotations" (dict "summary" (printf "%s lacks a pod" $job) "description" "kubectl describe pod says why it does not start.") }}
+{{- $_ := set $rules "groups" (append $rules.groups (dict "name" "chronik-pods" "rules" (list $missing))) }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule

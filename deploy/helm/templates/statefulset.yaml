@@ -79,6 +79,13 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.hostIP
+            - name: ALL_PODS
+              valueFrom:
+                configMapKeyRef: {name: {{ $name }}-scale, key: pods}
+            # Without a limit this is the memory of the machine.
+            - name: MEMORY_LIMIT_MIB
+              valueFrom:
+                resourceFieldRef: {resource: limits.memory, divisor: 1Mi}
             - name: TURN_SECONDS
               value: {{ sub .Values.terminationGracePeriodSeconds 60 | quote }}
             {{- if and (dig "requests" "cpu" "" $resources) (not (hasKey (include "chronik.config" . | fromJson) "chronik.cores")) }}

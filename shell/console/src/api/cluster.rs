@@ -48,6 +48,7 @@ pub(crate) const STATUS: Route = Route {
         may "healed": Object(&[VERDICT]), "Whether every node is healed.";
         may "level": Integer, "The level of chronik.version.";
         may "dormant_settings": List(&Text), "Stored settings that begin to act when it is raised.";
+        may "removed_directories": List(&Text), "The directory.id of the last nodes that were removed.";
         may "nodes": List(&Any), "Each node with its state, replicas, leaderships and verdicts.";
         may "quorum": Any, "The controller, its term, voters and learners.";
         may "turn": Any, "The node that has the turn to stop, and since when; null if none has.";
