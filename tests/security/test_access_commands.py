@@ -37,7 +37,8 @@ class Commands:
         return path
 
     def words(self, line: str) -> list[str | Path]:
-        return [server_binary(), "-X", self.server.bootstrap, "--command-config", self.properties(), *line.split()]
+        words = filter(None, line.split(" "))
+        return [server_binary(), "-X", self.server.bootstrap, "--command-config", self.properties(), *words]
 
     def run(self, line: str, given: str = "", status: int = 0) -> subprocess.CompletedProcess[str]:
         done = subprocess.run(self.words(line), input=given, capture_output=True, text=True, timeout=PATIENCE_S)
@@ -123,7 +124,7 @@ def test_the_turn_to_stop_needs_alter_on_the_cluster(admin: Commands):
     tom = Commands(admin.server, Login(SHA_512, "tom", "secret"))
     admin.run("user create tom", "secret")
     admin.run("acl create --allow User:tom --operation describe --cluster")
-    lines = [f"cluster wait-turn 1 --timeout 60s {it}" for it in ("", "--strict --accept-downtime", "--release")]
+    lines = [f"cluster wait-turn 1 --timeout 60s {it}" for it in ("--pre-stop", "--accept-downtime", "--release")]
     for line in lines:
         assert "needs Alter on the cluster" in tom.run(line, status=1).stderr
     admin.run("acl create --allow User:tom --operation alter --cluster")
@@ -227,6 +228,12 @@ def test_bad_input_changes_nothing_and_says_what_to_do(admin: Commands):
         ("user create x --mechanism PLAIN", "secret", 2, "SCRAM-SHA-256"),
         ("user set-password x", "secret", 1, "user list"),
         ("acl create --allow x --operation read --topic t", "", 2, "User:x"),
+        ("user create User:x", "secret", 2, "write x"),
+        (f"user delete {ADMIN.user}", "", 2, "log in as another user"),
+        ("quota set --user User:x producer_byte_rate=1", "", 2, "write x"),
+        ("acl create --deny user:x --operation read --topic t", "", 2, "write User:x"),
+        ("acl create --deny User:x\r --operation read --topic t", "", 2, "white space"),
+        ("acl create --deny User: --operation read --topic t", "", 2, "User:*"),
         ("acl create --principal User:x --operation read --topic t", "", 2, "--allow or --deny"),
         (f"{allow} --topic t", "", 2, "--operation"),
         (f"{allow} --operation read", "", 2, "--topic"),

@@ -125,6 +125,14 @@ impl Login {
         self.client_id.as_deref()
     }
 
+    /// The user of SCRAM as which the client logs in.
+    pub(crate) fn scram_user(&self) -> Option<&str> {
+        match self.sasl.as_deref()? {
+            Sasl::Fixed(credentials) => credentials.scram_user(),
+            Sasl::Bearer(_) => None,
+        }
+    }
+
     pub(crate) const fn tls(&self) -> Option<&Arc<ClientConfig>> {
         self.tls.as_ref()
     }

@@ -55,6 +55,15 @@ impl ClientLoginError {
 }
 
 impl Credentials {
+    /// The user, if these are the name and password of SCRAM.
+    #[must_use]
+    pub fn scram_user(&self) -> Option<&str> {
+        match &self.0 {
+            Kind::Scram { name, is_token, .. } => (!is_token).then_some(name),
+            Kind::Plain(..) | Kind::Bearer(..) => None,
+        }
+    }
+
     /// For PLAIN or SCRAM.
     ///
     /// # Errors

@@ -65,6 +65,9 @@ pub fn list(client: &mut Client, wanted: &Entity) -> ClientResult<Vec<Quota>> {
 /// for a wrong key, or without AlterConfigs on the cluster.
 pub fn set(client: &mut Client, entity: &Entity, values: &[KeyValue]) -> ClientResult<Vec<Quota>> {
     entity.check()?;
+    if let Some(Some(user)) = entity.0.get(EntityType::User.name()) {
+        super::users::check_name(user)?;
+    }
     let (mut quotas, mut changes) = (Vec::new(), Vec::new());
     for KeyValue { key, value } in values {
         let is_bytes = [Key::ProducerByteRate, Key::ConsumerByteRate]

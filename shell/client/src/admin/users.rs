@@ -89,6 +89,7 @@ pub fn create(
     password: &str,
     salting: &Salting,
 ) -> ClientResult<()> {
+    check_name(user)?;
     let what = format!("create user {}", plain(user));
     if !credentials_of(client, user)?.is_empty() {
         let code = ErrorCode::DuplicateResource.code();
@@ -118,10 +119,24 @@ pub fn set_password(
 ///
 /// # Errors
 /// Those of [`Client::call`]; [`ClientError::Refused`] without Alter on the cluster, and with `RESOURCE_NOT_FOUND`.
+/// [`ClientError::Usage`] for the client's own user, who may be the only administrator.
 pub fn delete(client: &mut Client, user: &str) -> ClientResult<()> {
+    if client.login().scram_user() == Some(user) {
+        let user = plain(user);
+        let why = format!("you are logged in as {user}: log in as another user to delete this one");
+        return Err(ClientError::Usage(why));
+    }
     let what = format!("delete user {}", plain(user));
     let old = existing(client, &what, user)?;
     old.iter().try_for_each(|it| remove(client, &what, it))
+}
+
+/// ACLs name a principal. Users and quotas take the bare name, and one with the type before it would match nobody.
+pub(super) fn check_name(user: &str) -> ClientResult<()> {
+    user.strip_prefix("User:").map_or(Ok(()), |name| {
+        let why = format!("only ACLs have User: before a name: write {}", plain(name));
+        Err(ClientError::Usage(why))
+    })
 }
 
 fn credentials_of(client: &mut Client, user: &str) -> ClientResult<Vec<Credential>> {

@@ -154,8 +154,29 @@ impl Selection {
         })
     }
 
+    /// A new ACL with such a mistake would match nobody, so a denial would protect nothing.
+    fn check_spelling(&self) -> Result<(), String> {
+        let principals = || self.principals().filter_map(|it| it.split_once(':'));
+        let names = principals().flat_map(|(kind, name)| [kind, name]);
+        let mut names = names.chain(self.resources().map(|(_, name, _)| name));
+        if let Some(name) = names.find(|it| it.trim() != *it) {
+            return Err(format!("remove the white space around {name:?}"));
+        }
+        for (kind, name) in principals() {
+            if name.is_empty() {
+                return Err("the name of a principal is empty: write User:* for everybody".into());
+            }
+            if kind != "User" && kind.eq_ignore_ascii_case("User") {
+                let name = plain(name);
+                return Err(format!("a principal's type is exact: write User:{name}"));
+            }
+        }
+        Ok(())
+    }
+
     fn check(&self) -> Result<(), String> {
         self.check_principals()?;
+        self.check_spelling()?;
         if let Some(host) = self
             .host
             .iter()
