@@ -43,6 +43,7 @@ def test_the_page_passes_on_one_node_and_on_three_also_side_by_side(user: Termin
     [
         ('{"num.partitions": "many"}', "Invalid value many for configuration num.partitions"),
         ('{"num.partitons": 3}', "did you mean num.partitions?"),
+        ('{"num.partitons": 3, "log.level": "error"}', "did you mean num.partitions?"),
         ('{"nothing.like.it": 3}', "unknown key nothing.like.it"),
         ("partitions=3", "the marker takes one dict"),
     ],

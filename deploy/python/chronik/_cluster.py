@@ -62,6 +62,8 @@ class Cluster:
     def __init__(self, nodes: int = 1, settings: Settings | None = None, *, timeout: float = 60.0) -> None:
         command = ["standalone"] if nodes == 1 else ["dev", f"--nodes={nodes}"]
         environment = _environment({"log.format": "text", **(settings or {})})
+        if "CHRONIK_LOG_LEVEL" in environment:
+            environment["CHRONIK_LOG_LEVEL"] += _level_for_unknown_keys(environment["CHRONIK_LOG_LEVEL"])
         # A file without a name can not be left behind, and unlike a pipe it never makes the server wait.
         self._log = tempfile.TemporaryFile()  # noqa: SIM115
         self._last_log = ""
@@ -133,6 +135,11 @@ class Cluster:
 
     def _failure(self, what: str) -> StartError:
         return StartError("\n".join([f"Chronik {what}:", *self.log().splitlines()[-ERROR_LINES:]]))
+
+
+def _level_for_unknown_keys(levels: str) -> str:
+    """What a quiet `log.level` needs, so that the warning of an unknown key is still written."""
+    return ",chronik_server::server=warn" if {"error", "off"} & set(levels.lower().split(",")) else ""
 
 
 def _environment(settings: Settings) -> dict[str, str]:
