@@ -152,7 +152,7 @@ pub(super) fn users(survey: &Survey, found: &mut Findings) -> String {
         if names_here.contains(name) {
             found.problem(
                 "users of this cluster lack a mechanism that they have at the source",
-                "Run `chronik user set-password USER --mechanism ...`, or `chronik user import FILE --overwrite`.",
+                "Run `chronik user set-password USER --mechanism SCRAM-SHA-256 --mechanism SCRAM-SHA-512`, or `chronik user import FILE --overwrite`.",
             ).about(format!("{name} ({mechanism})"));
         } else {
             found.problem(

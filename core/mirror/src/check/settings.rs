@@ -7,7 +7,7 @@ use chronik_model::config::{
 use super::{Findings, Settings, Survey, Trial};
 
 /// Keys of brokers that clients notice, or that decide about new topics.
-const NOTICED_KEYS: [&str; 25] = [
+const NOTICED_KEYS: [&str; 32] = [
     "allow.everyone.if.no.acl.found",
     "auto.create.topics.enable",
     "compression.type",
@@ -15,6 +15,9 @@ const NOTICED_KEYS: [&str; 25] = [
     "delete.topic.enable",
     "group.max.session.timeout.ms",
     "group.min.session.timeout.ms",
+    "log.cleaner.delete.retention.ms",
+    "log.cleaner.max.compaction.lag.ms",
+    "log.cleaner.min.compaction.lag.ms",
     "log.cleanup.policy",
     "log.message.timestamp.after.max.ms",
     "log.message.timestamp.before.max.ms",
@@ -23,6 +26,10 @@ const NOTICED_KEYS: [&str; 25] = [
     "log.retention.hours",
     "log.retention.minutes",
     "log.retention.ms",
+    "log.roll.hours",
+    "log.roll.ms",
+    "log.segment.bytes",
+    "max.connections.per.ip",
     "message.max.bytes",
     "min.insync.replicas",
     "num.partitions",
@@ -97,6 +104,13 @@ pub(super) fn of_brokers(survey: &Survey, found: &mut Findings) -> String {
         "the settings of this cluster's brokers",
     );
     if let (Some(there), Some(here)) = (there, here) {
+        let exceptions = there.get("max.connections.per.ip.overrides");
+        if !exceptions.is_empty() {
+            found.warning(
+                "max.connections.per.ip.overrides has no effect in Chronik, so max.connections.per.ip holds for every address",
+                "Set max.connections.per.ip here to the highest of these limits.",
+            ).about(exceptions);
+        }
         let is_restored = |key| {
             is_alone(survey)
                 && !here.changed.contains(key)
