@@ -4,7 +4,6 @@ Each server has a mount namespace in which its own `cgroup` and `mountinfo` of `
 """
 
 import os
-import subprocess
 
 import pytest
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
