@@ -2,6 +2,11 @@
 //!
 //! - [`check`] says what will not work, from what a client has seen of both.
 //! - [`dump`] finds the users of SCRAM in a dump of Kafka's metadata.
+//! - [`document`] is what the metadata holds of a mirror.
+//! - [`runtime`] is the machine that runs the mirrors of one node, as a Kafka client of both clusters.
 
 pub mod check;
+pub mod document;
 pub mod dump;
+pub mod runtime;
+pub mod steward;

@@ -223,6 +223,12 @@ mod chosen {
         ProducerIdsFromZero: "a cluster at level 1 gives out the producer ids that Kafka gives out",
         MirroredProducersMistaken: "an opened log takes a producer of this cluster for the source's with the same id",
         SnapshotForgetsMirrors: "a snapshot of the metadata leaves out what topics keep of their mirrors",
+        MirrorTrustsAnyCluster: "a mirror uses a connection to another cluster than its source",
+        MirrorAppendsUncompared: "a copier appends to a log that it has not compared with the source's",
+        MirrorCutsOnLowerEnd: "a copier cuts its log because a leader of the source reports a lower end",
+        MirrorCutsWithoutAside: "a copier gives records up without setting them aside",
+        MirrorCutsCompactedLog: "a copier cuts a compacted log and goes on, although the records that it cuts have replaced older ones",
+        MirrorMissesTombstones: "a copier goes on after the source may have removed tombstones and markers that it has not read",
         RestoreAnsweredEarly: "restored batches are acknowledged before the high watermark has passed them",
         ClosedTopicServed: "consumers can read a topic while it is being restored",
     }

@@ -8,6 +8,7 @@
 
 #![warn(clippy::indexing_slicing)]
 
+pub mod api;
 pub mod api_key;
 pub mod calls;
 pub mod fetch;

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use chronik_client::{KeyValue, now_ms, parse_duration, parse_rate, parse_topic};
+use chronik_mirror::document::matches;
 use chronik_model::TopicName;
 use clap::{Args, Subcommand};
 
@@ -198,20 +199,6 @@ impl Selection {
     }
 }
 
-/// Whether `name` is `pattern`, with any characters for each `*`.
-pub(crate) fn matches(pattern: &str, name: &str) -> bool {
-    let Some((front, last)) = pattern.rsplit_once('*') else {
-        return pattern == name;
-    };
-    let mut parts = front.split('*');
-    let first = parts.next().unwrap_or_default();
-    let inside = name
-        .strip_prefix(first)
-        .and_then(|it| it.strip_suffix(last));
-    let rest = inside.and_then(|it| parts.try_fold(it, |it, part| Some(it.split_once(part)?.1)));
-    rest.is_some()
-}
-
 /// The last millisecond that a time stands for.
 fn parse_time(text: &str) -> Result<i64, String> {
     let span = chronik_search::parse_time(text, now_ms());
@@ -223,19 +210,4 @@ fn parse_age(text: &str) -> Result<i64, String> {
     let is_plain = text.bytes().all(|it| it.is_ascii_alphanumeric());
     let time = parse_time(&format!("now-{text}")).ok().filter(|_| is_plain);
     time.ok_or_else(|| "expected a number and a unit: 90s, 10m, 12h, 30d, 4w".to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::matches;
-
-    #[test]
-    fn a_star_stands_for_any_characters() {
-        for pattern in ["orders", "*", "o*", "*s", "o*d*s", "**", "orders*"] {
-            assert!(matches(pattern, "orders"), "{pattern}");
-        }
-        for pattern in ["order", "", "*r", "orders*s", "o*e*d*", "x*"] {
-            assert!(!matches(pattern, "orders"), "{pattern}");
-        }
-    }
 }

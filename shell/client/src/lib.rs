@@ -3,7 +3,6 @@
 //! It serves the commands, the console, the search port, `backup`, and `chronik-bench` before and after its measurements.
 
 pub mod admin;
-mod api;
 mod args;
 mod client;
 mod connection;
@@ -24,11 +23,12 @@ mod time;
 pub mod waiting;
 mod writer;
 
-pub use api::{Api, Versions};
 pub use args::{
     Acks, BrokerAddress, CompressionArg, Isolation, KeyValue, parse_duration, parse_node,
     parse_offset, parse_partition, parse_rate, parse_topic,
 };
+use chronik_protocol::api;
+pub use chronik_protocol::api::{Api, Versions};
 pub use chronik_search::Aborted;
 pub use client::{Client, IfMissing, Partition, Target, Topic, no_such_partition, wire_name};
 pub use connection::{Connection, Opened};

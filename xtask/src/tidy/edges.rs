@@ -17,7 +17,10 @@ const EDGES: &[(&str, &[&str])] = &[
     ("coordinator", &["model"]),
     ("status", &["model"]),
     ("search", &["model"]),
-    ("mirror", &["model", "security"]),
+    (
+        "mirror",
+        &["model", "protocol", "security", "controller", "messages"],
+    ),
     ("tls", &["model"]),
     (
         "messages",

@@ -23,6 +23,8 @@ const MOST_MS: i64 = u32::MAX as i64;
 config_keys! { PROCESS:
     "chronik.cores" Int ["0"] between(0, 1024), ReadOnly Honoured
         "Cores for which the server starts threads. 0 means all that its CPU affinity and the CPU limit of its cgroup allow.";
+    "chronik.mirror.config.dir" String [] ANY, ReadOnly Honoured
+        "Directory with the files of client properties, for TLS and logins, that mirrors may name. If it is unset, mirrors reach only sources without either.";
     "chronik.removed.exit.enable" Boolean ["true"] ANY, ReadOnly Honoured
         "Ends the process of a node that was removed from its cluster. With false it stays up and ready without serving, for supervisors that would start it again.";
     "cluster.id" String [] ANY, ReadOnly Honoured

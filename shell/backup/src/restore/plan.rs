@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use chronik_client::{ClientError, ClientResult};
+use chronik_mirror::document::matches;
 use chronik_model::{LeaderEpoch, TopicName};
 use chronik_protocol::own::restore::{BeginRestore, Origin};
 
-use crate::args::{RestoreOptions, matches};
+use crate::args::RestoreOptions;
 use crate::backup::Backup;
 use crate::cluster::Cluster;
 use crate::digest::sha256;

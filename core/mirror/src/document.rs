@@ -1,0 +1,107 @@
+//! What the metadata holds of a mirror. The broker keeps it as bytes, and only this crate reads them.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// What the operator has asked of a mirror, and what the mirror has done. It holds no secret.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Document {
+    /// The cluster that it copies from.
+    pub source: Source,
+    /// The topics that it copies.
+    pub topics: Names,
+    /// The groups whose offsets it copies.
+    pub groups: Names,
+    /// A first copy begins with the batch that holds this time, in ms since 1970; without it, at the log start.
+    pub since_ms: Option<i64>,
+    /// Bytes a second that all nodes together fetch at most.
+    pub rate_bytes: Option<u64>,
+    /// The operator has paused it.
+    pub is_paused: bool,
+    /// When it was created, in ms since 1970.
+    pub created_ms: i64,
+    /// What the steward has done, and the step that it is at.
+    pub steward: crate::steward::State,
+    /// Fields of a later version, which a change keeps.
+    #[serde(flatten)]
+    pub unknown: BTreeMap<String, serde_json::Value>,
+}
+
+/// The way to another cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Source {
+    /// Its bootstrap addresses, as `host:port`.
+    pub bootstrap: Vec<String>,
+    /// The name of a file with client properties, in `chronik.mirror.config.dir` of every node.
+    pub config: Option<String>,
+    /// Its cluster id. A connection that finds another one is not used.
+    pub cluster_id: String,
+}
+
+/// A choice of names, with `*` for any characters.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Names {
+    /// Only these; all if it is empty.
+    pub included: Vec<String>,
+    /// Not these.
+    pub excluded: Vec<String>,
+}
+
+impl Document {
+    /// Reads what [`Self::encode`] wrote.
+    ///
+    /// # Errors
+    /// The bytes are no document.
+    pub fn decode(bytes: &[u8]) -> Result<Self, serde_json::Error> {
+        serde_json::from_slice(bytes)
+    }
+
+    /// JSON without spaces.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("all keys of a document are strings")
+    }
+}
+
+impl Names {
+    /// Whether this name is chosen.
+    #[must_use]
+    pub fn has(&self, name: &str) -> bool {
+        let is_among = |patterns: &[String]| patterns.iter().any(|it| matches(it, name));
+        (self.included.is_empty() || is_among(&self.included)) && !is_among(&self.excluded)
+    }
+}
+
+/// Whether `name` is `pattern`, with any characters for each `*`.
+#[must_use]
+pub fn matches(pattern: &str, name: &str) -> bool {
+    let Some((front, last)) = pattern.rsplit_once('*') else {
+        return pattern == name;
+    };
+    let mut parts = front.split('*');
+    let first = parts.next().unwrap_or_default();
+    let inside = name
+        .strip_prefix(first)
+        .and_then(|it| it.strip_suffix(last));
+    let rest = inside.and_then(|it| parts.try_fold(it, |it, part| Some(it.split_once(part)?.1)));
+    rest.is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::matches;
+
+    #[test]
+    fn a_star_stands_for_any_characters() {
+        for pattern in ["orders", "*", "o*", "*s", "o*d*s", "**", "orders*"] {
+            assert!(matches(pattern, "orders"), "{pattern}");
+        }
+        for pattern in ["order", "", "*r", "orders*s", "o*e*d*", "x*"] {
+            assert!(!matches(pattern, "orders"), "{pattern}");
+        }
+    }
+}

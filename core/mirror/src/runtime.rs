@@ -1,0 +1,235 @@
+//! The machine that runs the mirrors of one node: `step(now, input) -> outputs`.
+//!
+//! The work is written as `async fn`s on a [`Handle`]. Every step polls all of them, so nothing needs a waker. The host only
+//! carries bytes: the machine agrees on versions, checks the source's cluster id, finds leaders, and keeps the deadlines.
+
+mod cluster;
+mod handle;
+mod line;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_messages::ClusterView;
+use chronik_model::rng::Rng;
+use chronik_model::{ErrorCode, Mono, NodeId, Now};
+
+pub use self::cluster::{Cluster, Leadership, SeenTopic, Target, wire_name};
+use self::handle::Polled;
+pub use self::handle::{Handle, Task, join_all};
+pub use self::line::Line;
+
+/// The mirrors of one node. It is not `Send`: one thread makes it and steps it.
+pub struct Machine {
+    handle: Handle,
+    main: Task<()>,
+}
+
+/// What a host tells the machine.
+#[derive(Debug, Clone)]
+pub enum Input {
+    /// [`Machine::deadline`] has come.
+    Time,
+    /// This node has new metadata.
+    View(Arc<ClusterView>),
+    /// The body of the answer to the last [`Output::Send`] of a line, without its header.
+    Answer(LineId, Bytes),
+    /// A line could not be opened, or has broken. The text says why, for the operator. The host never opens it again.
+    Lost(LineId, String),
+}
+
+/// What the machine wants of its host.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Output {
+    /// Connect, with TLS and a login where the peer needs them. A `Send` follows at once, and waits for that.
+    Open(LineId, Peer),
+    /// Send a request. A line has one at a time.
+    Send(LineId, Request),
+    /// Hang up, also in the middle of a request. Every line gets this once, also one that was lost.
+    Close(LineId),
+    /// A line for the server's log.
+    Log(Severity, String),
+}
+
+/// One connection. No number is used twice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LineId(pub u64);
+
+/// The other end of a line.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Peer {
+    /// A node of this cluster, perhaps this one. The line has the rights of a node.
+    Here(NodeId),
+    /// A broker of a source.
+    Source {
+        /// As `host:port`.
+        address: String,
+        /// See [`crate::document::Source::config`].
+        config: Option<String>,
+    },
+}
+
+/// A request without its header.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Request {
+    /// The API's number.
+    pub key: i16,
+    /// The version in which the body is written.
+    pub version: i16,
+    /// The encoded body.
+    pub body: Bytes,
+    /// After this time the machine closes the line.
+    pub timeout: Duration,
+}
+
+/// The level of a log line.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Severity {
+    /// A step that an operator may want to find later.
+    Info,
+    /// Something needs a look.
+    Warning,
+}
+
+/// Why a call has no answer. The text of each is one line for the operator.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Failure {
+    /// The request was not sent: no leader is known, no connection or login, or the broker is one of another cluster.
+    #[error("{0}")]
+    Unreachable(String),
+    /// The request may have been carried out: the connection broke, the time ran out, or the answer was malformed.
+    #[error("{0}")]
+    Lost(String),
+    /// The broker has no version of the request that we speak.
+    #[error("{0}")]
+    Unsupported(String),
+    /// A broker has answered with this code.
+    #[error("{1}")]
+    Refused(ErrorCode, String),
+}
+
+/// What the machine and its tasks share.
+struct Board {
+    now: Now,
+    view: Arc<ClusterView>,
+    rng: Rng,
+    /// The earliest time that a task has waited for in the last round of polls.
+    wake_at: Option<Mono>,
+    /// A task has done something that another may wait for, so all are polled again.
+    is_stirred: bool,
+    tasks: Vec<Weak<dyn Polled>>,
+    lines_opened: u64,
+    /// Of each open line, what has arrived and was not taken yet.
+    arrivals: BTreeMap<LineId, Option<Result<Bytes, String>>>,
+    out: Vec<Output>,
+}
+
+impl Machine {
+    /// A machine that runs `main`, from its first step on.
+    pub fn running(
+        now: Now,
+        view: Arc<ClusterView>,
+        seed: u64,
+        main: impl AsyncFnOnce(Handle) + 'static,
+    ) -> Self {
+        let handle = Handle::new(Rc::new(RefCell::new(Board {
+            now,
+            view,
+            rng: Rng::new(seed),
+            wake_at: Some(now.mono),
+            is_stirred: false,
+            tasks: Vec::new(),
+            lines_opened: 0,
+            arrivals: BTreeMap::new(),
+            out: Vec::new(),
+        })));
+        let inner = handle.clone();
+        let main = handle.spawn(async move { main(inner).await });
+        Self { handle, main }
+    }
+
+    /// Takes one input, and runs all tasks until each of them waits.
+    pub fn step(&mut self, now: Now, input: Input, out: &mut Vec<Output>) {
+        self.handle.board().take(now, input);
+        loop {
+            let tasks = self.handle.board().begin_round();
+            for task in tasks.iter().filter_map(Weak::upgrade) {
+                task.poll();
+            }
+            let mut board = self.handle.board();
+            if !board.is_stirred {
+                return out.append(&mut board.out);
+            }
+        }
+    }
+
+    /// When it wants [`Input::Time`].
+    #[must_use]
+    pub fn deadline(&self) -> Option<Mono> {
+        self.handle.board().wake_at
+    }
+
+    /// Whether its `main` has returned.
+    #[must_use]
+    pub fn is_done(&self) -> bool {
+        self.main.is_done()
+    }
+}
+
+impl fmt::Debug for Machine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Machine")
+    }
+}
+
+impl Board {
+    fn take(&mut self, now: Now, input: Input) {
+        self.now = now;
+        let (line, arrived) = match input {
+            Input::Time => return,
+            Input::View(view) => return self.view = view,
+            Input::Answer(line, body) => (line, Ok(body)),
+            Input::Lost(line, why) => (line, Err(why)),
+        };
+        if let Some(place) = self.arrivals.get_mut(&line) {
+            *place = Some(arrived);
+        }
+    }
+
+    fn begin_round(&mut self) -> Vec<Weak<dyn Polled>> {
+        self.wake_at = None;
+        self.is_stirred = false;
+        self.tasks.retain(|task| task.strong_count() > 0);
+        self.tasks.clone()
+    }
+}
+
+impl Failure {
+    /// `Ok` for code 0, and otherwise a refusal that says "could not `what`".
+    ///
+    /// # Errors
+    /// [`Self::Refused`].
+    pub fn check(code: i16, what: impl fmt::Display) -> Result<(), Self> {
+        match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
+            error if error == ErrorCode::None => Ok(()),
+            error => Err(Self::Refused(
+                error,
+                format!("could not {what}: {}", error.name()),
+            )),
+        }
+    }
+
+    /// The code of a refusal.
+    #[must_use]
+    pub const fn code(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Refused(code, _) => Some(*code),
+            Self::Unreachable(_) | Self::Lost(_) | Self::Unsupported(_) => None,
+        }
+    }
+}
