@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_messages::{Client, ConnectionId, Login, Pieces};
-use chronik_model::{Mono, Now};
+use chronik_model::{Mono, Now, Principal};
 use chronik_security::sasl::{Entropy, KeySet, TokenKey};
 
 use super::timers::Timers;
@@ -85,17 +85,21 @@ impl Frontend {
         self
     }
 
-    /// The largest frame in bytes that a listener takes before a login, if it has logins.
+    /// The largest frame in bytes that a client may send before its login, if it has to log in.
     #[must_use]
-    pub fn max_bytes_before_login(&self, listener: usize) -> Option<u32> {
-        let (rules, _) = self.logins.listeners.get(listener)?.as_ref()?;
-        Some(rules.max_frame_bytes)
+    pub fn max_bytes_before_login(&self, client: &Client) -> Option<u32> {
+        Some(self.login_rules(client)?.max_frame_bytes)
+    }
+
+    fn login_rules(&self, client: &Client) -> Option<&Arc<LoginRules>> {
+        let (rules, _) = self.logins.listeners.get(client.listener)?.as_ref()?;
+        (client.principal != Principal::MIRROR).then_some(rules)
     }
 
     /// Gives a new connection its door, if its listener has SASL.
     pub(super) fn guard(&mut self, now: Now, id: ConnectionId) {
-        let listener = self.client(id).listener;
-        let Some(Some((rules, _))) = self.logins.listeners.get(listener) else {
+        let client = self.client(id);
+        let Some(rules) = self.login_rules(&client) else {
             return;
         };
         let gate = Box::new(Gate {

@@ -173,7 +173,8 @@ impl Frontend {
         );
         let listener = self.connection(id)?.client.listener;
         let is_tunnel = self.connection(id).is_some_and(|it| it.is_introduced);
-        if !is_served || is_login || is_tunnel || self.is_for_brokers(listener) {
+        let is_mirror = self.connection(id)?.client.principal == chronik_model::Principal::MIRROR;
+        if !is_served || is_login || is_tunnel || is_mirror || self.is_for_brokers(listener) {
             return None;
         }
         let is_of_follower = || {

@@ -67,6 +67,15 @@ impl Document {
     }
 }
 
+impl Source {
+    /// Whether [`Self::config`] may be this: the name of a file that is not hidden, without a directory.
+    #[must_use]
+    pub fn is_config_name(name: &str) -> bool {
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
+        (1..=255).contains(&name.len()) && !name.starts_with('.') && name.chars().all(is_plain)
+    }
+}
+
 impl Names {
     /// Whether this name is chosen.
     #[must_use]

@@ -130,6 +130,18 @@ struct Board {
 }
 
 impl Machine {
+    /// The machine of a node: it copies the partitions that the node leads, and on one node it runs the stewards.
+    #[must_use]
+    pub fn new(now: Now, view: Arc<ClusterView>, seed: u64) -> Self {
+        Self::running(now, view, seed, async |_| {})
+    }
+
+    /// Whether the cluster has a mirror. Until then a node needs no machine.
+    #[must_use]
+    pub fn has_work(_view: &ClusterView) -> bool {
+        false
+    }
+
     /// A machine that runs `main`, from its first step on.
     pub fn running(
         now: Now,
@@ -215,13 +227,12 @@ impl Failure {
     /// # Errors
     /// [`Self::Refused`].
     pub fn check(code: i16, what: impl fmt::Display) -> Result<(), Self> {
-        match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
-            error if error == ErrorCode::None => Ok(()),
-            error => Err(Self::Refused(
-                error,
-                format!("could not {what}: {}", error.name()),
-            )),
+        let error = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
+        if error == ErrorCode::None {
+            return Ok(());
         }
+        let text = format!("could not {what}: {}", error.name());
+        Err(Self::Refused(error, text))
     }
 
     /// The code of a refusal.

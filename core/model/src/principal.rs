@@ -18,6 +18,12 @@ impl Principal {
         name: Cow::Borrowed("ANONYMOUS"),
     };
 
+    /// The mirrors of a node, on their connections within its process. No login leads to a principal of this type.
+    pub const MIRROR: Self = Self {
+        kind: Cow::Borrowed("Node"),
+        name: Cow::Borrowed("mirror"),
+    };
+
     /// The user with this name.
     #[must_use]
     pub fn user(name: &str) -> Self {

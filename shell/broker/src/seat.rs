@@ -7,6 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
+use chronik_client::Login;
 use chronik_http::{ClientQuestion, Node, Service};
 use chronik_metrics::Sources;
 use chronik_model::NodeId;
@@ -16,6 +17,7 @@ use chronik_node::{
 };
 use chronik_runtime::clock::Clock;
 use chronik_runtime::sync::lock;
+use chronik_settings::Place;
 use chronik_status::Report;
 
 use crate::hub::{Hub, LoopMessage};
@@ -117,6 +119,11 @@ impl Node for OwnNode {
         let far = mio::net::TcpStream::from_std(OwnedFd::from(far).into());
         event_loop.send([LoopMessage::Inside(far, client)]);
         Ok(OwnedFd::from(near).into())
+    }
+
+    fn login(&self) -> Login {
+        let tls = self.hub.tls.at(Place::Brokers).and_then(|it| it.client());
+        Login::new(tls, self.hub.logins.brokers.get().cloned())
     }
 
     fn lease(&self, bytes: usize) -> Box<dyn chronik_http::Lease> {

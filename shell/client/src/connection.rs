@@ -4,11 +4,13 @@ mod entry;
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use chronik_model::ErrorCode;
 use chronik_protocol::ApiKey;
+use chronik_protocol::header::response_header_version;
 use chronik_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, Decodable, Encodable, HeaderVersion, RequestHeader,
     ResponseHeader, StrBytes,
@@ -96,17 +98,61 @@ impl Connection {
             .write_request(request, version, deadline)
             .and_then(|()| self.read_answer(deadline))
             .map_err(|error| self.broken::<A>(&error, timeout));
+        let answer = self.take_answer(answer, A::KEY, version)?;
+        self.decode::<A>(answer, version)
+    }
+
+    /// Sends the encoded body of a request, and returns that of its answer.
+    ///
+    /// # Errors
+    /// As [`Self::call`].
+    pub fn exchange(
+        &mut self,
+        key: i16,
+        version: i16,
+        body: &[u8],
+        timeout: Duration,
+    ) -> ClientResult<Bytes> {
+        self.get_ready(timeout)?;
+        let deadline = Instant::now() + timeout;
+        let api = ApiKey::from_i16(key).map_or("a request", ApiKey::name);
+        let answer = self
+            .write_body(key, version, body, deadline)
+            .and_then(|()| self.read_answer(deadline))
+            .map_err(|error| self.broken_in(api, false, &error, timeout));
+        let mut answer = self.take_answer(answer, key, version)?;
+        match ResponseHeader::decode(&mut answer, response_header_version(key, version)) {
+            Ok(_) => Ok(answer),
+            Err(error) => Err(self.broken_in(api, false, &invalid(&error.to_string()), timeout)),
+        }
+    }
+
+    /// The socket once more, for another thread to shut it down.
+    ///
+    /// # Errors
+    /// The process has no more descriptors.
+    pub fn socket(&self) -> io::Result<TcpStream> {
+        self.stream.socket().try_clone()
+    }
+
+    /// Notes what an answer says of the connection: that it is served, and for how long a quota holds it.
+    fn take_answer(
+        &mut self,
+        answer: ClientResult<Bytes>,
+        key: i16,
+        version: i16,
+    ) -> ClientResult<Bytes> {
         let answer = match answer {
             Err(lost @ ClientError::Lost { .. }) if !self.is_served => {
                 return Err(self.lacks_login().unwrap_or(lost));
             }
             answer => answer?,
         };
-        self.is_served = true;
-        let ms = ApiKey::from_i16(A::KEY).and_then(|key| throttle_time(&answer, key, version));
+        self.is_served |= key != ApiVersionsRequest::KEY;
+        let ms = ApiKey::from_i16(key).and_then(|key| throttle_time(&answer, key, version));
         let delay = ms.and_then(|ms| u64::try_from(ms).ok().map(Duration::from_millis));
         self.throttled = delay.map(|delay| Instant::now() + delay.min(LONGEST_THROTTLE));
-        self.decode::<A>(answer, version)
+        Ok(answer)
     }
 
     /// Sends a request that the broker does not answer: Produce with acks=0.
@@ -195,6 +241,32 @@ impl Connection {
         self.stream.until(deadline).write_all(&frame)
     }
 
+    fn write_body(
+        &mut self,
+        api_key: i16,
+        api_version: i16,
+        body: &[u8],
+        deadline: Instant,
+    ) -> io::Result<()> {
+        self.correlation_id = self.correlation_id.wrapping_add(1);
+        let header = chronik_protocol::RequestHeader {
+            api_key,
+            api_version,
+            correlation_id: self.correlation_id,
+            client_id: Some(self.login.client_id().unwrap_or(CLIENT_ID)),
+        };
+        let mut front = BytesMut::from(&[0; LENGTH_BYTES][..]);
+        header.write(&mut front);
+        let length = i32::try_from(front.len() - LENGTH_BYTES + body.len())
+            .map_err(|error| invalid(&format!("the request is too large: {error}")))?;
+        front[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
+        let (first, rest) = body.split_at(body.len().min(COPIED_BYTES));
+        front.extend_from_slice(first);
+        let stream = self.stream.until(deadline);
+        stream.write_all(&front)?;
+        stream.write_all(rest)
+    }
+
     /// The answer from its header on.
     fn read_answer(&mut self, deadline: Instant) -> io::Result<Bytes> {
         let frame = read_frame(self.stream.until(deadline))?;
@@ -214,7 +286,17 @@ impl Connection {
     }
 
     fn broken<A: Api>(&self, error: &io::Error, timeout: Duration) -> ClientError {
-        let (address, api) = (self.address.clone(), A::NAME);
+        self.broken_in(A::NAME, A::CHANGES, error, timeout)
+    }
+
+    fn broken_in(
+        &self,
+        api: &'static str,
+        changes: bool,
+        error: &io::Error,
+        timeout: Duration,
+    ) -> ClientError {
+        let address = self.address.clone();
         if let Some(failure) = self.failure_of_tls(error) {
             failure
         } else if is_timeout(error) {
@@ -234,7 +316,7 @@ impl Connection {
                 address,
                 api,
                 reason: describe(error),
-                changes: A::CHANGES,
+                changes,
             }
         }
     }
@@ -343,6 +425,8 @@ const MAX_RESPONSE_BYTES: u64 = 128 << 20;
 const TLS_ALERT: [u8; 2] = [21, 3];
 /// Longest wait that a quota causes before a request. If the broker still does not read, the request times out.
 const LONGEST_THROTTLE: Duration = Duration::from_secs(120);
+/// So much of a body leaves in one write with its header.
+const COPIED_BYTES: usize = 32 << 10;
 const LENGTH_BYTES: usize = 4;
 const CORRELATION_ID_BYTES: usize = 4;
 const CLIENT_ID: &str = "chronik-cli";

@@ -74,10 +74,7 @@ impl LoginArgs {
         };
         let mut warn = |text| drop(writeln!(io::stderr(), "{}: {text}", path.display()));
         let java = JavaOptions::of(&|name| std::env::var(name).ok());
-        let login = read_file(path)
-            .and_then(|bytes| Properties::parse(&bytes, &mut warn))
-            .and_then(|properties| Login::of(&properties, &java));
-        login.map_err(|why| {
+        Login::of_file(path, &java, &mut warn).map_err(|why| {
             ClientError::Usage(format!("--command-config {}: {why}", path.display()))
         })
     }
@@ -95,11 +92,30 @@ impl Login {
         }
     }
 
+    /// Reads a file of client properties, and the stores that it names.
+    ///
+    /// # Errors
+    /// What to change in the file.
+    pub fn of_file(
+        path: &Path,
+        java: &JavaOptions,
+        warn: &mut dyn FnMut(String),
+    ) -> Result<Self, String> {
+        Self::of(&Properties::parse(&read_file(path)?, warn)?, java)
+    }
+
     /// The same login, with every connection made by `dial`, whatever the address.
     #[must_use]
     pub fn through(self, dial: impl Fn() -> io::Result<TcpStream> + Send + Sync + 'static) -> Self {
         let dial = Some(Dial(Arc::new(dial)));
         Self { dial, ..self }
+    }
+
+    /// The same login, with this `client.id` unless it has one.
+    #[must_use]
+    pub fn named(self, client_id: &str) -> Self {
+        let client_id = self.client_id.or_else(|| Some(client_id.into()));
+        Self { client_id, ..self }
     }
 
     /// A connection by [`Self::through`].

@@ -102,6 +102,10 @@ impl Stream {
         is_quiet && stream.set_nonblocking(false).is_ok()
     }
 
+    pub(crate) const fn socket(&self) -> &TcpStream {
+        &self.socket.stream
+    }
+
     pub(crate) fn into_parts(self) -> (TcpStream, Option<Tls>) {
         (self.socket.stream, self.encrypted.map(|it| it.tls))
     }

@@ -6,6 +6,7 @@ use std::net::TcpStream;
 use std::pin::Pin;
 use std::sync::{Arc, MutexGuard};
 
+use chronik_client::Login;
 use chronik_metrics::{Sources, StoreSample};
 use chronik_model::NodeId;
 use chronik_node::{Client, ClusterView, Identity, PartitionAnswer, Shard, Ticket};
@@ -97,6 +98,9 @@ pub trait Node: Debug + Send + Sync {
     /// # Errors
     /// The node does not serve yet, or has no more sockets.
     fn connect(&self, client: Client) -> io::Result<TcpStream>;
+
+    /// How this node gets in at the listener for brokers of another node.
+    fn login(&self) -> Login;
 
     /// Takes bytes of the memory budget, without waiting.
     fn lease(&self, bytes: usize) -> Box<dyn Lease>;

@@ -177,10 +177,14 @@ impl Port {
         Ok(Channel::new(acceptor.accept()?, Some(acceptor)))
     }
 
+    /// What this node dials the same listener of others with, if it does.
+    pub fn client(&self) -> Option<Arc<ClientConfig>> {
+        self.current().client.clone()
+    }
+
     /// The TLS of a connection to the same listener of another node.
     pub fn dial(&self, host: &str) -> Result<Channel, TlsFailure> {
-        let client = self.current().client.clone();
-        let client = client.expect("only listeners for nodes are dialled");
+        let client = self.client().expect("only listeners for nodes are dialled");
         Ok(Channel::new(Session::client(client, host)?, None))
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use chronik_console::Console;
 use chronik_http::{Health, Node, Port, Service, StatusService};
 use chronik_metrics::{Metrics, MetricsView};
+use chronik_mirror_service::Mirrors;
 use chronik_search_service::Search;
 use chronik_settings::ServerConfig;
 
@@ -27,6 +28,7 @@ pub(crate) fn ports(node: &Arc<dyn Node>, config: &ServerConfig) -> Vec<Port> {
     }
     first.push(Arc::new(health));
     first.push(status);
+    first.push(Arc::new(Mirrors::new(node, config)));
     vec![
         Port::for_metrics(config, first),
         Port::for_search(config, vec![Arc::new(Search::new(node, config))]),

@@ -225,6 +225,7 @@ impl Given<'_> {
             limits,
             log: LogConfig::of(settings),
             console: ConsoleConfig::of(settings),
+            mirror_config_dir: settings.text("chronik.mirror.config.dir").map(Into::into),
             shutdown_timeout: Duration::from_millis(shutdown_ms),
             exits_when_removed: settings.is_on("chronik.removed.exit.enable"),
             in_container: self.in_container,

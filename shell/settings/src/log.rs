@@ -120,6 +120,7 @@ pub const LOGGERS: &[&str] = &[
     "chronik_server::links",
     "chronik_server::logging",
     "chronik_server::logins",
+    "chronik_server::mirror",
     "chronik_server::search",
     "chronik_server::server",
     "chronik_server::tls",

@@ -44,6 +44,8 @@ pub struct ServerConfig {
     pub log: LogConfig,
     /// The keys of the console.
     pub console: ConsoleConfig,
+    /// `chronik.mirror.config.dir`.
+    pub mirror_config_dir: Option<PathBuf>,
     /// How long a graceful stop may take.
     pub shutdown_timeout: Duration,
     /// `chronik.removed.exit.enable`.

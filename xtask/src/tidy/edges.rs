@@ -116,6 +116,12 @@ const EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "mirror-service",
+        &[
+            "model", "mirror", "node", "client", "http", "metrics", "runtime", "settings",
+        ],
+    ),
+    (
         "server",
         &[
             "model",
@@ -131,6 +137,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "ports",
             "runtime",
             "search-service",
+            "mirror-service",
             "settings",
         ],
     ),

@@ -145,7 +145,7 @@ impl EventLoop {
         let tls = channel.map(|it| Box::new(Encrypted::new(*it, &self.hub.memory)));
         let (socket, most) = ((stream, tls, client.listener), self.config.max_frame_bytes);
         let mut connection = Connection::new(id, socket, pass, most, now.mono);
-        if let Some(before_login) = self.frontend.max_bytes_before_login(client.listener) {
+        if let Some(before_login) = self.frontend.max_bytes_before_login(&client) {
             connection.allow_frames(most.min(before_login), true);
         }
         if let Some(place) = self.connections.get_mut(index as usize) {

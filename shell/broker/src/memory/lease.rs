@@ -28,7 +28,7 @@ pub(crate) enum Kind {
     Replies,
     /// Requests that wait in tunnels.
     Forwarded,
-    /// What services hold: running queries, and what the indexer works on.
+    /// What services hold: running queries, what the indexer works on, and what mirrors have fetched.
     Searches,
     /// Handshakes of TLS that are not over, and frames of clients that have not logged in.
     Handshakes,

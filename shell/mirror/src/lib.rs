@@ -1,0 +1,112 @@
+//! Mirrors as a service: the host of [`chronik_mirror::runtime::Machine`]. It has no thread until the cluster has a mirror.
+
+mod dial;
+mod line;
+
+use std::collections::BTreeMap;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Mutex, OnceLock};
+
+use chronik_http::{Node, Service};
+use chronik_mirror::runtime::{Input, LineId, Machine, Output, Severity};
+use chronik_node::{ClusterView, Identity};
+use chronik_runtime::sync::lock;
+use chronik_runtime::{log, spawn};
+use chronik_settings::ServerConfig;
+
+use dial::Dialler;
+use line::Line;
+
+/// The mirrors of this node.
+#[derive(Debug)]
+pub struct Mirrors {
+    node: Arc<dyn Node>,
+    /// `None` on a node that is no broker.
+    dialler: Option<Arc<Dialler>>,
+    /// Set by [`Service::start`].
+    is_started: OnceLock<()>,
+    /// The way to the machine's thread, once there is one. It holds views, and one answer at most for each line.
+    inputs: Mutex<Option<Sender<Input>>>,
+}
+
+/// The machine's thread.
+struct Host {
+    node: Arc<dyn Node>,
+    dialler: Arc<Dialler>,
+    inputs: Sender<Input>,
+    lines: BTreeMap<LineId, Line>,
+}
+
+impl Mirrors {
+    /// It looks for mirrors from [`Service::start`] on.
+    pub fn new(node: &Arc<dyn Node>, config: &ServerConfig) -> Self {
+        Self {
+            node: Arc::clone(node),
+            dialler: Dialler::new(node, config).map(Arc::new),
+            is_started: OnceLock::new(),
+            inputs: Mutex::default(),
+        }
+    }
+
+    fn begin_thread(&self, view: Arc<ClusterView>) -> Option<Sender<Input>> {
+        let (inputs, arrivals) = channel();
+        let host = Host {
+            node: Arc::clone(&self.node),
+            dialler: self.dialler.clone()?,
+            inputs: inputs.clone(),
+            lines: BTreeMap::new(),
+        };
+        let begun = spawn("mirror", move || host.run(view, &arrivals));
+        let begun = begun.inspect_err(|why| log!(ERROR, "mirrors stand still on this node: {why}"));
+        begun.ok().map(|_| inputs)
+    }
+}
+
+impl Service for Mirrors {
+    fn start(self: Arc<Self>, _identity: &Identity) -> Result<(), String> {
+        self.is_started.get_or_init(|| ());
+        self.on_view();
+        Ok(())
+    }
+
+    fn on_view(&self) {
+        let mut inputs = lock(&self.inputs);
+        let Some(view) = self.is_started.get().and_then(|()| self.node.view()) else {
+            return;
+        };
+        match &*inputs {
+            Some(inputs) => drop(inputs.send(Input::View(view))),
+            None if Machine::has_work(&view) => *inputs = self.begin_thread(view),
+            None => {}
+        }
+    }
+}
+
+impl Host {
+    fn run(mut self, view: Arc<ClusterView>, arrivals: &Receiver<Input>) {
+        let clock = self.node.clock();
+        let mut machine = Machine::new(clock.now(), view, self.node.seed());
+        let mut out = Vec::new();
+        loop {
+            let arrived = match machine.deadline() {
+                Some(at) => arrivals.recv_timeout(at.since(clock.mono())),
+                None => arrivals.recv().map_err(RecvTimeoutError::from),
+            };
+            machine.step(clock.now(), arrived.unwrap_or(Input::Time), &mut out);
+            out.drain(..).for_each(|output| self.carry_out(output));
+        }
+    }
+
+    fn carry_out(&mut self, output: Output) {
+        match output {
+            Output::Open(id, peer) => {
+                let line = Line::open(id, peer, &self.dialler, &self.inputs);
+                self.lines.insert(id, line);
+            }
+            Output::Send(id, request) => self.lines[&id].send(request),
+            Output::Close(id) => drop(self.lines.remove(&id)),
+            Output::Log(Severity::Info, text) => log!(INFO, "{}", chronik_client::plain(&text)),
+            Output::Log(Severity::Warning, text) => log!(WARN, "{}", chronik_client::plain(&text)),
+        }
+    }
+}
