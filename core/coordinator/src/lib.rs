@@ -18,9 +18,11 @@ mod pattern;
 mod record;
 mod topics;
 mod transaction;
+mod warrant;
 
 pub use group::config::GroupConfig;
 pub use group::coordinator::GroupCoordinator;
+pub use group::mirrored::{MirrorGroup, MirrorStage, MirroredGroup};
 pub use group::request::{
     CommitOffsets, CommittedPartition, ConsumerHeartbeat, DeleteOffsets, FetchOffsets,
     GroupRequest, Heartbeat, JoinGroup, LeaveGroup, LeavingMember, ListGroups, OffsetsFence,
@@ -36,7 +38,8 @@ pub use machine::{Appends, Coordinator};
 pub use outcome::{Outcome, Record, Waiter};
 pub use topics::{NoTopics, TopicInfo, Topics};
 pub use transaction::{
-    AddPartitions, EndTxn, IdPattern, InitProducer, Joining, ListTransactions, ListedTransaction,
-    Markers, NO_TIMEOUT, Producer, TransactionConfig, TransactionCoordinator, TransactionCounts,
-    TxnDescription, TxnPartition, TxnRequest, TxnResponse, TxnState,
+    AddPartitions, EndTxn, IdPattern, ImportProducer, InitProducer, Joining, ListTransactions,
+    ListedTransaction, Markers, NO_TIMEOUT, Producer, TransactionConfig, TransactionCoordinator,
+    TransactionCounts, TxnDescription, TxnPartition, TxnRequest, TxnResponse, TxnState,
 };
+pub use warrant::Warrant;

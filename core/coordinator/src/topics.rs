@@ -1,6 +1,6 @@
 //! What the coordinator may know of topics.
 
-use chronik_model::TopicId;
+use chronik_model::{ProducerId, TopicId};
 
 /// One topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,6 +23,14 @@ pub trait Topics {
     fn for_each(&self, each: &mut dyn FnMut(TopicInfo<'_>));
     /// Grows with every change of any topic. An equal version means equal topics.
     fn version(&self) -> i64;
+    /// The version of the mirror with that name, if it follows a topic.
+    fn mirror_version(&self, _name: &str) -> Option<i64> {
+        None
+    }
+    /// Whether this cluster may have given out that producer id while it still counted from 0, as other clusters do.
+    fn may_be_own_producer(&self, _id: ProducerId) -> bool {
+        false
+    }
 }
 
 /// A cluster without topics.

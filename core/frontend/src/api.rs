@@ -68,6 +68,7 @@ mod expire_delegation_token;
 mod find_coordinator;
 pub(crate) mod forward;
 pub(crate) mod groups;
+mod handover;
 mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;
@@ -351,6 +352,7 @@ pub(crate) const TABLE: &[Row] = &[
     row(ApiKey::Restore, 0, 0, any_node, restore::handle,
         &[Describe.on(Topic), Alter.on(Cluster), Create.on(Cluster), Create.on(Topic)]),
     row(ApiKey::Turn, 0, 0, any_node, turn::handle, &[Alter.on(Cluster)]),
+    row(ApiKey::Handover, 0, 0, any_node, handover::handle, &[Describe.on(Cluster), Alter.on(Cluster)]),
 ];
 
 /// The row of an API.

@@ -229,6 +229,12 @@ mod chosen {
         MirrorCutsWithoutAside: "a copier gives records up without setting them aside",
         MirrorCutsCompactedLog: "a copier cuts a compacted log and goes on, although the records that it cuts have replaced older ones",
         MirrorMissesTombstones: "a copier goes on after the source may have removed tombstones and markers that it has not read",
+        HeldGroupJoined: "members can join a group that lives at the source of a mirror",
+        OpenedGroupRewound: "a mirror stores offsets for a group that it has opened",
+        LateCopyStored: "a coordinator takes offsets and transactional ids from any version of a mirror",
+        OffsetsAheadOfRecords: "a mirror stores the offsets of groups before the records and markers that came with them",
+        BusyGroupOpened: "a mirror opens a group that has members at the source",
+        OpenTransactionImported: "a producer whose transaction is open at the source goes on with it at the target",
         RestoreAnsweredEarly: "restored batches are acknowledged before the high watermark has passed them",
         ClosedTopicServed: "consumers can read a topic while it is being restored",
     }

@@ -144,6 +144,7 @@ api_keys! {
     Restore = 10_006 flexible NEVER,
     Turn = 10_007 flexible NEVER,
     Mirror = 10_008 flexible NEVER,
+    Handover = 10_009 flexible NEVER,
 }
 
 impl ApiKey {

@@ -2,6 +2,7 @@
 //!
 //! ApiVersions names them only to [`OWN_CLIENT`], so Kafka's tools never meet a key that they do not know.
 
+pub mod handover;
 pub mod mirror;
 pub mod restore;
 pub mod turn;

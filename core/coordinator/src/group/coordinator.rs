@@ -54,6 +54,15 @@ impl GroupCoordinator {
         (self.timers).hasten(TimerKey::Retention, now.plus_ms(interval_ms));
     }
 
+    /// A mirror may have ended. The next tick removes its marks.
+    pub fn mirrors_changed(&mut self, now: Mono) {
+        let is_due = (self.groups.sweeps.iter()).any(|sweep| matches!(sweep, Sweep::Marks));
+        if !self.groups.marks.is_empty() && !is_due {
+            self.groups.sweeps.push_back(Sweep::Marks);
+            self.timers.set(TimerKey::Sweep, now);
+        }
+    }
+
     fn begin<'a>(
         &'a mut self,
         now: Now,
@@ -134,6 +143,7 @@ impl Coordinator for GroupCoordinator {
         );
         // Topics may have been deleted while nobody was here to remove their offsets.
         self.topics_deleted(now, Vec::new());
+        self.mirrors_changed(now.mono);
     }
 
     fn topics_deleted(&mut self, now: Now, names: Vec<String>) {
@@ -213,6 +223,9 @@ impl Groups {
         request: &GroupRequest,
     ) -> Option<GroupResponse> {
         const UNKNOWN: ErrorCode = ErrorCode::UnknownMemberId;
+        if let Some(refusal) = self.refuse_if_held(step, request) {
+            return Some(refusal);
+        }
         Some(match request {
             GroupRequest::Join(request) => {
                 self.join(step, waiter, request);
@@ -258,6 +271,13 @@ impl Groups {
             GroupRequest::ConsumerHeartbeat(request) => {
                 let result = self.consumer_heartbeat(step, request);
                 GroupResponse::ConsumerHeartbeat(result.map_err(Refusal::into_parts))
+            }
+            GroupRequest::Mirror(request) => match self.mirror_group(step, request) {
+                Ok(mark) => GroupResponse::Mirrored(mark.into_iter().collect()),
+                Err(error) => GroupResponse::Unavailable(error),
+            },
+            GroupRequest::ListMirrored { mirror } => {
+                GroupResponse::Mirrored(self.list_mirrored(step, mirror))
             }
             GroupRequest::DescribeConsumer { group_id } => {
                 let result = self.describe_consumer(step, group_id);

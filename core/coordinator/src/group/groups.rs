@@ -9,6 +9,7 @@ use chronik_model::ErrorCode;
 use super::classic::ClassicGroup;
 use super::consumer::ConsumerGroup;
 use super::consumer::record::{ConsumerChange, ConsumerRecord};
+use super::mirrored::Mark;
 use super::offsets::{Offsets, Pending};
 use super::response::Refusal;
 use super::sweep::Sweep;
@@ -24,6 +25,8 @@ pub(crate) struct Groups {
     pub(super) by_id: BTreeMap<Arc<str>, Box<dyn Group>>,
     pub(super) offsets: Offsets,
     pub(super) pending: Pending,
+    /// Of the groups that a mirror holds or has opened.
+    pub(super) marks: BTreeMap<Arc<str>, Mark>,
     pub(super) sweeps: VecDeque<Sweep>,
     /// See [`crate::Coordinator::expire_by`].
     pub(super) expiry_ms: i64,
@@ -35,6 +38,7 @@ impl Groups {
             by_id: BTreeMap::new(),
             offsets: Offsets::default(),
             pending: Pending::default(),
+            marks: BTreeMap::new(),
             sweeps: VecDeque::new(),
             expiry_ms: i64::MAX,
         }
@@ -133,6 +137,7 @@ impl Groups {
                 Some(value) => (self.make(&group_id, ClassicGroup::new, timers)).install(value),
                 None => self.forget(&group_id, timers),
             },
+            CoordinatorRecord::Mark { group_id, value } => self.apply_mark(group_id, value),
             CoordinatorRecord::Consumer(ConsumerRecord { group_id, change }) => {
                 if self.of::<ConsumerGroup>(&group_id).is_none() {
                     if change.is_tombstone() {

@@ -13,6 +13,7 @@ mod consumer;
 pub(crate) mod coordinator;
 mod epochs;
 mod groups;
+pub(crate) mod mirrored;
 mod offsets;
 mod record;
 pub(crate) mod request;

@@ -1,7 +1,7 @@
 //! The records of `__consumer_offsets`, in the formats that Kafka 4.3 reads and writes.
 //!
 //! A key opens with its version, which says what the record is about: 0 and 1 an offset, 2 a classic
-//! group, others the consumer protocol. A value opens with the version of its own fields; no value
+//! group, 10,000 the mark of a mirror, others the consumer protocol. A value opens with the version of its own fields; no value
 //! removes what the key stands for.
 
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use chronik_model::codec::wire::Reader;
 
 use super::classic::record::{self as classic, GroupMetadataValue};
 use super::consumer::record::ConsumerRecord;
+use super::mirrored::{MARK_KEY, MarkValue};
 use super::offsets::record::{self as offset, OffsetValue};
 use crate::outcome::Record;
 use crate::record::{RecordError, decode_value};
@@ -42,6 +43,13 @@ pub(crate) enum CoordinatorRecord {
     },
     /// Of the consumer protocol.
     Consumer(ConsumerRecord),
+    /// A mirror holds a group, or has opened it. Kafka has no such record.
+    Mark {
+        /// The group.
+        group_id: Arc<str>,
+        /// None removes the mark.
+        value: Option<MarkValue>,
+    },
 }
 
 impl CoordinatorRecord {
@@ -50,6 +58,7 @@ impl CoordinatorRecord {
         match self {
             Self::OffsetCommit { group_id, .. }
             | Self::GroupMetadata { group_id, .. }
+            | Self::Mark { group_id, .. }
             | Self::Consumer(ConsumerRecord { group_id, .. }) => group_id,
         }
     }
@@ -67,6 +76,7 @@ impl CoordinatorRecord {
                 value: value.as_ref().map(OffsetValue::encode),
             },
             Self::GroupMetadata { group_id, value } => classic::encode(group_id, value.as_ref()),
+            Self::Mark { group_id, value } => MarkValue::encode(group_id, value.as_ref()),
             Self::Consumer(record) => record.change.encode(&record.group_id),
         }
     }
@@ -90,6 +100,13 @@ impl CoordinatorRecord {
             return Ok(Self::GroupMetadata {
                 group_id: group_id.into(),
                 value: decode_value(version, record, GroupMetadataValue::decode)?,
+            });
+        }
+        if version == MARK_KEY {
+            let group_id = key.string().map_err(RecordError::Key)?;
+            return Ok(Self::Mark {
+                group_id: group_id.into(),
+                value: decode_value(version, record, MarkValue::decode)?,
             });
         }
         ConsumerRecord::decode(version, key, record).map(Self::Consumer)

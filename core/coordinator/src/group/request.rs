@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_model::{Offset, ProducerEpoch, ProducerId, TopicId};
 
+use crate::group::mirrored::MirrorGroup;
 use crate::machine::Appends;
 
 /// What a group is asked.
@@ -45,6 +46,13 @@ pub enum GroupRequest {
         /// The group.
         group_id: String,
     },
+    /// A mirror holds or opens one group, or stores its offsets.
+    Mirror(MirrorGroup),
+    /// All groups of this partition that a mirror holds or has opened.
+    ListMirrored {
+        /// The mirror.
+        mirror: Arc<str>,
+    },
 }
 
 impl GroupRequest {
@@ -60,10 +68,11 @@ impl GroupRequest {
             Self::FetchOffsets(request) => &request.group_id,
             Self::DeleteOffsets(request) => &request.group_id,
             Self::ConsumerHeartbeat(request) => &request.group_id,
+            Self::Mirror(request) => &request.group_id,
             Self::DescribeClassic { group_id }
             | Self::DescribeConsumer { group_id }
             | Self::Delete { group_id } => group_id,
-            Self::List(_) => return None,
+            Self::List(_) | Self::ListMirrored { .. } => return None,
         };
         Some(group_id)
     }
@@ -77,11 +86,13 @@ impl GroupRequest {
             | Self::Delete { .. }
             | Self::CommitOffsets(_)
             | Self::CommitTransactional(_)
+            | Self::Mirror(_)
             | Self::DeleteOffsets(_) => Appends::Records,
             Self::ConsumerHeartbeat(request) if request.member_epoch == 0 => Appends::Records,
             Self::ConsumerHeartbeat(_) | Self::Heartbeat(_) => Appends::Little,
             Self::DescribeClassic { .. }
             | Self::List(_)
+            | Self::ListMirrored { .. }
             | Self::FetchOffsets(_)
             | Self::DescribeConsumer { .. } => Appends::Nothing,
         }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use chronik_model::{ErrorCode, Offset, TopicId};
 
+use crate::group::mirrored::MirroredGroup;
 use crate::group::request::{LeavingMember, TopicAssignment};
 
 /// The answer to a [`crate::GroupRequest`], of the same name.
@@ -32,7 +33,9 @@ pub enum GroupResponse {
     ConsumerHeartbeat(Result<ConsumerHeartbeatResponse, (ErrorCode, String)>),
     /// ConsumerGroupDescribe.
     DescribeConsumer(Result<ConsumerDescription, (ErrorCode, String)>),
-    /// The coordinator of this partition can not answer at all: it loads, or is not here.
+    /// To a mirror: those of the groups that it has asked about which have its mark.
+    Mirrored(Vec<MirroredGroup>),
+    /// The coordinator of this partition can not answer at all: it loads, is not here, or knows another version of the mirror.
     Unavailable(ErrorCode),
 }
 

@@ -28,6 +28,8 @@ pub(crate) enum Sweep {
         /// Last group that is done.
         done: Option<Arc<str>>,
     },
+    /// Removes the marks of mirrors that follow no topic any more.
+    Marks,
     /// DeleteGroups of one group.
     Delete {
         /// The group.
@@ -72,6 +74,7 @@ impl Groups {
             let progress = match &mut sweep {
                 Sweep::Retention { done } => self.sweep_retention(step, done),
                 Sweep::Topics { deleted, done } => self.sweep_topics(step, deleted, done),
+                Sweep::Marks => self.emit_until_full(step, self.lapsed_marks(step)),
                 Sweep::Delete { group_id, waiter } => self.sweep_delete(step, group_id, *waiter),
             };
             if progress == Progress::Full {

@@ -238,6 +238,7 @@ impl TransactionCoordinator {
             TxnRequest::Init(request) => decider.init(stored, request)?,
             TxnRequest::AddPartitions(request) => decider.add(stored, request)?,
             TxnRequest::End(request) => decider.end(stored, request)?,
+            TxnRequest::Import(request) => request.decide(now.wall_ms),
             TxnRequest::Describe(_) => return Ok(self.describe(id)),
             TxnRequest::List(_) => unreachable!("a list is about no id"),
         };
@@ -421,7 +422,7 @@ impl Coordinator for TransactionCoordinator {
     fn handle(
         &mut self,
         now: Now,
-        _topics: &dyn Topics,
+        topics: &dyn Topics,
         waiter: Waiter,
         request: TxnRequest,
         out: &mut Outcome<TxnResponse>,
@@ -432,6 +433,11 @@ impl Coordinator for TransactionCoordinator {
         let id = Self::subject(&request).expect("all but a list name an id");
         if id.is_empty() {
             let refusal = TxnResponse::Refused(ErrorCode::InvalidRequest);
+            return out.replies.push((waiter, refusal));
+        }
+        if let TxnRequest::Import(import) = &request
+            && let Some(refusal) = import.refusal(self.stored.get(&id), topics)
+        {
             return out.replies.push((waiter, refusal));
         }
         let asked = Waiting {
@@ -474,9 +480,10 @@ impl Coordinator for TransactionCoordinator {
         match request {
             TxnRequest::AddPartitions(add) if add.joining == Joining::Verify => Appends::Nothing,
             TxnRequest::Describe(_) | TxnRequest::List(_) => Appends::Nothing,
-            TxnRequest::Init(_) | TxnRequest::AddPartitions(_) | TxnRequest::End(_) => {
-                Appends::Records
-            }
+            TxnRequest::Init(_)
+            | TxnRequest::AddPartitions(_)
+            | TxnRequest::End(_)
+            | TxnRequest::Import(_) => Appends::Records,
         }
     }
 }

@@ -58,7 +58,8 @@ impl Decider<'_> {
         let is_ongoing = stored.state == TxnState::Ongoing;
         let other = request.expected.filter(|it| *it != stored.producer);
         // Whoever has missed the present epoch has not opened a transaction with it.
-        if other.is_some_and(|other| is_ongoing || !stored.is_before(other)) {
+        // An import only guesses the epoch before: whoever has it may have been fenced.
+        if other.is_some_and(|other| is_ongoing || stored.is_imported || !stored.is_before(other)) {
             return Err(FENCED);
         }
         if is_ongoing {
@@ -105,6 +106,9 @@ impl Decider<'_> {
         }
         let mut next = stored.clone();
         next.partitions.extend(request.partitions.iter().cloned());
+        if std::mem::take(&mut next.is_imported) {
+            next.last_epoch = None;
+        }
         next.state = TxnState::Ongoing;
         next.updated_ms = self.now_ms;
         next.version = version(request.joining == Joining::ByPartition);
@@ -166,6 +170,7 @@ impl Decider<'_> {
             },
             updated_ms: self.now_ms,
             version,
+            is_imported: false,
             ..stored.clone()
         };
         if version == RAISING {
@@ -194,6 +199,7 @@ impl Decider<'_> {
             started_ms: -1,
             updated_ms: self.now_ms,
             version: 0,
+            is_imported: false,
         };
         (Some(next), TxnResponse::Producer(producer))
     }
@@ -209,7 +215,13 @@ fn judge_end(stored: &Transaction, request: &EndTxn) -> Result<bool, Hindrance> 
     let is_ongoing = stored.state == TxnState::Ongoing;
     let as_retry = || {
         let is_same = stored.state.decision() == Some(request.commit);
-        is_same.then_some(true).ok_or(WRONG_STATE)
+        // The move has outlasted the transaction's timeout. Kafka Streams recovers only if it hears that it is fenced.
+        let error = if stored.is_imported {
+            FENCED
+        } else {
+            WRONG_STATE
+        };
+        is_same.then_some(true).ok_or(error)
     };
     if !request.raises_epoch {
         check_owner(stored.owner(), request.producer)?;

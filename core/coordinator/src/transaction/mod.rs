@@ -14,6 +14,7 @@
 
 mod coordinator;
 mod decide;
+mod import;
 mod record;
 mod request;
 mod response;
@@ -22,6 +23,7 @@ mod state;
 mod tests;
 
 pub use coordinator::{TransactionConfig, TransactionCoordinator, TransactionCounts};
+pub use import::ImportProducer;
 pub use request::{
     AddPartitions, EndTxn, IdPattern, InitProducer, Joining, ListTransactions, NO_TIMEOUT,
     TxnRequest,

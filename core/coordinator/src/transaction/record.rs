@@ -20,6 +20,8 @@ const NEXT_ID_TAG: u32 = 1;
 const VERSION_TAG: u32 = 2;
 /// Kafka 4.3 has tags up to 3, and passes over this one.
 const LAST_EPOCH_TAG: u32 = 4;
+/// Chronik's own. It has no content.
+const IMPORTED_TAG: u32 = 10_000;
 
 /// The record that stores `value`, or removes the id.
 pub(super) fn encode(transactional_id: &str, value: Option<&Transaction>) -> Record {
@@ -62,6 +64,7 @@ fn encode_value(value: &Transaction) -> Bytes {
             value.next_id.is_some(),
             value.version != 0,
             value.last_epoch.is_some(),
+            value.is_imported,
         ];
         out.tag_count(present.into_iter().map(u32::from).sum());
         if let Some(id) = value.previous_id {
@@ -75,6 +78,9 @@ fn encode_value(value: &Transaction) -> Bytes {
         }
         if let Some(epoch) = value.last_epoch {
             out.tag(LAST_EPOCH_TAG, |out| out.i16(epoch.0));
+        }
+        if value.is_imported {
+            out.tag(IMPORTED_TAG, |_| {});
         }
     })
 }
@@ -124,6 +130,7 @@ fn read_value(
         updated_ms: reader.i64()?,
         started_ms: reader.i64()?,
         version: 0,
+        is_imported: false,
     };
     let id = |id: i64| (id >= 0).then_some(ProducerId(id));
     reader.visit_tags(|tag, mut field| {
@@ -134,6 +141,7 @@ fn read_value(
             LAST_EPOCH_TAG => {
                 value.last_epoch = Some(ProducerEpoch(field.i16()?)).filter(|it| it.0 >= 0);
             }
+            IMPORTED_TAG => value.is_imported = true,
             _ => {}
         }
         Ok(())

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use chronik_model::ProducerId;
 
+use super::import::ImportProducer;
 use super::state::{Producer, TxnPartition, TxnState};
 use crate::pattern::Pattern;
 
@@ -24,6 +25,8 @@ pub enum TxnRequest {
     Describe(Arc<str>),
     /// ListTransactions.
     List(Arc<ListTransactions>),
+    /// A mirror brings a transactional id.
+    Import(ImportProducer),
 }
 
 /// A producer begins, or begins anew.
@@ -101,6 +104,9 @@ impl TxnRequest {
                 transactional_id, ..
             })
             | Self::End(EndTxn {
+                transactional_id, ..
+            })
+            | Self::Import(ImportProducer {
                 transactional_id, ..
             })
             | Self::Describe(transactional_id) => Some(transactional_id),

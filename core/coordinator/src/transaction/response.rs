@@ -17,6 +17,8 @@ pub enum TxnResponse {
     Described(TxnDescription),
     /// To ListTransactions.
     Listed(Vec<ListedTransaction>),
+    /// To a mirror: whether the id was imported, or else left alone.
+    Imported(bool),
     /// The whole request is refused, with the code of its newest version.
     Refused(ErrorCode),
 }

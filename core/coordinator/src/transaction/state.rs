@@ -59,6 +59,8 @@ pub(super) struct Transaction {
     pub(super) updated_ms: i64,
     /// Level of `transaction.version` of the last change.
     pub(super) version: i8,
+    /// Whether a mirror has written it, and no producer has changed it since.
+    pub(super) is_imported: bool,
 }
 
 /// The last epoch that a producer gets. The one behind it is kept for the markers that fence that producer.

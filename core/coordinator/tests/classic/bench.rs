@@ -6,8 +6,8 @@ use bytes::Bytes;
 use chronik_coordinator::{
     ClassicDescription, CommitOffsets, CommittedPartition, Coordinator, FetchOffsets, FetchedTopic,
     GroupConfig, GroupCoordinator, GroupRequest, GroupResponse, Heartbeat, JoinGroup, JoinResponse,
-    LeaveGroup, LeavingMember, ListGroups, ListedGroup, NoTopics, OffsetsFence, Outcome, Record,
-    SyncGroup, SyncResponse, TopicInfo, Topics, Waiter,
+    LeaveGroup, LeavingMember, ListGroups, ListedGroup, OffsetsFence, Outcome, Record, SyncGroup,
+    SyncResponse, TopicInfo, Topics, Waiter,
 };
 use chronik_model::{ErrorCode, Mono, Now, Offset, TopicId};
 
@@ -18,17 +18,21 @@ pub(crate) const SESSION_MS: i32 = 10_000;
 /// Rebalance timeout of members, unless said otherwise; in ms.
 pub(crate) const REBALANCE_MS: i32 = 60_000;
 
-/// A cluster in which every id is that of a topic, none of which was deleted.
-struct AnyTopic;
+/// A cluster whose topics have no names.
+struct Nameless {
+    /// Whether every id is that of a topic, or else none.
+    has_any_id: bool,
+    mirror_version: Option<i64>,
+}
 
-impl Topics for AnyTopic {
+impl Topics for Nameless {
     fn by_name(&self, _name: &str) -> Option<TopicInfo<'_>> {
         None
     }
 
     fn by_id(&self, id: TopicId) -> Option<TopicInfo<'_>> {
         let (name, partitions) = ("t", 1);
-        Some(TopicInfo {
+        self.has_any_id.then_some(TopicInfo {
             name,
             id,
             partitions,
@@ -40,6 +44,10 @@ impl Topics for AnyTopic {
     fn version(&self) -> i64 {
         0
     }
+
+    fn mirror_version(&self, _name: &str) -> Option<i64> {
+        self.mirror_version
+    }
 }
 
 /// A coordinator with its log, its clock and the requests that wait.
@@ -50,6 +58,8 @@ pub(crate) struct Bench {
     pub(crate) now: Now,
     /// All records that were appended, in batches.
     pub(crate) log: Vec<Vec<Record>>,
+    /// Of every mirror.
+    pub(crate) mirror_version: Option<i64>,
     waiting: BTreeSet<Waiter>,
     answered: BTreeMap<Waiter, GroupResponse>,
     next_waiter: u64,
@@ -62,6 +72,15 @@ impl Bench {
 
     /// A coordinator that was loaded from `log`.
     pub(crate) fn with_log(config: GroupConfig, log: Vec<Vec<Record>>, now: Now) -> Self {
+        Self::load(config, log, now, None)
+    }
+
+    fn load(
+        config: GroupConfig,
+        log: Vec<Vec<Record>>,
+        now: Now,
+        mirror_version: Option<i64>,
+    ) -> Self {
         let mut coordinator = GroupCoordinator::new(config.clone(), 42);
         for record in log.iter().flatten() {
             let replayed = coordinator.replay(record, START_MS);
@@ -72,18 +91,32 @@ impl Bench {
             config,
             now,
             log,
+            mirror_version,
             waiting: BTreeSet::new(),
             answered: BTreeMap::new(),
             next_waiter: 0,
         };
-        bench.coordinator.loaded(now, &AnyTopic);
-        bench.step(|bench, out| bench.coordinator.tick(bench.now, &AnyTopic, out));
+        let topics = bench.topics(true);
+        bench.coordinator.loaded(now, &topics);
+        bench.step(|bench, out| bench.coordinator.tick(bench.now, &topics, out));
         bench
     }
 
     /// What a successor makes of the log.
     pub(crate) fn reloaded(&self) -> Self {
-        Self::with_log(self.config.clone(), self.log.clone(), self.now)
+        Self::load(
+            self.config.clone(),
+            self.log.clone(),
+            self.now,
+            self.mirror_version,
+        )
+    }
+
+    const fn topics(&self, has_any_id: bool) -> Nameless {
+        Nameless {
+            has_any_id,
+            mirror_version: self.mirror_version,
+        }
     }
 
     /// Sends a request.
@@ -94,7 +127,7 @@ impl Bench {
         self.step(|bench, out| {
             bench
                 .coordinator
-                .handle(bench.now, &NoTopics, waiter, request, out);
+                .handle(bench.now, &bench.topics(false), waiter, request, out);
         });
         waiter
     }
@@ -122,7 +155,7 @@ impl Bench {
         let mut turns = 0;
         while let Some(due) = self.coordinator.deadline().filter(|due| *due <= end) {
             self.now = at(self.now.mono.max(due).0);
-            self.step(|bench, out| bench.coordinator.tick(bench.now, &NoTopics, out));
+            self.step(|bench, out| bench.coordinator.tick(bench.now, &bench.topics(false), out));
             turns += 1;
             assert!(turns < 100_000, "time goes on");
         }

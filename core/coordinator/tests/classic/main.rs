@@ -11,6 +11,7 @@ mod commits;
 mod groups;
 mod joins;
 mod members;
+mod mirrors;
 mod random;
 mod records;
 mod retention;

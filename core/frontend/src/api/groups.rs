@@ -13,7 +13,7 @@ use chronik_coordinator::{GroupRequest, GroupResponse};
 use chronik_messages::{ClusterView, OFFSETS_TOPIC, PartitionAnswer, Permissions, error_code};
 use chronik_model::batch::partition_for_group;
 use chronik_model::rights::Operation;
-use chronik_model::{ErrorCode, TopicPartition};
+use chronik_model::{ErrorCode, PartitionIndex, TopicPartition};
 use chronik_protocol::TopicRef;
 use chronik_protocol::messages::{GroupId, StrBytes};
 use chronik_security::authorizer::Resource;
@@ -70,11 +70,26 @@ pub(super) fn ask_each<T: 'static>(
     + Send
     + 'static,
 ) -> Result<Outcome, HandlerError> {
+    let checked = questions.into_iter().map(|(group_id, request)| {
+        let allowed = context.require(needed, Resource::group(&group_id));
+        (group_id, allowed.and(request))
+    });
+    ask_allowed(context, checked.collect(), pick, finish)
+}
+
+/// The same for a client whose rights are checked.
+pub(super) fn ask_allowed<T: 'static>(
+    context: &Context<'_>,
+    questions: Vec<GroupQuestion>,
+    pick: Pick<T>,
+    finish: impl FnOnce(Vec<(GroupId, Result<T, ErrorCode>)>) -> Result<Bytes, HandlerError>
+    + Send
+    + 'static,
+) -> Result<Outcome, HandlerError> {
     let mut requests = Vec::new();
     let mut slots = Vec::with_capacity(questions.len());
     for (group_id, request) in questions {
-        let allowed = context.require(needed, Resource::group(&group_id));
-        let request = allowed.and(request).and_then(|request| {
+        let request = request.and_then(|request| {
             let partition = owner(context.view, &group_id)?;
             Ok((partition, Box::new(request)))
         });
@@ -100,6 +115,36 @@ pub(super) fn ask_each<T: 'static>(
         requests,
         Box::new(move |_, answers| after(answers)),
     ))
+}
+
+/// One question for each coordinator of this broker.
+pub(super) fn to_all(
+    view: &ClusterView,
+    request: &GroupRequest,
+) -> Vec<(TopicPartition, Box<GroupRequest>)> {
+    let Ok(topic) = support::find_topic(view, TopicRef::Name(OFFSETS_TOPIC)) else {
+        return Vec::new();
+    };
+    let indexes = (0..).map(PartitionIndex).take(topic.partitions.len());
+    let led = indexes.filter_map(|index| support::led_partition(view, topic, index).ok());
+    led.map(|partition| (partition, Box::new(request.clone())))
+        .collect()
+}
+
+/// The lists of all coordinators as one, or why one is missing. A coordinator that is not here any more has nothing to add.
+pub(super) fn merge<T>(
+    answers: Vec<PartitionAnswer>,
+    pick: Pick<Vec<T>>,
+) -> Result<Result<Vec<T>, ErrorCode>, HandlerError> {
+    let mut all = Vec::new();
+    for answer in answers {
+        match read(Some(answer), pick)? {
+            Ok(groups) => all.extend(groups),
+            Err(ErrorCode::NotCoordinator) => {}
+            Err(error) => return Ok(Err(error)),
+        }
+    }
+    Ok(Ok(all))
 }
 
 /// What a coordinator said, or why it said nothing.

@@ -6,17 +6,14 @@
 //!   like a whole one; partitions that are not here any more, or can not be read, have nothing to add.
 
 use chronik_coordinator::{GroupRequest, GroupResponse, ListGroups, ListedGroup};
-use chronik_messages::{OFFSETS_TOPIC, PartitionAnswer};
 use chronik_model::rights::Operation::Describe;
-use chronik_model::{ErrorCode, PartitionIndex};
-use chronik_protocol::TopicRef;
 use chronik_protocol::messages::{
     GroupId, ListGroupsRequest, ListGroupsResponse, StrBytes, list_groups_response,
 };
 use chronik_security::authorizer::Resource;
 
-use super::groups::read;
-use super::support::{ReplyTo, decode, find_topic, led_partition, text};
+use super::groups::{merge, to_all};
+use super::support::{ReplyTo, decode, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 pub(super) fn handle(
@@ -30,20 +27,14 @@ pub(super) fn handle(
         states: strings(body.states_filter),
         types: strings(body.types_filter),
     };
-    let mut requests = Vec::new();
-    if let Ok(topic) = find_topic(context.view, TopicRef::Name(OFFSETS_TOPIC)) {
-        let indexes = (0..).map(PartitionIndex).take(topic.partitions.len());
-        let led = indexes.filter_map(|index| led_partition(context.view, topic, index).ok());
-        let request = || Box::new(GroupRequest::List(list.clone()));
-        requests.extend(led.map(|partition| (partition, request())));
-    }
+    let requests = to_all(context.view, &GroupRequest::List(list));
     if requests.is_empty() {
         return Ok(Outcome::Reply(
             reply.encode(&ListGroupsResponse::default())?,
         ));
     }
     let after = move |context: &Context<'_>, answers| {
-        let response = match merge(answers)? {
+        let response = match merge(answers, pick)? {
             Ok(mut groups) => {
                 if !context.has(Describe, Resource::CLUSTER) {
                     groups.retain(|it| context.has(Describe, Resource::group(&it.group_id)));
@@ -63,20 +54,6 @@ fn pick(response: GroupResponse) -> Option<Vec<ListedGroup>> {
     } else {
         None
     }
-}
-
-fn merge(
-    answers: Vec<PartitionAnswer>,
-) -> Result<Result<Vec<ListedGroup>, ErrorCode>, HandlerError> {
-    let mut all = Vec::new();
-    for answer in answers {
-        match read(Some(answer), pick)? {
-            Ok(groups) => all.extend(groups),
-            Err(ErrorCode::NotCoordinator) => {}
-            Err(error) => return Ok(Err(error)),
-        }
-    }
-    Ok(Ok(all))
 }
 
 fn listed(groups: Vec<ListedGroup>, version: i16) -> ListGroupsResponse {

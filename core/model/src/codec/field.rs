@@ -4,7 +4,8 @@ use bytes::{Bytes, BytesMut};
 
 use super::wire::{Reader, WireError, Writer};
 use crate::{
-    ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, TopicId, TopicPartition,
+    ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId,
+    TopicPartition,
 };
 
 /// Of one list: as many as a topic may have partitions.
@@ -107,6 +108,7 @@ fields!(struct LeaderEpoch { 0 });
 fields!(struct NodeId { 0 });
 fields!(struct Offset { 0 });
 fields!(struct PartitionIndex { 0 });
+fields!(struct ProducerEpoch { 0 });
 fields!(struct ProducerId { 0 });
 fields!(struct TopicId { 0 });
 fields!(struct TopicPartition { topic_id, partition });

@@ -1,6 +1,7 @@
 //! A coordinator with a log in memory, and partitions that write their markers when a test says so.
 
 mod ends;
+mod imports;
 mod lives;
 mod random;
 mod records;
@@ -198,7 +199,10 @@ fn first_code(response: &TxnResponse) -> ErrorCode {
     match response {
         TxnResponse::Added(codes) => codes[0],
         TxnResponse::Refused(error) => *error,
-        TxnResponse::Producer(_) | TxnResponse::Described(_) | TxnResponse::Listed(_) => {
+        TxnResponse::Producer(_)
+        | TxnResponse::Described(_)
+        | TxnResponse::Listed(_)
+        | TxnResponse::Imported(_) => {
             panic!("{response:?} has no code")
         }
     }

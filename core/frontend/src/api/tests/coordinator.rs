@@ -41,6 +41,9 @@ pub(super) fn answer(request: GroupRequest) -> GroupResponse {
             state: "Stable",
             group_type: "classic",
         }]),
+        GroupRequest::Mirror(_) | GroupRequest::ListMirrored { .. } => {
+            GroupResponse::Mirrored(Vec::new())
+        }
         GroupRequest::Delete { group_id } => GroupResponse::Delete(exists(&group_id)),
         GroupRequest::CommitOffsets(commit) => committed(&commit),
         GroupRequest::CommitTransactional(commit) => committed(&commit.offsets),
@@ -71,7 +74,8 @@ fn group_of(request: &GroupRequest) -> Option<&str> {
         GroupRequest::DescribeClassic { group_id }
         | GroupRequest::Delete { group_id }
         | GroupRequest::DescribeConsumer { group_id } => group_id,
-        GroupRequest::List(_) => return None,
+        GroupRequest::Mirror(copy) => &copy.group_id,
+        GroupRequest::List(_) | GroupRequest::ListMirrored { .. } => return None,
     };
     Some(group_id)
 }

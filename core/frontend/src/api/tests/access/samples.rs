@@ -3,7 +3,9 @@
 use bytes::{Bytes, BytesMut};
 use chronik_controller::{AlterAcls, ControllerRequest};
 use chronik_messages::FrontendInput;
+use chronik_model::codec::field::Field;
 use chronik_protocol::messages::*;
+use chronik_protocol::own::handover::{HandoverRequest, HandoverStep};
 use chronik_protocol::own::restore::RestoreRequest;
 use chronik_protocol::own::turn::{TurnRequest, TurnStep};
 use chronik_protocol::{ApiKey, RequestHeader};
@@ -80,6 +82,7 @@ pub(super) fn of(cluster: &Cluster, row: &Row) -> Option<Bytes> {
         ApiKey::Search => return Some(raw(row, format!("{{\"topic_id\":{:?}}}", topic_t(cluster).0).as_bytes())),
         ApiKey::Restore => return Some(raw(row, &RestoreRequest::Finish(vec![topic_t(cluster)]).encode())),
         ApiKey::Turn => return Some(raw(row, &TurnRequest { node_id: chronik_model::NodeId(1), step: TurnStep::Wait }.encode())),
+        ApiKey::Handover => return Some(raw(row, &HandoverRequest { mirror: "m".into(), step: HandoverStep::List }.encode())),
         ApiKey::DescribeAcls => ask!(DescribeAclsRequest),
         ApiKey::CreateAcls => ask!(CreateAclsRequest, creations: one()),
         ApiKey::DeleteAcls => ask!(DeleteAclsRequest, filters: one()),
