@@ -19,6 +19,8 @@ pub struct MetadataDelta {
     pub brokers_changed: BTreeSet<NodeId>,
     /// ACLs came or went.
     pub acls_changed: bool,
+    /// A mirror changed, or what a topic keeps of one, or a fence.
+    pub mirrors_changed: bool,
     /// New topics.
     pub topics_created: BTreeSet<TopicId>,
     /// Topics that are gone, as they last were.
@@ -27,7 +29,7 @@ pub struct MetadataDelta {
     pub partitions_created: BTreeSet<TopicPartition>,
     /// Partitions that existed before and have another leader, epoch, ISR or replica set.
     pub partitions_changed: BTreeSet<TopicPartition>,
-    /// Topics whose overrides or restore changed, new topics included.
+    /// Topics whose overrides, restore, mirror or fence changed, new topics included.
     pub topic_configs_changed: BTreeSet<TopicId>,
     /// Brokers whose dynamic overrides changed; `None` for those of all brokers.
     pub broker_configs_changed: BTreeSet<Option<NodeId>>,
@@ -59,6 +61,7 @@ impl MetadataDelta {
 
     pub(crate) fn topic_deleted(&mut self, topic: Arc<TopicImage>) {
         let topic_id = topic.id;
+        self.mirrors_changed |= topic.mirrored.is_some();
         for partition in topic.identities() {
             self.partitions_created.remove(&partition);
             self.partitions_changed.remove(&partition);

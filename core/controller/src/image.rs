@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_model::mirror::Mirrored;
 use chronik_model::{
     BrokerEpoch, LeaderEpoch, Level, NodeId, Offset, PartitionIndex, ProducerId, TopicId,
     TopicName, TopicPartition,
@@ -18,6 +19,7 @@ use crate::features::TransactionVersion;
 use crate::history::History;
 use crate::logins::Logins;
 use crate::members::Members;
+use crate::mirrors::{LogCuts, Mirrors};
 use crate::moves::Move;
 use crate::record::{DirectoryId, Endpoint, IncarnationId};
 use crate::restore::Restore;
@@ -60,6 +62,7 @@ pub struct MetadataImage {
     pub(crate) transaction_version: TransactionVersion,
     /// The last one, also if it is over.
     pub(crate) turn: Option<Turn>,
+    pub(crate) mirrors: Mirrors,
 }
 
 /// A registered broker.
@@ -107,6 +110,12 @@ pub struct TopicImage {
     pub configs: ConfigMap,
     /// Set if the topic came from a backup.
     pub restore: Option<Restore>,
+    /// Set if the topic has or had a mirror.
+    pub mirrored: Option<Mirrored>,
+    /// Whether it takes no records of producers, as its copy in another cluster is being promoted.
+    pub is_fenced: bool,
+    /// What its replicas have had to give up for a mirror.
+    pub cuts: LogCuts,
 }
 
 impl TopicImage {
@@ -225,6 +234,7 @@ impl Default for MetadataImage {
             next_producer_id: ProducerId(0),
             retired_epoch: LeaderEpoch(0),
             turn: None,
+            mirrors: Mirrors::default(),
         }
     }
 }

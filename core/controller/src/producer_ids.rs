@@ -1,34 +1,56 @@
 //! AllocateProducerIds: blocks of producer ids for brokers (KIP-730).
 
-use chronik_model::{ErrorCode, ProducerId};
+use chronik_model::rng::Rng;
+use chronik_model::{ErrorCode, Level, ProducerId, mutant};
 
 use crate::controller::{Context, Outcome};
+use crate::mirrors::MirrorRecord;
 use crate::record::MetadataRecord;
 use crate::request::{AllocateProducerIds, ControllerReply, ProducerIdBlock, RequestError};
 
 /// The next free block. The reply leaves after the record is committed, so a controller that lost
 /// its leadership can not hand out ids that its successor hands out too.
-pub(crate) fn allocate(context: &Context<'_>, request: &AllocateProducerIds) -> Outcome {
-    match check(context, request) {
+pub(crate) fn allocate(context: &Context<'_>, rng: &Rng, request: &AllocateProducerIds) -> Outcome {
+    let image = context.image;
+    let next = image.next_producer_id();
+    let jumps = image.level() >= Level::ONE
+        && image.mirrors.jumped_from.is_none()
+        && !mutant!(ProducerIdsFromZero);
+    let first = if jumps { next.max(landing(rng)) } else { next };
+    match check(context, request, first) {
         Err(error) => Outcome::unchanged(ControllerReply::AllocateProducerIds(Err(error))),
         Ok(next_producer_id) => {
-            let block = ProducerIdBlock {
-                first: context.image.next_producer_id(),
-                count: request.count,
+            let count = request.count;
+            assert!(first < next_producer_id, "the block stays free");
+            let jump = MetadataRecord::Mirror(MirrorRecord::ProducerIdsJumped(next));
+            let reserved = MetadataRecord::ProducerIdsReserved {
+                node_id: request.node_id,
+                next_producer_id,
             };
-            assert!(block.first < next_producer_id, "the block stays free");
             Outcome {
-                records: vec![MetadataRecord::ProducerIdsReserved {
-                    node_id: request.node_id,
-                    next_producer_id,
-                }],
-                reply: ControllerReply::AllocateProducerIds(Ok(block)),
+                records: jumps
+                    .then_some(jump)
+                    .into_iter()
+                    .chain([reserved])
+                    .collect(),
+                reply: ControllerReply::AllocateProducerIds(Ok(ProducerIdBlock { first, count })),
             }
         }
     }
 }
 
-fn check(context: &Context<'_>, request: &AllocateProducerIds) -> Result<ProducerId, RequestError> {
+/// Where a cluster goes on counting, so that its producers and those of a mirror's source differ (rule C8). It is far above
+/// Kafka's ids, and exact as a number of JSON. The draw leaves `rng` as it is: no placement depends on the level.
+fn landing(rng: &Rng) -> ProducerId {
+    let drawn = i64::try_from(rng.clone().below(1 << 52)).unwrap_or(0);
+    ProducerId((1 << 40) + drawn)
+}
+
+fn check(
+    context: &Context<'_>,
+    request: &AllocateProducerIds,
+    first: ProducerId,
+) -> Result<ProducerId, RequestError> {
     if context.image.broker(request.node_id).is_none() {
         let message = format!("broker {} is not registered", request.node_id.0);
         return Err(RequestError::new(ErrorCode::BrokerIdNotRegistered, message));
@@ -40,7 +62,6 @@ fn check(context: &Context<'_>, request: &AllocateProducerIds) -> Result<Produce
         );
         return Err(RequestError::new(ErrorCode::InvalidRequest, message));
     }
-    let first = context.image.next_producer_id();
     first
         .0
         .checked_add(i64::from(request.count))

@@ -12,6 +12,7 @@
 mod partition;
 
 use bytes::Bytes;
+use chronik_model::codec::field::Field;
 use chronik_model::{
     BrokerEpoch, Form, LeaderEpoch, Level, NodeId, PartitionIndex, ProducerId, TopicId, TopicName,
 };
@@ -29,6 +30,7 @@ use crate::image::PartitionImage;
 use crate::logins::LoginRecord;
 use crate::logins::codec::{FIRST_LOGIN_RECORD, LAST_LOGIN_RECORD};
 use crate::members::Members;
+use crate::mirrors::{MirrorRecord, decode_rest};
 use crate::restore::Restore;
 use crate::turn::Turn;
 use partition::{decode_partition, encode_partition, has_failover_fields, has_move_fields};
@@ -96,6 +98,8 @@ pub enum MetadataRecord {
     },
     /// The whole new state of the turn to stop. Level 1.
     Turn(Turn),
+    /// A change of what is kept for mirrors, of several sorts. Level 1.
+    Mirror(MirrorRecord),
     /// The whole new list of members. It is the first record of its entry or snapshot, where consensus looks for it.
     Members(Members),
     /// A broker without replicas is gone for good.
@@ -291,6 +295,7 @@ const fn newest_version(kind: u8) -> Option<u8> {
         | BROKER_CHANGED
         | BROKER_SET_ASIDE
         | TURN
+        | MIRROR
         | GROUP_CONFIG_SET
         | CONFIG_CHANGED
         | FIRST_LOGIN_RECORD..=LAST_LOGIN_RECORD
@@ -325,6 +330,7 @@ const fn kind_of(record: &MetadataRecord) -> u8 {
         MetadataRecord::BrokerChanged { .. } => BROKER_CHANGED,
         MetadataRecord::BrokerSetAside { .. } => BROKER_SET_ASIDE,
         MetadataRecord::Turn(_) => TURN,
+        MetadataRecord::Mirror(_) => MIRROR,
         MetadataRecord::Login(record) => record.kind(),
         MetadataRecord::EpochRetired(_) => EPOCH_RETIRED,
         MetadataRecord::TransactionVersion(_) => TRANSACTION_VERSION,
@@ -338,6 +344,7 @@ fn encode_body(record: &MetadataRecord, out: &mut Writer) {
         MetadataRecord::BrokerRegistered(broker) => encode_broker(broker, out),
         MetadataRecord::Members(members) => members.encode(out),
         MetadataRecord::Turn(turn) => turn.encode(out),
+        MetadataRecord::Mirror(record) => out.raw(&record.encode()),
         MetadataRecord::BrokerUnregistered { node_id } => out.i32(node_id.0),
         MetadataRecord::BrokerSetAside { node_id, aside } => {
             out.i32(node_id.0);
@@ -452,6 +459,7 @@ fn decode_body(
         BROKER_REGISTERED => MetadataRecord::BrokerRegistered(decode_broker(version, body)?),
         MEMBERS => MetadataRecord::Members(Members::decode(body)?),
         TURN => MetadataRecord::Turn(Turn::decode(body)?),
+        MIRROR => MetadataRecord::Mirror(decode_rest(body)?),
         BROKER_UNREGISTERED => MetadataRecord::BrokerUnregistered {
             node_id: NodeId(body.i32()?),
         },
@@ -579,6 +587,7 @@ const ACL_DELETED: u8 = 14;
 // 15 to 18 are those of logins.
 const LEVEL_RAISED: u8 = 32;
 const TURN: u8 = 33;
+const MIRROR: u8 = 34;
 const GROUP_CONFIG_SET: u8 = IGNORABLE | 1;
 const EPOCH_RETIRED: u8 = IGNORABLE | 2;
 const CONFIG_CHANGED: u8 = IGNORABLE | 3;

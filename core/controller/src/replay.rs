@@ -130,6 +130,7 @@ impl MetadataImage {
                 self.turn = Some(*turn);
                 Ok(())
             }
+            MetadataRecord::Mirror(record) => self.replay_mirror(record, delta),
             MetadataRecord::Login(record) => {
                 self.logins.replay(record);
                 Ok(())
@@ -262,6 +263,9 @@ impl MetadataImage {
             partitions: Vec::new(),
             configs: std::collections::BTreeMap::new(),
             restore: None,
+            mirrored: None,
+            is_fenced: false,
+            cuts: imbl::OrdMap::new(),
         };
         self.topics.insert(topic_id, Arc::new(topic));
         self.topic_ids.insert(name.clone(), topic_id);
@@ -317,6 +321,7 @@ impl MetadataImage {
         }
         let epochs = topic.partitions.iter().map(|state| state.leader_epoch);
         self.retired_epoch = epochs.fold(self.retired_epoch, LeaderEpoch::max);
+        self.retire_topic_id(topic_id);
         delta.topic_deleted(topic);
         Ok(())
     }
@@ -365,7 +370,7 @@ impl MetadataImage {
         Ok(())
     }
 
-    fn topic_mut(&mut self, topic_id: TopicId) -> Result<&mut TopicImage, ReplayError> {
+    pub(crate) fn topic_mut(&mut self, topic_id: TopicId) -> Result<&mut TopicImage, ReplayError> {
         let topic = self
             .topics
             .get_mut(&topic_id)

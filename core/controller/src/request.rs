@@ -47,6 +47,8 @@ pub enum ControllerRequest {
     RaiseLevel(RaiseLevel),
     /// Takes the turn to stop, or gives it back; the reply is `Partitions`, with one result. Level 1.
     Turn(TurnRequest),
+    /// Changes a mirror and its topics; the reply is `Partitions`, with a result for the mirror and one per change. Level 1.
+    Mirror(chronik_model::mirror::MirrorChange),
     /// AlterPartitionReassignments.
     Reassign(Reassign),
     /// ElectLeaders.

@@ -126,6 +126,7 @@ fn write_records(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
     for topic in image.topics() {
         write_topic(topic, &mut write);
     }
+    (image.mirrors.records().map(MetadataRecord::Mirror)).for_each(&mut write);
     let acls = image.acls().iter();
     for acl in acls.filter(|_| !mutant!(SnapshotForgetsAcls)) {
         write(MetadataRecord::AclCreated(acl.clone()));
@@ -181,6 +182,7 @@ fn write_topic(topic: &TopicImage, write: &mut impl FnMut(MetadataRecord)) {
         let topic_id = topic.id;
         write(MetadataRecord::TopicRestored { topic_id, restore });
     }
+    (topic.mirror_records().map(MetadataRecord::Mirror)).for_each(&mut *write);
     write_configs(&ConfigTarget::Topic(topic.id), &topic.configs, write);
 }
 

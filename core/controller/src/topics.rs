@@ -94,7 +94,8 @@ pub(crate) fn create_partitions(
             let message = format!("topic {} is named more than once", topic.name);
             Err(RequestError::new(ErrorCode::InvalidRequest, message))
         } else {
-            add_partitions(context, rng, topic, partitions)
+            check_not_mirrored(context, &topic.name)
+                .and_then(|()| add_partitions(context, rng, topic, partitions))
         };
         let result = added.map(|added| {
             partitions += added.len();
@@ -110,8 +111,17 @@ pub(crate) fn create_partitions(
     }
 }
 
+fn check_not_mirrored(context: &Context<'_>, name: &str) -> Result<(), RequestError> {
+    let topic = context.image.topic_by_name(name);
+    if !topic.is_some_and(|it| it.is_mirrored()) {
+        return Ok(());
+    }
+    let message = format!("topic {name} is mirrored: add partitions at its source, or promote it");
+    Err(RequestError::new(ErrorCode::PolicyViolation, message))
+}
+
 /// The records of the new partitions; `before` of them the request creates already.
-fn add_partitions<'a>(
+pub(crate) fn add_partitions<'a>(
     context: &Context<'a>,
     rng: &mut Rng,
     request: &NewPartitions,

@@ -23,14 +23,7 @@ pub(crate) fn create_topics(
     rng: &mut Rng,
     request: &CreateTopics,
 ) -> Outcome {
-    let mut batch = Batch {
-        context,
-        rng,
-        collisions: BTreeMap::new(),
-        partitions: 0,
-        validate_only: request.validate_only,
-        records: Vec::new(),
-    };
+    let mut batch = Batch::new(context, rng, request.validate_only);
     let mut results = Vec::with_capacity(request.topics.len());
     for (topic, is_repeated) in once_each(&request.topics, |topic| &topic.name) {
         let result = if is_repeated {
@@ -49,6 +42,17 @@ pub(crate) fn create_topics(
         records: batch.records,
         reply: ControllerReply::CreateTopics(results),
     }
+}
+
+/// The id and the records of one new topic.
+pub(crate) fn create_topic(
+    context: &Context<'_>,
+    rng: &mut Rng,
+    topic: &NewTopic,
+) -> Result<(TopicId, Vec<MetadataRecord>), RequestError> {
+    let mut batch = Batch::new(context, rng, false);
+    let created = batch.create(topic)?;
+    Ok((created.topic_id, batch.records))
 }
 
 /// The first of `items` with each key, and whether another has that key too.
@@ -77,7 +81,18 @@ struct Batch<'a> {
     records: Vec<MetadataRecord>,
 }
 
-impl Batch<'_> {
+impl<'a> Batch<'a> {
+    const fn new(context: &'a Context<'a>, rng: &'a mut Rng, validate_only: bool) -> Self {
+        Self {
+            context,
+            rng,
+            collisions: BTreeMap::new(),
+            partitions: 0,
+            validate_only,
+            records: Vec::new(),
+        }
+    }
+
     fn create(&mut self, topic: &NewTopic) -> Result<CreatedTopic, RequestError> {
         let name = self.check_name(&topic.name)?;
         let configs = check_configs(self.context, topic)?;

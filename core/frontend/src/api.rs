@@ -80,6 +80,7 @@ mod list_offsets;
 mod list_partition_reassignments;
 mod list_transactions;
 mod metadata;
+mod mirror;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
@@ -352,6 +353,7 @@ pub(crate) const TABLE: &[Row] = &[
     row(ApiKey::Restore, 0, 0, any_node, restore::handle,
         &[Describe.on(Topic), Alter.on(Cluster), Create.on(Cluster), Create.on(Topic)]),
     row(ApiKey::Turn, 0, 0, any_node, turn::handle, &[Alter.on(Cluster)]),
+    row(ApiKey::Mirror, 0, 0, any_node, mirror::handle, &[Describe.on(Cluster), Alter.on(Cluster)]),
     row(ApiKey::Handover, 0, 0, any_node, handover::handle, &[Describe.on(Cluster), Alter.on(Cluster)]),
 ];
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use chronik_coordinator::{GroupRequest, GroupResponse, TxnRequest, TxnResponse};
 use chronik_model::batch::BatchHeader;
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, Principal, TopicPartition};
+use chronik_protocol::own::mirror;
 use chronik_security::authorizer::Subject;
 use chronik_storage::log::producers::ProducerSummary;
 use chronik_storage::log::{Expired, Retention};
@@ -361,6 +362,10 @@ pub enum PartitionOp {
     WriteMarker(Box<SentMarker>),
     /// Restore: batches of a backup.
     Restore(Box<RestoredBatches>),
+    /// Mirror: batches of the source, checked.
+    Mirror(Box<mirror::Append>),
+    /// Mirror: how far the log is.
+    Ends,
     /// A dry run: what retention would delete with these settings.
     PreviewRetention(Box<Retention>),
 }
@@ -409,6 +414,8 @@ pub enum PartitionAnswer {
     Size(u64),
     /// Idempotent producers, by id.
     Producers(Vec<ProducerSummary>),
+    /// A partition as a mirror sees it.
+    Ends(Box<mirror::Ends>),
     /// The figures of a dry run.
     Retention(Box<RetentionPreview>),
     /// What the group coordinator says.

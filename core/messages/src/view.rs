@@ -257,6 +257,7 @@ fn resolve(topic: &TopicImage, view: &ClusterView) -> Arc<TopicConfig> {
 }
 
 /// The effective settings of a topic with these overrides. Retention and compaction wait for the end of a restore.
+/// A mirrored topic has no retention: its log start is the source's.
 pub fn topic_settings(
     topic: &TopicImage,
     overrides: &BTreeMap<String, String>,
@@ -266,6 +267,7 @@ pub fn topic_settings(
     if topic.is_restoring() {
         (config.cleanup_delete, config.cleanup_compact) = (false, false);
     }
+    config.cleanup_delete &= !topic.is_mirrored() || chronik_model::mutant!(MirroredRetention);
     config
 }
 

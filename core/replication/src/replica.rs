@@ -144,6 +144,13 @@ impl Replica {
         self.electable().chain(eligible).all(|it| it.has(wanted))
     }
 
+    /// Whether the log is committed up to its `end`, and each follower that may lead next has shown that it ends there too.
+    #[must_use]
+    pub fn all_end_at(&self, end: Offset) -> bool {
+        let ends_there = |it: &Follower| it.position.is_some_and(|it| it.end == end);
+        self.has_min_isr() && self.high_watermark == end && self.electable().all(ends_there)
+    }
+
     /// Whether time alone changes nothing: the ISR has all of the leader's log, and no follower is about to join.
     #[must_use]
     pub fn is_at_rest(&self, leader: Position) -> bool {
@@ -176,9 +183,9 @@ impl Replica {
         self.raise_high_watermark()
     }
 
-    /// The leader's log is empty, and begins anew at `start`. There is nothing to commit before that.
+    /// The leader's log is empty, and begins anew at `start`. There is nothing to commit before that. It lies before the
+    /// high watermark only if the log had no record, and its start was inside the batch that comes now.
     pub fn begin_at(&mut self, start: Offset) {
-        assert!(start >= self.high_watermark, "a leader's log only grows");
         (self.high_watermark, self.stable_end) = (start, start);
     }
 

@@ -6,6 +6,7 @@ use chronik_replication::Position;
 use chronik_storage::LogSlot;
 
 use super::following::epoch_end;
+use super::mirror::LedMirror;
 use super::partition::check_epoch;
 use super::replicas::Replicas;
 use super::{Shard, ShardOutputs};
@@ -110,6 +111,13 @@ impl Replicas {
         fetched.high_watermark = high_watermark;
         fetched.last_stable = log.last_stable_offset(high_watermark);
         fetched.log_start = log.log_start;
+        if part.offset > log.log_end && !is_follower && led.has_mirror(LedMirror::may_lag) {
+            // The source may have this offset, unless the log shows that the consumer's epoch is over.
+            let latest = log.epochs.latest();
+            if part.last_fetched_epoch.0 < 0 || Some(part.last_fetched_epoch) >= latest {
+                return Ok(high_watermark);
+            }
+        }
         if !is_follower && part.last_fetched_epoch > current {
             return Err(ErrorCode::OffsetOutOfRange);
         }

@@ -12,6 +12,7 @@ mod leading;
 mod maintenance;
 mod metadata;
 mod metadata_log;
+mod mirror;
 mod open_transactions;
 mod operations;
 mod parked;

@@ -152,12 +152,16 @@ impl Shard {
             let store = &mut self.replicas.store;
             store.note_restored(log.slot, restore.newest_epoch);
         }
+        if view.is_current {
+            self.cut_as_ordered(topic, log.slot, out);
+        }
         // Views from before the registration of this process are history: their leader epochs may have ended.
         let leader = state.leader.filter(|_| view.is_current);
         let is_damaged = self.replicas.damage_of(log.slot, state).is_some();
         if leader == Some(view.node_id) {
             self.lead(now, topic, state, log.slot, out);
             self.replicas.note_restore(topic, log.slot);
+            self.replicas.note_mirror(now, topic, log.slot);
         } else {
             self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
             match leader.filter(|_| !is_damaged) {

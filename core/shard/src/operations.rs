@@ -12,6 +12,7 @@ use rustc_hash::FxHashMap;
 
 use super::disk::Control;
 use super::following::epoch_end;
+use super::mirror::LedMirror;
 use super::partition::{ParkedDeletion, ParkedLookup, check_epoch};
 use super::replicas::Replicas;
 use super::{Shard, ShardOutputs};
@@ -82,6 +83,11 @@ impl Shard {
             PartitionOp::Producers => self.replicas.producers(slot),
             PartitionOp::WriteMarker(_) => panic!("a marker finds its partition by itself"),
             PartitionOp::Restore(batches) => self.replicas.restore(asker, slot, &batches),
+            PartitionOp::Mirror(append) => self.append_mirrored(asker, slot, &append, out),
+            PartitionOp::Ends => {
+                let ends = self.replicas.ends(slot)?;
+                Ok(Some(PartitionAnswer::Ends(Box::new(ends))))
+            }
             PartitionOp::PreviewRetention(retention) => {
                 let (maintenance, replicas) = (&mut self.maintenance, &self.replicas);
                 let preview = maintenance.preview_retention(now, replicas, slot, *retention, out);
@@ -103,6 +109,9 @@ impl Shard {
         before: Offset,
     ) -> Result<Option<PartitionAnswer>, ErrorCode> {
         let partition = self.replicas.led(slot);
+        if partition.has_mirror(LedMirror::may_lag) {
+            return Err(ErrorCode::PolicyViolation);
+        }
         let high_watermark = partition.replica.high_watermark();
         // A stale high watermark catches up soon. Below min ISR it does not, and full disks may be why.
         let is_worth_waiting = partition.replica.has_min_isr() || before > high_watermark;
@@ -357,7 +366,7 @@ impl Replicas {
     }
 
     /// A log that can be believed.
-    fn online(&self, slot: LogSlot) -> Result<&PartitionLog, ErrorCode> {
+    pub(super) fn online(&self, slot: LogSlot) -> Result<&PartitionLog, ErrorCode> {
         let log = self.held_log(slot);
         if log.failed.is_some() || self.store.offline().is_some() {
             return Err(ErrorCode::KafkaStorageError);

@@ -10,6 +10,7 @@ use chronik_replication::Replica;
 use chronik_storage::LogSlot;
 use chronik_storage::log::{Newest, PartitionLog};
 
+use super::mirror::LedMirror;
 use super::open_transactions::Beginnings;
 use super::parked::ParkedReplies;
 use super::replicas::Replicas;
@@ -39,6 +40,8 @@ pub(super) struct Partition {
     pub(super) traffic: Traffic,
     /// A restore is filling the log. Clients with old metadata are refused as by a follower.
     pub(super) is_restoring: bool,
+    /// Set if the topic has or had a mirror, or is fenced.
+    pub(super) mirror: Option<Box<LedMirror>>,
     /// The lease is over, and another replica may lead by now (rule L2).
     pub(super) has_resigned: bool,
 }
@@ -76,13 +79,21 @@ impl Partition {
             beginnings: Beginnings::default(),
             traffic: Traffic::default(),
             is_restoring: false,
+            mirror: None,
             has_resigned: false,
         }
     }
 
     /// Whether producers and coordinators of transactions may append.
-    pub(super) const fn is_open(&self) -> bool {
-        !self.is_restoring && !self.has_resigned
+    #[inline]
+    pub(super) fn is_open(&self) -> bool {
+        !self.is_restoring && !self.has_resigned && !self.has_mirror(LedMirror::is_opening)
+    }
+
+    /// Whether the topic has a mirror or a fence of which this holds.
+    #[inline]
+    pub(super) fn has_mirror(&self, holds: impl FnOnce(&LedMirror) -> bool) -> bool {
+        self.mirror.as_deref().is_some_and(holds)
     }
 
     /// Answers all that waits for records to become durable: that is not to be expected any more.
@@ -222,8 +233,12 @@ impl Shard {
             return;
         };
         partition.parked_for_leader.release(stable, log_start, out);
+        let is_opening = partition.has_mirror(LedMirror::is_opening);
         if partition.replica.advance(stable) {
             self.show(slot, out);
+        }
+        if is_opening {
+            self.replicas.finish_opening(now, slot);
         }
         if self.has_followers() {
             self.wake_followers(partition_id, out);

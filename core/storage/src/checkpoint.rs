@@ -17,6 +17,8 @@ use crate::log::{EpochHistory, PartitionLog, RecoveryPoint, SegmentCheckpoint};
 
 /// Version of the checkpoint file; earlier ones are read too.
 pub const CHECKPOINT_FORMAT_VERSION: u16 = 4;
+/// Version of a checkpoint in which a log has been cut for a mirror. That happens from level 1 on.
+const MIRROR_VERSION: u16 = 5;
 /// First bytes of the file: "CHCK".
 pub const CHECKPOINT_MAGIC: u32 = 0x4B43_4843;
 /// No log gets here in its life, and all offsets can be counted up from here.
@@ -78,6 +80,8 @@ pub struct LogCheckpoint {
     pub high_watermark: Option<Offset>,
     /// The producers' transactions.
     pub transactions: TransactionsCheckpoint,
+    /// The leader epoch of the last cut for a mirror, or -1.
+    pub cut_in: LeaderEpoch,
 }
 
 impl LogCheckpoint {
@@ -104,6 +108,7 @@ impl LogCheckpoint {
             epochs: log.epochs.clone(),
             high_watermark: log.high_watermark.map(|_| log.high_watermark()),
             transactions: TransactionsCheckpoint::of(log),
+            cut_in: (log.cut_in.filter(|_| !mutant!(CutRepeated))).unwrap_or(LeaderEpoch::NONE),
             producers: if mutant!(ProducersNotInCheckpoint) {
                 ProducerTable::default()
             } else {
@@ -190,8 +195,12 @@ impl Checkpoint {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
+        let has_cuts = self.logs.iter().any(|it| it.cut_in != LeaderEpoch::NONE);
         out.put_u32_le(CHECKPOINT_MAGIC);
-        out.put_u16_le(CHECKPOINT_FORMAT_VERSION);
+        out.put_u16_le(match has_cuts {
+            true => MIRROR_VERSION,
+            false => CHECKPOINT_FORMAT_VERSION,
+        });
         out.put_u16_le(0);
         out.put_u64_le(self.generation);
         out.put_slice(&self.directory_id);
@@ -206,6 +215,9 @@ impl Checkpoint {
         put_count(&mut out, self.logs.len());
         for log in &self.logs {
             encode_log(log, &mut out);
+            if has_cuts {
+                out.put_i32_le(log.cut_in.0);
+            }
         }
         let checksum = crc32c::crc32c(&out);
         out.put_u32_le(checksum);
@@ -228,7 +240,7 @@ impl Checkpoint {
         let magic = reader.u32()?;
         let version = reader.u16()?;
         let _flags = reader.u16()?;
-        if magic != CHECKPOINT_MAGIC || !(1..=CHECKPOINT_FORMAT_VERSION).contains(&version) {
+        if magic != CHECKPOINT_MAGIC || !(1..=MIRROR_VERSION).contains(&version) {
             return Ok(None);
         }
         let generation = reader.u64()?;
@@ -374,6 +386,11 @@ fn decode_log(reader: &mut Reader<'_>, version: u16) -> Result<LogCheckpoint, Tr
         producers,
         high_watermark,
         transactions,
+        cut_in: LeaderEpoch(if version < MIRROR_VERSION {
+            -1
+        } else {
+            reader.i32()?
+        }),
     })
 }
 
@@ -421,6 +438,7 @@ mod tests {
             producers: ProducerTable::default(),
             high_watermark: Some(Offset(70)),
             transactions: TransactionsCheckpoint::none(Offset(90)),
+            cut_in: LeaderEpoch::NONE,
         };
         Checkpoint {
             generation: 9,
@@ -494,6 +512,14 @@ mod tests {
             log.segments[0].id = SegmentId::appended(Offset(50));
         }
         assert_eq!(Checkpoint::decode(&first_format()), Some(expected));
+    }
+
+    #[test]
+    fn only_a_cut_for_a_mirror_needs_version_5() {
+        let mut cut = sample();
+        cut.logs[0].cut_in = LeaderEpoch(7);
+        assert_eq!((sample().encode()[4], cut.encode()[4]), (4, 5));
+        assert_eq!(Checkpoint::decode(&cut.encode()), Some(cut));
     }
 
     #[test]

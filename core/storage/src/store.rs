@@ -21,6 +21,7 @@ mod find;
 mod indexes;
 mod invariants;
 mod maintain;
+mod mirror;
 mod outbox;
 mod past_journal;
 mod pending;

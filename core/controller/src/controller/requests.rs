@@ -254,6 +254,9 @@ fn handle(
         ControllerRequest::SetTransactionVersion(version) => crate::features::set(*version),
         ControllerRequest::RaiseLevel(request) => crate::level::raise(context, *request),
         ControllerRequest::Turn(request) => crate::turn::decide(context, *request, next_offset),
+        ControllerRequest::Mirror(request) => {
+            crate::mirrors::changes::decide(context, rng, request, next_offset)
+        }
         ControllerRequest::Reassign(request) => reassign(context, request),
         ControllerRequest::Login(request) => crate::logins::requests::decide(context, request),
         ControllerRequest::ElectLeaders(request) => elect_leaders(context, request),
@@ -262,6 +265,8 @@ fn handle(
             topics::create_partitions(context, rng, request)
         }
         ControllerRequest::AlterConfigs(request) => configs::alter_configs(context, request),
-        ControllerRequest::AllocateProducerIds(request) => producer_ids::allocate(context, request),
+        ControllerRequest::AllocateProducerIds(request) => {
+            producer_ids::allocate(context, rng, request)
+        }
     }
 }

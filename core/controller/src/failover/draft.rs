@@ -27,6 +27,10 @@ impl Draft {
         &self.image
     }
 
+    pub(crate) const fn record_count(&self) -> usize {
+        self.records.len()
+    }
+
     pub(crate) fn into_records(self) -> Vec<MetadataRecord> {
         self.records
     }
@@ -74,7 +78,7 @@ impl Draft {
         }));
     }
 
-    fn add(&mut self, record: MetadataRecord) {
+    pub(crate) fn add(&mut self, record: MetadataRecord) {
         let offset = self.image.offset();
         let replayed = self
             .image

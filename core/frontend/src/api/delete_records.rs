@@ -4,6 +4,7 @@
 //!   the high watermark, which the partition itself finds.
 //! - Records of internal topics, and of topics that are compacted but never cut, are not deleted:
 //!   INVALID_TOPIC_EXCEPTION and POLICY_VIOLATION.
+//! - A topic that follows a mirror has the source's log start: POLICY_VIOLATION.
 //! - The answer is the new start of the log, once it is durable on every replica that may lead next. If one of them is away
 //!   below min ISR, the others delete, and the answer is NOT_ENOUGH_REPLICAS.
 

@@ -169,7 +169,7 @@ fn restore_of(context: &Context<'_>, partition: TopicPartition) -> Result<Restor
 }
 
 /// Checks what the leader's log and its followers rely on. The log begins at `log.start` and ends at `log.end`.
-fn check_batches(
+pub(super) fn check_batches(
     records: &[u8],
     log: Range<Offset>,
     newest_epoch: LeaderEpoch,

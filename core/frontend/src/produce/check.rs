@@ -11,7 +11,7 @@ use chronik_model::batch::{
 };
 use chronik_model::compression::{Codec, DecompressLimits, Decompressor};
 use chronik_model::config::{TimestampType, TopicCompression, TopicConfig};
-use chronik_model::{ErrorCode, Now, Offset, TopicPartition};
+use chronik_model::{ErrorCode, Now, Offset, TopicPartition, mutant};
 use chronik_protocol::produce::ProducePartition;
 
 use super::Terms;
@@ -63,6 +63,9 @@ impl<'a> TopicChecks<'a> {
         if !self.view.leads(self.topic, partition.index) {
             return Err(PartResult::Failed(ErrorCode::NotLeaderOrFollower));
         }
+        if (self.topic.is_mirrored() || self.topic.is_fenced) && !mutant!(MirroredTakesProduce) {
+            return Err(closed(self.topic));
+        }
         let records = partition.records.unwrap_or_default();
         let (batch, header) =
             check_batch(records, &self.rules, self.config, scratch).map_err(refusal)?;
@@ -79,6 +82,16 @@ impl<'a> TopicChecks<'a> {
             append_time: self.config.message_timestamp_type == TimestampType::LogAppendTime,
         })
     }
+}
+
+#[cold]
+fn closed(topic: &TopicImage) -> PartResult {
+    PartResult::Closed(match topic.is_mirrored() {
+        true => {
+            &"the topic is mirrored from another cluster, and takes records once it is promoted"
+        }
+        false => &"the topic has moved to another cluster: send its records there",
+    })
 }
 
 /// A transactional batch in a request without a transactional id lacks a right, as Kafka sees it.

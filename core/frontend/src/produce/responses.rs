@@ -140,6 +140,10 @@ fn write_part(
                 ..ProducePartitionResponse::failed(index, error)
             });
         }
+        PartResult::Closed(why) => writer.partition(&ProducePartitionResponse {
+            error_message: Some(why),
+            ..ProducePartitionResponse::failed(index, ErrorCode::NotEnoughReplicas)
+        }),
         PartResult::Done(produced) => writer.partition(&ProducePartitionResponse {
             index,
             error: ErrorCode::None,

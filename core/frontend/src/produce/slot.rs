@@ -195,6 +195,8 @@ pub(super) enum PartResult {
     Done(Produced),
     Failed(ErrorCode),
     Refused(Box<BatchError>),
+    /// The topic is mirrored or fenced, for this reason. Producers try again.
+    Closed(&'static &'static str),
 }
 
 impl Parts {
@@ -245,6 +247,7 @@ impl PartResult {
             Self::Waiting | Self::Done(_) => None,
             Self::Failed(error) => Some(*error),
             Self::Refused(error) => Some(error.error_code()),
+            Self::Closed(_) => Some(ErrorCode::NotEnoughReplicas),
         }
     }
 }

@@ -13,6 +13,7 @@ use chronik_storage::store::Append;
 
 use super::Replicas;
 use crate::ShardOutputs;
+use crate::mirror::LedMirror;
 use crate::parked::Parked;
 use crate::partition::ParkedProduce;
 
@@ -89,6 +90,9 @@ impl Replicas {
         let led = self.led(slot);
         if !led.is_open() {
             return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        if led.has_mirror(LedMirror::refuses_producers) {
+            return Err(ErrorCode::NotEnoughReplicas);
         }
         let replica = &led.replica;
         if part.acks == Acks::All && !replica.has_min_isr() {

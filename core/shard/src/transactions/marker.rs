@@ -6,6 +6,7 @@ use chronik_messages::{Asker, PartitionAnswer, SentMarker, error_code};
 use chronik_model::{ErrorCode, Mono, Now, Offset, ProducerId, TopicPartition, mutant};
 use chronik_storage::LogSlot;
 
+use crate::mirror::LedMirror;
 use crate::parked::{Parked, ParkedAnswer};
 use crate::replicas::Replicas;
 use crate::{Shard, ShardOutputs};
@@ -67,6 +68,9 @@ impl Shard {
         sent: &SentMarker,
         out: &mut ShardOutputs,
     ) {
+        if let Some(answer) = self.replicas.marker_at_copy(partition, sent) {
+            return out.answer(asker, answer);
+        }
         let (slot, offset) = match self.replicas.append_marker(now, partition, sent) {
             Ok(appended) => appended,
             Err(error) => return out.answer(asker, PartitionAnswer::Failed(error)),
@@ -93,6 +97,20 @@ impl Shard {
 }
 
 impl Replicas {
+    /// A mirrored log has the source's markers only. A coordinator is done with it, as with a deleted one (rule C2).
+    fn marker_at_copy(
+        &self,
+        partition: TopicPartition,
+        sent: &SentMarker,
+    ) -> Option<PartitionAnswer> {
+        let led = self.led(self.led_slot(partition)?);
+        let is_copy = led.has_mirror(LedMirror::is_copy) && !mutant!(MirroredTakesMarkers);
+        (is_copy && led.is_open()).then(|| match sent.dispatch {
+            Some(_) => PartitionAnswer::LogEnd(led.replica.high_watermark()),
+            None => PartitionAnswer::Failed(ErrorCode::PolicyViolation),
+        })
+    }
+
     fn append_marker(
         &mut self,
         now: Now,

@@ -97,6 +97,8 @@ pub enum Operation<'a> {
     },
     /// A transaction that is open at the log start that follows.
     OpenTransaction(OpenTransaction),
+    /// The log has carried out the cuts of its mirror up to this leader epoch. Level 1.
+    CutIn(LeaderEpoch),
 }
 
 /// One segment in the place of others, by compaction. All that was in them lies below the recovery
@@ -129,6 +131,7 @@ const SEGMENTS_REPLACED: u8 = 10;
 const PRODUCER_BATCH: u8 = 11;
 const PRODUCER: u8 = 12;
 const OPEN_TRANSACTION: u8 = 13;
+const CUT_IN: u8 = 14;
 
 /// Version of the checkpoint whose layout of a segment SEGMENTS_REPLACED uses.
 const SEGMENT_LAYOUT: u16 = 2;
@@ -166,13 +169,16 @@ impl Operation<'_> {
             Self::SegmentsReplaced(_) => SEGMENTS_REPLACED,
             Self::Producer { .. } => PRODUCER,
             Self::OpenTransaction(_) => OPEN_TRANSACTION,
+            Self::CutIn(_) => CUT_IN,
         }
     }
 
     /// Appends the operation to a frame.
     pub fn write(&self, log_id: LogId, out: &mut BytesMut) {
-        // A store is not told the level, as no operation needs one.
-        Form::JournalOperation(self.kind()).assert_allowed(Level::ZERO);
+        // A store is not told the level. Only metadata of level 1 orders a cut.
+        let is_cut = matches!(self, Self::CutIn(_));
+        let level = if is_cut { Level::ONE } else { Level::ZERO };
+        Form::JournalOperation(self.kind()).assert_allowed(level);
         let start = out.len();
         out.put_u32_le(0);
         out.put_u8(self.kind());
@@ -246,6 +252,7 @@ impl Operation<'_> {
                 entry.encode(out);
             }
             Self::OpenTransaction(transaction) => transaction.encode(out),
+            Self::CutIn(epoch) => out.put_i32_le(epoch.0),
         }
     }
 }
@@ -407,6 +414,7 @@ fn read_operation(kind: u8, mut body: Reader<'_>) -> Result<Option<Operation<'_>
             entry: Entry::decode(&mut body)?,
         },
         OPEN_TRANSACTION => Operation::OpenTransaction(OpenTransaction::decode(&mut body)?),
+        CUT_IN => Operation::CutIn(LeaderEpoch(body.i32()?)),
         _ => return Ok(None),
     };
     Ok(Some(operation))
@@ -500,6 +508,7 @@ mod tests {
                 replaced: vec![SegmentId::appended(Offset(0)); MAX_REPLACED_SEGMENTS],
             }),
             producer(),
+            Operation::CutIn(LeaderEpoch(9)),
             Operation::OpenTransaction(OpenTransaction {
                 producer_id: ProducerId(7),
                 first_offset: Offset(50),

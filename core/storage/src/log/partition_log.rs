@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use chronik_model::batch::{BatchHeader, TimestampType};
-use chronik_model::{LogId, Offset, TopicPartition};
+use chronik_model::{LeaderEpoch, LogId, Offset, TopicPartition};
 
 use super::bulk::Bulk;
 use super::cuts::Cuts;
@@ -88,6 +88,8 @@ pub struct PartitionLog {
     append_time_ms: Option<i64>,
     /// How far the log is compacted.
     pub compaction: CompactionState,
+    /// The leader epoch of the last cut that it has carried out for a mirror, or -1. `None` if that is lost with the checkpoints.
+    pub cut_in: Option<LeaderEpoch>,
     /// Why the log can not be used, if so.
     pub failed: Option<String>,
 }
@@ -125,6 +127,7 @@ impl PartitionLog {
             transactions: Transactions::default(),
             append_time_ms: None,
             compaction: CompactionState::default(),
+            cut_in: Some(LeaderEpoch::NONE),
             failed: None,
         }
     }

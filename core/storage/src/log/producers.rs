@@ -64,6 +64,8 @@ pub struct ProducerSummary {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ProducerTable {
     producers: FxHashMap<i64, Producer>,
+    /// The markers below are of another cluster's coordinators. No checkpoint has this.
+    pub(crate) foreign_end: Offset,
 }
 
 /// Sequences wrap to 0 behind `i32::MAX`.
@@ -127,9 +129,12 @@ impl ProducerTable {
         });
     }
 
-    /// Forgets the batches below `start`, and the producers that have no others.
-    pub(crate) fn forget_before(&mut self, start: Offset) {
-        self.producers.retain(|_, producer| {
+    /// Forgets the batches below `start` of the chosen producers, and those of them that have no others.
+    pub(crate) fn forget_before(&mut self, start: Offset, is_chosen: impl Fn(ProducerId) -> bool) {
+        self.producers.retain(|id, producer| {
+            if !is_chosen(ProducerId(*id)) {
+                return true;
+            }
             let gone = producer
                 .batches
                 .partition_point(|it| it.last_offset < start);
@@ -201,11 +206,17 @@ impl ProducerTable {
         producer.is_some_and(|it| !it.batches.is_empty())
     }
 
+    /// The epoch of what this producer wrote last.
+    #[must_use]
+    pub fn epoch(&self, producer_id: ProducerId) -> Option<ProducerEpoch> {
+        self.producers.get(&producer_id.0).map(Producer::epoch)
+    }
+
     /// Epoch of the newest coordinator that has written a marker for this producer.
     #[must_use]
     pub fn coordinator_epoch(&self, producer_id: ProducerId) -> Option<i32> {
         let producer = self.producers.get(&producer_id.0)?;
-        Some(producer.coordinator_epoch()).filter(|epoch| *epoch >= 0)
+        Some(producer.coordinator_epoch(self.foreign_end)).filter(|epoch| *epoch >= 0)
     }
 
     /// Each producer, by id. `start_of` tells where its open transaction begins.
@@ -221,7 +232,7 @@ impl ProducerTable {
                 epoch,
                 last_sequence: last.map_or(-1, |it| it.last_sequence),
                 last_timestamp_ms: producer.newest().map_or(-1, |it| it.timestamp_ms()),
-                coordinator_epoch: producer.coordinator_epoch(),
+                coordinator_epoch: producer.coordinator_epoch(self.foreign_end),
                 transaction_start: start_of(producer_id),
             }
         };

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_model::{LogId, Offset, TopicPartition, mutant};
+use chronik_model::{LeaderEpoch, LogId, Offset, TopicPartition, mutant};
 
 use crate::checkpoint::CutCheckpoint;
 use crate::journal::{Operation, Replacement};
@@ -37,6 +37,8 @@ pub(super) struct LogPlan {
     first_append: Option<Offset>,
     /// What the log id means.
     pub(super) opened: Option<(TopicPartition, String)>,
+    /// The leader epoch of the last cut for a mirror.
+    pub(super) cut_in: Option<LeaderEpoch>,
     /// The log is gone at the end.
     pub(super) deleted: bool,
     /// Largest generation that was journaled.
@@ -132,6 +134,7 @@ impl Plans {
             Operation::LogStart { .. } if mutant!(LogStartForgotten) => {}
             Operation::LogStart { start_offset } => log.start_at(start_offset),
             Operation::OpenTransaction(transaction) => log.open_at_next.push(transaction),
+            Operation::CutIn(epoch) => log.cut_in = Some(epoch),
             Operation::Delete => log.deleted = true,
             Operation::Open {
                 partition,

@@ -79,6 +79,7 @@ impl Recovering {
         log.high_watermark = from.high_watermark.or(Some(Offset::ZERO));
         log.segments = from.segments.iter().map(restore_segment).collect();
         log.compaction.clean_end = from.clean_end;
+        log.cut_in = plan.cut_in.max((!rebuilt).then_some(from.cut_in));
         for segment in &from.segments {
             log.compaction.note_generation(segment.id);
         }

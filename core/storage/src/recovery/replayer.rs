@@ -146,6 +146,7 @@ impl Replayer {
             | Operation::Reset { .. }
             | Operation::LogStart { .. }
             | Operation::OpenTransaction(_)
+            | Operation::CutIn(_)
             | Operation::RecoveryPoint { .. }
             | Operation::SegmentsReplaced(_) => Ok(()),
         }

@@ -36,7 +36,7 @@ impl LogStore {
 
     /// Forgets what producers have written below `start`. Nothing is written: a start may know it again.
     pub fn forget_producers(&mut self, slot: LogSlot, start: Offset) {
-        self.held_mut(slot).producers.forget_before(start);
+        self.held_mut(slot).producers.forget_before(start, |_| true);
     }
 
     /// Sets the high watermark of a log that has other replicas. Producer state is kept for any truncation above it.

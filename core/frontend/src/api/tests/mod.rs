@@ -236,6 +236,9 @@ fn partition_answer(op: PartitionOp) -> PartitionAnswer {
             PartitionAnswer::EpochEnd(Some((epoch, end)))
         }
         PartitionOp::Restore(batches) => PartitionAnswer::LogEnd(batches.at),
+        PartitionOp::Mirror(_) | PartitionOp::Ends => {
+            PartitionAnswer::Failed(ErrorCode::InvalidRequest)
+        }
         PartitionOp::PreviewRetention(_) => PartitionAnswer::Failed(ErrorCode::NotLeaderOrFollower),
         PartitionOp::WriteMarker(_) => PartitionAnswer::LogEnd(Offset(1)),
         PartitionOp::Size => PartitionAnswer::Size(1000),

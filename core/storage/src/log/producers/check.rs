@@ -122,7 +122,8 @@ impl ProducerTable {
         if found < current || is_late {
             return Err(MarkerError::FencedEpoch { current, found });
         }
-        let (current, found) = (producer.coordinator_epoch(), marker.coordinator_epoch);
+        let current = producer.coordinator_epoch(self.foreign_end);
+        let found = marker.coordinator_epoch;
         if found < current {
             return Err(MarkerError::FencedCoordinator { current, found });
         }

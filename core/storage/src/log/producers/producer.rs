@@ -67,10 +67,10 @@ impl Producer {
         self.newest().is_some_and(|it| it.is_in_transaction())
     }
 
-    /// Highest epoch of a coordinator that has written a marker; -1 for none.
-    pub(super) fn coordinator_epoch(&self) -> i32 {
-        let epochs = self.unsequenced.iter().map(|it| it.coordinator_epoch);
-        epochs.max().unwrap_or(-1)
+    /// Highest epoch of a coordinator that has written a marker at or behind `from`; -1 for none.
+    pub(super) fn coordinator_epoch(&self, from: Offset) -> i32 {
+        let entries = self.unsequenced.iter().filter(|it| it.last_offset >= from);
+        entries.map(|it| it.coordinator_epoch).max().unwrap_or(-1)
     }
 
     pub(super) fn entries(&self) -> impl Iterator<Item = Entry> {
@@ -140,7 +140,10 @@ impl Producer {
             let is_full = self.unsequenced.len() > MAX_ENTRIES;
             match self.unsequenced.as_mut_slice() {
                 [gone, next, ..] if next.last_offset < final_end || is_full => {
-                    next.coordinator_epoch = next.coordinator_epoch.max(gone.coordinator_epoch);
+                    // A marker has no lower epoch than the one before it, unless that is another cluster's.
+                    if !next.is_marker {
+                        next.coordinator_epoch = next.coordinator_epoch.max(gone.coordinator_epoch);
+                    }
                 }
                 _ => return,
             }

@@ -6,6 +6,7 @@ use chronik_messages::FrontendInput;
 use chronik_model::codec::field::Field;
 use chronik_protocol::messages::*;
 use chronik_protocol::own::handover::{HandoverRequest, HandoverStep};
+use chronik_protocol::own::mirror::MirrorRequest;
 use chronik_protocol::own::restore::RestoreRequest;
 use chronik_protocol::own::turn::{TurnRequest, TurnStep};
 use chronik_protocol::{ApiKey, RequestHeader};
@@ -81,6 +82,7 @@ pub(super) fn of(cluster: &Cluster, row: &Row) -> Option<Bytes> {
         ApiKey::DescribeCluster => ask!(DescribeClusterRequest, unknown_tagged_fields: [(chronik_status::STATUS_TAG, Bytes::new())].into()),
         ApiKey::Search => return Some(raw(row, format!("{{\"topic_id\":{:?}}}", topic_t(cluster).0).as_bytes())),
         ApiKey::Restore => return Some(raw(row, &RestoreRequest::Finish(vec![topic_t(cluster)]).encode())),
+        ApiKey::Mirror => return Some(raw(row, &MirrorRequest::Append(Vec::new()).encode())),
         ApiKey::Turn => return Some(raw(row, &TurnRequest { node_id: chronik_model::NodeId(1), step: TurnStep::Wait }.encode())),
         ApiKey::Handover => return Some(raw(row, &HandoverRequest { mirror: "m".into(), step: HandoverStep::List }.encode())),
         ApiKey::DescribeAcls => ask!(DescribeAclsRequest),
