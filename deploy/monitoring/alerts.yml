@@ -162,3 +162,49 @@ groups:
         annotations:
           summary: "{{ $labels.group }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}"
           description: Add consumers, or delete the group if it is not used any more.
+
+      # A cluster without mirrors has none of their series, and counts as 0.
+      - alert: ChronikMirrorStopped
+        expr: (sum by (job, mirror, topic) (chronik_mirror_partitions{state=~"stopped|diverged"}) or on () vector(0)) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} does not copy {{ $value }} partitions of {{ $labels.topic }}"
+          description: Run "chronik mirror status", which says why and what to do.
+
+      - alert: ChronikMirrorLags
+        expr: (max by (job, mirror) (chronik_mirror_lag_seconds) or on () vector(0)) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind its source"
+          description: A failover would lose that much. A first copy and a paused mirror count too. Run "chronik mirror status".
+
+      - alert: ChronikMirrorNearRetention
+        expr: (sum by (job, mirror, topic) (chronik_mirror_partitions_at_risk) or on () vector(0)) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The source of mirror {{ $labels.mirror }} may soon delete records of {{ $labels.topic }} that are not copied"
+          description: Raise retention.ms at the source, or the mirror's rate.
+
+      - alert: ChronikMirrorMissedRecords
+        expr: (sum by (job, mirror, topic) (chronik_mirror_missed_offsets_total) or on () vector(0)) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The source of mirror {{ $labels.mirror }} deleted {{ $value }} offsets of {{ $labels.topic }} before they were copied"
+          description: The node's log names them. The count begins anew with the partition's next leader.
+
+      - alert: ChronikMirrorSetRecordsAside
+        expr: (sum by (job, mirror, topic) (chronik_mirror_aside_records_total) or on () vector(0)) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The source of mirror {{ $labels.mirror }} has lost {{ $value }} records of {{ $labels.topic }}"
+          description: They are in the topic {{ $labels.topic }}.aside. The count begins anew with the partition's next leader.
+
+      - alert: ChronikMirrorLateRecords
+        expr: (max by (job, mirror) (chronik_mirror_late_records) or on () vector(0)) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} records reached the source of mirror {{ $labels.mirror }} after the promotion"
+          description: A producer still writes there. "chronik mirror status" names the topics in which the records were set aside.

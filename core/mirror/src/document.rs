@@ -18,6 +18,8 @@ pub struct Document {
     pub since_ms: Option<i64>,
     /// Bytes a second that all nodes together fetch at most.
     pub rate_bytes: Option<u64>,
+    /// Bytes of one partition that may be set aside at once, if not [`crate::aside::MAX_BYTES`].
+    pub aside_limit_bytes: Option<u64>,
     /// The operator has paused it.
     pub is_paused: bool,
     /// When it was created, in ms since 1970.

@@ -5,8 +5,14 @@
 //! - [`document`] is what the metadata holds of a mirror.
 //! - [`runtime`] is the machine that runs the mirrors of one node, as a Kafka client of both clusters.
 
+pub mod aside;
 pub mod check;
+mod copier;
 pub mod document;
 pub mod dump;
+pub mod own;
+pub mod progress;
+mod reads;
 pub mod runtime;
 pub mod steward;
+mod work;

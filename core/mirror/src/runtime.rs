@@ -23,6 +23,7 @@ pub use self::cluster::{Cluster, Leadership, SeenTopic, Target, wire_name};
 use self::handle::Polled;
 pub use self::handle::{Handle, Task, join_all};
 pub use self::line::Line;
+use crate::progress::Summaries;
 
 /// The mirrors of one node. It is not `Send`: one thread makes it and steps it.
 pub struct Machine {
@@ -127,19 +128,21 @@ struct Board {
     /// Of each open line, what has arrived and was not taken yet.
     arrivals: BTreeMap<LineId, Option<Result<Bytes, String>>>,
     out: Vec<Output>,
+    /// What copiers have published since the host last took it.
+    summaries: Summaries,
 }
 
 impl Machine {
     /// The machine of a node: it copies the partitions that the node leads, and on one node it runs the stewards.
     #[must_use]
     pub fn new(now: Now, view: Arc<ClusterView>, seed: u64) -> Self {
-        Self::running(now, view, seed, async |_| {})
+        Self::running(now, view, seed, crate::work::run)
     }
 
     /// Whether the cluster has a mirror. Until then a node needs no machine.
     #[must_use]
-    pub fn has_work(_view: &ClusterView) -> bool {
-        false
+    pub fn has_work(view: &ClusterView) -> bool {
+        view.image.mirrors().next().is_some()
     }
 
     /// A machine that runs `main`, from its first step on.
@@ -159,6 +162,7 @@ impl Machine {
             lines_opened: 0,
             arrivals: BTreeMap::new(),
             out: Vec::new(),
+            summaries: Summaries::new(),
         })));
         let inner = handle.clone();
         let main = handle.spawn(async move { main(inner).await });
@@ -184,6 +188,11 @@ impl Machine {
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {
         self.handle.board().wake_at
+    }
+
+    /// The new summaries of the mirrors that have any. A copier makes one about twice a second.
+    pub fn take_summaries(&mut self) -> Summaries {
+        std::mem::take(&mut self.handle.board().summaries)
     }
 
     /// Whether its `main` has returned.
@@ -227,12 +236,16 @@ impl Failure {
     /// # Errors
     /// [`Self::Refused`].
     pub fn check(code: i16, what: impl fmt::Display) -> Result<(), Self> {
-        let error = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
-        if error == ErrorCode::None {
-            return Ok(());
+        match code {
+            0 => Ok(()),
+            _ => Err(Self::refused(code, what)),
         }
-        let text = format!("could not {what}: {}", error.name());
-        Err(Self::Refused(error, text))
+    }
+
+    /// A refusal with this code that says "could not `what`".
+    pub fn refused(code: i16, what: impl fmt::Display) -> Self {
+        let error = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
+        Self::Refused(error, format!("could not {what}: {}", error.name()))
     }
 
     /// The code of a refusal.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use chronik_client::{KeyValue, now_ms, parse_duration, parse_rate, parse_topic};
-use chronik_mirror::document::matches;
+use chronik_mirror::document::{Names, matches};
 use chronik_model::TopicName;
 use clap::{Args, Subcommand};
 
@@ -174,6 +174,13 @@ impl Selection {
         (self.included.is_empty() || is_among(&self.included)) && !is_among(&self.excluded)
     }
 
+    pub(crate) fn names(&self) -> Names {
+        Names {
+            included: self.included.clone(),
+            excluded: self.excluded.clone(),
+        }
+    }
+
     pub(crate) const fn is_everything(&self) -> bool {
         self.included.is_empty() && self.excluded.is_empty()
     }
@@ -206,7 +213,7 @@ fn parse_time(text: &str) -> Result<i64, String> {
 }
 
 /// The time in ms that lies so long ago.
-fn parse_age(text: &str) -> Result<i64, String> {
+pub(crate) fn parse_age(text: &str) -> Result<i64, String> {
     let is_plain = text.bytes().all(|it| it.is_ascii_alphanumeric());
     let time = parse_time(&format!("now-{text}")).ok().filter(|_| is_plain);
     time.ok_or_else(|| "expected a number and a unit: 90s, 10m, 12h, 30d, 4w".to_owned())

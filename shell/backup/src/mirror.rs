@@ -1,10 +1,13 @@
-//! `chronik-server mirror check`: reads two clusters, and prints what [`chronik_mirror::check`] makes of them.
+//! The commands of `chronik-server mirror`. `check` reads two clusters, and prints what [`chronik_mirror::check`] makes of them.
 
+mod admin;
+mod manage;
 mod source;
+mod status;
 mod target;
 
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use chronik_cli::{GlobalArgs, OutputFormat};
@@ -18,11 +21,21 @@ use crate::args::Selection;
 use crate::cluster::Cluster;
 use crate::error::BackupError::{self, Usage};
 
-/// Prepare a move from another Kafka cluster to this one.
+/// Copy another Kafka cluster to this one while it runs: to move, or to stand by.
 #[derive(Debug, Clone, Subcommand)]
 pub enum MirrorCommand {
     /// Read both clusters, change nothing, and say what will not work in a move. The status is 3 if there is a problem.
     Check(CheckArgs),
+    /// Begin to copy topics with their offsets, and groups, ACLs and quotas. The status is 3 if something is in the way.
+    Create(manage::CreateArgs),
+    /// Show how far the copy is, and what is in the way.
+    Status(status::StatusArgs),
+    /// Stop copying for now.
+    Pause(manage::NameArgs),
+    /// Go on copying, perhaps with other limits.
+    Resume(manage::ResumeArgs),
+    /// Stop copying for good. The topics stay.
+    Delete(manage::NameArgs),
 }
 
 /// Arguments of `mirror check`.
@@ -44,8 +57,14 @@ pub struct CheckArgs {
 /// Runs a command. The status is 0 if there are warnings at most, 1 if a cluster can not be reached, 2 if the arguments do
 /// not fit the clusters, and 3 if there is a problem.
 pub fn run(command: &MirrorCommand, globals: &GlobalArgs) -> ExitCode {
-    let MirrorCommand::Check(args) = command;
-    crate::exit_status(check(args, globals))
+    crate::exit_status(match command {
+        MirrorCommand::Check(args) => check(args, globals),
+        MirrorCommand::Create(args) => manage::create(args, globals),
+        MirrorCommand::Status(args) => status::run(args, globals),
+        MirrorCommand::Pause(args) => manage::pause(args, globals),
+        MirrorCommand::Resume(args) => manage::resume(args, globals),
+        MirrorCommand::Delete(args) => manage::delete(args, globals),
+    })
 }
 
 fn check(args: &CheckArgs, globals: &GlobalArgs) -> Result<(), BackupError> {
@@ -66,12 +85,17 @@ fn check(args: &CheckArgs, globals: &GlobalArgs) -> Result<(), BackupError> {
     }
 }
 
-fn survey(args: &CheckArgs, globals: &GlobalArgs) -> Result<Survey, BackupError> {
+/// The source and this cluster, the id of the source, and the number of brokers here.
+fn both(
+    from: &[BrokerAddress],
+    from_config: Option<&Path>,
+    globals: &GlobalArgs,
+) -> Result<(Cluster, Cluster, String, usize), BackupError> {
     let login = LoginArgs {
-        command_config: args.from_config.clone(),
+        command_config: from_config.map(Into::into),
     };
     let login = login.load().map_err(|it| Usage(about_source(&it)))?;
-    let mut there = Cluster::new(args.from.clone(), login, globals.request_timeout());
+    let mut there = Cluster::new(from.to_vec(), login, globals.request_timeout());
     let mut here = crate::cluster(globals)?;
     let (source_id, _) = there.introduce().map_err(source_failure)?;
     let (target_id, brokers) = here.introduce()?;
@@ -80,6 +104,11 @@ fn survey(args: &CheckArgs, globals: &GlobalArgs) -> Result<Survey, BackupError>
             "--from and --brokers both lead to cluster {source_id}. Give --brokers the cluster that you move to"
         )));
     }
+    Ok((there, here, source_id, brokers))
+}
+
+fn survey(args: &CheckArgs, globals: &GlobalArgs) -> Result<Survey, BackupError> {
+    let (mut there, mut here, _, brokers) = both(&args.from, args.from_config.as_deref(), globals)?;
     // Only Chronik can refuse this request.
     if matches!(here.can_restore(), Ok(false)) {
         let why = "--brokers must be a cluster of Chronik that can restore: check that it is not the source, or upgrade it";

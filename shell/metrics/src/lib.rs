@@ -70,6 +70,10 @@ pub struct StoreSample {
     pub memory_used_bytes: u64,
     /// The search index.
     pub search: IndexSample,
+    /// The mirrored topics of which this node leads a partition.
+    pub mirrored: Vec<MirroredSample>,
+    /// By mirror, the records that reached its source after a promotion.
+    pub late_records: Vec<(String, u64)>,
     /// The accounts of quotas that were throttled lately.
     pub throttled: Vec<(Account, Throttled)>,
     /// The ports with TLS.
@@ -131,6 +135,29 @@ pub struct TlsSample {
     pub is_stale: bool,
     /// Handshakes that failed since the start.
     pub failed_handshakes: u64,
+}
+
+/// Those partitions of a mirrored topic that a node leads.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct MirroredSample {
+    /// The mirror.
+    pub mirror: String,
+    /// The topic.
+    pub topic: String,
+    /// How many are in each state.
+    pub partitions: Vec<(&'static str, u64)>,
+    /// Offsets that the source has beyond their ends.
+    pub lag_offsets: i64,
+    /// Since the slowest had all that the source had.
+    pub lag: std::time::Duration,
+    /// How many lag by more than half of the retention.
+    pub at_risk: i64,
+    /// Bytes that were copied.
+    pub copied_bytes: i64,
+    /// Offsets that the source deleted before they were copied.
+    pub missed_offsets: i64,
+    /// Records that were set aside for a cut.
+    pub aside_records: i64,
 }
 
 /// The index of a node, for metrics.

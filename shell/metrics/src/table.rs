@@ -2,6 +2,7 @@
 //! `docs/reference/metrics.md` is made of this table.
 
 mod logins;
+mod mirrors;
 mod process;
 mod quotas;
 mod replication;
@@ -43,6 +44,10 @@ pub(super) const TABLE: &[Section] = &[
     Section {
         question: "Do transactions end?",
         families: transactions::TRANSACTIONS,
+    },
+    Section {
+        question: "Do mirrors keep up?",
+        families: mirrors::MIRRORS,
     },
     Section {
         question: "How full is it?",

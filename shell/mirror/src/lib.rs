@@ -2,12 +2,15 @@
 
 mod dial;
 mod line;
+mod sample;
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use chronik_http::{Node, Service};
+use chronik_metrics::StoreSample;
+use chronik_mirror::progress::Summaries;
 use chronik_mirror::runtime::{Input, LineId, Machine, Output, Severity};
 use chronik_node::{ClusterView, Identity};
 use chronik_runtime::sync::lock;
@@ -27,6 +30,7 @@ pub struct Mirrors {
     is_started: OnceLock<()>,
     /// The way to the machine's thread, once there is one. It holds views, and one answer at most for each line.
     inputs: Mutex<Option<Sender<Input>>>,
+    summaries: Arc<Mutex<Summaries>>,
 }
 
 /// The machine's thread.
@@ -35,6 +39,7 @@ struct Host {
     dialler: Arc<Dialler>,
     inputs: Sender<Input>,
     lines: BTreeMap<LineId, Line>,
+    summaries: Arc<Mutex<Summaries>>,
 }
 
 impl Mirrors {
@@ -45,6 +50,7 @@ impl Mirrors {
             dialler: Dialler::new(node, config).map(Arc::new),
             is_started: OnceLock::new(),
             inputs: Mutex::default(),
+            summaries: Arc::default(),
         }
     }
 
@@ -55,6 +61,7 @@ impl Mirrors {
             dialler: self.dialler.clone()?,
             inputs: inputs.clone(),
             lines: BTreeMap::new(),
+            summaries: Arc::clone(&self.summaries),
         };
         let begun = spawn("mirror", move || host.run(view, &arrivals));
         let begun = begun.inspect_err(|why| log!(ERROR, "mirrors stand still on this node: {why}"));
@@ -67,6 +74,14 @@ impl Service for Mirrors {
         self.is_started.get_or_init(|| ());
         self.on_view();
         Ok(())
+    }
+
+    fn add_metrics(&self, sample: &mut StoreSample) {
+        if let Some(view) = self.node.view() {
+            let mut summaries = lock(&self.summaries);
+            summaries.retain(|name, _| view.image.mirror(name).is_some());
+            sample::add(sample, &view, &summaries);
+        }
     }
 
     fn on_view(&self) {
@@ -94,6 +109,9 @@ impl Host {
             };
             machine.step(clock.now(), arrived.unwrap_or(Input::Time), &mut out);
             out.drain(..).for_each(|output| self.carry_out(output));
+            for (mirror, topics) in machine.take_summaries() {
+                lock(&self.summaries).insert(mirror, topics);
+            }
         }
     }
 

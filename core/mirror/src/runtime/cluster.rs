@@ -86,6 +86,12 @@ impl Cluster {
         }
     }
 
+    /// The handle of its machine.
+    #[must_use]
+    pub const fn handle(&self) -> &Handle {
+        &self.handle
+    }
+
     /// Sends a request once, in the highest common version. It does not look at the codes in the answer.
     ///
     /// # Errors

@@ -1,6 +1,7 @@
 //! What a task can do beside calls: know the time and the metadata, wait, begin other tasks, and log.
 
 use std::cell::{Cell, RefCell, RefMut};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -14,6 +15,7 @@ use chronik_model::{Mono, NodeId, Now};
 
 use super::{Board, Cluster, Output, Severity};
 use crate::document::Source;
+use crate::progress::Summary;
 
 /// A task's way to its machine. Cheap to clone.
 #[derive(Clone)]
@@ -88,6 +90,11 @@ impl Handle {
     /// Logs something that needs a look.
     pub fn warn(&self, text: String) {
         self.board().out.push(Output::Log(Severity::Warning, text));
+    }
+
+    /// Hands the host the summaries of a mirror's topics.
+    pub(crate) fn publish(&self, mirror: &str, topics: BTreeMap<String, Summary>) {
+        self.board().summaries.insert(mirror.to_owned(), topics);
     }
 
     /// Begins a task in this step.

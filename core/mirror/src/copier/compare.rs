@@ -1,0 +1,322 @@
+//! Gathers the facts of a comparison, for all parts that wait for one with the same broker, and acts on the verdicts.
+
+use std::collections::BTreeMap;
+
+use chronik_model::mirror::{MirrorChange, TopicChange};
+use chronik_model::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicId};
+use chronik_protocol::own::mirror::{Ends, MirrorRequest};
+
+use super::Copier;
+use super::part::{Hold, Part, Stage};
+use super::verdict::{Cut, Facts, Verdict};
+use crate::reads::{self, Answers, EARLIEST, Key, LATEST, Want};
+use crate::runtime::{Failure, Line, Target};
+
+/// The parts that are still in the comparison.
+struct Round<'a> {
+    copier: &'a Copier,
+    broker: NodeId,
+    /// Each with a copy of the part from the beginning.
+    cases: BTreeMap<Key, (Part, Facts)>,
+}
+
+/// Afterwards each of these parts flows, is being cut, or waits.
+///
+/// # Errors
+/// A call has failed. The parts that it concerns are still placed.
+pub(super) async fn run(
+    copier: &Copier,
+    broker: NodeId,
+    line: &mut Line,
+    parts: Vec<(Key, Part)>,
+) -> Result<(), Failure> {
+    let request = MirrorRequest::Ends(parts.iter().map(|(_, part)| part.id).collect());
+    let mut answers = copier
+        .here
+        .mirror(&Target::Any, &request)
+        .await?
+        .ends
+        .into_iter();
+    let mut round = Round {
+        copier,
+        broker,
+        cases: BTreeMap::new(),
+    };
+    for (key, part) in parts {
+        let ends = answers
+            .next()
+            .ok_or_else(|| Failure::Lost("a leader has left a partition out".into()))?;
+        match ends
+            .map_err(|it| Failure::from(it).into())
+            .and_then(|ends| facts(&part, ends))
+        {
+            Ok(facts) => drop(round.cases.insert(key, (part, facts))),
+            Err(hold) => copier.change(&key, part.turn, |_| Err(hold)),
+        }
+    }
+    let asked_ms = copier.handle.now().wall_ms;
+    round.ask_offsets(line).await?;
+    round.ask_epochs(line).await?;
+    round.ask_batches(line).await?;
+    round.act(asked_ms).await
+}
+
+fn facts(part: &Part, ends: Ends) -> Result<Facts, Hold> {
+    if ends.leader_epoch != part.epoch {
+        return Err(Hold::waiting("its leader here is changing"));
+    }
+    if !ends.has_min_isr {
+        return Err(Hold::waiting(
+            "it has fewer replicas in sync here than min.insync.replicas",
+        ));
+    }
+    if ends.high_watermark < ends.log_end {
+        return Err(Hold::waiting("its followers here have yet to catch up"));
+    }
+    Ok(Facts {
+        ends,
+        source: (Offset::ZERO, Offset::ZERO),
+        source_epoch: part.source_epoch,
+        epoch_end: None,
+        own_epoch_end: None,
+        last: None,
+        source_last: None,
+        since: None,
+        is_compacted: part.tombstones_ms.is_some(),
+    })
+}
+
+impl Round<'_> {
+    async fn ask_offsets(&mut self, line: &mut Line) -> Result<(), Failure> {
+        let all = self.wants(|_| true);
+        if all.is_empty() {
+            return Ok(());
+        }
+        let starts = reads::offsets(line, &all, EARLIEST).await?;
+        self.take(&all, starts, Hold::of_source, |facts, start| {
+            facts.source.0 = start
+        });
+        let ends = reads::offsets(line, &all, LATEST).await?;
+        self.take(&all, ends, Hold::of_source, |facts, end| {
+            facts.source.1 = end
+        });
+        // The old records of a compacted topic are its state.
+        let new = self.wants(|it| it.ends.log_end == Offset::ZERO && !it.is_compacted);
+        let since_ms = self.copier.document.borrow().since_ms;
+        if let Some(since_ms) = since_ms.filter(|_| !new.is_empty()) {
+            let found = reads::offsets(line, &new, since_ms.max(0)).await?;
+            self.take(&new, found, Hold::of_source, |facts, at| {
+                facts.since = Some(if at.0 < 0 { facts.source.1 } else { at });
+            });
+        }
+        Ok(())
+    }
+
+    async fn ask_epochs(&mut self, line: &mut Line) -> Result<(), Failure> {
+        let wants = self.wants(|it| {
+            has_batches(it) && it.ends.last_epoch.0 >= 0 && it.source_epoch >= it.ends.last_epoch
+        });
+        let asked = self.beside(&wants, |it| it.ends.last_epoch);
+        match reads::epoch_ends(line, &asked).await {
+            Err(Failure::Unsupported(_)) => return Ok(()),
+            answers => self.take(&wants, answers?, Hold::of_source, |facts, (epoch, end)| {
+                facts.epoch_end = (epoch.0 >= 0 && end.0 >= 0).then_some((epoch, end));
+            }),
+        }
+        let wants = self.own_wants(|it| {
+            it.epoch_end
+                .is_some_and(|(epoch, _)| epoch < it.ends.last_epoch)
+        });
+        if wants.is_empty() {
+            return Ok(());
+        }
+        let asked = self.beside(&wants, |it| {
+            it.epoch_end.map_or(LeaderEpoch::NONE, |it| it.0)
+        });
+        let work = async |line: &mut _| reads::epoch_ends(line, &asked).await;
+        let answers = self.copier.here.on_line(&Target::Any, work).await?;
+        self.take(&wants, answers, of_this_node, |facts, (_, end)| {
+            facts.own_epoch_end = (end.0 >= 0).then_some(end)
+        });
+        Ok(())
+    }
+
+    async fn ask_batches(&mut self, line: &mut Line) -> Result<(), Failure> {
+        let wants = self.own_wants(has_batches);
+        let work = async |line: &mut _| reads::headers(line, wants.clone()).await;
+        let answers = self.copier.here.on_line(&Target::Any, work).await?;
+        self.take(&wants, answers, of_this_node, |facts, last| {
+            facts.last = last
+        });
+        let is_at_source =
+            |it: &Facts| it.source.0 < it.ends.log_end && it.ends.log_end <= it.source.1;
+        let mut wants = self.wants(|it| has_batches(it) && is_at_source(it));
+        for want in &mut wants {
+            let size = self.cases[&want.key].1.last.map(|it| it.size_bytes());
+            want.max_bytes = size
+                .and_then(|it| i32::try_from(it).ok())
+                .unwrap_or(BATCH_BYTES);
+        }
+        let answers = reads::headers(line, wants.clone()).await?;
+        self.take(&wants, answers, Hold::of_source, |facts, last| {
+            facts.source_last = last
+        });
+        Ok(())
+    }
+
+    async fn act(self, asked_ms: i64) -> Result<(), Failure> {
+        let Self {
+            copier,
+            broker,
+            cases,
+        } = self;
+        let (mut raises, mut begins) = (Vec::new(), Vec::new());
+        for (key, (before, facts)) in cases {
+            copier.change(&key, before.turn, |part| {
+                part.range = Some((facts.ends.log_start, facts.ends.log_end));
+                part.progress.source_end = Some(facts.source.1);
+                let verdict = with_tombstones(part, &facts, facts.verdict()?)?;
+                if let Some(at_least) = higher_epoch(part, &verdict) {
+                    let raise = TopicChange::RaiseEpoch {
+                        partition: part.id,
+                        at_least,
+                    };
+                    raises.push((key.clone(), part.turn, raise));
+                    return Ok(());
+                }
+                match verdict {
+                    Verdict::Flow => {
+                        let created_ms = copier.document.borrow().created_ms;
+                        let last_ms = facts.last.map_or(created_ms, |it| {
+                            it.max_timestamp().min(asked_ms).max(created_ms)
+                        });
+                        part.whole_ms.get_or_insert(last_ms);
+                        part.see_end(facts.source.1, asked_ms);
+                        copier.restage(part, Stage::Flowing(broker));
+                    }
+                    Verdict::BeginAt(start) => begins.push((
+                        key.clone(),
+                        part.turn,
+                        part.append(facts.ends.log_end, start),
+                    )),
+                    Verdict::Cut(cut) => copier.restage(part, Stage::Cutting(cut)),
+                }
+                Ok(())
+            });
+        }
+        super::cut::begin_anew(copier, begins).await?;
+        if raises.is_empty() {
+            return Ok(());
+        }
+        let change = MirrorChange {
+            mirror: copier.name.clone(),
+            topics: raises.iter().map(|(.., raise)| raise.clone()).collect(),
+            ..MirrorChange::default()
+        };
+        let raised = copier
+            .here
+            .mirror(&Target::Any, &MirrorRequest::Change(change))
+            .await;
+        let why = raised.map_or_else(
+            |it| format!("its leader epoch here can not be raised: {it}"),
+            |_| "its leader epoch here is being raised".into(),
+        );
+        for (key, turn, _) in raises {
+            copier.change(&key, turn, |_| Err(Hold::waiting(&why)));
+        }
+        Ok(())
+    }
+
+    /// Asks the source about the offset before our log end.
+    fn wants(&self, is_asked: impl Fn(&Facts) -> bool) -> Vec<Want> {
+        let asked = self.cases.iter().filter(|(_, (_, facts))| is_asked(facts));
+        asked
+            .map(|(key, (part, facts))| {
+                part.want(key, Offset(facts.ends.log_end.0 - 1), BATCH_BYTES)
+            })
+            .collect()
+    }
+
+    fn own_wants(&self, is_asked: impl Fn(&Facts) -> bool) -> Vec<Want> {
+        let own = |want: Want| Want {
+            id: TopicId::ZERO,
+            epoch: self.cases[&want.key].0.epoch,
+            ..want
+        };
+        self.wants(is_asked).into_iter().map(own).collect()
+    }
+
+    fn beside(
+        &self,
+        wants: &[Want],
+        epoch: impl Fn(&Facts) -> LeaderEpoch,
+    ) -> Vec<(Want, LeaderEpoch)> {
+        wants
+            .iter()
+            .map(|it| (it.clone(), epoch(&self.cases[&it.key].1)))
+            .collect()
+    }
+
+    /// A part with an error, or without an answer, is held and leaves the round.
+    fn take<T>(
+        &mut self,
+        wants: &[Want],
+        mut answers: Answers<T>,
+        hold: fn(i16) -> Hold,
+        note: impl Fn(&mut Facts, T),
+    ) {
+        for Want { key, .. } in wants {
+            let Some((part, facts)) = self.cases.get_mut(key) else {
+                continue;
+            };
+            match answers
+                .remove(key)
+                .unwrap_or(Err(ErrorCode::UnknownServerError.code()))
+            {
+                Ok(answer) => note(facts, answer),
+                Err(code) => {
+                    self.copier.change(key, part.turn, |_| Err(hold(code)));
+                    self.cases.remove(key);
+                }
+            }
+        }
+    }
+}
+
+/// A log that may have missed a tombstone is copied anew, but not for ever.
+fn with_tombstones(part: &mut Part, facts: &Facts, verdict: Verdict) -> Result<Verdict, Hold> {
+    part.is_spoilt &= has_batches(facts);
+    if !part.is_spoilt || verdict != Verdict::Flow {
+        return Ok(verdict);
+    }
+    if part.anew_under_ms.is_some() && part.anew_under_ms == part.tombstones_ms {
+        return Err(Hold::stopped(
+            "a copy takes longer than the topic's delete.retention.ms, so deleted keys could stay here: raise that setting at the source",
+        ));
+    }
+    let why = "it has lagged by more than delete.retention.ms, and may have missed tombstones and markers";
+    Ok(Verdict::Cut(Cut::anew(facts.ends.log_end, why)))
+}
+
+/// The leader epoch that the part needs first, if any. Batches need a lower one than their leader. And before a cut, a new epoch
+/// shuts out an append that is still on its way, whose records would not be set aside.
+fn higher_epoch(part: &Part, verdict: &Verdict) -> Option<LeaderEpoch> {
+    let newest = part.source_epoch.max(part.batch_epoch);
+    if newest >= part.epoch {
+        return Some(LeaderEpoch(newest.0.saturating_add(EPOCH_LEAD)));
+    }
+    let is_cut = matches!(verdict, Verdict::Cut(_));
+    (is_cut && part.in_doubt > 0).then_some(LeaderEpoch(part.epoch.0.saturating_add(1)))
+}
+
+fn has_batches(facts: &Facts) -> bool {
+    facts.ends.log_start < facts.ends.log_end
+}
+
+fn of_this_node(code: i16) -> Hold {
+    Failure::refused(code, "read its log here").into()
+}
+
+/// By so much a raise puts our leader epoch above the source's.
+const EPOCH_LEAD: i32 = 100;
+const BATCH_BYTES: i32 = 1 << 20;

@@ -1,0 +1,158 @@
+//! How a log gives up records: its tail for a cut, or all of them where the source's log starts beyond its end.
+
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use chronik_model::mirror::{MirrorChange, TopicChange};
+use chronik_model::{Offset, mutant};
+use chronik_protocol::own::mirror::{Append, MirrorRequest};
+
+use super::Copier;
+use super::part::{Hold, Turn};
+use super::verdict::Cut;
+use crate::aside::{self, MAX_BYTES, SUFFIX};
+use crate::progress::State;
+use crate::reads::Key;
+use crate::runtime::{Failure, Target};
+
+/// Sets the lost records aside, and has the controller cut the log. The new leader epoch ends this task.
+pub(super) async fn run(copier: Rc<Copier>, key: Key, turn: Turn, cut: Cut) {
+    let place = format!("mirror {}: {} [{}]", copier.name, key.0, key.1.0);
+    let tell = |Hold(state, reason)| {
+        copier.change(&key, turn, |part| {
+            copier.tell(part, state, reason);
+            Ok(())
+        });
+    };
+    tell(Hold::waiting(format!(
+        "its log here is being cut: {}",
+        cut.why
+    )));
+    let (mut rest, mut count) = (cut.lost.0..cut.lost.1, 0);
+    while let Err(hold) = set_aside(&copier, &key, &mut rest, &mut count).await {
+        let pause = if hold.0 == State::Stopped {
+            WHILE_STOPPED
+        } else {
+            PAUSE
+        };
+        tell(hold);
+        copier.handle.sleep(pause).await;
+    }
+    let mut topics = Vec::new();
+    copier.change(&key, turn, |part| {
+        part.progress.counts.aside_records += count;
+        if cut.end == Offset::ZERO {
+            part.progress.counts.new_starts += 1;
+            part.progress.caught_up_ms = None;
+            part.anew_under_ms = part.tombstones_ms.filter(|_| part.is_spoilt);
+        }
+        topics.push(TopicChange::Cut {
+            partition: part.id,
+            leader_epoch: part.epoch,
+            end: cut.end,
+        });
+        Ok(())
+    });
+    let what = match cut.end {
+        Offset::ZERO => "is copied anew".to_owned(),
+        end => format!("is cut at offset {}", end.0),
+    };
+    let aside = match cut.lost.0 < cut.lost.1 {
+        true => format!(
+            ". {count} records from offset {} on are in topic {}{SUFFIX}",
+            cut.lost.0.0, key.0
+        ),
+        false => String::new(),
+    };
+    copier
+        .handle
+        .warn(format!("{place} {what}: {}{aside}", cut.why));
+    let change = MirrorChange {
+        mirror: copier.name.clone(),
+        topics,
+        ..MirrorChange::default()
+    };
+    while let Err(failure) = copier
+        .here
+        .mirror(&Target::Any, &MirrorRequest::Change(change.clone()))
+        .await
+    {
+        tell(failure.into());
+        copier.handle.sleep(PAUSE).await;
+    }
+}
+
+async fn set_aside(
+    copier: &Copier,
+    key: &Key,
+    rest: &mut Range<Offset>,
+    count: &mut i64,
+) -> Result<(), Hold> {
+    if mutant!(MirrorCutsWithoutAside) {
+        return Ok(());
+    }
+    let limit = || {
+        copier
+            .document
+            .borrow()
+            .aside_limit_bytes
+            .unwrap_or(MAX_BYTES)
+    };
+    loop {
+        let most = limit();
+        if aside::size(&copier.here, key, rest.clone(), most).await? <= most {
+            return Ok(aside::keep(&copier.here, key, rest, count).await?);
+        }
+        let reason = format!(
+            "the source has lost offsets {} to {}, which are more than {most} bytes here. To set them aside in topic {}{SUFFIX} and go on: mirror resume {} --aside-limit SIZE",
+            rest.start.0,
+            rest.end.0 - 1,
+            key.0,
+            copier.name
+        );
+        if let Some(part) = copier.parts.borrow_mut().get_mut(key) {
+            copier.tell(part, State::Stopped, reason);
+        }
+        copier
+            .handle
+            .until(|| (limit() != most).then_some(()))
+            .await;
+    }
+}
+
+/// Lets logs begin beyond their ends. They stay placed, and are compared again.
+///
+/// # Errors
+/// The call has failed.
+pub(super) async fn begin_anew(
+    copier: &Copier,
+    begins: Vec<(Key, Turn, Append)>,
+) -> Result<(), Failure> {
+    if begins.is_empty() {
+        return Ok(());
+    }
+    let request = MirrorRequest::Append(begins.iter().map(|(.., append)| append.clone()).collect());
+    let answers = copier.here.mirror(&Target::Any, &request).await?.ends;
+    for ((key, turn, Append { at, start, .. }), ends) in begins.into_iter().zip(answers) {
+        copier.change(&key, turn, |part| {
+            // Before a first copy the source may have deleted what it liked.
+            let is_missed = at > Offset::ZERO || part.progress.caught_up_ms.is_some();
+            let is_begun = ends.as_ref().is_ok_and(|it| it.log_end == start);
+            if is_missed && (is_begun || ends.is_err()) && part.missed_up_to < start {
+                let from = std::mem::replace(&mut part.missed_up_to, start).max(at);
+                part.progress.counts.missed_offsets += start.since(from);
+                copier.handle.warn(format!(
+                    "mirror {}: {} [{}] misses offsets {} to {}: the source deleted them before they were copied. Raise retention.ms there",
+                    copier.name, key.0, key.1.0, from.0, start.0 - 1
+                ));
+            }
+            ends.map_err(Failure::from)?;
+            is_begun.then_some(()).ok_or_else(|| Hold::waiting("its log here has changed"))
+        });
+    }
+    Ok(())
+}
+
+const PAUSE: Duration = Duration::from_millis(200);
+const WHILE_STOPPED: Duration = Duration::from_secs(5);

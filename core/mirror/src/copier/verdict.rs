@@ -1,0 +1,173 @@
+//! The comparison of a log with the source's, as a function of what both leaders have said.
+
+use chronik_model::batch::BatchHeader;
+use chronik_model::{LeaderEpoch, Offset, mutant};
+use chronik_protocol::own::mirror::Ends;
+
+use super::part::Hold;
+use crate::progress::State;
+
+/// What was seen of one partition on both sides.
+#[derive(Debug, Clone)]
+pub(super) struct Facts {
+    pub(super) ends: Ends,
+    /// The source's log start and high watermark.
+    pub(super) source: (Offset, Offset),
+    /// The epoch of the source's leader.
+    pub(super) source_epoch: LeaderEpoch,
+    /// The source's highest epoch up to that of our last batch, and where it ends there.
+    pub(super) epoch_end: Option<(LeaderEpoch, Offset)>,
+    /// Where that epoch ends in our log, if it is a lower one than that of our last batch.
+    pub(super) own_epoch_end: Option<Offset>,
+    /// Our batch with the offset before the log end.
+    pub(super) last: Option<BatchHeader>,
+    /// The source's batch with that offset, or its next one.
+    pub(super) source_last: Option<BatchHeader>,
+    /// Where a first copy is to begin, if not at the source's log start.
+    pub(super) since: Option<Offset>,
+    pub(super) is_compacted: bool,
+}
+
+/// What the copier does next.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// The log is a beginning of the source's.
+    Flow,
+    /// The log is to be emptied, and to begin at this offset beyond its end.
+    BeginAt(Offset),
+    Cut(Cut),
+}
+
+/// How a log gives records up.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Cut {
+    /// The source has lost the records from the first offset to the second, which is the log end.
+    pub(super) lost: (Offset, Offset),
+    /// The new log end: where they begin, or 0 to copy the partition anew.
+    pub(super) end: Offset,
+    /// For the server's log.
+    pub(super) why: &'static str,
+}
+
+impl Facts {
+    pub(super) fn verdict(&self) -> Result<Verdict, Hold> {
+        let (end, (source_start, source_end)) = (self.ends.log_end, self.source);
+        if self.ends.log_start >= end {
+            return Ok(self.of_empty_log());
+        }
+        if mutant!(MirrorAppendsUncompared) && source_start <= end {
+            return Ok(Verdict::Flow);
+        }
+        if mutant!(MirrorCutsOnLowerEnd) && source_end < end {
+            return Ok(self.cut_at(source_end));
+        }
+        let is_known = self.source_epoch != LeaderEpoch::NONE;
+        if is_known && self.source_epoch < self.ends.last_epoch {
+            return Err(Hold::waiting(
+                "the source's leader has a lower epoch than the last batch here: it is stale, or its topic was created again",
+            ));
+        }
+        if let Some(parting) = self.parting() {
+            return match self.source_epoch > self.ends.last_epoch {
+                true => Ok(self.cut_at(parting)),
+                false => Err(diverged("the source has lost records without an election")),
+            };
+        }
+        if source_start > end {
+            return Ok(Verdict::BeginAt(source_start));
+        }
+        if source_end < end {
+            return Err(match self.epoch_end {
+                Some(_) => Hold::waiting(
+                    "the high watermark of the source's leader is below the log end here",
+                ),
+                None => diverged("the source's log ends before this one"),
+            });
+        }
+        match source_start == end || self.has_same_last_batch() {
+            true => Ok(Verdict::Flow),
+            false => Err(diverged("the last batch here is not the source's")),
+        }
+    }
+
+    fn of_empty_log(&self) -> Verdict {
+        let (end, (source_start, source_end)) = (self.ends.log_end, self.source);
+        let start = self.since.map_or(source_start, |it| it.max(source_start));
+        if start > end {
+            Verdict::BeginAt(start)
+        } else if source_end < end {
+            Verdict::Cut(Cut::anew(
+                end,
+                "it is empty, and the source's log ends before its start",
+            ))
+        } else {
+            Verdict::Flow
+        }
+    }
+
+    /// The offset from which the epochs say that the logs differ. An earlier one may show in the next comparison.
+    fn parting(&self) -> Option<Offset> {
+        let (epoch, source_end) = self.epoch_end?;
+        let own_end = match epoch < self.ends.last_epoch {
+            true => self.own_epoch_end.unwrap_or(self.ends.log_start),
+            false => self.ends.log_end,
+        };
+        Some(own_end.min(source_end)).filter(|it| *it < self.ends.log_end)
+    }
+
+    /// Compaction may have removed an older record for one that is cut. Only a new copy brings that back.
+    fn cut_at(&self, parting: Offset) -> Verdict {
+        let is_cleaned = parting < self.ends.clean_end && !mutant!(MirrorCutsCompactedLog);
+        let is_anew = is_cleaned || parting <= self.ends.log_start;
+        Verdict::Cut(Cut {
+            lost: (parting.max(self.ends.log_start), self.ends.log_end),
+            end: if is_anew { Offset::ZERO } else { parting },
+            why: "the source has lost records in an election",
+        })
+    }
+
+    /// Compaction on either side keeps the offsets, the epoch and the producer of a batch, or removes it whole.
+    fn has_same_last_batch(&self) -> bool {
+        let source_last = self
+            .source_last
+            .filter(|it| it.base_offset() < self.ends.log_end);
+        let (Some(own), Some(source)) = (self.last, source_last) else {
+            return self.is_compacted || self.epoch_end.is_some();
+        };
+        let frame = |it: BatchHeader| {
+            let producer = (it.producer_id(), it.producer_epoch(), it.base_sequence());
+            (
+                it.base_offset(),
+                it.last_offset(),
+                it.leader_epoch(),
+                producer,
+            )
+        };
+        let is_rewritten = own.record_count() != source.record_count()
+            || own.delete_horizon_ms() != source.delete_horizon_ms()
+            || (self.is_compacted && !is_full(&own));
+        frame(own) == frame(source) && (own.crc() == source.crc() || is_rewritten)
+    }
+}
+
+impl Cut {
+    /// Empties a log that ends here, and sets nothing aside: the source has its records, or has removed them on purpose.
+    pub(super) const fn anew(end: Offset, why: &'static str) -> Self {
+        Self {
+            lost: (end, end),
+            end: Offset::ZERO,
+            why,
+        }
+    }
+}
+
+/// Whether a batch has a record for each of its offsets.
+pub(super) fn is_full(batch: &BatchHeader) -> bool {
+    batch.record_count() > batch.last_offset_delta()
+}
+
+fn diverged(why: &str) -> Hold {
+    let advice =
+        "Keep what you need of the topic here, then delete it here: the mirror copies it anew";
+    Hold(State::Diverged, format!("{why}. {advice}"))
+}

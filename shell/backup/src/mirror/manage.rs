@@ -1,0 +1,261 @@
+//! `mirror create`, `pause`, `resume` and `delete`.
+
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use chronik_cli::{GlobalArgs, OutputFormat};
+use chronik_client::{BrokerAddress, Target, now_ms, parse_rate};
+use chronik_mirror::document::{Document, Names, Source};
+use chronik_model::TopicName;
+use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use chronik_protocol::messages::{DescribeConfigsRequest, StrBytes};
+use chronik_protocol::own::mirror::{DocumentChange, Phase};
+use clap::Args;
+use serde_json::json;
+
+use super::admin::{Admin, document_of};
+use super::status::Status;
+use crate::args::{Selection, parse_age};
+use crate::error::BackupError::{self, Faulty, Usage};
+
+/// Arguments of `mirror create`.
+#[derive(Debug, Clone, Args)]
+pub struct CreateArgs {
+    /// A name for the mirror, such as that of the source.
+    #[arg(value_parser = parse_name)]
+    name: String,
+    /// Brokers of the source, as the nodes of this cluster reach them.
+    #[arg(long, required = true, value_delimiter = ',', value_name = "HOST:PORT")]
+    from: Vec<BrokerAddress>,
+    /// Kafka's client properties for the source. Every node needs a file of this name in chronik.mirror.config.dir.
+    #[arg(long, value_name = "FILE")]
+    from_config: Option<PathBuf>,
+    #[command(flatten)]
+    topics: Selection,
+    /// Copy the offsets of only these groups, with * for any characters [default: all].
+    #[arg(long, value_delimiter = ',', value_name = "GROUP")]
+    groups: Vec<String>,
+    /// Leave out records that are older than this now (12h, 7d). Compacted topics are copied whole.
+    #[arg(long = "since", value_parser = parse_age, value_name = "AGE")]
+    since_ms: Option<i64>,
+    /// Bytes per second that all nodes together fetch at most (500K, 50M, 1G).
+    #[arg(long, value_parser = parse_rate, value_name = "BYTES")]
+    rate: Option<u64>,
+}
+
+/// Arguments of `mirror resume`.
+#[derive(Debug, Clone, Args)]
+pub struct ResumeArgs {
+    /// The mirror.
+    name: String,
+    /// A new limit in bytes per second (500K, 50M, 1G).
+    #[arg(long, value_parser = parse_rate, value_name = "BYTES")]
+    rate: Option<u64>,
+    /// Lift the limit of --rate.
+    #[arg(long, conflicts_with = "rate")]
+    unlimited: bool,
+    /// Set up to so many bytes of a partition aside, if the source has lost them [default: 1G].
+    #[arg(long, value_parser = parse_size, value_name = "BYTES")]
+    aside_limit: Option<u64>,
+}
+
+/// Names one mirror.
+#[derive(Debug, Clone, Args)]
+pub struct NameArgs {
+    /// The mirror.
+    name: String,
+}
+
+pub(super) fn create(args: &CreateArgs, globals: &GlobalArgs) -> Result<(), BackupError> {
+    let (mut admin, name) = (Admin::new(globals)?, &args.name);
+    let config = args.from_config.as_deref().map(config_name).transpose()?;
+    let (mut there, _, cluster_id, _) =
+        super::both(&args.from, args.from_config.as_deref(), globals)?;
+    if cluster_id.is_empty() {
+        return Err(Usage(
+            "the source has no cluster id, so the mirror could not tell it from another cluster"
+                .into(),
+        ));
+    }
+    if let Some(config) = &config {
+        check_config_dir(&mut admin, config)?;
+    }
+    let topics = there.topics().map_err(super::source_failure)?;
+    let names = topics
+        .iter()
+        .filter(|it| !it.internal)
+        .map(|it| it.name.as_str());
+    let unmatched = args
+        .topics
+        .unmatched(names.clone())
+        .map(|it| format!("--topic {it} matches no topic yet"));
+    for note in unmatched
+        .into_iter()
+        .chain(args.topics.idle_exclusions(names.clone()))
+    {
+        crate::tell(&note);
+    }
+    let document = Document {
+        source: Source {
+            bootstrap: args.from.iter().map(ToString::to_string).collect(),
+            config,
+            cluster_id,
+        },
+        topics: args.topics.names(),
+        groups: Names {
+            included: args.groups.clone(),
+            excluded: Vec::new(),
+        },
+        since_ms: args.since_ms,
+        rate_bytes: args.rate,
+        created_ms: now_ms(),
+        ..Document::default()
+    };
+    let put = DocumentChange::Put(document.encode().into());
+    if !admin.commit(name, 0, put, &format!("create mirror {name}"))? {
+        // An attempt whose answer was lost may have made it.
+        let (_, found) = admin.read(name)?;
+        if (found.created_ms, &found.source) != (document.created_ms, &document.source) {
+            return Err(Usage(format!(
+                "mirror {name} exists already. See it with: mirror status {name}"
+            )));
+        }
+    }
+    let chosen = names.filter(|it| args.topics.has(it)).count();
+    let status = Status::until(&mut admin, name, FIRST_LOOK, |it| it.has_begun(chosen))?;
+    status.print(false, globals.output)?;
+    match status.trouble(chosen) {
+        Some(why) => Err(Faulty(format!(
+            "mirror {name} is created and keeps trying, but {why}"
+        ))),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn pause(NameArgs { name }: &NameArgs, globals: &GlobalArgs) -> Result<(), BackupError> {
+    Admin::new(globals)?.change(name, |document| {
+        refuse_during_order(name, document)?;
+        document.is_paused = true;
+        Ok(())
+    })?;
+    say(
+        globals,
+        name,
+        "paused",
+        &format!(". Go on with: mirror resume {name}"),
+    )
+}
+
+pub(super) fn resume(args: &ResumeArgs, globals: &GlobalArgs) -> Result<(), BackupError> {
+    Admin::new(globals)?.change(&args.name, |document| {
+        document.is_paused = false;
+        document.rate_bytes = args
+            .rate
+            .or(document.rate_bytes)
+            .filter(|_| !args.unlimited);
+        document.aside_limit_bytes = args.aside_limit.or(document.aside_limit_bytes);
+        Ok(())
+    })?;
+    say(globals, &args.name, "resumed", "")
+}
+
+pub(super) fn delete(
+    NameArgs { name }: &NameArgs,
+    globals: &GlobalArgs,
+) -> Result<(), BackupError> {
+    let mut admin = Admin::new(globals)?;
+    let all = admin.describe()?;
+    let unreadable = all
+        .mirrors
+        .iter()
+        .find(|it| it.name == *name && document_of(it).is_err());
+    let what = format!("delete mirror {name}");
+    let deleted =
+        unreadable.map(|it| admin.commit(name, it.version, DocumentChange::Delete, &what));
+    if deleted.transpose()? != Some(true) {
+        admin.replace(name, |document| {
+            refuse_during_order(name, &document).map(|()| DocumentChange::Delete)
+        })?;
+    }
+    let mirrored = all.topics.iter().filter_map(|it| it.mirrored.as_ref());
+    let more = match mirrored
+        .filter(|it| it.mirror == *name && it.phase != Phase::Open)
+        .count()
+    {
+        0 => String::new(),
+        count => format!(
+            ". Topics that were not promoted: {count}. They stay readable and take no records: delete them, or create the mirror again to go on"
+        ),
+    };
+    say(globals, name, "deleted", &more)
+}
+
+/// A promotion that is left half done would keep its fence at the source.
+fn refuse_during_order(name: &str, document: &Document) -> Result<(), BackupError> {
+    match document.steward.order {
+        Some(_) => Err(Usage(format!(
+            "mirror {name} is in the middle of a promotion, a failover or a reversal. See it with: mirror status {name}"
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn say(globals: &GlobalArgs, name: &str, result: &str, more: &str) -> Result<(), BackupError> {
+    let mut out = io::stdout().lock();
+    Ok(match globals.output {
+        OutputFormat::Json => writeln!(out, "{:#}", json!({"mirror": name, "result": result})),
+        OutputFormat::Table => writeln!(out, "mirror {name} is {result}{more}"),
+    }?)
+}
+
+fn config_name(path: &Path) -> Result<String, BackupError> {
+    let name = path
+        .file_name()
+        .and_then(|it| it.to_str())
+        .filter(|it| Source::is_config_name(it));
+    name.map(str::to_owned).ok_or_else(|| {
+        Usage("--from-config: give the file a name of ASCII letters, digits, '.', '_' and '-' that does not begin with '.'".into())
+    })
+}
+
+/// A node that can not be asked says what it lacks in the status.
+fn check_config_dir(admin: &mut Admin, file: &str) -> Result<(), BackupError> {
+    for node in admin.client.nodes()? {
+        let resource = DescribeConfigsResource::default()
+            .with_resource_type(BROKER)
+            .with_resource_name(node.0.to_string().into())
+            .with_configuration_keys(Some(vec![StrBytes::from_static_str(CONFIG_DIR)]));
+        let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+        let results = admin
+            .client
+            .call(Target::Broker(node), &request)
+            .map(|it| it.results);
+        let mut results = results.iter().flatten().filter(|it| it.error_code == 0);
+        if results.any(|it| it.configs.iter().all(|it| it.value.is_none())) {
+            return Err(Usage(format!(
+                "node {} has no {CONFIG_DIR}. On every node put {file} into a directory, name that in this setting, and restart the node",
+                node.0
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn parse_name(text: &str) -> Result<String, String> {
+    let name =
+        TopicName::new(text).map_err(|error| error.to_string().replace("topic name", "name"))?;
+    Ok(name.to_string())
+}
+
+fn parse_size(text: &str) -> Result<u64, String> {
+    parse_rate(text).or(Err(
+        "expected bytes above zero, such as 500M or 5G".to_owned()
+    ))
+}
+
+const CONFIG_DIR: &str = "chronik.mirror.config.dir";
+/// Kafka's type of resource.
+const BROKER: i8 = 4;
+/// How long `create` waits for the nodes to reach the source.
+const FIRST_LOOK: Duration = Duration::from_secs(20);
