@@ -14,6 +14,8 @@ mod cut;
 mod part;
 mod pump;
 mod report;
+#[cfg(test)]
+mod tests;
 mod verdict;
 
 use std::cell::{Cell, RefCell};

@@ -25,6 +25,7 @@ const NOTE_MARK: u8 = b'A';
 
 /// Of a node or a topic: records in, bytes in and bytes out, each per second; then bytes on disk.
 /// Of a group: lag in records and in seconds, members, and partitions that were not counted.
+/// Of a mirrored topic: lag in offsets and in seconds, partitions that are being copied, and paused ones.
 pub(crate) type Reading = [f64; 4];
 
 /// What has a series.
@@ -36,6 +37,8 @@ pub(crate) enum Subject {
     Topic(String),
     /// A group that it coordinates.
     Group(String),
+    /// The partitions of a mirrored topic that it leads. They have no series.
+    Mirrored(String),
 }
 
 /// What a node is asked.
@@ -78,7 +81,9 @@ impl Subject {
     const fn is_kept(&self) -> bool {
         match self {
             Self::Node => true,
-            Self::Topic(name) | Self::Group(name) => name.len() <= MAX_NAME_BYTES,
+            Self::Topic(name) | Self::Group(name) | Self::Mirrored(name) => {
+                name.len() <= MAX_NAME_BYTES
+            }
         }
     }
 }

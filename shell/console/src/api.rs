@@ -4,6 +4,7 @@ pub(crate) mod acls;
 pub(crate) mod cluster;
 mod figures;
 pub(crate) mod groups;
+mod mirrored;
 pub(crate) mod quotas;
 pub(crate) mod records;
 pub(crate) mod settings;

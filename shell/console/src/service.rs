@@ -8,6 +8,7 @@ use chronik_http::{
     Begun, Inside, Lane, LaneLimits, Need, Node, Problem, QUERY_BYTES, Request, Response, Route,
     Service, Visit,
 };
+use chronik_model::mirror::Mirrored;
 use chronik_model::{NodeId, PartitionIndex, TopicName};
 use chronik_node::{Identity, PartitionImage};
 use chronik_runtime::spawn;
@@ -112,6 +113,13 @@ impl Console {
             port: BrokerAddress::DEFAULT_PORT,
         };
         Ok(Client::for_brokers(vec![own], timeout).with_login(login))
+    }
+
+    /// The mirror that fills a topic; `None` for one that takes records.
+    pub(crate) fn mirrored(&self, topic: &TopicName) -> Option<Mirrored> {
+        let view = self.node.view()?;
+        let topic = view.image.topic_by_name(topic.as_str())?;
+        topic.mirrored.clone().filter(|_| topic.is_mirrored())
     }
 
     /// Where the partitions of a topic really are. Nobody's rights are checked.

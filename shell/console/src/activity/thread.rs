@@ -15,7 +15,7 @@ use chronik_runtime::sync::lock;
 use chronik_status::LOOK_INTERVAL;
 
 use super::recorder::{GroupSample, Recorder, Sample, TopicSample};
-use super::{ActivityAnswer, ActivityAnswers, ActivityQuestion, Note, STEP_MS};
+use super::{ActivityAnswer, ActivityAnswers, ActivityQuestion, Note, Reading, STEP_MS, Subject};
 
 /// A node that takes longer for its answer is left out.
 const PATIENCE: Duration = Duration::from_millis(1_500);
@@ -192,11 +192,34 @@ impl Sampler<'_> {
     }
 
     fn answer(&mut self, question: &ActivityQuestion) -> ActivityAnswer {
+        if let [Some(Subject::Mirrored(topic))] = &question.subjects[..] {
+            return ActivityAnswer {
+                now: vec![self.mirrored(topic)],
+                hour: Vec::new(),
+            };
+        }
         let clock = self.activity.node.clock();
         if self.sampled.is_none_or(|at| at + FRESH <= clock.mono()) {
             self.sample();
         }
         self.recorder.answer(question, ms(clock.mono()))
+    }
+
+    fn mirrored(&self, topic: &str) -> Option<Reading> {
+        let all = (self.activity.node.sources().store)().mirrored;
+        let it = all.iter().find(|it| it.topic == topic)?;
+        let count = |state| {
+            it.partitions
+                .iter()
+                .find(|it| it.0 == state)
+                .map_or(0.0, |it| it.1 as f64)
+        };
+        Some([
+            it.lag_offsets as f64,
+            it.lag.as_secs_f64(),
+            count("copying"),
+            count("paused"),
+        ])
     }
 
     /// Takes the locks of the shards as a scrape does.

@@ -53,7 +53,7 @@ impl Figures {
     pub(super) fn ask(console: &Console, subjects: Vec<Subject>, with_hour: bool) -> Self {
         let names = match subjects.first() {
             Some(Subject::Group(_)) => LAG,
-            Some(Subject::Node | Subject::Topic(_)) | None => TRAFFIC,
+            Some(Subject::Node | Subject::Topic(_) | Subject::Mirrored(_)) | None => TRAFFIC,
         };
         // Steps end at round times, so that a chart keeps its form from one answer to the next.
         let now_ms = now_ms();

@@ -9,6 +9,7 @@ use chronik_model::{ErrorCode, NodeId};
 use serde_json::{Value, json};
 
 use super::figures::{Figures, HOUR, SILENT, TRAFFIC_NOW};
+use super::mirrored::{MIRRORED, mirrored};
 use crate::activity::Subject;
 use crate::call::{COMMAND, Call, Command, PAGE, PAGING, gone, merged, outcome, parsed};
 use crate::routes::Route;
@@ -88,7 +89,7 @@ pub(crate) const DESCRIBE: Route = Route {
     need: Need::Look,
     query: &[],
     body: &[],
-    answer: &[TOPIC, TRAFFIC_NOW, HOUR, SILENT],
+    answer: &[TOPIC, MIRRORED, TRAFFIC_NOW, HOUR, SILENT],
     handler: Some(describe),
 };
 
@@ -178,7 +179,11 @@ fn count<T: FromStr + Into<i64> + Copy>(
 fn describe(call: &mut Call<'_>) -> Result<Value, Problem> {
     let topic = call.topic()?;
     let figures = Figures::ask(call.console, vec![subject(&topic)], true);
-    Ok(merged([summary(call, &topic), figures.whole()]))
+    Ok(merged([
+        summary(call, &topic),
+        mirrored(call.console, &topic),
+        figures.whole(),
+    ]))
 }
 
 fn delete(call: &mut Call<'_>) -> Result<Value, Problem> {

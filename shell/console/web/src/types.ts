@@ -102,6 +102,13 @@ export interface Topic {
   now: Traffic | null;
 }
 
+export interface Mirror {
+  mirror: string;
+  state: "copying" | "paused" | "held" | "sealed" | "orphaned";
+  lag_offsets: number | null;
+  lag_seconds: number | null;
+}
+
 export interface Partition {
   partition: number;
   leader: number | null;

@@ -2,9 +2,9 @@ import { useState } from "preact/hooks";
 import { call, url, usePoll } from "../api";
 import { TrafficCharts } from "../chart";
 import { assignments, DeleteDialog, Dialog, Field, optionalNumber } from "../dialog";
-import { count, NONE, number, size } from "../format";
+import { count, duration, NONE, number, size } from "../format";
 import { Action, Badge, Check, Loaded, Missing, Pager, Table, Title } from "../parts";
-import type { Done, Figures, Page, Partition, Topic, Traffic } from "../types";
+import type { Done, Figures, Mirror, Page, Partition, Topic, Traffic } from "../types";
 import { Records } from "./records";
 import { Settings } from "./settings";
 import { Sync } from "./topics";
@@ -16,7 +16,7 @@ const TABS = [
 ] as const;
 
 export function TopicPage({ name, tab }: { name: string; tab: string }) {
-  const topic = usePoll<Topic & Figures<Traffic>>(url`topics/${name}`);
+  const topic = usePoll<Topic & Figures<Traffic> & { mirror: Mirror | null }>(url`topics/${name}`);
   const [isWriting, setWriting] = useState(false);
   // The topic as it was when the dialog opened. Another one may get its name meanwhile.
   const [doomed, setDoomed] = useState<Topic>();
@@ -45,6 +45,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
             <p class="row dim">
               <Sync topic={data} /> {count(data.partitions, "partition")} with {count(data.replicas, "replica")}
             </p>
+            {data.mirror && <Mirrored by={data.mirror} />}
             <Missing nodes={data.not_answered} />
             <TrafficCharts of={data} />
             <nav class="tabs" aria-label="Topic">
@@ -69,6 +70,17 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
         />
       )}
     </>
+  );
+}
+
+function Mirrored({ by }: { by: Mirror }) {
+  const isBehind = by.lag_offsets != null && (by.state !== "copying" || by.lag_offsets > 0);
+  return (
+    <p class="row dim">
+      <Badge tone={by.state === "copying" ? "plain" : "warn"}>{by.state}</Badge> Mirror {by.mirror} fills this topic, so it takes no records.
+      {isBehind && ` It is ${count(by.lag_offsets ?? 0, "offset")} and ${duration(by.lag_seconds)} behind the source.`}
+      {by.state === "held" && ` "chronik mirror status ${by.mirror}" says why.`}
+    </p>
   );
 }
 

@@ -1,0 +1,158 @@
+"""A mirror between two brokers: its commands, its status, and the logs of both sides as they are stored."""
+
+import json
+import struct
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+import pytest
+from logins import PATIENCE_S
+from moves import run
+
+from clients.deadline import wait_until
+from clients.harness import Broker, ChronikBroker, KafkaBroker
+from clients.reading import assert_same
+from clients.serving import scratch, serve
+from differential.exchange import Peer, Request, error_codes
+
+SMALL = {"chronik.journal.bytes": str(32 << 20), "offsets.topic.num.partitions": "3"}
+# A Kafka that starts quickly, and compacts as soon as it may.
+QUICK_KAFKA = {
+    "offsets.topic.num.partitions": "1",
+    "transaction.state.log.num.partitions": "1",
+    "log.cleaner.backoff.ms": "200",
+    "log.cleaner.dedupe.buffer.size": str(8 << 20),
+}
+# Base offset, length and leader epoch.
+BATCH_FRONT = struct.Struct(">qii")
+LAST_DELTA_AT = 23
+FETCH_BY_NAME = 12
+EARLIEST, LATEST = -2, -1
+
+
+class Stored(NamedTuple):
+    """One batch."""
+
+    offset: int
+    epoch: int
+    raw: bytes
+
+
+class Logs:
+    """Reads and changes the topics of one broker, which may have been restarted between two calls."""
+
+    def __init__(self, broker: Broker, peer: Peer | None = None):
+        self.broker, self.peer = broker, peer or Peer(broker)
+        self.peer.learn_versions()
+
+    def must(self, api: str, version: int | None = None, **body: Any) -> dict[str, Any]:
+        def answered() -> dict[str, Any] | None:
+            try:
+                answer = self.peer.exchange(Request(api, "", body), version or self.peer.served[api][-1])
+            except ConnectionError:
+                self.peer.close()
+                self.peer._connections.clear()
+                return None
+            return None if "connection" in answer else answer
+
+        answer = wait_until(f"an answer to {api}", PATIENCE_S, answered)
+        assert not any(error_codes(answer)), answer
+        return answer
+
+    def create(self, topic: str, *settings: str, partitions: int = 1) -> None:
+        configs = [dict(zip(("name", "value"), it.split("=", 1), strict=True)) for it in settings]
+        new = {"name": topic, "numPartitions": partitions, "replicationFactor": 1, "configs": configs}
+        self.must("CreateTopics", topics=[new], timeoutMs=30_000)
+
+    def described(self, topic: str) -> dict[str, Any]:
+        return self.must("Metadata", topics=[{"name": topic}], allowAutoTopicCreation=False)["topics"][0]
+
+    def offset(self, topic: str, time: int, partition: int = 0) -> int:
+        wanted = {"name": topic, "partitions": [{"partitionIndex": partition, "timestamp": time}]}
+        return self.must("ListOffsets", replicaId=-1, topics=[wanted])["topics"][0]["partitions"][0]["offset"]
+
+    def delete_before(self, topic: str, offset: int, partition: int = 0) -> None:
+        wanted = {"name": topic, "partitions": [{"partitionIndex": partition, "offset": offset}]}
+        self.must("DeleteRecords", topics=[wanted], timeoutMs=30_000)
+
+    def batches(self, topic: str, partition: int = 0) -> list[Stored]:
+        """From the log start to the high watermark, with those of aborted and open transactions."""
+        at, end = self.offset(topic, EARLIEST, partition), self.offset(topic, LATEST, partition)
+        found = []
+        while at < end:
+            wanted = {"partition": partition, "fetchOffset": at, "partitionMaxBytes": 8 << 20}
+            answer = self.must("Fetch", FETCH_BY_NAME, topics=[{"topic": topic, "partitions": [wanted]}])
+            log, place = answer["responses"][0]["partitions"][0]["records"], 0
+            assert log, answer
+            while place + BATCH_FRONT.size <= len(log):
+                offset, length, epoch = BATCH_FRONT.unpack_from(log, place)
+                raw = log[place : place + 12 + length]
+                if len(raw) < 12 + length:
+                    break
+                found.append(Stored(offset, epoch, raw))
+                at, place = offset + struct.unpack_from(">i", raw, LAST_DELTA_AT)[0] + 1, place + len(raw)
+        return found
+
+
+@dataclass
+class Mirror:
+    """It copies the topics whose names begin with its own."""
+
+    name: str
+    source: Broker
+    target: Broker
+
+    def create(self, *options: object, status: int = 0, address: str = "") -> str:
+        words = ("--from", address or self.source.bootstrap, "--topic", f"{self.name}*", *options)
+        return self.run("create", *words, status=status)
+
+    def run(self, command: str, *options: object, status: int = 0) -> str:
+        """Output and errors."""
+        return "".join(run(self.target, "mirror", command, self.name, *options, status=status))
+
+    def status(self) -> dict[str, Any]:
+        return json.loads(run(self.target, "-o", "json", "mirror", "status", self.name)[0])
+
+    def partition(self, topic: str = "", index: int = 0) -> dict[str, Any]:
+        """Its row in the status; empty if the topic is not here."""
+        rows = (it["partitions"][index] for it in self.status()["topics"] if it["topic"] == (topic or self.name))
+        return next(rows, {})
+
+    def wait_for(self, topic: str = "", index: int = 0, **fields: object) -> dict[str, Any]:
+        """Until the row of a partition has these fields."""
+
+        def found() -> dict[str, Any] | None:
+            row = self.partition(topic, index)
+            return row if fields.items() <= row.items() else None
+
+        try:
+            return wait_until(f"{fields} in the status", PATIENCE_S, found)
+        except TimeoutError as error:
+            error.add_note(self.run("status", "--partitions"))
+            raise
+
+    def assert_equal_logs(self, topic: str = "") -> None:
+        """Once the copy has reached the source's ends, both sides must have the same batches, byte for byte."""
+        topic, source = topic or self.name, Logs(self.source)
+        for index in range(len(source.described(topic)["partitions"])):
+            expected = source.batches(topic, index)
+            self.wait_for(topic, index, state="copying", end=source.offset(topic, LATEST, index))
+            assert_same(Logs(self.target).batches(topic, index), expected, f"the batches of {topic} [{index}]")
+
+
+@pytest.fixture(scope="module")
+def kafka(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
+    """Apache Kafka, once for a file. The file's `KAFKA` gives it further settings, from the broker."""
+    with scratch(request.session, tmp_path_factory, "kafka") as root:
+        broker = KafkaBroker(root, QUICK_KAFKA)
+        broker.properties |= getattr(request.module, "KAFKA", lambda _: {})(broker)
+        yield from serve(request.config, broker)
+
+
+@pytest.fixture
+def target(new_broker) -> ChronikBroker:
+    """An empty server that runs."""
+    broker = new_broker(properties=SMALL)
+    broker.start()
+    return broker
