@@ -60,15 +60,15 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Fetches with `read_uncommitted`. `wants` is sorted. A partition without news may be missing in the answers. The time
-    /// is that for which a quota holds the next request.
+    /// Fetches with `read_uncommitted`. `wants` is sorted. A partition without news may be missing in the answers.
+    /// There are none if the broker has not looked at its logs. The time is that for which a quota holds the next request.
     pub(crate) async fn fetch(
         &mut self,
         line: &mut Line,
         wants: Vec<Want>,
         max_bytes: i32,
         wait: Duration,
-    ) -> Result<(Answers<Fetched>, Duration), Failure> {
+    ) -> Result<(Option<Answers<Fetched>>, Duration), Failure> {
         let version = fetch_version(line, &wants)?;
         let mut request = fetch_request(self.changes(&wants), max_bytes)
             .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX));
@@ -86,7 +86,7 @@ impl Session {
                 .any(|it| it.code() == answer.error_code)
         {
             *self = Self::default();
-            return Ok((Answers::new(), throttle));
+            return Ok((None, throttle));
         }
         Failure::check(answer.error_code, "fetch from the source")?;
         let (id, answers) = (answer.session_id, fetched(answer, &wants));
@@ -96,7 +96,8 @@ impl Session {
         self.last_served = last.cloned().or_else(|| self.last_served.clone());
         drop(sent);
         self.note(id, wants);
-        Ok((answers, throttle))
+        let is_throttled = answers.is_empty() && !throttle.is_zero();
+        Ok(((!is_throttled).then_some(answers), throttle))
     }
 
     fn rotated<'a>(
@@ -124,7 +125,7 @@ impl Session {
         gone.map(forgotten).collect()
     }
 
-    /// A broker that throttles a request of a session may answer it without the session's id, and the session is over.
+    /// Without an id there is no session, and the next request asks for one.
     fn note(&mut self, id: i32, wants: Vec<Want>) {
         self.id = id;
         if id == 0 {

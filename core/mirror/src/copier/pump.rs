@@ -112,7 +112,7 @@ impl Pump {
         let asked_ms = handle.now().wall_ms;
         let (answers, throttle) = session.fetch(line, wants, max_bytes, wait).await?;
         self.finish_append().await;
-        if throttle.is_zero() || !answers.is_empty() {
+        if let Some(answers) = answers {
             self.take(asked, answers, asked_ms);
         }
         handle.sleep(throttle.min(LONGEST_THROTTLE)).await;

@@ -24,7 +24,7 @@ pub struct StatusArgs {
     /// Show each partition.
     #[arg(long)]
     partitions: bool,
-    /// Wait up to this long (30s, 2h) until every partition has caught up. The status is 3 if one has not.
+    /// Wait up to this long (30s, 2h) until every partition has all that the source has now. The status is 3 if one has not.
     #[arg(long, requires = "name", value_parser = parse_duration, value_name = "DURATION")]
     wait: Option<Duration>,
 }
@@ -55,14 +55,13 @@ struct Partition {
 pub(super) fn run(args: &StatusArgs, globals: &GlobalArgs) -> Result<(), BackupError> {
     let mut admin = Admin::new(globals)?;
     if let Some(name) = &args.name {
-        let status = Status::until(
-            &mut admin,
-            name,
-            args.wait.unwrap_or_default(),
-            Status::has_caught_up,
-        )?;
+        let (mut first_ms, mut is_there) = (BTreeMap::new(), false);
+        let status = Status::until(&mut admin, name, args.wait.unwrap_or_default(), |it| {
+            is_there = it.has_passed(&mut first_ms);
+            is_there
+        })?;
         status.print(args.partitions, globals.output)?;
-        return match args.wait.is_some() && !status.has_caught_up() {
+        return match args.wait.is_some() && !is_there {
             true => Err(Faulty(format!("mirror {name} has not caught up"))),
             false => Ok(()),
         };
@@ -95,7 +94,7 @@ impl Status {
         admin: &mut Admin,
         name: &str,
         patience: Duration,
-        is_enough: impl Fn(&Self) -> bool,
+        mut is_enough: impl FnMut(&Self) -> bool,
     ) -> Result<Self, BackupError> {
         let began = Instant::now();
         loop {
@@ -166,13 +165,17 @@ impl Status {
             .map(|it| plain(it).to_string())
     }
 
-    fn has_caught_up(&self) -> bool {
-        let is_there = |it: &Partition| {
-            it.progress.state == State::Copying
-                && it.progress.caught_up_ms.is_some()
-                && it.progress.lag_ms() <= CAUGHT_UP_MS
-        };
-        !self.topics.is_empty() && self.following().all(is_there)
+    /// Whether every partition has all that the source had at the first look. `first_ms` keeps that time by each leader's clock.
+    fn has_passed(&self, first_ms: &mut BTreeMap<Option<NodeId>, i64>) -> bool {
+        let mut has_passed = !self.topics.is_empty();
+        for it in self.following() {
+            let is_copying = it.progress.state == State::Copying;
+            has_passed &= is_copying && {
+                let first_ms = first_ms.entry(it.leader).or_insert(it.progress.reported_ms);
+                it.progress.caught_up_ms >= Some(first_ms.saturating_add(REPORT_AGE_MS))
+            };
+        }
+        has_passed
     }
 
     fn following(&self) -> impl Iterator<Item = &Partition> {
@@ -279,7 +282,6 @@ impl Status {
             "cluster_id": self.document.source.cluster_id,
             "paused": self.document.is_paused,
             "rate_bytes": self.document.rate_bytes,
-            "caught_up": self.has_caught_up(),
             "late_records": self.document.steward.late_records(),
             "topics": Value::from_iter(self.topics.iter().map(topic)),
             "notes": self.notes(),
@@ -423,8 +425,8 @@ const PARTITION_COLUMNS: [&str; 8] = [
     "lag",
     "lag_seconds",
 ];
-/// An idle partition lags by the time for which the source holds a Fetch, twice.
-const CAUGHT_UP_MS: i64 = 2000;
+/// A copier reports twice a second.
+const REPORT_AGE_MS: i64 = 600;
 const PER_REQUEST: usize = 1000;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
