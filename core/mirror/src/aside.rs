@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use chronik_model::batch::{
-    BatchBuilder, BatchSpec, BatchView, ControlKind, Header, Marker, batches, records,
+    BatchBuilder, BatchSpec, BatchView, ControlKind, EndTxnMarker, Header, batches, records,
 };
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
@@ -130,7 +130,7 @@ impl Packed {
         if header.is_transactional() {
             notes.push(("chronik.aside.producer", header.producer_id().0.to_string()));
         }
-        match Marker::of_batch(batch).map(|it| it.kind) {
+        match EndTxnMarker::of_batch(batch).map(|it| it.kind) {
             Some(ControlKind::Commit) => notes.push((MARKER, "commit".to_owned())),
             Some(ControlKind::Abort) => notes.push((MARKER, "abort".to_owned())),
             None if header.is_control() => return Ok(()),

@@ -85,6 +85,8 @@ pub(super) fn store_sampler(
         shards().for_each(|shard| shard.add_transaction_gauges(hub.clock.now(), &mut transactions));
         let raft = lock(&hub.cluster.raft).sample();
         let mut sample = StoreSample {
+            mirrored: Vec::new(),
+            late_records: Vec::new(),
             memory_used_bytes: memory.used(),
             memory_limit_bytes: memory.limit(),
             memory_by_kind,
