@@ -143,10 +143,10 @@ class Mirror:
 
 @pytest.fixture(scope="module")
 def kafka(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
-    """Apache Kafka, once for a file. The file's `KAFKA` gives it further settings, from the broker."""
+    """Apache Kafka, once for a file. The file's `kafka_settings` gives it further settings, from the broker."""
     with scratch(request.session, tmp_path_factory, "kafka") as root:
         broker = KafkaBroker(root, QUICK_KAFKA)
-        broker.properties |= getattr(request.module, "KAFKA", lambda _: {})(broker)
+        broker.properties |= getattr(request.module, "kafka_settings", lambda _: {})(broker)
         yield from serve(request.config, broker)
 
 

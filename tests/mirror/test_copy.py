@@ -36,7 +36,7 @@ READER = Login(SHA_512, "reader", "password-of-reader")
 COMPACTED = ("cleanup.policy=compact", "segment.ms=100", "min.cleanable.dirty.ratio=0.001")
 
 
-def KAFKA(broker: KafkaBroker) -> dict[str, str]:
+def kafka_settings(broker: KafkaBroker) -> dict[str, str]:
     """Everybody may do everything at the broker's own port. Users log in over TLS at `SECURE_PORT`."""
     ca = Authority(broker.root)
     trust = ca.java() | {"security.protocol": "SASL_SSL"}
@@ -472,7 +472,9 @@ def test_many_elections_at_the_source_cut_nothing(mirror: Mirror, request: pytes
 
         mirror.assert_equal_logs()
 
-        source_epoch, own_epoch = (it.described(topic)["partitions"][0]["leaderEpoch"] for it in (source, Logs(mirror.target)))
+        source_epoch, own_epoch = (
+            it.described(topic)["partitions"][0]["leaderEpoch"] for it in (source, Logs(mirror.target))
+        )
         assert own_epoch > source_epoch >= 300
         assert len({it.epoch for it in source.batches(topic)}) > 10
         row = mirror.partition()
