@@ -7,7 +7,7 @@ use chronik_controller::{Endpoint, IncarnationId, MetadataDelta, MetadataImage, 
 use chronik_coordinator::{TopicInfo, Topics};
 use chronik_model::config::{BrokerConfig, Layers, TopicConfig, max_request_bytes};
 use chronik_model::rights::Operation::Describe;
-use chronik_model::{BrokerEpoch, NodeId, PartitionIndex, TopicId, TopicPartition};
+use chronik_model::{BrokerEpoch, NodeId, PartitionIndex, ProducerId, TopicId, TopicPartition};
 use chronik_security::authorizer::{Authorizer, Resource};
 use imbl::OrdMap;
 
@@ -295,6 +295,14 @@ impl Topics for ViewTopics<'_> {
 
     fn version(&self) -> i64 {
         self.0.topics_version
+    }
+
+    fn mirror_version(&self, name: &str) -> Option<i64> {
+        self.0.image.unopened_mirror_version(name)
+    }
+
+    fn may_be_own_producer(&self, id: ProducerId) -> bool {
+        self.0.image.gave_out_before_jump(id)
     }
 }
 

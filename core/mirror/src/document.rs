@@ -22,6 +22,8 @@ pub struct Document {
     pub aside_limit_bytes: Option<u64>,
     /// The operator has paused it.
     pub is_paused: bool,
+    /// Whether idle groups and transactional ids of this cluster give way to the source's, as on the way back.
+    pub replaces_groups: bool,
     /// When it was created, in ms since 1970.
     pub created_ms: i64,
     /// What the steward has done, and the step that it is at.

@@ -3,6 +3,7 @@
 //! - [`check`] says what will not work, from what a client has seen of both.
 //! - [`dump`] finds the users of SCRAM in a dump of Kafka's metadata.
 //! - [`document`] is what the metadata holds of a mirror.
+//! - [`groups`] brings groups and transactional ids.
 //! - [`runtime`] is the machine that runs the mirrors of one node, as a Kafka client of both clusters.
 
 pub mod aside;
@@ -13,6 +14,7 @@ pub mod dump;
 pub mod own;
 pub mod progress;
 mod reads;
+pub mod groups;
 pub mod runtime;
 pub mod steward;
 mod work;

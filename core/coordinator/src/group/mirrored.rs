@@ -6,7 +6,7 @@
 //! A mark counts only while its mirror follows a topic. So the entry of the metadata that promotes the last topic opens all
 //! groups, without a request. A sweep then removes the marks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_model::codec::wire::{Reader, WireError};
@@ -178,7 +178,13 @@ impl Groups {
 
     /// Tombstones of the marks whose mirror follows no topic any more.
     pub(super) fn lapsed_marks(&self, step: &Step<'_>) -> Vec<CoordinatorRecord> {
-        let lapsed = self.marks.iter().filter(|(_, mark)| !mark.counts(step));
+        // The question looks at topics, so it is asked once for each mirror.
+        let mut counts = BTreeMap::new();
+        let lapsed = self.marks.iter().filter(|(_, mark)| {
+            !*counts
+                .entry(mark.value.mirror.clone())
+                .or_insert_with(|| mark.counts(step))
+        });
         let tombstones = lapsed.map(|(group_id, _)| CoordinatorRecord::Mark {
             group_id: Arc::clone(group_id),
             value: None,
@@ -213,8 +219,9 @@ impl Groups {
                     && (value.stage == MirrorStage::Held || mutant!(OpenedGroupRewound))
             }
             None => {
-                request.stage.is_some()
-                    && (request.warrant.replaces || self.offsets.of_group(group_id).is_none())
+                let topics = self.offsets.of_group(group_id).into_iter().flatten();
+                let is_unused = topics.flat_map(|it| it.1.values()).all(|it| it.is_copied);
+                request.stage.is_some() && (is_unused || request.warrant.replaces)
             }
         };
         is_idle && is_free
@@ -268,6 +275,7 @@ impl Groups {
                 commit_ms,
                 expire_ms: None,
                 topic_id: it.topic_id,
+                is_copied: true,
             };
             let is_same = |old: &OffsetValue| {
                 old.commit_ms > fresh_ms

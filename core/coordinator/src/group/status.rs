@@ -87,6 +87,7 @@ mod tests {
                     commit_ms: 0,
                     expire_ms: None,
                     topic_id: TopicId::ZERO,
+                    is_copied: false,
                 }),
             };
             coordinator.replay(&record.encode(), 0).unwrap();

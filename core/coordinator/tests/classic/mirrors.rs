@@ -120,6 +120,22 @@ fn the_end_of_a_mirror_opens_its_groups_and_removes_their_marks() {
 }
 
 #[test]
+fn a_new_mirror_takes_a_group_that_no_client_has_committed_for() {
+    let mut bench = mirroring();
+    bench.copy(copy(HELD, &[5]));
+    for (offset, expected) in [(6, HELD), (8, None)] {
+        bench.mirror_version = None;
+        bench = bench.reloaded();
+        if expected.is_none() {
+            bench.commit(commit("g", no_member(), &[("t", 0, 7)]));
+        }
+        bench.mirror_version = Some(VERSION);
+        assert_eq!(bench.copy(copy(HELD, &[offset])), expected);
+    }
+    assert_eq!(bench.positions(), [7]);
+}
+
+#[test]
 fn offsets_are_written_when_they_change_and_go_when_the_source_drops_them() {
     let mut bench = mirroring();
     bench.copy(copy(HELD, &[3, 4]));

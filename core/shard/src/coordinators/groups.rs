@@ -26,7 +26,7 @@ impl Kind for GroupCoordinator {
         view.broker.groups.offsets_commit_timeout_ms
     }
 
-    /// Tells the coordinators of new settings and of topics that are gone.
+    /// Tells the coordinators of new settings, of mirrors that may have ended, and of topics that are gone.
     fn see_view(host: &mut Host<Self>, now: Now, delta: &MetadataDelta, cx: &mut Context<'_>) {
         host.load(now, cx);
         let is_reconfigured = delta.reset
@@ -38,6 +38,12 @@ impl Kind for GroupCoordinator {
             for hosted in host.hosted.values_mut() {
                 hosted.machine.configure(config.clone());
                 hosted.machine.hasten_retention(now.mono);
+            }
+        }
+        if delta.mirrors_changed || delta.reset {
+            for slot in host.slots_where(|hosted| hosted.state == State::Ready) {
+                host.get_mut(slot).machine.mirrors_changed(now.mono);
+                host.run_timers(now, slot, cx);
             }
         }
         // A snapshot does not say which topics are gone.

@@ -136,5 +136,6 @@ fn committed(
         commit_ms,
         expire_ms: retention_ms.map(|ms| commit_ms.saturating_add(ms)),
         topic_id: partition.topic_id,
+        is_copied: false,
     }
 }

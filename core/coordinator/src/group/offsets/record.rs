@@ -10,6 +10,8 @@ use crate::record::versioned;
 
 /// Tag of the topic id in version 4.
 const TOPIC_ID_TAG: u32 = 0;
+/// Chronik's own, in version 4. It has no content.
+const COPIED_TAG: u32 = 10_000;
 
 /// A committed offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,6 +28,8 @@ pub(crate) struct OffsetValue {
     pub(crate) expire_ms: Option<i64>,
     /// The topic, or [`TopicId::ZERO`].
     pub(crate) topic_id: TopicId,
+    /// Whether a mirror has stored it, and no client.
+    pub(crate) is_copied: bool,
 }
 
 pub(crate) fn encode_key(version: i16, group_id: &str, topic: &str, partition: i32) -> Bytes {
@@ -62,13 +66,15 @@ impl OffsetValue {
             writer.i32(self.leader_epoch);
             writer.string(&self.metadata);
             writer.i64(self.commit_ms);
-            if self.topic_id == TopicId::ZERO {
-                writer.tag_count(0);
-            } else {
-                writer.tag_count(1);
+            let has_topic_id = self.topic_id != TopicId::ZERO;
+            writer.tag_count(u32::from(has_topic_id) + u32::from(self.is_copied));
+            if has_topic_id {
                 writer.unsigned_varint(TOPIC_ID_TAG);
                 writer.unsigned_varint(16);
                 writer.uuid(self.topic_id.0);
+            }
+            if self.is_copied {
+                writer.tag(COPIED_TAG, |_| {});
             }
         })
     }
@@ -83,11 +89,12 @@ impl OffsetValue {
         let metadata = reader.string()?.into();
         let commit_ms = reader.i64()?;
         let expire_ms = if version == 1 { reader.i64()? } else { -1 };
-        let mut topic_id = TopicId::ZERO;
+        let (mut topic_id, mut is_copied) = (TopicId::ZERO, false);
         reader.visit_tags(|tag, mut field| {
             if tag == TOPIC_ID_TAG {
                 topic_id = TopicId(field.uuid()?);
             }
+            is_copied |= tag == COPIED_TAG;
             Ok(())
         })?;
         Ok(Some(Self {
@@ -97,6 +104,7 @@ impl OffsetValue {
             commit_ms,
             expire_ms: (expire_ms != -1).then_some(expire_ms),
             topic_id,
+            is_copied,
         }))
     }
 }

@@ -1,0 +1,172 @@
+//! The groups and transactional ids of a mirror: what its steward reads at the source, and hands to the coordinators here.
+//!
+//! - [`follow`] holds the source's groups, keeps their offsets up to date, and opens a group that has moved.
+//! - [`readers`], [`committed`] and [`finish`] are steps of a promotion, or of the way back.
+//! - [`list`] is for the status.
+
+mod follower;
+mod here;
+mod producers;
+mod source;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_model::mirror::Phase;
+use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicId, TopicName};
+use chronik_protocol::own::handover::{CopiedOffset, GroupAction, GroupCopy, Standing, Warrant};
+
+pub use self::follower::follow;
+pub use self::here::list;
+use crate::document::Document;
+use crate::runtime::{Cluster, Handle};
+
+/// A mirror with some of its topics, as this node's metadata has it at one moment.
+#[derive(Debug)]
+struct Scope {
+    name: String,
+    document: Document,
+    writer: Warrant,
+    /// With their ids at the source.
+    topics: BTreeMap<TopicName, TopicId>,
+    /// Whether a promotion has sealed any topic of the mirror.
+    has_sealed: bool,
+}
+
+/// The ends of partitions at the source.
+type Ends = BTreeMap<(TopicName, PartitionIndex), Offset>;
+
+/// The groups that have members in that cluster, and offsets of these topics. They would starve there after a promotion.
+///
+/// # Errors
+/// One line that says what the cluster did not answer.
+pub async fn readers(cluster: &Cluster, topics: &[TopicName]) -> Result<Vec<String>, String> {
+    let mut listed = source::all_groups(cluster).await?;
+    listed.retain(|_, group| group.has_members);
+    let topics = topics.iter().map(TopicName::as_str).collect();
+    let asked = listed.keys().cloned().collect();
+    let mut readers = Vec::new();
+    for (group, offsets) in source::offsets(cluster, &listed, asked, &topics, false).await {
+        match offsets {
+            Ok(offsets) => readers.extend((!offsets.is_empty()).then_some(group)),
+            Err(failure) if failure.code() == Some(ErrorCode::GroupAuthorizationFailed) => {}
+            Err(failure) => return Err(failure.to_string()),
+        }
+    }
+    Ok(readers)
+}
+
+/// The offsets of these topics, for each group of that cluster that has any.
+///
+/// # Errors
+/// One line that says what the cluster did not answer, or that a transaction is about to commit an offset.
+pub async fn committed(
+    cluster: &Cluster,
+    topics: &[TopicName],
+) -> Result<BTreeMap<String, Vec<CopiedOffset>>, String> {
+    let listed = source::all_groups(cluster).await?;
+    let topics = topics.iter().map(TopicName::as_str).collect();
+    let asked = listed.keys().cloned().collect();
+    let mut found = BTreeMap::new();
+    for (group, offsets) in source::offsets(cluster, &listed, asked, &topics, true).await {
+        let offsets = offsets.map_err(|it| it.to_string())?;
+        found.extend((!offsets.is_empty()).then_some((group, offsets)));
+    }
+    Ok(found)
+}
+
+/// Imports the transactional ids, and stores the last offsets of these topics. It opens no group, and may be repeated.
+///
+/// The topics must be sealed and wholly copied. The entry that sealed them must have given the mirror a new version: then
+/// no copy of [`follow`] can come behind this one.
+///
+/// # Errors
+/// One line that says what is in the way for now, such as an open transaction.
+pub async fn finish(handle: &Handle, name: &str, topics: &[TopicName]) -> Result<(), String> {
+    let scope = Scope::of(handle, name, Phase::Sealed);
+    let mut scope = scope.ok_or_else(|| format!("mirror {name} has no sealed topic"))?;
+    scope.topics.retain(|topic, _| topics.contains(topic));
+    let (source, here) = (handle.source(&scope.document.source), handle.here());
+    producers::import(handle, &source, &here, &scope).await?;
+
+    let held = list(&here, name).await.map_err(|it| it.to_string())?;
+    let held = held.into_iter().filter(|it| is_held(it.standing));
+    let held: BTreeSet<String> = held.map(|it| it.name).collect();
+    let listed = source::all_groups(&source).await?;
+    let chosen = listed.keys().filter(|it| scope.document.groups.has(it));
+    let asked = chosen.chain(&held).cloned().collect();
+    let as_of_ms = handle.now().wall_ms;
+    let mut copies = Vec::new();
+    for (group, offsets) in source::offsets(&source, &listed, asked, &scope.names(), true).await {
+        let is_held = held.contains(&group);
+        match offsets {
+            Ok(offsets) if offsets.is_empty() && !is_held => {}
+            Ok(offsets) => copies.push(copy(group, GroupAction::Store, offsets, as_of_ms)),
+            Err(it) if it.code() == Some(ErrorCode::GroupAuthorizationFailed) && !is_held => {
+                handle.warn(format!("mirror {name}: {it}; the group stays behind"));
+            }
+            Err(failure) => return Err(failure.to_string()),
+        }
+    }
+    let answers = here::store(handle, &here, &scope, copies).await;
+    let mut answers = answers.into_values();
+    answers.try_for_each(|it| it.map(drop).map_err(|failure| failure.to_string()))
+}
+
+impl Scope {
+    /// With the topics of that phase; `None` if there is none.
+    fn of(handle: &Handle, name: &str, phase: Phase) -> Option<Self> {
+        let view = handle.view();
+        let mirror = view.image.mirror(name)?;
+        let document = Document::decode(&mirror.document).ok()?;
+        let (mut topics, mut has_sealed) = (BTreeMap::new(), false);
+        for topic in view.image.topics_of_mirror(name) {
+            if let Some(mirrored) = topic.mirrored.as_ref() {
+                has_sealed |= mirrored.phase == Phase::Sealed;
+                if mirrored.phase == phase {
+                    topics.insert(topic.name.clone(), mirrored.source_id);
+                }
+            }
+        }
+        (!topics.is_empty()).then(|| Self {
+            name: name.to_owned(),
+            writer: Warrant {
+                version: mirror.version,
+                replaces: document.replaces_groups,
+            },
+            document,
+            topics,
+            has_sealed,
+        })
+    }
+
+    fn names(&self) -> BTreeSet<&str> {
+        self.topics.keys().map(TopicName::as_str).collect()
+    }
+}
+
+const fn is_held(standing: Result<Standing, ErrorCode>) -> bool {
+    matches!(standing, Ok(Standing::Held | Standing::Wanted))
+}
+
+const fn copy(
+    group_id: String,
+    action: GroupAction,
+    offsets: Vec<CopiedOffset>,
+    as_of_ms: i64,
+) -> GroupCopy {
+    GroupCopy {
+        group_id,
+        action,
+        offsets,
+        as_of_ms,
+        note: String::new(),
+    }
+}
+
+/// Whether a record can hold this id or metadata.
+const fn fits(text: &str) -> bool {
+    text.len() <= i16::MAX as usize
+}
+
+/// Groups or transactional ids in one request.
+const AT_ONCE: usize = 200;
