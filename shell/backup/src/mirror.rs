@@ -1,6 +1,7 @@
 //! The commands of `chronik-server mirror`. `check` reads two clusters, and prints what [`chronik_mirror::check`] makes of them.
 
 mod admin;
+mod groups;
 mod manage;
 mod source;
 mod status;

@@ -14,6 +14,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::admin::Admin;
+use super::groups::Groups;
 use crate::error::BackupError::{self, Faulty};
 
 /// Arguments of `mirror status`.
@@ -35,6 +36,7 @@ pub(super) struct Status {
     name: String,
     document: Document,
     topics: Vec<Topic>,
+    groups: Groups,
 }
 
 #[derive(Debug)]
@@ -132,6 +134,7 @@ impl Status {
             name: name.to_owned(),
             document,
             topics,
+            groups: Groups::read(admin, name),
         })
     }
 
@@ -266,6 +269,7 @@ impl Status {
             });
         reasons
             .chain(notes)
+            .chain(self.groups.lines())
             .chain(self.document.steward.lines())
             .collect()
     }
@@ -284,6 +288,7 @@ impl Status {
             "rate_bytes": self.document.rate_bytes,
             "late_records": self.document.steward.late_records(),
             "topics": Value::from_iter(self.topics.iter().map(topic)),
+            "groups": self.groups.json(),
             "notes": self.notes(),
         })
     }
