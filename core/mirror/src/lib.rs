@@ -3,6 +3,7 @@
 //! - [`check`] says what will not work, from what a client has seen of both.
 //! - [`dump`] finds the users of SCRAM in a dump of Kafka's metadata.
 //! - [`document`] is what the metadata holds of a mirror.
+//! - [`groups`] brings groups and transactional ids.
 //! - [`runtime`] is the machine that runs the mirrors of one node, as a Kafka client of both clusters.
 
 pub mod aside;
@@ -10,6 +11,7 @@ pub mod check;
 mod copier;
 pub mod document;
 pub mod dump;
+pub mod groups;
 pub mod own;
 pub mod progress;
 mod reads;
