@@ -1,0 +1,264 @@
+"""Groups, producers and Kafka Streams move from Apache Kafka to three nodes. Kafka starts once."""
+
+import random
+import time
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+from clusters import Cluster
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
+from copying import QUICK, Input, Working
+from doors import Door
+from jvm import Jvm
+from moves import run
+from nodes import PATIENCE_S, make_nodes
+
+from clients.deadline import wait_until
+from clients.harness import REPOSITORY, Broker, KafkaBroker, free_port
+from clients.kafka_tools import CONSUMER, DUMP_LOG, run_tool
+from clients.reading import assert_same, consumer, create_topic, messages
+from clients.serving import scratch, serve
+
+pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
+
+PARTITIONS = 3
+WORDS, VOCABULARY = 5, 40
+# So many more records show that a client works.
+PROGRESS = 50
+# Three rounds of the mirror, in which something must not happen.
+QUIET_S = 3.0
+FEW_PARTITIONS = {
+    "offsets.topic.num.partitions": "3",
+    "transaction.state.log.num.partitions": "3",
+    "group.initial.rebalance.delay.ms": "0",
+    "group.consumer.min.heartbeat.interval.ms": "500",
+    "group.consumer.heartbeat.interval.ms": "500",
+}
+
+
+@dataclass
+class Old:
+    """Mirrors and tests use the broker's own port. Applications come through `door` to `port`."""
+
+    broker: Broker
+    door: Door
+    port: int
+
+
+@pytest.fixture(scope="module")
+def old(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Old]:
+    with scratch(request.session, tmp_path_factory, "kafka") as root, closing(Door()) as door:
+        broker, port = KafkaBroker(root), free_port()
+        own, controller = f"PLAINTEXT://{broker.bootstrap}", f"CONTROLLER://127.0.0.1:{broker.controller_port}"
+        broker.properties = FEW_PARTITIONS | {
+            "listeners": f"{own},APPS://127.0.0.1:{port},{controller}",
+            "advertised.listeners": f"{own},APPS://{door.address}",
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,APPS:PLAINTEXT,CONTROLLER:PLAINTEXT",
+            "transaction.abort.timed.out.transaction.cleanup.interval.ms": "1000",
+        }
+        door.open(port)
+        for served in serve(request.config, broker):
+            yield Old(served, door, port)
+
+
+@pytest.fixture
+def new(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    with scratch(request.session, tmp_path_factory, "cluster") as root:
+        made = Cluster(make_nodes(root, FEW_PARTITIONS | {"chronik.journal.bytes": str(32 << 20)}))
+        try:
+            made.start()
+            yield made
+            made.stop()
+        finally:
+            made.kill9()
+
+
+class Member(Working):
+    """A member of librdkafka. It commits when it loses partitions, and fails where its group has no offset."""
+
+    def __init__(self, bootstrap: str, group: str, topic: str, protocol: str = "classic"):
+        self.seen: list[bytes] = []
+        own = {"group.id": group, "group.protocol": protocol, "auto.offset.reset": "error"}
+        self._consumer = Consumer(QUICK | own | {"bootstrap.servers": bootstrap, "auto.commit.interval.ms": 500})
+        self._consumer.subscribe([topic])
+        super().__init__(self._read)
+
+    def wait_for(self, count: int) -> None:
+        wait_until(f"{count} records", PATIENCE_S, lambda: self.check() or len(set(self.seen)) >= count)
+
+    def close(self) -> None:
+        with closing(self._consumer):
+            super().close()
+
+    def _read(self) -> None:
+        for one in self._consumer.consume(100, 0.1):
+            if one.error():
+                raise KafkaException(one.error())
+            self.seen.append(one.value())
+
+
+def mirror(new: Cluster, *words: object) -> str:
+    return run(new.running()[0], "mirror", *words, address=new.bootstrap)[0]
+
+
+def commit(bootstrap: str, group: str, topic: str, offset: int) -> None:
+    offsets = [TopicPartition(topic, one, offset, "own words") for one in range(PARTITIONS)]
+    with closing(consumer(bootstrap, group_id=group)) as client:
+        assert not any(one.error for one in client.commit(offsets=offsets, asynchronous=False))
+
+
+def wait_committed(bootstrap: str, group: str, topic: str, test: Callable[[list[int]], bool]) -> list[TopicPartition]:
+    """The offsets of a group, once they pass the test."""
+
+    def passed() -> list[TopicPartition] | None:
+        try:
+            found = client.committed([TopicPartition(topic, one) for one in range(PARTITIONS)], 5)
+        except KafkaException:
+            return None
+        return found if test([one.offset for one in found]) else None
+
+    with closing(consumer(bootstrap, group_id=group)) as client:
+        return wait_until(f"the offsets of {group}", PATIENCE_S, passed)
+
+
+def values(bootstrap: str, topic: str) -> list[bytes]:
+    """What is committed."""
+    starts = [TopicPartition(topic, one, OFFSET_BEGINNING) for one in range(PARTITIONS)]
+    return [one.value() for one in messages(bootstrap, starts, isolation_level="read_committed")]
+
+
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_a_group_moves_by_a_rolling_restart_and_reads_each_record_once(
+    old: Old, new: Cluster, topic: str, protocol: str
+) -> None:
+    source, group = old.broker.bootstrap, topic
+    create_topic(source, topic, PARTITIONS)
+    commit(source, group, topic, 0)
+    mirror(new, "create", "old", "--from", source, "--topic", topic)
+    with ExitStack() as stack:
+        with closing(Input(source, topic, PARTITIONS, lambda it: b"%d" % it)) as writer:
+            with closing(Member(source, group, topic, protocol)) as there:
+                wait_committed(new.bootstrap, group, topic, lambda offsets: min(offsets) > 0)
+                here = stack.enter_context(closing(Member(new.bootstrap, group, topic, protocol)))
+                new.controller().kill9()
+                new.start()
+                there.wait_for(len(there.seen) + 2 * PROGRESS)
+                assert "it has members at the source" in mirror(new, "status", "old") and not here.seen
+            here.wait_for(PROGRESS)
+        here.wait_for(len(writer.written) - len(there.seen))
+    assert sorted(there.seen + here.seen) == sorted(writer.written)
+
+    commit(source, group, topic, 1)
+    time.sleep(QUIET_S)
+    assert sum(one.offset for one in wait_committed(new.bootstrap, group, topic, bool)) == len(writer.written)
+
+
+def test_offsets_wait_for_an_open_transaction_and_kafkas_tools_read_them(old: Old, new: Cluster, topic: str) -> None:
+    source, group, output = old.broker.bootstrap, topic, f"{topic}-output"
+    for name in (topic, output):
+        create_topic(source, name, PARTITIONS)
+    producer = Producer(QUICK | {"bootstrap.servers": source, "transactional.id": topic})
+    producer.init_transactions(PATIENCE_S)
+    commit(source, group, topic, 0)
+    mirror(new, "create", "old", "--from", source, "--topic", f"{topic}*")
+    wait_committed(new.bootstrap, group, topic, lambda offsets: offsets == [0] * PARTITIONS)
+
+    producer.begin_transaction()
+    producer.produce(output, b"result", partition=1)
+    assert producer.flush(PATIENCE_S) == 0
+    commit(source, group, topic, 7)
+    wait_until("the reason", PATIENCE_S, lambda: f"{output} [1] is at offset 0" in mirror(new, "status", "old"))
+    assert [one.offset for one in wait_committed(new.bootstrap, group, topic, bool)] == [0] * PARTITIONS
+    producer.commit_transaction(PATIENCE_S)
+    found = wait_committed(new.bootstrap, group, topic, lambda offsets: offsets == [7] * PARTITIONS)
+    assert {one.metadata for one in found} == {"own words"}
+
+    mirror(new, "promote", "old", "--all")
+    commit(new.bootstrap, group, topic, 8)
+    producer_id = f'"transactionalId":"{topic}"'
+    for internal, formatter, count, expected in (
+        ("__consumer_offsets", "Offsets", 3 * PARTITIONS, '"offset":8'),
+        ("__transaction_state", "TransactionLog", 1, producer_id),
+    ):
+        words = ["--bootstrap-server", new.bootstrap, "--topic", internal, "--from-beginning", "--timeout-ms", "4000"]
+        printed = run_tool(CONSUMER, *words, "--formatter", f"org.apache.kafka.tools.consumer.{formatter}MessageFormatter")
+        assert expected in printed and printed.count('"key"') >= count, printed
+    new.stop()
+    files = ",".join(map(str, new.nodes[0].data_dir.glob("**/__consumer_offsets-*/*.log")))
+    assert '"offset":8' in run_tool(DUMP_LOG, "--offsets-decoder", "--files", files)
+
+
+def test_a_whole_cluster_moves_and_no_client_is_restarted(
+    old: Old, new: Cluster, tmp_path: Path, record_property: Callable
+) -> None:
+    source, name = old.broker.bootstrap, Door()
+    for topic in ("words-input", "words-output", "words-numbers", "words-atomic"):
+        create_topic(source, topic, PARTITIONS)
+    for protocol in ("classic", "consumer"):
+        commit(source, f"java-{protocol}", "words-numbers", 0)
+        commit(source, f"c-{protocol}", "words-input", 0)
+    mirror(new, "create", "old", "--from", source, "--topic", "words-*")
+    chance = random.Random(1)
+    line = lambda number: b" ".join([b"%d" % number] + [b"w%d" % chance.randrange(VOCABULARY) for _ in range(WORDS - 1)])
+    with ExitStack() as stack:
+        own = lambda it: stack.enter_context(closing(it))
+        own(name).open(old.port)
+        (tmp_path / "movers").mkdir()
+        arguments = (name.address, "words-input", "words-output", tmp_path / "state")
+        streams = own(Jvm("kafka_streams", tmp_path, REPOSITORY / "tests/transactions/CountWords.java", *arguments))
+        arguments = (name.address, "words-numbers", "words-atomic")
+        java = own(Jvm("kafka_streams", tmp_path / "movers", Path(__file__).with_name("Movers.java"), *arguments))
+        members = [own(Member(name.address, f"c-{it}", "words-input", it)) for it in ("classic", "consumer")]
+
+        def wait_for_all(bootstrap: str, lines: int, numbers: int) -> None:
+            wait_committed(bootstrap, "words", "words-input", lambda it: streams.check() or sum(it) >= lines)
+            wait_until("Java's clients", PATIENCE_S, lambda: min(counts(java)) >= numbers)
+            for member in members:
+                member.wait_for(lines)
+
+        with closing(Input(name.address, "words-input", PARTITIONS, line)) as writer:
+            wait_for_all(source, PROGRESS, PROGRESS)
+            obey(java, "init zombie one", "write zombie 1", "commit zombie", "init heir one", "write heir 2", "commit heir")
+            obey(java, "init slow two", "write slow lost")
+            name.close()
+            old.door.close()
+            began = time.monotonic()
+            mirror(new, "promote", "old", "--all", "--fenced")
+            name.open(new.nodes[0].port)
+            promoted = time.monotonic()
+            wait_for_all(new.bootstrap, len(writer.written) + PROGRESS, counts(java)[0] + PROGRESS)
+            moved = f"promoted in {promoted - began:.1f} s, all clients at work {time.monotonic() - promoted:.1f} s later"
+
+            obey(java, "write heir 3", "commit heir", "more slow half")
+            assert java.ask("commit slow") != "ok"
+            obey(java, "abort slow", "write slow 4", "commit slow")
+            assert {java.ask("write zombie never"), java.ask("commit zombie")} != {"ok"}
+        obey(java, "stop")
+        wait_until("Java's last records", PATIENCE_S, lambda: len(set(counts(java))) == 1)
+        expected = Counter(word for one in writer.written for word in one.split())
+        wait_until("all counts", PATIENCE_S, lambda: len(values(new.bootstrap, "words-output")) >= expected.total())
+        wait_for_all(new.bootstrap, len(writer.written), sent := counts(java)[0])
+    old.door.open(old.port)
+
+    assert sorted(values(new.bootstrap, "words-input")) == sorted(writer.written)
+    assert_same(sorted(map(int, values(new.bootstrap, "words-numbers"))), range(sent), "the numbers")
+    assert values(new.bootstrap, "words-atomic") == [b"1", b"2", b"3", b"4"]
+    found = defaultdict(list)
+    for word, count in map(bytes.split, values(new.bootstrap, "words-output")):
+        found[word].append(int(count))
+    assert found == {word: list(range(1, total + 1)) for word, total in expected.items()}
+    record_property("The whole move", f"{moved}; {expected.total()} words and {sent} numbers, each once")
+
+
+def counts(java: Jvm) -> list[int]:
+    """Of the numbers: sent, acknowledged, and seen by each group."""
+    return [int(one) for one in java.ask("counts").split()]
+
+
+def obey(java: Jvm, *lines: str) -> None:
+    for line in lines:
+        assert java.ask(line) == "ok", f"{line}:\n{java.tail()}"
