@@ -50,11 +50,12 @@ def test_the_programs_for_clients_print_their_record(terminal: Terminal) -> None
     terminal.follow(DOCS / "use/clients.md")
 
 
-def test_a_group_goes_on_after_the_migration(terminal: Terminal) -> None:
-    """The old cluster is a Chronik too: `cluster/test_backup.py` has Apache Kafka as the source."""
+@pytest.mark.parametrize("page", ["start/from-kafka.md", "operate/mirror.md"])
+def test_a_group_goes_on_after_the_migration(terminal: Terminal, page: str) -> None:
+    """The old cluster is a Chronik too: the tests in `mirror/` have Apache Kafka as the source."""
     start_broker(terminal)
     start_broker(terminal, "--kafka-port 9192 --data-dir new", metrics_port=9991)
     use = "seq 3 | chronik produce orders && chronik consume orders --group billing --from-beginning -n 2"
     terminal.check(Step("the old cluster", f"OLD=localhost:9092 NEW=localhost:9192; {use}"))
-    terminal.follow(DOCS / "start/from-kafka.md")
+    terminal.follow(DOCS / page)
     terminal.check(Step("the new cluster", "chronik consume orders -X $NEW --group billing -e -f value", shown="3"))
