@@ -20,6 +20,8 @@ pub struct Document {
     pub rate_bytes: Option<u64>,
     /// Bytes of one partition that may be set aside at once, if not [`crate::aside::MAX_BYTES`].
     pub aside_limit_bytes: Option<u64>,
+    /// The ACLs and quotas that it copies.
+    pub rules: crate::steward::Rules,
     /// The operator has paused it.
     pub is_paused: bool,
     /// Whether idle groups and transactional ids of this cluster give way to the source's, as on the way back.

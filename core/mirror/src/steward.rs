@@ -1,36 +1,278 @@
-//! The work for a mirror that only the controller's node does.
+//! The work for a mirror that only one node does: topics, settings, ACLs and quotas, and the operator's orders.
+//!
+//! A steward keeps nothing that matters in memory. Each step of an [`Order`] is in the document before it is taken, and may
+//! be taken twice. So another node can go on at any time, and a compare-and-set stops the node that it replaces.
 
-use std::collections::BTreeMap;
+mod ends;
+mod failover;
+mod fence;
+mod fetch;
+mod orders;
+mod promotion;
+mod reverse;
+mod rules;
+mod settings;
+mod state;
+mod tails;
+mod topics;
+mod watch;
+mod write_back;
 
-use serde::{Deserialize, Serialize};
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
 
-use crate::runtime::Handle;
+use chronik_controller::TopicImage;
+use chronik_model::ErrorCode;
+use chronik_protocol::messages::StrBytes;
+use chronik_protocol::own::mirror::{
+    DocumentChange, MAX_DOCUMENT_BYTES, MirrorChange, MirrorRequest, Phase, TopicChange,
+};
 
-/// The steward's part of the document.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct State {
-    /// The promotion, failover or reversal that is under way.
-    pub order: Option<u64>,
-    /// By subject, what the operator should know.
-    pub notes: BTreeMap<String, Vec<String>>,
+pub use self::rules::{Acl, Rules};
+pub use self::settings::INHERITED_KEYS;
+pub use self::state::{Kind, Order, Outcome, Promotion, State, Step};
+use crate::document::Document;
+use crate::runtime::{Cluster, Failure, Handle, Target, Task};
+
+/// A result, or one line that says what is in the way.
+type Done<T = ()> = Result<T, String>;
+
+/// One task's way to its mirror and to both clusters.
+#[derive(Debug, Clone)]
+struct Steward {
+    handle: Handle,
+    name: Rc<str>,
+    here: Cluster,
+    source: Cluster,
+    /// The newest document that was decoded.
+    known: Rc<RefCell<Rc<Stored>>>,
+    written: write_back::Positions,
 }
 
-impl State {
-    /// Records that reached the source after a promotion.
-    #[must_use]
-    pub const fn late_records(&self) -> u64 {
-        0
-    }
-
-    /// Its lines in a status.
-    #[must_use]
-    pub fn lines(&self) -> Vec<String> {
-        self.notes.values().flatten().cloned().collect()
-    }
+/// A document with its version.
+#[derive(Debug, Default)]
+struct Stored {
+    version: i64,
+    document: Document,
 }
 
 /// Looks after one mirror until it is dropped.
-pub(crate) async fn run(handle: Handle, _name: String) {
-    handle.until(|| None).await
+pub(crate) async fn run(handle: Handle, name: String) {
+    let stored = handle.until_view(|it| Stored::of(it, &name)).await;
+    let steward = Steward {
+        name: name.as_str().into(),
+        here: handle.here(),
+        source: handle.source(&stored.document.source),
+        known: Rc::new(RefCell::new(Rc::new(stored))),
+        written: Rc::default(),
+        handle: handle.clone(),
+    };
+    let _tasks = [
+        steward.repeat("topics", topics::PERIOD, topics::follow),
+        steward.repeat("settings", settings::PERIOD, settings::follow),
+        steward.repeat("rules", rules::PERIOD, rules::follow),
+        steward.repeat("tails", tails::PERIOD, tails::cut),
+        steward.repeat("watch", watch::PERIOD, watch::look),
+        handle.spawn(write_back::run(steward.fork())),
+        handle.spawn(crate::groups::follow(handle.clone(), name)),
+    ];
+    orders::run(steward).await;
 }
+
+impl Stored {
+    fn of(view: &chronik_messages::ClusterView, name: &str) -> Option<Self> {
+        let (version, document) = crate::own::document(view, name)?;
+        Some(Self { version, document })
+    }
+}
+
+impl Steward {
+    /// The same with connections of its own, so that no task waits for the calls of another.
+    fn fork(&self) -> Self {
+        Self {
+            here: self.handle.here(),
+            source: self.handle.source(&self.stored().document.source),
+            ..self.clone()
+        }
+    }
+
+    /// Begins a task that makes a pass in each period. What a pass returns becomes the notes of `subject`.
+    fn repeat(
+        &self,
+        subject: &'static str,
+        period: Duration,
+        pass: impl AsyncFn(&Self) -> Done<Vec<String>> + 'static,
+    ) -> Task<()> {
+        let steward = self.fork();
+        self.handle.spawn(async move {
+            let mut has_failed = false;
+            loop {
+                let result = Box::pin(pass(&steward)).await;
+                // An election is no news.
+                let is_first_failure = result.is_err() && !has_failed;
+                has_failed = result.is_err();
+                if !is_first_failure {
+                    let lines = result.unwrap_or_else(|why| vec![why]);
+                    steward.note(subject, lines).await;
+                }
+                let pause = if is_first_failure { period / 4 } else { period };
+                steward.handle.sleep(pause).await;
+            }
+        })
+    }
+
+    /// The document as this node has it now.
+    fn stored(&self) -> Rc<Stored> {
+        let (view, mut known) = (self.handle.view(), self.known.borrow_mut());
+        let version = view.image.mirror(&self.name).map(|it| it.version);
+        if version != Some(known.version)
+            && let Some(stored) = Stored::of(&view, &self.name)
+        {
+            *known = Rc::new(stored);
+        }
+        Rc::clone(&known)
+    }
+
+    /// The topics of this mirror in these phases, by name.
+    fn topics(&self, phases: &[Phase]) -> Vec<Arc<TopicImage>> {
+        let view = self.handle.view();
+        let is_wanted =
+            |it: &&Arc<TopicImage>| self.phase(it).is_some_and(|it| phases.contains(&it));
+        view.image.topics().filter(is_wanted).cloned().collect()
+    }
+
+    /// `None` unless the topic is one of this mirror.
+    fn phase(&self, topic: &TopicImage) -> Option<Phase> {
+        let mirrored = topic.mirrored.as_ref();
+        Some(mirrored.filter(|it| *it.mirror == *self.name)?.phase)
+    }
+
+    /// Changes the newest state, and the topics that `edit` returns, in one entry. `edit` runs again after a conflict.
+    async fn change(&self, mut edit: impl FnMut(&mut State) -> Done<Vec<TopicChange>>) -> Done {
+        for _ in 0..MAX_CONFLICTS {
+            let stored = self.stored();
+            let mut document = stored.document.clone();
+            let topics = edit(&mut document.steward)?;
+            if topics.is_empty() && document == stored.document {
+                return Ok(());
+            }
+            match self.commit(stored.version, put(&document)?, topics).await {
+                Err(Failure::Refused(ErrorCode::InvalidUpdateVersion, _)) => {
+                    let is_newer = || (self.stored().version != stored.version).then_some(());
+                    let newer = self.handle.until_view(|_| is_newer());
+                    self.handle.within(VIEW_PATIENCE, newer).await;
+                }
+                result => return Ok(result?),
+            }
+        }
+        Err("the mirror is changed too often".to_owned())
+    }
+
+    /// Returns once this node's view has the entry.
+    async fn commit(
+        &self,
+        version: i64,
+        document: DocumentChange,
+        topics: Vec<TopicChange>,
+    ) -> Result<(), Failure> {
+        let request = MirrorRequest::Change(MirrorChange {
+            mirror: self.name.to_string(),
+            expected_version: Some(version),
+            document,
+            topics,
+        });
+        let offset = self
+            .here
+            .mirror(&Target::Any, &request)
+            .await?
+            .metadata_offset;
+        let shown = self
+            .handle
+            .until_view(|it| (it.image.offset() >= offset).then_some(()));
+        let shown = self.handle.within(VIEW_PATIENCE, shown).await;
+        shown.ok_or_else(|| Failure::Lost("this node's metadata is behind".to_owned()))
+    }
+
+    /// Replaces the notes of one subject, and logs those that are new. After a failure the next pass does it.
+    async fn note(&self, subject: &str, lines: Vec<String>) {
+        let (lines, stored) = (few(lines), self.stored());
+        let old = stored.document.steward.notes.get(subject);
+        let old = old.map_or(&[][..], Vec::as_slice);
+        if old == lines {
+            return;
+        }
+        let noted = self.change(|state| {
+            state.notes.insert(subject.to_owned(), lines.clone());
+            state.notes.retain(|_, lines| !lines.is_empty());
+            Ok(Vec::new())
+        });
+        if noted.await.is_ok() {
+            for line in lines.iter().filter(|it| !old.contains(it)) {
+                self.handle.warn(format!("mirror {}: {line}", self.name));
+            }
+        }
+    }
+
+    /// Bytes that may be set aside before the operator is asked.
+    fn aside_limit(&self) -> u64 {
+        self.stored()
+            .document
+            .aside_limit_bytes
+            .unwrap_or(crate::aside::MAX_BYTES)
+    }
+
+    fn info(&self, line: &str) {
+        self.handle.info(format!("mirror {}: {line}", self.name));
+    }
+}
+
+impl From<Failure> for String {
+    fn from(failure: Failure) -> Self {
+        failure.to_string()
+    }
+}
+
+fn put(document: &Document) -> Done<DocumentChange> {
+    let bytes = document.encode();
+    if bytes.len() > MAX_DOCUMENT_BYTES {
+        return Err(format!(
+            "the mirror's record would have more than {MAX_DOCUMENT_BYTES} bytes. Divide the topics among several mirrors"
+        ));
+    }
+    Ok(DocumentChange::Put(bytes.into()))
+}
+
+/// As many lines as a document takes for one subject. The last one counts the rest.
+fn few(mut lines: Vec<String>) -> Vec<String> {
+    if lines.len() > MAX_LINES {
+        let more = lines.drain(MAX_LINES - 1..).count();
+        lines.push(format!("and {more} more"));
+    }
+    for line in &mut lines {
+        line.truncate(line.floor_char_boundary(MAX_LINE_BYTES));
+    }
+    lines
+}
+
+/// `a, b, c and 5 more`.
+fn listed<T: AsRef<str>>(names: &[T]) -> String {
+    let (named, more) = names.split_at(names.len().min(MAX_NAMES));
+    let named: Vec<&str> = named.iter().map(AsRef::as_ref).collect();
+    match more.len() {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    }
+}
+
+fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+const MAX_CONFLICTS: usize = 10;
+const MAX_LINES: usize = 50;
+const MAX_LINE_BYTES: usize = 500;
+const MAX_NAMES: usize = 5;
+/// How long an entry may take to reach this node's view.
+const VIEW_PATIENCE: Duration = Duration::from_secs(2);

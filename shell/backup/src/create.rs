@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use chronik_client::{EARLIEST, LATEST, LogMark, now_ms};
+use chronik_mirror::steward::INHERITED_KEYS;
 use chronik_model::{TopicId, calendar};
 use serde_json::json;
 
@@ -20,17 +21,6 @@ use crate::report::{Report, count, size};
 use crate::snapshot::{BACKUP_FORMAT_VERSION, Committed, Group, Partition, Snapshot, Topic};
 use crate::work::Work;
 use copy::{Copier, Job};
-
-/// Keys that decide which records a topic takes and keeps. A restored topic has these values, whatever its new brokers say.
-pub(crate) const INHERITED_KEYS: [&str; 7] = [
-    "cleanup.policy",
-    "delete.retention.ms",
-    "max.message.bytes",
-    "message.timestamp.type",
-    "min.compaction.lag.ms",
-    "retention.bytes",
-    "retention.ms",
-];
 
 pub(crate) fn run(
     args: &CreateArgs,

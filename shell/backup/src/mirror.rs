@@ -3,6 +3,7 @@
 mod admin;
 mod groups;
 mod manage;
+mod orders;
 mod source;
 mod status;
 mod target;
@@ -35,6 +36,14 @@ pub enum MirrorCommand {
     Pause(manage::NameArgs),
     /// Go on copying, perhaps with other limits.
     Resume(manage::ResumeArgs),
+    /// Fence the source, copy the last records, and open the topics to producers. Nothing is lost or doubled.
+    Promote(orders::PromoteArgs),
+    /// Open all topics to producers without the source, which is gone.
+    Failover(orders::FailoverArgs),
+    /// Make the source follow the topics that were opened here.
+    Reverse(orders::ReverseArgs),
+    /// Let topics of this cluster take records again, after a promotion elsewhere or `reverse --finish` has fenced them.
+    Unfence(orders::UnfenceArgs),
     /// Stop copying for good. The topics stay.
     Delete(manage::NameArgs),
 }
@@ -64,6 +73,10 @@ pub fn run(command: &MirrorCommand, globals: &GlobalArgs) -> ExitCode {
         MirrorCommand::Status(args) => status::run(args, globals),
         MirrorCommand::Pause(args) => manage::pause(args, globals),
         MirrorCommand::Resume(args) => manage::resume(args, globals),
+        MirrorCommand::Promote(args) => orders::promote(args, globals),
+        MirrorCommand::Failover(args) => orders::failover(args, globals),
+        MirrorCommand::Reverse(args) => orders::reverse(args, globals),
+        MirrorCommand::Unfence(args) => orders::unfence(args, globals),
         MirrorCommand::Delete(args) => manage::delete(args, globals),
     })
 }

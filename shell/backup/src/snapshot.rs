@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+pub(crate) use chronik_mirror::steward::Acl;
 use chronik_model::TopicName;
 use serde::{Deserialize, Serialize};
 
@@ -48,18 +49,6 @@ pub(crate) struct Snapshot {
     /// Why ACLs or quotas are absent, one line each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) rules_missing: Vec<String>,
-}
-
-/// With Kafka's numbers. Those that deny sort before those that allow.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Acl {
-    pub(crate) permission: i8,
-    pub(crate) resource_type: i8,
-    pub(crate) name: String,
-    pub(crate) pattern: i8,
-    pub(crate) principal: String,
-    pub(crate) host: String,
-    pub(crate) operation: i8,
 }
 
 /// The quotas of one entity.

@@ -5,7 +5,6 @@ use chronik_client::admin::quotas::Entity;
 use chronik_client::{ClientError, ClientResult, Target, check};
 use chronik_model::ErrorCode;
 use chronik_protocol::messages::alter_client_quotas_request::OpData;
-use chronik_protocol::messages::create_acls_request::AclCreation;
 use chronik_protocol::messages::{CreateAclsRequest, DescribeClientQuotasRequest, StrBytes};
 use serde_json::Number;
 
@@ -28,19 +27,7 @@ impl Cluster {
                 let message = answer.error_message.as_deref();
                 check(answer.error_code, message, "read the ACLs")?;
             }
-            let all = answer.resources.iter().flat_map(|resource| {
-                resource.acls.iter().map(|acl| Acl {
-                    permission: acl.permission_type,
-                    resource_type: resource.resource_type,
-                    name: resource.resource_name.to_string(),
-                    pattern: resource.pattern_type,
-                    principal: acl.principal.to_string(),
-                    host: acl.host.to_string(),
-                    operation: acl.operation,
-                })
-            });
-            let mut all: Vec<Acl> = all.collect();
-            all.sort();
+            let all = Acl::all_of(&answer).into_iter().collect();
             Ok(Ok(all))
         });
         none_if_unsupported(read)
@@ -77,16 +64,7 @@ impl Cluster {
 
     /// Creates those that are not there. Returns `false` if the cluster has no authorizer.
     pub(crate) fn create_acls(&mut self, acls: &[Acl]) -> ClientResult<bool> {
-        let creations = acls.iter().map(|acl| {
-            AclCreation::default()
-                .with_resource_type(acl.resource_type)
-                .with_resource_name(text(&acl.name))
-                .with_resource_pattern_type(acl.pattern)
-                .with_principal(text(&acl.principal))
-                .with_host(text(&acl.host))
-                .with_operation(acl.operation)
-                .with_permission_type(acl.permission)
-        });
+        let creations = acls.iter().map(Acl::creation);
         let request = CreateAclsRequest::default().with_creations(creations.collect());
         self.patiently(None, |it| {
             let results = it.client.call(Target::Any, &request)?.results;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use chronik_cli::{GlobalArgs, OutputFormat};
 use chronik_client::{BrokerAddress, Target, now_ms, parse_rate};
 use chronik_mirror::document::{Document, Names, Source};
+use chronik_mirror::steward::Rules;
 use chronik_model::TopicName;
 use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_protocol::messages::{DescribeConfigsRequest, StrBytes};
@@ -36,6 +37,9 @@ pub struct CreateArgs {
     /// Copy the offsets of only these groups, with * for any characters [default: all].
     #[arg(long, value_delimiter = ',', value_name = "GROUP")]
     groups: Vec<String>,
+    /// Copy all ACLs and quotas, only the rights on the mirrored topics, or none [default: all; with --topic: topics].
+    #[arg(long, value_parser = parse_rules, value_name = "all|topics|none")]
+    rules: Option<Rules>,
     /// Leave out records that are older than this now (12h, 7d). Compacted topics are copied whole.
     #[arg(long = "since", value_parser = parse_age, value_name = "AGE")]
     since_ms: Option<i64>,
@@ -96,6 +100,8 @@ pub(super) fn create(args: &CreateArgs, globals: &GlobalArgs) -> Result<(), Back
     {
         crate::tell(&note);
     }
+    let is_whole = args.topics.names().included.is_empty();
+    let usual = if is_whole { Rules::All } else { Rules::Topics };
     let document = Document {
         source: Source {
             bootstrap: args.from.iter().map(ToString::to_string).collect(),
@@ -107,6 +113,7 @@ pub(super) fn create(args: &CreateArgs, globals: &GlobalArgs) -> Result<(), Back
             included: args.groups.clone(),
             excluded: Vec::new(),
         },
+        rules: args.rules.unwrap_or(usual),
         since_ms: args.since_ms,
         rate_bytes: args.rate,
         created_ms: now_ms(),
@@ -246,6 +253,10 @@ fn parse_name(text: &str) -> Result<String, String> {
     let name =
         TopicName::new(text).map_err(|error| error.to_string().replace("topic name", "name"))?;
     Ok(name.to_string())
+}
+
+fn parse_rules(text: &str) -> Result<Rules, String> {
+    serde_json::from_value(json!(text)).or(Err("expected all, topics or none".to_owned()))
 }
 
 fn parse_size(text: &str) -> Result<u64, String> {

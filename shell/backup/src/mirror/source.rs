@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use chronik_client::{EARLIEST, LATEST, LogMark};
 use chronik_mirror::check::{Group, Partition, Rules, Sample, Seen, Source, Topic, Unseen};
+use chronik_mirror::steward::INHERITED_KEYS;
 use chronik_model::TopicName;
 
 use super::{seen, source_failure};
 use crate::args::Selection;
 use crate::cluster::{Cluster, Owner};
-use crate::create::INHERITED_KEYS;
 use crate::error::BackupError;
 
 /// An offset, or why it is not known.

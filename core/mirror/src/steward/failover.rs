@@ -1,0 +1,141 @@
+//! Opens all topics without a word to the source, and reports what that may have cost.
+
+use std::collections::BTreeMap;
+
+use chronik_protocol::messages::DescribeProducersRequest;
+use chronik_protocol::messages::describe_producers_request::TopicRequest;
+use chronik_protocol::messages::describe_producers_response::ProducerState;
+use chronik_protocol::own::mirror::{Ends, Field, Phase, TopicChange};
+
+use super::ends::{self, Place};
+use super::state::{Order, State, Step};
+use super::{Done, Steward, listed, promotion};
+use crate::progress::Progress;
+use crate::runtime::{Target, wire_name};
+
+pub(super) async fn step(steward: &Steward, order: &Order, skip: i32) -> Done {
+    let waiting = || steward.topics(&[Phase::Following, Phase::Orphaned]);
+    let topics = steward.topics(&[Phase::Sealed]);
+    if waiting().is_empty() && topics.is_empty() {
+        return steward
+            .refuse(order, "the mirror has no topic that is not open")
+            .await;
+    }
+    if order.step == Step::Checking || !waiting().is_empty() {
+        let seal = |_: &mut State, order: &mut Order| {
+            order.step = Step::Sealed;
+            Ok(waiting()
+                .iter()
+                .map(|it| TopicChange::Seal(it.id))
+                .collect())
+        };
+        return steward.advance(order, seal).await;
+    }
+    let places = Place::here(&topics);
+    let ends = promotion::settled(steward, &places).await?;
+    let now_ms = steward.handle.now().wall_ms;
+    let mut report = vec![format!(
+        "Opened {} without the source.",
+        promotion::size(&topics)
+    )];
+    report.extend(transactions(steward, &places, &ends).await?);
+    report.extend(lags(&places, &ends, now_ms));
+    let open = |state: &mut State, lines: &mut Vec<String>| {
+        lines.clone_from(&report);
+        state.is_finished = true;
+        promotion::open(state, &topics, &ends, skip, now_ms)
+    };
+    steward.conclude(order, None, open).await
+}
+
+/// The sum, and then each partition that is known to lack records.
+fn lags(places: &[Place], ends: &[Ends], now_ms: i64) -> Vec<String> {
+    let (mut lines, mut unknown, mut sum, mut oldest_ms) = (Vec::new(), Vec::new(), 0i64, None);
+    for (place, ends) in places.iter().zip(ends) {
+        let progress = Progress::decode(&ends.progress).unwrap_or_default();
+        let Some(source_end) = progress.source_end else {
+            unknown.push(place.to_string());
+            continue;
+        };
+        oldest_ms = progress.caught_up_ms.into_iter().chain(oldest_ms).min();
+        let (end, lag) = (
+            ends.log_end.0,
+            source_end.0.saturating_sub(ends.log_end.0).max(0),
+        );
+        sum = sum.saturating_add(lag);
+        lines.extend(
+            (lag > 0)
+                .then(|| format!("{place} ends at offset {end}, and was {lag} offsets behind.")),
+        );
+    }
+    let seconds = oldest_ms.map(|it| now_ms.saturating_sub(it).max(0) / 1000 + 1);
+    let since =
+        seconds.map(|it| format!("What the source took in the last {it} s may be missing."));
+    let unknown =
+        (!unknown.is_empty()).then(|| format!("The lag of {} is not known.", listed(&unknown)));
+    let sum = format!("The last known lag is {sum} offsets.");
+    [sum]
+        .into_iter()
+        .chain(since)
+        .chain(unknown)
+        .chain(lines)
+        .collect()
+}
+
+/// One line for each transaction that the leaders will abort.
+async fn transactions(steward: &Steward, places: &[Place], ends: &[Ends]) -> Done<Vec<String>> {
+    if ends.iter().all(|it| it.open_transactions.is_empty()) {
+        return Ok(Vec::new());
+    }
+    let mut by_producer: BTreeMap<i64, Vec<(&Place, ProducerState)>> = BTreeMap::new();
+    for (place, states) in places.iter().zip(producers(steward, places).await?) {
+        for state in states {
+            by_producer
+                .entry(state.producer_id.0)
+                .or_default()
+                .push((place, state));
+        }
+    }
+    let lines = by_producer.iter().filter_map(|(producer, states)| {
+        let (open, ended): (Vec<_>, Vec<_>) = states.iter().partition(|it| it.1.current_txn_start_offset >= 0);
+        let begun = open.iter().map(|it| (it.1.producer_epoch, it.1.last_timestamp)).min()?;
+        let from = |it: &&(&Place, ProducerState)| format!("{} from offset {}", it.0, it.1.current_txn_start_offset);
+        let aborted = listed(&open.iter().map(from).collect::<Vec<_>>());
+        // A marker has a later time than the records that it ends, or under protocol 2 a higher epoch.
+        let later = ended.iter().filter(|it| (it.1.producer_epoch, it.1.last_timestamp) > begun);
+        Some(match later.map(|it| it.0.to_string()).collect::<Vec<_>>().as_slice() {
+            [] => format!("The open transaction of producer {producer} is aborted in {aborted}."),
+            later => format!(
+                "The transaction of producer {producer} may be torn: it is aborted in {aborted}, and has a marker in {}.",
+                listed(later)
+            ),
+        })
+    });
+    Ok(lines.collect())
+}
+
+async fn producers(steward: &Steward, places: &[Place]) -> Done<Vec<Vec<ProducerState>>> {
+    let ask = async |leader: Target, places: &[&Place]| {
+        let topics = ends::by_topic(places).map(|(name, places)| {
+            let indexes = places.iter().map(|it| it.index().0).collect();
+            TopicRequest::default()
+                .with_name(wire_name(name))
+                .with_partition_indexes(indexes)
+        });
+        let request = DescribeProducersRequest::default().with_topics(topics.collect());
+        let topics = steward.here.call(&leader, &request).await?.topics;
+        let answers = topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|it| {
+                let named = (topic.name.as_str(), it.partition_index);
+                ends::answered(
+                    named,
+                    it.error_code,
+                    "read the producers of",
+                    it.active_producers.clone(),
+                )
+            })
+        });
+        Ok(answers.collect())
+    };
+    ends::all(ends::of_leaders(places, ask).await)
+}

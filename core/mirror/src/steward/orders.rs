@@ -1,0 +1,202 @@
+//! Carries out the order in the document, step by step, and undoes it after an abort or its deadline.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_controller::TopicImage;
+use chronik_protocol::own::mirror::{Phase, TopicChange};
+
+use super::state::{Kind, Order, State, Step};
+use super::{Done, Steward, failover, fence, promotion, reverse, write_back};
+use crate::runtime::join_all;
+
+pub(super) async fn run(steward: Steward) {
+    let current = || steward.stored().document.steward.order.clone();
+    loop {
+        let order = steward.handle.until_view(|_| current()).await;
+        steward.info(&order.line());
+        let (worker, known) = (steward.fork(), order.clone());
+        let _step = steward
+            .handle
+            .spawn(async move { Box::pin(take(&worker, &known)).await });
+        let is_over = |now: Option<Order>| now.is_none_or(|it| !is_at(&it, &order));
+        steward
+            .handle
+            .until_view(|_| is_over(current()).then_some(()))
+            .await;
+        if let Some(outcome) = steward.stored().document.steward.outcome(order.id) {
+            let name = order.kind.name();
+            match &outcome.failure {
+                None => outcome
+                    .lines
+                    .iter()
+                    .for_each(|it| steward.info(&format!("{name}: {it}"))),
+                Some(why) => steward
+                    .handle
+                    .warn(format!("mirror {}: {name} has failed: {why}", steward.name)),
+            }
+        }
+    }
+}
+
+impl Steward {
+    /// [`Self::change`], unless the order has gone to another step or was aborted meanwhile.
+    pub(super) async fn advance(
+        &self,
+        known: &Order,
+        mut edit: impl FnMut(&mut State, &mut Order) -> Done<Vec<TopicChange>>,
+    ) -> Done {
+        let change = self.change(|state| {
+            let order = state.order.take().filter(|it| is_at(it, known));
+            let mut order = order.ok_or("the order has changed")?;
+            order.waits_for.clear();
+            let changes = edit(state, &mut order)?;
+            state.order = Some(order);
+            Ok(changes)
+        });
+        change.await
+    }
+
+    /// The same for the last step. `edit` adds to the report.
+    pub(super) async fn conclude(
+        &self,
+        known: &Order,
+        failure: Option<&str>,
+        mut edit: impl FnMut(&mut State, &mut Vec<String>) -> Vec<TopicChange>,
+    ) -> Done {
+        let change = self.change(|state| {
+            let order = state.order.take().filter(|it| is_at(it, known));
+            let mut order = order.ok_or("the order has changed")?;
+            let changes = edit(state, &mut order.lines);
+            state.order = Some(order);
+            state.conclude(failure.map(str::to_owned));
+            Ok(changes)
+        });
+        change.await
+    }
+
+    /// Ends an order that has changed nothing.
+    pub(super) async fn refuse(&self, order: &Order, why: &str) -> Done {
+        self.conclude(order, Some(why), |_, _| Vec::new()).await
+    }
+
+    /// The topics of an order in these phases.
+    pub(super) fn topics_of(&self, order: &Order, phases: &[Phase]) -> Vec<Arc<TopicImage>> {
+        let mut topics = self.topics(phases);
+        topics.retain(|it| order.topics.contains(it.name.as_str()));
+        topics
+    }
+
+    /// Tries until `attempt` succeeds or the time is over, and returns its last result.
+    pub(super) async fn patiently<T>(
+        &self,
+        time: Duration,
+        attempt: impl AsyncFn() -> Done<T>,
+    ) -> Done<T> {
+        let (end, mut pause) = (self.handle.now().mono + time, FIRST_PAUSE);
+        loop {
+            match attempt().await {
+                Err(_) if self.handle.now().mono < end => self.handle.sleep(pause).await,
+                result => return result,
+            }
+            pause = (pause * 3 / 2).min(LONGEST_PAUSE);
+        }
+    }
+}
+
+/// Takes the order's step until the document has another. [`run`] drops it then.
+async fn take(steward: &Steward, order: &Order) {
+    let obstacle = RefCell::new(order.waits_for.clone());
+    let is_undoing = order.step == Step::Undoing;
+    let attempts = async {
+        let tried = steward.patiently(Duration::from_secs(u32::MAX.into()), async || {
+            let result = Box::pin(attempt(steward, order)).await;
+            obstacle.replace(result.err().unwrap_or_default());
+            Err::<(), _>(String::new())
+        });
+        drop(tried.await);
+    };
+    let reports = async {
+        loop {
+            steward.handle.sleep(REPORT_PERIOD).await;
+            let line = super::few(vec![obstacle.borrow().clone()]).concat();
+            let report = |_: &mut State, order: &mut Order| {
+                order.waits_for.clone_from(&line);
+                Ok(Vec::new())
+            };
+            drop(steward.advance(order, report).await);
+        }
+    };
+    let both: [std::pin::Pin<Box<dyn Future<Output = ()>>>; 2] =
+        [Box::pin(attempts), Box::pin(reports)];
+    let left_ms = order
+        .deadline_ms
+        .saturating_sub(steward.handle.now().wall_ms);
+    let left = Duration::from_millis(u64::try_from(left_ms).unwrap_or(0).min(u32::MAX.into()));
+    if is_undoing {
+        join_all(both).await;
+    } else if !order.is_aborted && !left.is_zero() {
+        steward.handle.within(left, join_all(both)).await;
+    }
+    let why = match (order.is_aborted, obstacle.take()) {
+        (true, _) => "it was aborted".to_owned(),
+        (false, obstacle) if obstacle.is_empty() => "its time is over".to_owned(),
+        (false, obstacle) => format!("its time is over, and {obstacle}"),
+    };
+    while give_up(steward, order, &why).await.is_err() {
+        steward.handle.sleep(LONGEST_PAUSE).await;
+    }
+}
+
+async fn attempt(steward: &Steward, order: &Order) -> Done {
+    match (&order.kind, order.step) {
+        (_, Step::Undoing) => undo(steward, order).await,
+        (Kind::Promote(asked), _) => Box::pin(promotion::step(steward, order, asked)).await,
+        (Kind::Failover { skip }, _) => Box::pin(failover::step(steward, order, *skip)).await,
+        (Kind::Reverse(way), _) => Box::pin(reverse::step(steward, order, way)).await,
+        (Kind::HandBack, _) => Box::pin(write_back::hand_back(steward, order)).await,
+    }
+}
+
+/// The topics here go on as before. The fences of the source come next.
+async fn give_up(steward: &Steward, order: &Order, why: &str) -> Done {
+    let undo = |state: &mut State, order: &mut Order| {
+        (order.step, order.failure) = (Step::Undoing, Some(why.to_owned()));
+        if order.kind == Kind::HandBack {
+            let fenced = steward.topics_of(order, &[Phase::Open]).into_iter();
+            return Ok(fenced.map(|it| TopicChange::Unfence(it.id)).collect());
+        }
+        let sealed = steward.topics(&[Phase::Sealed]).into_iter();
+        let sealed = sealed.filter(|it| !state.tails.contains_key(it.name.as_str()));
+        Ok(sealed.map(|it| TopicChange::Unseal(it.id)).collect())
+    };
+    steward.advance(order, undo).await
+}
+
+/// Lifts the fence of each topic that is not open. A failover may have taken over those of a promotion.
+async fn undo(steward: &Steward, order: &Order) -> Done {
+    let stored = steward.stored();
+    let state = &stored.document.steward;
+    let mut fences = state.fences.clone();
+    fences.retain(|topic, _| !state.opened.contains_key(topic));
+    fence::lift(steward, &fences).await?;
+    let forget = |state: &mut State, lines: &mut Vec<String>| {
+        state.fences.retain(|topic, _| !fences.contains_key(topic));
+        lines.extend((!fences.is_empty()).then(|| "The source takes records again.".to_owned()));
+        Vec::new()
+    };
+    steward
+        .conclude(order, order.failure.as_deref(), forget)
+        .await
+}
+
+fn is_at(order: &Order, known: &Order) -> bool {
+    (order.id, &order.kind, order.step, order.is_aborted)
+        == (known.id, &known.kind, known.step, known.is_aborted)
+}
+
+const FIRST_PAUSE: Duration = Duration::from_millis(10);
+const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+/// A step that takes longer says in the document what it waits for.
+const REPORT_PERIOD: Duration = Duration::from_secs(2);

@@ -1,0 +1,320 @@
+//! Makes the source follow the topics that were opened here.
+//!
+//! A source that is Chronik gets a mirror of the same name, whose steward cuts the logs ([`super::tails`]). Any other gets the
+//! records by Produce ([`super::write_back`]).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_controller::TopicImage;
+use chronik_model::TopicPartition;
+use chronik_protocol::own::mirror::{
+    DescribedTopic, MirrorChange, MirrorRequest, MirrorResponse, Mirrored, Phase, TopicChange,
+};
+
+use super::ends::{self, Mark, Place};
+use super::state::{Order, State, Step};
+use super::tails::{CUTS, Tail};
+use super::write_back::{self, WriteBack};
+use super::{Done, Rules, Steward, fence, listed, promotion, put, topics};
+use crate::document::{Document, Names, Source};
+use crate::runtime::{Failure, SeenTopic, Target};
+
+/// The time that a reverse has at least, after the promotion that it follows.
+pub(super) const LEAST_MS: i64 = 30_000;
+
+pub(super) async fn step(steward: &Steward, order: &Order, way: &Source) -> Done {
+    if order.step != Step::Checking {
+        return Box::pin(turn(steward, order, way)).await;
+    }
+    let (topics, routes) =
+        match Box::pin(steward.patiently(PATIENCE, async || check(steward, way).await)).await {
+            Ok(checked) => checked,
+            Err(why) => return steward.refuse(order, &why).await,
+        };
+    let begin = |state: &mut State, order: &mut Order| {
+        order.topics = topics.iter().map(|it| it.name.to_string()).collect();
+        order.step = Step::Turning;
+        for topic in &order.topics {
+            state.opened.entry(topic.clone()).or_default().until_s = 0;
+        }
+        for (topic, route) in &routes {
+            order.lines.extend(route.line(topic));
+            state
+                .write_back
+                .entry(topic.clone())
+                .or_insert_with(|| route.clone());
+        }
+        Ok(Vec::new())
+    };
+    steward.advance(order, begin).await
+}
+
+/// The topics to reverse, and for a source that is not Chronik how each is written back.
+async fn check(
+    steward: &Steward,
+    way: &Source,
+) -> Done<(Vec<Arc<TopicImage>>, Vec<(String, WriteBack)>)> {
+    let (stored, open) = (steward.stored(), steward.topics(&[Phase::Open]));
+    if open.is_empty() {
+        return Err("no topic of the mirror is open. Promote it first, or fail over".to_owned());
+    }
+    let seen = ends::seen(steward, &open).await?;
+    let (mut topics, mut twins) = (Vec::new(), Vec::new());
+    for (here, there) in open
+        .into_iter()
+        .zip(seen)
+        .filter(|it| !topics::is_gone(&it.1))
+    {
+        check_twin(&here, &there)?;
+        topics.push(here);
+        twins.push(there);
+    }
+    let described = match describe(steward, &topics).await {
+        Err(Failure::Unsupported(_)) => {
+            let routes = write_back::plan(steward, &topics, &twins).await?;
+            return Ok((topics, routes));
+        }
+        described => described?,
+    };
+    if !fence::can_be_changed(steward).await? {
+        return Err("the source takes no mirror. Give this mirror's user Alter on that cluster, and raise its chronik.version to 1".to_owned());
+    }
+    plan(steward, way, &topics, &described)?;
+    if stored.document.since_ms.is_some() {
+        check_starts(steward, &topics, &twins).await?;
+    }
+    Ok((topics, Vec::new()))
+}
+
+fn check_twin(here: &TopicImage, there: &SeenTopic) -> Done {
+    let (name, count) = (&here.name, there.partitions.len());
+    Failure::check(
+        there.error_code,
+        format_args!("describe topic {name} at the source"),
+    )?;
+    if !topics::is_same(here, there) {
+        return Err(format!(
+            "the source has created topic {name} anew. Delete it there first"
+        ));
+    }
+    if count > here.partitions.len() {
+        return Err(format!(
+            "topic {name} has {count} partitions at the source. Give it as many here first"
+        ));
+    }
+    Ok(())
+}
+
+/// The log start of a mirror follows its source, so the records that were never copied would go.
+async fn check_starts(steward: &Steward, topics: &[Arc<TopicImage>], twins: &[SeenTopic]) -> Done {
+    for (topic, twin) in topics.iter().zip(twins) {
+        let (ours, theirs): (_, Vec<_>) = (
+            Place::here(std::slice::from_ref(topic)),
+            Place::there(twin).collect(),
+        );
+        let here = ends::all(ends::marks(&steward.here, &ours, Mark::Start).await)?;
+        let there = ends::all(ends::marks(&steward.source, &theirs, Mark::Start).await)?;
+        if let Some((place, (start, _))) = ours
+            .iter()
+            .zip(here.into_iter().zip(there))
+            .find(|(_, it)| it.1 < it.0)
+        {
+            return Err(format!(
+                "the source would lose the records of {place} below offset {}, which --since left out. Delete them there first",
+                start.0
+            ));
+        }
+    }
+    Ok(())
+}
+
+async fn turn(steward: &Steward, order: &Order, way: &Source) -> Done {
+    let (stored, topics) = (steward.stored(), steward.topics_of(order, &[Phase::Open]));
+    let state = &stored.document.steward;
+    let mut fences = state.fences.clone();
+    fences.retain(|topic, _| order.topics.contains(topic));
+    let mut report = Vec::new();
+    if order
+        .topics
+        .iter()
+        .any(|it| state.write_back.contains_key(it))
+    {
+        report.push(format!(
+            "The new records of {} are written back to the source. Before clients return there, run `mirror reverse {} --finish`.",
+            promotion::size(&topics),
+            steward.name
+        ));
+    } else {
+        report.push(format!(
+            "The source follows {}, as mirror {}.",
+            promotion::size(&topics),
+            steward.name
+        ));
+        report.extend(Box::pin(install(steward, way, &topics)).await?);
+    }
+    fence::lift(steward, &fences).await?;
+    let end = |state: &mut State, lines: &mut Vec<String>| {
+        state.fences.retain(|topic, _| !fences.contains_key(topic));
+        lines.extend(report.iter().cloned());
+        Vec::new()
+    };
+    steward.conclude(order, None, end).await
+}
+
+/// Gives the source its mirror. Succeeds once that has reached this cluster and cut its logs, and returns what it has cut.
+async fn install(steward: &Steward, way: &Source, topics: &[Arc<TopicImage>]) -> Done<Vec<String>> {
+    let described = describe(steward, topics).await?;
+    let (document, changes) = plan(steward, way, topics, &described)?;
+    let old = described
+        .mirrors
+        .iter()
+        .find(|it| *it.name == *steward.name);
+    if !changes.is_empty() || old.is_none_or(|it| it.document != document.encode()) {
+        let request = MirrorRequest::Change(MirrorChange {
+            mirror: steward.name.to_string(),
+            expected_version: Some(old.map_or(0, |it| it.version)),
+            document: put(&document)?,
+            topics: changes,
+        });
+        steward.source.mirror(&Target::Controller, &request).await?;
+    }
+    let theirs = &document.steward;
+    if theirs.tails.is_empty() {
+        let cuts = theirs.notes.get(CUTS).into_iter().flatten();
+        return Ok(cuts.map(|it| format!("At the source, {it}.")).collect());
+    }
+    let waiting = listed(&theirs.tails.keys().collect::<Vec<_>>());
+    Err(match theirs.notes.get("tails").and_then(|it| it.first()) {
+        Some(why) => format!(
+            "the source can not follow {waiting} ({why}). Check --to and --to-config, and run `mirror reverse` again"
+        ),
+        None => format!("the source is cutting the logs of {waiting}"),
+    })
+}
+
+async fn describe(
+    steward: &Steward,
+    topics: &[Arc<TopicImage>],
+) -> Result<MirrorResponse, Failure> {
+    let request = MirrorRequest::Describe(topics.iter().map(|it| it.name.to_string()).collect());
+    steward.source.mirror(&Target::Controller, &request).await
+}
+
+/// The source's document, and the changes of its topics that do not follow yet.
+fn plan(
+    steward: &Steward,
+    way: &Source,
+    topics: &[Arc<TopicImage>],
+    described: &MirrorResponse,
+) -> Done<(Document, Vec<TopicChange>)> {
+    let (mut document, mut changes) = (base(steward, way, described)?, Vec::new());
+    for here in topics {
+        let name = here.name.as_str();
+        let there = described
+            .topics
+            .iter()
+            .find(|it| it.name == name && it.id == topics::source_id(here));
+        let there = there.ok_or_else(|| format!("the source has deleted topic {name}"))?;
+        let theirs = there.mirrored.as_ref().filter(|it| it.phase != Phase::Open);
+        match theirs {
+            Some(it) if *it.mirror == *steward.name && it.source_id == here.id => continue,
+            Some(it) => {
+                return Err(format!(
+                    "topic {name} belongs to mirror {} at the source",
+                    it.mirror
+                ));
+            }
+            None => {}
+        }
+        check_order(here, there)?;
+        let state = &mut document.steward;
+        let seams = here.mirrored.as_ref().map_or(&[][..], |it| &it.seams);
+        let tail = |index: usize| Tail::behind(seams.get(index));
+        state.tails.insert(
+            name.to_owned(),
+            (0..there.leaders.len()).map(tail).collect(),
+        );
+        state.opened.remove(name);
+        state.fences.remove(name);
+        state.notes.remove(CUTS);
+        if !document.topics.has(name) {
+            document.topics.included.push(name.to_owned());
+        }
+        let (topic, source_id) = (there.id, here.id);
+        changes.push(TopicChange::Follow { topic, source_id });
+        let partitions = here
+            .identities()
+            .zip(&here.partitions)
+            .take(there.leaders.len());
+        changes.extend(partitions.map(|(id, ours)| TopicChange::RaiseEpoch {
+            partition: TopicPartition {
+                topic_id: topic,
+                ..id
+            },
+            at_least: topics::above(ours.leader_epoch),
+        }));
+        changes.push(TopicChange::Seal(topic));
+    }
+    Ok((document, changes))
+}
+
+/// If both sides have opened a topic, the one that did so last has its clients. Its seam has the higher leader epoch.
+fn check_order(here: &TopicImage, there: &DescribedTopic) -> Done {
+    let epoch = |it: &Mirrored| Some(it.seams.first()?.leader_epoch);
+    let theirs = there.mirrored.as_ref().filter(|it| it.source_id == here.id);
+    if theirs.and_then(epoch) > here.mirrored.as_ref().and_then(|it| epoch(it)) {
+        return Err(format!(
+            "the source has opened topic {} again since. Run `mirror reverse` there",
+            here.name
+        ));
+    }
+    Ok(())
+}
+
+/// The source's document before its topics are added. A mirror that still copies topics from here goes on with them.
+fn base(steward: &Steward, way: &Source, described: &MirrorResponse) -> Done<Document> {
+    let (stored, view) = (steward.stored(), steward.handle.view());
+    let (ours, name) = (&stored.document, &steward.name);
+    let cluster_id = view.image.cluster_id().unwrap_or_default().to_owned();
+    let old = described.mirrors.iter().find(|it| *it.name == **name);
+    let old = old.map(|it| {
+        Document::decode(&it.document)
+            .ok()
+            .filter(|it| it.source.cluster_id == cluster_id)
+    });
+    let is_new = old.is_none();
+    let foreign =
+        || format!("the source has a mirror {name} of another cluster. Delete it there first");
+    let mut document = old.map_or_else(|| Ok(Document::default()), |it| it.ok_or_else(foreign))?;
+    if let Some(order) = document.steward.order() {
+        return Err(format!(
+            "mirror {name} of the source is busy ({})",
+            order.line()
+        ));
+    }
+    let is_idle = is_new || document.steward.is_finished;
+    if is_idle {
+        let opened = ours.steward.opened.keys().cloned();
+        document.topics = Names {
+            included: opened.collect(),
+            excluded: Vec::new(),
+        };
+        (document.groups, document.rules) = (ours.groups.clone(), Rules::None);
+        (document.since_ms, document.is_paused) = (None, false);
+        document.created_ms = steward.handle.now().wall_ms;
+        document.steward.is_finished = false;
+    }
+    if ours.steward.is_finished && (is_idle || ours.topics.included.is_empty()) {
+        (document.topics, document.rules) = (ours.topics.clone(), ours.rules);
+    }
+    document.replaces_groups = true;
+    document.source = Source {
+        cluster_id,
+        ..way.clone()
+    };
+    Ok(document)
+}
+
+/// For an election at the source.
+const PATIENCE: Duration = Duration::from_secs(5);

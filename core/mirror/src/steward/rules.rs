@@ -1,0 +1,51 @@
+//! ACLs and quotas follow the source. A mirror changes and removes only those that it has created.
+
+mod acls;
+mod quotas;
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::acls::Acl;
+pub(super) use self::acls::{create_acls, delete_acls, read_acls};
+use super::{Done, Steward};
+
+/// Which ACLs and quotas a mirror copies.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Rules {
+    /// All of them.
+    #[default]
+    All,
+    /// The rights on its topics, as ACLs that name just these. So nothing changes for other topics here.
+    Topics,
+    /// None.
+    None,
+}
+
+pub(super) const PERIOD: Duration = Duration::from_secs(3);
+
+/// One pass. Returns what can not follow.
+pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
+    let stored = steward.stored();
+    let document = &stored.document;
+    if document.is_paused || document.steward.is_finished || document.rules == Rules::None {
+        return Ok(Vec::new());
+    }
+    let mut notes = acls::follow(steward).await?;
+    if document.rules == Rules::All {
+        notes.extend(quotas::follow(steward).await?);
+    }
+    Ok(notes)
+}
+
+/// FNV-1a of the JSON. The document has no room for thousands of rules in full.
+fn digest(rule: &impl Serialize) -> u64 {
+    let bytes = serde_json::to_vec(rule).expect("all keys of a rule are strings");
+    let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)
+}
+
+/// Rules in one request, far below what an entry of the metadata log takes.
+const AT_ONCE: usize = 1_000;

@@ -1,0 +1,308 @@
+//! The settings of topics follow those of the source, except for the ones that belong to a cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use chronik_model::config::{check_topic_update, describe_topic};
+use chronik_model::{TopicName, mutant};
+use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use chronik_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use chronik_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use chronik_protocol::own::mirror::Phase;
+
+use super::fence::{MARKER_BYTES, SIZE_KEY};
+use super::{Done, Steward, listed, text};
+use crate::check::Settings;
+use crate::runtime::{Cluster, Failure, Target};
+
+/// The keys that decide which records a topic takes and keeps. Their values move with it even if they are defaults.
+pub const INHERITED_KEYS: [&str; 7] = [
+    "cleanup.policy",
+    "delete.retention.ms",
+    "max.message.bytes",
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
+
+pub(super) const PERIOD: Duration = Duration::from_secs(3);
+
+/// New values of one topic; `None` deletes one.
+pub(super) type Edits = Vec<(String, Option<String>)>;
+
+/// The settings of a topic.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Described {
+    /// Those that are set on it.
+    pub(super) own: Settings,
+    /// The other [`INHERITED_KEYS`].
+    inherited: Settings,
+}
+
+/// One pass. Returns what is left out.
+pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
+    let stored = steward.stored();
+    if stored.document.is_paused {
+        return Ok(Vec::new());
+    }
+    let mut topics = steward.topics(&[Phase::Following]);
+    topics.retain(|it| {
+        !stored.document.steward.is_leaving(it.name.as_str()) || mutant!(FenceIsCopied)
+    });
+    let names: Vec<_> = topics.iter().map(|it| it.name.clone()).collect();
+    let described = describe(&steward.source, &Target::Any, &names).await?;
+    // The name may be that of a new topic by now, whose retention is not meant for the old records.
+    let seen = match names.is_empty() {
+        true => Vec::new(),
+        false => steward.source.topics(Some(&names)).await?,
+    };
+    let seen: BTreeMap<_, _> = seen.iter().map(|it| (&it.name, it)).collect();
+    let (defaults, view) = (defaults(steward), steward.handle.view());
+    let (mut notes, mut changes) = (Vec::new(), Vec::new());
+    let mut left_out: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for (topic, described) in topics.iter().zip(described) {
+        let there = seen.get(&topic.name);
+        let is_same =
+            there.is_some_and(|it| it.error_code == 0 && super::topics::is_same(topic, it));
+        let now = view.image.topic(topic.id);
+        let Some(now) = now.filter(|it| is_same && steward.phase(it) == Some(Phase::Following))
+        else {
+            continue;
+        };
+        let Ok(described) = described.map_err(|why| notes.push(why)) else {
+            continue;
+        };
+        let (wanted, keys) = described.wanted(&defaults);
+        for key in keys {
+            left_out.entry(key).or_default().push(topic.name.as_str());
+        }
+        let edits = edits(&now.configs, &wanted, described.is_fenced());
+        changes.extend((!edits.is_empty()).then(|| (topic.name.clone(), edits)));
+    }
+    let results = alter(&steward.here, &changes, false).await?;
+    notes.extend(
+        results
+            .into_iter()
+            .filter_map(|it| Some(it.err()?.to_string())),
+    );
+    let left_out = left_out.iter();
+    notes.extend(
+        left_out.map(|(key, topics)| format!("{key} is not copied, of {}", listed(topics))),
+    );
+    Ok(notes)
+}
+
+/// The values of the [`INHERITED_KEYS`] for a topic here that sets none.
+pub(super) fn defaults(steward: &Steward) -> Settings {
+    let view = steward.handle.view();
+    let all = describe_topic(&Settings::new(), &view.layers()).into_iter();
+    let all = all.filter(|it| INHERITED_KEYS.contains(&it.key.name));
+    all.filter_map(|it| Some((it.name.into_owned(), it.value?)))
+        .collect()
+}
+
+/// The settings of these topics as one broker has them, in order.
+pub(super) async fn describe(
+    cluster: &Cluster,
+    broker: &Target,
+    topics: &[TopicName],
+) -> Done<Vec<Done<Described>>> {
+    let mut found = BTreeMap::new();
+    for some in topics.chunks(AT_ONCE) {
+        let resources = some.iter().map(|name| {
+            DescribeConfigsResource::default()
+                .with_resource_type(TOPIC)
+                .with_resource_name(text(name.as_str()))
+                .with_configuration_keys(None)
+        });
+        let request = DescribeConfigsRequest::default().with_resources(resources.collect());
+        for result in cluster.call(broker, &request).await?.results {
+            let mut described = Described::default();
+            for config in &result.configs {
+                let entry = config
+                    .value
+                    .as_ref()
+                    .map(|it| (config.name.to_string(), it.to_string()));
+                if config.config_source == SET_ON_TOPIC {
+                    described.own.extend(entry);
+                } else if INHERITED_KEYS.contains(&config.name.as_str()) {
+                    described.inherited.extend(entry);
+                }
+            }
+            found.insert(
+                result.resource_name.to_string(),
+                (result.error_code, described),
+            );
+        }
+    }
+    let answers = topics.iter().map(|name| {
+        let (code, described) = found
+            .remove(name.as_str())
+            .unwrap_or((-1, Described::default()));
+        Failure::check(
+            code,
+            format_args!("read the settings of topic {name} at the source"),
+        )?;
+        Ok(described)
+    });
+    Ok(answers.collect())
+}
+
+/// Changes settings, or with `is_trial` only asks whether it could. Returns a result for each topic, in order.
+pub(super) async fn alter(
+    cluster: &Cluster,
+    changes: &[(TopicName, Edits)],
+    is_trial: bool,
+) -> Result<Vec<Result<(), Failure>>, Failure> {
+    let mut found = BTreeMap::new();
+    for some in changes.chunks(AT_ONCE) {
+        let resources = some.iter().map(|(name, edits)| {
+            let configs = edits.iter().map(|(key, value)| {
+                AlterableConfig::default()
+                    .with_name(text(key))
+                    .with_config_operation(if value.is_some() { SET } else { DELETE })
+                    .with_value(value.as_deref().map(text))
+            });
+            AlterConfigsResource::default()
+                .with_resource_type(TOPIC)
+                .with_resource_name(text(name.as_str()))
+                .with_configs(configs.collect())
+        });
+        let request = IncrementalAlterConfigsRequest::default()
+            .with_resources(resources.collect())
+            .with_validate_only(is_trial);
+        let answers = cluster.call(&Target::Any, &request).await?.responses;
+        found.extend(
+            answers
+                .iter()
+                .map(|it| (it.resource_name.to_string(), it.error_code)),
+        );
+    }
+    let results = changes.iter().map(|(name, _)| {
+        let code = found.get(name.as_str()).copied().unwrap_or(-1);
+        Failure::check(code, format_args!("change the settings of topic {name}"))
+    });
+    Ok(results.collect())
+}
+
+impl Described {
+    /// What the copy is to have set, and the keys that it does not get.
+    pub(super) fn wanted(&self, defaults: &Settings) -> (Settings, BTreeSet<String>) {
+        let inherited = self.inherited.iter();
+        let differing = inherited.filter(|(key, value)| defaults.get(*key) != Some(value));
+        let (mut wanted, mut left_out) = (Settings::new(), BTreeSet::new());
+        for (key, value) in differing.chain(&self.own) {
+            if is_local(key) || check_topic_update(key, value).is_err() {
+                left_out.insert(key.clone());
+            } else if key != SIZE_KEY || !self.is_fenced() {
+                wanted.insert(key.clone(), value.clone());
+            }
+        }
+        (wanted, left_out)
+    }
+
+    /// Whether some mirror has set its fence, which hides the topic's real limit.
+    pub(super) fn is_fenced(&self) -> bool {
+        self.own.get(SIZE_KEY).is_some_and(|it| it == MARKER_BYTES) && !mutant!(FenceIsCopied)
+    }
+}
+
+fn edits(present: &Settings, wanted: &Settings, is_fenced: bool) -> Edits {
+    let new = wanted
+        .iter()
+        .filter(|(key, value)| present.get(*key) != Some(value));
+    let stays =
+        |key: &str| wanted.contains_key(key) || is_local(key) || (is_fenced && key == SIZE_KEY);
+    let old = present.keys().filter(|key| !stays(key));
+    let new = new.map(|(key, value)| (key.clone(), Some(value.clone())));
+    new.chain(old.map(|key| (key.clone(), None))).collect()
+}
+
+/// Whether a key is about the brokers of one cluster. A move must not switch syncing off, for one.
+fn is_local(key: &str) -> bool {
+    const PREFIXES: [&str; 6] = [
+        "confluent.",
+        "flush.",
+        "local.retention.",
+        "redpanda.",
+        "remote.",
+        "min.insync.",
+    ];
+    key.ends_with(".throttled.replicas") || PREFIXES.iter().any(|it| key.starts_with(it))
+}
+
+/// Kafka's numbers for the type of a resource, the source of a value, and operations.
+const TOPIC: i8 = 2;
+const SET_ON_TOPIC: i8 = 1;
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+/// Topics in one request.
+const AT_ONCE: usize = 200;
+
+#[cfg(test)]
+mod tests {
+    use super::{Described, Settings, edits};
+
+    fn settings(text: &str) -> Settings {
+        let pairs = text.split_whitespace().filter_map(|it| it.split_once('='));
+        pairs
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .collect()
+    }
+
+    #[track_caller]
+    fn check(own: &str, inherited: &str, present: &str, expected: &str) {
+        let described = Described {
+            own: settings(own),
+            inherited: settings(inherited),
+        };
+        let (wanted, _) = described.wanted(&settings("retention.ms=7 cleanup.policy=delete"));
+        let edits = edits(&settings(present), &wanted, described.is_fenced());
+        let words = edits
+            .into_iter()
+            .map(|(key, value)| format!("{key}={}", value.unwrap_or_default()));
+        assert_eq!(words.collect::<Vec<_>>().join(" "), expected);
+    }
+
+    #[test]
+    fn a_default_of_the_source_is_set_only_where_ours_differs() {
+        check(
+            "",
+            "retention.ms=9 cleanup.policy=delete",
+            "",
+            "retention.ms=9",
+        );
+        check("", "retention.ms=7", "retention.ms=9", "retention.ms=");
+        check("retention.ms=7", "", "", "retention.ms=7");
+    }
+
+    #[test]
+    fn the_settings_of_a_cluster_are_neither_copied_nor_removed() {
+        check(
+            "flush.messages=9 min.insync.replicas=3 confluent.x=1 unknown=1",
+            "",
+            "",
+            "",
+        );
+        check(
+            "",
+            "",
+            "min.insync.replicas=3 leader.replication.throttled.replicas=*",
+            "",
+        );
+    }
+
+    #[test]
+    fn a_fence_is_not_copied_and_keeps_the_limit_that_it_hides() {
+        check("max.message.bytes=78", "", "max.message.bytes=5000000", "");
+        check(
+            "max.message.bytes=79",
+            "",
+            "max.message.bytes=5000000",
+            "max.message.bytes=79",
+        );
+    }
+}

@@ -1,0 +1,216 @@
+//! The former source's part of `reverse`: it sets aside what its logs have behind the seams, and cuts them there.
+//!
+//! Leader epochs alone can not find that place: after a failover both clusters may have written under the same ones.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_controller::TopicImage;
+use chronik_model::{LeaderEpoch, Offset, mutant};
+use chronik_protocol::own::mirror::{Ends, Phase, Seam, TopicChange};
+use serde::{Deserialize, Serialize};
+
+use super::ends::{self, Place};
+use super::state::State;
+use super::{Done, Steward, fetch, promotion};
+use crate::{aside, reads};
+
+pub(super) const PERIOD: Duration = Duration::from_millis(250);
+
+/// The end and the last leader epoch of the other cluster's seam; the offset up to which the tail is set aside, and its bytes so far.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Tail(i64, i32, i64, u64);
+
+impl Tail {
+    /// Without a seam all records are behind it: the partition was added after the opening.
+    pub(super) fn behind(seam: Option<&Seam>) -> Self {
+        seam.map_or(Self(0, -1, 0, 0), |it| {
+            Self(it.end.0, it.last_epoch.0, 0, 0)
+        })
+    }
+}
+
+/// One pass. Returns what is in the way.
+pub(super) async fn cut(steward: &Steward) -> Done<Vec<String>> {
+    let stored = steward.stored();
+    let tails = &stored.document.steward.tails;
+    if tails.is_empty() || stored.document.is_paused {
+        return Ok(Vec::new());
+    }
+    let (sealed, mut failures) = (steward.topics(&[Phase::Sealed]), Vec::new());
+    for (name, tails) in tails {
+        let result = match sealed.iter().find(|it| it.name.as_str() == name) {
+            Some(topic) => Box::pin(cut_topic(steward, topic, tails)).await,
+            None => {
+                steward
+                    .change(|state| forget(state, name, tails).map(|()| Vec::new()))
+                    .await
+            }
+        };
+        failures.extend(result.err());
+    }
+    failures.into_iter().next().map_or(Ok(Vec::new()), Err)
+}
+
+async fn cut_topic(steward: &Steward, topic: &Arc<TopicImage>, tails: &[Tail]) -> Done {
+    let topics = std::slice::from_ref(topic);
+    let places = Place::here(topics);
+    let ends = promotion::settled(steward, &places).await?;
+    let seen = ends::seen(steward, topics).await?;
+    let theirs: Vec<_> = seen
+        .iter()
+        .flat_map(Place::there)
+        .take(places.len())
+        .collect();
+    if theirs.len() != places.len() || tails.len() != places.len() {
+        return Err(format!(
+            "the source lacks partitions of topic {}",
+            topic.name
+        ));
+    }
+    let points = points(steward, [&places, &theirs], tails).await?;
+    let (mut changes, mut lines) = (Vec::new(), Vec::new());
+    for (index, ((place, ends), point)) in places.iter().zip(&ends).zip(points).enumerate() {
+        if point >= ends.log_end {
+            continue;
+        }
+        Box::pin(keep(steward, place, index, point, ends)).await?;
+        // Compaction may have removed older values for records of the tail.
+        let is_anew = point < ends.clean_end || point < ends.log_start;
+        changes.push(TopicChange::Cut {
+            partition: place.id,
+            leader_epoch: ends.leader_epoch,
+            end: if is_anew { Offset(0) } else { point },
+        });
+        lines.push(format!(
+            "{place} is cut at offset {}; its records up to {} are in {}.aside",
+            point.0, ends.log_end.0, topic.name
+        ));
+    }
+    changes.push(TopicChange::Unseal(topic.id));
+    let follow = |state: &mut State| {
+        forget(state, topic.name.as_str(), tails)?;
+        let cuts = state.notes.remove(CUTS).into_iter().flatten();
+        let cuts = super::few(lines.iter().cloned().chain(cuts).collect());
+        state
+            .notes
+            .extend((!cuts.is_empty()).then(|| (CUTS.to_owned(), cuts)));
+        Ok(changes.clone())
+    };
+    steward.change(follow).await?;
+    lines.iter().for_each(|it| {
+        steward
+            .handle
+            .warn(format!("mirror {}: {it}", steward.name))
+    });
+    Ok(())
+}
+
+/// Where each log parts from the other cluster's: at the seam, or earlier if this cluster had lost and replaced records that the
+/// other had copied. Below the seam an epoch and an offset name one batch, so the search is that of a follower (KIP-279).
+async fn points(
+    steward: &Steward,
+    [ours, theirs]: [&[Place]; 2],
+    tails: &[Tail],
+) -> Done<Vec<Offset>> {
+    let seam = |it: &Tail| {
+        if mutant!(ReverseCutsByEpochs) {
+            (i64::MAX, i32::MAX)
+        } else {
+            (it.0, it.1)
+        }
+    };
+    let start = ours.iter().zip(tails.iter().map(seam));
+    let mut found: BTreeMap<_, _> = start
+        .map(|(place, it)| (place.index(), (Offset(it.0), LeaderEpoch(it.1))))
+        .collect();
+    for _ in 0..MAX_ROUNDS {
+        let before = found.clone();
+        for (cluster, places) in [(&steward.here, ours), (&steward.source, theirs)] {
+            let epoch = |it: &Place| found.get(&it.index()).map_or(LeaderEpoch::NONE, |it| it.1);
+            let asked: Vec<_> = places
+                .iter()
+                .filter(|it| epoch(it).0 >= 0)
+                .cloned()
+                .collect();
+            let answers = ends::all(ends::of_epochs(cluster, &asked, epoch).await)?;
+            for (place, (epoch, end)) in
+                asked.iter().zip(answers).filter(|(_, (_, end))| end.0 >= 0)
+            {
+                found
+                    .entry(place.index())
+                    .and_modify(|it| *it = (it.0.min(end), it.1.min(epoch)));
+            }
+        }
+        if found == before {
+            return Ok(found.into_values().map(|it| it.0).collect());
+        }
+    }
+    Err("the leader epochs of the two clusters never meet".to_owned())
+}
+
+/// Sets the records from `point` on aside, from where another node has left off.
+async fn keep(steward: &Steward, place: &Place, index: usize, point: Offset, ends: &Ends) -> Done {
+    let topic = place.topic.as_str();
+    let tail = || {
+        Some(
+            *steward
+                .stored()
+                .document
+                .steward
+                .tails
+                .get(topic)?
+                .get(index)?,
+        )
+    };
+    let mut from = point
+        .max(ends.log_start)
+        .max(Offset(tail().unwrap_or_default().2));
+    while from < ends.log_end {
+        if tail().unwrap_or_default().3 > steward.aside_limit() {
+            return Err(format!(
+                "{place} has too much behind its seam, and waits. Allow more with `mirror resume --aside-limit`"
+            ));
+        }
+        let bytes = fetch::one(&steward.here, place, from).await?;
+        let last = reads::end_of(&bytes);
+        let reached = last
+            .filter(|it| *it > from)
+            .ok_or_else(|| format!("{place} has no batch at offset {}", from.0))?;
+        aside::store(
+            &steward.here,
+            &place.topic,
+            place.index(),
+            &bytes,
+            from,
+            "reverse",
+        )
+        .await?;
+        let note = |state: &mut State| {
+            let tail = state.tails.get_mut(topic).and_then(|it| it.get_mut(index));
+            let tail = tail.ok_or("the log was cut meanwhile")?;
+            (tail.2, tail.3) = (tail.2.max(reached.0), tail.3 + bytes.len() as u64);
+            Ok(Vec::new())
+        };
+        steward.change(note).await?;
+        from = reached;
+    }
+    Ok(())
+}
+
+fn forget(state: &mut State, topic: &str, known: &[Tail]) -> Done {
+    let seams = |tails: &[Tail]| tails.iter().map(|it| (it.0, it.1)).collect::<Vec<_>>();
+    let removed = state
+        .tails
+        .remove(topic)
+        .filter(|it| seams(it) == seams(known));
+    removed
+        .map(drop)
+        .ok_or_else(|| format!("the logs of {topic} were cut meanwhile"))
+}
+
+/// The subject of the notes that name what was cut.
+pub(super) const CUTS: &str = "cuts";
+/// Each round but the last goes back by an epoch at least.
+const MAX_ROUNDS: usize = 1_000;

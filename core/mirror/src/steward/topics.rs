@@ -1,0 +1,243 @@
+//! The topics here follow those of the source: new ones, new partitions, leader epochs, and topics that are gone.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_controller::TopicImage;
+use chronik_model::{ErrorCode, LeaderEpoch, TopicId, TopicName, mutant};
+use chronik_protocol::own::mirror::{DocumentChange, NewMirroredTopic, Phase, TopicChange};
+
+use super::{Done, Steward, Stored, settings};
+use crate::runtime::{Failure, SeenTopic};
+
+pub(super) const PERIOD: Duration = Duration::from_secs(1);
+
+/// A change, and the topic that it is about.
+type Named = (TopicName, TopicChange);
+
+/// One pass. Returns what can not follow.
+pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
+    let stored = steward.stored();
+    if stored.document.is_paused || stored.document.steward.is_finished {
+        return Ok(Vec::new());
+    }
+    let seen = list(steward).await?;
+    let (stored, view) = (steward.stored(), steward.handle.view());
+    let (mut changes, mut new, mut notes) = (Vec::new(), Vec::new(), Vec::new());
+    for (name, there) in &seen {
+        let Some(here) = view.image.topic_by_name(name.as_str()) else {
+            new.extend(is_wanted(&stored, there, &seen).then_some(there));
+            continue;
+        };
+        // The orphans of a mirror that was deleted go on in the next one.
+        let phase = steward.phase(here).or_else(|| {
+            let mirrored = here.mirrored.as_ref()?;
+            let is_free = view.image.mirror(&mirrored.mirror).is_none();
+            let is_orphan = mirrored.phase == Phase::Orphaned;
+            (is_free && is_orphan && is_wanted(&stored, there, &seen)).then_some(Phase::Orphaned)
+        });
+        if phase.is_some() || is_wanted(&stored, there, &seen) {
+            match decide(here, phase, there) {
+                Ok(decided) => changes.extend(decided.into_iter().map(|it| (name.clone(), it))),
+                Err(note) => notes.push(note),
+            }
+        }
+    }
+    for some in new.chunks(AT_ONCE) {
+        let creations = creations(steward, some, &mut notes).await?;
+        notes.extend(apply(steward, &stored, creations).await?);
+    }
+    for some in changes.chunks(AT_ONCE) {
+        notes.extend(apply(steward, &stored, some.to_vec()).await?);
+    }
+    Ok(notes)
+}
+
+/// New leader epochs for the partitions whose epoch the source comes near. A Java client that has moved ignores Metadata with
+/// a lower epoch than it has seen.
+pub(super) fn raises(here: &TopicImage, there: &SeenTopic) -> Vec<TopicChange> {
+    let near = here.identities().filter_map(|partition| {
+        let theirs = there.partitions.get(&partition.partition)?.epoch;
+        let ours = here.partition(partition.partition)?.leader_epoch;
+        (theirs >= ours).then(|| TopicChange::RaiseEpoch {
+            partition,
+            at_least: above(theirs),
+        })
+    });
+    near.collect()
+}
+
+/// The topic's id at the source, or zero.
+pub(super) fn source_id(here: &TopicImage) -> TopicId {
+    here.mirrored
+        .as_ref()
+        .map_or(TopicId::ZERO, |it| it.source_id)
+}
+
+/// Whether the source's topic is the one that was copied, as far as ids tell.
+pub(super) fn is_same(here: &TopicImage, there: &SeenTopic) -> bool {
+    let known = source_id(here);
+    known == there.id
+        || known == TopicId::ZERO
+        || there.id == TopicId::ZERO
+        || mutant!(NewTopicFollowed)
+}
+
+/// Whether the source says that it has no such topic. A refusal says nothing.
+pub(super) fn is_gone(there: &SeenTopic) -> bool {
+    there.error_code == ErrorCode::UnknownTopicOrPartition.code()
+        || (there.error_code != 0 && mutant!(RefusalOrphans))
+}
+
+/// All topics of the source, and its answer about each of ours that the list lacks: a list leaves out what we may not describe.
+async fn list(steward: &Steward) -> Done<BTreeMap<TopicName, SeenTopic>> {
+    let named = |it: SeenTopic| (it.name.clone(), it);
+    let all = steward.source.topics(None).await?;
+    let mut seen: BTreeMap<_, _> = all.into_iter().map(named).collect();
+    let ours = steward.topics(&[Phase::Following, Phase::Orphaned]);
+    let names = ours.iter().map(|it| it.name.clone());
+    let missing: Vec<_> = names.filter(|it| !seen.contains_key(it)).collect();
+    if !missing.is_empty() {
+        let answers = steward.source.topics(Some(&missing)).await?;
+        seen.extend(answers.into_iter().map(named));
+    }
+    Ok(seen)
+}
+
+fn is_wanted(stored: &Stored, topic: &SeenTopic, all: &BTreeMap<TopicName, SeenTopic>) -> bool {
+    let (name, state) = (topic.name.as_str(), &stored.document.steward);
+    // Each cluster writes to its own topic of this name.
+    let is_aside = name
+        .strip_suffix(crate::aside::SUFFIX)
+        .is_some_and(|it| all.contains_key(it));
+    let is_left_out = topic.is_internal || topic.name.is_internal() || is_aside;
+    let is_over = state.is_finished || state.opened.contains_key(name);
+    let exists = topic.error_code == 0 && !topic.partitions.is_empty();
+    exists && !is_left_out && !is_over && stored.document.topics.has(name)
+}
+
+/// What becomes of a topic that both sides name, or else a note. `phase` is `None` for a topic that is not ours.
+fn decide(here: &TopicImage, phase: Option<Phase>, there: &SeenTopic) -> Done<Vec<TopicChange>> {
+    let (name, topic) = (&here.name, here.id);
+    let is_described = there.error_code == 0;
+    let is_lost = is_gone(there) || (is_described && !is_same(here, there));
+    match phase {
+        None => Err(format!(
+            "topic {name} is not copied, because this cluster has one of that name. Delete it here to have it copied"
+        )),
+        Some(Phase::Sealed | Phase::Open) => Ok(Vec::new()),
+        Some(Phase::Following) if is_lost => Ok(vec![TopicChange::Orphan(topic)]),
+        Some(Phase::Following) if is_described => {
+            let partitions = count(there);
+            let is_more = there.partitions.len() > here.partitions.len();
+            let grow = || vec![TopicChange::Grow { topic, partitions }];
+            Ok(if is_more { grow() } else { raises(here, there) })
+        }
+        Some(Phase::Orphaned) if is_gone(there) => Err(format!(
+            "topic {name} is orphaned: the source has deleted it. Delete it here, or promote it"
+        )),
+        // The broker that did not know it was behind.
+        Some(Phase::Orphaned)
+            if is_described && there.id != TopicId::ZERO && there.id == source_id(here) =>
+        {
+            let source_id = there.id;
+            Ok(vec![TopicChange::Follow { topic, source_id }])
+        }
+        Some(Phase::Orphaned) if is_described => Err(format!(
+            "topic {name} is orphaned: the source has created it anew. Delete it here to have the new one copied"
+        )),
+        Some(Phase::Following | Phase::Orphaned) => {
+            Failure::check(
+                there.error_code,
+                format_args!("describe topic {name} at the source"),
+            )?;
+            Ok(Vec::new())
+        }
+    }
+}
+
+/// A topic is not created without its settings, since this cluster's defaults might compact it.
+async fn creations(
+    steward: &Steward,
+    new: &[&SeenTopic],
+    notes: &mut Vec<String>,
+) -> Done<Vec<Named>> {
+    let names: Vec<_> = new.iter().map(|it| it.name.clone()).collect();
+    let described =
+        settings::describe(&steward.source, &crate::runtime::Target::Any, &names).await?;
+    let defaults = settings::defaults(steward);
+    let mut creations = Vec::new();
+    for (topic, described) in new.iter().zip(described) {
+        let Ok(described) =
+            described.map_err(|why| notes.push(format!("{why}, so it is not copied")))
+        else {
+            continue;
+        };
+        let epochs = topic.partitions.values().map(|it| it.epoch);
+        let creation = TopicChange::Create(NewMirroredTopic {
+            name: topic.name.to_string(),
+            source_id: topic.id,
+            partitions: count(topic),
+            replication_factor: -1,
+            configs: described.wanted(&defaults).0.into_iter().collect(),
+            first_epoch: above(epochs.max().unwrap_or(LeaderEpoch::NONE)),
+        });
+        creations.push((topic.name.clone(), creation));
+    }
+    Ok(creations)
+}
+
+/// Makes the changes that this cluster takes, and returns why it refuses the others. None is made if the document has changed
+/// since they were decided.
+async fn apply(steward: &Steward, stored: &Stored, changes: Vec<Named>) -> Done<Vec<String>> {
+    let (mut notes, mut lists) = (Vec::new(), vec![changes]);
+    while let Some(mut list) = lists.pop() {
+        let Some((name, _)) = list.first() else {
+            continue;
+        };
+        let changes = list.iter().map(|it| it.1.clone()).collect();
+        match steward
+            .commit(stored.version, DocumentChange::Keep, changes)
+            .await
+        {
+            Ok(()) => list.iter().for_each(|it| tell(steward, it)),
+            Err(Failure::Refused(code, why)) if !PASSING.contains(&code) => {
+                if list.len() == 1 {
+                    notes.push(format!("topic {name} does not follow the source: {why}"));
+                } else {
+                    lists.extend([list.split_off(list.len() / 2), list]);
+                }
+            }
+            Err(failure) => return Err(failure.into()),
+        }
+    }
+    Ok(notes)
+}
+
+fn tell(steward: &Steward, (name, change): &Named) {
+    if let TopicChange::Create(_) | TopicChange::Follow { .. } = change {
+        steward.info(&format!("topic {name} follows the source"));
+    } else if let TopicChange::Grow { partitions, .. } = change {
+        steward.info(&format!("topic {name} has {partitions} partitions now"));
+    }
+}
+
+fn count(topic: &SeenTopic) -> i32 {
+    i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)
+}
+
+pub(super) fn above(epoch: LeaderEpoch) -> LeaderEpoch {
+    LeaderEpoch(epoch.0.max(0).saturating_add(EPOCH_ROOM))
+}
+
+/// Refusals that say nothing about a topic.
+const PASSING: [ErrorCode; 4] = [
+    ErrorCode::InvalidUpdateVersion,
+    ErrorCode::NotController,
+    ErrorCode::RequestTimedOut,
+    ErrorCode::KafkaStorageError,
+];
+/// So many elections at the source pass before the next raise.
+const EPOCH_ROOM: i32 = 100;
+/// Changes in one entry.
+const AT_ONCE: usize = 200;

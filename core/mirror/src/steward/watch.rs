@@ -1,0 +1,143 @@
+//! For a day after its opening, what the source has behind the seam of a topic is set aside here.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_model::{Offset, mutant};
+use chronik_protocol::own::mirror::Phase;
+use serde::{Deserialize, Serialize};
+
+use super::ends::{self, Mark, Place};
+use super::state::{State, is_default};
+use super::{Done, Steward, fetch, topics};
+use crate::{aside, reads};
+
+pub(super) const PERIOD: Duration = Duration::from_secs(1);
+
+/// What the state keeps of an open topic.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Watch {
+    /// When the watch ends, in seconds since 1970; 0 once the source gets this cluster's records.
+    #[serde(rename = "until", skip_serializing_if = "is_default")]
+    pub(super) until_s: i64,
+    /// What was set aside.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) records: u64,
+    #[serde(skip_serializing_if = "is_default")]
+    bytes: u64,
+    /// By partition, the source's first offset that was not looked at, where that is not the seam.
+    #[serde(skip_serializing_if = "is_default")]
+    next: BTreeMap<i32, i64>,
+}
+
+impl Watch {
+    /// Of a topic that is opened at this time, in ms since 1970.
+    pub(super) fn beginning(now_ms: i64) -> Self {
+        Self {
+            until_s: now_ms / 1000 + WATCH_S,
+            ..Self::default()
+        }
+    }
+}
+
+/// One pass. Returns what can not be watched.
+pub(super) async fn look(steward: &Steward) -> Done<Vec<String>> {
+    let (stored, now_s) = (steward.stored(), steward.handle.now().wall_ms / 1000);
+    let watches = &stored.document.steward.opened;
+    let mut watched = steward.topics(&[Phase::Open]);
+    watched.retain(|it| {
+        watches
+            .get(it.name.as_str())
+            .is_some_and(|it| it.until_s > now_s)
+    });
+    if stored.document.is_paused || mutant!(LateRecordsIgnored) {
+        return Ok(Vec::new());
+    }
+    let seen = ends::seen(steward, &watched).await;
+    let seen = seen.map_err(|why| format!("the source is not watched for late records: {why}"))?;
+    let (mut places, mut seams) = (Vec::new(), Vec::new());
+    for (here, there) in watched
+        .iter()
+        .zip(&seen)
+        .filter(|(here, there)| topics::is_same(here, there))
+    {
+        for place in Place::there(there) {
+            seams.push(here.seam(place.index()).map_or(Offset(0), |it| it.end));
+            places.push(place);
+        }
+    }
+    let ends = ends::marks(&steward.source, &places, Mark::End).await;
+    let mut failures = Vec::new();
+    for ((place, seam), end) in places.iter().zip(seams).zip(ends) {
+        let kept = async { keep(steward, place, seam, end?).await };
+        failures.extend(Box::pin(kept).await.err());
+    }
+    failures.into_iter().next().map_or(Ok(Vec::new()), Err)
+}
+
+/// A node that dies between the two writes leaves records twice in the other topic, under the same offset in their headers.
+async fn keep(steward: &Steward, place: &Place, seam: Offset, end: Offset) -> Done {
+    let (topic, index) = place.key();
+    let watch = |state: &State| {
+        state
+            .opened
+            .get(&topic)
+            .filter(|it| it.until_s > 0)
+            .cloned()
+    };
+    while let Some(known) = watch(&steward.stored().document.steward) {
+        let next = known.next.get(&index).map_or(seam, |it| Offset(*it));
+        if next >= end {
+            break;
+        }
+        if known.bytes > steward.aside_limit() {
+            return Err(format!(
+                "the source has taken too much of {topic} since it was opened here, so {place} is not set aside from offset {}. Stop its producers, and see `mirror resume --aside-limit`",
+                next.0
+            ));
+        }
+        let start = ends::all(
+            ends::marks(&steward.source, std::slice::from_ref(place), Mark::Start).await,
+        )?;
+        let from = start.into_iter().fold(next, Offset::max);
+        let bytes = fetch::one(&steward.source, place, from).await?;
+        let reached = reads::end_of(&bytes).unwrap_or(from);
+        // After a `reverse` these may be our own records.
+        if reached <= next || watch(&steward.stored().document.steward).as_ref() != Some(&known) {
+            break;
+        }
+        let records = aside::store(
+            &steward.here,
+            &place.topic,
+            place.index(),
+            &bytes,
+            from,
+            "late",
+        )
+        .await?;
+        let records = records.unsigned_abs();
+        let note = |state: &mut State| {
+            if let Some(watch) = state
+                .opened
+                .get_mut(&topic)
+                .filter(|it| it.next == known.next)
+            {
+                watch.next.insert(index, reached.0);
+                watch.records += records;
+                watch.bytes += bytes.len() as u64;
+            }
+            Ok(Vec::new())
+        };
+        steward.change(note).await?;
+        if records > 0 {
+            steward.handle.warn(format!(
+                "mirror {}: the source has records behind the seam of {place}, from offset {}. They are in {topic}.aside: {records}",
+                steward.name, from.0
+            ));
+        }
+    }
+    Ok(())
+}
+
+const WATCH_S: i64 = 24 * 3600;

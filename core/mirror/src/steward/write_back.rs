@@ -1,0 +1,250 @@
+//! The way back to Kafka, which lets nobody choose offsets: the committed records behind the seams are produced to it.
+//!
+//! One idempotent producer writes each partition. Its sequence numbers follow from the source's offsets, so the source takes
+//! no record twice, even from two nodes.
+
+mod offsets;
+mod parcel;
+mod round;
+mod route;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_controller::TopicImage;
+use chronik_protocol::messages::InitProducerIdRequest;
+use chronik_protocol::own::mirror::{Phase, TopicChange};
+use serde::{Deserialize, Serialize};
+
+use self::offsets::Committed;
+use self::round::Round;
+use self::route::Route;
+use super::ends::{self, Key, Mark, Place};
+use super::state::{Order, State, Step};
+use super::{Done, Steward, listed, promotion};
+use crate::groups;
+use crate::runtime::{SeenTopic, Target};
+
+/// What the state keeps of a topic that is written back.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct WriteBack {
+    /// A producer id of the source.
+    producer: i64,
+    /// By partition.
+    routes: BTreeMap<i32, Route>,
+}
+
+/// How far this node knows the partitions to be written.
+pub(super) type Positions = Rc<RefCell<BTreeMap<Key, Position>>>;
+
+/// The source's log ends at `there`, and has all committed records below `here`.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Position {
+    here: i64,
+    there: i64,
+    /// The source has refused a batch as too large, so none are joined.
+    is_narrow: bool,
+}
+
+impl WriteBack {
+    /// Says so if the source has records that this cluster lacks. Kafka can not cut them off.
+    pub(super) fn line(&self, topic: &str) -> Option<String> {
+        let longer = self.routes.iter().filter(|it| it.1.first > it.1.seam);
+        let longer = longer
+            .map(|(index, it)| format!("[{index}] from offset {} to {}", it.seam, it.first - 1));
+        let longer: Vec<_> = longer.collect();
+        (!longer.is_empty()).then(|| {
+            format!(
+                "The source keeps records of {topic} that came behind the seam: {}.",
+                listed(&longer)
+            )
+        })
+    }
+}
+
+/// The routes of those topics that are not written back yet.
+pub(super) async fn plan(
+    steward: &Steward,
+    topics: &[Arc<TopicImage>],
+    twins: &[SeenTopic],
+) -> Done<Vec<(String, WriteBack)>> {
+    let request = InitProducerIdRequest::default()
+        .with_transactional_id(None)
+        .with_transaction_timeout_ms(i32::MAX);
+    let producer = steward
+        .source
+        .insist(&Target::Any, &request, |it| it.error_code)
+        .await?
+        .producer_id
+        .0;
+    let (stored, mut planned) = (steward.stored(), Vec::new());
+    for (topic, twin) in topics.iter().zip(twins) {
+        let (name, state) = (topic.name.as_str(), &stored.document.steward);
+        if state.write_back.contains_key(name) {
+            continue;
+        }
+        if state.opened.get(name).is_some_and(|it| it.until_s == 0) {
+            return Err(format!(
+                "topic {name} was handed back before. Delete it and the mirror here, and create a new mirror"
+            ));
+        }
+        let places: Vec<_> = Place::there(twin).collect();
+        let stable = ends::all(ends::marks(&steward.source, &places, Mark::Stable).await)?;
+        let ends = ends::all(ends::marks(&steward.source, &places, Mark::End).await)?;
+        let (seams, mut routes) = (
+            topic.mirrored.as_ref().map_or(&[][..], |it| &it.seams),
+            BTreeMap::new(),
+        );
+        for (index, (place, (stable, end))) in
+            places.iter().zip(stable.into_iter().zip(ends)).enumerate()
+        {
+            let seam = seams.get(index).map_or(0, |it| it.end.0);
+            if stable != end {
+                return Err(format!(
+                    "{place} has a transaction open at the source. Try again when it has ended"
+                ));
+            }
+            if end.0 < seam {
+                return Err(format!(
+                    "the source has lost records: {place} ends at offset {} there, below the seam at {seam}",
+                    end.0
+                ));
+            }
+            routes.insert(place.index().0, Route::new(seam, end.0));
+        }
+        planned.push((name.to_owned(), WriteBack { producer, routes }));
+    }
+    Ok(planned)
+}
+
+/// Writes back whatever the document names, until it is dropped.
+pub(super) async fn run(steward: Steward) {
+    let (mut committed, mut due) = (Committed::new(), steward.handle.now().mono);
+    let mut earlier = Vec::new();
+    for turn in 0.. {
+        let is_wanted = || {
+            let stored = steward.stored();
+            let state = &stored.document.steward;
+            // Until then the fences are there.
+            let is_turning = state.order().is_some_and(|it| it.step == Step::Turning);
+            (!state.write_back.is_empty() && !stored.document.is_paused && !is_turning)
+                .then_some(())
+        };
+        steward.handle.until_view(|_| is_wanted()).await;
+        let round = Box::pin(Round::make(&steward, &committed, turn)).await;
+        if steward.handle.now().mono >= due {
+            let names: Vec<_> = topics_of(&steward)
+                .iter()
+                .map(|it| it.name.clone())
+                .collect();
+            let copied = Box::pin(offsets::copy(&steward, &names, &mut committed)).await;
+            let mut lines = copied.unwrap_or_else(|why| vec![why]);
+            lines.extend(round.as_ref().map_or_else(|why| vec![why.clone()], notes));
+            // An election is no news.
+            let lasting = lines
+                .iter()
+                .filter(|it| earlier.contains(*it))
+                .cloned()
+                .collect();
+            steward.note(SUBJECT, lasting).await;
+            (earlier, due) = (lines, steward.handle.now().mono + OFFSETS_PERIOD);
+        }
+        let is_behind = round.is_ok_and(|it| it.has_moved && it.behind > 0);
+        steward
+            .handle
+            .sleep(if is_behind {
+                Duration::from_millis(1)
+            } else {
+                PAUSE
+            })
+            .await;
+    }
+}
+
+/// A step of `reverse --finish`: fences the topics here, and ends once the source has all records and offsets.
+pub(super) async fn hand_back(steward: &Steward, order: &Order) -> Done {
+    let topics = topics_of(steward);
+    let names: Vec<_> = topics.iter().map(|it| it.name.clone()).collect();
+    if order.step == Step::Checking {
+        if topics.is_empty() {
+            return steward.refuse(order, "no topic is written back to Kafka. To return to a cluster of Chronik, promote the mirror there").await;
+        }
+        let readers = groups::readers(&steward.here, &names).await?;
+        if !readers.is_empty() {
+            let why = format!(
+                "groups still read these topics here: {}. Stop their consumers first",
+                listed(&readers)
+            );
+            return steward.refuse(order, &why).await;
+        }
+        let fence = |_: &mut State, order: &mut Order| {
+            order.topics = names.iter().map(ToString::to_string).collect();
+            order.step = Step::Fencing;
+            Ok(topics.iter().map(|it| TopicChange::Fence(it.id)).collect())
+        };
+        return steward.advance(order, fence).await;
+    }
+    let places = Place::here(&topics);
+    for (place, ends) in places
+        .iter()
+        .zip(ends::all(ends::exact(&steward.here, &places).await)?)
+    {
+        if !ends.is_fenced || ends.last_stable != ends.log_end {
+            return Err(format!(
+                "{place} has a transaction open here, or records that its replicas lack"
+            ));
+        }
+        if steward
+            .written
+            .borrow()
+            .get(&place.key())
+            .is_none_or(|it| it.here < ends.log_end.0)
+        {
+            return Err(format!(
+                "the last records of {place} are not written back. See `mirror status`"
+            ));
+        }
+    }
+    let refusals = Box::pin(offsets::copy(steward, &names, &mut Committed::new())).await?;
+    let end = |state: &mut State, lines: &mut Vec<String>| {
+        state.write_back.clear();
+        state.notes.remove(SUBJECT);
+        let size = promotion::size(&topics);
+        lines.push(format!("The source has all records and offsets of {size}. They take no more records here: point the clients at the source."));
+        lines.extend(refusals.iter().map(|it| format!("Note: {it}.")));
+        Vec::new()
+    };
+    steward.conclude(order, None, end).await
+}
+
+fn topics_of(steward: &Steward) -> Vec<Arc<TopicImage>> {
+    let (stored, mut topics) = (steward.stored(), steward.topics(&[Phase::Open]));
+    topics.retain(|it| {
+        stored
+            .document
+            .steward
+            .write_back
+            .contains_key(it.name.as_str())
+    });
+    topics
+}
+
+/// The lag is rounded, since each new note is an entry of the metadata.
+fn notes(round: &Round) -> Vec<String> {
+    let digits = round.behind.checked_ilog10().filter(|it| *it >= 4);
+    let behind =
+        digits.map(|it| format!("the source is more than {} offsets behind", 10i64.pow(it)));
+    behind
+        .into_iter()
+        .chain(round.obstacles.values().cloned())
+        .collect()
+}
+
+const SUBJECT: &str = "write back";
+/// Between rounds that have reached the ends. A round with a gap is an entry of the metadata.
+const PAUSE: Duration = Duration::from_millis(250);
+const OFFSETS_PERIOD: Duration = Duration::from_secs(2);

@@ -1,0 +1,116 @@
+//! The offsets that groups commit here, translated and committed at the source.
+
+use std::collections::BTreeMap;
+
+use chronik_model::{ErrorCode, TopicName};
+use chronik_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use chronik_protocol::messages::{self, GroupId, OffsetCommitRequest};
+use chronik_protocol::own::handover::CopiedOffset;
+
+use crate::groups;
+use crate::runtime::{Failure, Target};
+use crate::steward::ends::Key;
+use crate::steward::{Done, Steward, text};
+
+/// By partition and group, the offsets here at the last pass.
+pub(super) type Committed = BTreeMap<Key, BTreeMap<String, i64>>;
+
+/// One pass. Returns the groups that the source has refused.
+///
+/// An offset at the source goes back only if the group was seen to go back here: a group may have returned already.
+pub(super) async fn copy(
+    steward: &Steward,
+    topics: &[TopicName],
+    known: &mut Committed,
+) -> Done<Vec<String>> {
+    let ours = groups::committed(&steward.here, topics).await?;
+    let theirs = groups::committed(&steward.source, topics).await?;
+    let (stored, mut now, mut refusals) = (steward.stored(), Committed::new(), Vec::new());
+    for (group, offsets) in ours
+        .into_iter()
+        .filter(|it| stored.document.groups.has(&it.0))
+    {
+        let there = theirs.get(&group).into_iter().flatten();
+        let there: BTreeMap<_, _> = there.map(|it| (key(it), it.offset.0)).collect();
+        let mut changed = Vec::new();
+        for offset in offsets {
+            let (key, here) = (key(&offset), offset.offset.0);
+            let routes = stored.document.steward.write_back.get(&key.0);
+            let route = routes.and_then(|it| it.routes.get(&key.1));
+            let written = steward.written.borrow().get(&key).map(|it| it.there);
+            let has_gone_back = known
+                .get(&key)
+                .and_then(|it| it.get(&group))
+                .is_some_and(|it| here < *it);
+            if let Some((route, written)) = route.zip(written) {
+                let wanted = route.there_of(here).min(written);
+                let is_due = there
+                    .get(&key)
+                    .is_none_or(|it| *it < wanted || has_gone_back);
+                changed.extend(is_due.then_some((offset, wanted)));
+            }
+            now.entry(key).or_default().insert(group.clone(), here);
+        }
+        match commit(steward, &group, &changed).await {
+            Err(Failure::Refused(ErrorCode::UnknownMemberId, _)) => {
+                refusals.push(format!(
+                    "group {group} has members at the source, so its offsets are not written back"
+                ));
+            }
+            Err(Failure::Refused(ErrorCode::GroupAuthorizationFailed, _)) => {
+                refusals.push(format!("the offsets of group {group} are not written back: the source's user lacks Read on it"));
+            }
+            result => result?,
+        }
+    }
+    *known = now;
+    Ok(refusals)
+}
+
+fn key(offset: &CopiedOffset) -> Key {
+    (offset.topic.clone(), offset.partition)
+}
+
+async fn commit(
+    steward: &Steward,
+    group: &str,
+    offsets: &[(CopiedOffset, i64)],
+) -> Result<(), Failure> {
+    if offsets.is_empty() {
+        return Ok(());
+    }
+    let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+    for (copied, offset) in offsets {
+        let partition = OffsetCommitRequestPartition::default()
+            .with_partition_index(copied.partition)
+            .with_committed_offset(*offset)
+            .with_committed_metadata(Some(text(&copied.metadata)));
+        topics
+            .entry(copied.topic.as_str())
+            .or_default()
+            .push(partition);
+    }
+    let topics = topics.into_iter().map(|(name, partitions)| {
+        OffsetCommitRequestTopic::default()
+            .with_name(messages::TopicName(text(name)))
+            .with_partitions(partitions)
+    });
+    let request = OffsetCommitRequest::default()
+        .with_group_id(GroupId(text(group)))
+        .with_topics(topics.collect());
+    let code = |answer: &messages::OffsetCommitResponse| {
+        let mut codes = answer
+            .topics
+            .iter()
+            .flat_map(|it| &it.partitions)
+            .map(|it| it.error_code);
+        codes.find(|it| *it != 0).unwrap_or(0)
+    };
+    steward
+        .source
+        .insist(&Target::Group(group.to_owned()), &request, code)
+        .await
+        .map(drop)
+}

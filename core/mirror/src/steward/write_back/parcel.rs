@@ -1,0 +1,137 @@
+//! The committed records of a Fetch, as one batch for the source.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use chronik_model::batch::{
+    BatchBuilder, BatchSpec, BatchView, ControlKind, EndTxnMarker, ProducerState, batches, records,
+};
+use chronik_model::compression::{Codec, DecompressLimits, Decompressor};
+
+use crate::steward::Done;
+use crate::steward::fetch::Fetched;
+
+/// What one Produce brings of a partition.
+#[derive(Debug, Default)]
+pub(super) struct Parcel {
+    /// Empty if no record was committed.
+    pub(super) batch: Bytes,
+    /// The first offset here and the number of records, for each run without a gap.
+    pub(super) runs: Vec<(i64, i64)>,
+    /// The first offset here that it does not cover.
+    pub(super) next: i64,
+}
+
+/// Where a parcel ends.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Limits {
+    /// Batches are joined up to this size, as they are stored. The first is taken whatever its size.
+    pub(super) bytes: usize,
+    pub(super) runs: usize,
+}
+
+impl Parcel {
+    /// Of the records from offset `from` on.
+    pub(super) fn pack(
+        fetched: &Fetched,
+        from: i64,
+        producer: ProducerState,
+        limits: Limits,
+    ) -> Done<Self> {
+        let mut parcel = Self {
+            next: from,
+            ..Self::default()
+        };
+        let (mut open, mut bytes) = (None::<(BatchBuilder, Codec)>, 0);
+        for (batch, is_committed) in judged(fetched)? {
+            let codec = batch.header().compression().map_err(|it| it.to_string())?;
+            if is_committed {
+                bytes += batch.bytes().len();
+                let is_full = |it: &(BatchBuilder, Codec)| {
+                    it.1 != codec || bytes > limits.bytes || it.0.size_bytes() > MAX_UNPACKED_BYTES
+                };
+                if open.as_ref().is_some_and(is_full) {
+                    break;
+                }
+                let spec = BatchSpec {
+                    producer: Some(producer),
+                    codec,
+                    ..BatchSpec::default()
+                };
+                let (builder, _) = open.get_or_insert_with(|| (BatchBuilder::new(spec), codec));
+                if !parcel.add(builder, &batch, limits.runs)? {
+                    break;
+                }
+            }
+            parcel.next = parcel.next.max(batch.header().next_offset().0);
+        }
+        if let Some((builder, _)) = open.filter(|it| it.0.record_count() > 0) {
+            parcel.batch = builder.finish().map_err(|it| it.to_string())?.into();
+        }
+        Ok(parcel)
+    }
+
+    pub(super) fn count(&self) -> i64 {
+        self.runs.iter().map(|it| it.1).sum()
+    }
+
+    /// Returns whether it took the whole batch.
+    fn add(
+        &mut self,
+        builder: &mut BatchBuilder,
+        batch: &BatchView<'_>,
+        max_runs: usize,
+    ) -> Done<bool> {
+        let mut scratch = Decompressor::default();
+        for record in records(
+            batch,
+            &mut scratch,
+            DecompressLimits::of_topic(batch.bytes().len()),
+        )
+        .map_err(|it| it.to_string())?
+        {
+            let record = record.map_err(|it| it.to_string())?;
+            let (offset, is_full) = (record.offset.0, self.runs.len() >= max_runs);
+            match self.runs.last_mut() {
+                _ if offset < self.next => continue,
+                Some(run) if run.0 + run.1 == offset => run.1 += 1,
+                _ if is_full => return Ok(false),
+                _ => self.runs.push((offset, 1)),
+            }
+            let headers: Vec<_> = record.headers.collect();
+            builder
+                .append(record.timestamp, record.key, record.value, &headers)
+                .map_err(|it| it.to_string())?;
+            self.next = offset + 1;
+        }
+        Ok(true)
+    }
+}
+
+/// Each batch, and whether a `read_committed` consumer sees its records.
+fn judged(fetched: &Fetched) -> Done<Vec<(BatchView<'_>, bool)>> {
+    let mut coming: BTreeSet<_> = fetched.aborted.iter().copied().collect();
+    let (mut aborting, mut judged) = (BTreeSet::new(), Vec::new());
+    for batch in batches(&fetched.batches) {
+        let batch = batch
+            .and_then(|it| it.check_crc().map(|()| it))
+            .map_err(|it| it.to_string())?;
+        let (header, producer) = (batch.header(), batch.header().producer_id().0);
+        while coming
+            .first()
+            .is_some_and(|it| it.0 <= header.last_offset().0)
+        {
+            aborting.extend(coming.pop_first().map(|it| it.1));
+        }
+        if EndTxnMarker::of_batch(&batch).is_some_and(|it| it.kind == ControlKind::Abort) {
+            aborting.remove(&producer);
+        }
+        let is_hidden =
+            header.is_control() || (header.is_transactional() && aborting.contains(&producer));
+        judged.push((batch, !is_hidden));
+    }
+    Ok(judged)
+}
+
+/// No further batch is joined to so many bytes of records.
+const MAX_UNPACKED_BYTES: usize = 4 << 20;

@@ -1,0 +1,309 @@
+//! One Fetch here, and one Produce to the source.
+
+use std::collections::BTreeMap;
+
+use chronik_model::batch::{ProducerState, batches};
+use chronik_model::{ErrorCode, Offset, ProducerEpoch, ProducerId, mutant};
+use chronik_protocol::messages::ProduceRequest;
+use chronik_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+
+use super::offsets::Committed;
+use super::parcel::{Limits, Parcel};
+use super::route::Route;
+use super::{Position, topics_of};
+use crate::runtime::{Target, wire_name};
+use crate::steward::ends::{self, Key, Mark, Place};
+use crate::steward::{Done, State, Steward, fetch, topics};
+
+/// What a round has seen.
+#[derive(Debug, Default)]
+pub(super) struct Round {
+    /// Whether any partition has gone on.
+    pub(super) has_moved: bool,
+    /// Committed offsets that are not written yet.
+    pub(super) behind: i64,
+    /// Why a partition has not.
+    pub(super) obstacles: BTreeMap<Key, String>,
+}
+
+/// A partition on both sides.
+#[derive(Debug)]
+struct Pair {
+    here: Place,
+    there: Place,
+    producer: ProducerId,
+    route: Route,
+}
+
+impl Round {
+    /// `turn` counts the rounds, so that each partition is the first of a Fetch at times.
+    pub(super) async fn make(steward: &Steward, committed: &Committed, turn: usize) -> Done<Self> {
+        let mut round = Self::default();
+        let mut pairs = round.pairs(steward).await?;
+        let theirs: Vec<_> = pairs.values().map(|it| it.there.clone()).collect();
+        let their_ends = ends::marks(&steward.source, &theirs, Mark::End).await;
+        for ((key, pair), end) in pairs.iter().zip(their_ends) {
+            let found = async { find(steward, pair, end?).await };
+            round
+                .obstacles
+                .extend(Box::pin(found).await.err().map(|why| (key.clone(), why)));
+        }
+        pairs.retain(|key, _| !round.obstacles.contains_key(key));
+        let parcels = Box::pin(round.pack(steward, &pairs, turn)).await;
+        let note = |state: &mut State| {
+            note(steward, state, &parcels, committed, pairs.len()).map(|()| Vec::new())
+        };
+        if !mutant!(GapNotedLate) {
+            steward.change(note).await?;
+        }
+        let before = steward.written.borrow().clone();
+        Box::pin(round.send(steward, &pairs, &parcels)).await;
+        if mutant!(GapNotedLate) {
+            let after = steward.written.replace(before);
+            steward.change(note).await?;
+            steward.written.replace(after);
+        }
+        Ok(round)
+    }
+
+    /// A partition that was added on both sides gets its route here.
+    async fn pairs(&mut self, steward: &Steward) -> Done<BTreeMap<Key, Pair>> {
+        let ours = topics_of(steward);
+        let seen = ends::seen(steward, &ours).await?;
+        let same = ours
+            .iter()
+            .zip(&seen)
+            .filter(|(here, there)| topics::is_same(here, there));
+        let mut theirs: BTreeMap<_, _> = same
+            .flat_map(|it| Place::there(it.1))
+            .map(|it| (it.key(), it))
+            .collect();
+        let (stored, mut pairs) = (steward.stored(), BTreeMap::new());
+        for here in Place::here(&ours) {
+            let key = here.key();
+            let (Some(there), Some(topic)) = (
+                theirs.remove(&key),
+                stored.document.steward.write_back.get(&key.0),
+            ) else {
+                self.obstacles.insert(
+                    key,
+                    format!(
+                        "the source does not have {here}. Add partitions there if it has fewer"
+                    ),
+                );
+                continue;
+            };
+            let Some(route) = topic.routes.get(&key.1).cloned() else {
+                let add = |state: &mut State| {
+                    let topic = state
+                        .write_back
+                        .get_mut(&key.0)
+                        .ok_or("the topic is not written back")?;
+                    topic
+                        .routes
+                        .entry(key.1)
+                        .or_insert_with(|| Route::new(0, 0));
+                    Ok(Vec::new())
+                };
+                steward.change(add).await?;
+                continue;
+            };
+            let producer = ProducerId(topic.producer);
+            pairs.insert(
+                key,
+                Pair {
+                    here,
+                    there,
+                    producer,
+                    route,
+                },
+            );
+        }
+        Ok(pairs)
+    }
+
+    async fn pack(
+        &mut self,
+        steward: &Steward,
+        pairs: &BTreeMap<Key, Pair>,
+        turn: usize,
+    ) -> BTreeMap<Key, Parcel> {
+        let mut places: Vec<_> = pairs.values().map(|it| it.here.clone()).collect();
+        places.rotate_left(turn % pairs.len().max(1));
+        let positions = steward.written.borrow().clone();
+        let position = |key: &Key| positions.get(key).copied().unwrap_or_default();
+        let fetched = fetch::fetch(
+            &steward.here,
+            &places,
+            |it| Offset(position(&it.key()).here),
+            true,
+        )
+        .await;
+        let mut parcels = BTreeMap::new();
+        for (key, fetched) in places.iter().map(Place::key).zip(fetched) {
+            let (at, pair) = (position(&key), &pairs[&key]);
+            let producer = ProducerState {
+                id: pair.producer,
+                epoch: ProducerEpoch(0),
+                base_sequence: pair.route.sequence(at.there),
+            };
+            let limits = Limits {
+                bytes: if at.is_narrow { 0 } else { JOINED_BYTES },
+                runs: (NEW_RUNS / pairs.len()).max(1),
+            };
+            let packed = fetched.and_then(|it| {
+                Ok((
+                    Parcel::pack(&it, at.here, producer, limits)?,
+                    it.last_stable,
+                ))
+            });
+            match packed {
+                Ok((parcel, stable)) => {
+                    self.behind = self.behind.saturating_add((stable.0 - parcel.next).max(0));
+                    parcels.extend((parcel.next > at.here).then_some((key, parcel)));
+                }
+                Err(why) => drop(self.obstacles.insert(key, why)),
+            }
+        }
+        parcels
+    }
+
+    async fn send(
+        &mut self,
+        steward: &Steward,
+        pairs: &BTreeMap<Key, Pair>,
+        parcels: &BTreeMap<Key, Parcel>,
+    ) {
+        let filled = parcels.iter().filter(|it| !it.1.batch.is_empty());
+        let places: Vec<_> = filled.map(|it| pairs[it.0].there.clone()).collect();
+        let ask = async |leader: Target, places: &[&Place]| {
+            let topics = ends::by_topic(places).map(|(name, places)| {
+                let partitions = places.iter().map(|it| {
+                    let batch = parcels[&it.key()].batch.clone();
+                    PartitionProduceData::default()
+                        .with_index(it.index().0)
+                        .with_records(Some(batch))
+                });
+                TopicProduceData::default()
+                    .with_name(wire_name(name))
+                    .with_partition_data(partitions.collect())
+            });
+            let request = ProduceRequest::default()
+                .with_acks(-1)
+                .with_timeout_ms(TIMEOUT_MS)
+                .with_topic_data(topics.collect());
+            let topics = steward.source.call(&leader, &request).await?.responses;
+            let answers = topics.iter().flat_map(|topic| {
+                let partitions = topic.partition_responses.iter();
+                partitions.map(|it| {
+                    (
+                        (topic.name.to_string(), it.index),
+                        Ok((it.error_code, it.base_offset)),
+                    )
+                })
+            });
+            Ok(answers.collect())
+        };
+        let answers = ends::of_leaders(&places, ask).await;
+        let mut answers: BTreeMap<_, _> = places.iter().map(Place::key).zip(answers).collect();
+        let mut positions = steward.written.borrow_mut();
+        for (key, parcel) in parcels {
+            let at = positions.entry(key.clone()).or_default();
+            let stored =
+                answers
+                    .remove(key)
+                    .unwrap_or(Ok((0, at.there)))
+                    .and_then(|(code, base)| {
+                        at.is_narrow |= code == ErrorCode::MessageTooLarge.code();
+                        ends::answered((&key.0, key.1), code, "write back", base).1
+                    });
+            match stored {
+                Ok(base) if base == at.there => {
+                    (at.here, at.there, self.has_moved) =
+                        (parcel.next, base + parcel.count(), true);
+                }
+                // The next round looks at the source's log.
+                Ok(_) => {}
+                Err(why) => drop(self.obstacles.insert(key.clone(), why)),
+            }
+        }
+    }
+}
+
+/// Makes the position of a partition fit the source's log end. Unless we have just written up to there, the last batch must be
+/// ours, with the sequence number of its offset: then nobody else has written since the first.
+async fn find(steward: &Steward, pair: &Pair, end: Offset) -> Done {
+    let (place, route, key) = (&pair.there, &pair.route, pair.here.key());
+    if steward
+        .written
+        .borrow()
+        .get(&key)
+        .is_some_and(|it| it.there == end.0)
+    {
+        return Ok(());
+    }
+    let lost =
+        || format!("{place} is not written back any more: the source has lost records of it");
+    let here = route.here_of(end.0).ok_or_else(lost)?;
+    let starts =
+        ends::all(ends::marks(&steward.source, std::slice::from_ref(place), Mark::Start).await)?;
+    if end.0 > route.first && starts.iter().all(|it| *it < end) {
+        let bytes = fetch::one(&steward.source, place, Offset(end.0 - 1)).await?;
+        let last = batches(&bytes).map_while(Result::ok).next();
+        let last =
+            last.ok_or_else(|| format!("the source has not committed the last batch of {place}"))?;
+        let header = last.header();
+        if (header.producer_id(), header.last_sequence())
+            != (pair.producer, route.sequence(header.last_offset().0))
+        {
+            return Err(format!(
+                "{place} is not written back any more: somebody else has written to it at the source"
+            ));
+        }
+    }
+    let position = Position {
+        here,
+        there: end.0,
+        is_narrow: false,
+    };
+    steward.written.borrow_mut().insert(key, position);
+    Ok(())
+}
+
+/// A gap is in the document before the batch behind it is sent. So the source's log end tells any node where to go on.
+fn note(
+    steward: &Steward,
+    state: &mut State,
+    parcels: &BTreeMap<Key, Parcel>,
+    committed: &Committed,
+    partitions: usize,
+) -> Done {
+    for (key, parcel) in parcels {
+        let route = state
+            .write_back
+            .get_mut(&key.0)
+            .and_then(|it| it.routes.get_mut(&key.1));
+        let route = route.ok_or("the topic is not written back any more")?;
+        let (before, there) = (
+            route.clone(),
+            steward.written.borrow().get(key).map_or(0, |it| it.there),
+        );
+        route.place(there, &parcel.runs)?;
+        if *route != before {
+            let wanted: Vec<_> = committed
+                .get(key)
+                .into_iter()
+                .flat_map(|it| it.values().copied())
+                .collect();
+            route.prune(OLD_RUNS / partitions.max(1), &wanted);
+        }
+    }
+    Ok(())
+}
+
+/// A quarter of Kafka's default limit for a batch.
+const JOINED_BYTES: usize = 256 << 10;
+/// Runs that all partitions together may add in one round, and that they keep when these are written.
+const NEW_RUNS: usize = 2_000;
+const OLD_RUNS: usize = 2_000;
+const TIMEOUT_MS: i32 = 10_000;

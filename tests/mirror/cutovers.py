@@ -1,0 +1,215 @@
+"""The two sides of a mirror, and clients that write while it is promoted."""
+
+import json
+import logging
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, NamedTuple, Self
+
+from acls import EVERY_ACL
+from confluent_kafka import OFFSET_BEGINNING, KafkaError, Message, Producer, TopicPartition
+from moves import run
+from nodes import PATIENCE_S
+
+from clients.deadline import wait_until
+from clients.harness import Broker
+from clients.producing import DURABLE
+from clients.reading import assert_same, consumer, messages
+from differential.exchange import Peer, error_codes
+
+SMALL = {"chronik.journal.bytes": str(32 << 20), "offsets.topic.num.partitions": "3"} | {
+    "transaction.state.log.num.partitions": "3"
+}
+# Refusals and lost connections are what these tests are about.
+UNHEARD = logging.Logger("librdkafka", logging.CRITICAL)
+TOPIC, SET_ON_TOPIC = 2, 1
+
+
+class Record(NamedTuple):
+    partition: int
+    offset: int
+    value: bytes
+
+
+@dataclass
+class Side:
+    """A cluster, as one of its brokers."""
+
+    broker: Broker
+
+    def __post_init__(self) -> None:
+        self.peer = Peer(self.broker)
+        self.peer.learn_versions()
+
+    @property
+    def bootstrap(self) -> str:
+        return self.broker.bootstrap
+
+    def run(self, *words: object, status: int = 0) -> str:
+        """Output and errors of a command."""
+        return "".join(run(self.broker, *words, status=status))
+
+    def must(self, api: str, **body: Any) -> dict[str, Any]:
+        answer = self.peer.ask(api, **body)
+        assert not any(error_codes(answer)), answer
+        return answer
+
+    def create(self, topic: str, *settings: str, partitions: int = 2) -> None:
+        configs = [word for it in settings for word in ("--config", it)]
+        self.run("topic", "create", topic, "--partitions", partitions, *configs)
+        wait_until(f"topic {topic}", PATIENCE_S, lambda: self.partitions(topic) == partitions)
+
+    def grow(self, topic: str, count: int) -> None:
+        self.must("CreatePartitions", topics=[{"name": topic, "count": count, "assignments": None}], timeoutMs=30_000)
+        wait_until(f"the partitions of {topic}", PATIENCE_S, lambda: self.partitions(topic) == count)
+
+    def described(self, topic: str) -> dict[str, Any]:
+        return self.peer.ask("Metadata", topics=[{"name": topic}], allowAutoTopicCreation=False)["topics"][0]
+
+    def partitions(self, topic: str) -> int:
+        return len(self.described(topic)["partitions"])
+
+    def settings(self, topic: str) -> dict[str, str]:
+        """Those that are set on the topic."""
+        resource = {"resourceType": TOPIC, "resourceName": topic, "configurationKeys": None}
+        configs = self.peer.ask("DescribeConfigs", resources=[resource])["results"][0]["configs"]
+        return {it["name"]: it["value"] for it in configs if it["configSource"] == SET_ON_TOPIC}
+
+    def acls(self, *names: str) -> set[tuple[str, str, int, int]]:
+        """Resource, principal, operation and permission of the entries on these resources."""
+        resources = [it for it in self.must("DescribeAcls", **EVERY_ACL)["resources"] if it["resourceName"] in names]
+        entry = lambda name, it: (name, it["principal"], it["operation"], it["permissionType"])
+        return {entry(resource["resourceName"], it) for resource in resources for it in resource["acls"]}
+
+    def quotas(self, user: str) -> dict[str, float]:
+        rows = json.loads(self.run("-o", "json", "quota", "list", "--user", user))
+        return {row["key"]: row["value"] for row in rows}
+
+    def write(self, topic: str, *values: str, partition: int = 0) -> None:
+        producer, errors = self.producer(), []
+        for value in values:
+            producer.produce(topic, value, partition=partition, on_delivery=lambda error, _: errors.append(error))
+        assert producer.flush(PATIENCE_S) == 0 and not any(errors), errors
+
+    def takes(self, topic: str, value: str = "a record of some length") -> bool:
+        """Whether one attempt to write to the first partition succeeds."""
+        producer, errors = self.producer(**{"enable.idempotence": False, "retries": 0}), []
+        producer.produce(topic, value, partition=0, on_delivery=lambda error, _: errors.append(error))
+        assert producer.flush(PATIENCE_S) == 0
+        return errors == [None]
+
+    def producer(self, **config: object) -> Producer:
+        return Producer({"bootstrap.servers": self.bootstrap, "logger": UNHEARD, **DURABLE} | config)
+
+    def transaction(self, name: str) -> Producer:
+        """A producer that has begun one."""
+        producer = self.producer(**{"transactional.id": name, "message.timeout.ms": 60_000})
+        producer.init_transactions(PATIENCE_S)
+        producer.begin_transaction()
+        return producer
+
+    def messages(self, topic: str, **config: str) -> list[Message]:
+        starts = [TopicPartition(topic, it, OFFSET_BEGINNING) for it in range(self.partitions(topic))]
+        found = list(messages(self.bootstrap, starts, fetch_wait_max_ms=10, **config)) if starts else []
+        return sorted(found, key=lambda it: (it.partition(), it.offset()))
+
+    def read(self, topic: str) -> list[Record]:
+        """The committed records."""
+        return [Record(it.partition(), it.offset(), it.value()) for it in self.messages(topic)]
+
+    def values(self, topic: str) -> list[str]:
+        """Without the markers that were set aside, which have no value."""
+        return [it.value.decode() for it in self.read(topic) if it.value is not None]
+
+    def commit(self, group: str, topic: str, offset: int) -> None:
+        partitions = [{"partitionIndex": 0, "committedOffset": offset}]
+        request = {"groupId": group, "generationIdOrMemberEpoch": -1, "topics": [{"name": topic, "partitions": partitions}]}
+        self.peer.ask("FindCoordinator", coordinatorKeys=[group])
+        wait_until("a commit", PATIENCE_S, lambda: not any(error_codes(self.peer.ask("OffsetCommit", **request))))
+
+    def committed(self, group: str, topic: str) -> int:
+        reader = consumer(self.bootstrap, group_id=group)
+        try:
+            return reader.committed([TopicPartition(topic, 0)], PATIENCE_S)[0].offset
+        finally:
+            reader.close()
+
+    def mirror(self, name: str, source: "Side", *options: object) -> None:
+        """Mirrors the topics whose names begin as that of the mirror."""
+        self.run("mirror", "create", name, "--from", source.bootstrap, "--topic", f"{name}*", *options)
+
+    def wait_for_status(self, name: str, words: str) -> None:
+        wait_until(f"the status to say {words!r}", PATIENCE_S, lambda: words in self.status(name))
+
+    def status(self, name: str) -> str:
+        return self.run("mirror", "status", name)
+
+    def wait_for_copy(self, topic: str, source: "Side") -> None:
+        becomes(f"the copy of {topic}", lambda: self.read(topic), source.read(topic))
+
+
+def becomes(what: str, look: Callable[[], object], expected: object) -> None:
+    try:
+        wait_until(what, PATIENCE_S, lambda: look() == expected)
+    except TimeoutError as error:
+        error.add_note(f"it is {look()!r:.2000}, expected {expected!r:.2000}")
+        raise
+
+
+class Sender:
+    """While entered, sends numbered records and remembers those that are acknowledged. Leaving gives up on the others."""
+
+    def __init__(self, bootstrap: str, topic: str, label: str):
+        self.acked: list[Record] = []
+        self.times: list[float] = []
+        quick = {"retry.backoff.max.ms": 50, "topic.metadata.refresh.interval.ms": 250}
+        self._producer = Producer({"bootstrap.servers": bootstrap, "logger": UNHEARD, **DURABLE, **quick})
+        self._topic, self._label = topic, label
+        self._done = threading.Event()
+        self._thread = threading.Thread(target=self._send)
+
+    def __enter__(self) -> Self:
+        self._thread.start()
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        self._done.set()
+        self._thread.join(PATIENCE_S)
+        self._producer.purge()
+        self._producer.flush(PATIENCE_S)
+
+    def wait_for(self, partitions: int) -> None:
+        """Returns once so many partitions have acknowledged a further record."""
+        before = len(self.acked)
+        has_moved = lambda: len({it.partition for it in self.acked[before:]}) >= partitions
+        wait_until(f"acknowledgements of {self._topic}", PATIENCE_S, has_moved)
+
+    def _send(self) -> None:
+        number = 0
+        while not self._done.wait(0.005):
+            number += 1
+            try:
+                value = f"{self._label} record number {number}"
+                self._producer.produce(self._topic, value, key=str(number), on_delivery=self._on_delivery)
+            except BufferError:
+                pass
+            self._producer.poll(0)
+
+    def _on_delivery(self, error: KafkaError | None, message: Message) -> None:
+        if error is None:
+            self.acked.append(Record(message.partition(), message.offset(), message.value()))
+            self.times.append(time.monotonic())
+
+
+def assert_moved(here: list[Record], there: list[Record], *senders: Sender) -> None:
+    """Each record of the source is here at its offset, so is each acknowledged one, and none is here twice."""
+    ends = {it.partition: it.offset for it in there}
+    assert_same([it for it in here if it.offset <= ends.get(it.partition, -1)], there, "the records below the seams")
+    assert not [value for value, count in Counter(it.value for it in here).items() if count > 1], "doubled"
+    found = {it.value: it for it in here}
+    for record in (it for sender in senders for it in sender.acked):
+        # librdkafka has no offset for a batch that it counts as written because a later one was acknowledged.
+        assert record.value in found and record.offset in (None, -1, found[record.value].offset), f"lost: {record}"

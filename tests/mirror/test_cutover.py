@@ -1,0 +1,418 @@
+"""What follows the source beside records, and promotion, failover and the way back.
+
+Apache Kafka and Chronik start once as sources. Each test has a mirror of its own, for the topics that begin with its name.
+`CHRONIK_PROMOTIONS` is the number of promotions with kills, half of them from each source.
+"""
+
+import os
+import random
+import statistics
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+
+import pytest
+from acls import AUTHORIZER, DENY, OPERATIONS, PREFIXED, Acl, grant, revoke
+from clusters import Cluster
+from confluent_kafka import Consumer
+from cutovers import SMALL, Sender, Side, assert_moved, becomes
+from nodes import PATIENCE_S, Node, make_nodes
+
+from clients.deadline import wait_until
+from clients.harness import Broker, ChronikBroker, KafkaBroker, server_binary
+from clients.serving import scratch, serve
+
+pytestmark = [pytest.mark.chronik_only]
+KAFKA = pytest.param(KafkaBroker, marks=pytest.mark.kafka_tools)
+only_kafka = pytest.mark.parametrize("source", [KAFKA], indirect=True)
+only_chronik = pytest.mark.parametrize("source", [ChronikBroker], indirect=True)
+
+PROMOTIONS = int(os.environ.get("CHRONIK_PROMOTIONS", "100"))
+GUARDED = AUTHORIZER | {"super.users": "User:ANONYMOUS"}
+# What the steward logs at the beginning of each step.
+STEPS = ("promote: checking", "promote: fencing", "promote: opening")
+
+
+@pytest.fixture(scope="module")
+def sources(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable]:
+    """Starts a kind of broker when it is first asked for."""
+    started: dict[type, Side] = {}
+    serving: list[Iterator[Broker]] = []
+    with scratch(request.session, tmp_path_factory, "sources") as root:
+
+        def source(kind: type[Broker]) -> Side:
+            if kind not in started:
+                serving.append(serve(request.config, kind(root / kind.__name__, GUARDED | SMALL)))
+                started[kind] = Side(next(serving[-1]))
+                started[kind].peer.prepare()
+            return started[kind]
+
+        yield source
+        for one in serving:
+            next(one, None)
+
+
+@pytest.fixture(params=[KAFKA, ChronikBroker])
+def source(request: pytest.FixtureRequest, sources: Callable) -> Side:
+    return sources(request.param)
+
+
+@pytest.fixture
+def start(new_broker) -> Callable[[], Side]:
+    def started() -> Side:
+        broker = new_broker(properties=GUARDED | SMALL)
+        broker.start()
+        return Side(broker)
+
+    return started
+
+
+@pytest.fixture
+def here(start: Callable[[], Side]) -> Side:
+    return start()
+
+
+@pytest.fixture
+def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    with scratch(request.session, tmp_path_factory, "cluster") as root:
+        made = Cluster(make_nodes(root, SMALL))
+        try:
+            made.start()
+            yield made
+        finally:
+            made.kill9()
+
+
+def mirrored(here: Side, source: Side, topic: str, *settings: str) -> None:
+    """A topic with three records, and its mirror."""
+    source.create(topic, *settings)
+    source.write(topic, "a", "b")
+    source.write(topic, "c", partition=1)
+    here.mirror(topic, source)
+    here.wait_for_copy(topic, source)
+
+
+def test_topics_partitions_and_settings_follow(here: Side, source: Side, topic: str) -> None:
+    here.create(f"{topic}-taken")
+    source.create(f"{topic}-taken")
+    mirrored(here, source, topic, "retention.ms=123456789", "segment.ms=7654321", "flush.messages=100")
+    assert here.described(topic)["topicId"] == source.described(topic)["topicId"]
+    assert here.settings(topic) == {"retention.ms": "123456789", "segment.ms": "7654321"}
+
+    source.grow(topic, 3)
+    source.write(topic, "d", partition=2)
+    source.run("config", "set", "--topic", topic, "retention.ms=987654321")
+    source.run("config", "unset", "--topic", topic, "segment.ms")
+    source.create(f"{topic}-new", "cleanup.policy=compact")
+
+    here.wait_for_copy(topic, source)
+    becomes("the settings", lambda: here.settings(topic), {"retention.ms": "987654321"})
+    becomes("the new topic", lambda: here.settings(f"{topic}-new"), {"cleanup.policy": "compact"})
+    here.wait_for_status(topic, "flush.messages is not copied")
+    here.wait_for_status(topic, f"{topic}-taken is not copied, because this cluster has one")
+    assert here.takes(f"{topic}-taken") and not here.takes(topic)
+
+
+def test_a_topic_that_is_created_anew_is_not_continued(here: Side, source: Side, topic: str) -> None:
+    mirrored(here, source, topic)
+    source.run("topic", "delete", topic)
+    here.wait_for_status(topic, "the source has deleted it")
+    source.create(topic)
+    source.write(topic, *"vwxyz")
+    here.wait_for_status(topic, "the source has created it anew")
+    assert here.values(topic) == list("abc")
+    assert "orphaned" in here.run("mirror", "promote", topic, "--all", status=1)
+
+    here.run("topic", "delete", topic)
+    here.wait_for_copy(topic, source)
+
+
+def test_a_new_mirror_goes_on_with_the_topics_of_a_deleted_one(here: Side, source: Side, topic: str) -> None:
+    mirrored(here, source, topic)
+    here.run("mirror", "delete", topic)
+    source.write(topic, "d")
+    here.mirror(topic, source)
+    here.wait_for_copy(topic, source)
+
+
+def test_rules_follow_and_those_of_this_cluster_stay(here: Side, source: Side, topic: str) -> None:
+    ann, bob = f"ann-{topic}", f"bob-{topic}"
+    shared = Acl(bob, "Read", "Topic", topic)
+    grant(here.peer, shared)
+    here.run("quota", "set", "--user", bob, "producer_byte_rate=1000")
+    own = here.acls(topic)
+    grant(source.peer, shared, Acl(ann, "Read", "Group", topic), Acl(ann, "Write", "Topic", topic).denied())
+    for user in (ann, bob):
+        source.run("quota", "set", "--user", user, "producer_byte_rate=2000")
+    here.mirror(topic, source, "--rules", "all")
+    becomes("the ACLs", lambda: len(here.acls(topic)), 3)
+    becomes("the quota", lambda: here.quotas(ann), {"producer_byte_rate": 2000})
+    source.run("quota", "set", "--user", ann, "producer_byte_rate=3000")
+    becomes("the changed quota", lambda: here.quotas(ann), {"producer_byte_rate": 3000})
+    here.wait_for_status(topic, "this cluster has its own")
+
+    for user in (ann, bob):
+        revoke(source.peer, user)
+        source.run("quota", "delete", "--user", user)
+    becomes("the ACLs", lambda: here.acls(topic), own)
+    becomes("the quota", lambda: here.quotas(ann), {})
+    assert here.quotas(bob) == {"producer_byte_rate": 1000}
+
+
+def test_a_promotion_under_load_loses_nothing(here: Side, source: Side, topic: str, record_property) -> None:
+    source.create(topic, partitions=100)
+    source.commit(topic, topic, 0)
+    here.mirror(topic, source)
+    with Sender(source.bootstrap, topic, "old") as old:
+        old.wait_for(100)
+        becomes("the topic", lambda: here.partitions(topic), 100)
+        assert "Nothing stands against" in here.run("mirror", "promote", topic, "--all", "--dry-run")
+        old.wait_for(10)
+        source.commit(topic, topic, 1)
+        with Sender(here.bootstrap, topic, "new") as new:
+            assert "Promoted 1 topic with 100 partitions" in here.run("mirror", "promote", topic, "--all")
+            new.wait_for(100)
+    assert_moved(here.read(topic), source.read(topic), old, new)
+    assert here.committed(topic, topic) == 1
+    assert not source.takes(topic) and here.settings(topic) == {}
+    assert "no topic that is not open" in here.run("mirror", "promote", topic, "--all", status=1)
+    record_property("the producers' pause", f"{new.times[0] - old.times[-1]:.2f} s for 100 partitions")
+
+
+def test_a_promotion_that_can_not_work_changes_nothing(here: Side, source: Side, topic: str) -> None:
+    mirrored(here, source, topic)
+    assert "no topic other" in here.run("mirror", "promote", topic, "--topic", "other", status=1)
+    assert "other" in here.run("mirror", "promote", "other", "--all", status=2)
+    assert "nothing is under way" in here.run("mirror", "promote", topic, "--abort", status=1)
+    assert "Promote it first" in here.run("mirror", "reverse", topic, status=1)
+    here.run("mirror", "promote", topic, status=2)
+    here.run("mirror", "failover", topic, status=2)
+    reader = Consumer({"bootstrap.servers": source.bootstrap, "group.id": topic, "auto.offset.reset": "earliest"})
+    reader.subscribe([topic])
+    reader.commit(wait_until("a record", PATIENCE_S, lambda: reader.poll(0.1)), asynchronous=False)
+
+    assert f"would get no more records: {topic}" in here.run("mirror", "promote", topic, "--all", status=1)
+
+    assert source.takes(topic) and not here.takes(topic)
+    here.run("mirror", "promote", topic, "--all", "--fenced")
+    reader.close()
+    assert here.read(topic) == source.read(topic) and here.takes(topic)
+
+
+def test_an_open_transaction_holds_a_promotion_until_it_ends(here: Side, source: Side, topic: str) -> None:
+    grant(source.peer, Acl("ann", "Write", "Topic", topic[:-1], PREFIXED))
+    mirrored(here, source, topic, "max.message.bytes=500000")
+    producer = source.transaction(topic)
+    producer.produce(topic, "in a transaction", partition=0)
+    producer.flush(PATIENCE_S)
+    becomes("the ACL", lambda: len(here.acls(topic)), 1)
+    acls = here.acls(topic)
+
+    assert "transaction open" in here.run("mirror", "promote", topic, "--all", "--within", "4s", status=1)
+    assert here.acls(topic) == acls and here.settings(topic) == {"max.message.bytes": "500000"}
+    becomes("the source's settings", lambda: (source.settings(topic), source.acls(topic)), (here.settings(topic), set()))
+    for is_aborted in (True, False):
+        command = promotion(here.bootstrap, topic)
+        here.wait_for_status(topic, "transaction open")
+        assert not source.takes(topic)
+        if isinstance(source.broker, KafkaBroker):
+            assert source.acls(topic) == {(topic, "User:*", OPERATIONS["Write"], DENY)}
+        assert "under way" in here.run("mirror", "promote", topic, "--all", status=1)
+        assert "in the middle" in here.run("mirror", "delete", topic, status=2)
+        if is_aborted:
+            here.run("mirror", "promote", topic, "--abort")
+            assert command.wait(PATIENCE_S) == 1
+            wait_until("the fence to be lifted", PATIENCE_S, lambda: source.takes(topic))
+        else:
+            command.kill()
+            command.wait(PATIENCE_S)
+            producer.commit_transaction(PATIENCE_S)
+    wait_until("the promotion to end without its command", PATIENCE_S, lambda: here.takes(topic, "new"))
+
+    assert "in a transaction" in here.values(topic)
+    assert_moved(here.read(topic), source.read(topic))
+    assert here.acls(topic) == acls and here.settings(topic) == {"max.message.bytes": "500000"}
+
+
+def test_a_record_that_slips_past_the_fence_is_set_aside(here: Side, source: Side, topic: str) -> None:
+    mirrored(here, source, topic)
+    source.create(f"{topic}-stays")
+    here.run("mirror", "promote", topic, "--topic", topic)
+    here.write(topic, "new")
+    if isinstance(source.broker, ChronikBroker):
+        source.run("mirror", "unfence", "--topic", topic)
+    assert source.takes(topic, "x") and source.takes(topic, "y")
+    here.wait_for_status(topic, f"{topic}.aside: 2")
+    here.broker.kill9()
+    here.broker.start()
+    here = Side(here.broker)
+    assert source.takes(topic, "z")
+
+    becomes("the late records", lambda: here.values(f"{topic}.aside"), list("xyz"))
+    assert here.values(topic) == ["a", "b", "new", "c"]
+    source.write(f"{topic}-stays", "still copied")
+    here.wait_for_copy(f"{topic}-stays", source)
+
+
+def test_a_failover_and_the_way_back(start: Callable[[], Side], topic: str) -> None:
+    source, here = start(), start()
+    mirrored(here, source, topic)
+    source.commit(topic, topic, 2)
+    becomes("the group's offset", lambda: here.committed(topic, topic), 2)
+    producer = source.transaction(topic)
+    producer.produce(topic, "open", partition=1)
+    producer.flush(PATIENCE_S)
+    becomes("the open transaction", lambda: len(here.messages(topic, isolation_level="read_uncommitted")), 4)
+    here.broker.stop()
+    producer.commit_transaction(PATIENCE_S)
+    source.write(topic, "lost 1", "lost 2")
+    source.broker.kill9()
+    here.broker.start()
+    here = Side(here.broker)
+
+    report = here.run("mirror", "failover", topic, "--accept-data-loss", "--skip", 1000)
+
+    assert f"is aborted in {topic} [1] from offset 1" in report
+    here.write(topic, "new")
+    here.write(topic, "new too", partition=1)
+    assert here.values(topic) == ["a", "b", "new", "c", "new too"]
+    assert here.read(topic)[2].offset >= 1002 and here.committed(topic, topic) == 2
+
+    # The old source is elected so often that its epochs pass those of the new records.
+    for _ in range(3):
+        source.broker.start()
+        source.broker.kill9()
+    source.broker.start()
+    source = Side(source.broker)
+    source.write(topic, "lost 3")
+    lost = ["lost 1", "lost 2", "lost 3"]
+    becomes("the lost records", lambda: here.values(f"{topic}.aside"), lost)
+    assert f"{topic} [0] is cut at offset 2" in here.run("mirror", "reverse", topic)
+    source.wait_for_copy(topic, here)
+    assert source.values(f"{topic}.aside") == lost and not source.takes(topic)
+
+    source.run("mirror", "promote", topic, "--all")
+    source.write(topic, "home")
+    assert "Run `mirror reverse` there" in here.run("mirror", "reverse", topic, status=1)
+    assert source.values(topic) == ["a", "b", "new", "home", "c", "new too"]
+    assert here.values(f"{topic}.aside") == lost
+
+
+def test_a_drill_goes_there_and_back_again(start: Callable[[], Side], topic: str) -> None:
+    active, standby = start(), start()
+    mirrored(standby, active, topic)
+    for turn in range(4):
+        with Sender(active.bootstrap, topic, f"old {turn}") as old, Sender(standby.bootstrap, topic, f"new {turn}") as new:
+            old.wait_for(2)
+            active.commit(topic, topic, turn + 1)
+            assert "The source follows" in standby.run("mirror", "promote", topic, "--all", "--reverse")
+            new.wait_for(2)
+        active, standby = standby, active
+        standby.wait_for_copy(topic, active)
+        assert_moved(active.read(topic), [], old, new)
+        assert active.committed(topic, topic) == turn + 1
+    assert active.partitions(f"{topic}.aside") == standby.partitions(f"{topic}.aside") == 0
+
+
+def test_a_reverse_with_a_wrong_address_can_be_repeated(start: Callable[[], Side], topic: str) -> None:
+    source, here = start(), start()
+    mirrored(here, source, topic)
+    here.run("mirror", "promote", topic, "--all")
+    here.write(topic, "new")
+    wrong = here.run("mirror", "reverse", topic, "--to", source.bootstrap, "--within", "4s", status=1)
+    assert "Check --to" in wrong
+    here.run("mirror", "reverse", topic)
+    source.wait_for_copy(topic, here)
+
+
+@only_kafka
+def test_records_and_offsets_return_to_kafka_through_kills(here: Side, source: Side, topic: str) -> None:
+    mirrored(here, source, topic, "max.message.bytes=500000")
+    here.run("mirror", "promote", topic, "--all")
+    here.write(topic, "before the reverse")
+    here.run("mirror", "reverse", topic)
+    producer = here.transaction(topic)
+    for number in range(40):
+        for partition in (0, 1, 0):
+            producer.produce(topic, f"{number} {random.random()}", partition=partition, headers={"h": "1"})
+        producer.flush(PATIENCE_S)
+        (producer.abort_transaction if number % 3 == 1 else producer.commit_transaction)(PATIENCE_S)
+        producer.begin_transaction()
+        if number % 5 == 4:
+            time.sleep(random.uniform(0, 0.3))
+            here.broker.kill9()
+            here.broker.start()
+    here = Side(here.broker)
+    position = here.read(topic)[30]
+    here.commit(topic, topic, position.offset)
+
+    here.run("mirror", "reverse", topic, "--finish")
+
+    content = lambda side: [(it.partition(), it.value(), it.timestamp(), it.headers()) for it in side.messages(topic)]
+    assert content(source) == content(here)
+    offset = source.committed(topic, topic)
+    assert offset < position.offset and source.read(topic)[offset].value == position.value
+    assert source.settings(topic) == {"max.message.bytes": "500000"}
+    assert source.takes(topic) and not here.takes(topic)
+
+
+@only_kafka
+def test_nothing_is_written_back_behind_another_writer(here: Side, source: Side, topic: str) -> None:
+    mirrored(here, source, topic)
+    here.run("mirror", "promote", topic, "--all", "--reverse")
+    here.write(topic, "first")
+    source.wait_for_copy(topic, here)
+    source.write(topic, "foreign")
+    here.write(topic, "second")
+    here.write(topic, "elsewhere", partition=1)
+    here.wait_for_status(topic, "somebody else has written")
+    becomes("the other partition", lambda: source.values(topic), ["a", "b", "first", "foreign", "c", "elsewhere"])
+    assert "not written back" in here.run("mirror", "reverse", topic, "--finish", "--within", "2s", status=1)
+    assert here.takes(topic)
+
+
+def test_promotions_with_kills_lose_and_double_nothing(cluster: Cluster, source: Side, topic: str, record_property) -> None:
+    pauses, refusals = [], 0
+    Side(cluster.nodes[0]).mirror(topic, source)
+    for number in range(PROMOTIONS // 2):
+        name = f"{topic}-{number}"
+        source.create(name, partitions=3)
+        with Sender(source.bootstrap, name, "old") as old:
+            old.wait_for(3)
+            cluster.wait_in_sync(name)
+            victim = cluster.controller() if number % 2 == 0 else cluster.leader(name, random.randrange(3))
+            with Sender(cluster.bootstrap, name, "new") as new:
+                command = kill_at(cluster, victim, STEPS[number // 2 % len(STEPS)], topic, name)
+                while command.wait(2 * PATIENCE_S) != 0:
+                    refusals += 1
+                    assert refusals <= PROMOTIONS // 10, "promotions fail too often"
+                    command = promotion(cluster.bootstrap, topic, name)
+                new.wait_for(3)
+        victim.start()
+        cluster.wait_in_sync(name)
+        here = Side(victim)
+        assert_moved(here.read(name), source.read(name), old, new)
+        assert here.partitions(f"{name}.aside") == 0
+        pauses.append(new.times[0] - old.times[-1])
+    cluster.stop_and_compare(name)
+    figures = f"median {statistics.median(pauses):.2f} s, longest {max(pauses):.2f} s"
+    record_property("the producers' pause", f"{figures} in {len(pauses)} promotions; refused and repeated: {refusals}")
+
+
+def promotion(bootstrap: str, mirror: str, topic: str | None = None) -> subprocess.Popen:
+    topics = ["--topic", topic] if topic else ["--all"]
+    return subprocess.Popen([server_binary(), "--brokers", bootstrap, "mirror", "promote", mirror, *topics])
+
+
+def kill_at(cluster: Cluster, victim: Node, step: str, mirror: str, topic: str) -> subprocess.Popen:
+    """Begins a promotion, and kills a node when the steward has come to a step."""
+    logs = [node.log_path.open("rb") for node in cluster.nodes]
+    for log in logs:
+        log.seek(0, os.SEEK_END)
+    command = promotion(cluster.bootstrap, mirror, topic)
+    has_come = lambda: any(step.encode() in log.read() for log in logs) or command.poll() is not None
+    wait_until(step, PATIENCE_S, has_come)
+    victim.kill9()
+    for log in logs:
+        log.close()
+    return command
