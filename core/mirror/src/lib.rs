@@ -5,6 +5,7 @@
 //! - [`document`] is what the metadata holds of a mirror.
 //! - [`groups`] brings groups and transactional ids.
 //! - [`runtime`] is the machine that runs the mirrors of one node, as a Kafka client of both clusters.
+//! - [`verify`] compares a partition with its copy.
 
 pub mod aside;
 pub mod check;
@@ -17,4 +18,5 @@ pub mod progress;
 mod reads;
 pub mod runtime;
 pub mod steward;
+pub mod verify;
 mod work;

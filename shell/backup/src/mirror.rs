@@ -7,6 +7,7 @@ mod orders;
 mod source;
 mod status;
 mod target;
+mod verify;
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -32,6 +33,8 @@ pub enum MirrorCommand {
     Create(manage::CreateArgs),
     /// Show how far the copy is, and what is in the way.
     Status(status::StatusArgs),
+    /// Read both clusters, and compare the copy with the source. The status is 3 if they differ.
+    Verify(verify::VerifyArgs),
     /// Stop copying for now.
     Pause(manage::NameArgs),
     /// Go on copying, perhaps with other limits.
@@ -71,6 +74,7 @@ pub fn run(command: &MirrorCommand, globals: &GlobalArgs) -> ExitCode {
         MirrorCommand::Check(args) => check(args, globals),
         MirrorCommand::Create(args) => manage::create(args, globals),
         MirrorCommand::Status(args) => status::run(args, globals),
+        MirrorCommand::Verify(args) => verify::run(args, globals),
         MirrorCommand::Pause(args) => manage::pause(args, globals),
         MirrorCommand::Resume(args) => manage::resume(args, globals),
         MirrorCommand::Promote(args) => orders::promote(args, globals),

@@ -101,13 +101,14 @@ impl Cluster {
     }
 
     /// The offset for `timestamp` in one partition.
-    pub(crate) fn offset(
-        &mut self,
-        (topic, index): Named<'_>,
-        timestamp: i64,
-    ) -> ClientResult<i64> {
+    pub(crate) fn offset(&mut self, named: Named<'_>, timestamp: i64) -> ClientResult<i64> {
+        self.mark(named, LogMark::committed(timestamp))
+    }
+
+    /// The same for any mark.
+    pub(crate) fn mark(&mut self, (topic, index): Named<'_>, mark: LogMark) -> ClientResult<i64> {
         let what = &format!("read the offsets of {topic} [{index}]");
-        let (mark, indexes) = (LogMark::committed(timestamp), [PartitionIndex(index)]);
+        let indexes = [PartitionIndex(index)];
         self.patiently(Some(topic), |it| {
             let leader = it.leader((topic, index))?;
             match mark.ask(&mut it.client, leader, topic, &indexes)?.pop() {
