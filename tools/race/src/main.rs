@@ -14,6 +14,7 @@ mod figures;
 mod filler;
 mod goals;
 mod machine;
+mod mirror;
 mod names;
 mod node;
 mod numbers;
@@ -54,6 +55,9 @@ fn main() -> ExitCode {
 /// Runs the race, or reads those that were run, and shows it. Fails when something could not be measured.
 fn run(options: &Options) -> Result<(), String> {
     options.check()?;
+    if options.mirror {
+        return mirror::run(options).map(|table| println!("{table}"));
+    }
     let reports = match &options.from {
         Some(path) => report::read_all(path)?,
         None => vec![track::run(options)?],

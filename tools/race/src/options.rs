@@ -15,6 +15,9 @@ pub(crate) struct Options {
     /// Nodes of each system: 1 or 3. Some faults of three nodes need root.
     #[arg(long, default_value_t = 1)]
     pub(crate) nodes: u16,
+    /// Measure a mirror beside MirrorMaker 2, and print a table.
+    #[arg(long, conflicts_with_all = ["nodes", "only", "without_kafka", "json", "from", "write"])]
+    pub(crate) mirror: bool,
     /// Only these groups or workloads of tools/race/plan.toml: P1, or "P2 8 x 64".
     #[arg(long, value_delimiter = ',', value_name = "NAME,...")]
     pub(crate) only: Vec<String>,

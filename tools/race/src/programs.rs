@@ -78,6 +78,18 @@ impl Programs {
     }
 }
 
+/// The folder with the jars of MirrorMaker 2. Fetches them if they are missing.
+pub(crate) fn mirror_maker() -> Result<PathBuf, String> {
+    let folder = crate::root().join("target/mirror-maker/lib");
+    if fs::metadata(folder.join(format!("connect-mirror-{KAFKA_VERSION}.jar"))).is_err() {
+        eprintln!("fetching MirrorMaker {KAFKA_VERSION} from Maven Central");
+        run(Command::new("mvn")
+            .args(["--quiet", "--batch-mode", "-f"])
+            .args(["tests/mirror-maker/pom.xml", "package"]))?;
+    }
+    Ok(folder)
+}
+
 fn has_kafka(folder: &Path) -> bool {
     fs::metadata(folder.join(format!("kafka_2.13-{KAFKA_VERSION}.jar"))).is_ok()
 }

@@ -17,7 +17,7 @@ use crate::three::{self, Network};
 use crate::{machine, one, process};
 
 /// Below the folder that is asked for; it is removed whatever is in it.
-const FOLDER: &str = "chronik-race-data";
+pub(crate) const FOLDER: &str = "chronik-race-data";
 /// A race of an hour may be ended early without losing its rounds.
 const SO_FAR: &str = "chronik-race.json";
 
@@ -172,10 +172,10 @@ impl Track<'_> {
 }
 
 /// A folder that is removed whatever comes; only a signal leaves it, to the next race.
-struct DataFolder(PathBuf);
+pub(crate) struct DataFolder(pub(crate) PathBuf);
 
 impl DataFolder {
-    fn new(folder: PathBuf) -> Result<Self, String> {
+    pub(crate) fn new(folder: PathBuf) -> Result<Self, String> {
         crate::remove(&folder)?;
         fs::create_dir_all(&folder).map_err(crate::at(&folder))?;
         // Servers run in folders of their own, and what slows their flushes knows files by their whole names.

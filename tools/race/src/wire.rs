@@ -88,7 +88,8 @@ impl Connection {
         succeeded(parts.next().map(|it| it.error_code))
     }
 
-    fn call<A: Decodable>(
+    /// Sends any request, and waits for its answer.
+    pub(crate) fn call<A: Decodable>(
         &mut self,
         key: ApiKey,
         version: i16,
@@ -111,7 +112,8 @@ impl Connection {
     }
 }
 
-fn succeeded(code: Option<i16>) -> io::Result<()> {
+/// Fails with the error code, or without one.
+pub(crate) fn succeeded(code: Option<i16>) -> io::Result<()> {
     match code {
         Some(0) => Ok(()),
         Some(code) => Err(io::Error::other(format!("error code {code}"))),
@@ -119,6 +121,6 @@ fn succeeded(code: Option<i16>) -> io::Result<()> {
     }
 }
 
-fn text(text: &str) -> StrBytes {
+pub(crate) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
