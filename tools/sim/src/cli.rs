@@ -7,6 +7,7 @@ mod check;
 mod drill;
 #[cfg(mutants)]
 mod hunt;
+mod mirror;
 mod one;
 mod range;
 mod scenarios;
@@ -20,9 +21,11 @@ use std::thread;
 
 use chronik_sim::launch::Launch;
 use chronik_sim::plan::FaultKind;
-use chronik_sim::run::{Options, Share};
+use chronik_sim::run::{Options, Report, Share};
 use chronik_sim::scenario::{MOST_BROKERS, parse_kinds};
 use clap::{Args, Parser, Subcommand};
+
+use self::range::Seeded;
 
 /// A whole broker with its clients, disk, network and everything that goes wrong, decided by one seed.
 #[derive(Debug, Parser)]
@@ -48,6 +51,8 @@ enum Command {
     Scenario(ScenarioArgs),
     /// Gives a healthy cluster one known sickness, and checks latency and who is set aside
     Drill(drill::DrillArgs),
+    /// Runs two clusters with a mirror between them, and moves their clients
+    Mirror(mirror::MirrorArgs),
     /// Runs a cluster for 30 days, and checks that memory, files, sockets and latency are flat
     Soak(soak::SoakArgs),
     /// Prints the trace hash of a seed
@@ -112,6 +117,13 @@ struct RunArgs {
     /// Prints every event of one seed
     #[arg(long, conflicts_with = "seeds")]
     trace: bool,
+    #[command(flatten)]
+    range: RangeArgs,
+}
+
+/// How a range of seeds is run.
+#[derive(Debug, Args)]
+struct RangeArgs {
     /// Threads for a range of seeds; as many as there are cores by default
     #[arg(long, value_name = "N")]
     jobs: Option<NonZeroUsize>,
@@ -224,14 +236,32 @@ impl DrawArgs {
         }
         words
     }
+}
 
-    /// One command that does the same with this seed.
+impl Seeded for DrawArgs {
+    fn play(&self, seed: u64) -> Report {
+        self.arm();
+        self.launch(seed).run()
+    }
+
+    fn covers_all(&self) -> bool {
+        self.faults.words == "all"
+    }
+
+    fn impossible(&self) -> &[&str] {
+        // The only disk of transactions loses nothing.
+        match (self.brokers.end(), self.transactions) {
+            (1, Share::Always) => &["fault-rot", "fault-wipe"],
+            _ => &[],
+        }
+    }
+
     fn again(&self, seed: u64) -> String {
         format!("chronik-sim run --seed {seed}{}", self.words())
     }
 }
 
-impl RunArgs {
+impl RangeArgs {
     fn jobs(&self) -> usize {
         let cores = || thread::available_parallelism().map_or(1, NonZeroUsize::get);
         self.jobs.map_or_else(cores, NonZeroUsize::get)
@@ -246,12 +276,13 @@ pub(crate) fn run() -> ExitCode {
     let outcome = match Cli::parse().command {
         Command::Run(args) => match (args.seed, args.seeds.clone()) {
             (Some(seed), _) => Ok(one::tell(&args, seed)),
-            (None, Some(seeds)) => Ok(range::run(&args, seeds)),
+            (None, Some(seeds)) => Ok(range::run(&args.range, &args.draw, seeds)),
             (None, None) => Err("--seed or --seeds is needed".to_owned()),
         },
         Command::Shrink(args) => one::shrink(&args),
         Command::Scenario(args) => scenarios::run(&args),
         Command::Drill(args) => Ok(drill::run(&args)),
+        Command::Mirror(args) => Ok(mirror::run(&args)),
         Command::Soak(args) => Ok(soak::run(&args)),
         Command::Hash { seed } => {
             seed.draw.arm();
@@ -293,7 +324,7 @@ fn parse_brokers(text: &str) -> Result<RangeInclusive<u16>, String> {
 mod tests {
     use clap::{CommandFactory, Parser};
 
-    use super::{Cli, Command};
+    use super::{Cli, Command, Seeded};
 
     #[test]
     fn the_command_line_is_sound() {

@@ -25,6 +25,8 @@ pub enum Purpose {
     Sickness,
     /// Whether and when the level is raised.
     Upgrade = 32,
+    /// Runs of two clusters with a mirror.
+    Mirror,
 }
 
 /// The root of all chance in one run.

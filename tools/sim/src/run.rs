@@ -2,6 +2,7 @@
 //! then, and a last look at everything after one more crash.
 
 mod drill;
+mod mirror;
 mod panics;
 mod replicas;
 mod script;
@@ -22,6 +23,7 @@ use crate::plan::{Fault, FaultKind};
 use crate::world::{Trace, Tracer, Watch, World};
 
 pub use drill::{Case, Drilled, drill};
+pub use mirror::{MirrorCase, mirror};
 pub use script::{Options, Script, Share};
 pub use setup::{Joining, Pace, Setup, TransactionSetup};
 pub use soak::{GAUGES, Sample, Soaked, soak};

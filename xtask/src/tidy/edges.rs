@@ -165,7 +165,7 @@ const EDGES: &[(&str, &[&str])] = &[
     (
         "sim",
         &[
-            "model", "protocol", "storage", "security", "node", "sim-disk",
+            "model", "protocol", "storage", "security", "mirror", "node", "sim-disk",
         ],
     ),
     (

@@ -230,7 +230,7 @@ impl ClusterChecker {
         self.partitions
             .retain(|place, _| new.image.topic(place.topic).is_some());
         let is_live = |node| new.image.broker(node).is_some_and(|it| it.is_live());
-        for (_, id) in new.partitions() {
+        for (topic, id) in new.partitions() {
             let (place, before) = (Place::from(id), old.image.partition(id));
             let Some(state) = new.image.partition(id).filter(|it| before != Some(*it)) else {
                 continue;
@@ -249,6 +249,11 @@ impl ClusterChecker {
             }
             let partition = self.partitions.entry(place).or_default();
             partition.members = members(state);
+            partition.is_mirrored = topic.is_mirrored();
+            if let Some(cut) = before.and_then(|it| topic.cut_after(id.partition, it.leader_epoch))
+            {
+                partition.cut(cut.leader_epoch.0, cut.end.0);
+            }
             partition
                 .check_members()
                 .map_err(|what| broken(at, place, &what))?;

@@ -32,6 +32,8 @@ pub struct Judge {
     gaps: Gaps,
     /// Of a drill.
     calm: Option<Rc<RefCell<Calm>>>,
+    /// A mirror may cut a log, so that its offsets go back.
+    has_mirrors: bool,
     steps: u64,
     chronicle: Option<Rc<RefCell<Chronicle>>>,
 }
@@ -48,6 +50,15 @@ impl Judge {
             cluster: Some(ClusterChecker::default()),
             ..self
         }
+    }
+
+    /// The same for a cluster with mirrors, which begin leader epochs without a fault.
+    pub(crate) const fn with_mirrors(mut self) -> Self {
+        self.has_mirrors = true;
+        if let Some(cluster) = &mut self.cluster {
+            cluster.elections.has_seen_fault = true;
+        }
+        self
     }
 
     /// The same for a drill.
@@ -119,7 +130,7 @@ impl Watch for Judge {
         if self.steps.is_multiple_of(LOOKS_EVERY * STORE_EVERY) {
             check_store(step)?;
         }
-        if self.cluster.is_some() {
+        if self.cluster.is_some() || self.has_mirrors {
             return Ok(());
         }
         self.look(step)

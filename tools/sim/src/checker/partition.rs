@@ -78,6 +78,8 @@ pub(super) struct Partition {
     was_lazy: bool,
     /// High watermarks of earlier epochs have passed records that are lost by now.
     shortened_in: i32,
+    /// Whether it follows a mirror, which may begin it anew at any offset.
+    pub(super) is_mirrored: bool,
     /// Committed records were lost as Kafka allows it, and the history has not been told yet.
     pub(super) is_shortened: bool,
     pub(super) excuses: Excuses,
@@ -99,6 +101,15 @@ impl Partition {
     /// The end of what a high watermark has passed.
     pub(super) const fn committed_end(&self) -> i64 {
         self.committed.end
+    }
+
+    /// A mirror has given up the records from `end` on, in a new leader epoch.
+    pub(super) fn cut(&mut self, by_epoch: i32, end: i64) {
+        if end < self.committed.end {
+            (self.committed.end, self.committed.last_epoch) = (end, None);
+        }
+        (self.committed.by_epoch, self.shortened_in) = (by_epoch, by_epoch);
+        self.batches.clear();
     }
 
     /// A broker has lost its process or its log.
@@ -129,7 +140,7 @@ impl Partition {
             }
             // A restore begins an empty log at any offset. That commits no record.
             let is_unused = self.committed.end == 0 && self.shortened_in == 0;
-            let begins = is_unused && end == replica.log_start;
+            let begins = (is_unused || self.is_mirrored) && end == replica.log_start;
             let moves = end > self.committed.end && epoch >= self.shortened_in && !begins;
             if moves || epoch >= self.committed.by_epoch {
                 self.check_leader(broker, epoch)?;

@@ -67,6 +67,8 @@ pub enum Rule {
     Quota,
     /// A restored partition is its backup.
     Restore,
+    /// A mirrored partition is its source.
+    Copy,
     /// Replies are well formed and belong to their requests.
     Protocol,
     /// The replica's own numbers fit together.
@@ -111,7 +113,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule.
-    pub const ALL: [Self; 50] = [
+    pub const ALL: [Self; 51] = [
         Self::Lost,
         Self::Withdrawn,
         Self::Unseen,
@@ -142,6 +144,7 @@ impl Rule {
         Self::Rights,
         Self::Quota,
         Self::Restore,
+        Self::Copy,
         Self::Protocol,
         Self::Replica,
         Self::Controllers,
@@ -320,6 +323,11 @@ impl Rule {
                 "restore differs",
                 "What a leader has acknowledged to a restore stays. Consumers find nothing before the \
                  topic is opened, and then the records of the backup at their offsets.",
+            ),
+            Self::Copy => (
+                "copy differs",
+                "Up to its seam, a mirrored partition has the batches of its source at their offsets. It \
+                 gives records up only where the source has lost them.",
             ),
             Self::Protocol => (
                 "protocol",

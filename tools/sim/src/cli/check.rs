@@ -2,12 +2,10 @@
 
 use chronik_model::Mono;
 use chronik_sim::checker::{Rule, Violation};
-use chronik_sim::launch::Launch;
 use chronik_sim::run::Report;
 
-/// Runs once more; what differs, if anything does.
-pub(super) fn again(launch: &Launch, first: &Report) -> Option<Violation> {
-    let second = launch.run();
+/// What differs between two runs of a seed, if anything does.
+pub(super) fn difference(first: &Report, second: &Report) -> Option<Violation> {
     let same = (first.hash, first.steps) == (second.hash, second.steps);
     (!same).then(|| {
         let what = format!(

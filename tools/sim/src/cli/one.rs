@@ -10,17 +10,18 @@ use chronik_sim::run::Report;
 use chronik_sim::shrink::{Candidate, shrink as make_small};
 use chronik_sim::story::{Chronicle, Clock};
 
+use super::range::Seeded;
 use super::{Outcome, RunArgs, ShrinkArgs, check, tally};
 
 /// Runs a seed and tells its story. Whether every promise was kept.
 pub(super) fn tell(args: &RunArgs, seed: u64) -> bool {
     args.draw.arm();
     let launch = args.draw.launch(seed);
-    let (mut report, chronicle) = play(&launch, args.trace, args.json);
-    if args.twice == 1 && report.violation.is_none() {
-        report.violation = check::again(&launch, &report);
+    let (mut report, chronicle) = play(&launch, args.trace, args.range.json);
+    if args.range.twice == 1 && report.violation.is_none() {
+        report.violation = check::difference(&report, &launch.run());
     }
-    if args.json {
+    if args.range.json {
         println!("{}", tally::json_of_one(&report));
     } else {
         print(&launch, &report, &chronicle);

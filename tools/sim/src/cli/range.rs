@@ -7,10 +7,10 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use chronik_sim::run::{Report, Share};
+use chronik_sim::run::Report;
 
 use super::tally::{Tally, as_f64};
-use super::{RunArgs, check};
+use super::{RangeArgs, check};
 
 /// From so many seeds on, with all faults, everything has to have happened.
 const ENOUGH_SEEDS: u64 = 400;
@@ -24,23 +24,37 @@ struct Ended {
     twice: bool,
 }
 
+/// What a seed of a range stands for.
+pub(super) trait Seeded: Sync {
+    /// Plays it in this thread.
+    fn play(&self, seed: u64) -> Report;
+
+    /// One command that does the same with this seed.
+    fn again(&self, seed: u64) -> String;
+
+    /// Whether a large range has to move every counter.
+    fn covers_all(&self) -> bool;
+
+    /// Counters that it can not move.
+    fn impossible(&self) -> &[&str] {
+        &[]
+    }
+}
+
 /// Runs a range of seeds. Whether every promise was kept and everything exercised.
-pub(super) fn run(args: &RunArgs, seeds: Range<u64>) -> bool {
+pub(super) fn run(args: &RangeArgs, draw: &dyn Seeded, seeds: Range<u64>) -> bool {
     let begun = Instant::now();
     let count = seeds.end - seeds.start;
-    let tally = run_all(args, seeds, begun);
+    let tally = run_all(args, draw, seeds, begun);
     let wall = begun.elapsed();
-    let is_complete = tally.seeds == count && args.draw.faults.words == "all";
+    let is_complete = tally.seeds == count && draw.covers_all();
     let is_coverage_checked = is_complete && count >= ENOUGH_SEEDS;
     let mut missing = if is_coverage_checked {
         tally.not_exercised()
     } else {
         Vec::new()
     };
-    if *args.draw.brokers.end() == 1 && matches!(args.draw.transactions, Share::Always) {
-        // The only disk of transactions loses nothing.
-        missing.retain(|name| !["fault-rot", "fault-wipe"].contains(name));
-    }
+    missing.retain(|name| !draw.impossible().contains(name));
     if args.json {
         println!("{}", tally.json(wall, is_coverage_checked));
         return tally.failures.is_empty() && missing.is_empty();
@@ -55,13 +69,13 @@ pub(super) fn run(args: &RunArgs, seeds: Range<u64>) -> bool {
         None => println!("no promise was broken"),
         Some(first) => {
             println!("{} seeds broke a promise; the first:", tally.failures.len());
-            println!("  {}", args.draw.again(first));
+            println!("  {}", draw.again(first));
         }
     }
     tally.failures.is_empty() && missing.is_empty()
 }
 
-fn run_all(args: &RunArgs, seeds: Range<u64>, begun: Instant) -> Tally {
+fn run_all(args: &RangeArgs, draw: &dyn Seeded, seeds: Range<u64>, begun: Instant) -> Tally {
     let next = AtomicU64::new(seeds.start);
     let stop = AtomicBool::new(false);
     let (sender, receiver) = mpsc::sync_channel(64);
@@ -70,10 +84,9 @@ fn run_all(args: &RunArgs, seeds: Range<u64>, begun: Instant) -> Tally {
             let sender = sender.clone();
             let (next, stop) = (&next, &stop);
             scope.spawn(move || {
-                args.draw.arm();
                 while !stop.load(Ordering::Relaxed) {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= seeds.end || sender.send(run_one(args, seed)).is_err() {
+                    if seed >= seeds.end || sender.send(run_one(args, draw, seed)).is_err() {
                         return;
                     }
                 }
@@ -84,7 +97,7 @@ fn run_all(args: &RunArgs, seeds: Range<u64>, begun: Instant) -> Tally {
         let mut progress = Progress::new(begun, seeds.end - seeds.start);
         loop {
             match receiver.recv_timeout(Duration::from_millis(500)) {
-                Ok(ended) => take(args, &mut tally, &ended, &mut progress),
+                Ok(ended) => take((args, draw), &mut tally, &ended, &mut progress),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => break,
             }
@@ -98,14 +111,13 @@ fn run_all(args: &RunArgs, seeds: Range<u64>, begun: Instant) -> Tally {
     })
 }
 
-fn run_one(args: &RunArgs, seed: u64) -> Ended {
-    let launch = args.draw.launch(seed);
+fn run_one(args: &RangeArgs, draw: &dyn Seeded, seed: u64) -> Ended {
     let begun = Instant::now();
-    let mut report = launch.run();
+    let mut report = draw.play(seed);
     let took = begun.elapsed();
     let twice = args.twice > 0 && seed.is_multiple_of(args.twice);
     if twice && report.violation.is_none() {
-        report.violation = check::again(&launch, &report);
+        report.violation = check::difference(&report, &draw.play(seed));
     }
     Ended {
         report,
@@ -114,7 +126,12 @@ fn run_one(args: &RunArgs, seed: u64) -> Ended {
     }
 }
 
-fn take(args: &RunArgs, tally: &mut Tally, ended: &Ended, progress: &mut Progress) {
+fn take(
+    (args, draw): (&RangeArgs, &dyn Seeded),
+    tally: &mut Tally,
+    ended: &Ended,
+    progress: &mut Progress,
+) {
     tally.take(&ended.report, ended.took);
     tally.twice += u64::from(ended.twice);
     let failed = ended.report.violation.as_ref();
@@ -123,7 +140,7 @@ fn take(args: &RunArgs, tally: &mut Tally, ended: &Ended, progress: &mut Progres
     };
     progress.clear();
     println!("seed {}: {violation}", ended.report.seed);
-    println!("  {}", args.draw.again(ended.report.seed));
+    println!("  {}", draw.again(ended.report.seed));
 }
 
 /// A line on the terminal that grows with the work; elsewhere a line now and then.

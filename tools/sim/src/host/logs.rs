@@ -1,6 +1,7 @@
 //! What logs a broker has, for whoever compares brokers.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use chronik_model::batch::batches;
 use chronik_model::{LogId, Offset};
@@ -48,12 +49,17 @@ impl Host {
     /// The metadata that its frontends have; `None` unless it serves and means to go on.
     #[must_use]
     pub fn view(&self) -> Option<&ClusterView> {
+        self.shared_view().map(Arc::as_ref)
+    }
+
+    /// The same, for a service of the broker.
+    pub(crate) fn shared_view(&self) -> Option<&Arc<ClusterView>> {
         let State::Up(node) = &self.state else {
             return None;
         };
         let is_well = self.serves && node.ending == Ending::No && !self.is_offline();
         node.view
-            .as_deref()
+            .as_ref()
             .filter(|_| is_well && node.is_view_taken())
     }
 

@@ -28,6 +28,7 @@ mod tunnels;
 pub use event::{HostEvent, Machine};
 pub use logs::Span;
 pub use rot::Rot;
+pub(crate) use start::{client_address, cluster_id, resolve};
 
 use std::rc::Rc;
 

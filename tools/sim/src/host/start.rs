@@ -16,8 +16,8 @@ use crate::actor::{BrokerId, Listener};
 use crate::network::Port;
 use crate::run::Setup;
 
-/// Of all brokers.
-const CLUSTER_ID: &str = "simulated-cluster-000";
+/// By site.
+const DOMAINS: [&str; 2] = ["sim", "new"];
 const CLIENT_PORT: u16 = 9092;
 const QUORUM_PORT: u16 = 9093;
 /// `meta.properties` is a few lines.
@@ -81,7 +81,7 @@ pub(super) fn prepare(
 pub(super) fn identity(broker: BrokerId, setup: &Setup) -> Identity {
     Identity {
         node_id: node_id(broker),
-        cluster_id: CLUSTER_ID.to_owned(),
+        cluster_id: cluster_id(setup.site),
         listeners: endpoints(broker, setup),
         rack: setup.joining.map(|_| (broker.0 / 2).to_string()),
         nodes: usize::from(setup.brokers),
@@ -95,7 +95,7 @@ fn node_id(broker: BrokerId) -> NodeId {
 fn endpoints(broker: BrokerId, setup: &Setup) -> Vec<Endpoint> {
     let endpoint = |listener: Listener| Endpoint {
         listener: listener.name().to_owned(),
-        host: host(broker),
+        host: host(setup.site, broker),
         port: CLIENT_PORT + 100 * listener as u16,
     };
     let listeners = Listener::ALL.into_iter();
@@ -103,14 +103,31 @@ fn endpoints(broker: BrokerId, setup: &Setup) -> Vec<Endpoint> {
     listeners.map(endpoint).collect()
 }
 
-fn host(broker: BrokerId) -> String {
-    format!("broker-{}.sim", broker.0)
+/// See [`Setup::site`].
+pub(crate) fn cluster_id(site: u8) -> String {
+    format!("simulated-cluster-{site:03}")
+}
+
+/// Where clients without a login reach a broker, as `host:port`.
+pub(crate) fn client_address(site: u8, broker: BrokerId) -> String {
+    format!("{}:{CLIENT_PORT}", host(site, broker))
+}
+
+fn host(site: u8, broker: BrokerId) -> String {
+    format!("broker-{}.{}", broker.0, DOMAINS[usize::from(site)])
+}
+
+/// The site and the broker that have this name.
+pub(crate) fn resolve(host: &str) -> Option<(u8, BrokerId)> {
+    let (number, domain) = host.strip_prefix("broker-")?.split_once('.')?;
+    let (site, _) = (0..).zip(DOMAINS).find(|(_, known)| *known == domain)?;
+    Some((site, BrokerId(number.parse().ok()?)))
 }
 
 /// Every broker lists all, unless the setup says how it joins.
 fn cluster(setup: &Setup, broker: BrokerId) -> ClusterStart {
     let address = |broker, port| PeerAddress {
-        host: host(broker),
+        host: host(setup.site, broker),
         port,
     };
     let listed = |other| Listed {
@@ -136,15 +153,13 @@ fn cluster(setup: &Setup, broker: BrokerId) -> ClusterStart {
 
 /// What an address of [`cluster`] leads to.
 pub(super) fn called(address: &PeerAddress) -> (BrokerId, Port) {
-    let name = address.host.strip_prefix("broker-");
-    let number = name.and_then(|name| name.strip_suffix(".sim")?.parse().ok());
-    let broker = number.unwrap_or_else(|| panic!("there is no {address}"));
+    let (_, broker) = resolve(&address.host).unwrap_or_else(|| panic!("there is no {address}"));
     let port = match address.port {
         QUORUM_PORT => Port::Quorum,
         CLIENT_PORT => Port::Clients(Listener::Plain),
         _ => panic!("{address} is for clients only"),
     };
-    (BrokerId(broker), port)
+    (broker, port)
 }
 
 fn read_meta(disk: &mut dyn Disk) -> Result<Option<MetaProperties>, String> {
@@ -165,7 +180,7 @@ fn create_meta(
     chance: &mut Rng,
 ) -> Result<MetaProperties, String> {
     let meta = MetaProperties {
-        cluster_id: CLUSTER_ID.to_owned(),
+        cluster_id: cluster_id(setup.site),
         node_id: node_id(broker).0,
         directory_id: chance.bytes16(),
         journal_files: setup.journal_files,

@@ -23,9 +23,13 @@ pub(super) fn converge(world: &mut World) -> bool {
     if world.hosts().len() == 1 {
         return true;
     }
-    let has_healed = |world: &World| world.is_whole() && first_difference(world).is_none();
     let end = Mono(world.now().0 + CATCH_UP_NS);
     world.run_until(end, has_healed) && has_healed(world)
+}
+
+/// Whether every partition has its preferred leader, and replicas that have caught up.
+pub(super) fn has_healed(world: &World) -> bool {
+    world.is_whole() && first_difference(world).is_none()
 }
 
 /// The logs of a cluster that has healed.

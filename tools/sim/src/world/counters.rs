@@ -54,9 +54,13 @@ impl Counters {
         let kinds = FaultKind::ALL.into_iter().map(|(kind, _)| kind);
         let kinds =
             kinds.filter(|kind| !kind.is_lasting() && (brokers > 1 || !kind.needs_cluster()));
-        let names = NAMES.into_iter().chain(kinds.map(fault_name));
+        Self::of(NAMES.into_iter().chain(kinds.map(fault_name)))
+    }
+
+    /// Zero for each of these.
+    pub(crate) fn of(names: impl IntoIterator<Item = &'static str>) -> Self {
         Self {
-            counts: names.map(|name| (name, 0)).collect(),
+            counts: names.into_iter().map(|name| (name, 0)).collect(),
         }
     }
 

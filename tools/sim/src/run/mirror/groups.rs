@@ -1,0 +1,207 @@
+//! The only member of a group. It commits at one cluster, leaves, and joins at the other, as in a rolling restart.
+
+use std::ops::RangeInclusive;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use chronik_mirror::runtime::Target;
+use chronik_model::ErrorCode;
+use chronik_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use chronik_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use chronik_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use chronik_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use chronik_protocol::messages::{
+    GroupId, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, OffsetCommitRequest,
+    OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, StrBytes, SyncGroupRequest,
+};
+
+use super::caller::Caller;
+use super::desk::Site;
+use super::ledger::PLAIN;
+use super::reading::topic;
+use crate::checker::Rule;
+
+#[derive(Debug)]
+pub(super) struct Member {
+    caller: Caller,
+    group: &'static str,
+    site: Site,
+    id: StrBytes,
+    /// From the last commit that was acknowledged to the highest that was sent.
+    offsets: RangeInclusive<i64>,
+}
+
+impl Member {
+    pub(super) fn new(caller: Caller, group: &'static str) -> Self {
+        Self {
+            caller,
+            group,
+            site: Site::Old,
+            id: StrBytes::default(),
+            offsets: 0..=0,
+        }
+    }
+
+    /// Until the work is over. If `is_early`, it goes to the new cluster long before the topics do.
+    pub(super) async fn consume(mut self, is_early: bool) {
+        let now = self.caller.now();
+        let mut early = is_early.then(|| self.caller.dice.later(now, 1_500, 4_000));
+        let mut ordered = Site::Old;
+        while self.caller.is_working() {
+            self.caller.pause(20, 200).await;
+            let order = self.caller.desk().groups_at;
+            let is_time = early.take_if(|at| *at < self.caller.now()).is_some();
+            let is_ordered = std::mem::replace(&mut ordered, order) != order;
+            let site = match (is_ordered, is_time) {
+                (true, _) => order,
+                (false, true) => Site::New,
+                (false, false) => self.site,
+            };
+            early = early.filter(|_| !is_ordered);
+            if site != self.site {
+                self.go(site).await;
+            }
+            let _may_fail = self.session().await;
+        }
+    }
+
+    async fn go(&mut self, site: Site) {
+        let request = LeaveGroupRequest::default()
+            .with_group_id(self.group_id())
+            .with_member_id(std::mem::take(&mut self.id));
+        self.caller.ask(self.site, &self.target(), &request).await;
+        self.site = site;
+        self.caller.desk().count("groups-moved");
+        self.caller.tell(format!("{} goes to {site}", self.group));
+        if self.caller.terms.case.has_failover() {
+            // The last commits may not have been copied. A member that waits for its group is let in by the failover.
+            self.offsets = 0..=*self.offsets.end();
+        }
+    }
+
+    /// Joins, checks the group's offset, and commits a few times.
+    async fn session(&mut self) -> Result<(), ErrorCode> {
+        let generation = self.join().await?;
+        let found = committed(&mut self.caller, self.site, self.group).await?;
+        if !self.offsets.contains(&found) {
+            let rule = match found < *self.offsets.start() {
+                true => Rule::CommitLost,
+                false => Rule::CommitInvented,
+            };
+            let (group, site, offsets) = (self.group, self.site, &self.offsets);
+            let what = format!("group {group} is at {found} in {site}, and not in {offsets:?}");
+            self.caller.accuse(rule, what);
+        }
+        for _ in 0..self.caller.dice.between(1, 4) {
+            let inputs = self.caller.desk().ledger.inputs;
+            let offset = (*self.offsets.end() + 1).min(inputs);
+            self.offsets = *self.offsets.start()..=offset;
+            self.commit(generation, offset).await?;
+            self.offsets = offset..=offset;
+            self.caller.desk().ledger.succeeded(self.group, self.site);
+            self.caller.pause(50, 300).await;
+        }
+        Ok(())
+    }
+
+    async fn join(&mut self) -> Result<i32, ErrorCode> {
+        let protocol = JoinGroupRequestProtocol::default()
+            .with_name(StrBytes::from_static_str("range"))
+            .with_metadata(consumer_protocol(&[]));
+        let request = JoinGroupRequest::default()
+            .with_group_id(self.group_id())
+            .with_member_id(self.id.clone())
+            .with_session_timeout_ms(1_500)
+            .with_rebalance_timeout_ms(500)
+            .with_protocol_type(StrBytes::from_static_str("consumer"))
+            .with_protocols(vec![protocol]);
+        let (site, target) = (self.site, self.target());
+        let is_first = |it: &JoinGroupResponse| it.error_code == ErrorCode::MemberIdRequired.code();
+        let code = |it: &JoinGroupResponse| Some(if is_first(it) { 0 } else { it.error_code });
+        let joined = self.caller.check((site, &target), &request, code).await;
+        if joined.as_ref().err() == Some(&ErrorCode::UnknownMemberId) {
+            self.id = StrBytes::default();
+        }
+        let joined = joined?;
+        self.id = joined.member_id.clone();
+        if is_first(&joined) {
+            return Err(ErrorCode::MemberIdRequired);
+        }
+        let own = SyncGroupRequestAssignment::default()
+            .with_member_id(self.id.clone())
+            .with_assignment(consumer_protocol(&[1, 0]));
+        let request = SyncGroupRequest::default()
+            .with_group_id(self.group_id())
+            .with_generation_id(joined.generation_id)
+            .with_member_id(self.id.clone())
+            .with_protocol_type(joined.protocol_type)
+            .with_protocol_name(joined.protocol_name)
+            .with_assignments(vec![own]);
+        let synced = (self.caller).check((site, &target), &request, |it| Some(it.error_code));
+        synced.await.map(|_| joined.generation_id)
+    }
+
+    async fn commit(&mut self, generation: i32, offset: i64) -> Result<(), ErrorCode> {
+        let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
+        let offsets = OffsetCommitRequestTopic::default()
+            .with_name(topic(PLAIN[0]))
+            .with_partitions(vec![partition]);
+        let request = OffsetCommitRequest::default()
+            .with_group_id(self.group_id())
+            .with_generation_id_or_member_epoch(generation)
+            .with_member_id(self.id.clone())
+            .with_topics(vec![offsets]);
+        let code =
+            |it: &OffsetCommitResponse| Some(it.topics.first()?.partitions.first()?.error_code);
+        let (site, target) = (self.site, self.target());
+        let committed = self.caller.check((site, &target), &request, code).await;
+        committed.map(drop)
+    }
+
+    fn target(&self) -> Target {
+        Target::Group(self.group.to_owned())
+    }
+
+    fn group_id(&self) -> GroupId {
+        GroupId(StrBytes::from_static_str(self.group))
+    }
+}
+
+/// A group's stable offset in the first partition of [`PLAIN`]; 0 without one.
+pub(super) async fn committed(
+    caller: &mut Caller,
+    site: Site,
+    group: &'static str,
+) -> Result<i64, ErrorCode> {
+    let wanted = OffsetFetchRequestTopic::default()
+        .with_name(topic(PLAIN[0]))
+        .with_partition_indexes(vec![0]);
+    let request = OffsetFetchRequest::default()
+        .with_group_id(GroupId(StrBytes::from_static_str(group)))
+        .with_topics(Some(vec![wanted]))
+        .with_require_stable(true);
+    let first = |it: &OffsetFetchResponse| {
+        let found = it.topics.first()?.partitions.first()?;
+        Some((found.error_code, found.committed_offset))
+    };
+    let code = |it: &OffsetFetchResponse| match it.error_code {
+        0 => Some(first(it)?.0),
+        code => Some(code),
+    };
+    let target = Target::Group(group.to_owned());
+    let answer = caller.check((site, &target), &request, code).await?;
+    Ok(first(&answer).map_or(0, |it| it.1.max(0)))
+}
+
+/// A subscription to [`PLAIN`] in version 0. With a count and indexes of partitions it is an assignment.
+fn consumer_protocol(partitions: &[i32]) -> Bytes {
+    let (mut bytes, name) = (BytesMut::new(), PLAIN[0].0);
+    bytes.put_i16(0);
+    bytes.put_i32(1);
+    bytes.put_u16(u16::try_from(name.len()).unwrap_or(0));
+    bytes.put_slice(name.as_bytes());
+    partitions.iter().for_each(|it| bytes.put_i32(*it));
+    bytes.put_i32(-1);
+    bytes.freeze()
+}

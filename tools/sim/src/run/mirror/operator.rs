@@ -1,0 +1,189 @@
+//! The commands of an operator. Each changes the mirror's document, as the command line does.
+
+use chronik_mirror::document::Document;
+use chronik_mirror::runtime::Target;
+use chronik_mirror::steward::{Kind, Order, Outcome, Promotion};
+use chronik_model::mirror::{DocumentChange, MirrorChange, Phase};
+use chronik_protocol::ApiKey;
+use chronik_protocol::own::OwnRequest;
+use chronik_protocol::own::mirror::{Field, MirrorRequest};
+
+use super::caller::{Broken, Caller, unless};
+use super::desk::{Desk, Site};
+use super::ledger::{PARTS, Part};
+use crate::checker::Rule;
+
+const NAME: &str = "move";
+
+pub(super) async fn create(caller: &mut Caller) -> Result<(), Broken> {
+    caller.tell("mirror create");
+    let document = Document {
+        source: caller.source(Site::Old),
+        created_ms: caller.handle.now().wall_ms,
+        ..Document::default()
+    };
+    let attempt = async |caller: &mut Caller| {
+        put(caller, Site::New, 0, &document).await;
+        read(&caller.desk(), Site::New).map(drop)
+    };
+    caller.until("mirror create", attempt).await
+}
+
+/// Waits until every topic follows at this site.
+pub(super) async fn await_topics(caller: &mut Caller, site: Site) -> Result<(), Broken> {
+    let follow = |desk: &mut Desk| {
+        let phase = |part: Part| {
+            Some(
+                desk.image(site)?
+                    .topic_by_name(part.0)?
+                    .mirrored
+                    .as_ref()?
+                    .phase,
+            )
+        };
+        let phases = PARTS.map(phase);
+        unless(phases == [Some(Phase::Following); 6], || {
+            format!("{phases:?}")
+        })
+    };
+    caller.watch("the topics of the mirror", follow).await
+}
+
+pub(super) async fn pause(caller: &mut Caller, is_paused: bool) -> Result<(), Broken> {
+    caller.tell(if is_paused {
+        "mirror pause"
+    } else {
+        "mirror resume"
+    });
+    change(caller, Site::New, |it| it.is_paused = is_paused).await
+}
+
+/// Asks until a promotion succeeds. It may be refused for its lag, or run out of time.
+pub(super) async fn promote(
+    caller: &mut Caller,
+    site: Site,
+    is_cut_off: bool,
+) -> Result<(), Broken> {
+    let promotion = Promotion {
+        is_cut_off,
+        ..Promotion::default()
+    };
+    insist(caller, site, &Kind::Promote(promotion)).await?;
+    caller.desk().count("promotions");
+    Ok(())
+}
+
+/// Begins a promotion, and aborts it. False if that was too late.
+pub(super) async fn abort(caller: &mut Caller) -> Result<bool, Broken> {
+    let id = give(caller, Site::New, &Kind::Promote(Promotion::default())).await?;
+    caller.pause(0, 1_000).await;
+    caller.tell("mirror promote --abort");
+    change(caller, Site::New, |it| drop(it.steward.abort())).await?;
+    let is_aborted = outcome(caller, Site::New, id).await?.failure.is_some();
+    let counters = &mut caller.desk().counters;
+    counters.add("aborted-promotions", is_aborted.into());
+    Ok(is_aborted)
+}
+
+pub(super) async fn fail_over(caller: &mut Caller) -> Result<(), Broken> {
+    let skip = caller.dice.pick(&[0, 0, 1_000]);
+    insist(caller, Site::New, &Kind::Failover { skip }).await?;
+    caller.desk().count("failovers");
+    Ok(())
+}
+
+/// Has the old cluster follow the new one.
+pub(super) async fn reverse(caller: &mut Caller) -> Result<(), Broken> {
+    let kind = Kind::Reverse(caller.source(Site::New));
+    insist(caller, Site::New, &kind).await?;
+    caller.desk().count("reverses");
+    Ok(())
+}
+
+/// Ends the way back to Kafka.
+pub(super) async fn hand_back(caller: &mut Caller) -> Result<(), Broken> {
+    insist(caller, Site::New, &Kind::HandBack).await
+}
+
+/// What the mirrors of both sites say of themselves.
+pub(super) fn status(desk: &Desk) -> String {
+    let lines = |site| read(desk, site).map(|it| it.1.steward.lines());
+    format!("{:?}", Site::BOTH.map(lines))
+}
+
+async fn insist(caller: &mut Caller, site: Site, kind: &Kind) -> Result<(), Broken> {
+    let end = caller.now().plus_ms(120_000);
+    loop {
+        let id = give(caller, site, kind).await?;
+        match outcome(caller, site, id).await?.failure {
+            None => return Ok(()),
+            Some(why) if caller.now() > end => {
+                return Err(caller.accuse(Rule::Stuck, format!("{}: {why}", kind.name())));
+            }
+            Some(_) => caller.pause(200, 1_000).await,
+        }
+    }
+}
+
+async fn give(caller: &mut Caller, site: Site, kind: &Kind) -> Result<u64, Broken> {
+    caller.tell(format!("{site}: mirror {}", kind.name()));
+    let (id, within_ms) = (caller.now().0, caller.dice.pick(&[3_000, 30_000, 30_000]));
+    let order = Order::new(id, kind.clone(), caller.handle.now().wall_ms + within_ms);
+    change(caller, site, |it| drop(it.steward.ask(order.clone()))).await?;
+    Ok(id)
+}
+
+async fn outcome(caller: &mut Caller, site: Site, id: u64) -> Result<Outcome, Broken> {
+    let ended = |desk: &mut Desk| {
+        let state = read(desk, site)?.1.steward;
+        let outcome = state.outcome(id).cloned();
+        outcome.ok_or_else(|| state.lines().join("; "))
+    };
+    let outcome = caller.watch("a command", ended).await?;
+    caller.tell(format!(
+        "{site}: {:?}, {:?}",
+        outcome.failure, outcome.lines
+    ));
+    Ok(outcome)
+}
+
+/// Changes the document until `edit` has nothing left to do.
+async fn change(
+    caller: &mut Caller,
+    site: Site,
+    edit: impl Fn(&mut Document),
+) -> Result<(), Broken> {
+    let mut known = 0;
+    let attempt = async |caller: &mut Caller| {
+        let (version, before) = read(&caller.desk(), site)?;
+        // The broker with the newest metadata may have died.
+        known = version.max(known);
+        let mut document = before.clone();
+        edit(&mut document);
+        if document != before {
+            put(caller, site, version, &document).await;
+        }
+        unless(document == before && version == known, || {
+            "it is not taken".to_owned()
+        })
+    };
+    caller.until("a change of the mirror", attempt).await
+}
+
+async fn put(caller: &mut Caller, site: Site, version: i64, document: &Document) {
+    let request = MirrorRequest::Change(MirrorChange {
+        mirror: NAME.to_owned(),
+        expected_version: Some(version),
+        document: DocumentChange::Put(document.encode().into()),
+        topics: Vec::new(),
+    });
+    let request = OwnRequest::<{ ApiKey::Mirror.code() }>(request.encode());
+    caller.ask(site, &Target::Any, &request).await;
+}
+
+fn read(desk: &Desk, site: Site) -> Result<(i64, Document), String> {
+    let mirror = desk.image(site).and_then(|it| it.mirror(NAME));
+    let mirror = mirror.ok_or_else(|| format!("{site} shows no mirror"))?;
+    let document = Document::decode(&mirror.document).map_err(|it| it.to_string())?;
+    Ok((mirror.version, document))
+}

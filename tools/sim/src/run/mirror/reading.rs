@@ -1,0 +1,166 @@
+//! Reads whole partitions, as a `read_committed` consumer does.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use chronik_mirror::verify::{Batch, Extent};
+use chronik_model::batch::{BatchView, RecordView, batches, records};
+use chronik_model::compression::{DecompressLimits, Decompressor};
+use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use chronik_protocol::messages::fetch_response::PartitionData;
+use chronik_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use chronik_protocol::messages::{
+    BrokerId, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, StrBytes,
+    TopicName,
+};
+
+use super::caller::Caller;
+use super::desk::Site;
+use super::ledger::{Claim, PARTS, Part, RecordId};
+
+/// The header that says which record of the ledger this is.
+pub(super) const ID_HEADER: &[u8] = b"id";
+
+/// A partition up to its last stable offset.
+#[derive(Debug)]
+pub(super) struct Log {
+    pub(super) extent: Extent,
+    pub(super) batches: Vec<Batch>,
+}
+
+impl Log {
+    pub(super) fn views(&self) -> impl Iterator<Item = (BatchView<'_>, &Batch)> {
+        let parsed = |it| BatchView::parse(it).expect("it was parsed before");
+        self.batches.iter().map(move |it| (parsed(&it.bytes), it))
+    }
+
+    /// The committed records, with their offsets.
+    pub(super) fn records(&self) -> Vec<(i64, RecordId)> {
+        let (mut found, mut scratch) = (Vec::new(), Decompressor::new());
+        let counted = self
+            .views()
+            .filter(|(view, it)| !it.is_aborted && !view.header().is_control());
+        for (view, _) in counted {
+            let read = records(&view, &mut scratch, DecompressLimits::default());
+            for record in read.expect("a batch can be unpacked") {
+                let record = record.expect("a record can be read");
+                found.push((record.offset.0, id(&record).unwrap_or(RecordId::MAX)));
+            }
+        }
+        found.retain(|(offset, _)| *offset >= self.extent.start);
+        found
+    }
+}
+
+/// Reads partitions of the new cluster until the work is over, and notes what it is given.
+pub(super) async fn witness(mut caller: Caller) {
+    while caller.is_working() {
+        caller.pause(100, 400).await;
+        let part = caller.dice.pick(&PARTS);
+        if let Ok(log) = read(&mut caller, Site::New, part).await {
+            note(&caller, &log);
+        }
+    }
+}
+
+/// A consumer of the new cluster was given this log.
+pub(super) fn note(caller: &Caller, log: &Log) {
+    let claims = log.records().into_iter().map(|(offset, record)| Claim {
+        record,
+        offset,
+        site: Site::New,
+        is_read: true,
+    });
+    caller.desk().ledger.claims.extend(claims);
+}
+
+/// One attempt to read a partition.
+pub(super) async fn read(caller: &mut Caller, site: Site, part: Part) -> Result<Log, String> {
+    let failed = |error: chronik_model::ErrorCode| format!("{site} {part}: {}", error.name());
+    let start = log_start(caller, site, part).await.map_err(failed)?;
+    let (mut found, mut position) = (Vec::new(), start);
+    loop {
+        let data = fetch(caller, (site, part), position)
+            .await
+            .map_err(failed)?;
+        let (bytes, before) = (data.records.clone().unwrap_or_default(), position);
+        let mut listed: BTreeSet<_> = (data.aborted_transactions.iter().flatten())
+            .map(|it| (it.producer_id.0, it.first_offset))
+            .collect();
+        for view in batches(&bytes).map_while(Result::ok) {
+            let header = view.header();
+            let is_own =
+                |it: &(i64, i64)| it.0 == header.producer_id().0 && it.1 <= header.last_offset().0;
+            listed.retain(|it| !(header.is_control() && is_own(it)));
+            found.push(Batch {
+                bytes: Bytes::copy_from_slice(view.bytes()),
+                is_aborted: header.is_transactional() && listed.iter().any(is_own),
+            });
+            position = header.next_offset().0;
+        }
+        if position >= data.last_stable_offset || position == before {
+            let extent = Extent {
+                start,
+                stable_end: data.last_stable_offset,
+                end: data.high_watermark,
+            };
+            return Ok(Log {
+                extent,
+                batches: found,
+            });
+        }
+    }
+}
+
+async fn log_start(
+    caller: &mut Caller,
+    site: Site,
+    part: Part,
+) -> Result<i64, chronik_model::ErrorCode> {
+    let partition = ListOffsetsPartition::default()
+        .with_partition_index(part.1)
+        .with_timestamp(EARLIEST);
+    let wanted = ListOffsetsTopic::default()
+        .with_name(topic(part))
+        .with_partitions(vec![partition]);
+    let request = ListOffsetsRequest::default()
+        .with_replica_id(BrokerId(-1))
+        .with_topics(vec![wanted]);
+    let code = |it: &ListOffsetsResponse| Some(it.topics.first()?.partitions.first()?.error_code);
+    let answer = caller.check((site, &part.leader()), &request, code).await?;
+    Ok(answer.topics[0].partitions[0].offset)
+}
+
+async fn fetch(
+    caller: &mut Caller,
+    (site, part): (Site, Part),
+    position: i64,
+) -> Result<PartitionData, chronik_model::ErrorCode> {
+    let partition = FetchPartition::default()
+        .with_partition(part.1)
+        .with_fetch_offset(position)
+        .with_partition_max_bytes(FETCH_BYTES);
+    let wanted = FetchTopic::default()
+        .with_topic(topic(part))
+        .with_partitions(vec![partition]);
+    let request = FetchRequest::default()
+        .with_max_bytes(FETCH_BYTES)
+        .with_isolation_level(1)
+        .with_topics(vec![wanted]);
+    let code = |it: &FetchResponse| Some(it.responses.first()?.partitions.first()?.error_code);
+    let mut answer = caller.check((site, &part.leader()), &request, code).await?;
+    Ok(answer.responses.swap_remove(0).partitions.swap_remove(0))
+}
+
+pub(super) fn topic(part: Part) -> TopicName {
+    TopicName(StrBytes::from_static_str(part.0))
+}
+
+fn id(record: &RecordView<'_>) -> Option<RecordId> {
+    let mut headers = record.headers;
+    let value = headers.find(|it| it.key == ID_HEADER)?.value?;
+    usize::try_from(u64::from_be_bytes(value.try_into().ok()?)).ok()
+}
+
+const EARLIEST: i64 = -2;
+const FETCH_BYTES: i32 = 1 << 20;

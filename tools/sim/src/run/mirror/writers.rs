@@ -1,0 +1,371 @@
+//! Producers. They follow the operator from one cluster to the other, with their ids and the batch that they are sending.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_mirror::runtime::Target;
+use chronik_model::batch::{BatchBuilder, BatchSpec, Header, ProducerState};
+use chronik_model::compression::Codec;
+use chronik_model::{ErrorCode, ProducerEpoch, ProducerId};
+use chronik_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use chronik_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use chronik_protocol::messages::{
+    self, EndTxnRequest, GroupId, InitProducerIdRequest, ProduceRequest, ProduceResponse, StrBytes,
+    TransactionalId, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+};
+
+use super::caller::{Caller, passes};
+use super::case::MirrorCase;
+use super::desk::Site;
+use super::groups::committed;
+use super::ledger::{Claim, DEALS, End, FRAIL, KEYS, PLAIN, Part, RecordId, Sent};
+use super::reading::{ID_HEADER, topic};
+use crate::checker::Rule;
+
+/// The transformer's name, which is also that of its group and its transactional id.
+pub(super) const MILL: &str = "mill";
+
+/// A producer with or without an id.
+#[derive(Debug)]
+pub(super) struct Producer {
+    pub(super) caller: Caller,
+    name: &'static str,
+    /// `None` follows the operator.
+    site: Option<Site>,
+    /// With the site of its last use.
+    id: Option<(i64, i16, Site)>,
+    sequences: BTreeMap<Part, i32>,
+    /// The open one, by its place in the ledger.
+    transaction: Option<usize>,
+}
+
+impl Producer {
+    pub(super) const fn new(caller: Caller, name: &'static str, site: Option<Site>) -> Self {
+        Self {
+            caller,
+            name,
+            site,
+            id: None,
+            sequences: BTreeMap::new(),
+            transaction: None,
+        }
+    }
+
+    /// Writes to a partition until the work is over. It sends a batch until it is acknowledged.
+    pub(super) async fn write_on(mut self, part: Part) {
+        while self.caller.is_working() {
+            self.caller.pause(30, 300).await;
+            if self.id.is_none() && self.init(false).await.is_err() {
+                continue;
+            }
+            if let Err(error) = self.write(part, None, u32::MAX).await {
+                let terms = self.caller.terms;
+                if !passes(error) && !terms.case.has_failover() && !terms.shares_ids {
+                    let what = format!("{} gets {} in {part}", self.name, error.name());
+                    self.caller.accuse(Rule::Protocol, what);
+                }
+                self.id = None;
+            }
+        }
+    }
+
+    /// Writes to [`FRAIL`] without an id, and repeats nothing.
+    pub(super) async fn scatter(mut self) {
+        while self.caller.is_working() {
+            self.caller.pause(20, 200).await;
+            let _may_fail = self.write(FRAIL, None, 1).await;
+        }
+    }
+
+    /// Writes a few batches, with long pauses, and ignores the move.
+    pub(super) async fn straggle(mut self) {
+        for _ in 0..4 {
+            self.caller.pause(300, 1_200).await;
+            let _may_fail = self.write(PLAIN[1], None, 1).await;
+        }
+    }
+
+    /// Commits and aborts transactions over several partitions.
+    pub(super) async fn deal(mut self) {
+        while self.caller.is_working() {
+            self.caller.pause(20, 400).await;
+            let mut parts = DEALS.to_vec();
+            parts.extend(self.caller.dice.chance(50).then_some(KEYS));
+            parts.extend((self.caller.terms.case == MirrorCase::Outrun).then_some(FRAIL));
+            self.transact(&parts, None).await;
+        }
+    }
+
+    /// Turns each offset of [`PLAIN`] into one record, and commits its position in the same transaction.
+    pub(super) async fn transform(mut self) {
+        let (mut position, mut floor) = (None, (Site::Old, 0));
+        while self.caller.is_working() {
+            self.caller.pause(20, 300).await;
+            let Some(site) = self.caller.serving() else {
+                continue;
+            };
+            let Some((_, input)) = position.take().filter(|(known, _)| *known == site) else {
+                if self.id.is_some() || self.init(true).await.is_ok() {
+                    let found = committed(&mut self.caller, site, MILL).await.ok();
+                    // A coordinator that was deposed may know an older offset.
+                    let found = found.filter(|it| floor.0 != site || *it >= floor.1);
+                    position = found.map(|it| (site, it));
+                }
+                continue;
+            };
+            let part = self.caller.dice.pick(&DEALS);
+            if input >= self.caller.desk().ledger.inputs {
+                position = Some((site, input));
+            } else if self.transact(&[part], Some(input)).await == Some(site) {
+                (position, floor) = (Some((site, input + 1)), (site, input + 1));
+            }
+        }
+    }
+
+    /// One transaction. Returns the site that has acknowledged its commit.
+    async fn transact(&mut self, parts: &[Part], input: Option<i64>) -> Option<Site> {
+        let site = self.site.or_else(|| self.caller.serving())?;
+        if self.id.is_none() {
+            self.init(true).await.ok()?;
+        }
+        let (began, has_moved) = (self.caller.now(), self.id?.2 != site);
+        let number = self.caller.desk().ledger.transactions.len();
+        self.caller.desk().ledger.transactions.push(End::Aborted);
+        self.transaction = Some(number);
+        let mut filled = self.fill(parts, input).await;
+        if has_moved && self.caller.terms.case == MirrorCase::Fenced {
+            let is_in_time = self.caller.now().since(began) < TRANSACTION_TIMEOUT;
+            if let Some(error) = filled.err().filter(|it| !passes(*it) && is_in_time) {
+                let what = format!("{} gets {} after the move", self.name, error.name());
+                self.caller.accuse(Rule::Protocol, what);
+            }
+            self.caller.desk().count("transactional-ids-moved");
+        }
+        // An application is moved as a whole: it does not go on with a position that it has read elsewhere.
+        if self.caller.serving() != Some(site) && input.is_some() {
+            filled = Err(ErrorCode::RequestTimedOut);
+        }
+        let commits = filled.is_ok() && self.caller.dice.chance(80);
+        if commits {
+            self.caller.desk().ledger.transactions[number] = End::Unknown;
+        }
+        let ended = self.end(commits).await;
+        self.id = self.id.filter(|_| ended.is_ok());
+        let site = ended.ok().filter(|_| commits)?;
+        let ledger = &mut self.caller.desk().ledger;
+        ledger.transactions[number] = End::Committed(site);
+        ledger.succeeded(self.name, site);
+        Some(site)
+    }
+
+    async fn fill(&mut self, parts: &[Part], input: Option<i64>) -> Result<(), ErrorCode> {
+        for part in parts {
+            self.write(*part, input, ATTEMPTS).await?;
+            let most_ms = self.caller.dice.pick(&[0, 0, 150]);
+            self.caller.pause(0, most_ms).await;
+        }
+        let (Some(input), Some((id, epoch, _))) = (input, self.id) else {
+            return Ok(());
+        };
+        let partition = TxnOffsetCommitRequestPartition::default().with_committed_offset(input + 1);
+        let offsets = TxnOffsetCommitRequestTopic::default()
+            .with_name(topic(PLAIN[0]))
+            .with_partitions(vec![partition]);
+        let request = TxnOffsetCommitRequest::default()
+            .with_transactional_id(self.transactional_id())
+            .with_group_id(GroupId(StrBytes::from_static_str(MILL)))
+            .with_producer_id(messages::ProducerId(id))
+            .with_producer_epoch(epoch)
+            .with_generation_id(-1)
+            .with_topics(vec![offsets]);
+        let code =
+            |it: &TxnOffsetCommitResponse| Some(it.topics.first()?.partitions.first()?.error_code);
+        let group = Target::Group(MILL.to_owned());
+        self.insist(&group, &request, ATTEMPTS, code)
+            .await
+            .map(drop)
+    }
+
+    async fn end(&mut self, commits: bool) -> Result<Site, ErrorCode> {
+        let (id, epoch, _) = self.id.ok_or(ErrorCode::UnknownProducerId)?;
+        let request = EndTxnRequest::default()
+            .with_transactional_id(self.transactional_id())
+            .with_producer_id(messages::ProducerId(id))
+            .with_producer_epoch(epoch)
+            .with_committed(commits);
+        let target = Target::Transaction(self.name.to_owned());
+        let ended = self.insist(&target, &request, ATTEMPTS, |it| Some(it.error_code));
+        let (site, answer) = ended.await?;
+        self.id = Some((answer.producer_id.0, answer.producer_epoch, site));
+        self.sequences.clear();
+        Ok(site)
+    }
+
+    /// Takes a new id or epoch.
+    pub(super) async fn init(&mut self, is_transactional: bool) -> Result<(), ErrorCode> {
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(is_transactional.then(|| self.transactional_id()))
+            .with_transaction_timeout_ms(
+                i32::try_from(TRANSACTION_TIMEOUT.as_millis()).unwrap_or(0),
+            );
+        let target = match is_transactional {
+            true => Target::Transaction(self.name.to_owned()),
+            false => Target::Any,
+        };
+        let given = self.insist(&target, &request, ATTEMPTS, |it| Some(it.error_code));
+        let (site, answer) = given.await?;
+        self.id = Some((answer.producer_id.0, answer.producer_epoch, site));
+        self.sequences.clear();
+        Ok(())
+    }
+
+    /// Sends a new batch, so often at most.
+    pub(super) async fn write(
+        &mut self,
+        part: Part,
+        input: Option<i64>,
+        attempts: u32,
+    ) -> Result<(), ErrorCode> {
+        let (records, batch) = self.batch(part, input);
+        let data = PartitionProduceData::default()
+            .with_index(part.1)
+            .with_records(Some(batch));
+        let data = TopicProduceData::default()
+            .with_name(topic(part))
+            .with_partition_data(vec![data]);
+        let request = ProduceRequest::default()
+            .with_transactional_id(self.transaction.map(|_| self.transactional_id()))
+            .with_acks(-1)
+            .with_timeout_ms(500)
+            .with_topic_data(vec![data]);
+        let first = |it: &ProduceResponse| {
+            let found = it.responses.first()?.partition_responses.first()?;
+            Some((found.error_code, found.base_offset))
+        };
+        let (began_at, leader) = (self.caller.serving(), part.leader());
+        let sent = self.insist(&leader, &request, attempts, |it| Some(first(it)?.0));
+        let (site, answer) = sent.await?;
+        let (desk, base) = (
+            &mut *self.caller.desk(),
+            first(&answer).map_or(-1, |it| it.1),
+        );
+        if began_at == Some(site.other()) && self.site.is_none() {
+            desk.count("batches-repeated-across-a-move");
+        }
+        for (offset, record) in (base..).zip(records) {
+            desk.ledger.claims.insert(Claim {
+                record,
+                offset,
+                site,
+                is_read: false,
+            });
+            if part == PLAIN[0] {
+                desk.ledger.inputs = desk.ledger.inputs.max(offset + 1);
+            }
+        }
+        if self.transaction.is_none() {
+            desk.ledger.succeeded(self.name, site);
+        }
+        Ok(())
+    }
+
+    /// Sends a request to the cluster that serves at each attempt, while its error may pass.
+    async fn insist<A: chronik_protocol::api::Api>(
+        &mut self,
+        target: &Target,
+        request: &A,
+        attempts: u32,
+        code: impl Fn(&A::Response) -> Option<i16>,
+    ) -> Result<(Site, A::Response), ErrorCode> {
+        for attempt in 0..attempts {
+            if attempt > 0 {
+                let most_ms = 10 << attempt.min(5);
+                self.caller.pause(most_ms / 2, most_ms).await;
+            }
+            let Some(site) = self.site.or_else(|| self.caller.serving()) else {
+                continue;
+            };
+            // The new cluster has given this id to another producer, so this one can not go on there.
+            if self.caller.terms.shares_ids && self.id.is_some_and(|it| it.2 != site) {
+                break;
+            }
+            match self.caller.check((site, target), request, &code).await {
+                // That is the fence of a source without an authorizer.
+                Err(ErrorCode::MessageTooLarge) if self.transaction.is_none() => {}
+                Err(error) if passes(error) => {}
+                answer => return answer.map(|it| (site, it)),
+            }
+            if !self.caller.is_working() {
+                break;
+            }
+        }
+        Err(ErrorCode::RequestTimedOut)
+    }
+
+    fn batch(&mut self, part: Part, input: Option<i64>) -> (Vec<RecordId>, Bytes) {
+        let count = input.map_or_else(|| self.caller.dice.small(1, 3), |_| 1);
+        let sequence = self.sequences.entry(part).or_default();
+        let mut builder = BatchBuilder::new(BatchSpec {
+            producer: self.id.map(|(id, epoch, _)| ProducerState {
+                id: ProducerId(id),
+                epoch: ProducerEpoch(epoch),
+                base_sequence: *sequence,
+            }),
+            transactional: self.transaction.is_some(),
+            codec: self
+                .caller
+                .dice
+                .pick(&[Codec::None, Codec::None, Codec::Lz4]),
+            ..BatchSpec::default()
+        });
+        *sequence += count;
+        let first = self.caller.desk().ledger.sent.len();
+        for record in (first..).take(count.unsigned_abs() as usize) {
+            let keys = match (self.site, self.transaction) {
+                (Some(_), _) => b"mnop",
+                (None, Some(_)) => b"wxyz",
+                (None, None) => b"abcd",
+            };
+            // Some keys are rare, so that their last record is an old one.
+            let index = self.caller.dice.pick(&[0, 0, 0, 0, 0, 0, 1, 1, 1, 2, 3]);
+            let is_tombstone = part == KEYS && self.caller.dice.chance(25);
+            let id = (record as u64).to_be_bytes();
+            let header = Header {
+                key: ID_HEADER,
+                value: Some(&id),
+            };
+            let (key, value) = (&keys[index..=index], (!is_tombstone).then_some(&VALUE[..]));
+            builder
+                .append(
+                    self.caller.handle.now().wall_ms,
+                    Some(key),
+                    value,
+                    &[header],
+                )
+                .expect("a small record");
+            self.caller.desk().ledger.sent.push(Sent {
+                part,
+                key: keys[index],
+                transaction: self.transaction,
+                input,
+            });
+        }
+        let records = first..self.caller.desk().ledger.sent.len();
+        (
+            records.collect(),
+            builder.finish().expect("a small batch").into(),
+        )
+    }
+
+    fn transactional_id(&self) -> TransactionalId {
+        TransactionalId(StrBytes::from_static_str(self.name))
+    }
+}
+
+/// Of a request in a transaction.
+const ATTEMPTS: u32 = 7;
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(3);
+const VALUE: [u8; 60] = [b'v'; 60];
