@@ -6,6 +6,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable
+from contextlib import closing
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Self
 
@@ -99,7 +100,7 @@ class Side:
         producer, errors = self.producer(**{"enable.idempotence": False, "retries": 0}), []
         producer.produce(topic, value, partition=0, on_delivery=lambda error, _: errors.append(error))
         assert producer.flush(PATIENCE_S) == 0
-        return errors == [None]
+        return errors[0] is None
 
     def producer(self, **config: object) -> Producer:
         return Producer({"bootstrap.servers": self.bootstrap, "logger": UNHEARD, **DURABLE} | config)
@@ -125,17 +126,12 @@ class Side:
         return [it.value.decode() for it in self.read(topic) if it.value is not None]
 
     def commit(self, group: str, topic: str, offset: int) -> None:
-        partitions = [{"partitionIndex": 0, "committedOffset": offset}]
-        request = {"groupId": group, "generationIdOrMemberEpoch": -1, "topics": [{"name": topic, "partitions": partitions}]}
-        self.peer.ask("FindCoordinator", coordinatorKeys=[group])
-        wait_until("a commit", PATIENCE_S, lambda: not any(error_codes(self.peer.ask("OffsetCommit", **request))))
+        with closing(consumer(self.bootstrap, group_id=group)) as reader:
+            reader.commit(offsets=[TopicPartition(topic, 0, offset)], asynchronous=False)
 
     def committed(self, group: str, topic: str) -> int:
-        reader = consumer(self.bootstrap, group_id=group)
-        try:
+        with closing(consumer(self.bootstrap, group_id=group)) as reader:
             return reader.committed([TopicPartition(topic, 0)], PATIENCE_S)[0].offset
-        finally:
-            reader.close()
 
     def mirror(self, name: str, source: "Side", *options: object) -> None:
         """Mirrors the topics whose names begin as that of the mirror."""

@@ -93,16 +93,16 @@ def mirrored(here: Side, source: Side, topic: str, *settings: str) -> None:
 
 
 def test_topics_partitions_and_settings_follow(here: Side, source: Side, topic: str) -> None:
-    here.create(f"{topic}-taken")
-    source.create(f"{topic}-taken")
     mirrored(here, source, topic, "retention.ms=123456789", "segment.ms=7654321", "flush.messages=100")
     assert here.described(topic)["topicId"] == source.described(topic)["topicId"]
     assert here.settings(topic) == {"retention.ms": "123456789", "segment.ms": "7654321"}
 
+    here.create(f"{topic}-taken")
+    source.create(f"{topic}-taken")
     source.grow(topic, 3)
     source.write(topic, "d", partition=2)
     source.run("config", "set", "--topic", topic, "retention.ms=987654321")
-    source.run("config", "unset", "--topic", topic, "segment.ms")
+    source.run("config", "delete", "--topic", topic, "segment.ms")
     source.create(f"{topic}-new", "cleanup.policy=compact")
 
     here.wait_for_copy(topic, source)

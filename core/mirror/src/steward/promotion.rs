@@ -189,15 +189,11 @@ async fn begin(
     asked: &Promotion,
     (chosen, fences): (&[Arc<TopicImage>], &Fences),
 ) -> Done {
-    let stored = steward.stored();
-    let left = stored
-        .document
-        .steward
-        .notes
-        .get("topics")
-        .filter(|_| asked.patterns.is_empty());
     let mut lines = fence::lines(fences);
-    lines.extend(left.into_iter().flatten().map(|it| format!("Note: {it}.")));
+    if asked.patterns.is_empty() {
+        let left_behind = super::few(topics::follow(steward).await?);
+        lines.extend(left_behind.iter().map(|it| format!("Note: {it}.")));
+    }
     if asked.is_dry_run {
         lines.insert(
             0,
