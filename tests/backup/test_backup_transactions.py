@@ -16,7 +16,12 @@ from clients.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 
-FEW = {"transaction.state.log.num.partitions": "1", "offsets.topic.num.partitions": "1"}
+FEW = {
+    "transaction.state.log.num.partitions": "1",
+    "offsets.topic.num.partitions": "1",
+    # Only at level 0 do all clusters count producer ids from 0.
+    "chronik.version.initial": "0",
+}
 
 
 class Writer:

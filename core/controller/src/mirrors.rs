@@ -270,5 +270,7 @@ impl Mirrors {
 /// The rest of a record or request, which has the bytes of API 10008.
 pub(crate) fn decode_rest<T: Field>(reader: &mut Reader<'_>) -> Result<T, DecodeError> {
     let rest = Bytes::copy_from_slice(reader.bytes(reader.rest().len())?);
-    T::decode(&rest).or(Err(DecodeError::Invalid("mirror")))
+    // As all metadata, it has one form only.
+    let value = T::decode(&rest).ok().filter(|it| it.encode() == rest);
+    value.ok_or(DecodeError::Invalid("mirror"))
 }

@@ -4,6 +4,8 @@
 //! it as always. What epochs can not show, the controller orders as a cut, and every replica carries that out by itself.
 
 mod opening;
+#[cfg(test)]
+mod tests;
 
 use bytes::Bytes;
 use chronik_controller::TopicImage;

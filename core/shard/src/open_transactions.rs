@@ -1,6 +1,7 @@
 //! The open transactions of the partitions that a shard leads, for metrics and for the status.
 //!
 //! A transaction is late if it has been open for longer than any may be. It probably hangs then: no coordinator will end it.
+//! Those of a mirrored log do not count: their markers are still to be copied.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +12,7 @@ use chronik_storage::log::PartitionLog;
 use chronik_storage::log::transactions::{InTransaction, OpenTransaction};
 
 use super::Shard;
+use super::mirror::LedMirror;
 use super::replicas::Replicas;
 
 /// What Kafka adds to `transaction.max.timeout.ms` before it calls a transaction late.
@@ -96,7 +98,7 @@ impl Shard {
         for (led, log) in self.replicas.all_led() {
             let (partition, high_watermark) = (led.partition, led.replica.high_watermark());
             let began = log.open_transactions().map(|it| led.beginnings.of(&it));
-            if let Some(began_ms) = began.min() {
+            if let Some(began_ms) = began.min().filter(|_| !led.has_mirror(LedMirror::is_copy)) {
                 let age_ms = now.wall_ms.saturating_sub(began_ms).max(0);
                 gauges.oldest_ms = gauges.oldest_ms.max(age_ms.unsigned_abs());
                 gauges.late_partitions += u64::from(is_late(view, now, began_ms));
@@ -113,7 +115,9 @@ impl Shard {
 
     /// The late transactions of the partitions that this shard leads.
     pub fn hanging_transactions(&self, now: Now) -> impl Iterator<Item = HangingTransaction> {
-        self.replicas.all_led().flat_map(move |(led, log)| {
+        let led = self.replicas.all_led();
+        let own = led.filter(|(led, _)| !led.has_mirror(LedMirror::is_copy));
+        own.flat_map(move |(led, log)| {
             let view = self.replicas.view();
             log.open_transactions().filter_map(move |open| {
                 let since_ms =

@@ -91,10 +91,12 @@ fn producer_ids_and_topic_ids_are_not_given_twice() {
         })
     };
     let mut node = Node::with_brokers(config(1), 1);
-    assert_eq!(text(&node.ask(ids())), "5 from 0");
+    let given = text(&node.ask(ids()));
+    let first: i64 = given.strip_prefix("5 from ").unwrap().parse().unwrap();
+    assert!((1 << 40..1 << 53).contains(&first), "{first}");
     node.ask(create(vec![topic("a", 1, 1)]));
     let mut again = Node::open(config(1), node.disk.clone()).unwrap();
-    assert_eq!(text(&again.ask(ids())), "5 from 5");
+    assert_eq!(text(&again.ask(ids())), format!("5 from {}", first + 5));
     let old = again.published.topic_by_name("a").unwrap().id;
     again.ask(ControllerRequest::DeleteTopics(DeleteTopics {
         topics: vec![TopicRef::Id(old)],

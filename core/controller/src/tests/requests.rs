@@ -404,7 +404,7 @@ fn new_partitions_come_after_the_old_ones() {
 }
 
 #[test]
-fn producer_ids_are_given_or_refused() {
+fn an_impossible_block_of_producer_ids_is_refused() {
     let check = |node, count, expected: &str| {
         let request = AllocateProducerIds {
             node_id: NodeId(node),
@@ -412,7 +412,6 @@ fn producer_ids_are_given_or_refused() {
         };
         check(ControllerRequest::AllocateProducerIds(request), expected);
     };
-    check(0, 1000, "1000 from 0");
     check(
         9,
         1000,

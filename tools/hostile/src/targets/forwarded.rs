@@ -11,13 +11,14 @@ use chronik_controller::{
     PartitionEpoch, PartitionNews, PartitionReport, PeerAddress, ProducerIdBlock, Reassign,
     RegisterBroker, RequestError, ResourceChanges, Standing, TopicRef,
 };
+use chronik_model::mirror::{DocumentChange, MirrorChange, TopicChange};
 use chronik_model::rng::Rng;
 use chronik_model::{
     BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, TopicId,
     TopicPartition,
 };
 
-use super::metadata::acls;
+use super::metadata::{SEAM, acls};
 use crate::chance::{one_in, pick};
 use crate::mutate::mutate;
 use crate::target::{CONSTANT_BYTES, Failure, Handled, Target, handled};
@@ -139,6 +140,27 @@ impl<T: fmt::Debug> Target for Forwarded<T> {
     }
 }
 
+fn mirror_change(partition: TopicPartition) -> ControllerRequest {
+    let topic = partition.topic_id;
+    ControllerRequest::Mirror(MirrorChange {
+        mirror: "old".to_owned(),
+        expected_version: Some(9),
+        document: DocumentChange::Put(Bytes::from_static(b"{}")),
+        topics: vec![
+            TopicChange::Cut {
+                partition,
+                leader_epoch: SEAM.leader_epoch,
+                end: SEAM.end,
+            },
+            TopicChange::Seal(topic),
+            TopicChange::Open {
+                topic,
+                seams: vec![SEAM],
+            },
+        ],
+    })
+}
+
 fn requests() -> Vec<ControllerRequest> {
     let partition = TopicPartition {
         topic_id: TopicId([3; 16]),
@@ -165,6 +187,7 @@ fn requests() -> Vec<ControllerRequest> {
         }],
     };
     vec![
+        mirror_change(partition),
         ControllerRequest::RegisterBroker(RegisterBroker {
             node_id: NodeId(1),
             cluster_id: "hostile".to_owned(),

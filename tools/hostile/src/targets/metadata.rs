@@ -3,12 +3,14 @@
 use bytes::Bytes;
 use chronik_controller::{
     BrokerRegistered, Cause, ChangedKey, ConfigResource, ConfigSet, ConfigTarget, DirectoryId,
-    Election, Endpoint, Event, IncarnationId, MetadataRecord, Office, PartitionImage,
-    PartitionRecord, decode_batch, decode_snapshot, encode_batch, encode_snapshot,
+    Election, Endpoint, Event, IncarnationId, LogCut, MetadataRecord, Mirror, MirrorRecord, Office,
+    PartitionImage, PartitionRecord, decode_batch, decode_snapshot, encode_batch, encode_snapshot,
 };
+use chronik_model::mirror::{Mirrored, Phase, Seam};
 use chronik_model::rng::Rng;
 use chronik_model::{
     BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicId, TopicName,
+    TopicPartition,
 };
 use chronik_security::acl::Acl;
 
@@ -21,6 +23,13 @@ use crate::target::{CONSTANT_BYTES, Failure, Handled, Target, handled};
 
 /// Structs of the smallest records, and the maps of an image.
 const BYTES_PER_INPUT_BYTE: u64 = 32;
+
+pub(super) const SEAM: Seam = Seam {
+    leader_epoch: LeaderEpoch(100),
+    end: chronik_model::Offset(70),
+    last_epoch: LeaderEpoch(5),
+    skip: 0,
+};
 
 fn allowed(length: usize) -> u64 {
     let length = u64::try_from(length).unwrap_or(u64::MAX);
@@ -106,10 +115,47 @@ fn one_of_each() -> Vec<MetadataRecord> {
         })),
         MetadataRecord::TopicDeleted { topic_id },
     ];
+    records.extend(of_mirrors(topic_id).map(MetadataRecord::Mirror));
     if let Ok(name) = TopicName::new("orders") {
         records.insert(2, MetadataRecord::TopicCreated { topic_id, name });
     }
     records
+}
+
+fn of_mirrors(topic_id: TopicId) -> [MirrorRecord; 4] {
+    let mirrored = Mirrored {
+        mirror: "old".to_owned(),
+        source_id: topic_id,
+        phase: Phase::Open,
+        seams: vec![SEAM],
+    };
+    let mirror = Mirror {
+        version: 9,
+        document: Bytes::from_static(b"{}"),
+    };
+    let partition = PartitionIndex(0);
+    [
+        MirrorRecord::Mirror {
+            name: "old".to_owned(),
+            mirror: Some(mirror),
+        },
+        MirrorRecord::Topic {
+            topic_id,
+            mirrored: Some(mirrored),
+            is_fenced: true,
+        },
+        MirrorRecord::Cut {
+            partition: TopicPartition {
+                topic_id,
+                partition,
+            },
+            cut: LogCut {
+                leader_epoch: SEAM.leader_epoch,
+                end: SEAM.end,
+            },
+        },
+        MirrorRecord::ProducerIdsJumped(ProducerId(1_000)),
+    ]
 }
 
 fn changed_key() -> ChangedKey {

@@ -1,0 +1,138 @@
+"""A copier and a steward by hand: API 10008 with batches that no source has to write."""
+
+import struct
+import uuid
+from collections.abc import Callable
+from typing import NamedTuple
+
+from crc32c import crc32c
+from nodes import PATIENCE_S
+
+from clients import raw, wire
+from clients.deadline import wait_until
+from clients.harness import Broker
+
+MIRROR = 10_008
+NAME = wire.string("by-hand")
+DESCRIBE, CHANGE, APPEND, ENDS = range(4)
+CREATE, GROW, RAISE_EPOCH, CUT, ORPHAN, SEAL, UNSEAL, OPEN, FENCE, UNFENCE, FOLLOW = range(11)
+TRANSACTIONAL, CONTROL = 0x10, 0x20
+NO_PRODUCER = (-1, -1, -1)
+# Of 2020, so that any retention would take the batches.
+TIMESTAMP_MS = 1_600_000_000_000
+
+
+class Ends(NamedTuple):
+    leader_epoch: int
+    start: int
+    end: int
+    high_watermark: int
+    last_stable: int
+    last_epoch: int
+    clean_end: int
+    has_min_isr: bool
+    is_settled: bool
+
+
+class RefusedError(Exception):
+    """The arguments are Kafka's code and the message."""
+
+
+def batch(
+    offset: int,
+    epoch: int,
+    values: list[bytes],
+    producer: tuple[int, int, int] = NO_PRODUCER,
+    attributes: int = 0,
+    key: bytes = b"k",
+) -> bytes:
+    """`producer` is id, epoch and first sequence."""
+    records = b""
+    for delta, value in enumerate(values):
+        body = b"\0\0" + wire.varint(delta) + wire.varint(len(key)) + key + wire.varint(len(value)) + value + b"\0"
+        records += wire.varint(len(body)) + body
+    count, at_ms = len(values), TIMESTAMP_MS + 10 * (offset % 1_000_000)
+    rest = raw.BATCH_REST.pack(attributes, count - 1, at_ms, at_ms, *producer, count) + records
+    length = raw.BATCH_PREFIX.size - raw.LENGTH_COVERS_FROM + len(rest)
+    return raw.BATCH_PREFIX.pack(offset, length, epoch, 2, crc32c(rest)) + rest
+
+
+def commit_marker(offset: int, epoch: int, producer_id: int, coordinator_epoch: int) -> bytes:
+    value = struct.pack(">hi", 0, coordinator_epoch)
+    return batch(offset, epoch, [value], (producer_id, 0, -1), TRANSACTIONAL | CONTROL, struct.pack(">hh", 0, 1))
+
+
+def refusal(body: bytes) -> RefusedError:
+    code, length = struct.unpack_from(">hh", body)
+    return RefusedError(code, body[4 : 4 + length].decode())
+
+
+def ask(node: Broker, body: bytes) -> bytes:
+    """The answer behind its error, its refused changes and the offset of the metadata."""
+    with wire.Connection(node.port, PATIENCE_S) as connection:
+        connection.send(MIRROR, 0, 1, body)
+        answer = connection.receive()[1]
+    if answer[0]:
+        raise refusal(answer[1:])
+    return answer[1 + 4 + 8 :]
+
+
+def change(node: Broker, *changes: bytes, document: bytes | None = None) -> None:
+    """A document creates the mirror."""
+    put = b"\0\0" if document is None else struct.pack(">bqb", 1, 0, 1) + wire.nullable_bytes(document)
+    ask(node, bytes([CHANGE]) + NAME + put + wire.array(changes))
+
+
+class Copy:
+    """The only partition of a mirrored topic. `nodes` gives the brokers that run."""
+
+    def __init__(self, nodes: Callable[[], list[Broker]], name: str, config: dict[str, str] | None = None):
+        self.nodes, self.name, self.id = nodes, name, uuid.uuid4().bytes
+        self.partition = self.id + struct.pack(">i", 0)
+        settings = wire.array(wire.string(key) + wire.string(value) for key, value in (config or {}).items())
+        topic = wire.string(name) + self.id + struct.pack(">ih", 1, len(nodes())) + settings + struct.pack(">i", 100)
+        self.creation = bytes([CREATE]) + topic
+        # The document is none that the server's own copier can read.
+        change(nodes()[0], self.creation, document=b"by hand")
+
+    def change(self, kind: int, fields: bytes = b"") -> None:
+        change(self.nodes()[0], bytes([kind]) + self.id + fields)
+
+    def leader(self, holds: Callable[[Ends], bool] = lambda it: it.is_settled) -> tuple[Broker, Ends]:
+        """Waits for a leader of whose ends this holds."""
+
+        def found() -> tuple[Broker, Ends] | None:
+            for node in self.nodes():
+                try:
+                    ends = _ends(ask(node, bytes([ENDS]) + wire.array([self.partition])))
+                except RefusedError:
+                    continue
+                if holds(ends):
+                    return node, ends
+            return None
+
+        return wait_until(f"a leader of {self.name}", PATIENCE_S, found)
+
+    def append(self, *batches: bytes, start: int = 0) -> Ends:
+        node, ends = self.leader()
+        fields = struct.pack(">iqq", ends.leader_epoch, ends.end, start) + wire.nullable_bytes(b"".join(batches))
+        return _ends(ask(node, bytes([APPEND]) + wire.array([self.partition + fields + wire.nullable_bytes(b"")])))
+
+    def cut(self, end: int) -> None:
+        before = self.leader()[1].leader_epoch
+        self.change(CUT, struct.pack(">iiq", 0, before, end))
+        self.leader(lambda it: it.leader_epoch > before)
+
+    def open(self, skip: int = 0) -> None:
+        self.change(SEAL)
+        ends = self.leader()[1]
+        self.change(OPEN, wire.array([struct.pack(">iqii", ends.leader_epoch, ends.end, ends.last_epoch, skip)]))
+        self.leader(lambda it: it.leader_epoch > ends.leader_epoch and it.is_settled)
+
+
+def _ends(answer: bytes) -> Ends:
+    # No mirrors, no topics, and one partition.
+    is_ok, rest = answer[12], answer[13:]
+    if not is_ok:
+        raise refusal(rest)
+    return Ends(*struct.unpack_from(">iqqqqiq??", rest))
