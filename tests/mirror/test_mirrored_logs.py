@@ -176,7 +176,7 @@ def test_the_log_start_follows_the_source_on_every_replica(cluster: Cluster) -> 
     assert copy.append(start=11)[1:3] == (11, 11)
     begun = batch(20, 5, [b"open"], (2, 0, 0), TRANSACTIONAL)
     copy.append(batch(10, 5, [b"a", b"b", b"c"]), batch(19, 5, [b"gap"]), begun, start=11)
-    assert copy.append(start=11)[1:5] == (11, 21, 21, 20)
+    assert copy.append()[1:5] == (11, 21, 21, 20)
     # Ten checks of retention.
     time.sleep(1)
     assert read(copy) == [(11, b"b"), (12, b"c"), (19, b"gap")]

@@ -12,7 +12,7 @@ use chronik_controller::TopicImage;
 use chronik_messages::{Asker, PartitionAnswer, error_code};
 use chronik_model::batch::{BatchHeader, batches};
 use chronik_model::mirror::{Phase, Seam};
-use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, TopicPartition, mutant};
+use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, mutant};
 use chronik_protocol::own::mirror::{Append, Ends, MAX_OPEN_TRANSACTIONS};
 use chronik_storage::LogSlot;
 use chronik_storage::log::PartitionLog;
@@ -29,6 +29,8 @@ pub(super) struct LedMirror {
     is_fenced: bool,
     /// The topic is open, but the log may still lack what follows the seam.
     opening: Option<Seam>,
+    /// The source's log start. The log follows it as far as the high watermark allows, with each append.
+    start: Offset,
     progress: Bytes,
 }
 
@@ -101,12 +103,11 @@ impl Shard {
         out: &mut ShardOutputs,
     ) -> Result<Option<PartitionAnswer>, ErrorCode> {
         self.replicas.admit_copier(slot, append)?;
-        if self.replicas.held_log(slot).log_end == append.at {
-            // Deleting comes first: it may be what a full disk needs.
-            self.follow_log_start(append.partition, slot, append.start, out);
-            if self.replicas.append_source_batches(slot, append)? {
-                self.show(slot, out);
-            }
+        let continues = self.replicas.held_log(slot).log_end == append.at;
+        // Deleting comes first: it may be what a full disk needs.
+        self.follow_log_start(slot, continues.then_some(append.start), out);
+        if continues && self.replicas.append_source_batches(slot, append)? {
+            self.show(slot, out);
         }
         let mut ends = self.replicas.ends(slot)?;
         ends.progress = Bytes::new();
@@ -126,14 +127,12 @@ impl Shard {
         Ok(None)
     }
 
-    fn follow_log_start(
-        &mut self,
-        partition: TopicPartition,
-        slot: LogSlot,
-        start: Offset,
-        out: &mut ShardOutputs,
-    ) {
-        let start = start.min(self.replicas.committed_end(slot));
+    fn follow_log_start(&mut self, slot: LogSlot, told: Option<Offset>, out: &mut ShardOutputs) {
+        let led = self.replicas.led_mut(slot);
+        let mirror = led.mirror.as_mut().expect("the copier was admitted");
+        mirror.start = mirror.start.max(told.unwrap_or_default());
+        let start = mirror.start.min(led.replica.high_watermark());
+        let partition = led.partition;
         if start > self.replicas.held_log(slot).log_start {
             self.replicas.store.delete_records(slot, start, None);
             self.maintenance.remove_emptied(&mut self.replicas, slot);
@@ -152,7 +151,7 @@ impl Replicas {
         }
         let mirror = led.mirror.get_or_insert_default();
         if mirror.phase != topic.phase() {
-            mirror.opening = topic.seam(led.partition.partition);
+            (mirror.opening, mirror.start) = (topic.seam(led.partition.partition), Offset::ZERO);
         }
         (mirror.phase, mirror.is_fenced) = (topic.phase(), topic.is_fenced);
         self.finish_opening(now, slot);

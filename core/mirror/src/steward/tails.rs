@@ -72,17 +72,20 @@ async fn cut_topic(steward: &Steward, topic: &Arc<TopicImage>, tails: &[Tail]) -
     let points = points(steward, [&places, &theirs], tails).await?;
     let (mut changes, mut lines) = (Vec::new(), Vec::new());
     for (index, ((place, ends), point)) in places.iter().zip(&ends).zip(points).enumerate() {
+        let cut_at = |end| TopicChange::Cut {
+            partition: place.id,
+            leader_epoch: ends.leader_epoch,
+            end,
+        };
         if point >= ends.log_end {
+            // A replica that is away may have a tail that its leader lacks.
+            changes.push(cut_at(ends.log_end));
             continue;
         }
         Box::pin(keep(steward, place, index, point, ends)).await?;
         // Compaction may have removed older values for records of the tail.
         let is_anew = point < ends.clean_end || point < ends.log_start;
-        changes.push(TopicChange::Cut {
-            partition: place.id,
-            leader_epoch: ends.leader_epoch,
-            end: if is_anew { Offset(0) } else { point },
-        });
+        changes.push(cut_at(if is_anew { Offset(0) } else { point }));
         lines.push(format!(
             "{place} is cut at offset {}; its records up to {} are in {}.aside",
             point.0, ends.log_end.0, topic.name

@@ -4,7 +4,7 @@ use chronik_controller::{ControllerReply, ControllerRequest, decode_snapshot, en
 use chronik_messages::{Acks, PartitionOp, SentMarker, ShardInput, ShardReply, ShardRequest};
 use chronik_model::batch::{BatchBuilder, BatchMut, BatchSpec, ControlKind, Marker, ProducerState};
 use chronik_model::mirror::{DocumentChange, MirrorChange, TopicChange};
-use chronik_model::{ProducerEpoch, ProducerId, TopicId, killed_by};
+use chronik_model::{ProducerEpoch, ProducerId, TopicId, TopicPartition, killed_by};
 use chronik_protocol::markers::Dispatch;
 use chronik_storage::checkpoint::LogCheckpoint;
 use chronik_test_cluster::Cluster;
