@@ -344,6 +344,14 @@ async fn compare(
     for ((place, end), (epoch, epoch_end)) in places.iter().zip(theirs).zip(epochs) {
         let ours = ours.get(&place.key()).filter(|it| it.log_end == end);
         let ours = ours.ok_or_else(|| format!("the end of {place} has moved at the source"))?;
+        // The opening would abort it, and hide records that the source shows.
+        let unended = ours.open_transactions.first();
+        if let Some((_, first)) = unended.filter(|_| !mutant!(PromotedInTransaction)) {
+            return Err(format!(
+                "{place} lacks the marker of the transaction from offset {}, which has ended at the source. Delete the topic here to have it copied again",
+                first.0
+            ));
+        }
         // A log that holds no record any more may have forgotten its epochs.
         let is_known = ours.log_start < end && epoch != LeaderEpoch::NONE;
         if is_known && epoch_end < end {
