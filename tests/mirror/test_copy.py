@@ -127,6 +127,10 @@ def threads(broker: Broker) -> list[str]:
     return [it.read_text().strip() for it in Path(f"/proc/{broker.pid}/task").glob("*/comm")]
 
 
+def peak_mib(broker: Broker) -> float:
+    return int(Path(f"/proc/{broker.pid}/status").read_text().partition("VmHWM:")[2].split()[0]) / 1024
+
+
 def pause(mirror: Mirror) -> None:
     mirror.run("pause")
     mirror.wait_for(state="paused")
@@ -316,6 +320,49 @@ def test_a_rate_slows_the_copy_until_it_is_lifted(mirror: Mirror) -> None:
     assert row["lag"] == 200 - row["end"] > 0
     mirror.run("resume", "--unlimited")
     mirror.assert_equal_logs()
+
+
+def test_a_backlog_of_many_partitions_takes_bounded_memory(mirror: Mirror) -> None:
+    topic, source, count = mirror.name, Logs(mirror.source), 300
+    source.create(topic, partitions=count)
+    client, value = producer(mirror.source, linger_ms=20, queue_buffering_max_kbytes=1 << 20), random.randbytes(10_000)
+    for number in range(30_000):
+        client.produce(topic, value, partition=number % (count if number < 3_000 else 3))
+    assert client.flush(2 * PATIENCE_S) == 0
+    ends = [10 + (9_000 if it < 3 else 0) for it in range(count)]
+    found = lambda: [it["end"] for it in mirror.status()["topics"][0]["partitions"]]
+    before = peak_mib(mirror.target)
+
+    mirror.create()
+
+    wait_until("the backlog", PATIENCE_S, lambda: found() == ends)
+    # The tails of the logs may fill the memory budget of 96 MiB.
+    assert peak_mib(mirror.target) - before < 96 + 40
+    for partition in (0, 150, 299):
+        write(mirror.source, topic, "live", partition=partition)
+        ends[partition] += 1
+    mirror.run("status", "--wait", "30s")
+    assert found() == ends
+
+
+def test_a_quota_of_the_source_slows_the_copy_and_breaks_nothing(mirror: Mirror) -> None:
+    source = Logs(mirror.source)
+    source.create(mirror.name, partitions=2)
+    entity = [{"entityType": "client-id", "entityName": "chronik-mirror"}]
+    limit = lambda remove: source.must(
+        "AlterClientQuotas",
+        entries=[{"entity": entity, "ops": [{"key": "consumer_byte_rate", "value": 300_000.0, "remove": remove}]}],
+    )
+    limit(False)
+    try:
+        for partition in (0, 1):
+            write(mirror.source, mirror.name, *[random.randbytes(100_000) for _ in range(25)], partition=partition)
+        began = time.monotonic()
+        mirror.create()
+        mirror.assert_equal_logs()
+        assert time.monotonic() - began > 3
+    finally:
+        limit(True)
 
 
 def test_a_source_with_tls_and_logins_and_a_target_with_rights(kafka: Broker, new_broker, topic: str) -> None:  # noqa: F811
