@@ -26,11 +26,13 @@ from clients.serving import scratch, serve
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 
 PARTITIONS = 3
-WORDS, VOCABULARY = 5, 40
+VOCABULARY = 10
 # So many more records show that a client works.
 PROGRESS = 50
 # Three rounds of the mirror, in which something must not happen.
 QUIET_S = 3.0
+LOOK_EVERY_S = 0.5
+JAVA = ("producer", "classic group", "consumer group")
 FEW_PARTITIONS = {
     "offsets.topic.num.partitions": "3",
     "transaction.state.log.num.partitions": "3",
@@ -203,7 +205,7 @@ def test_a_whole_cluster_moves_and_no_client_is_restarted(
         commit(source, f"c-{protocol}", "words-input", 0)
     mirror(new, "create", "old", "--from", source, "--topic", "words-*")
     chance = random.Random(1)
-    line = lambda number: b" ".join([b"%d" % number] + [b"w%d" % chance.randrange(VOCABULARY) for _ in range(WORDS - 1)])
+    line = lambda number: b"%d word-%d" % (number, chance.randrange(VOCABULARY))
     with ExitStack() as stack:
         own = lambda it: stack.enter_context(closing(it))
         own(name).open(old.port)
@@ -214,14 +216,32 @@ def test_a_whole_cluster_moves_and_no_client_is_restarted(
         java = own(Jvm("kafka_streams", tmp_path / "movers", Path(__file__).with_name("Movers.java"), *arguments))
         members = [own(Member(name.address, f"c-{it}", "words-input", it)) for it in ("classic", "consumer")]
 
-        def wait_for_all(bootstrap: str, lines: int, numbers: int) -> None:
-            wait_committed(bootstrap, "words", "words-input", lambda it: streams.check() or sum(it) >= lines)
-            wait_until("Java's clients", PATIENCE_S, lambda: min(counts(java)) >= numbers)
-            for member in members:
-                member.wait_for(lines)
+        def wait_for_all(bootstrap: str, lines: int, numbers: int) -> dict[str, int]:
+            """The seconds that each client took to come so far."""
+            taken, began = dict[str, int](), time.monotonic()
+
+            def have_come() -> bool:
+                for one in (streams, *members):
+                    one.check()
+                offsets = wait_committed(bootstrap, "words", "words-input", bool)
+                ahead = {"Streams": sum(one.offset for one in offsets) - lines}
+                ahead |= {f"Java's {who}": it - numbers for who, it in zip(JAVA, counts(java)[1:])}
+                ahead |= {f"librdkafka's {who}": len(set(it.seen)) - lines for who, it in zip(JAVA[1:], members)}
+                for who in (who for who, it in ahead.items() if it >= 0):
+                    taken.setdefault(who, round(time.monotonic() - began))
+                time.sleep(LOOK_EVERY_S)
+                return len(taken) == len(ahead)
+
+            try:
+                wait_until("all clients", 2 * PATIENCE_S, have_come)
+            except TimeoutError as error:
+                error.add_note(f"only these have come: {taken}\n{streams.tail()}\n{java.tail()}")
+                raise
+            return taken
 
         with closing(Input(name.address, "words-input", PARTITIONS, line)) as writer:
-            wait_for_all(source, PROGRESS, PROGRESS)
+            wait_until("counts in Kafka", 2 * PATIENCE_S, lambda: len(values(source, "words-output")) >= PROGRESS)
+            wait_for_all(source, len(writer.written), PROGRESS)
             obey(java, "init zombie one", "write zombie 1", "commit zombie", "init heir one", "write heir 2", "commit heir")
             obey(java, "init slow two", "write slow lost")
             name.close()
@@ -229,9 +249,9 @@ def test_a_whole_cluster_moves_and_no_client_is_restarted(
             began = time.monotonic()
             mirror(new, "promote", "old", "--all", "--fenced")
             name.open(new.nodes[0].port)
-            promoted = time.monotonic()
-            wait_for_all(new.bootstrap, len(writer.written) + PROGRESS, counts(java)[0] + PROGRESS)
-            moved = f"promoted in {promoted - began:.1f} s, all clients at work {time.monotonic() - promoted:.1f} s later"
+            promoted_s = time.monotonic() - began
+            taken = wait_for_all(new.bootstrap, len(writer.written) + PROGRESS, counts(java)[0] + PROGRESS)
+            moved = f"promoted in {promoted_s:.1f} s, at work again after {taken} s"
 
             obey(java, "write heir 3", "commit heir", "more slow half")
             assert java.ask("commit slow") != "ok"
