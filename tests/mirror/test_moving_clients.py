@@ -187,7 +187,9 @@ def test_offsets_wait_for_an_open_transaction_and_kafkas_tools_read_them(old: Ol
         ("__transaction_state", "TransactionLog", 1, producer_id),
     ):
         words = ["--bootstrap-server", new.bootstrap, "--topic", internal, "--from-beginning", "--timeout-ms", "4000"]
-        printed = run_tool(CONSUMER, *words, "--formatter", f"org.apache.kafka.tools.consumer.{formatter}MessageFormatter")
+        printed = run_tool(
+            CONSUMER, *words, "--formatter", f"org.apache.kafka.tools.consumer.{formatter}MessageFormatter"
+        )
         assert expected in printed and printed.count('"key"') >= count, printed
     new.stop()
     files = ",".join(map(str, new.nodes[0].data_dir.glob("**/__consumer_offsets-*/*.log")))
@@ -242,7 +244,15 @@ def test_a_whole_cluster_moves_and_no_client_is_restarted(
         with closing(Input(name.address, "words-input", PARTITIONS, line)) as writer:
             wait_until("counts in Kafka", 2 * PATIENCE_S, lambda: len(values(source, "words-output")) >= PROGRESS)
             wait_for_all(source, len(writer.written), PROGRESS)
-            obey(java, "init zombie one", "write zombie 1", "commit zombie", "init heir one", "write heir 2", "commit heir")
+            obey(
+                java,
+                "init zombie one",
+                "write zombie 1",
+                "commit zombie",
+                "init heir one",
+                "write heir 2",
+                "commit heir",
+            )
             obey(java, "init slow two", "write slow lost")
             name.close()
             old.door.close()

@@ -127,9 +127,11 @@ impl Simulator {
 
 /// The packages that have a `killed_by!`, and the server, which gives dependencies their usual features.
 /// The mutant of a `killed_by!` in another package is left to the seeds.
-const WITH_KILLING_TESTS: [&str; 8] = [
+const WITH_KILLING_TESTS: [&str; 10] = [
     "controller",
+    "coordinator",
     "frontend",
+    "mirror",
     "quorum",
     "server",
     "shard",
@@ -142,7 +144,7 @@ const WITH_KILLING_TESTS: [&str; 8] = [
 pub(super) fn killed_by_tests() -> Result<Vec<String>, String> {
     let packages = WITH_KILLING_TESTS.map(|it| format!("--package=chronik-{it}"));
     let packages = packages.each_ref().map(String::as_str);
-    let test = ["test", "--locked", "--lib", "::is_killed"];
+    let test = ["test", "--locked", "--lib", "--test=classic", "::is_killed"];
     let said = cargo_with_mutants(&[&test[..], &packages].concat())?;
     let paths = said
         .lines()

@@ -105,3 +105,41 @@ fn copy(state: &TransactionState, topics: &BTreeSet<&str>) -> Result<Option<Prod
         started_ms: state.transaction_start_time_ms,
     }))
 }
+
+#[cfg(test)]
+mod tests {
+    use chronik_model::killed_by;
+    use chronik_protocol::messages::describe_transactions_response::TopicData;
+    use chronik_protocol::messages::{StrBytes, TopicName, TransactionalId};
+
+    use super::*;
+
+    /// The outcome and the epoch here of an id that has epoch 4 at the source, while "orders" is promoted.
+    fn imported(name: &'static str, topic: &'static str) -> Result<(Option<bool>, i16), String> {
+        let text = StrBytes::from_static_str;
+        let state = TransactionState::default()
+            .with_transactional_id(TransactionalId(text("t")))
+            .with_transaction_state(text(name))
+            .with_producer_epoch(4)
+            .with_topics(vec![
+                TopicData::default().with_topic(TopicName(text(topic))),
+            ]);
+        let copy = copy(&state, &["orders"].into())?.unwrap();
+        Ok((copy.committed, copy.epoch.0))
+    }
+
+    #[test]
+    fn an_open_transaction_holds_a_promotion_up_or_counts_as_timed_out() {
+        for open in ["Ongoing", "PrepareCommit", "PrepareAbort"] {
+            assert!(imported(open, "orders").is_err(), "{open}");
+        }
+        assert_eq!(imported("Ongoing", "other"), Ok((Some(false), 5)));
+        assert_eq!(imported("PrepareCommit", "other"), Ok((Some(true), 4)));
+        assert_eq!(imported("CompleteAbort", "orders"), Ok((Some(false), 4)));
+        assert_eq!(imported("Empty", "orders"), Ok((None, 4)));
+    }
+    killed_by!(
+        OpenTransactionImported,
+        an_open_transaction_holds_a_promotion_up_or_counts_as_timed_out
+    );
+}
