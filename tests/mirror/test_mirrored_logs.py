@@ -25,6 +25,7 @@ from by_hand import (
 from clusters import Cluster
 from confluent_kafka import KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import NewPartitions
+from mirrors import Mirror
 from moves import run
 from nodes import PATIENCE_S, make_nodes
 
@@ -43,6 +44,7 @@ SMALL = {
 }
 KEPT = {"retention.ms": "-1"}
 BEGINNING = -2
+RESTORE = 10_006
 NOT_ENOUGH_REPLICAS, INVALID_REQUEST, STALE_BROKER_EPOCH, INVALID_RECORD = 19, 42, 77, 87
 # After these a copier asks for the ends again.
 PASSING = {3, 6, 7, 19, 20, 41, 74, 75, 100}
@@ -260,6 +262,29 @@ def test_a_mirrored_topic_is_backed_up_as_any_other(single: Broker, new_broker: 
     run(other, "backup", "restore", tmp_path / "store")
     restored = messages(other.bootstrap, [TopicPartition("t", 0, BEGINNING)])
     assert [(it.offset(), it.value()) for it in restored] == read(copy) == [(7, b"a"), (9, b"b")]
+
+
+def test_the_copy_of_a_restored_topic_needs_no_markers_either(single: Broker, new_broker: BrokerFactory) -> None:
+    def restore(step: int, body: bytes) -> bytes:
+        with wire.Connection(single.port, PATIENCE_S) as connection:
+            connection.send(RESTORE, 0, 1, bytes([step]) + body)
+            answer = connection.receive()[1]
+        assert answer[:2] == bytes(2), answer
+        return answer
+
+    shape = struct.pack(">iih", 5, 1, 1) + wire.array([wire.string("retention.ms") + wire.string("-1")]) + bytes(1)
+    topic_id = restore(1, wire.string("t") + bytes(range(16)) + shape)[15:31]
+    # The backup ended before its marker.
+    records = batch(0, 5, [b"committed"], (1, 0, 0), TRANSACTIONAL)
+    restore(2, topic_id + struct.pack(">iqq", 0, 0, 0) + wire.nullable_bytes(records))
+    restore(4, wire.array([topic_id]))
+    standby = new_broker(properties=SMALL)
+    standby.start()
+    mirror = Mirror("t", single, standby)
+    mirror.create()
+    mirror.wait_for(state="copying", end=1)
+    mirror.run("promote", "--all")
+    assert [it.value() for it in messages(standby.bootstrap, [TopicPartition("t", 0, BEGINNING)])] == [b"committed"]
 
 
 def test_no_damaged_request_ends_the_broker(single: Broker) -> None:

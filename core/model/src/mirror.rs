@@ -108,6 +108,8 @@ pub struct NewMirroredTopic {
     pub configs: Vec<(String, String)>,
     /// Its leader epochs begin here, or higher.
     pub first_epoch: LeaderEpoch,
+    /// If the source's topic came from a backup: batches up to this leader epoch are committed, but may lack their markers.
+    pub restored_epoch: Option<LeaderEpoch>,
 }
 
 /// Where the source's batches end in a partition that was opened.
@@ -165,7 +167,9 @@ fields!(enum TopicChange {
     9 => Unfence(topic),
     10 => Follow { topic, source_id },
 });
-fields!(struct NewMirroredTopic { name, source_id, partitions, replication_factor, configs, first_epoch });
+fields!(struct NewMirroredTopic {
+    name, source_id, partitions, replication_factor, configs, first_epoch, restored_epoch,
+});
 fields!(struct Seam { leader_epoch, end, last_epoch, skip });
 fields!(enum Phase { 0 => Following, 1 => Sealed, 2 => Orphaned, 3 => Open });
 fields!(struct Mirrored { mirror, source_id, phase, seams });

@@ -16,6 +16,7 @@ use crate::image::{MetadataImage, TopicImage};
 use crate::record::{ConfigSet, ConfigTarget, MetadataRecord};
 use crate::request::{ControllerReply, NewPartitions, NewTopic, RequestError};
 use crate::request_codec::MIRROR;
+use crate::restore::Restore;
 use crate::{topics, topics_create};
 
 /// Mirrors of one cluster.
@@ -147,7 +148,9 @@ impl Changes<'_> {
 
     fn create(&mut self, new: &NewMirroredTopic) -> Decided {
         self.check_exists()?;
-        check_epoch(new.first_epoch)?;
+        let restored = new.restored_epoch.unwrap_or(LeaderEpoch::NONE);
+        let first_epoch = (new.first_epoch).max(LeaderEpoch(restored.0.saturating_add(1)));
+        check_epoch(first_epoch)?;
         if let Ok(name) = TopicName::new(&new.name) {
             check_not_internal(&name)?;
         }
@@ -167,7 +170,18 @@ impl Changes<'_> {
         let (drawn, records) = topics_create::create_topic(&context, self.rng, &topic)?;
         let is_free = new.source_id != TopicId::ZERO && !image.has_had_topic_id(new.source_id);
         let id = if is_free { new.source_id } else { drawn };
-        self.add_partitions(id, new.first_epoch, records);
+        self.add_partitions(id, first_epoch, records);
+        if let Some(newest_epoch) = new.restored_epoch {
+            let restore = Restore {
+                origin: [0; 16],
+                newest_epoch,
+                is_finished: true,
+            };
+            let topic_id = id;
+            (self.draft).add(MetadataRecord::TopicRestored { topic_id, restore });
+            // Partitions that are added later must not write under a restored epoch either.
+            self.draft.add(MetadataRecord::EpochRetired(first_epoch));
+        }
         self.begin_to_follow(id, new.source_id);
         Ok(())
     }
@@ -275,7 +289,9 @@ impl Changes<'_> {
             return invalid(format!("topic {name} follows mirror {}", known.mirror));
         }
         // Its logs pass over the transactions of restored epochs. Only a copy of this topic has none there.
-        if topic.is_restoring() || (topic.restore.is_some() && source_id != topic_id) {
+        let known = topic.mirrored.as_ref().map(|it| it.source_id);
+        let is_twin = source_id == topic_id || Some(source_id) == known;
+        if topic.is_restoring() || (topic.restore.is_some() && !is_twin) {
             return invalid(format!(
                 "topic {name} comes from a backup: delete it, and the mirror copies it anew"
             ));

@@ -79,6 +79,7 @@ fn described(context: &Context<'_>, names: &[String]) -> MirrorResponse {
         id: topic.id,
         mirrored: topic.mirrored.clone(),
         is_fenced: topic.is_fenced,
+        restored_epoch: topic.restore.map(|it| it.newest_epoch),
         leaders: (topic.partitions.iter())
             .map(|it| {
                 (

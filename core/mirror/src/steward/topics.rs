@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use chronik_controller::TopicImage;
 use chronik_model::{ErrorCode, LeaderEpoch, TopicId, TopicName, mutant};
-use chronik_protocol::own::mirror::{DocumentChange, NewMirroredTopic, Phase, TopicChange};
+use chronik_protocol::own::mirror::{
+    DescribedTopic, DocumentChange, MirrorRequest, NewMirroredTopic, Phase, TopicChange,
+};
 
 use super::{Done, Steward, Stored, settings};
-use crate::runtime::{Failure, SeenTopic};
+use crate::runtime::{Failure, SeenTopic, Target};
 
 pub(super) const PERIOD: Duration = Duration::from_secs(1);
 
@@ -163,9 +165,9 @@ async fn creations(
     notes: &mut Vec<String>,
 ) -> Done<Vec<Named>> {
     let names: Vec<_> = new.iter().map(|it| it.name.clone()).collect();
-    let described =
-        settings::describe(&steward.source, &crate::runtime::Target::Any, &names).await?;
+    let described = settings::describe(&steward.source, &Target::Any, &names).await?;
     let defaults = settings::defaults(steward);
+    let own = own_descriptions(steward, &names).await?;
     let mut creations = Vec::new();
     for (topic, described) in new.iter().zip(described) {
         let Ok(described) =
@@ -173,6 +175,13 @@ async fn creations(
         else {
             continue;
         };
+        let own = own
+            .as_ref()
+            .map(|all| all.iter().find(|it| it.id == topic.id));
+        // The broker that has answered is behind.
+        if own == Some(None) {
+            continue;
+        }
         let epochs = topic.partitions.values().map(|it| it.epoch);
         let creation = TopicChange::Create(NewMirroredTopic {
             name: topic.name.to_string(),
@@ -181,10 +190,26 @@ async fn creations(
             replication_factor: -1,
             configs: described.wanted(&defaults).0.into_iter().collect(),
             first_epoch: above(epochs.max().unwrap_or(LeaderEpoch::NONE)),
+            restored_epoch: own.flatten().and_then(|it| it.restored_epoch),
         });
         creations.push((topic.name.clone(), creation));
     }
     Ok(creations)
+}
+
+/// What only Chronik tells of its topics. `None` from another source, or without Describe on its cluster.
+async fn own_descriptions(
+    steward: &Steward,
+    names: &[TopicName],
+) -> Done<Option<Vec<DescribedTopic>>> {
+    let request = MirrorRequest::Describe(names.iter().map(ToString::to_string).collect());
+    match steward.source.mirror(&Target::Any, &request).await {
+        Ok(answer) => Ok(Some(answer.topics)),
+        Err(
+            Failure::Unsupported(_) | Failure::Refused(ErrorCode::ClusterAuthorizationFailed, _),
+        ) => Ok(None),
+        Err(failure) => Err(failure.into()),
+    }
 }
 
 /// Makes the changes that this cluster takes, and returns why it refuses the others. None is made if the document has changed

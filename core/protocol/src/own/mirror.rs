@@ -109,6 +109,8 @@ pub struct DescribedTopic {
     pub mirrored: Option<Mirrored>,
     /// See [`TopicChange::Fence`].
     pub is_fenced: bool,
+    /// See [`NewMirroredTopic::restored_epoch`].
+    pub restored_epoch: Option<LeaderEpoch>,
     /// The leader of each partition and its epoch, by index.
     pub leaders: Vec<(Option<NodeId>, LeaderEpoch)>,
 }
@@ -154,7 +156,7 @@ fields!(struct Append { partition, leader_epoch, at, start, records, progress })
 fields!(struct MirrorResponse { error, refused, metadata_offset, mirrors, topics, ends });
 fields!(struct Refusal { code, message });
 fields!(struct DescribedMirror { name, version, document });
-fields!(struct DescribedTopic { name, id, mirrored, is_fenced, leaders });
+fields!(struct DescribedTopic { name, id, mirrored, is_fenced, restored_epoch, leaders });
 fields!(struct Ends {
     leader_epoch, log_start, log_end, high_watermark, last_stable, last_epoch, clean_end,
     has_min_isr, is_settled, phase, is_fenced, open_transactions, progress,
