@@ -7,7 +7,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from by_hand import (
+from clusters import Cluster
+from confluent_kafka import KafkaError, Producer, TopicPartition
+from confluent_kafka.admin import NewPartitions
+from hand_copier import (
     APPEND,
     CHANGE,
     FENCE,
@@ -22,9 +25,6 @@ from by_hand import (
     change,
     commit_marker,
 )
-from clusters import Cluster
-from confluent_kafka import KafkaError, Producer, TopicPartition
-from confluent_kafka.admin import NewPartitions
 from mirrors import Mirror
 from moves import run
 from nodes import PATIENCE_S, make_nodes

@@ -90,7 +90,9 @@ class Copy:
         self.nodes, self.name, self.id = nodes, name, uuid.uuid4().bytes
         self.partition = self.id + struct.pack(">i", 0)
         settings = wire.array(wire.string(key) + wire.string(value) for key, value in (config or {}).items())
-        topic = wire.string(name) + self.id + struct.pack(">ih", 1, len(nodes())) + settings + struct.pack(">ib", 100, 0)
+        topic = (
+            wire.string(name) + self.id + struct.pack(">ih", 1, len(nodes())) + settings + struct.pack(">ib", 100, 0)
+        )
         self.creation = bytes([CREATE]) + topic
         # The document is none that the server's own copier can read.
         change(nodes()[0], self.creation, document=b"by hand")
