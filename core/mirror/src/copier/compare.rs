@@ -101,7 +101,8 @@ impl Round<'_> {
             facts.source.1 = end
         });
         // The old records of a compacted topic are its state.
-        let new = self.wants(|it| it.ends.log_end == Offset::ZERO && !it.is_compacted);
+        let mut new = self.wants(|it| it.ends.log_end == Offset::ZERO && !it.is_compacted);
+        new.retain(|it| self.cases[&it.key].0.progress.caught_up_ms.is_none());
         let since_ms = self.copier.document.borrow().since_ms;
         if let Some(since_ms) = since_ms.filter(|_| !new.is_empty()) {
             let found = reads::offsets(line, &new, since_ms.max(0)).await?;

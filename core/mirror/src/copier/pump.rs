@@ -198,7 +198,7 @@ impl Pump {
 }
 
 /// The append for an answer, if it needs one. The part then goes on from its end. No answer means no news.
-fn prepare(
+pub(super) fn prepare(
     part: &mut Part,
     answer: Option<Fetched>,
     (asked_ms, now_ms): (i64, i64),

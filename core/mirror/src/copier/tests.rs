@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec};
-use chronik_model::{LeaderEpoch, Offset};
+use chronik_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition, killed_by};
 use chronik_protocol::own::mirror::Ends;
 
-use super::part::Hold;
-use super::pump::Run;
+use super::part::{Hold, Part};
+use super::pump::{Run, prepare};
 use super::verdict::{Facts, Verdict};
+use crate::reads::Fetched;
 
 /// A batch from `base` to before `end`, with records at these offsets.
 fn batch(base: i64, end: i64, offsets: &[i64], value: &str) -> Vec<u8> {
@@ -178,3 +179,45 @@ fn a_run_has_the_whole_batches_that_continue_the_log() {
     assert_eq!(run(&[&first, &old], 0, true), Ok((size, 2, false)));
     assert_eq!(run(&[&old], 2, false), Err("stopped"));
 }
+
+#[test]
+fn a_gap_after_the_time_of_tombstones_spoils_a_compacted_log() {
+    let is_spoilt = |next: i64, now_ms: i64| {
+        let id = TopicPartition {
+            topic_id: TopicId::ZERO,
+            partition: PartitionIndex(0),
+        };
+        let mut part = Part::new(id, TopicId::ZERO, 0);
+        part.lead(LeaderEpoch(100));
+        part.range = Some((Offset::ZERO, Offset(10)));
+        (part.tombstones_ms, part.whole_ms) = (Some(1_000), Some(0));
+        let answer = Fetched {
+            start: Offset::ZERO,
+            end: Offset(20),
+            records: batch(next, next + 1, &[next], "a").into(),
+        };
+        let is_held = prepare(&mut part, Some(answer), (now_ms, now_ms)).is_err();
+        assert_eq!(is_held, part.is_spoilt);
+        is_held
+    };
+    assert!(is_spoilt(11, 1_001));
+    assert!(!is_spoilt(11, 1_000));
+    assert!(!is_spoilt(10, 1_001));
+}
+
+killed_by!(
+    MirrorAppendsUncompared,
+    a_log_flows_only_behind_the_same_last_batch
+);
+killed_by!(
+    MirrorCutsOnLowerEnd,
+    only_the_epochs_of_a_later_leader_cut_a_log
+);
+killed_by!(
+    MirrorCutsCompactedLog,
+    a_cut_below_the_clean_end_copies_anew
+);
+killed_by!(
+    MirrorMissesTombstones,
+    a_gap_after_the_time_of_tombstones_spoils_a_compacted_log
+);
