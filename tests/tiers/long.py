@@ -15,6 +15,7 @@ FOLDER = TARGET / "long"
 PASSED = FOLDER / "passed.json"
 NEW_SEEDS = 2_000
 NEW_DRILLS = 300
+NEW_MIRRORS = 600
 NEW_FLAPPING_DISKS = 8
 HOSTILE_FRAMES = "1000000"
 # Most tests wait for a broker or a client most of the time: three at once take half as long.
@@ -62,7 +63,8 @@ def seeds(shell: Shell) -> None:
     hostile = (TARGET / "debug/chronik-hostile", "--frames", HOSTILE_FRAMES, "--seed", str(first))
     drills = (simulator, "drill", "--seeds", f"{first}..{first + NEW_DRILLS}")
     flapping = (simulator, "drill", "--seeds", f"{first}..{first + NEW_FLAPPING_DISKS}", "--case", "flapping-disk")
-    _run_all(shell, [simulate, (*simulate, "--brokers", "3..5"), drills, flapping, hostile])
+    mirrors = (simulator, "mirror", "--seeds", f"{first}..{first + NEW_MIRRORS}")
+    _run_all(shell, [simulate, (*simulate, "--brokers", "3..5"), drills, flapping, mirrors, hostile])
 
 
 def month(shell: Shell) -> None:

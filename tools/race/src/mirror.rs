@@ -45,7 +45,11 @@ struct Race<'a> {
 /// All rounds. Returns the table, in Markdown.
 pub(crate) fn run(options: &Options) -> Result<String, String> {
     let programs = Programs::prepare(options)?;
-    mirror_maker()?;
+    let mut kinds = vec![Kind::Mirror];
+    if !options.without_mirror_maker {
+        mirror_maker()?;
+        kinds.push(Kind::MirrorMaker);
+    }
     let dir = options.dir.clone().unwrap_or_else(target_folder);
     let folder = DataFolder::new(dir.join(FOLDER))?;
     let layout = |product| Layout {
@@ -67,10 +71,9 @@ pub(crate) fn run(options: &Options) -> Result<String, String> {
             figures,
         };
         race.fill()?;
-        let mut kinds = [Kind::Mirror, Kind::MirrorMaker];
+        kinds.iter().try_for_each(|it| race.copy(*it))?;
         // The second finds a Kafka that has compiled more.
-        kinds.rotate_left((round - 1) % 2);
-        kinds.into_iter().try_for_each(|it| race.copy(it))?;
+        kinds.reverse();
         race.promote()?;
         race.fail_over(kafka)?;
         figures = race.figures;

@@ -18,6 +18,9 @@ pub(crate) struct Options {
     /// Measure a mirror beside MirrorMaker 2, and print a table.
     #[arg(long, conflicts_with_all = ["nodes", "only", "without_kafka", "json", "from", "write"])]
     pub(crate) mirror: bool,
+    /// With --mirror: only the mirror.
+    #[arg(long, requires = "mirror")]
+    pub(crate) without_mirror_maker: bool,
     /// Only these groups or workloads of tools/race/plan.toml: P1, or "P2 8 x 64".
     #[arg(long, value_delimiter = ',', value_name = "NAME,...")]
     pub(crate) only: Vec<String>,

@@ -4,7 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use chronik_sim::launch::Launch;
-use chronik_sim::run::Options;
+use chronik_sim::random::Seed;
+use chronik_sim::run::{MirrorCase, Options, mirror};
 use chronik_sim::scenario::Scenario;
 
 const SEEDS: u64 = 20;
@@ -47,6 +48,19 @@ fn clusters_keep_every_promise_with_and_without_faults() {
                 "chronik-sim run --seed {seed} --brokers 3..5 --faults {faults}"
             );
         }
+    }
+}
+
+/// These seeds have clusters of one broker, which are cheap.
+#[test]
+fn clients_move_between_two_clusters_and_the_seed_decides_how() {
+    for (seed, case) in [(11, MirrorCase::Failback), (12, MirrorCase::Return)] {
+        let [first, second] = [(), ()].map(|()| mirror(Seed(seed), case, true, None));
+        assert_eq!(
+            first.violation, None,
+            "chronik-sim mirror --seed {seed} --case {case}"
+        );
+        assert_eq!(first.hash, second.hash, "seed {seed}");
     }
 }
 

@@ -4,7 +4,8 @@ use std::ops::Range;
 
 use chronik_model::mutant::{self, Mutant};
 use chronik_sim::launch::Launch;
-use chronik_sim::run::{Options, Share};
+use chronik_sim::random::Seed;
+use chronik_sim::run::{MirrorCase, Options, Report, Share, mirror};
 use clap::Args;
 
 use super::{Outcome, parse_range};
@@ -21,6 +22,9 @@ pub(super) struct HuntArgs {
     #[arg(long, conflicts_with = "name")]
     list: bool,
 }
+
+/// Plays a seed.
+type World = Box<dyn Fn(u64) -> Report>;
 
 /// The mutants from this one on need a cluster.
 const FIRST_OF_CLUSTERS: Mutant = Mutant::PositionBeforeSync;
@@ -50,6 +54,9 @@ const OF_TRANSACTIONS: &[Mutant] = &[
 /// The mutants from this one on need logins, ACLs, quotas, forwarding or a restore, and some of them a cluster.
 const FIRST_OF_ACCESS: Mutant = Mutant::ServedAfterFailedLogin;
 
+/// Among those, these need two clusters.
+const OF_MIRRORS: Range<Mutant> = Mutant::RefusalOrphans..Mutant::RestoreAnsweredEarly;
+
 /// The last line says what became of it; `xtask mutants` reads that.
 pub(super) fn run(args: &HuntArgs) -> Outcome {
     if args.list {
@@ -63,6 +70,37 @@ pub(super) fn run(args: &HuntArgs) -> Outcome {
         "none" => None,
         name => Some(name.parse::<Mutant>()?),
     };
+    let has_mirrors = chosen.is_none_or(|it| OF_MIRRORS.contains(&it));
+    let mut worlds: Vec<World> = Vec::new();
+    if has_mirrors {
+        worlds.push(Box::new(|seed| {
+            mirror(Seed(seed), MirrorCase::of_seed(seed), true, None)
+        }));
+    }
+    if chosen.is_none() || !has_mirrors {
+        let launch =
+            |options: Options| Box::new(move |seed| Launch::draw(seed, &options).run()) as World;
+        worlds.extend(options(chosen).into_iter().map(launch));
+    }
+    let seeds = args.seeds.clone().unwrap_or(0..1);
+    let count = seeds.end - seeds.start;
+    let mut reached = 0;
+    for (seed, play) in seeds.flat_map(|seed| worlds.iter().map(move |it| (seed, it))) {
+        mutant::set(chosen);
+        let report = play(seed);
+        reached += mutant::reached();
+        if let Some(violation) = report.violation {
+            println!("{violation}");
+            println!("killed\t{seed}\t{}\t{}", violation.rule, mutant::reached());
+            return Ok(true);
+        }
+    }
+    println!("survived\t{count}\t{reached}");
+    Ok(true)
+}
+
+/// The runs of one cluster that may find a mutant.
+fn options(chosen: Option<Mutant>) -> Vec<Options> {
     let transactions = match chosen {
         None => Share::Sometimes,
         Some(mutant) if OF_TRANSACTIONS.contains(&mutant) => Share::Always,
@@ -85,24 +123,9 @@ pub(super) fn run(args: &HuntArgs) -> Outcome {
         upgrade,
         ..Options::of_brokers(brokers)
     });
-    let worlds = match chosen {
+    match chosen {
         _ if transactions != Share::Never || access != Share::Never => vec![single, cluster],
         Some(mutant) if mutant < FIRST_OF_CLUSTERS => vec![single],
         Some(_) | None => vec![cluster],
-    };
-    let seeds = args.seeds.clone().unwrap_or(0..1);
-    let count = seeds.end - seeds.start;
-    let mut reached = 0;
-    for (seed, options) in seeds.flat_map(|seed| worlds.iter().map(move |it| (seed, it))) {
-        mutant::set(chosen);
-        let report = Launch::draw(seed, options).run();
-        reached += mutant::reached();
-        if let Some(violation) = report.violation {
-            println!("{violation}");
-            println!("killed\t{seed}\t{}\t{}", violation.rule, mutant::reached());
-            return Ok(true);
-        }
     }
-    println!("survived\t{count}\t{reached}");
-    Ok(true)
 }

@@ -224,3 +224,68 @@ impl Ledger {
         (*last, *count) = (Some(site), *count + 1);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::MirrorCase::{Failback, Failover, Promote};
+    use super::*;
+    use crate::random::Seed;
+
+    /// The old cluster has acknowledged record 0 at offset 0. Record 1 is the aborted output of input 0.
+    fn verdict(
+        case: MirrorCase,
+        records: &[(Part, RecordId)],
+        aside: &[RecordId],
+        transformed: i64,
+    ) -> Result<u64, Rule> {
+        let sent = |part, transaction, input| Sent {
+            part,
+            key: 0,
+            transaction,
+            input,
+        };
+        let claim = Claim {
+            record: 0,
+            offset: 0,
+            site: Site::Old,
+            is_read: false,
+        };
+        let ledger = Ledger {
+            sent: vec![sent(PLAIN[0], None, None), sent(DEALS[0], Some(0), Some(0))],
+            claims: [claim].into(),
+            transactions: vec![End::Aborted],
+            ..Ledger::default()
+        };
+        let found = Found {
+            records: (0..)
+                .zip(records)
+                .map(|(at, it)| ((it.0, at), it.1))
+                .collect(),
+            aside: aside.iter().copied().collect(),
+            transformed,
+        };
+        let terms = Terms::draw(Seed(0), case, false);
+        ledger.judge(&terms, &found).map_err(|(rule, _)| rule)
+    }
+
+    #[test]
+    fn only_a_failover_loses_a_record_and_a_reverse_finds_it() {
+        assert_eq!(verdict(Promote, &[(PLAIN[0], 0)], &[], 0), Ok(0));
+        assert_eq!(verdict(Promote, &[], &[0], 0), Err(Rule::Lost));
+        assert_eq!(verdict(Failover, &[], &[], 0), Ok(1));
+        assert_eq!(verdict(Failback, &[], &[], 0), Err(Rule::Lost));
+        assert_eq!(verdict(Failback, &[], &[0], 0), Ok(0));
+    }
+
+    #[test]
+    fn not_even_a_failover_doubles_a_record_shows_an_aborted_one_or_skips_an_input() {
+        let check = |second, transformed, rule| {
+            let records = Vec::from_iter([(PLAIN[0], 0)].into_iter().chain(second));
+            assert_eq!(verdict(Failover, &records, &[], transformed), Err(rule));
+        };
+        check(Some((PLAIN[0], 0)), 0, Rule::Duplicate);
+        check(Some((DEALS[0], 1)), 0, Rule::DirtyRead);
+        check(Some((DEALS[0], 7)), 0, Rule::Unsent);
+        check(None, 1, Rule::ExactlyOnce);
+    }
+}

@@ -215,8 +215,8 @@ impl Story {
                 .await;
         }
         operator::pause(caller, false).await?;
-        caller.pause(100, 1_000).await;
-        Ok(())
+        caller.pause(100, 3_000).await;
+        traps::keep_tombstones(caller).await
     }
 
     async fn promote(&mut self, to: Site) -> Result<Ending, Broken> {

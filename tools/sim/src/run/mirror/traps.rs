@@ -15,10 +15,13 @@ use chronik_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
 use chronik_protocol::messages::elect_leaders_request::TopicPartitions;
+use chronik_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use chronik_protocol::messages::{
     self, AlterPartitionReassignmentsRequest, CreateAclsRequest, CreatePartitionsRequest,
     CreateTopicsRequest, DeleteAclsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
-    ElectLeadersRequest, StrBytes,
+    ElectLeadersRequest, IncrementalAlterConfigsRequest, StrBytes,
 };
 
 use super::caller::{Broken, Caller, unless};
@@ -126,6 +129,24 @@ pub(super) async fn deny(caller: &mut Caller, is_denied: bool) -> Result<(), Bro
         unless(code == Some(0), || format!("{code:?}"))
     };
     caller.until("an ACL", attempt).await
+}
+
+/// Raises `delete.retention.ms` of [`KEYS`]. A copier asks for that if faults make a new copy take longer.
+pub(super) async fn keep_tombstones(caller: &mut Caller) -> Result<(), Broken> {
+    let config = AlterableConfig::default()
+        .with_name(StrBytes::from_static_str("delete.retention.ms"))
+        .with_value(Some(StrBytes::from_static_str("86400000")));
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(topic(KEYS).0)
+        .with_configs(vec![config]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let attempt = async |caller: &mut Caller| {
+        let answer = caller.ask(Site::Old, &Target::Any, &request).await;
+        let code = answer.map(|it| it.responses[0].error_code);
+        unless(code == Some(0), || format!("{code:?}"))
+    };
+    caller.until("a setting", attempt).await
 }
 
 /// Asks once to move the start of [`FRAIL`] close to its end. That may be inside a batch or a transaction.
@@ -244,7 +265,7 @@ fn state(desk: &Desk, part: Part) -> Option<PartitionImage> {
     topic.partitions.get(usize::try_from(part.1).ok()?).cloned()
 }
 
-/// Kafka's numbers in an ACL.
+/// Kafka's numbers in an ACL, and that of a topic among resources.
 const TOPIC: i8 = 2;
 const ALL: i8 = 2;
 const DENY: i8 = 2;
