@@ -1,6 +1,7 @@
 //! What the clients, the operator and the stand share: the two worlds, where the clients are, and the ledger.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 
@@ -58,6 +59,8 @@ pub(super) struct Desk {
     pub(super) serving: Option<Site>,
     /// Where all groups have to be. Each may go there earlier.
     pub(super) groups_at: Site,
+    /// By group, where its member has gone.
+    pub(super) members: BTreeMap<&'static str, Site>,
     /// Whether clients begin new work.
     pub(super) is_working: bool,
     /// Whether the mirrors' requests are delayed, and their nodes killed around them.
@@ -81,6 +84,7 @@ impl Desk {
             ledger: Ledger::default(),
             serving: Some(Site::Old),
             groups_at: Site::Old,
+            members: BTreeMap::new(),
             is_working: true,
             is_stormy: false,
             is_apart: false,

@@ -27,6 +27,8 @@ pub(super) struct Member {
     caller: Caller,
     group: &'static str,
     site: Site,
+    /// The highest offset that it has sent to the other site.
+    left_at: i64,
     id: StrBytes,
     /// From the last commit that was acknowledged to the highest that was sent.
     offsets: RangeInclusive<i64>,
@@ -38,6 +40,7 @@ impl Member {
             caller,
             group,
             site: Site::Old,
+            left_at: 0,
             id: StrBytes::default(),
             offsets: 0..=0,
         }
@@ -47,23 +50,28 @@ impl Member {
     pub(super) async fn consume(mut self, is_early: bool) {
         let now = self.caller.now();
         let mut early = is_early.then(|| self.caller.dice.later(now, 1_500, 4_000));
-        let mut ordered = Site::Old;
+        let (mut ordered, mut goal) = (Site::Old, Site::Old);
         while self.caller.is_working() {
             self.caller.pause(20, 200).await;
             let order = self.caller.desk().groups_at;
-            let is_time = early.take_if(|at| *at < self.caller.now()).is_some();
-            let is_ordered = std::mem::replace(&mut ordered, order) != order;
-            let site = match (is_ordered, is_time) {
-                (true, _) => order,
-                (false, true) => Site::New,
-                (false, false) => self.site,
-            };
-            early = early.filter(|_| !is_ordered);
-            if site != self.site {
-                self.go(site).await;
+            if std::mem::replace(&mut ordered, order) != order {
+                (goal, early) = (order, None);
+            } else if early.take_if(|at| *at < self.caller.now()).is_some() {
+                goal = Site::New;
+            }
+            if goal != self.site && self.is_expected(goal).await {
+                self.go(goal).await;
             }
             let _may_fail = self.session().await;
         }
+    }
+
+    /// A mirror holds only the groups that it has seen, so the operator waits for their first offsets. A failover can not.
+    async fn is_expected(&mut self, site: Site) -> bool {
+        let found = committed(&mut self.caller, site, self.group).await;
+        let is_forced =
+            self.caller.terms.case.has_failover() && self.caller.serving() == Some(site);
+        is_forced || found.is_ok_and(|it| it > self.left_at)
     }
 
     async fn go(&mut self, site: Site) {
@@ -71,7 +79,8 @@ impl Member {
             .with_group_id(self.group_id())
             .with_member_id(std::mem::take(&mut self.id));
         self.caller.ask(self.site, &self.target(), &request).await;
-        self.site = site;
+        (self.site, self.left_at) = (site, *self.offsets.end());
+        self.caller.desk().members.insert(self.group, site);
         self.caller.desk().count("groups-moved");
         self.caller.tell(format!("{} goes to {site}", self.group));
         if self.caller.terms.case.has_failover() {

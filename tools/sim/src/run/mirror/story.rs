@@ -133,9 +133,7 @@ impl Story {
             MirrorCase::Refused => self.refuse().await?,
             MirrorCase::WriteBack => return self.write_back().await,
             MirrorCase::Abort => {
-                operator::await_topics(caller, Site::New).await?;
-                caller.desk().groups_at = Site::New;
-                caller.pause(0, 1_500).await;
+                move_groups(caller, Site::New).await?;
                 if !operator::abort(caller).await? {
                     caller.desk().serving = Some(Site::New);
                     return Ok(Ending::Moved(Site::New));
@@ -221,8 +219,7 @@ impl Story {
 
     async fn promote(&mut self, to: Site) -> Result<Ending, Broken> {
         let (case, from) = (self.caller.terms.case, to.other());
-        operator::await_topics(&mut self.caller, to).await?;
-        self.caller.desk().groups_at = to;
+        move_groups(&mut self.caller, to).await?;
         if matches!(
             case,
             MirrorCase::Fenced | MirrorCase::Late | MirrorCase::WriteBack
@@ -281,4 +278,15 @@ impl Story {
         };
         self.caller.watch("the clients", all_work).await
     }
+}
+
+/// Waits until the members have left for the copy. It may not have let them in yet.
+async fn move_groups(caller: &mut Caller, to: Site) -> Result<(), Broken> {
+    operator::await_topics(caller, to).await?;
+    caller.desk().groups_at = to;
+    let have_left = |desk: &mut Desk| {
+        let have_left = GROUPS.iter().all(|it| desk.members.get(it) == Some(&to));
+        unless(have_left, || "their offsets are not copied".to_owned())
+    };
+    caller.watch("the groups", have_left).await
 }
