@@ -156,7 +156,7 @@ def becomes(what: str, look: Callable[[], object], expected: object) -> None:
 
 
 class Sender:
-    """While entered, sends numbered records and remembers those that are acknowledged. Leaving gives up on the others."""
+    """While entered, sends numbered records and remembers the acknowledged ones. Leaving gives up on the others."""
 
     def __init__(self, bootstrap: str, topic: str, label: str):
         self.acked: list[Record] = []

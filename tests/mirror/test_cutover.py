@@ -1,6 +1,6 @@
 """What follows the source beside records, and promotion, failover and the way back.
 
-Apache Kafka and Chronik start once as sources. Each test has a mirror of its own, for the topics that begin with its name.
+Apache Kafka and Chronik start once as sources. Each test has a mirror for the topics that begin with its name.
 `CHRONIK_PROMOTIONS` is the number of promotions with kills, half of them from each source.
 """
 
@@ -210,7 +210,9 @@ def test_an_open_transaction_holds_a_promotion_until_it_ends(here: Side, source:
 
     assert "transaction open" in here.run("mirror", "promote", topic, "--all", "--within", "4s", status=1)
     assert here.acls(topic) == acls and here.settings(topic) == {"max.message.bytes": "500000"}
-    becomes("the source's settings", lambda: (source.settings(topic), source.acls(topic)), (here.settings(topic), set()))
+    becomes(
+        "the source's settings", lambda: (source.settings(topic), source.acls(topic)), (here.settings(topic), set())
+    )
     for is_aborted in (True, False):
         command = promotion(here.bootstrap, topic)
         here.wait_for_status(topic, "transaction open")
@@ -298,11 +300,74 @@ def test_a_failover_and_the_way_back(start: Callable[[], Side], topic: str) -> N
     assert here.values(f"{topic}.aside") == lost
 
 
+def test_a_failover_names_a_torn_transaction(here: Side, source: Side, topic: str) -> None:
+    mirrored(here, source, topic)
+    producer = source.transaction(topic)
+    for partition in (0, 1):
+        producer.produce(topic, f"half {partition}", partition=partition)
+    producer.flush(PATIENCE_S)
+    first = {"name": topic, "partitionIndexes": [0]}
+    (state,) = source.must("DescribeTransactions", transactionalIds=[topic])["transactionStates"]
+    marker = {"producerId": state["producerId"], "producerEpoch": state["producerEpoch"], "coordinatorEpoch": 0}
+    source.must("WriteTxnMarkers", markers=[marker | {"transactionResult": True, "topics": [first]}])
+    becomes("the marker", lambda: here.values(topic), ["a", "b", "half 0", "c"])
+    becomes("the other half", lambda: len(here.messages(topic, isolation_level="read_uncommitted")), 5)
+
+    report = here.run("mirror", "failover", topic, "--accept-data-loss")
+
+    assert f"torn: it is aborted in {topic} [1] from offset 1, and has a marker in {topic} [0]" in report
+    producer.abort_transaction(PATIENCE_S)
+
+
+@pytest.mark.alone
+def test_a_failover_of_1000_partitions(start: Callable[[], Side], topic: str, record_property) -> None:
+    source, here = start(), start()
+    source.create(topic, partitions=1000)
+    source.write(topic, "a")
+    groups = [f"group-{it}" for it in range(100)]
+    for group in groups:
+        source.run("group", "reset-offsets", group, "--topic", topic, "--to-latest", "--execute")
+    here.mirror(topic, source)
+    becomes("the groups", lambda: here.committed(groups[-1], topic), 1)
+    source.broker.kill9()
+    began = time.monotonic()
+
+    assert "1000 partitions" in here.run("mirror", "failover", topic, "--accept-data-loss")
+
+    record_property("failover of 1,000 partitions and 100 groups", f"{time.monotonic() - began:.2f} s")
+    here.write(topic, "b", partition=999)
+    here.commit(groups[0], topic, 0)
+
+
+def test_a_long_tail_waits_for_the_operator(start: Callable[[], Side], topic: str) -> None:
+    source, here = start(), start()
+    mirrored(here, source, topic)
+    source.create(f"{topic}-other")
+    # The source needs its mirror before a limit can be set on it.
+    here.run("mirror", "promote", topic, "--topic", f"{topic}-other", "--reverse")
+    source.run("mirror", "resume", topic, "--aside-limit", "100K")
+    here.run("mirror", "failover", topic, "--accept-data-loss")
+    tail = [os.urandom(100_000).hex() for _ in range(8)]
+    for value in tail:
+        source.write(topic, value)
+    here.write(topic, "new")
+
+    assert "--aside-limit" in here.run("mirror", "reverse", topic, "--within", "6s", status=1)
+
+    assert source.values(topic) == ["a", "b", *tail, "c"]
+    source.run("mirror", "resume", topic, "--aside-limit", "1G")
+    source.wait_for_copy(topic, here)
+    assert source.values(f"{topic}.aside") == tail
+
+
 def test_a_drill_goes_there_and_back_again(start: Callable[[], Side], topic: str) -> None:
     active, standby = start(), start()
     mirrored(standby, active, topic)
     for turn in range(4):
-        with Sender(active.bootstrap, topic, f"old {turn}") as old, Sender(standby.bootstrap, topic, f"new {turn}") as new:
+        with (
+            Sender(active.bootstrap, topic, f"old {turn}") as old,
+            Sender(standby.bootstrap, topic, f"new {turn}") as new,
+        ):
             old.wait_for(2)
             active.commit(topic, topic, turn + 1)
             assert "The source follows" in standby.run("mirror", "promote", topic, "--all", "--reverse")
@@ -320,7 +385,7 @@ def test_a_reverse_with_a_wrong_address_can_be_repeated(start: Callable[[], Side
     here.run("mirror", "promote", topic, "--all")
     here.write(topic, "new")
     wrong = here.run("mirror", "reverse", topic, "--to", source.bootstrap, "--within", "4s", status=1)
-    assert "Check --to" in wrong
+    assert "again with --to" in wrong
     here.run("mirror", "reverse", topic)
     source.wait_for_copy(topic, here)
 
@@ -371,7 +436,9 @@ def test_nothing_is_written_back_behind_another_writer(here: Side, source: Side,
     assert here.takes(topic)
 
 
-def test_promotions_with_kills_lose_and_double_nothing(cluster: Cluster, source: Side, topic: str, record_property) -> None:
+def test_promotions_with_kills_lose_and_double_nothing(
+    cluster: Cluster, source: Side, topic: str, record_property
+) -> None:
     pauses, refusals = [], 0
     Side(cluster.nodes[0]).mirror(topic, source)
     for number in range(PROMOTIONS // 2):

@@ -16,7 +16,7 @@ pub(super) async fn run(steward: Steward) {
     loop {
         let order = steward.handle.until_view(|_| current()).await;
         steward.info(&order.line());
-        let (worker, known) = (steward.fork(), order.clone());
+        let (worker, known) = (steward.clone(), order.clone());
         let _step = steward
             .handle
             .spawn(async move { Box::pin(take(&worker, &known)).await });

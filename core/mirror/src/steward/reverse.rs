@@ -187,7 +187,7 @@ async fn install(steward: &Steward, way: &Source, topics: &[Arc<TopicImage>]) ->
     let waiting = listed(&theirs.tails.keys().collect::<Vec<_>>());
     Err(match theirs.notes.get("tails").and_then(|it| it.first()) {
         Some(why) => format!(
-            "the source can not follow {waiting} ({why}). Check --to and --to-config, and run `mirror reverse` again"
+            "the source's mirror says of {waiting}: {why}. If it can not reach this cluster, run `mirror reverse` again with --to and --to-config"
         ),
         None => format!("the source is cutting the logs of {waiting}"),
     })

@@ -54,11 +54,10 @@ impl Admin {
 
     /// All mirrors, and all topics that have or had one.
     pub(super) fn describe(&mut self) -> ClientResult<MirrorResponse> {
-        self.ask(
-            Target::Any,
-            &MirrorRequest::Describe(Vec::new()),
-            "describe the mirrors",
-        )
+        let request = MirrorRequest::Describe(Vec::new());
+        Retry::within(self.client.timeout()).run(may_pass, |_| {
+            self.ask(Target::Any, &request, "describe the mirrors")
+        })
     }
 
     /// The version and the document of a mirror. The broker may be a moment behind, so a missing one is waited for.
@@ -88,9 +87,8 @@ impl Admin {
             document,
             topics: Vec::new(),
         });
-        let asked = Retry::within(self.client.timeout()).run(ClientError::is_transient, |_| {
-            self.ask(Target::Any, &request, what)
-        });
+        let asked = Retry::within(self.client.timeout())
+            .run(may_pass, |_| self.ask(Target::Any, &request, what));
         match asked {
             Err(error) if error.code() == Some(ErrorCode::InvalidUpdateVersion) => Ok(false),
             answer => answer.map(|_| true),
@@ -144,6 +142,15 @@ pub(super) fn document_of(mirror: &DescribedMirror) -> Result<Document, BackupEr
             mirror.name
         ))
     })
+}
+
+/// A broker may die before it answers. A change that it had made is then refused for its version.
+fn may_pass(error: &ClientError) -> bool {
+    let is_lost = matches!(
+        error,
+        ClientError::Lost { .. } | ClientError::Connect { .. }
+    );
+    is_lost || error.is_transient() || error.code() == Some(ErrorCode::RequestTimedOut)
 }
 
 fn no_such_mirror(name: &str, mirrors: &[DescribedMirror]) -> BackupError {

@@ -135,3 +135,71 @@ fn judged(fetched: &Fetched) -> Done<Vec<(BatchView<'_>, bool)>> {
 
 /// No further batch is joined to so many bytes of records.
 const MAX_UNPACKED_BYTES: usize = 4 << 20;
+
+#[cfg(test)]
+mod tests {
+    use chronik_model::batch::{
+        BatchBuilder, BatchSpec, ControlKind, ProducerState, batches, end_txn_marker,
+    };
+    use chronik_model::{Offset, ProducerEpoch, ProducerId};
+
+    use super::{EndTxnMarker, Fetched, Limits, Parcel};
+
+    const PRODUCER: ProducerState = ProducerState {
+        id: ProducerId(7),
+        epoch: ProducerEpoch(0),
+        base_sequence: 0,
+    };
+
+    /// Three transactions of two records at offsets 0, 3 and 6. The second is aborted.
+    fn fetched() -> Fetched {
+        let spec = |offset| BatchSpec {
+            base_offset: Offset(offset),
+            producer: Some(PRODUCER),
+            transactional: true,
+            ..BatchSpec::default()
+        };
+        let mut log = Vec::new();
+        for (offset, kind) in [
+            (0, ControlKind::Commit),
+            (3, ControlKind::Abort),
+            (6, ControlKind::Commit),
+        ] {
+            let mut builder = BatchBuilder::new(spec(offset));
+            builder.append(0, None, Some(b"a"), &[]).unwrap();
+            builder.append(0, None, Some(b"b"), &[]).unwrap();
+            log.extend(builder.finish().unwrap());
+            let marker = EndTxnMarker {
+                kind,
+                coordinator_epoch: 0,
+            };
+            log.extend(end_txn_marker(marker, 0, spec(offset + 2)).unwrap());
+        }
+        Fetched {
+            batches: log.into(),
+            aborted: vec![(3, PRODUCER.id.0)],
+            last_stable: Offset(9),
+        }
+    }
+
+    #[track_caller]
+    fn check(from: i64, (bytes, runs): (usize, usize), expected: &[(i64, i64)], next: i64) {
+        let parcel = Parcel::pack(&fetched(), from, PRODUCER, Limits { bytes, runs }).unwrap();
+        assert_eq!((parcel.runs.as_slice(), parcel.next), (expected, next));
+        let counts =
+            batches(&parcel.batch).map(|it| i64::from(it.unwrap().header().record_count()));
+        assert_eq!(counts.collect::<Vec<_>>(), [parcel.count()]);
+    }
+
+    #[test]
+    fn only_committed_records_from_the_position_on_are_packed() {
+        check(0, (1000, 9), &[(0, 2), (6, 2)], 9);
+        check(1, (1000, 9), &[(1, 1), (6, 2)], 9);
+    }
+
+    #[test]
+    fn what_exceeds_a_limit_is_left_for_the_next_parcel() {
+        check(0, (0, 9), &[(0, 2)], 6);
+        check(0, (1000, 1), &[(0, 2)], 6);
+    }
+}
