@@ -135,10 +135,9 @@ impl Race<'_> {
             let enough = |it: &mut Connection| BULK.records(it).and_then(|it| at_least(it, least));
             wait_for(target, "the first copy", enough).map(|it| (began.elapsed().as_secs_f64(), it))
         };
-        let (first, last) = (reached(1.0), reached(all));
-        let (first, last) = first
-            .and_then(|it| Ok((it, last?)))
-            .map_err(|it| copier.explain(&it))?;
+        let ends = reached(1.0).and_then(|first| Ok((first, reached(all)?)));
+        copier.has_started()?;
+        let (first, last) = ends.map_err(|it| copier.explain(&it))?;
         let (cpu_s, _) = Counters::of(&copier.pids()).since(&cpu);
         let memory = memory_mb(&copier.pids(), "VmHWM") - memory;
         let offsets = |address| {
@@ -175,6 +174,7 @@ impl Race<'_> {
         self.create(topic)?;
         let mut copier = Copier::new(Kind::Mirror, self.layout, self.source)?;
         copier.start(&[topic])?;
+        copier.has_started()?;
         let traffic = Traffic::start(topic, &[self.source, copier.target()], copier.target());
         thread::sleep(self.options.lengths().warm_up);
         traffic.await_progress()?;
@@ -211,6 +211,7 @@ impl Race<'_> {
         })?;
         let mut copier = Copier::new(Kind::Mirror, self.layout, self.source)?;
         copier.start(&[topic])?;
+        copier.has_started()?;
         let mut age = Duration::ZERO;
         for offset in 1..=2_i32 {
             commit(self.source, offset.into())?;

@@ -50,6 +50,8 @@ pub(super) enum Kind {
 pub(super) struct Copier<'a> {
     pub(super) kind: Kind,
     mirror_maker: Option<Process>,
+    /// `mirror create`, which may end long after the first record is copied.
+    creating: Option<Process>,
     target: Cluster<'a>,
     layout: Layout<'a>,
     source: SocketAddr,
@@ -61,6 +63,7 @@ impl<'a> Copier<'a> {
         Ok(Self {
             kind,
             mirror_maker: None,
+            creating: None,
             target: Cluster::start(layout, &Life::default())?,
             layout,
             source,
@@ -81,13 +84,25 @@ impl<'a> Copier<'a> {
         let topics = Vec::from_iter(topics.iter().map(|it| it.0)).join(",");
         let (source, target) = (self.source, self.target());
         if self.kind == Kind::Mirror {
-            return self.command(&format!("create race --from {source} --topic {topics}"));
+            let words = format!("create race --from {source} --topic {topics}");
+            return self
+                .spawn_command(&words)
+                .map(|it| self.creating = Some(it));
         }
         let text = format!(
             "{PROPERTIES}\nsource.bootstrap.servers={source}\ntarget.bootstrap.servers={target}\nsource->target.topics={topics}\n"
         );
         crate::write(&self.folder().join("mm2.properties"), &text)?;
         self.spawn_mirror_maker()
+    }
+
+    /// Fails if the command that began the copy has failed.
+    pub(super) fn has_started(&mut self) -> Result<(), String> {
+        let ended = self
+            .creating
+            .take()
+            .map_or(Ok(()), |mut it| it.wait(DEADLINE));
+        ended.map_err(|why| format!("mirror create: {why}"))
     }
 
     /// SIGKILL for the process that copies.
@@ -101,9 +116,7 @@ impl<'a> Copier<'a> {
 
     /// Runs `chronik mirror` with these words to its end.
     pub(super) fn command(&self, words: &str) -> Result<(), String> {
-        let line = format!("--brokers {} mirror {words}", self.target());
-        let (line, folder) = (command(&self.layout.programs.server, &line), self.folder());
-        let ended = Process::spawn(&line, &folder, &folder.join("mirror.log"))?.wait(DEADLINE);
+        let ended = self.spawn_command(words)?.wait(DEADLINE);
         ended.map_err(|why| format!("mirror {words}: {why}"))
     }
 
@@ -117,6 +130,12 @@ impl<'a> Copier<'a> {
             "{problem}; {}",
             process.map(Process::last_words).unwrap_or_default()
         )
+    }
+
+    fn spawn_command(&self, words: &str) -> Result<Process, String> {
+        let line = format!("--brokers {} mirror {words}", self.target());
+        let (line, folder) = (command(&self.layout.programs.server, &line), self.folder());
+        Process::spawn(&line, &folder, &folder.join("mirror.log"))
     }
 
     fn spawn_mirror_maker(&mut self) -> Result<(), String> {
